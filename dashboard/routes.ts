@@ -1,3 +1,8 @@
+import { createHash } from 'node:crypto'
+import { readdirSync, readFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { dirname, extname, join } from 'node:path'
+import type { FastifyInstance } from 'fastify'
 import { hasAllBuckets } from '../server/cluster/access/grant.ts'
 import type { ExtraRoutes } from '../server/http/http-server.ts'
 import { overloaded } from '../server/requests/gateway/ticket.ts'
@@ -5,7 +10,28 @@ import { limitedView } from '../server/status/describe-cluster.ts'
 import { DashboardState } from './dashboard-state.ts'
 import { EventFeed } from './event-feed.ts'
 import { eventResponses } from './event-schemas.ts'
-import { registerPageRoutes } from './page-routes.ts'
+
+const folder = join(import.meta.dirname, 'page')
+const plotFolder = dirname(createRequire(import.meta.url).resolve('uplot'))
+
+const contentTypes = new Map([
+  ['.html', 'text/html; charset=utf-8'],
+  ['.js', 'text/javascript; charset=utf-8'],
+  ['.css', 'text/css; charset=utf-8'],
+  ['.svg', 'image/svg+xml']
+])
+
+/** Forbids inline code and all other origins. */
+const policy = [
+  "default-src 'none'",
+  "script-src 'self'",
+  "style-src 'self'",
+  "img-src 'self' data:",
+  "connect-src 'self'",
+  "base-uri 'none'",
+  "form-action 'none'",
+  "frame-ancestors 'none'"
+].join('; ')
 
 /** Adds the dashboard's page and its event stream to a node's HTTP server. */
 export const registerDashboard: ExtraRoutes = (app, http) => {
@@ -58,4 +84,32 @@ function limitedEvent(name: string, data: string): string {
   if (name !== 'summary') return data
   const summary = JSON.parse(data)
   return JSON.stringify({ ...summary, replicas: limitedView.replicas(summary.replicas) })
+}
+
+/** Serves the dashboard at `/` and its assets under `/dashboard/`. Files are read once. */
+function registerPageRoutes(app: FastifyInstance): void {
+  for (const name of readdirSync(folder)) {
+    serve(app, name === 'index.html' ? '/' : `/dashboard/${name}`, join(folder, name))
+  }
+  serve(app, '/dashboard/uplot.js', join(plotFolder, 'uPlot.esm.js'))
+  serve(app, '/dashboard/uplot.css', join(plotFolder, 'uPlot.min.css'))
+}
+
+function serve(app: FastifyInstance, path: string, file: string): void {
+  const type = contentTypes.get(extname(file))
+  if (type === undefined) return
+  const bytes = readFileSync(file)
+  const etag = `"${createHash('sha256').update(bytes).digest('hex').slice(0, 32)}"`
+  app.get(path, { schema: { hide: true } }, (request, reply) => {
+    reply.headers({
+      'content-security-policy': policy,
+      'x-content-type-options': 'nosniff',
+      // With `no-referrer`, some browsers send `Origin: null`, which the node refuses.
+      'referrer-policy': 'same-origin',
+      'cache-control': 'no-cache',
+      etag
+    })
+    if (request.headers['if-none-match'] === etag) return reply.code(304).send()
+    return reply.type(type).send(bytes)
+  })
 }

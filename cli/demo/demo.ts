@@ -7,6 +7,7 @@ import { parseAddress } from '../../server/config/address.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 import { addCommand } from '../common/command.ts'
 import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
+import { count, table } from '../common/format.ts'
 import { requireFree } from '../common/free-ports.ts'
 import { directoryName, wholeNumber } from '../common/options.ts'
 import { onStopSignal, type Terminal } from '../common/terminal.ts'
@@ -15,9 +16,8 @@ import { DemoActions } from './actions.ts'
 import { DemoCluster } from './cluster.ts'
 import { registerDemoCommands } from './commands.ts'
 import { controlPath, listenForCommands } from './control-socket.ts'
-import { hasKeyboard, keysHelp, readKeys } from './keyboard.ts'
-import { type DemoOptions, defaultHttpPort, planDemo, portMax } from './plan.ts'
-import { welcome } from './welcome.ts'
+import { divergedKeys, hasKeyboard, keysHelp, readKeys } from './keyboard.ts'
+import { type DemoOptions, defaultHttpPort, planDemo, portMax, portOption } from './plan.ts'
 
 export function registerDemo(program: Command, terminal: Terminal): void {
   const port = wholeNumber(1, portMax)
@@ -129,4 +129,35 @@ function controlByKeyboard(actions: DemoActions, stopping: AbortController, term
     else if (command.kind === 'help') say(keysHelp)
     else actions.run(command, say).catch(report)
   })
+}
+
+/** Returns the text that the demo prints once all nodes are ready. */
+function welcome(
+  { nodes }: DemoCluster,
+  demo: DemoOptions & { directory: string; seconds: number; hasKeys: boolean }
+): string {
+  const { directory, data, seconds, httpPort, hasKeys } = demo
+  const [first, second = first] = nodes
+  const rows = nodes.map((node) => [
+    `  ${node.id}`,
+    node.url,
+    node.options.flags.peer,
+    `${node.pid}`
+  ])
+  const path = 'kv/demo/greeting'
+  const port = portOption(httpPort)
+  return [
+    `Anneal runs on this machine: ${count(nodes.length, 'node')}, ready after ${seconds.toFixed(1)} s.\n\n`,
+    table(['  node', 'HTTP', 'peers', 'pid'], rows),
+    '\nWrite on one node, read on another:\n\n',
+    `  curl -X PUT -H 'Content-Type: text/plain' --data 'hello' ${first?.url}/${path}\n`,
+    `  curl ${second?.url}/${path}\n`,
+    '\nMake the replicas differ, and see them heal (from another terminal):\n\n',
+    `  npx anneal demo diverge --keys ${divergedKeys}${port}\n`,
+    `  npx anneal demo repair${port}\n`,
+    `\nDashboard: ${first?.url}/\n`,
+    `Data:      ${directory}${data === undefined ? ' (removed on exit)' : ''}\n`,
+    ...(hasKeys ? [`Keys:      ${keysHelp}\n`] : []),
+    'Stop:      Ctrl-C\n'
+  ].join('')
 }

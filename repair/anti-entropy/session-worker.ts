@@ -3,7 +3,6 @@ import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { type Budget, tickMsMax } from '../pacing/budget.ts'
-import { Gate } from './gate.ts'
 import type { PartitionLocks } from './partition-locks.ts'
 import type {
   RowOutcome,
@@ -212,4 +211,41 @@ export function* batches<T>(items: Iterable<T>, size = batchSize): Generator<T[]
     batch = []
   }
   if (batch.length > 0) yield batch
+}
+
+/** A first-in, first-out lock for async work. */
+class Gate {
+  #taken = false
+  readonly #waiting: (() => void)[] = []
+
+  /** Runs `work` while holding the lock. */
+  async inside<T>(work: () => Promise<T>): Promise<T> {
+    await this.#enter()
+    try {
+      return await work()
+    } finally {
+      this.#leave()
+    }
+  }
+
+  /** Releases the held lock until `awaited` settles. */
+  async outside<T>(awaited: Promise<T>): Promise<T> {
+    this.#leave()
+    try {
+      return await awaited
+    } finally {
+      await this.#enter()
+    }
+  }
+
+  async #enter(): Promise<void> {
+    if (this.#taken) await new Promise<void>((resolve) => this.#waiting.push(resolve))
+    this.#taken = true
+  }
+
+  #leave(): void {
+    const next = this.#waiting.shift()
+    if (next === undefined) this.#taken = false
+    else next()
+  }
 }

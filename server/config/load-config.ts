@@ -1,5 +1,6 @@
-import { ConfigError } from './config-error.ts'
-import { findContradictions } from './contradictions.ts'
+import { formatByteSize } from './byte-size.ts'
+import { ConfigError, type ConfigProblem } from './config-error.ts'
+import { replicasSetting, replicaTotal } from './replicas-setting.ts'
 import { type Config, configSchema } from './schema.ts'
 import { isDefinition, type SettingTree } from './setting-kinds.ts'
 import {
@@ -10,6 +11,7 @@ import {
   flagLayer,
   type ReadFile
 } from './sources.ts'
+import { missingTlsSettings } from './tls-settings.ts'
 
 export interface ConfigSources {
   readonly flags: ConfigFlags
@@ -45,4 +47,56 @@ function fillIn(tree: SettingTree, prefix: string, values: Map<string, unknown>)
     return [key, Object.freeze(values.has(path) ? values.get(path) : entry.default)]
   })
   return Object.freeze(Object.fromEntries(entries))
+}
+
+/** Finds settings that are valid alone but not together. */
+function findContradictions(config: Config): readonly ConfigProblem[] {
+  const { node, cluster, replication, limits, http } = config
+  const problems: ConfigProblem[] = []
+  const report = (setting: string, problem: string, advice: string): void => {
+    problems.push({ setting, source: 'in combination', message: `${problem}; ${advice}` })
+  }
+  const replicas = replicaTotal(replication)
+  for (const name of ['r', 'w'] as const) {
+    const quorum = replication[name]
+    if (typeof quorum !== 'number' || quorum <= replicas) continue
+    const problem = `${quorum} can never be reached: there are ${replicas} replicas (${replicasSetting(replication)})`
+    report(`replication.${name}`, problem, 'lower it, or use quorum')
+  }
+  // Without a secret, any host on the network could join the cluster or forge a causal context.
+  const exposed = (['peer', 'http'] as const).find((name) => !isLoopback(node[name]))
+  if (exposed !== undefined && cluster.secret === null && !cluster.insecure) {
+    const problem = `is missing, and node.${exposed} ${node[exposed]} is not a loopback address`
+    const advice = 'set ANNEAL_CLUSTER_SECRET_FILE, or accept the risk with cluster.insecure: true'
+    report('cluster.secret', problem, advice)
+  }
+  if (http.auth.rootTokenFile === null && !http.auth.open && !isLoopback(node.http)) {
+    const problem = `is missing, and node.http ${node.http} is not a loopback address, so any client could read, write and administrate`
+    const advice =
+      'set ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE, or accept the risk with http.auth.open: true'
+    report('http.auth.rootTokenFile', problem, advice)
+  }
+  if (cluster.previousSecret !== null && cluster.secret === null) {
+    report('cluster.previousSecret', 'is set without cluster.secret', 'set the new secret too')
+  } else if (cluster.previousSecret !== null && cluster.acceptNoSecret) {
+    report('cluster.acceptNoSecret', 'is set with cluster.previousSecret', 'remove one of them')
+  }
+  if (limits.maxInFlightBytes < limits.maxValueBytes) {
+    const problem = `${formatByteSize(limits.maxInFlightBytes)} is less than limits.maxValueBytes, ${formatByteSize(limits.maxValueBytes)}`
+    report('limits.maxInFlightBytes', problem, 'raise it, or lower the other')
+  }
+  if (http.defaultTimeoutMs > http.requestTimeoutMs) {
+    const problem = `${http.defaultTimeoutMs} is longer than http.requestTimeoutMs, ${http.requestTimeoutMs}`
+    report('http.defaultTimeoutMs', problem, 'lower it, or raise the other')
+  }
+  for (const missing of missingTlsSettings(config)) report(...missing)
+  if (node.http === node.peer && !node.http.endsWith(':0')) {
+    report('node.http', `${node.http} is also node.peer`, 'give each its own address')
+  }
+  return problems
+}
+
+/** Whether only this machine can reach a `host:port`. */
+export function isLoopback(address: string): boolean {
+  return /^(localhost|\[::1\]|127(\.\d{1,3}){3}):\d+$/i.test(address)
 }

@@ -1,8 +1,8 @@
+import { closestMatch } from 'leven'
 import { LineCounter, parseDocument } from 'yaml'
 import { messageOf } from '../../core/errors.ts'
 import { redact, shownSecretFile } from '../../core/redaction.ts'
 import type { ConfigProblem } from './config-error.ts'
-import { nearestName } from './nearest-name.ts'
 import {
   checkValue,
   groups,
@@ -217,4 +217,20 @@ function show(value: unknown): string {
 
 function truncate(text: string): string {
   return text.length <= 80 ? text : `${text.slice(0, 80)}…`
+}
+
+/** Suggests the known name for a mistyped one: the closest by edit distance, or else the only one with the same last part. */
+export function nearestName(unknown: string, known: readonly string[]): string | null {
+  const wanted = unknown.slice(0, 128).toLowerCase()
+  const lowered = known.map((name) => name.toLowerCase())
+  const closest = closestMatch(wanted, lowered, {
+    maxDistance: Math.max(2, Math.floor(wanted.length / 3))
+  })
+  const sameEnding = lowered.filter((name) => lastPart(name) === lastPart(wanted))
+  const match = closest ?? (sameEnding.length === 1 ? sameEnding[0] : undefined)
+  return known.find((name) => name.toLowerCase() === match) ?? null
+}
+
+function lastPart(name: string): string | undefined {
+  return name.split(/\.|__/).at(-1)
 }

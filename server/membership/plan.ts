@@ -79,8 +79,6 @@ function movesOf(ring: Ring, { members }: Proposal, shifts: readonly Shift[], an
   })
 }
 
-export type NodeEffect = ReturnType<typeof nodesOf>[number]
-
 function nodesOf(ring: Ring, proposal: Proposal, shifts: readonly Shift[], answers: Answers) {
   const current = ring.inForce.at(-1) ?? proposal
   const members = new Map([...current.members, ...proposal.members].map((one) => [one.id, one]))

@@ -7,8 +7,6 @@ import type { RepairService } from '../../repair/schedule/repair-service.ts'
 import { fullRoundIntervals } from '../../repair/schedule/round-planner.ts'
 
 export type PairState = 'equal' | 'differs' | 'running' | 'waiting' | 'never'
-export type PairReport = ReturnType<typeof pairReports>[number]
-
 /** After this many repair intervals, an equal pair counts as waiting again. */
 const staleIntervals = fullRoundIntervals + 2
 

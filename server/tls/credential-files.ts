@@ -1,4 +1,5 @@
-import { checkServerIdentity } from 'node:tls'
+import { duplexPair } from 'node:stream'
+import { checkServerIdentity, connect, createServer } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
 import type { Log } from '../../core/ports.ts'
 import type { TlsFiles } from '../config/tls-settings.ts'
@@ -11,7 +12,6 @@ import {
   reasonOf,
   TlsFileError
 } from './credentials.ts'
-import { trialHandshake } from './trial-handshake.ts'
 
 export interface CredentialFilesOptions {
   readonly listener: string
@@ -170,4 +170,40 @@ function warnOfIgnored({ listener, log }: CredentialFilesOptions, { ignored }: P
   const advice = 'remove or renew them; a client whose own path needs one of them cannot connect'
   const fields = { listener, count: ignored.length, certificates, advice }
   log.warn(fields, 'the TLS files have certificates that are out of date, but not on the path')
+}
+
+/** Why a node that trusts the same CA file would refuse the certificate in each role; null if it would not. */
+interface Trial {
+  readonly asServer: string | null
+  readonly asClient: string | null
+}
+
+/**
+ * Runs a TLS handshake in memory, with the credentials on both ends. OpenSSL then checks the chain, its dates and its
+ * key usages exactly as a peer will.
+ */
+export function trialHandshake({ options, context }: Credentials): Promise<Trial> {
+  const [near, far] = duplexPair()
+  const client = connect({
+    socket: near,
+    secureContext: context,
+    rejectUnauthorized: false,
+    checkServerIdentity: () => undefined
+  })
+  const server = createServer({ ...options, requestCert: true, rejectUnauthorized: false })
+  return new Promise<Trial>((resolve) => {
+    const fail = (error: Error) => resolve({ asServer: reasonOf(error), asClient: reasonOf(error) })
+    client.on('error', fail)
+    server.on('tlsClientError', fail).on('secureConnection', (accepted) => {
+      accepted.on('error', fail)
+      resolve({
+        asServer: client.authorized ? null : String(client.authorizationError),
+        asClient: accepted.authorized ? null : String(accepted.authorizationError)
+      })
+    })
+    server.emit('connection', far)
+  }).finally(() => {
+    near.destroy()
+    far.destroy()
+  })
 }

@@ -7,7 +7,6 @@ import type { TlsListener } from '../config/tls-settings.ts'
 import { describeShown } from './certificate-path.ts'
 import type { CredentialFiles } from './credential-files.ts'
 import { type Credentials, reasonOf } from './credentials.ts'
-import { HandshakePacer } from './handshake-pacer.ts'
 
 export interface TlsEndpointOptions {
   readonly listener: TlsListener
@@ -200,4 +199,27 @@ async function reached(socket: Socket, event: string): Promise<Socket> {
   socket.on('error', () => {}).once('close', () => closed.abort())
   await once(socket, event, { signal: closed.signal })
   return socket
+}
+
+const handshakesPerSecond = 20
+const handshakeBurst = 50
+const pacedAddressesMax = 4096
+
+/**
+ * Spaces out the handshakes of each address, because a handshake costs this node far more than it costs an attacker.
+ */
+export class HandshakePacer {
+  /** The time of the latest handshake that was granted to each address. */
+  readonly #lastMs = new Map<string, number>()
+
+  /** Returns how long the handshake must wait, or null if that is longer than `waitMsMax`. */
+  reserve(address: string, nowMs: number, waitMsMax: number): number | null {
+    const gapMs = 1000 / handshakesPerSecond
+    const earliestMs = nowMs - handshakeBurst * gapMs
+    const atMs = Math.max(this.#lastMs.get(address) ?? earliestMs, earliestMs) + gapMs
+    if (atMs > nowMs + waitMsMax) return null
+    if (this.#lastMs.size >= pacedAddressesMax) this.#lastMs.clear()
+    this.#lastMs.set(address, atMs)
+    return Math.max(0, atMs - nowMs)
+  }
 }

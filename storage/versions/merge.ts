@@ -1,4 +1,3 @@
-import { firstIndex } from '../../core/binary-search.ts'
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { isTwin } from './attempts.ts'
@@ -131,4 +130,16 @@ export function withoutCollectable(
   const exposed = staying.filter((version) => isTwin(version, held) && !isTwin(version, staying))
   if (!exposed.every((twin) => mayGo({ ...twin, tombstone: true, expiresAtMs: 0 }))) return versions
   return staying.filter((version) => !exposed.includes(version))
+}
+
+/** Finds the first index at which the monotonic predicate holds, or `length`. */
+function firstIndex(length: number, isBeyond: (index: number) => boolean): number {
+  let first = 0
+  let end = length
+  while (first < end) {
+    const middle = (first + end) >>> 1
+    if (isBeyond(middle)) end = middle
+    else first = middle + 1
+  }
+  return first
 }

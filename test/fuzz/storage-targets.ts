@@ -4,7 +4,8 @@ import { decodeRow, decodeSealed, encodeRow, encodeSealed } from '../../storage/
 import {
   DotGenerator,
   decodeIdentity,
-  encodeIdentity
+  encodeIdentity,
+  RecentDots
 } from '../../storage/versions/dot-generator.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import {
@@ -12,7 +13,6 @@ import {
   decodeObject,
   encodeObject
 } from '../../storage/versions/object-codec.ts'
-import { RecentDots } from '../../storage/versions/recent-dots.ts'
 import { nextTimestamp } from '../../storage/versions/timestamp.ts'
 import {
   contextOf,

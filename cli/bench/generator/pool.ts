@@ -1,7 +1,7 @@
 import { once } from 'node:events'
+import { extname } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { sum } from '../../../core/sum.ts'
-import { programBeside } from '../../../server/process/program-beside.ts'
 import { LoadControl, type LoadPlan, type LoadResult } from './run-load.ts'
 import { addErrors, describeErrors, mergeLatencies } from './statistics.ts'
 
@@ -12,7 +12,7 @@ export class GeneratorPool {
 
   /** Starts the threads. The caller must call `stop`. `signal` makes runs reject. */
   constructor(threads: number, signal: AbortSignal) {
-    const program = programBeside(import.meta.url, 'generator-thread')
+    const program = programBeside('generator-thread')
     this.#workers = Array.from({ length: threads }, () => new Worker(program))
     this.#signal = signal
   }
@@ -69,4 +69,9 @@ export function sharePlan(plan: LoadPlan, threads: number): LoadPlan[] {
       opsPerSecond: opsPerSecond && opsPerSecond / shares
     }
   })
+}
+
+/** Locates a program next to this module: `name.ts` in the sources, `name.js` in the bundle. */
+function programBeside(name: string): URL {
+  return new URL(`./${name}${extname(import.meta.url)}`, import.meta.url)
 }

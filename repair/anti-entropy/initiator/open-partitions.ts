@@ -1,16 +1,20 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
+import { treeFanOut } from '../../../core/limits.ts'
 import { type OpenResponse, RootStatus } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { allows } from '../../standing.ts'
-import { encodeRanges } from '../columns.ts'
+import { decodeDeltas, encodeDeltas, encodeRanges } from '../columns.ts'
 import { check, rootBytes } from '../messages.ts'
 import { encodeOffers, filterOffers } from '../peer-facts.ts'
 import { peerIsUnfilled } from '../session-outcome.ts'
 import type { PartitionSnapshot } from '../session-replica.ts'
-import type { Trees } from '../tree-nodes.ts'
+import { batches } from '../session-worker.ts'
+import { childDigests, differingChildren, type Trees } from '../tree-nodes.ts'
 import type { PartitionProgress } from './partition-progress.ts'
-import type { SessionContext } from './session-context.ts'
-import { descend } from './tree-descent.ts'
+import { inLanes, type SessionContext } from './session-context.ts'
+
+/** The most tree nodes in one request. Their digests take 64 KiB. */
+const nodesPerRequest = 682
 
 /** The work of one pass. */
 interface Differences {
@@ -147,4 +151,30 @@ function compareInstead(progress: PartitionProgress): void {
   progress.expectRows(0)
   progress.mayStream = false
   progress.restart('clients wrote to both replicas meanwhile')
+}
+
+const parentOf = (node: number) => Math.floor(node / treeFanOut)
+
+/**
+ * Returns the differing leaves of trees whose roots differ. `digests` is the responder's level 1. Each request carries
+ * level 2 and its response carries the leaves, so one round trip descends two levels.
+ */
+async function descend(context: SessionContext, trees: Trees, digests: Uint8Array) {
+  const { worker } = context
+  const roots = { trees, level: 0, nodes: [...trees.keys()] } as const
+  const requests = batches(await differingChildren(roots, digests, worker), nodesPerRequest)
+  const leaves: number[][] = []
+  await inLanes(requests, async (nodes) => {
+    const ours = await childDigests({ trees, level: 1, nodes }, worker)
+    const response = await context.request(
+      { case: 'descend', value: { nodeDeltas: encodeDeltas(nodes), childDigests: ours } },
+      nodes.map(parentOf)
+    )
+    if (response === null) return
+    const below = { trees, level: 2, nodes: decodeDeltas(response.value.nodeDeltas) } as const
+    const parents = new Set(below.nodes.map(parentOf))
+    check([...parents].join() === nodes.join(), 'the response is about other tree nodes')
+    leaves.push(await differingChildren(below, response.value.childDigests, worker))
+  })
+  return leaves.flat().sort((a, b) => a - b)
 }

@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
 import { createAuthority } from '../../../cli/cert/authority.ts'
+import { trialHandshake } from '../../../server/tls/credential-files.ts'
 import { parseCredentials, readTexts } from '../../../server/tls/credentials.ts'
-import { trialHandshake } from '../../../server/tls/trial-handshake.ts'
 import { run } from '../fake-terminal.ts'
 
 const root = await mkdtemp(join(tmpdir(), 'anneal-cert-'))

@@ -1,8 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ConfigError, type ConfigProblem } from '../../../server/config/config-error.ts'
-import { isLoopback } from '../../../server/config/contradictions.ts'
-import { type ConfigSources, loadConfig } from '../../../server/config/load-config.ts'
+import { type ConfigSources, isLoopback, loadConfig } from '../../../server/config/load-config.ts'
 
 const yes = () => 'yes'
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
 import { CredentialFiles } from '../../../server/tls/credential-files.ts'
-import { HandshakePacer } from '../../../server/tls/handshake-pacer.ts'
+import { HandshakePacer } from '../../../server/tls/endpoint.ts'
 import { brokenTexts, newAuthority, nodeTexts, pathsIn, writeTexts } from './certificates.ts'
 
 const directory = await mkdtemp(join(tmpdir(), 'anneal-tls-'))
