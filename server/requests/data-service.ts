@@ -16,7 +16,7 @@ import {
 } from '../../storage/versions/version.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import { keyOf } from '../replica/object-key.ts'
-import { type ClientContext, decodeContext, encodeContext } from './context-token.ts'
+import { type ClientContext, decodeContext, encodeContext } from './context-codec.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 import type { ReplicaCounts } from './quorum.ts'
 import type { ReadCoordinator } from './read/read-coordinator.ts'

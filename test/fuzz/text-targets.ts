@@ -4,7 +4,7 @@ import { type Address, formatAddress, parseAddress } from '../../server/config/a
 import { formatByteSize, parseByteSize } from '../../server/config/byte-size.ts'
 import { checkValue, settings } from '../../server/config/settings.ts'
 import { keyOf } from '../../server/replica/object-key.ts'
-import { decodeContext, encodeContext } from '../../server/requests/context-token.ts'
+import { decodeContext, encodeContext } from '../../server/requests/context-codec.ts'
 import { decodeCursor, encodeCursor } from '../../server/requests/list/cursor.ts'
 import { contextOfShown } from '../../storage/versions/causal-context.ts'
 import { latestTimeOf } from '../../storage/versions/version.ts'

@@ -22,7 +22,7 @@ import {
 } from '../../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { Config } from '../../config/schema.ts'
-import type { ClientContext } from '../context-token.ts'
+import type { ClientContext } from '../context-codec.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReplicaCounts } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'

@@ -55,7 +55,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: everyRequest,
     edits: [
       {
-        file: 'server/requests/context-token.ts',
+        file: 'server/requests/context-codec.ts',
         find: 'return hasher(head, key.bucket, key.key, content)',
         replace: 'return hasher(content)'
       }
@@ -260,7 +260,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: skewedClocks,
     edits: [
       {
-        file: 'server/requests/context-token.ts',
+        file: 'server/requests/context-codec.ts',
         find: 'encodeTimestamp(writer, timeMs)',
         replace: 'encodeTimestamp(writer, 0 * timeMs)'
       }

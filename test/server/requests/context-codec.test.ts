@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { deriveKeys } from '../../../core/secrets.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
-import { decodeContext, encodeContext } from '../../../server/requests/context-token.ts'
+import { decodeContext, encodeContext } from '../../../server/requests/context-codec.ts'
 import { contextOfShown } from '../../../storage/versions/causal-context.ts'
 import { sampleObjects } from '../../fuzz/samples.ts'
 
