@@ -68,7 +68,7 @@ export function messageOf(thrown: unknown): string {
 const decodeErrorCharactersMax = 500
 
 /**
- * Invalid bytes: a truncated frame, a damaged row, a forged token. The message is truncated because it may quote the
+ * Invalid bytes: a truncated frame, a damaged row, a forged context. The message is truncated because it may quote the
  * input.
  */
 export class DecodeError extends Error {

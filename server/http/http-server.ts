@@ -6,7 +6,7 @@ import { replicaCount } from '../../ring/replication.ts'
 import { formatAddress, parseAddress } from '../config/address.ts'
 import type { Config } from '../config/schema.ts'
 import type { Node } from '../node/node.ts'
-import { tokenCharactersMax } from '../requests/context-codec.ts'
+import { givenContextCharactersMax } from '../requests/context-codec.ts'
 import type { Gateway } from '../requests/gateway/gateway.ts'
 import { parseJsonBodies } from './body-parsers.ts'
 import { limitConnections } from './connections/connection.ts'
@@ -103,7 +103,7 @@ function serverOptions({ limits, http }: Config) {
       optimizeEmptyRequests: true,
       headersTimeout: Math.min(10_000, http.requestTimeoutMs),
       connectionsCheckingInterval: Math.ceil(Math.min(1000, http.requestTimeoutMs / 10)),
-      maxHeaderSize: 2 * encodedKeyBytes + tokenCharactersMax + 16 * 1024
+      maxHeaderSize: 2 * encodedKeyBytes + givenContextCharactersMax + 16 * 1024
     }
   } as const
 }

@@ -17,23 +17,26 @@ export interface ClientContext extends CausalContext {
 
 const wholeFormat = 1
 const headsFormat = 2
-/** Added to the format of a token with a MAC for each of two secrets. */
+/** Added to the format of a context that has a MAC for each of two secrets. */
 const twoMacsFlag = 0x80
 const shortMacBytes = 12
 /** A node may be unable to check one of two MACs, so a checksum shows whether that one was altered. */
 const checkBytes = 2
 const twoMacsBytes = 2 * shortMacBytes + checkBytes
-export const tokenCharactersMax = 32 * 1024
+export const givenContextCharactersMax = 32 * 1024
 
 // Format, time, number of entries and MACs; then an actor and its counter for each entry.
-const tokenBytesMax = 1 + 10 + 1 + twoMacsBytes + contextEntriesMax * 21
-assert(Math.ceil((tokenBytesMax * 4) / 3) <= contextCharactersMax, 'a token has room for a context')
+const contextBytesMax = 1 + 10 + 1 + twoMacsBytes + contextEntriesMax * 21
+assert(
+  Math.ceil((contextBytesMax * 4) / 3) <= contextCharactersMax,
+  'the longest context fits its header'
+)
 
 /**
- * Encodes a Causal-Context token: base64url of format | time | vector | MAC. The MAC also covers bucket and key,
+ * Encodes the value of a Causal-Context header: base64url of format | time | vector | MAC. The MAC also covers bucket and key,
  * because a forged or misplaced context would delete writes that no client has seen.
  *
- * During a change of the secret the token has a MAC for each secret, so that nodes at every step of the change accept it.
+ * During a change of the secret, the context has a MAC for each secret, so that nodes at every step accept it.
  */
 export function encodeContext(
   keys: ClusterKeys,
@@ -56,12 +59,12 @@ export function encodeContext(
 // Shared between calls, which is safe because each call returns a copy.
 const written = new ByteWriter(1024)
 
-/** Errors: `bad_context` for a token that is malformed, altered, or belongs to another key. */
-export function decodeContext(keys: ClusterKeys, key: ObjectKey, token: string): ClientContext {
-  if (token.length > tokenCharactersMax) throw refuse('it is too long')
-  const bytes = Buffer.from(token, 'base64url')
-  if (bytes.length <= digestBytes || bytes.toString('base64url') !== token) {
-    throw refuse('it is not a base64url token')
+/** Decodes a client's context. Errors: `bad_context` if it is malformed, altered, or belongs to another key. */
+export function decodeContext(keys: ClusterKeys, key: ObjectKey, text: string): ClientContext {
+  if (text.length > givenContextCharactersMax) throw refuse('it is too long')
+  const bytes = Buffer.from(text, 'base64url')
+  if (bytes.length <= digestBytes || bytes.toString('base64url') !== text) {
+    throw refuse('it is not base64url')
   }
   const hasTwoMacs = (bytes.readUInt8(0) & twoMacsFlag) !== 0
   const content = bytes.subarray(0, hasTwoMacs ? -twoMacsBytes : -digestBytes)

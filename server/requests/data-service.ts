@@ -41,7 +41,7 @@ export interface RequestOptions {
   readonly timeoutMs?: number | undefined
   /** Whether fallbacks may count for unreachable replicas. */
   readonly sloppy?: boolean | undefined
-  /** A Causal-Context token. */
+  /** The value of a Causal-Context header. */
   readonly context?: string | undefined
 }
 
@@ -100,7 +100,7 @@ export interface WriteReceipt extends ReplicaCounts {
 
 /**
  * The entry point of get, put and delete. Checks limits and preconditions, decodes and encodes
- * context tokens, applies defaults, and calls the coordinators.
+ * causal contexts, applies defaults, and calls the coordinators.
  */
 export class DataService {
   readonly #context: CoordinatorContext

@@ -25,7 +25,7 @@ export function writeOf(
   }
 }
 
-/** Gives the write the full causal context of `versions`, which may be too large for a token. */
+/** Gives the write the full causal context of `versions`, which may be too large for a header. */
 export function superseding(write: Write, versions: Versions): Write {
   if (versions.length === 0) return write
   return { ...write, context: contextOf(versions), contextTimeMs: latestTimeOf(versions) }

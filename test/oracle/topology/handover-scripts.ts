@@ -108,7 +108,7 @@ export const handoverScripts = {
     steps.settle(1)
   },
 
-  // Node 5 is a fallback by a layout that only node 0 knows, and that a rival supersedes.
+  // Node 5 is a fallback by a layout that only node 0 knows, and that a concurrent change supersedes.
   statementCarriesMetadata(steps) {
     steps.change(0, [0, 1, 2], { members: [0, 1, 2] })
     steps.settle(0)
