@@ -2,7 +2,7 @@ import { create } from '@bufbuild/protobuf'
 import { asBuffer } from '../core/bytes.ts'
 import { DecodeError } from '../core/errors.ts'
 import { layoutsMax, membersMax, replicasMax } from '../core/limits.ts'
-import * as schema from '../proto/gen/anneal/peer/v1/topology_pb.ts'
+import * as schema from '../proto/gen/anneal/peer/v1/membership_pb.ts'
 import {
   compareLayouts,
   type Layout,

@@ -1,6 +1,6 @@
 import type { Claimant } from '../claim/claimant.ts'
 import type { Ring } from '../ring.ts'
-import { rotate } from '../topology.ts'
+import { rotate } from '../ring-from-layouts.ts'
 
 /**
  * Lists the replicas that can fill a node, the best first: its zone, then its region, then the rest. Equally near

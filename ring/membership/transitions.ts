@@ -13,7 +13,7 @@ import {
 import { type Member, nextVersion } from '../member.ts'
 import { replicaCount } from '../replication.ts'
 import type { Ring } from '../ring.ts'
-import { type Topology, targetOf } from '../topology.ts'
+import { type Topology, targetOf } from '../ring-from-layouts.ts'
 import { addSteps, applySteps } from './steps.ts'
 
 /** A layout before it is announced. */

@@ -4,7 +4,7 @@ import { holdsData } from '../../ring/membership/steps.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import { quotasOf, replicaCount } from '../../ring/replication.ts'
 import type { Ring } from '../../ring/ring.ts'
-import { hasMajority, targetOf } from '../../ring/topology.ts'
+import { hasMajority, targetOf } from '../../ring/ring-from-layouts.ts'
 import type { Answers, MembershipParts } from './progress.ts'
 
 interface Receiver {

@@ -1,4 +1,4 @@
-import { regionIn } from '../../ring/topology.ts'
+import { regionIn } from '../../ring/ring-from-layouts.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
 import { readCluster } from '../cluster/cluster-rows.ts'

@@ -9,7 +9,7 @@ import {
 } from '../../ring/layout.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
 import type { Ring, RingOptions } from '../../ring/ring.ts'
-import { ringOf } from '../../ring/topology.ts'
+import { ringOf } from '../../ring/ring-from-layouts.ts'
 import type {
   BucketRecord,
   ClusterMetadata,

@@ -1,10 +1,10 @@
 import { includesMember } from '../../../ring/layout.ts'
-import { targetOf } from '../../../ring/topology.ts'
+import { targetOf } from '../../../ring/ring-from-layouts.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { SimNode } from '../world/sim-node.ts'
-import { describeChange, unsettled } from './topology-check.ts'
+import { describeChange, unsettled } from './membership-check.ts'
 
 const limitMs = 120_000
 const noticedAfterMs = 2500
