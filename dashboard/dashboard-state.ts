@@ -68,7 +68,7 @@ export class DashboardState {
   }
 
   async #collect(): Promise<void> {
-    const { overview, topology, clock, log } = this.#node
+    const { overview, membership, clock, log } = this.#node
     this.#dueMs = clock.monotonic() + this.#waitMs
     this.#isCollecting = true
     try {
@@ -80,7 +80,7 @@ export class DashboardState {
         nodes,
         history,
         map: described.map,
-        membership: topology.describe()
+        membership: membership.describe()
       }
       this.#collected = new Map(
         Object.entries(events).map(([name, data]) => [name, JSON.stringify(data)])

@@ -7,7 +7,7 @@ import { majority } from './replication.ts'
 import type { Ring, RingOptions } from './ring.ts'
 
 /** The part of the cluster metadata that decides where the partitions are. */
-export interface Topology {
+export interface Membership {
   /** By id. Removed members stay, because their ids must not return. */
   readonly members: ReadonlyMap<string, Member>
   /** Sorted by `compareLayouts`. Empty on a node that belongs to no cluster. */
@@ -16,7 +16,7 @@ export interface Topology {
 
 /** Computes the ring from the layouts. Returns `previous` if the ring epoch is unchanged. */
 export function ringOf(
-  { members, layouts }: Topology,
+  { members, layouts }: Membership,
   options: RingOptions,
   previous?: Ring
 ): Ring {

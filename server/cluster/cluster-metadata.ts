@@ -7,7 +7,7 @@ import { mergeLayouts, mergeStaged, nothingStaged, type Staged } from '../../rin
 import { decodeLayouts, decodeStaged, encodeLayout, encodeStaged } from '../../ring/layout-codec.ts'
 import { compareMembers, type Member, validateMember } from '../../ring/member.ts'
 import { mergeRecords } from '../../ring/merge-records.ts'
-import type { Topology } from '../../ring/ring-from-layouts.ts'
+import type { Membership } from '../../ring/ring-from-layouts.ts'
 import { metadataKindName, type RecordKind } from './table/records.ts'
 
 export type { Member, MemberState } from '../../ring/member.ts'
@@ -18,7 +18,7 @@ export type { BucketProperties, BucketRecord } from './buckets/bucket-record.ts'
  * The state that every node stores and gossips. It is a state-based CRDT (Shapiro et al. 2011): nodes that have merged
  * the same updates agree, whatever the order.
  */
-export interface ClusterMetadata extends Topology {
+export interface ClusterMetadata extends Membership {
   /** Drawn together with layout 0, and never changed. Null on an empty node, which belongs to no cluster. */
   readonly id: string | null
   readonly staged: Staged

@@ -79,7 +79,7 @@ async function assemble(core: NodeCore): Promise<Node> {
     history,
     founding: new Founding(core),
     data: requests.data,
-    topology: repair.topology,
+    membership: repair.membership,
     foreground: governor.foreground,
     quarantine: new QuarantineAdmin({
       selfId: core.selfId,

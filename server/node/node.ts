@@ -21,7 +21,7 @@ interface NodeParts extends Readonly<NodeCore> {
   readonly requests: Requests
   readonly data: Requests['data']
   readonly repair: NodeRepair
-  readonly topology: NodeRepair['topology']
+  readonly membership: NodeRepair['membership']
   readonly founding: Founding
   readonly foreground: ForegroundLatency
   readonly quarantine: QuarantineAdmin

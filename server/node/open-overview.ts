@@ -61,7 +61,8 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
     meters: () => own.meters,
     vitals: () => own.vitals,
     async change() {
-      const change = cluster.ring.phase === 'settled' ? null : (await node.topology.status()).change
+      const change =
+        cluster.ring.phase === 'settled' ? null : (await node.membership.status()).change
       return change && { ...change, changes: [...change.changes] }
     }
   })

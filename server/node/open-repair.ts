@@ -67,7 +67,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
   const { service, requestFailures } = openAntiEntropy(core, parts, reports)
   const { tasks, collection, scrubbed } = openMaintenance(core, parts)
   const handover = openHandover(core, parts)
-  const topology = openMembership(core, handoff, handover, service)
+  const membership = openMembership(core, handoff, handover, service)
   const entropy = openEntropy(core, handoff, service)
   const backgroundTasks = new BackgroundTasks({
     pollMs: core.pollMs,
@@ -78,7 +78,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
       ...tasks,
       entropy: entropy.sample,
       handover: handover.run,
-      changeMembers: topology.driver.run
+      changeMembers: membership.driver.run
     }
   })
   core.cluster.onChange(() => {
@@ -94,7 +94,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     scrubbed,
     entropy,
     handover,
-    topology,
+    membership,
     requestFailures,
     trees: treesOf(core),
     hints: { backlog: () => handoff.store.backlog(), flush: () => handoff.delivery.flush() },

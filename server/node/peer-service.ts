@@ -70,7 +70,7 @@ function handlersOf(node: Node, service: PeerService): Handlers {
     peerCheck: (request) => replica.vote(request),
     report: (request, { nodeId }) => node.repair.reports.answer(request, nodeId),
     init: ({ nodes }, { nodeId }) => node.founding.answer(nodes, nodeId),
-    askProgress: ({ wantsSizes }) => node.repair.topology.progress(wantsSizes),
+    askProgress: ({ wantsSizes }) => node.repair.membership.progress(wantsSizes),
     async compareLeaves({ partition, digests }) {
       if (!node.isReplica(partition)) throw new DecodeError('not a replica of the partition')
       return { kind: 'leavesCompared', equal: await compareLeaves(node, partition, digests) }

@@ -42,13 +42,13 @@ export function initialMembersOf(count: number, zones = 1): Member[] {
 /** The ring of a cluster that the `normal` ones of these members have founded. */
 export function foundedRing(records: Iterable<Member>, options: RingOptions): Ring {
   const initial = [...records].filter(({ state }) => state === 'normal')
-  const topology = { members: new Map(initial.map((member) => [member.id, member])), layouts: [] }
-  const empty = ringOf(topology, options)
+  const membership = { members: new Map(initial.map((member) => [member.id, member])), layouts: [] }
+  const empty = ringOf(membership, options)
   if (initial.length === 0) return empty
   const steps = initial.map(({ id }) => ({ action: 'join', node: id }) as const)
-  const proposal = propose(topology, empty, steps, () => true)
+  const proposal = propose(membership, empty, steps, () => true)
   const id = JSON.stringify(proposal.replicas)
-  return ringOf(announce(topology, empty, proposal, { id, nowMs: 0 }), options)
+  return ringOf(announce(membership, empty, proposal, { id, nowMs: 0 }), options)
 }
 
 // Deep equality compares prototypes.

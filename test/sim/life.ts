@@ -266,10 +266,10 @@ class Life {
     await time.runUntil(() => this.#workload.active === 0, operationLimitMs)
     if (this.#workload.active > 0) this.#violate('liveness', 'an operation never ended')
     const running = await this.#members.finish()
-    if (running !== null) return this.#violate('topology', running)
+    if (running !== null) return this.#violate('membership', running)
     await this.#heal()
     if (this.#hasEnded) return
-    if (this.#violations.length === 0) await this.#checkTopology()
+    if (this.#violations.length === 0) await this.#checkMembership()
     await this.#buckets.check(this.#copiesGone)
     this.#checkWatermarks()
     if (this.#violations.length === 0) await this.#operate()
@@ -312,11 +312,11 @@ class Life {
     if (wrong.length === 0 && !hasForgotten) await this.#checkQuarantine()
   }
 
-  async #checkTopology(): Promise<void> {
+  async #checkMembership(): Promise<void> {
     const { dead } = this.#members
     const wrong = dead === null ? [] : await probeRemovedNode(this.#cluster, dead)
     for (const detail of [...wrong, ...(await membershipErrors(this.#cluster))])
-      this.#violate('topology', detail)
+      this.#violate('membership', detail)
   }
 
   /** Checks that a requested repair finds no work and that quarantined values can be restored. */

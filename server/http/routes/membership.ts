@@ -24,7 +24,7 @@ const init = operation(
   ...errors
 )
 const show = operation('admin', 'Show the members, the running change and the history', {
-  200: json('The topology', membershipSchema)
+  200: json('The membership', membershipSchema)
 })
 const stage = {
   ...operation('admin', 'Stage steps of a membership change', staged, ...bodyErrors),
@@ -46,30 +46,30 @@ const cancel = operation(
 )
 
 /** `/admin/init` and `/admin/topology`: founding and membership changes. */
-export function registerMembershipRoutes(app: App, { founding, topology }: Node): void {
+export function registerMembershipRoutes(app: App, { founding, membership }: Node): void {
   app.post('/admin/init', { schema: init }, async (_request, reply) =>
     reply.code(202).send(await founding.init())
   )
 
-  app.get('/admin/topology', { schema: show }, () => topology.status())
+  app.get('/admin/topology', { schema: show }, () => membership.status())
 
   app.post('/admin/topology/stage', { schema: stage }, async (request) => {
     Object.assign(request.audited, { subject: request.body })
-    return { staged: await topology.stage(request.body) }
+    return { staged: await membership.stage(request.body) }
   })
 
   app.delete('/admin/topology/stage', { schema: discard }, async () => {
-    await topology.discard()
+    await membership.discard()
     return { staged: [] }
   })
 
-  app.get('/admin/topology/plan', { schema: plan }, () => topology.plan())
+  app.get('/admin/topology/plan', { schema: plan }, () => membership.plan())
 
   app.post('/admin/topology/commit', { schema: commit }, async (request, reply) =>
-    reply.code(202).send(await topology.commit(request.body))
+    reply.code(202).send(await membership.commit(request.body))
   )
 
   app.post('/admin/topology/cancel', { schema: cancel }, async (_request, reply) =>
-    reply.code(202).send(await topology.cancel())
+    reply.code(202).send(await membership.cancel())
   )
 }

@@ -93,7 +93,7 @@ it('of two changes on both sides of a partition, only that of the majority goes 
   )
   cluster.sim.network.healAll()
   await cluster.untilPhase('settled')
-  const { history } = await cluster.sim.settle(cluster.node('n4').topology.status())
+  const { history } = await cluster.sim.settle(cluster.node('n4').membership.status())
   assert.deepEqual(history.map(({ outcome }) => outcome).sort(), ['completed', 'superseded'])
   assert.equal(await cluster.read('n4', 'all'), 'x')
 })

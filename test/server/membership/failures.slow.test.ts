@@ -28,7 +28,7 @@ test('a change waits for a new node that has died, and a cancel ends it at once'
     JSON.stringify(change?.waitingFor),
     /^\[\{"node":"n4","partitions":12,"reason":"is down/
   )
-  await cluster.sim.settle(cluster.node('n2').topology.cancel())
+  await cluster.sim.settle(cluster.node('n2').membership.cancel())
   await cluster.settled()
   assert.deepEqual(await cluster.members(), ['n1 normal', 'n2 normal', 'n3 normal'])
   assert.deepEqual(await cluster.outcomes(), ['cancelled', 'completed'])
@@ -44,7 +44,7 @@ test('a cancel during the filling undoes a removal', async () => {
   })
   await cluster.kill('n4')
   await cluster.commit({ remove: ['n4'] })
-  await cluster.sim.settle(cluster.node('n1').topology.cancel())
+  await cluster.sim.settle(cluster.node('n1').membership.cancel())
   await cluster.startNodes('n4')
   await cluster.settled()
   assert.equal((await cluster.members())[3], 'n4 normal')
@@ -71,10 +71,10 @@ test('a cancel is refused if the previous members are dead', async () => {
   await cluster.startNodes('n4', 'n5')
   await cluster.kill('n2', 'n3')
   await cluster.commit({ replace: { n2: 'n4', n3: 'n5' } }, { force: true })
-  const { cluster: state, topology } = cluster.node('n1')
+  const { cluster: state, membership } = cluster.node('n1')
   await cluster.until('both layouts are in force', () => state.ring.phase === 'joint')
   await cluster.kill('n4', 'n5')
-  await assert.rejects(cluster.sim.settle(topology.cancel()), /only 1 of the previous members/)
+  await assert.rejects(cluster.sim.settle(membership.cancel()), /only 1 of the previous members/)
   await cluster.startNodes('n4', 'n5')
   await cluster.settled()
   await cluster.assertComplete()
@@ -83,10 +83,10 @@ test('a cancel is refused if the previous members are dead', async () => {
 test('a cancel does not undo a change that is complete', async () => {
   const cluster = await OperatedCluster.start({ initialMembers: 5 })
   await cluster.commit({ leave: ['n5'] })
-  const { cluster: state, topology } = cluster.node('n1')
+  const { cluster: state, membership } = cluster.node('n1')
   await cluster.until('the handover begins', () => state.ring.phase === 'handover')
   await cluster.kill('n5')
-  assert.deepEqual(await cluster.sim.settle(topology.cancel()), { layout: null })
+  assert.deepEqual(await cluster.sim.settle(membership.cancel()), { layout: null })
   assert.deepEqual(await cluster.outcomes(), ['completed'])
 })
 

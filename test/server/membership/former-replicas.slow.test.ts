@@ -157,7 +157,7 @@ it('a new node that has missed the cancel of its join is filled again when it jo
   await cluster.until('n4 is filled', () => cluster.node('n4').replica.filled.has(partition))
   await cluster.sim.time.advance(1000)
   await cluster.kill('n4')
-  await cluster.sim.settle(cluster.node('n1').topology.cancel())
+  await cluster.sim.settle(cluster.node('n1').membership.cancel())
   await cluster.settled()
   await cluster.write('n1', 'x', 'all')
   await cluster.change('n1', { replace: { n2: 'n4' } })

@@ -92,7 +92,7 @@ export class OperatedCluster {
   }
 
   status(id = 'n1') {
-    return this.sim.settle(this.node(id).topology.status())
+    return this.sim.settle(this.node(id).membership.status())
   }
 
   /** Each member with its state. */
@@ -106,14 +106,14 @@ export class OperatedCluster {
   }
 
   async plan(request: StageRequest, id = 'n1') {
-    await this.sim.settle(this.node(id).topology.stage(request))
-    return this.sim.settle(this.node(id).topology.plan())
+    await this.sim.settle(this.node(id).membership.stage(request))
+    return this.sim.settle(this.node(id).membership.plan())
   }
 
   /** Stages and commits a change, and resolves with its plan. */
   async commit(request: StageRequest, { id = 'n1', force = false } = {}) {
     const plan = await this.plan(request, id)
-    await this.sim.settle(this.node(id).topology.commit({ digest: plan.digest, force }))
+    await this.sim.settle(this.node(id).membership.commit({ digest: plan.digest, force }))
     return plan
   }
 

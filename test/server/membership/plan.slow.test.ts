@@ -8,7 +8,7 @@ const inZones = (...zones: readonly string[]) =>
 
 async function warningsOf(cluster: OperatedCluster, request: StageRequest): Promise<string> {
   const { warnings } = await cluster.plan(request)
-  await cluster.sim.settle(cluster.node('n1').topology.discard())
+  await cluster.sim.settle(cluster.node('n1').membership.discard())
   return warnings.join('\n')
 }
 
@@ -53,7 +53,7 @@ test('a commit carries out only the plan that was shown, on any node', async () 
   const cluster = await OperatedCluster.start()
   await cluster.startNodes('n4', 'n5')
   const commit = (digest: string) =>
-    cluster.sim.settle(cluster.node('n3').topology.commit({ digest }))
+    cluster.sim.settle(cluster.node('n3').membership.commit({ digest }))
   await assert.rejects(commit((await cluster.plan({})).digest), /nothing is staged/)
   const shown = await cluster.plan({ join: ['n4'] })
   const next = await cluster.plan({ join: ['n5'] }, 'n2')
@@ -68,14 +68,15 @@ test('force does not accept a danger that arose after the plan was shown', async
   const cluster = await OperatedCluster.start({ initialMembers: 4, keys: 1 })
   const { digest } = await cluster.plan({ leave: ['n4'] })
   await cluster.kill('n2')
-  const commit = cluster.node('n1').topology.commit({ digest, force: true })
+  const commit = cluster.node('n1').membership.commit({ digest, force: true })
   await assert.rejects(cluster.sim.settle(commit), { code: 'plan_changed' })
 })
 
 test('steps that are staged on two nodes at once are both kept', async () => {
   const cluster = await OperatedCluster.start({ keys: 1 })
   await cluster.startNodes('n4', 'n5')
-  const stage = (id: string, joiner: string) => cluster.node(id).topology.stage({ join: [joiner] })
+  const stage = (id: string, joiner: string) =>
+    cluster.node(id).membership.stage({ join: [joiner] })
   await cluster.sim.settle(Promise.all([stage('n1', 'n4'), stage('n2', 'n5')]))
   const { staged } = await cluster.status('n3')
   assert.deepEqual(staged.map((step) => 'node' in step && step.node).sort(), ['n4', 'n5'])
@@ -112,7 +113,9 @@ test('an impossible step is refused, and stages nothing', async () => {
     await assert.rejects(cluster.plan(request), { code: 'impossible_change', message })
   }
   assert.deepEqual((await cluster.status()).staged, [])
-  assert.deepEqual(await cluster.sim.settle(cluster.node('n1').topology.cancel()), { layout: null })
+  assert.deepEqual(await cluster.sim.settle(cluster.node('n1').membership.cancel()), {
+    layout: null
+  })
 })
 
 test('a new replica is filled from its own zone', async () => {
@@ -193,5 +196,5 @@ test('all nodes agree on the digest when a weight is staged before a zone', asyn
   const cluster = await OperatedCluster.start({ keys: 1 })
   await cluster.plan({ set: { n1: { weight: 2 } } })
   const { digest } = await cluster.plan({ set: { n1: { zone: 'b' } } })
-  assert.equal((await cluster.sim.settle(cluster.node('n2').topology.plan())).digest, digest)
+  assert.equal((await cluster.sim.settle(cluster.node('n2').membership.plan())).digest, digest)
 })

@@ -43,11 +43,11 @@ export async function changeThatNeverEnds(cluster: SimCluster) {
 }
 
 /** Commits the join, unless the plan shows a danger. */
-async function join({ topology }: Node, id: string): Promise<boolean> {
-  await topology.discard()
-  await topology.stage({ join: [id] })
-  const { digest, warnings } = await topology.plan()
-  if (warnings.length === 0) await topology.commit({ digest })
+async function join({ membership }: Node, id: string): Promise<boolean> {
+  await membership.discard()
+  await membership.stage({ join: [id] })
+  const { digest, warnings } = await membership.plan()
+  if (warnings.length === 0) await membership.commit({ digest })
   return warnings.length === 0
 }
 

@@ -20,7 +20,7 @@ export function unsettled(cluster: SimCluster): string | null {
 /** Says what a running change waits for, as an operator would see it. */
 export async function describeChange(cluster: SimCluster): Promise<string> {
   const node = cluster.present.find((host) => host.node?.isReady)?.node
-  const status = node && (await cluster.settle(node.topology.status()))
+  const status = node && (await cluster.settle(node.membership.status()))
   return JSON.stringify(status?.change?.waitingFor ?? null)
 }
 
@@ -42,7 +42,7 @@ export async function membershipErrors(cluster: SimCluster): Promise<string[]> {
   const views = new Set<string>()
   for (const node of nodes) {
     const { layout, state, replicas, change, history, members } = await cluster.settle(
-      node.topology.status()
+      node.membership.status()
     )
     views.add(JSON.stringify({ layout, state, replicas, history, members }))
     if (change !== null || history.some(({ outcome }) => outcome === 'running'))

@@ -6,8 +6,8 @@ import type { SeededRandom } from '../world/seeded-random.ts'
 import type { ReplicaPlacement } from './replica-placement.ts'
 
 export type Steps = Static<typeof stageSchema>
-export type Plan = Awaited<ReturnType<Node['topology']['plan']>>
-export type Status = Awaited<ReturnType<Node['topology']['status']>>
+export type Plan = Awaited<ReturnType<Node['membership']['plan']>>
+export type Status = Awaited<ReturnType<Node['membership']['status']>>
 
 /** What an operator can choose from. */
 export interface Choices {

@@ -205,13 +205,13 @@ export class MemberChanges {
 
   /** Stages, plans and commits. Forces every plan that leaves a majority, and declares no living node dead. */
   #change(node: Node, steps: () => Steps): Promise<void> {
-    const { topology } = node
+    const { membership } = node
     return this.#ask(node, async () => {
       const isStaged = node.cluster.metadata.staged.steps.length > 0
-      if (isStaged && (this.#stopped || this.#random.chance(0.9))) await topology.discard()
-      await topology.stage(steps())
-      const plan = await topology.plan()
-      const status = await topology.status()
+      if (isStaged && (this.#stopped || this.#random.chance(0.9))) await membership.discard()
+      await membership.stage(steps())
+      const plan = await membership.plan()
+      const status = await membership.status()
       const isDown = (id: string) => id !== node.id && !node.peers.isUp(id)
       const killed = plan.changes.flatMap((step) =>
         step.action === 'remove' || (step.action === 'replace' && isDown(step.node))
@@ -224,7 +224,7 @@ export class MemberChanges {
       if (!isSafe || plan.changes.length === 0) return
       const text = plan.changes.map((step) => Object.values(step).join(' ')).join(', ')
       this.#options.faults.note(`${node.id} is asked to commit: ${text}`)
-      await topology.commit({ digest: plan.digest, force: true })
+      await membership.commit({ digest: plan.digest, force: true })
       if (killed.length > 0 && this.#random.chance(0.5)) this.#returnLater()
     })
   }
@@ -238,7 +238,7 @@ export class MemberChanges {
   async #cancel(node: Node | null): Promise<void> {
     if (node === null) return
     this.#options.faults.note(`${node.id} is asked to cancel`)
-    await this.#ask(node, () => node.topology.cancel())
+    await this.#ask(node, () => node.membership.cancel())
   }
 
   async #ask(node: Node, work: () => Promise<unknown>): Promise<void> {

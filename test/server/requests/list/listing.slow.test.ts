@@ -130,10 +130,10 @@ describe('a listing in a simulated cluster', () => {
     const latencyMs = { minMs: 150, maxMs: 150 }
     const cluster = new SimCluster({ seed: 8, nodes: 3, partitions: 8, settings, latencyMs })
     assert.equal(await cluster.start(), true)
-    const { requests, topology, cluster: metadata, peers } = cluster.nodeAt(0)
-    await cluster.settle(topology.stage({ replicas: 2 }))
-    const { digest } = await cluster.settle(topology.plan())
-    const committing = topology.commit({ digest, force: true })
+    const { requests, membership, cluster: metadata, peers } = cluster.nodeAt(0)
+    await cluster.settle(membership.stage({ replicas: 2 }))
+    const { digest } = await cluster.settle(membership.plan())
+    const committing = membership.commit({ digest, force: true })
     const { mock } = t.mock.method(peers, 'ask')
     // One of these listings is waiting when the change comes into force.
     while (metadata.ring.phase !== 'handover') {
