@@ -21,10 +21,13 @@ declare module 'fastify' {
   }
 }
 
-/** Without a token, a client does not even learn which routes exist. */
+/** The access that an unknown route needs. Without an access token, a client does not even learn which routes exist. */
 const unknownRoute: RouteAccess = { role: 'read', buckets: 'any', operation: 'other' }
 
-/** Takes the requests of every later route through the gateway, and shows the route's role in the OpenAPI document. */
+/**
+ * Passes the requests of every route registered later through the gateway, and shows the route's role in the OpenAPI
+ * document.
+ */
 export function guardRoutes(app: App, http: HttpContext): void {
   const { node, gateway } = http
   for (const name of ['call', 'grant', 'audited']) app.decorateRequest(name)
@@ -50,7 +53,7 @@ export function guardRoutes(app: App, http: HttpContext): void {
     if (role !== 'none') request.grant = call.ticket.grant
     done()
   })
-  // Probes are not admitted: refusing one would get a busy node restarted.
+  // Probes bypass admission, because refusing one would get a busy node restarted.
   app.addHook('preHandler', async ({ call, grant }) => {
     if (grant !== undefined) await call.start(0)
   })
@@ -68,7 +71,7 @@ export function guardRoutes(app: App, http: HttpContext): void {
   })
 }
 
-/** Answers a request that the router rejects before any hook runs. Only a known client learns why. */
+/** Answers a request that the router rejects before any hook runs. Only an authenticated client learns the reason. */
 export function refuseUnrouted(http: HttpContext, reply: FastifyReply, error: Error): void {
   const call = new Call(http.gateway, reply.request.id, reply.hijack().raw, 'other')
   refuse(http, call, strangerRefusal(http, call) ?? error)

@@ -108,7 +108,7 @@ function serverOptions({ limits, http }: Config) {
   } as const
 }
 
-/** The steps of every routed request, in order. */
+/** Registers the steps that every routed request passes, in order. */
 function addHooks(app: App, http: HttpContext): void {
   const { node, gateway } = http
   guardRoutes(app, http)

@@ -9,8 +9,8 @@ import type { HttpContext } from './response.ts'
 import { checkOrigin } from './web-pages.ts'
 
 /**
- * The checks that every request passes before its body is read. Returns why the client may not make the request, or
- * null. Throws if the request is malformed or the node is not ready.
+ * Runs the checks that every request passes before its body is read. Returns the reason why the client may not make the
+ * request, or null. Throws if the request is malformed or the node is not ready.
  */
 export function admit(
   http: HttpContext,
@@ -27,7 +27,7 @@ export function admit(
   return null
 }
 
-/** Why a client may make no request at all; null if it is known. */
+/** Returns the reason why a client may make no request at all, or null if it is authenticated. */
 export function strangerRefusal({ node }: HttpContext, { request, ticket }: Call): Failure | null {
   return certificateRefusal(node, request) ?? ticket.refusal('read', noBucket)
 }

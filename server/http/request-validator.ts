@@ -137,7 +137,7 @@ function takes({ properties = {} }: Schema): string {
   return `it takes ${Object.keys(properties).join(', ') || 'none'}`
 }
 
-/** Completes "it must be". */
+/** Describes the valid values. The result completes the words "it must be" in an error message. */
 function allowed(schema: Schema): string {
   const { type, anyOf, minimum, maximum, maxItems } = schema
   if (schema['x-takes'] !== undefined) return schema['x-takes']

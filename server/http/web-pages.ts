@@ -8,7 +8,10 @@ import type { Node } from '../node/node.ts'
 
 /** Names that the public DNS cannot resolve, so that no web site can own them. */
 const privateName = /^[^.]+$|\.(localhost|internal|svc|cluster\.local|home\.arpa)$/
-/** Probes and scrapers use names of their own, and these routes show no data. */
+/**
+ * The routes that answer under any host name. Probes and scrapers use names of their own, and these routes show no
+ * data.
+ */
 const servedUnderAnyName = /^\/(livez|readyz|metrics)(\?|$)/
 const shownCharactersMax = 100
 

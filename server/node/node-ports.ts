@@ -20,7 +20,7 @@ export interface NodePorts {
   /** The database was salvaged from damaged files: any row may be missing or stale. */
   readonly isSalvaged: boolean
   readonly log: Log
-  /** Like `log`, but it never leaves out a line. */
+  /** The log for audit events. Unlike `log`, it is not rate-limited. */
   readonly auditLog: Log
   readonly config: Config
   /** Distinguishes the data directory from a copy of it; empty if the file system cannot. */
@@ -32,7 +32,7 @@ export interface NodePorts {
   readonly usage: UsageProbe | null
   /** Returns the event-loop delay since the previous call. */
   readonly eventLoopDelayMs: () => number
-  /** Has the credentials for backups to S3. */
+  /** The environment variables, which hold the credentials for backups to S3. */
   readonly environment: Readonly<Record<string, string | undefined>>
   /** A causal context with more entries is shortened to its heads. The simulator lowers it, to reach it in a short life. */
   readonly contextEntriesMax: number

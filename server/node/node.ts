@@ -62,7 +62,10 @@ export class NodeLifecycle {
     await founding.start()
   }
 
-  /** An empty node may hold rows and hints, if it has lost only its metadata. It leaves them alone until it has a ring. */
+  /**
+   * Starts repair once the node has a ring. An empty node may hold rows and hints if it has lost only its metadata, and
+   * must leave them alone until then.
+   */
   #startRepair(): void {
     if (this.#isRepairing || this.#isStopping || this.#parts.cluster.id === null) return
     this.#isRepairing = true

@@ -108,7 +108,10 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
   })
 }
 
-/** The history reaches every node and outlasts restarts. It has one entry for each target. */
+/**
+ * Stores the known targets in the history, which reaches every node and outlasts restarts. It has one entry for each
+ * target.
+ */
 function knownTargetsOf({ history, clock }: Parts): KnownTargets {
   const idOf = (target: string) => createHash('sha256').update(target).digest('hex')
   return {

@@ -7,7 +7,7 @@ import { endpointsOf, hasFailedReload } from '../tls/node-tls.ts'
 import type { Node } from './node.ts'
 import { backgroundReport } from './repair-report.ts'
 
-/** Nodes that start together find each other within this time. */
+/** The time that nodes need to find each other when they start together. */
 const startMs = 5000
 
 /** Reads what this node tells its peers about itself. */

@@ -98,7 +98,10 @@ export function pairReports(service: RepairService, nowMs: number) {
   })
 }
 
-/** `oldestEqualSeconds` is null until every pair has been found equal once. */
+/**
+ * Summarises the pairs of a partition and a peer. `oldestEqualSeconds` is null until every pair has been found equal
+ * once.
+ */
 export function summarizePairs(service: RepairService, nowMs: number) {
   const byState = { equal: 0, differs: 0, running: 0, waiting: 0, never: 0 }
   let oldestSeconds: number | null = null

@@ -86,7 +86,10 @@ function checkName({ cluster, clock }: Coordinator, { id, name }: TokenRecord): 
   throw new AnnealError('token_exists', problem)
 }
 
-/** Stores records on all reachable nodes, and learns what those know. Returns the ids of the other nodes. */
+/**
+ * Stores records on all reachable nodes, and merges the records that they return. Returns the ids of the nodes that
+ * were not reached.
+ */
 async function storeEverywhere(
   node: Coordinator,
   records: readonly TokenRecord[],

@@ -69,7 +69,7 @@ export function quorumOf(
   })
 }
 
-/** Errors: `bad_parameter` for a number outside 1 to N. */
+/** Checks a quorum against the number of replicas. Errors: `bad_parameter` for a number outside 1 to N. */
 function checkQuorum(parameter: 'r' | 'w', spec: QuorumSpec, replication: Replication): void {
   if (typeof spec !== 'number') return
   const total = replicaCount(replication)

@@ -1,7 +1,7 @@
 import type { Clock } from '../../core/ports.ts'
 import { RoundTrip } from '../peers/round-trip.ts'
 
-/** Longer than the failure detector needs to mark a silent peer as down. */
+/** How long a slow peer is asked last. This is longer than the failure detector needs to mark a silent peer as down. */
 const avoidMs = 5000
 
 /**

@@ -33,7 +33,7 @@ export function serveHttps(server: Server, endpoint: TlsEndpoint): void {
   })
 }
 
-/** The refusal of a request that needs a client certificate and has none; otherwise null. */
+/** Returns the refusal of a request that needs a client certificate and has none, and otherwise null. */
 export function certificateRefusal({ config }: Node, request: IncomingMessage): AnnealError | null {
   const problem = config.http.tls.clientAuth ? clientCertificateProblem(request.socket) : null
   if (problem === null || /^\/(livez|readyz)(\?|$)/.test(request.url ?? '')) return null

@@ -49,7 +49,7 @@ function refuseMalformedRequest(thrown: ClientError, socket: Socket): void {
   socket.once('close', () => clearTimeout(timer))
 }
 
-/** The whole text of an error response, for a connection that no HTTP parser serves. */
+/** Returns the whole text of an error response, for a connection that no HTTP parser serves. */
 export function closingResponse(error: AnnealError): string {
   // An ES import of node:http also loads its lazy exports, which adds a tenth to the start time.
   const { STATUS_CODES } = process.getBuiltinModule('node:http')

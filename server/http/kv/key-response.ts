@@ -124,7 +124,7 @@ function addCacheHeaders(headers: FlatHeaders, { etag, siblings }: KeyView): voi
   else addExpiry(headers, siblings[0]?.expiresAtMs ?? 0)
 }
 
-/** The standard `Expires` header would allow caches to serve the value until then. */
+/** Adds `X-Expires`. The standard `Expires` header would allow caches to serve the value until then. */
 function addExpiry(headers: FlatHeaders, expiresAtMs: number): void {
   if (expiresAtMs !== 0) headers.push('x-expires', httpDate(expiresAtMs))
 }

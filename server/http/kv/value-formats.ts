@@ -28,7 +28,7 @@ export function expiryAsJson(expiresAtMs: number): string | null {
   return expiresAtMs === 0 ? null : new Date(expiresAtMs).toISOString()
 }
 
-/** Node.js decodes headers as Latin-1, but clients usually mean UTF-8. */
+/** Decodes a header as UTF-8. Node.js decodes headers as Latin-1, but clients usually mean UTF-8. */
 function decodeHeader(header: string): string {
   const bytes = Buffer.from(header, 'latin1')
   return isUtf8(bytes) ? bytes.toString() : header

@@ -19,7 +19,7 @@ function starting<Body>(summary: string, body: Body) {
   return { schema: { ...operation('admin', summary, accepted, ...errors), body }, preValidation }
 }
 
-/** The audit line names the target as the job does, without its secrets. */
+/** Answers with a job that has started. The audit line names the target as the job does, without its secrets. */
 function started(reply: FastifyReply, job: Job): FastifyReply {
   Object.assign(reply.request.audited, { subject: { job: job.id, target: job.target } })
   return reply.code(202).send(job.status())

@@ -6,11 +6,13 @@ const plain = (description: string) => ({
   description,
   content: { 'text/plain': { schema: Type.String() } }
 })
-/** Allows unknown parameters. Refusing a probe would get a healthy node restarted. */
+/**
+ * The query of the probes. It allows unknown parameters, because refusing a probe would get a healthy node restarted.
+ */
 const querystring = Type.Object({
   verbose: Type.Optional(Type.Unknown({ description: 'With any value: list the checks' }))
 })
-/** These let a client check an address before it sends a token or data. */
+/** The headers that identify the node. They let a client check an address before it sends an access token or data. */
 const headers = {
   'X-Cluster-Id': text('The id of the cluster; absent while the node belongs to none'),
   'X-Ring-Epoch': text('The ring epoch, which changes with the membership')

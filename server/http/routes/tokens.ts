@@ -80,7 +80,7 @@ export function registerTokenRoutes(app: App, node: Node): void {
   })
 }
 
-/** A token does not outlive the expiry of its creator. 0 means never. */
+/** Returns the earlier of two expiry times, where 0 means never. An access token must not outlive its creator. */
 function earlierExpiry(aMs: number, bMs: number): number {
   return aMs === 0 || bMs === 0 ? aMs + bMs : Math.min(aMs, bMs)
 }

@@ -5,7 +5,9 @@ import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 
 const flag = (description: string) => Type.Boolean({ description })
 
-/** The secrets have no pattern, because a refusal would quote them. */
+/**
+ * The fields that give access to a target. The secrets have no pattern, because a validation error would quote them.
+ */
 const access = {
   target: text('An absolute path on the node, or s3://bucket/prefix. Default: backup.target'),
   key: text('The encryption key. Default: backup.key, or no encryption'),

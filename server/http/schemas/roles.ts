@@ -1,7 +1,7 @@
 import type { Role } from '../../cluster/access/grant.ts'
 import type { Operation } from '../../requests/gateway/operations.ts'
 
-/** What a route asks of a token. */
+/** The role and the buckets that a route requires of an access token. */
 export interface RouteAccess {
   /** `none`: the route needs no token. */
   readonly role: Role | 'none'
@@ -52,7 +52,10 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
   'GET /admin/whoami': 'read'
 }
 
-/** Routes below `admin` that tell about any bucket. A plan names buckets, and the root of a tree shows each write. */
+/**
+ * The routes below `admin` that reveal something about any bucket. A plan names buckets, and the root of a tree changes
+ * with each write.
+ */
 const namingAnyBucket = new Set(['GET /admin/topology/plan', 'GET /admin/trees'])
 
 /** The routes of Fastify that the gateway does not treat as `other`. */
@@ -65,7 +68,7 @@ const operationByRoute: Readonly<Record<string, Operation>> = {
   'DELETE /admin/tokens/{name}': 'changeTokens'
 }
 
-/** `path` is in Fastify's or OpenAPI's notation. */
+/** Returns the access that a route requires. `path` is in Fastify's or OpenAPI's notation. */
 export function accessOfRoute(method: string, path: string): RouteAccess {
   const route = `${method === 'HEAD' ? 'GET' : method} ${path.replace(/:(\w+)/g, '{$1}')}`
   // The files of the dashboard hold no data, and it needs them to ask for a token.

@@ -2,10 +2,13 @@ import { findingKinds, healthStates, type Overview } from '../../status/schemas.
 import type { Node } from '../node.ts'
 import type { MetricTable } from './node-metrics.ts'
 
-/** The metrics of one scrape share a description. */
+/** How long a description is reused, so that the metrics of one scrape share it. */
 const keepMs = 100
 
-/** The overview as far as this node knows it. A scrape asks no peer, so an alert takes the worst of all nodes. */
+/**
+ * The metrics of the cluster's health, as far as this node knows it. A scrape asks no peer, so an alert must take the
+ * worst value of all nodes.
+ */
 export function clusterMetrics({ overview, clock }: Node): MetricTable {
   let latest: { readonly atMs: number; readonly value: Overview } | null = null
   const read = () => {

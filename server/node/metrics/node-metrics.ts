@@ -33,7 +33,7 @@ export class NodeMetrics {
   )
   readonly #overloaded = this.#counter('anneal_http_overloaded_total', 'Requests shed under load')
   readonly #problems = this.#counter('anneal_http_problems_total', 'Error responses', 'code')
-  /** A plain list: a labelled counter would build a string for every request. */
+  /** The response counts. They are a plain list, because a labelled counter would build a string for every request. */
   readonly #responses: { operation: string; status: number; count: number }[] = []
 
   constructor() {

@@ -31,7 +31,7 @@ export function peerMetrics({ cluster, peers, requests }: Node): MetricTable {
   }
 }
 
-/** Samples with equal labels add up, so the peers of a region form one series. */
+/** The metrics of the traffic to peers. Samples with equal labels add up, so the peers of a region form one series. */
 export function trafficMetrics({ cluster, peers }: Node): MetricTable {
   const byRegion = () =>
     [...peers.traffic.byPeer].map(([id, traffic]) => [cluster.regionOf(id), traffic] as const)

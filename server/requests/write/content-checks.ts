@@ -7,7 +7,7 @@ import type { Config } from '../../config/schema.ts'
 
 type Content = Pick<Sibling, 'value' | 'contentType'>
 
-/** Errors: `value_too_large`. */
+/** Checks the size of a value. Errors: `value_too_large`. */
 export function checkValueSize({ value }: Content, { maxValueBytes }: Config['limits']): void {
   if (value.length <= maxValueBytes) return
   const message = `the value has ${value.length} bytes and may have ${maxValueBytes}`
@@ -41,7 +41,10 @@ export function checkSiblings(
 
 export const headerValue = /^[\t\x20-\x7e\x80-\xff]+$/
 
-/** Reads return the content type as a header, so an invalid one would make the value unreadable. */
+/**
+ * Checks that a content type is a valid header value. Reads return it as a header, so an invalid one would make the
+ * value unreadable.
+ */
 export function checkContentType(contentType: string): void {
   const isTooLong = contentType.length > contentTypeBytesMax
   if (!isTooLong && headerValue.test(contentType)) return

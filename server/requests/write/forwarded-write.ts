@@ -17,20 +17,20 @@ import { bytesOf, mayCoordinate, sendWrite, toResult } from './forwarding.ts'
 import { notStored, startedTooLate, timedOutBeforeStart, unknownOutcome } from './write-errors.ts'
 import type { WriteOptions, WriteResult } from './write-operation.ts'
 
-/** The least time that a coordinator gets before the write goes on with another. */
+/** The minimum time that a coordinator gets before the write moves on to another. */
 const patienceMsMin = 200
-/** The same for a write with a very short timeout. */
+/** The minimum time that a coordinator gets if the write has a very short timeout. */
 const hastyPatienceMs = 25
 const triesPerNodeMax = 1 + epochRetriesMax
 
-/** Another coordinator may succeed after these errors, although this one may have stored the write. */
+/** The errors after which another coordinator may succeed. The first one may still have stored the write. */
 const localErrors: ReadonlySet<string> = new Set(['overloaded', 'quorum_unavailable', 'timeout'])
 
 type CoordinateHere = (write: Write, options: WriteOptions) => Promise<WriteResult>
 
 /**
- * Offers a write to one coordinator after another, and goes on if one refuses or is silent for longer than usual
- * (docs/decisions/0042-silent-nodes.md).
+ * Forwards a write to one coordinator after another. It moves on if a coordinator refuses or is silent for longer than
+ * usual (docs/decisions/0042-silent-nodes.md).
  *
  * A coordinator may start the write only while this node is waiting for it. So no copy is created after the client has
  * its answer, when it could beat the client's next write.
@@ -177,7 +177,10 @@ export class ForwardedWrite {
       })
   }
 
-  /** Twice the usual time, and twice that again with each try, but short enough to leave time for another coordinator. */
+  /**
+   * Returns how long to wait for a coordinator. That is twice the usual time, and doubles with each try, but always
+   * leaves time for another coordinator.
+   */
   #patienceMs(target: string, coordinators: readonly string[]): number {
     const { peers, cluster, slowPeers, selfId } = this.#context
     const leftMs = this.#leftMs()
@@ -203,7 +206,7 @@ export class ForwardedWrite {
     }
     const error = toError(outcome, target, this.#options)
     const isRefusal = error.details['stored'] === false
-    // A coordinator that got the write too late may be in time with more patience.
+    // A coordinator that got the write too late may succeed with a longer deadline.
     if (!isRefusal || reason !== 'overloaded') this.#tries.set(target, triesPerNodeMax)
     if (!isRefusal || !this.#mayBeStored) this.#error = error
     if (isRefusal) return reason === 'overloaded' ? this.#checkStillWanted() : undefined
@@ -213,7 +216,10 @@ export class ForwardedWrite {
     if (!isLocal && this.#success === null) this.#fail(error)
   }
 
-  /** A coordinator that was paused may refuse the write long after its client has left and written again. */
+  /**
+   * Checks that the client is still waiting. A coordinator that was paused may refuse the write long after the client
+   * has left and written again.
+   */
   async #checkStillWanted(): Promise<void> {
     try {
       if (!this.#isOver) await this.#options.stillWanted?.()

@@ -12,7 +12,7 @@ import type { ConflictMode, Versions } from '../../../storage/versions/version.t
 export type IfPresent = 'replace' | 'keep' | 'add'
 
 export interface GivenSibling extends Omit<Sibling, 'expiresAtMs'> {
-  /** Absolute; 0: never. Default: the bucket's TTL from now on. */
+  /** The time of expiry, or 0 for never. Default: the bucket's TTL from now on. */
   readonly expiresAtMs?: number | undefined
   /** When it was first written. It only selects the winner for an `lww` bucket. */
   readonly timeMs?: number | undefined

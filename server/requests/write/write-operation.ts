@@ -75,9 +75,9 @@ type WriteState = 'replicating' | 'answered'
 
 /** The history of a replica that did not acknowledge at the first attempt. */
 interface Retries {
-  /** Sends to it again in the same epoch. At most `epochRetriesMax`. */
+  /** The number of times that the write was sent to it again after a ring epoch mismatch. At most `epochRetriesMax`. */
   epochs: number
-  /** At most `fallbacksTriedMax`. */
+  /** The number of fallbacks that were tried for it. At most `fallbacksTriedMax`. */
   fallbacks: number
   /** The replica's own last response, never a fallback's. */
   failure?: Outcome
@@ -165,7 +165,7 @@ export class WriteOperation {
     } else if (own !== null) this.#advance(this.#tally.add(own, answer))
   }
 
-  /** The write stays in flight until every receiver has an outcome, also behind a relay. */
+  /** Sends the object to the receivers. The write stays in flight until each has an outcome, even behind a relay. */
   #send(all: readonly Receiver[]): void {
     const receivers = all.filter(({ node }) => node !== this.#context.selfId)
     const tally = this.#tally
@@ -206,7 +206,10 @@ export class WriteOperation {
     } else this.#handOff(replica, outcome)
   }
 
-  /** Pending replicas get no hints: the sessions that complete their layout bring what they miss. */
+  /**
+   * Returns the replicas that are still being filled. They get no hints, because the sessions that complete their
+   * layout bring the writes that they miss.
+   */
   #pendingReplicas(): Receiver[] {
     if (this.#ring.filling === null) return []
     const { partitionOf, peers } = this.#context

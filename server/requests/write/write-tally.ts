@@ -66,8 +66,9 @@ export class WriteTally {
   }
 
   /**
-   * Hints on peers alone must not acknowledge a write. If the coordinator then died, the watermark
-   * would pass all dots of its incarnation, and the late hint would be quarantined as resurrected.
+   * Whether a replica or the coordinator has the write. Hints on peers alone must not acknowledge it. If the
+   * coordinator then died, the watermark would pass all dots of its incarnation, and the late hint would be quarantined
+   * as resurrected.
    */
   #isOnReplicaOrCoordinator(): boolean {
     if (this.#hints.length === 0 || this.#isOnCoordinator) return true
