@@ -10,7 +10,7 @@ export interface Access {
   readonly s3?: S3Access
 }
 
-/** Errors: `bad_parameter`. */
+/** Opens a target together with the key to its files. Errors: `bad_parameter`. */
 export function openArchive({ target, key, s3 }: Access, signal: AbortSignal): Archive {
   return {
     target: openTarget(target, s3 ?? null, signal),

@@ -4,11 +4,14 @@ import { messageOf } from '../core/errors.ts'
 
 export type Action = 'create' | 'verify' | 'restore'
 
-/** `waiting`: for another run. `cleaning`: deleting what retention does not keep. */
+/**
+ * The phases of a job. In `waiting`, another run holds the target. In `cleaning`, the job deletes what retention does
+ * not keep.
+ */
 export const phases = ['waiting', 'copying', 'cleaning', 'checking', 'restoring'] as const
 
 const linesMax = 100
-/** Earlier estimates are based on too little work. */
+/** How long a job runs before it estimates the time left. An earlier estimate would be based on too little work. */
 const estimateAfterMs = 1000
 
 /** One create, verify or restore: its progress, its outcome, and the means to stop it. */

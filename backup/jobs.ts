@@ -69,7 +69,7 @@ export class Jobs {
     return [...this.#jobs.values()].map(({ job }) => job)
   }
 
-  /** Errors: `not_found`. */
+  /** Returns the job with this id. Errors: `not_found`. */
   get(id: string): Job {
     const job = this.#jobs.get(id)?.job
     if (job !== undefined) return job
@@ -82,7 +82,7 @@ export class Jobs {
     return job
   }
 
-  /** Errors, also of `verify` and `restore`: `bad_parameter`, `overloaded`, `not_ready`. */
+  /** Starts a backup. Errors, also of `verify` and `restore`: `bad_parameter`, `overloaded`, `not_ready`. */
   create(request: CreateRequest): Job {
     const {
       keep = null,
@@ -130,7 +130,7 @@ export class Jobs {
     })
   }
 
-  /** Errors: `bad_parameter`, `backup_failed`, `overloaded`. */
+  /** Lists the backups of a target. Errors: `bad_parameter`, `backup_failed`, `overloaded`. */
   async list(request: ReadRequest): Promise<BackupList> {
     if (this.#listings >= listingsMax) {
       throw new AnnealError('overloaded', `this node is listing ${listingsMax} targets; retry`)
@@ -168,7 +168,7 @@ export class Jobs {
     const credentials = target.startsWith('s3:') ? (request.s3 ?? s3AccessOf(environment)) : null
     const s3 = credentials && withCaBundle(credentials, environment, readFile)
     const plain = openArchive({ target, ...(s3 && { s3 }) }, signal)
-    // Only the operator and the cluster's own memory may waive the key. An attacker can write what the target says.
+    // Only the operator or the cluster's own record may waive the key. An attacker can forge the files in the target.
     const isKnownPlain =
       request.key === undefined && knownTargets.get(plain.target.name)?.isEncrypted === false
     const needsNoKey = action !== 'create' && (request.unencrypted || isKnownPlain)

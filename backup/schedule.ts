@@ -1,7 +1,10 @@
 import { messageOf } from '../core/errors.ts'
 import type { Clock, Log, TimerHandle, Timers } from '../core/ports.ts'
 
-/** `latest` counts every complete backup, `scheduled` only the backups that the schedule started. */
+/**
+ * The two series of backup times. `latest` counts every complete backup, and `scheduled` only the backups that the
+ * schedule started.
+ */
 export type BackupSeries = 'latest' | 'scheduled'
 
 /** When each node began its last complete backup. All nodes share these times. */
@@ -37,7 +40,10 @@ export interface ScheduleOptions {
 
 const checkEveryMsMax = 10_000
 const retryMsMax = 300_000
-/** A time further ahead comes from a wrong clock. It would stop the schedule and silence the alert. */
+/**
+ * How far a recorded time may be ahead of this node's clock. A later one comes from a wrong clock, and would stop the
+ * schedule and silence the alert.
+ */
 const aheadMsMax = 60_000
 
 /**
@@ -93,7 +99,7 @@ export class Schedule {
     return this.#lastMs('scheduled') < dueMs
   }
 
-  /** 0 if there is no backup. */
+  /** Returns when the latest backup of the series began, or 0 if there is none. */
   #lastMs(series: BackupSeries): number {
     const { times, clock } = this.#options
     return Math.max(0, ...times.of(series).filter((timeMs) => timeMs <= clock.now() + aheadMsMax))
@@ -113,7 +119,7 @@ export class Schedule {
     this.#timer = timers.set(() => void check(), Math.max(delayMs, usualMs))
   }
 
-  /** Resolves with false if a backup has failed. */
+  /** Runs a backup if one is due. Resolves with false if it has failed. */
   async #check(): Promise<boolean> {
     const { selfId, clock, run, peers, ask, times } = this.#options
     if (!this.#isDue) return true

@@ -36,7 +36,7 @@ export class EntropyBudget {
     this.#options = options
   }
 
-  /** A background task. */
+  /** Takes one sample, and resolves with the delay before the next. It runs as a background task. */
   readonly sample = async (): Promise<number> => {
     const now = this.#now()
     const outdated = this.#samples.findLastIndex(({ atMs }) => now.atMs - atMs >= windowMs)
@@ -73,7 +73,7 @@ export class EntropyBudget {
     for (const [region, peers] of Map.groupBy(read(), ({ peer }) => regionOf(peer))) {
       const sum = (field: 'backlog' | 'converged') => peers.reduce((n, peer) => n + peer[field], 0)
       const last = this.#samples.at(-1)?.byRegion.get(region) ?? nothing
-      // A cancelled session takes its backlog with it, and a removed peer its totals. Counters must not fall.
+      // The backlog of a cancelled session and the totals of a removed peer disappear, but the counters must not fall.
       const converged = Math.max(last.converged, sum('converged'))
       const diverged = Math.max(last.diverged, converged + sum('backlog'))
       byRegion.set(region, { backlog: sum('backlog'), diverged, converged })

@@ -30,7 +30,7 @@ export function encodeLayout(layout: Layout): schema.Layout {
   })
 }
 
-/** Errors: DecodeError. */
+/** Decodes and validates the layouts of a message. Errors: DecodeError. */
 export function decodeLayouts(wire: readonly schema.Layout[]): readonly Layout[] {
   check(wire.length <= 2 * layoutsMax, 'too many layouts')
   const layouts = wire.map(decodeLayout).sort(compareLayouts)
@@ -76,7 +76,7 @@ export function encodeStaged(staged: Staged): schema.Staged {
   return create(schema.StagedSchema, { ...staged, steps: [...staged.steps] })
 }
 
-/** Errors: DecodeError. */
+/** Decodes and validates the staged steps. Errors: DecodeError. */
 export function decodeStaged({ version, writer, steps }: schema.Staged): Staged {
   return { version, writer, steps: stepsFrom(steps) }
 }
@@ -104,7 +104,7 @@ export function encodeReplication(replication: Replication): schema.Replication 
   return create(schema.ReplicationSchema, { regions })
 }
 
-/** Errors: DecodeError. */
+/** Decodes and validates the numbers of replicas. Errors: DecodeError. */
 export function decodeReplication({ n, regions }: schema.Replication): Replication {
   if (regions.length === 0) return { n: checkCopies(n) }
   for (const { name } of regions) check(isPlainText(name), 'a region has a bad name')

@@ -39,7 +39,7 @@ export type Step =
 /** A numbered placement in the cluster metadata. Layout 0 founds the cluster. */
 export interface Layout extends Placement {
   readonly number: number
-  /** Unique. Of two layouts with one number, the greater id stands. */
+  /** A unique id. Of two layouts with the same number, the one with the greater id wins. */
   readonly id: string
   /** The id of the newest layout that the announcing node knew. */
   readonly parent: string
@@ -49,7 +49,7 @@ export interface Layout extends Placement {
   /** Wall-clock times, for operators. `finishedMs` is 0 until the layout is complete. */
   readonly startedMs: number
   readonly finishedMs: number
-  /** What filling has transferred, as of the last change of state. */
+  /** The rows that the filling has transferred, as of the last change of state. */
   readonly rowsMoved: number
   readonly bytesMoved: number
   readonly state: LayoutState

@@ -7,7 +7,7 @@ import { majority } from './replication.ts'
 import type { Ring, RingOptions } from './ring.ts'
 
 /** The part of the cluster metadata that decides where the partitions are. */
-export interface Membership {
+export interface MembershipState {
   /** By id. Removed members stay, because their ids must not return. */
   readonly members: ReadonlyMap<string, Member>
   /** Sorted by `compareLayouts`. Empty on a node that belongs to no cluster. */
@@ -16,7 +16,7 @@ export interface Membership {
 
 /** Computes the ring from the layouts. Returns `previous` if the ring epoch is unchanged. */
 export function ringOf(
-  { members, layouts }: Membership,
+  { members, layouts }: MembershipState,
   options: RingOptions,
   previous?: Ring
 ): Ring {
@@ -154,7 +154,10 @@ export function memberIn(ring: Ring, layouts: readonly Layout[], record: Member)
 
 const regionsByRing = new WeakMap<Ring, ReadonlyMap<string, string>>()
 
-/** The region in which a member holds replicas; empty unless replicas are counted by region. The epoch fixes it. */
+/**
+ * Returns the region in which a member holds replicas. It is empty unless replicas are counted by region, and is fixed
+ * within a ring epoch.
+ */
 export function regionIn(ring: Ring, id: string): string {
   if ('n' in ring.replication) return ''
   if (!regionsByRing.has(ring)) {

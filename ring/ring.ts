@@ -7,9 +7,9 @@ export interface RingOptions {
   readonly replication: Replication
 }
 
-/** Where the partitions are in one epoch. Immutable. */
+/** The placement of all partitions in one ring epoch. It is immutable. */
 export interface Ring {
-  /** A digest of the ring's inputs: equal epochs mean equal rings. */
+  /** The ring epoch, a digest of the ring's inputs. Equal epochs mean equal rings. */
   readonly epoch: string
   readonly partitions: number
   /** How far the newest layout has come. See `LayoutState`. */
@@ -17,13 +17,13 @@ export interface Ring {
   /** The layouts in which a request needs its quorum, the oldest first. */
   readonly inForce: readonly Placement[]
   readonly filling: Placement | null
-  /** That of the newest layout in force. */
+  /** The numbers of replicas of the newest layout in force. */
   readonly replication: Replication
-  /** The members of these layouts that were declared dead. No list below has them. */
+  /** The members of these layouts that were declared dead. The lists below omit them. */
   readonly dead: ReadonlySet<string>
   /** The first replica of each partition; empty if no member can hold data. */
   readonly owners: readonly string[]
-  /** Sorted. Includes the members of the layout that is being filled. */
+  /** The sorted ids of the members, including the members of the layout that is being filled. */
   readonly memberIds: readonly string[]
   /** The replicas in all layouts in force, the owner first. Too few members give a shorter list. */
   replicas(partition: number): readonly string[]

@@ -11,7 +11,10 @@ export interface CleanUp {
   readonly archive: Archive
   readonly lock: TargetLock
   readonly job: Job
-  /** Retention leaves the backups of other clusters alone: this one may be their empty replacement. */
+  /**
+   * The id of this cluster. Retention leaves the backups of other clusters alone, because this one may be their empty
+   * replacement.
+   */
   readonly clusterId: string
   readonly keep: string | null
 }
@@ -37,7 +40,10 @@ export async function cleanUp(options: CleanUp, found: Catalog): Promise<Catalog
   return catalog
 }
 
-/** A backup that is incomplete or known to be damaged does not take the place of a good one. */
+/**
+ * Returns the backups that retention deletes. A backup that is incomplete or known to be damaged does not take the
+ * place of a good one.
+ */
 async function expiredAmong(
   { archive: { target }, job }: CleanUp,
   own: readonly CatalogEntry[],
@@ -55,8 +61,8 @@ async function expiredAmong(
 }
 
 /**
- * No later run uses these files, even one that takes the lock while they are being deleted: a run builds only on the
- * previous backup and on the packs with its own number.
+ * Returns the files that no backup needs. No later run uses them, even if it takes the lock while they are being
+ * deleted: a run builds only on the previous backup and on the packs with its own number.
  */
 async function unusedFiles(
   target: Target,

@@ -8,7 +8,7 @@ import type { Summary } from '../format/manifest.ts'
 
 type Message<Kind, Fields> = { readonly kind: Kind } & Plain<Fields>
 
-/** What the writer of a backup asks a node. backup.proto documents every field. */
+/** A request from the node that writes a backup to a replica. backup.proto documents every field. */
 export type SourceRequest =
   | Message<'sumLeaves', schema.SumLeaves>
   | Message<'readLeaves', schema.ReadLeaves>

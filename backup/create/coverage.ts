@@ -35,7 +35,7 @@ export function missingNodesOf(
     for (const { includes, needed } of writeQuorumsOf(layout, smallestWriteQuorum)) {
       const absent = [...unread, ...fallbacks].filter(includes)
       if (absent.length < Math.min(needed, replicas.filter(includes).length)) continue
-      // What only dead members had is lost to the cluster too, so no backup can wait for it.
+      // Writes that only dead members had are lost to the cluster too, so no backup can wait for them.
       for (const id of absent) if (!ring.dead.has(id)) missing.add(id)
     }
   }

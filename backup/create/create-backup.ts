@@ -25,7 +25,7 @@ import { StoredLeaves } from './stored-leaves.ts'
 export interface CreateOptions extends ReadOptions {
   readonly source: ClusterSource
   readonly knownTargets: KnownTargets
-  /** Null keeps all backups. */
+  /** The retention rule. Null keeps all backups. */
   readonly keep: string | null
   /** Uses no pack of an earlier backup. */
   readonly full: boolean
@@ -116,7 +116,8 @@ async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
       `${archive.target.name}/manifests has a file with the number ${backupNumberMax}; delete it`
     )
   }
-  // Not the job's start: a stalled run that began in the same second would overwrite this manifest, and then delete it.
+  // The id has the current time, not the job's start. Otherwise a stalled run that began in the same second would
+  // overwrite this manifest, and then delete it.
   const id = backupId(backupNumber, Date.now())
   const stored = new StoredLeaves(partitions)
   await stored.load(archive, run.full ? null : await previousOf(run, catalog), backupNumber, job)
@@ -188,7 +189,7 @@ async function commit({ archive, lock, job }: Run, manifest: Manifest): Promise<
   job.backup = manifest.id
 }
 
-/** The reader marks a damaged pack, so the next run stores its leaves again. */
+/** Reads a new backup back. The reader marks a damaged pack, so the next run stores its leaves again. */
 async function readBack(options: ReadOptions, manifest: Manifest): Promise<void> {
   const { archive, job } = options
   job.enter('checking')

@@ -17,7 +17,7 @@ const periods: Readonly<Record<string, (ms: number) => number>> = {
   y: (ms) => new Date(ms).getUTCFullYear()
 }
 
-/** Errors: `bad_parameter`. */
+/** Checks the syntax of a retention rule. Errors: `bad_parameter`. */
 export function checkKeepRule(rule: string): void {
   if (new RegExp(keepPattern).test(rule)) return
   throw new AnnealError('bad_parameter', `keep is not a retention rule: it takes ${keepWords}`)

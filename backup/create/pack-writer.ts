@@ -24,7 +24,10 @@ const packAgeMsMax = 10_000
 /** Puts blocks into packs. One pack is written while the next is filled. */
 export class PackWriter {
   readonly #options: PackWriterOptions
-  /** The memory of written packs. New memory for each would cause a full garbage collection for each. */
+  /**
+   * The buffers of written packs, for reuse. Allocating one for each pack would cause a full garbage collection each
+   * time.
+   */
   readonly #spare: ByteWriter[] = []
   #open: PackBuilder | null = null
   #openedMs = 0
@@ -37,7 +40,7 @@ export class PackWriter {
     this.#options = options
   }
 
-  /** A run must add each leaf at most once. Errors: `backup_failed`. */
+  /** Adds a block to the current pack. A run must add each leaf at most once. Errors: `backup_failed`. */
   async add(partition: number, block: Block): Promise<void> {
     const { archive, backupNumber, partitions, job } = this.#options
     if (rowCountOf(block) > blockRowsMax) {

@@ -24,7 +24,7 @@ export interface CopyParts {
   readonly missingNodes: Set<string>
 }
 
-/** The nodes that cannot be read may hold acknowledged writes that no other node has. */
+/** The error for nodes that cannot be read and may hold acknowledged writes that no other node has. */
 class Gap extends Error {
   readonly nodes: readonly string[]
 
@@ -36,12 +36,12 @@ class Gap extends Error {
 
 const rowsPerRequest = 512
 const leavesMergedAtOnce = 8
-/** Outlasts the restart of a replica. */
+/** How long a partition is retried. This outlasts the restart of a replica. */
 const retryForMs = 20_000
 const retryEveryMs = 500
 
 /**
- * Takes one partition into the backup. A leaf on which the replicas agree is copied from one of them, unless the
+ * Copies one partition into the backup. A leaf on which the replicas agree is copied from one of them, unless the
  * target has it. Any other leaf is read from all of them and merged.
  */
 export class PartitionCopy {
@@ -55,7 +55,7 @@ export class PartitionCopy {
     this.#partition = partition
   }
 
-  /** Errors: `backup_failed`. */
+  /** Copies the partition, with retries. Errors: `backup_failed`. */
   async run(): Promise<void> {
     const { source, job, allowIncomplete, missingNodes } = this.#parts
     let failing = { sinceMs: 0, open: -1 }
@@ -88,7 +88,10 @@ export class PartitionCopy {
     }
   }
 
-  /** A backup that is already incomplete waits for no further node. */
+  /**
+   * Checks that the replicas that answered cover all acknowledged writes. A backup that is already incomplete waits for
+   * no further node.
+   */
   #checkCoverage(view: PartitionView, answered: readonly string[]): void {
     const { missingNodes } = this.#parts
     const nodes = view.missingNodes(answered)
@@ -110,7 +113,7 @@ export class PartitionCopy {
     while (wanted.length > 0) {
       const block = await view.fetch(node, firstLeaves(wanted, tree))
       wanted.splice(0, block.leaves.length)
-      // Rows that add up to something else were written meanwhile, or are damaged.
+      // If the rows add up to another sum, they were written meanwhile or are damaged.
       const sums = LeafSums.fromBytes(block.sums)
       const isProven = (leaf: number, position: number) => tree.isEqual(leaf, sums, position)
       if (block.leaves.every(isProven)) await packs.add(this.#partition, block)
@@ -123,7 +126,7 @@ export class PartitionCopy {
     if (leaves.length > 0) await this.#parts.packs.add(this.#partition, await blockOf(leaves))
   }
 
-  /** Spreads the partitions over the replicas of this region. */
+  /** Chooses the replica to copy from. The choice spreads the partitions over the replicas of this region. */
   #chooseReplica({ trees }: PartitionView): readonly [string, LeafSums] {
     const all = [...trees].sort(([a], [b]) => (a < b ? -1 : 1))
     const near = all.filter(([node]) => !this.#parts.source.isFar(node))
@@ -194,7 +197,9 @@ function firstLeaves(leaves: readonly number[], tree: LeafSums): number[] {
   return leaves.slice(0, last < 0 ? leaves.length : last + 1)
 }
 
-/** Groups the objects of several copies by key, in key order. A hinted key has none, so that it is always read. */
+/**
+ * Groups the objects of several copies by key, in key order. A hinted key gets no objects, so that it is always read.
+ */
 function byKey(copies: Iterable<Leaf>, hinted: readonly ObjectKey[]) {
   const groups = new Map<string, { key: ObjectKey; objects: Uint8Array[] }>()
   for (const row of [...copies].flatMap(({ rows }) => rows)) {

@@ -20,7 +20,7 @@ export class PartitionView {
   readonly partition: number
   /** The trees of the replicas that have answered. */
   readonly trees = new Map<string, LeafSums>()
-  /** By leaf. */
+  /** The keys for which a replica awaits hints, by leaf. */
   readonly hinted = new Map<number, ObjectKey[]>()
   readonly #source: ClusterSource
   readonly #job: Job
@@ -37,7 +37,7 @@ export class PartitionView {
     this.#unreachableFallbacks = source.unreachableFallbacks(partition)
   }
 
-  /** Errors: AnnealError if no replica answers. A later attempt may succeed. */
+  /** Asks the replicas for their trees. Errors: AnnealError if no replica answers. A later attempt may succeed. */
   static async take(source: ClusterSource, job: Job, partition: number): Promise<PartitionView> {
     const view = new PartitionView(source, job, partition)
     // Hints come first, so a hint that is delivered in between is found on its replica.
@@ -89,7 +89,10 @@ export class PartitionView {
     return Math.min(nodes.length, ...counts.filter((count) => count > 0))
   }
 
-  /** Answers of two epochs make no quorum, and a former replica deletes its rows. */
+  /**
+   * Throws if the ring epoch has changed. Answers from two epochs do not form a quorum, and a former replica deletes
+   * its rows.
+   */
   checkEpoch(): void {
     if (this.#source.ring().epoch === this.#ring.epoch) return
     throw new AnnealError('not_ready', 'a membership change is in progress')

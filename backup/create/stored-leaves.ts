@@ -12,7 +12,7 @@ import {
 } from '../format/pack.ts'
 import type { Job } from '../job.ts'
 
-/** A pack with a smaller share of current rows is not used again, so that retention can free it. */
+/** The share of current rows below which a pack is not used again, so that retention can free it. */
 const liveShareMin = 0.5
 /** Beyond this many runs that each added little, the leaves in their packs are stored again. */
 const smallRunsMax = 32
@@ -24,7 +24,7 @@ export class StoredLeaves {
   rows = 0
   readonly #partitions: number
   readonly #packs: PackFile[] = []
-  /** As `Manifest.packOfLeaf`. */
+  /** The pack of each leaf, as in `Manifest.packOfLeaf`. */
   readonly #packOfLeaf: Uint32Array
   readonly #sums: LeafSums
   readonly #isChosen: Uint8Array
@@ -113,7 +113,10 @@ export class StoredLeaves {
   }
 }
 
-/** Counts runs and not packs. A slow run writes only small packs, and would have to send everything each time. */
+/**
+ * Returns the packs of runs that added little, if there are too many such runs. It counts runs and not packs, because a
+ * slow run writes only small packs and would have to send everything each time.
+ */
 function fragmentsAmong(packs: readonly PackFile[]): Set<PackFile> {
   const runs = [...Map.groupBy(packs, ({ name }) => numberOf(name)).values()]
   const small = runs.filter((run) => bytesOfPacks(run) < smallRunBytes)

@@ -9,7 +9,7 @@ import { compress, decompress } from './compression.ts'
 /** Some leaves of one partition. A replica compresses them, and they usually go into a pack as they arrive. */
 export interface Block {
   readonly leaves: readonly number[]
-  /** What the rows of each leaf add up to, as `LeafSums.toBytes`. The row counts tell where a leaf ends. */
+  /** The sum of each leaf's rows, encoded by `LeafSums.toBytes`. The row counts tell where a leaf ends. */
   readonly sums: Buffer
   /** The rows of all the leaves, compressed. */
   readonly frame: Uint8Array
@@ -22,14 +22,17 @@ export interface Leaf {
   readonly rows: readonly PackedRow[]
 }
 
-/** `object` is in the canonical encoding, with all its values. */
+/** One row of a block. `object` is in the canonical encoding, with all its values. */
 export interface PackedRow {
   readonly bucket: Uint8Array
   readonly key: Uint8Array
   readonly object: Uint8Array
 }
 
-/** A block ends with a whole leaf. With 8 partitions, a leaf has this many rows at two billion keys. */
+/**
+ * The most rows in a block, which always ends with a whole leaf. With 8 partitions, a leaf has this many rows at two
+ * billion keys.
+ */
 export const blockRowsMax = 2 ** 18
 
 export function writeRow(
@@ -50,7 +53,7 @@ export async function blockOf(leaves: readonly Leaf[]): Promise<Block> {
   }
 }
 
-/** Errors: DecodeError. */
+/** Decompresses a block and splits it into its leaves. Errors: DecodeError. */
 export async function leavesIn({ leaves, sums, frame }: Block): Promise<Leaf[]> {
   if (rowCountOf({ leaves, sums }) > blockRowsMax)
     throw new DecodeError('a block has too many rows')

@@ -1,7 +1,9 @@
 import { bytesOfPacks, listIds, readManifest, type Summary, type Unreadable } from './manifest.ts'
 import type { Archive } from './pack.ts'
 
-/** What a catalog keeps of a manifest. Its size is small and bounded, because a target can hold many. */
+/**
+ * The part of a manifest that a catalog keeps. Its size is small and bounded, because a target can hold many manifests.
+ */
 export interface CatalogEntry extends Omit<Summary, 'format' | 'partitions' | 'buckets' | 'packs'> {
   /** The size of all its packs. */
   readonly bytes: number

@@ -1,10 +1,10 @@
-/** Zstandard, off the event loop. */
+/** Compresses and decompresses with Zstandard, off the event loop. */
 import { promisify } from 'node:util'
 import { constants, zstdCompress, zstdDecompress } from 'node:zlib'
 import { DecodeError } from '../../core/errors.ts'
 import { showSize } from '../../core/show-size.ts'
 
-/** The default of 16 KiB would return to the event loop for every few rows. */
+/** The largest output chunk. The default of 16 KiB would return to the event loop for every few rows. */
 const chunkBytesMax = 2 * 1024 * 1024
 const params = { [constants.ZSTD_c_compressionLevel]: 1 }
 
@@ -13,7 +13,7 @@ export function compress(content: Uint8Array): Promise<Buffer> {
   return promisify(zstdCompress)(content, { chunkSize, params, pledgedSrcSize: content.length })
 }
 
-/** Errors: DecodeError, also if the content has more than `bytesMax` bytes. */
+/** Decompresses a frame. Errors: DecodeError, also if the content has more than `bytesMax` bytes. */
 export function decompress(frame: Uint8Array, bytesMax: number): Promise<Buffer> {
   const chunkSize = Math.min(chunkBytesMax, 2 * frame.length + 1024)
   return promisify(zstdDecompress)(frame, { chunkSize, maxOutputLength: bytesMax }).catch(() => {

@@ -45,7 +45,7 @@ const summarySchema = Type.Object({
   cluster: Type.Object({ name: word, id: word }, closed),
   startedMs: time,
   finishedMs: time,
-  /** Empty if the backup is complete. Otherwise some of the nodes that may hold acknowledged writes which it lacks. */
+  /** Some of the nodes that may hold acknowledged writes which the backup lacks. Empty if the backup is complete. */
   missingNodes: Type.Array(word, { maxItems: missingNodesMax }),
   partitions: Type.Integer({ minimum: 1, maximum: partitionsMax }),
   /** Includes tombstones. */
@@ -89,12 +89,12 @@ export interface Unreadable {
 
 const idPattern = /^\d{6,12}-\d{8}T\d{6}Z$/
 
-/** The number orders the backups of a target, whatever the clocks say. */
+/** Builds the id of a backup. Its number orders the backups of a target, whatever the clocks say. */
 export function backupId(number: number, startedMs: number): string {
   return `${showNumber(number)}-${new Date(startedMs).toISOString().replaceAll(/[-:]|\.\d+/g, '')}`
 }
 
-/** Returns the size of the file. */
+/** Writes a manifest, and returns the size of the file. */
 export async function writeManifest(
   { target, envelope }: Archive,
   { id, packOfLeaf, ...summary }: Omit<Manifest, 'format'>
@@ -129,7 +129,10 @@ export async function readManifest(archive: Archive, id: string): Promise<Manife
   }
 }
 
-/** A target full of large manifests must not occupy the event loop, so long work is followed by a longer pause. */
+/**
+ * Runs `work`, and then pauses for longer if it took long. A target full of large manifests must not occupy the event
+ * loop.
+ */
 async function withPause<T>(work: () => T): Promise<T> {
   const startedMs = performance.now()
   try {
@@ -170,7 +173,7 @@ function parseJson(bytes: Buffer): unknown {
   }
 }
 
-/** Converts in place, in either direction. */
+/** Converts words between the machine's byte order and little-endian, in place. */
 function littleEndian(words: Buffer): Buffer {
   return endianness() === 'LE' ? words : words.swap32()
 }

@@ -45,7 +45,7 @@ const trailerBytes = 4
 /** A pack is closed when its index reaches one of these sizes. */
 const blocksMax = 2 ** 14
 const leavesMax = 2 ** 17
-/** Holds that many leaves and blocks, compressed or not. */
+/** The largest index. It has room for that many leaves and blocks, compressed or not. */
 const indexBytesMax = 4 * 1024 * 1024
 
 /** The number in the name of a pack or manifest. */
@@ -90,7 +90,7 @@ export class PackBuilder {
     return this.memory.uint32(length).finish()
   }
 
-  /** Returns the size of the sealed part. */
+  /** Seals a frame and appends it to the pack. Returns the size of the sealed part. */
   #append(place: string, frame: Uint8Array): number {
     const start = this.memory.length
     return this.#envelope.seal(place, frame, this.memory).length - start

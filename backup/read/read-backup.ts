@@ -51,7 +51,7 @@ export async function findBackups(archive: Archive, wanted?: string): Promise<st
   throw backupFailed(`${name} has no such backup; \`anneal backup list\` shows the ids`)
 }
 
-/** Errors: `backup_failed`. */
+/** Reads the manifest of a backup. Errors: `backup_failed`. */
 export async function openBackup(archive: Archive, id: string): Promise<Manifest> {
   const manifest = await readManifest(archive, id)
   if ('problem' in manifest) throw backupFailed(`${archive.target.name}/${manifest.problem}`)
@@ -74,7 +74,7 @@ export class BackupReader {
   rows = 0
   readonly #options: ReadOptions
   readonly #manifest: Manifest
-  /** A leaf is struck out when it is read, so that it counts once. */
+  /** The leaves that have not been read. A leaf is removed when it is read, so that it counts once. */
   readonly #unread: Uint32Array
   /** The latest pack in which damage was found. */
   #damagedPack = ''

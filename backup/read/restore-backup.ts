@@ -289,7 +289,10 @@ export class Restore {
     )
   }
 
-  /** A node that was killed may be the only one with a version of the earlier run. Unless read, it becomes a sibling. */
+  /**
+   * Writes one key. When a restore is repeated, it reads from all replicas: a node that was killed may be the only one
+   * with a version from the earlier run, which would otherwise become a sibling.
+   */
   #set(key: BackedUpKey, ifAbsent: boolean): Promise<boolean> {
     const set = (r?: 'all') => this.#destination.set(this.#revived(key), ifAbsent, r)
     return this.#isRepeat ? set('all').catch(() => set()) : set()

@@ -15,7 +15,7 @@ import {
 export const partialSuffix = '.partial'
 
 const pieceBytes = 512 * 1024
-/** Opening a named pipe would otherwise block a thread that the database needs. */
+/** The flags for reading. Without them, opening a named pipe would block a thread that the database needs. */
 const readFlags = constants.O_RDONLY | constants.O_NONBLOCK | constants.O_NOFOLLOW
 /** An exclusive open neither follows a link nor waits for a pipe. */
 const newFile = { flag: 'wx', mode: 0o600 } as const
@@ -116,7 +116,10 @@ export class DirectoryTarget implements Target {
   }
 }
 
-/** Syncs piece by piece. If the database shares the disk, each write of a client would wait for a whole pack. */
+/**
+ * Writes a file and syncs it piece by piece. If the database shares the disk, each write of a client would otherwise
+ * wait for a whole pack.
+ */
 async function writeSynced(file: string, content: Uint8Array): Promise<void> {
   const handle = await open(file, newFile.flag, newFile.mode)
   try {
@@ -129,7 +132,10 @@ async function writeSynced(file: string, content: Uint8Array): Promise<void> {
   }
 }
 
-/** A recursive `mkdir` never returns where the file system refuses with ENOENT, as under /proc. */
+/**
+ * Creates a directory and its parents. A recursive `mkdir` never returns where the file system refuses with ENOENT, as
+ * under /proc.
+ */
 async function makeDirectory(directory: string): Promise<void> {
   if ((await unlessMissing(stat(directory))) !== null) return
   await makeDirectory(dirname(directory))

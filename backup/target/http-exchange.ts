@@ -26,9 +26,9 @@ export class Stalled extends Error {}
 
 const refusalBytesMax = 4096
 const pieceBytes = 64 * 1024
-/** A transfer that trickles must end too. */
+/** The slowest transfer rate that is accepted, so that a trickling transfer ends too. */
 const bytesPerMsMin = 8
-/** The kernel accepts the end of an upload long before the other side has it. */
+/** The bytes that the kernel may buffer. It accepts the end of an upload long before the other side has it. */
 const bufferedBytes = 256 * 1024
 
 /** Makes one HTTP request, with limits on its time and on the size of the answer. Errors: Stalled, or the socket's. */

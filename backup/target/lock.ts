@@ -15,7 +15,7 @@ export interface LockOptions {
 const defaultStaleMs = 15_000
 const renewalsUntilStale = 6
 const pollsUntilStale = 30
-/** node + cluster + run + renewal. */
+/** The name of a lock file consists of the node, the cluster, the run and the number of the renewal. */
 const namePattern = /^([\w.-]+)_([0-9a-f]{8})_([0-9a-f]{16})_\d+$/
 
 /** The runs of this process that hold a lock or ask for one. */
@@ -131,7 +131,7 @@ export class TargetLock {
     )
   }
 
-  /** A lock that cannot be deleted goes stale. */
+  /** Releases the lock. If its file cannot be deleted, the lock goes stale. */
   async #release(): Promise<void> {
     liveRuns.delete(this.#run)
     clearTimeout(this.#timer)

@@ -5,7 +5,10 @@ import { S3Target } from './s3.ts'
 import { checkS3Access, type S3Access } from './s3-access.ts'
 import type { Target } from './target.ts'
 
-/** Errors: `bad_parameter`. The messages do not quote the name, which may contain credentials. */
+/**
+ * Opens a directory or S3 target. Errors: `bad_parameter`. The messages do not quote the name, which may contain
+ * credentials.
+ */
 export function openTarget(name: string, access: S3Access | null, signal: AbortSignal): Target {
   if (isAbsolute(name) && !name.includes('\0')) return new DirectoryTarget(resolve(name))
   const [, bucket, prefix = ''] = /^s3:\/\/(\w[\w.-]*)(\/[^?#@]*)?$/.exec(name) ?? []

@@ -6,10 +6,10 @@
  */
 import type { Target } from './target.ts'
 
-/** The pin of a restore that is never completed expires. */
+/** The days after which the pin of an unfinished restore expires. */
 export const pinDays = 7
 const pinMs = pinDays * 86_400_000
-/** backup + cluster + time. */
+/** The name of a pin consists of the backup, the cluster and the time. */
 const namePattern = /^restore\.(\d{6,12}-\w+)\.(\w*)\.(\d+)$/
 
 export interface Pin {
@@ -18,7 +18,7 @@ export interface Pin {
   readonly clusterId: string
 }
 
-/** Errors, also of the other functions: `backup_failed`. */
+/** Writes a pin. Errors, also of the other functions: `backup_failed`. */
 export function writePin(target: Target, { backup, clusterId }: Pin): Promise<void> {
   return target.write(`locks/restore.${backup}.${clusterId}.${Date.now()}`)
 }

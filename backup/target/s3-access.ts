@@ -48,7 +48,10 @@ export function withCaBundle(
   }
 }
 
-/** Errors: `bad_parameter`. The messages quote no value, because any of them may be a misplaced secret. */
+/**
+ * Validates the S3 settings. Errors: `bad_parameter`. The messages quote no value, because any of them may be a
+ * misplaced secret.
+ */
 export function checkS3Access({
   accessKeyId,
   sessionToken = '',

@@ -165,7 +165,10 @@ export class S3Target implements Target {
   }
 }
 
-/** The signature covers the SHA-256. A bucket with Object Lock refuses an upload without `Content-MD5`. */
+/**
+ * Computes the SHA-256 and the MD5 of a body. The signature covers the first, and a bucket with Object Lock refuses an
+ * upload without the second.
+ */
 async function checksumsOf(body: Uint8Array) {
   const [sha256, md5] = [createHash('sha256'), createHash('md5')]
   for (let start = 0; start < body.length; start += hashedAtOnceBytes) {
@@ -181,7 +184,9 @@ function isAccepted({ method, headers }: Call, answer: Answer): boolean {
   return method !== 'PUT' && answer.status === 404 && codeOf(answer) === 'NoSuchKey'
 }
 
-/** Only the code of an error is shown. The rest of it may quote the signed request, with the session token. */
+/**
+ * Describes an error response by its code alone. The rest of it may quote the signed request, with the session token.
+ */
 function describeRefusal(answer: Answer): string {
   const code = codeOf(answer)
   const known = Object.hasOwn(advice, code) ? advice[code] : undefined

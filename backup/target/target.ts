@@ -13,22 +13,22 @@ const filesMax = { manifests: 50_000, packs: 2 ** 19, locks: 10_000, damaged: 2 
 
 /** A place for backups. A file appears whole or not at all. Errors of all methods: `backup_failed`. */
 export interface Target {
-  /** Contains no secret. */
+  /** The name for messages. It contains no secret. */
   readonly name: string
   /** Maps the names in a folder to their sizes. */
   list(folder: Folder): Promise<ReadonlyMap<string, number>>
   /**
-   * Null if the file is missing. Returns fewer bytes if the file ends within the range, which must not be empty.
-   * Errors: also DecodeError if it is not a regular file.
+   * Reads a range of a file, which must not be empty. Returns null if the file is missing, and fewer bytes if it ends
+   * within the range. Errors: also DecodeError if it is not a regular file.
    */
   read(path: FilePath, range: ByteRange): Promise<Buffer | null>
-  /** Resolves once the file is durable. Without content, it is an empty mark. */
+  /** Writes a file, and resolves once it is durable. Without `content`, the file is empty. */
   write(path: FilePath, content?: Uint8Array): Promise<void>
-  /** Ignores a missing file. Works after a cancel too, so that a lock can be released. */
+  /** Deletes a file, and ignores a missing one. It works after a cancel too, so that a lock can be released. */
   remove(path: FilePath): Promise<void>
 }
 
-/** Errors: `backup_failed` if a listing has reached more files than the folder may have. */
+/** Throws `backup_failed` if a listing has found more files than the folder may have. */
 export function checkFileCount({ name }: Target, folder: Folder, count: number): void {
   if (count <= filesMax[folder]) return
   throw backupFailed(

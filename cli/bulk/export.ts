@@ -36,7 +36,7 @@ async function exportBucket(
   { client, options, terminal }: Invocation<ListOptions>,
   bucket: string
 ) {
-  // The last key is held back until the scan has ended, because its line says so.
+  // The last key is held back until the scan has ended, because its line marks the end of the export.
   let last: Entry | null = null
   let keys = 0
   try {
@@ -76,7 +76,10 @@ async function* readBucket(client: AnnealClient, bucket: string, { prefix, r }: 
   }
 }
 
-/** Reads the keys up to the first that fails, and throws if that is the very first. A key may be deleted by now. */
+/**
+ * Reads the keys up to the first that fails, and throws only if that is the very first. A key may have been deleted
+ * since it was listed.
+ */
 async function readKeys(
   client: AnnealClient,
   bucket: string,

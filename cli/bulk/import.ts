@@ -15,12 +15,12 @@ type Import = Invocation<{
   readonly into?: string
   readonly ifAbsent?: boolean
   readonly partial?: boolean
-  /** Seconds; 0 for never. */
+  /** The time to live for expired values, in seconds; 0 for never. */
   readonly revive?: number
   readonly w?: Quorum
 }>
 
-/** Holds the largest key, 64 MiB of siblings, in base64. */
+/** The longest line. It has room for the largest key, with 64 MiB of siblings, in base64. */
 const lineMebibytesMax = 96
 /** stderr names all bad lines, and the JSON document only the first. */
 const badLinesKeptMax = 100
@@ -48,7 +48,7 @@ export function registerImport(program: Command, terminal: Terminal): void {
   clusterAction(command, terminal, importKeys)
 }
 
-/** What has become of the lines so far. */
+/** Counts the outcomes of the lines. */
 class Tally {
   readonly counts = {
     lines: 0,
@@ -89,7 +89,10 @@ class Tally {
     this.#terminal.err(`anneal: line ${line}: ${printable(detail)}\n`)
   }
 
-  /** An export that fails at once leaves an empty file, so that counts as cut short too. */
+  /**
+   * Why the input is incomplete, or null. An export that fails at once leaves an empty file, so that counts as
+   * incomplete too.
+   */
   get whyCutShort(): string | null {
     if (this.#isEmpty) return 'the input is empty'
     const isCut = [...this.#hasEnded.values()].includes(false)
@@ -173,7 +176,7 @@ async function importLines(
   await writer.finish()
 }
 
-/** Returns the sibling itself unless it has expired. */
+/** Gives an expired sibling a new time to live. Returns any other sibling unchanged. */
 function revived(sibling: LineSibling, ttlSeconds: number): LineSibling {
   const nowMs = Date.now()
   if (!(Date.parse(sibling.expires ?? '') <= nowMs)) return sibling

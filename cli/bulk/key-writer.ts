@@ -125,7 +125,10 @@ export class KeyWriter {
     return whole
   }
 
-  /** A key with some of these siblings and no other is what an interrupted import leaves. */
+  /**
+   * Whether the key has a value that is not among these siblings. An interrupted import leaves only some of the
+   * siblings and no other value.
+   */
   async #hasOtherValue({ bucket, key, siblings }: KeyLine): Promise<boolean> {
     return withRetries(async () => {
       const [read = { status: 0 }] = await this.#client.batch([{ op: 'get', bucket, key }])
@@ -161,7 +164,7 @@ export class KeyWriter {
   }
 }
 
-/** An upper bound. In JSON, a character takes at most six bytes. */
+/** Returns an upper bound for the size of the line's request. In JSON, a character takes at most six bytes. */
 function requestBytesOf({ bucket, key, siblings }: KeyLine): number {
   let bytes = 100 + 6 * (bucket.length + key.length)
   for (const { value, meta, contentType, expires, lastModified } of siblings) {

@@ -64,7 +64,7 @@ export function parseLine(bytes: Uint8Array): Line | null {
   }
 }
 
-/** Twice what a key with the most siblings and metadata needs. */
+/** The most JSON values in a line. This is twice what a key with the most siblings and metadata needs. */
 const valuesMax = 2 * siblingsCeiling * (metaEntriesMax + 8)
 
 function parseJson(bytes: Uint8Array): unknown {

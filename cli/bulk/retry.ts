@@ -6,7 +6,7 @@ import {
   type ListOptions
 } from '../../client/index.ts'
 
-/** Long enough for a failover or the restart of a node. */
+/** How long a call is retried. This is long enough for a failover or the restart of a node. */
 const retryForMs = 30_000
 const firstPauseMs = 200
 const longestPauseMs = 2000

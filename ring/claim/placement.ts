@@ -8,7 +8,7 @@ interface Holder extends Share {
   readonly held: Set<Partition>
   /** The floor or the ceiling of the share. The quotas add up to the number of all copies. */
   quota: number
-  /** The cheapest path to it that the current search has found. */
+  /** The cheapest path to this member that the current search has found. */
   path: Path | null
 }
 
@@ -88,7 +88,10 @@ function assign(partition: Partition, replicas: readonly Holder[]): void {
   partition.replicas = replicas
 }
 
-/** Rounds up for the members that hold that many already, then for the joiners. Paths may revise this. */
+/**
+ * Rounds each share to a quota. It rounds up first for the members that already hold that many copies, then for the
+ * joiners. The search may revise this.
+ */
 function setQuotas(holders: readonly Holder[], copies: number): void {
   const rank = ({ held, share }: Holder) => (held.size > share ? 0 : held.size === 0 ? 1 : 2)
   let spare = copies - sumOf(holders, ({ share }) => Math.floor(share))
@@ -111,7 +114,10 @@ function makeValid(partition: Partition, holders: readonly Holder[], rule: ZoneR
   assign(partition, chosen)
 }
 
-/** The candidate furthest below its quota that may join `others`. A hash breaks ties, which varies its peers. */
+/**
+ * Returns the candidate furthest below its quota that may join `others`. A hash breaks ties, so that a member shares
+ * partitions with many different peers.
+ */
 function neediest(
   { index }: Partition,
   candidates: readonly Holder[],
@@ -151,7 +157,10 @@ function moveDirectly(
   }
 }
 
-/** Bellman-Ford from the members above their quota to one below. No path costs less than `costMin`. */
+/**
+ * Finds the cheapest path from a member above its quota to one below it, by Bellman-Ford. No path costs less than
+ * `costMin`.
+ */
 function cheapestPath(holders: readonly Holder[], rule: ZoneRule, costMin: number): Path {
   for (const holder of holders) holder.path = null
   const queue = new Set<Path>()

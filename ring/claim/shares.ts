@@ -6,7 +6,7 @@ export interface Share {
   readonly id: string
   /** The index of its zone. */
   readonly zone: number
-  /** Not rounded. */
+  /** The number of copies, not rounded. */
   readonly share: number
 }
 

@@ -26,7 +26,7 @@ export function addSteps(staged: readonly Step[], added: readonly Step[]): reado
   }, staged)
 }
 
-/** Gives the order of a decoded step, because the digest of a plan depends on it. */
+/** Puts the fields of a step into the order that decoding gives them, because the digest of a plan depends on it. */
 function withWeightLast(step: Step): Step {
   if (step.action !== 'set' || step.weight === undefined) return step
   const { weight, ...rest } = step

@@ -13,7 +13,7 @@ import {
 import { type Member, nextVersion } from '../member.ts'
 import { replicaCount } from '../replication.ts'
 import type { Ring } from '../ring.ts'
-import { type Membership, targetOf } from '../ring-from-layouts.ts'
+import { type MembershipState, targetOf } from '../ring-from-layouts.ts'
 import { addSteps, applySteps } from './steps.ts'
 
 /** A layout before it is announced. */
@@ -31,7 +31,7 @@ export interface Announcement {
  * Errors: those of `applySteps`.
  */
 export function propose(
-  { members: records, layouts }: Membership,
+  { members: records, layouts }: MembershipState,
   ring: Ring,
   steps: readonly Step[],
   isUp: (id: string) => boolean
@@ -52,7 +52,10 @@ export function propose(
   return { ...proposal, dead: named.filter((id) => !includesMember(proposal, id)) }
 }
 
-/** The force of an earlier removal does not cover the dangers of the next commit. */
+/**
+ * Returns the steps of an unfinished change without their `force`. The force of an earlier removal does not cover the
+ * dangers of the next commit.
+ */
 function carriedSteps(unfinished: Layout | undefined): Step[] {
   const steps = unfinished === undefined || isCancel(unfinished) ? [] : unfinished.steps
   return steps.map((step) =>
@@ -66,7 +69,7 @@ function carriedSteps(unfinished: Layout | undefined): Step[] {
  *
  * Errors: `impossible_change` if too few of those members are left for a majority.
  */
-export function proposeCancel({ members, layouts }: Membership): Proposal | null {
+export function proposeCancel({ members, layouts }: MembershipState): Proposal | null {
   const newest = layouts.at(-1)
   if (newest === undefined || hasReached(newest, 'complete') || isCancel(newest)) return null
   const before = layouts.slice(0, -1).findLast((layout) => hasReached(layout, 'complete'))
@@ -94,7 +97,7 @@ export function isCancel({ steps }: Pick<Layout, 'steps'>): boolean {
  *
  * Errors: `impossible_change` if too many changes have not settled.
  */
-export function announce<Metadata extends Membership>(
+export function announce<Metadata extends MembershipState>(
   metadata: Metadata,
   ring: Ring,
   proposal: Proposal,
@@ -120,7 +123,7 @@ export function announce<Metadata extends Membership>(
 const unfinished = { finishedMs: 0, rowsMoved: 0, bytesMoved: 0 }
 
 /** Records a new fact about the newest layout, and its effect on the members. */
-export function advance<Metadata extends Membership>(
+export function advance<Metadata extends MembershipState>(
   metadata: Metadata,
   facts: { readonly state: LayoutState } & Partial<typeof unfinished>
 ): Metadata {
@@ -136,10 +139,10 @@ export function advance<Metadata extends Membership>(
 }
 
 function withState(
-  { members }: Membership,
+  { members }: MembershipState,
   state: Member['state'],
   isAffected: (record: Member) => boolean
-): Membership['members'] {
+): MembershipState['members'] {
   const changed = new Map(members)
   for (const record of members.values()) {
     if (record.state === state || record.state === 'removed' || !isAffected(record)) continue

@@ -7,7 +7,7 @@ import { mergeLayouts, mergeStaged, nothingStaged, type Staged } from '../../rin
 import { decodeLayouts, decodeStaged, encodeLayout, encodeStaged } from '../../ring/layout-codec.ts'
 import { compareMembers, type Member, validateMember } from '../../ring/member.ts'
 import { mergeRecords } from '../../ring/merge-records.ts'
-import type { Membership } from '../../ring/ring-from-layouts.ts'
+import type { MembershipState } from '../../ring/ring-from-layouts.ts'
 import { metadataKindName, type RecordKind } from './table/records.ts'
 
 export type { Member, MemberState } from '../../ring/member.ts'
@@ -18,7 +18,7 @@ export type { BucketProperties, BucketRecord } from './buckets/bucket-record.ts'
  * The state that every node stores and gossips. It is a state-based CRDT (Shapiro et al. 2011): nodes that have merged
  * the same updates agree, whatever the order.
  */
-export interface ClusterMetadata extends Membership {
+export interface ClusterMetadata extends MembershipState {
   /** Drawn together with layout 0, and never changed. Null on an empty node, which belongs to no cluster. */
   readonly id: string | null
   readonly staged: Staged
@@ -70,7 +70,7 @@ export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMe
   return isSame ? a : merged
 }
 
-/** Equal metadata has equal bytes, so the members are sorted. */
+/** Encodes the metadata. The members are sorted, so that equal metadata has equal bytes. */
 function encodeMetadata({ id, members, layouts, staged }: ClusterMetadata): Uint8Array {
   const sorted = [...members.values()].sort((a, b) => (a.id < b.id ? -1 : 1))
   const message = create(schema.ClusterMetadataSchema, {
@@ -82,7 +82,7 @@ function encodeMetadata({ id, members, layouts, staged }: ClusterMetadata): Uint
   return toBinary(schema.ClusterMetadataSchema, message)
 }
 
-/** Errors: DecodeError. */
+/** Decodes and validates the metadata. Errors: DecodeError. */
 function decodeMetadata(bytes: Uint8Array): ClusterMetadata {
   const wire = decodeMessage(schema.ClusterMetadataSchema, bytes)
   const metadata = {
@@ -114,7 +114,7 @@ export function validateMetadata(metadata: ClusterMetadata): void {
   }
 }
 
-/** Errors: DecodeError. */
+/** Checks the form of a cluster id. Errors: DecodeError. */
 export function validateClusterId(id: string): void {
   if (/^[0-9a-f]{32}$/.test(id)) return
   throw new DecodeError(`the cluster id ${JSON.stringify(id)} is not 32 hexadecimal digits`)

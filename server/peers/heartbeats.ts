@@ -123,10 +123,10 @@ export class Heartbeats {
       const isInUse =
         this.#isRecent(remote.usedAtMs) || remote.owesResponse(previousBeatMs) || id === successor
       const everyMs = otherRegions.includes(id) ? regionWatchIntervals * heartbeatMs : idlePingMs
-      // Beats are jittered, so the one that is nearest to the due time sends the ping.
+      // Beats are jittered, so the beat that is nearest to the due time sends the ping.
       const isDue = nowMs + heartbeatMs / 2 >= remote.pingedAtMs + everyMs
       if (isInUse || isDue) this.ping(remote, undefined, alert)
-      // A peer that is not asked is not silent.
+      // A peer that was not pinged does not count as silent.
       else remote.detector.heard(nowMs)
     }
   }

@@ -1,4 +1,7 @@
-/** Below the time after which peers consider this node down and repeat its writes elsewhere. */
+/**
+ * The delay that counts as a pause. It is below the time after which peers consider this node down and repeat its
+ * writes elsewhere.
+ */
 const pauseMs = 1000
 /** The time a process needs to read what arrived during a pause. */
 const catchUpMs = 1000

@@ -2,7 +2,7 @@ import type { Clock, Log } from '../../core/ports.ts'
 import type { RefusalCode } from './handshake.ts'
 
 const quietMs = 60_000
-/** A refused node retries within two seconds, so an older refusal no longer applies. */
+/** How long a refusal is reported. A refused node retries within two seconds, so an older refusal no longer applies. */
 const lastsMs = 10_000
 const rememberedMax = 256
 /** The refusals that a dialer without the secret can cause. */

@@ -27,7 +27,10 @@ export class ReportedHints {
     if (this.#announcedMs <= askedMs) this.#announced = []
   }
 
-  /** The peer's link to this node has closed. The peer cannot announce a new hint until it has pinged again. */
+  /**
+   * Records that the peer's link to this node has closed. The peer cannot announce a new hint until it has pinged
+   * again.
+   */
   lostAnnouncements(): void {
     this.#announcedMs = Number.NEGATIVE_INFINITY
   }
@@ -47,7 +50,10 @@ export class ReportedHints {
     return this.#knownMs < sinceMs || includes(this.#answered) || includes(this.#announced)
   }
 
-  /** A peer answers pings before its own link to this node is ready. Until then it would not announce a new hint. */
+  /**
+   * The time as of which the peer's hints are known. A peer answers pings before its own link to this node is ready,
+   * and until then it would not announce a new hint.
+   */
   get #knownMs(): number {
     const hasPinged = this.#announcedMs > Number.NEGATIVE_INFINITY
     return hasPinged ? this.#askedMs : Number.NEGATIVE_INFINITY

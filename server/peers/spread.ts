@@ -14,7 +14,7 @@ interface SpreadOptions {
   readonly timeoutMs: number
 }
 
-/** How far the records have come. The counts are of the members of the ring, this node included. */
+/** The nodes that the records have reached. The counts cover the members of the ring, including this node. */
 export interface Reach {
   readonly asked: number
   readonly needed: number

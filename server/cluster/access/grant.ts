@@ -12,7 +12,7 @@ export interface Grant {
   readonly role: Role
   /** Patterns in which `*` stands for any text. */
   readonly buckets: readonly string[]
-  /** 0: never. */
+  /** The time of expiry, or 0 for never. */
   readonly expiresAtMs: number
 }
 
@@ -51,7 +51,10 @@ function limited({ name, buckets }: Grant, needed: string, neededBucket: string)
   return new AnnealError('forbidden', detail, { neededBucket })
 }
 
-/** Takes each part of the pattern at its first occurrence. A regular expression could backtrack for ever. */
+/**
+ * Whether a bucket matches a pattern. It takes each part of the pattern at its first occurrence, because a regular
+ * expression could backtrack for ever.
+ */
 function matches(pattern: string, bucket: string): boolean {
   const [first = '', ...middle] = pattern.split('*')
   const last = middle.pop()

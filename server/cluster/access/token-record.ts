@@ -17,7 +17,7 @@ export interface TokenRecord extends Grant {
   /** The name of the token that created this one; empty on a node without authentication. */
   readonly createdBy: string
   readonly createdAtMs: number
-  /** 0: not revoked. */
+  /** The time of the revocation, or 0 if the token is not revoked. */
   readonly revokedAtMs: number
 }
 
@@ -71,7 +71,7 @@ export function encodeToken(token: TokenRecord): AccessToken {
   })
 }
 
-/** Errors: DecodeError. */
+/** Decodes and validates a record. Errors: DecodeError. */
 export function decodeToken(wire: AccessToken): TokenRecord {
   const { id, name, hash, buckets, createdBy } = wire
   const refuse = (part: string) => new DecodeError(`the ${part} of a token is malformed`)

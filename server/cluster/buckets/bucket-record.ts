@@ -26,7 +26,7 @@ export interface BucketRecord {
 /** 100 years, which keeps every expiry time in milliseconds a safe integer. */
 export const ttlSecondsMax = 100 * 366 * 86_400
 
-/** Errors: DecodeError. */
+/** Checks a record from a peer or a disk. Errors: DecodeError. */
 export function validateBucketRecord(name: string, record: BucketRecord): void {
   const nameBytes = Buffer.byteLength(name)
   if (nameBytes === 0 || nameBytes > keyBytesCeiling || !name.isWellFormed()) {

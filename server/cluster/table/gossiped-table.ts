@@ -82,7 +82,7 @@ export class GossipedTable {
     this.#state = 'caughtUp'
   }
 
-  /** Empty if the table is. */
+  /** The digest of all records. It is empty if the table is empty. */
   get digest(): Uint8Array {
     return this.#digested().whole
   }

@@ -1,6 +1,6 @@
 import type { Receiver, ReplicateRequest, Request } from '../codec/frames.ts'
 
-/** A relay's response has one bit for each receiver. */
+/** The most receivers of one relayed write. The relay's response has one bit for each. */
 export const receiversMax = 31
 
 /** The receiver that stores an object in its own row. */
