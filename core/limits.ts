@@ -48,8 +48,6 @@ export const largestValuesPerObject = 3
 export const leavesPerPartition = 1024
 export const treeFanOut = 16
 export const leavesPerNode = 4
-/** Leaves that share a dirty mark. Each mark costs a row, and one slice recounts them all. */
-export const leavesPerMark = 16
 
 /** The most members of a cluster, including removed ones. */
 export const membersMax = 1024

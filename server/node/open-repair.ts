@@ -111,7 +111,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
       governor.close()
       // Stop both at once: the scrub may be waiting for a tree that cannot be rebuilt.
       await Promise.all([backgroundTasks.stop(), core.keeper.stopCounting()])
-      // Without this checkpoint, the next start rescans the dirty leaves.
+      // Without this checkpoint, the next start replays the journal.
       await core.keeper.close().catch((error: unknown) => {
         core.log.warn({ error: String(error) }, 'could not checkpoint the hash trees')
       })

@@ -12,8 +12,9 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *   v | token 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a large value
  *   t | token 8 | bucket length 2 | bucket | key                                the object has a tombstone or an expiry
  *   c | partition 2                                                             the checkpoint of a hash tree
- *   d | partition 2 | leaf 2                                                    the leaf has changed since then
+ *   d | partition 2 | leaf 2                                                    a start must recount the leaf
  *   h | target length 1 | target | token 8 | bucket length 2 | bucket | key     a hint, see hint-row.ts
+ *   j | …                                                                       changed leaves, see tree-journal.ts
  *   k | …                                                                       proofs, see watermark-store.ts
  *   m | name                                                                    a record of this node
  *   q | id 16                                                                   a quarantined version
@@ -26,6 +27,7 @@ const tombstonePrefix = 0x74
 const checkpointPrefix = 0x63
 const dirtyPrefix = 0x64
 export const hintPrefix = 0x68
+const journalPrefix = 0x6a
 const tablePrefix = 0x62
 
 const tokenOffset = 1
@@ -159,6 +161,13 @@ export function dirtyRowKey(partition: number, leaf: number): Buffer {
   return Buffer.of(dirtyPrefix, partition >>> 8, partition & 0xff, leaf >>> 8, leaf & 0xff)
 }
 
+export function journalRowKey(number: number): Buffer {
+  const row = Buffer.allocUnsafe(7)
+  row[0] = journalPrefix
+  row.writeUIntBE(number, 1, 6)
+  return row
+}
+
 export function metaRowKey(name: string): Buffer {
   return Buffer.concat([Buffer.of(metaPrefix), Buffer.from(name)])
 }
@@ -210,6 +219,8 @@ export function hashOfRowKey(bytes: Buffer, start = 0): number {
 export const objectsRange: RowRange = kindRange(objectPrefix)
 export const tableRange: RowRange = kindRange(tablePrefix)
 export const checkpointsRange: RowRange = kindRange(checkpointPrefix)
+export const journalRange: RowRange = kindRange(journalPrefix)
+export const journalHeadKey = journalRange.from
 export const dirtyRange: RowRange = kindRange(dirtyPrefix)
 
 /** The first `bits` bits of the token, at most 32: the object's partition or leaf. */

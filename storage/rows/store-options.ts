@@ -37,11 +37,11 @@ export interface StoreEvents {
 /** Observes objects synchronously. The changes that it returns join the same batch. */
 export interface RowWatcher {
   /** Receives the row's object hashes. Null means missing or damaged. */
-  change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): SystemRowChange[]
+  change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): void
   /** The row is damaged, so its previous hash is unknown. */
   distrust(key: ObjectKey): SystemRowChange[]
-  /** No later change can reach the disk without the changes staged so far. */
-  noteBarrier(): void
+  /** Returns a last change for the batch that is about to be written. That batch holds all changes staged so far. */
+  closeBatch(dependsOnEarlier: boolean): SystemRowChange | null
 }
 
 export interface Change<T> {

@@ -74,7 +74,7 @@ export class Store {
     this.dotGenerator = new DotGenerator(options.random, last)
 
     this.#commit = new GroupCommit({
-      write: (operations, sync) => database.batch(operations, { sync }),
+      write: (operations, sync) => database.batch(this.#completed(operations), { sync }),
       timers,
       pendingBytesMax: () =>
         Math.min(options.pendingBytesMax, database.throttle?.pendingBytesMax ?? Infinity),
@@ -334,10 +334,7 @@ export class Store {
     const known = this.#damage.get(key.id) === undefined ? stored : 'damaged'
     const changes = [...indexChanges(key, known, row), ...alongside]
     const before = known === 'damaged' ? null : known
-    const { trees } = this.#options
-    if (trees !== undefined) {
-      changes.push(...trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null))
-    }
+    this.#options.trees?.change(key, before?.objectHash ?? null, row?.objectHash ?? null)
     const durable = this.#addToBatch(operations, changes, keepsLargeValue(before, row))
     this.#staged.add(key.id, { rowKey: key.row, row, content: null })
     this.#damage.healed(key.id)
@@ -353,10 +350,15 @@ export class Store {
     if (!this.dotGenerator.isRecorded) operations.push(this.#identityOperation(false))
     const sync = isBarrier || this.#options.durability === 'fsync' || operations.some(needsBarrier)
     const durable = this.#commit.add(operations, sync)
-    if (sync) this.#options.trees?.noteBarrier()
     this.#staged.begin(durable)
     for (const change of changes) this.#systemRows.stage(change)
     return durable
+  }
+
+  /** Adds the rows that summarize a batch. They are read only at the start, so they are not staged. */
+  #completed(operations: DatabaseOperation[]): DatabaseOperation[] {
+    const record = this.#options.trees?.closeBatch(operations.some(needsBarrier)) ?? null
+    return record === null ? operations : [...operations, systemRowOperation(record)]
   }
 
   #identityOperation(clean: boolean): DatabaseOperation {

@@ -1,12 +1,14 @@
 import { assert } from '../../core/assert.ts'
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import type { Hasher } from '../../core/hash.ts'
-import { leavesPerMark, leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
+import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import { dirtyRowKey, leafRange, type ObjectKey, pieceOf, type RowRange } from '../rows/keys.ts'
 import type { RowWatcher } from '../rows/store-options.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
 import { PartitionTree } from './partition-tree.ts'
+import { TreeJournal } from './tree-journal.ts'
 import { TreeSnapshot } from './tree-snapshot.ts'
+
 export interface LeafPlace {
   readonly partition: number
   readonly leaf: number
@@ -26,8 +28,6 @@ export interface LeafObserver extends LeafRange {
   distrusted(key: ObjectKey, leaf: number): void
 }
 
-const noChanges: SystemRowChange[] = []
-
 /**
  * The hash trees of all partitions, in memory. A write subtracts the row's old digest from its leaf and adds the new one.
  * The caller must stage the system row changes that a method returns before it awaits anything.
@@ -38,12 +38,11 @@ export class HashTrees implements RowWatcher {
   /** Hashes a row key and an object hash to the keyed digest that the row adds to its leaf. */
   readonly entryDigest: Hasher
   readonly observers = new Set<LeafObserver>()
+  readonly journal = new TreeJournal((partition) => this.of(partition))
   /** Called when leaves need a recount. Must not access rows synchronously. */
   onDistrust: (partition: number) => void = () => {}
   readonly #trees: readonly PartitionTree[]
   readonly #bits: number
-  /** Dirty marks staged since the last write barrier. */
-  readonly #unsyncedMarks = new Set<number>()
   #lastSnapshot = 0
 
   constructor({ partitions, hasher }: { readonly partitions: number; readonly hasher: Hasher }) {
@@ -97,9 +96,9 @@ export class HashTrees implements RowWatcher {
     this.of(partition).unconfirmed.setAll(false)
   }
 
-  change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): SystemRowChange[] {
-    if (before === after) return noChanges
-    if (before !== null && after !== null && equalBytes(before, after)) return noChanges
+  change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): void {
+    if (before === after) return
+    if (before !== null && after !== null && equalBytes(before, after)) return
     const { partition, leaf } = this.leafOf(key)
     const removed = before && this.entryDigest(key.row, before)
     const added = after && this.entryDigest(key.row, after)
@@ -107,7 +106,7 @@ export class HashTrees implements RowWatcher {
     for (const observer of this.observers) {
       if (contains(observer, partition, leaf)) observer.changed(key, leaf, removed, added)
     }
-    return this.markDirty(partition, leaf)
+    this.journal.note(partition, leaf)
   }
 
   distrust(key: ObjectKey): SystemRowChange[] {
@@ -120,20 +119,18 @@ export class HashTrees implements RowWatcher {
     return this.markDirty(partition, leaf)
   }
 
-  /** Repeats a mark until it is synced. Otherwise a power cut could lose the batch with the mark and keep a later row. */
-  markDirty(partition: number, changedLeaf: number): SystemRowChange[] {
+  /** Makes the next start recount the leaf. If a power cut loses the mark, the journal has a gap. */
+  markDirty(partition: number, leaf: number): SystemRowChange[] {
     const tree = this.of(partition)
-    const leaf = changedLeaf - (changedLeaf % leavesPerMark)
-    const id = partition * leavesPerPartition + leaf
-    const isOnDisk = tree.dirty.has(leaf) && !this.#unsyncedMarks.has(id)
-    if (isOnDisk || !tree.hasCheckpoint) return noChanges
-    tree.mark(leaf)
-    this.#unsyncedMarks.add(id)
+    if (!tree.hasCheckpoint) return []
+    this.journal.note(partition, leaf)
+    if (tree.dirty.has(leaf)) return []
+    tree.dirty.add(leaf)
     return [{ type: 'put', key: dirtyRowKey(partition, leaf), content: noBytes }]
   }
 
-  noteBarrier(): void {
-    if (this.#unsyncedMarks.size > 0) this.#unsyncedMarks.clear()
+  closeBatch(dependsOnEarlier: boolean): SystemRowChange | null {
+    return this.journal.closeBatch(dependsOnEarlier)
   }
 
   /** The leaves to recount. Nearby ones share a range, because one slice reads several leaves anyway. */

@@ -69,6 +69,13 @@ export class LeafSums {
     return isLittleEndian ? bytes.swap32() : bytes
   }
 
+  /** Encodes one leaf like `toBytes`, into `target`. */
+  write(leaf: number, target: Buffer, offset: number): void {
+    for (let i = 0; i < lanes; i++) {
+      target.writeUInt32BE(this.#lanes[leaf * lanes + i] ?? 0, offset + 4 * i)
+    }
+  }
+
   #add(leaf: number, digest: Uint8Array, sign: 1 | -1): void {
     const at = leaf * lanes
     this.#lanes[at] = (this.#lanes[at] ?? 0) + sign

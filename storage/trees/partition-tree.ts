@@ -1,4 +1,4 @@
-import { leavesPerMark, leavesPerPartition } from '../../core/limits.ts'
+import { leavesPerPartition } from '../../core/limits.ts'
 import { LeafSums } from './leaf-sums.ts'
 import { levelsOf, type TreeLevels } from './tree-snapshot.ts'
 
@@ -25,20 +25,20 @@ class LeafSet {
 /** The hash tree of one partition, and the state of its leaves. */
 export class PartitionTree {
   readonly leaves = new LeafSums(leavesPerPartition)
-  /** The dirty marks on disk. Each names one leaf and covers its group of `leavesPerMark`. */
-  readonly marks = new Set<number>()
-  /** Leaves that may have changed since the checkpoint. */
-  readonly dirty = new LeafSet()
+  /** Leaves with a dirty mark on disk, which makes the next start recount them. They had damage or a correction. */
+  readonly dirty = new Set<number>()
   /** Leaves to recount from the rows. Invariant: they are dirty if a checkpoint exists, so a restart recounts them too. */
   readonly distrusted = new LeafSet()
-  /** Leaves that were recounted after a crash. Only other replicas can tell whether they lost rows. */
+  /** Leaves that were recounted at the start. Only other replicas can tell whether they lost rows. */
   readonly unconfirmed = new LeafSet()
   /** The number of rows. */
   keys = 0
   /** Counts the changes since the start. */
   changes = 0
-  /** Without a checkpoint the next start recounts all leaves, so no marks are written. */
-  hasCheckpoint = true
+  /** Without a checkpoint the next start recounts all leaves, so neither marks nor journal entries are written. */
+  hasCheckpoint = false
+  /** Whether the journal has changes that the checkpoint lacks. */
+  isInJournal = false
   /** Shared by snapshots until the next change. Weak, because it is as large as the tree. */
   #levels: WeakRef<TreeLevels> | null = null
 
@@ -63,11 +63,5 @@ export class PartitionTree {
     this.changes++
     this.#levels = null
     return true
-  }
-
-  mark(leaf: number): void {
-    this.marks.add(leaf)
-    const first = leaf - (leaf % leavesPerMark)
-    for (let i = first; i < first + leavesPerMark; i++) this.dirty.set(i, true)
   }
 }

@@ -3,24 +3,30 @@ import { leavesPerPartition } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import { checkpointRowKey, checkpointsRange, dirtyRange, dirtyRowKey } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
-import type { SystemRowChange } from '../rows/system-rows.ts'
+import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
 import type { HashTrees } from './hash-trees.ts'
 import { LeafSums, leafBytes } from './leaf-sums.ts'
+import { type JournalEntry, recordNumberBytes } from './tree-journal.ts'
 
-const format = 1
+interface Checkpoint {
+  /** The first record of the journal that the leaves may lack. */
+  readonly nextRecord: number
+  readonly leaves: Buffer
+}
+
+const format = 2
 /** A checkpoint has 20 KiB. */
 const checkpointsPerBatch = 16
 
 /**
- * Saves and loads the leaves of the hash trees, so that a start recounts only dirty leaves.
+ * Saves and loads the leaves of the hash trees. With the journal, they spare a start from reading the rows.
  *
- *   format 1 | fingerprint of the tree key 16 | leaf count 4 | leaves
+ *   format 1 | fingerprint of the tree key 16 | leaf count 4 | number of the next journal record 6 | leaves
  */
 export class TreeCheckpoints {
   readonly #store: Store
   readonly #trees: HashTrees
   readonly #header: Buffer
-  #lastWritten = -1
 
   constructor(store: Store, trees: HashTrees) {
     this.#store = store
@@ -32,55 +38,92 @@ export class TreeCheckpoints {
 
   /** Loads the trees. Dirty leaves and partitions without a usable checkpoint become distrusted. */
   async load(log: Log): Promise<void> {
-    const [store, trees, header] = [this.#store, this.#trees, this.#header]
+    const [store, trees] = [this.#store, this.#trees]
     for await (const { key } of store.systemRowsIn(dirtyRange)) {
       const [partition, leaf] = [key.readUInt16BE(1), key.readUInt16BE(3)]
-      if (partition < trees.partitions && leaf < leavesPerPartition) trees.of(partition).mark(leaf)
+      if (partition < trees.partitions && leaf < leavesPerPartition)
+        trees.of(partition).dirty.add(leaf)
     }
-    const missing = new Set(Array(trees.partitions).keys())
-    let foreign = 0
-    for await (const { key, content } of store.systemRowsIn(
-      checkpointsRange,
-      checkpointsPerBatch
-    )) {
-      const partition = key.readUInt16BE(1)
-      const leaves = content?.subarray(header.length)
-      const isOwn = content?.subarray(0, header.length).equals(header)
-      if (isOwn && leaves?.length === leavesPerPartition * leafBytes) {
-        if (missing.delete(partition)) this.#restore(partition, LeafSums.fromBytes(leaves))
-      } else {
-        if (content !== null) foreign++
-        // No marks are written from now on, so the checkpoint would be stale if the old secret came back.
-        void store.changeSystemRows([{ type: 'del', key }])
-      }
+    const { checkpoints, unusable } = await this.#read(log)
+    const apply = ({ number, partition, leaf, sums }: JournalEntry) => {
+      const checkpoint = checkpoints.get(partition)
+      if (checkpoint === undefined || number < checkpoint.nextRecord) return
+      checkpoint.leaves.set(sums, leaf * leafBytes)
+      trees.of(partition).isInJournal = true
     }
-    const reason = 'the checkpoint was written with another cluster.secret or format'
-    if (foreign > 0) log.warn({ partitions: foreign, reason }, 'rebuilding hash trees')
-    for (const partition of missing) this.#restore(partition, null)
+    const nextMin = checkpoints.values().reduce((most, one) => Math.max(most, one.nextRecord), 0)
+    const emptying = await trees.journal.replay(store, nextMin, apply)
+    if (emptying !== null) {
+      const reason = 'a batch of writes is missing, after a power cut or damage to the disk'
+      log.warn({ partitions: checkpoints.size, reason }, 'rebuilding hash trees')
+      unusable.push(...checkpoints.keys().map(checkpointRowKey))
+      checkpoints.clear()
+    }
+    for (let partition = 0; partition < trees.partitions; partition++) {
+      this.#restore(partition, checkpoints.get(partition))
+    }
+    // The journal omits these partitions from now on, so a checkpoint would be stale if it became usable again.
+    const changes = [...deletionsOf(unusable), ...(emptying ?? [])]
+    if (changes.length > 0) void store.changeSystemRows(changes)
   }
 
-  /** Writes the checkpoints of up to `countMax` changed partitions, round-robin. Resolves with these partitions once durable. */
-  async write(
-    which: 'all' | 'first' | 'later',
-    countMax = Number.POSITIVE_INFINITY
-  ): Promise<number[]> {
+  /** Checkpoints every changed partition, and truncates the journal. Resolves with these partitions once durable. */
+  async writeAll(): Promise<number[]> {
     const written: number[] = []
-    const start = this.#lastWritten
+    await this.#trees.journal.truncateAfter(this.#store, async () => {
+      written.push(...(await this.#writeEach(({ isInJournal }) => isInJournal)))
+    })
+    return written
+  }
+
+  /** Checkpoints only the partitions that the next start would otherwise recount, wholly or in part. */
+  writeRecounted(): Promise<number[]> {
+    return this.#writeEach(() => false)
+  }
+
+  async #writeEach(isWanted: (tree: { readonly isInJournal: boolean }) => boolean) {
+    const written: number[] = []
     let durable = Promise.resolve()
-    for (let i = 1; i <= this.#trees.partitions && written.length < countMax; i++) {
-      const partition = (start + i) % this.#trees.partitions
-      const kind = this.#trees.of(partition).hasCheckpoint ? 'later' : 'first'
-      if ((which !== 'all' && which !== kind) || !this.#isWanted(partition)) continue
-      durable = this.#write(partition)
+    for (let partition = 0; partition < this.#trees.partitions; partition++) {
+      const tree = this.#trees.of(partition)
+      const needsRecount = tree.hasCheckpoint ? tree.dirty.size > 0 : tree.keys > 0
+      const endsRecount = needsRecount && this.#isBeyondDoubt(partition)
+      if (!endsRecount && !isWanted(tree)) continue
+      durable = this.#write(partition, endsRecount)
       if (written.push(partition) % checkpointsPerBatch === 0) await durable
     }
     await durable
     return written
   }
 
-  #restore(partition: number, leaves: LeafSums | null): void {
+  async #read(log: Log) {
+    const header = this.#header
+    const checkpoints = new Map<number, Checkpoint>()
+    const unusable: Buffer[] = []
+    const leavesOffset = header.length + recordNumberBytes
+    let foreign = 0
+    const rows = this.#store.systemRowsIn(checkpointsRange, checkpointsPerBatch)
+    for await (const { key, content } of rows) {
+      const isOwn = content?.subarray(0, header.length).equals(header)
+      if (isOwn && content?.length === leavesOffset + leavesPerPartition * leafBytes) {
+        const nextRecord = content.readUIntBE(header.length, recordNumberBytes)
+        const leaves = Buffer.from(content.subarray(leavesOffset))
+        checkpoints.set(key.readUInt16BE(1), { nextRecord, leaves })
+      } else {
+        if (content !== null) foreign++
+        unusable.push(key)
+      }
+    }
+    const reason = 'the checkpoint was written with another cluster.secret or format'
+    if (foreign > 0) log.warn({ partitions: foreign, reason }, 'rebuilding hash trees')
+    return { checkpoints, unusable }
+  }
+
+  #restore(partition: number, checkpoint: Checkpoint | undefined): void {
     const tree = this.#trees.of(partition)
+    const leaves = checkpoint === undefined ? null : LeafSums.fromBytes(checkpoint.leaves)
     tree.hasCheckpoint = leaves !== null
+    tree.isInJournal &&= tree.hasCheckpoint
     for (let leaf = 0; leaf < leavesPerPartition; leaf++) {
       if (leaves !== null) tree.replace(leaf, leaves, leaf)
       if (leaves !== null && !tree.dirty.has(leaf)) continue
@@ -90,23 +133,26 @@ export class TreeCheckpoints {
     if (tree.distrusted.size > 0) this.#trees.onDistrust(partition)
   }
 
-  /** The next start believes a checkpoint, so the partition must have no doubtful leaf and no damaged row. */
-  #isWanted(partition: number): boolean {
-    const { marks, hasCheckpoint, keys, unconfirmed, distrusted } = this.#trees.of(partition)
-    const hasChanged = marks.size > 0 || (!hasCheckpoint && keys > 0)
-    if (!hasChanged || unconfirmed.size > 0 || distrusted.size > 0) return false
+  /** Whether the next start may believe every leaf of the partition. */
+  #isBeyondDoubt(partition: number): boolean {
+    const { unconfirmed, distrusted } = this.#trees.of(partition)
+    if (unconfirmed.size > 0 || distrusted.size > 0) return false
     return !this.#store.hasDamage(this.#trees.rangeOf(partition, 0, leavesPerPartition))
   }
 
-  #write(partition: number): Promise<void> {
+  #write(partition: number, deletesMarks: boolean): Promise<void> {
     const tree = this.#trees.of(partition)
-    const content = Buffer.concat([this.#header, tree.leaves.toBytes()])
+    const nextRecord = Buffer.alloc(recordNumberBytes)
+    nextRecord.writeUIntBE(this.#trees.journal.next, 0, recordNumberBytes)
+    const content = Buffer.concat([this.#header, nextRecord, tree.leaves.toBytes()])
     const changes: SystemRowChange[] = [{ type: 'put', key: checkpointRowKey(partition), content }]
-    for (const leaf of tree.marks) changes.push({ type: 'del', key: dirtyRowKey(partition, leaf) })
-    tree.marks.clear()
-    tree.dirty.setAll(false)
+    if (deletesMarks) {
+      for (const leaf of tree.dirty)
+        changes.push({ type: 'del', key: dirtyRowKey(partition, leaf) })
+      tree.dirty.clear()
+    }
     tree.hasCheckpoint = true
-    this.#lastWritten = partition
+    tree.isInJournal = false
     return this.#store.changeSystemRows(changes)
   }
 }

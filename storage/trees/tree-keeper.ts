@@ -20,13 +20,12 @@ export interface TreeKeeperOptions {
   readonly events: { onLeafMismatch(partition: number, leaf: number): void }
 }
 
-/** One partition per second, in groups: each batch of checkpoints is a write barrier. */
-const checkpointEveryMs = 5000
-const checkpointsPerRound = 5
-/** After this time without a change, the remaining checkpoints are written together, and the disk can be idle. */
+/** After this time without a change, all checkpoints are written, and the disk can be idle. */
 const calmMs = 20_000
 /** An empty replica receives rows in key order. Checkpoints between them would make LevelDB compact most of them again. */
-const firstCheckpointsEveryMs = 60_000
+const recountedEveryMs = 60_000
+/** Keeps a node with few partitions from writing checkpoints all the time. */
+const journalCostMin = 65_536
 
 /** Keeps the hash trees consistent with the rows across restarts, crashes and damage. */
 export class TreeKeeper {
@@ -37,14 +36,13 @@ export class TreeKeeper {
   readonly #context: RecountContext
   readonly #restorer: TreeRestorer
   readonly #verifying = new Map<number, Promise<readonly number[]>>()
-  #checkpointDueMs = 0
   #lastChange = { changes: -1, atMs: 0 }
-  #firstCheckpointsDueMs: number
+  #recountedDueMs: number
   #scrubAt = { partition: 0, leaf: 0 }
 
   private constructor(options: TreeKeeperOptions) {
     this.#options = options
-    this.#firstCheckpointsDueMs = options.clock.monotonic() + firstCheckpointsEveryMs
+    this.#recountedDueMs = options.clock.monotonic() + recountedEveryMs
     this.#store = options.store
     this.#trees = options.trees
     this.checkpoints = new TreeCheckpoints(options.store, options.trees)
@@ -53,7 +51,7 @@ export class TreeKeeper {
       trees: options.trees,
       onDiffering: (partition, leaves) => this.#noteMismatch(partition, leaves)
     }
-    this.#restorer = new TreeRestorer({ ...options, ...this.#context })
+    this.#restorer = new TreeRestorer(this.#context, options)
   }
 
   /** Loads the checkpoints and starts to recount the leaves that they do not cover. */
@@ -128,18 +126,22 @@ export class TreeKeeper {
     return { rows, differing, finishedRound: false }
   }
 
-  /** Writes the checkpoints that are due. Call it periodically. */
+  /**
+   * Writes the checkpoints that are due. Call it periodically. The journal may grow as large as the checkpoints, so
+   * they add a constant cost to each write, and a start reads a constant amount.
+   */
   async checkpointDue(): Promise<void> {
     const nowMs = this.#options.clock.monotonic()
-    if (nowMs < this.#checkpointDueMs) return
-    this.#checkpointDueMs = nowMs + checkpointEveryMs
-    const { changes } = this.#trees
+    const { changes, journal, partitions } = this.#trees
     if (changes !== this.#lastChange.changes) this.#lastChange = { changes, atMs: nowMs }
-    if (nowMs - this.#lastChange.atMs >= calmMs) return void (await this.checkpoints.write('all'))
-    await this.checkpoints.write('later', checkpointsPerRound)
-    if (nowMs < this.#firstCheckpointsDueMs) return
-    this.#firstCheckpointsDueMs = nowMs + firstCheckpointsEveryMs
-    await this.checkpoints.write('first')
+    const hasCalmedDown = nowMs - this.#lastChange.atMs >= calmMs
+    if (hasCalmedDown || journal.cost > Math.max(journalCostMin, partitions * leavesPerPartition)) {
+      this.#lastChange.atMs = Number.POSITIVE_INFINITY
+      await this.checkpoints.writeAll()
+    } else if (nowMs >= this.#recountedDueMs) {
+      this.#recountedDueMs = nowMs + recountedEveryMs
+      await this.checkpoints.writeRecounted()
+    }
   }
 
   stopCounting(): Promise<void> {
@@ -149,7 +151,7 @@ export class TreeKeeper {
   /** Stops recounting and writes all checkpoints. The store stays open. */
   async close(): Promise<void> {
     await this.#restorer.stop()
-    await this.checkpoints.write('all')
+    await this.checkpoints.writeAll()
   }
 
   async #verify(partition: number): Promise<readonly number[]> {

@@ -5,18 +5,23 @@ import { type RecountContext, recountLeaves } from './leaf-recount.ts'
 
 const retryMs = 1000
 
-type RestorerContext = RecountContext & { readonly timers: Timers; readonly log: Log }
+interface RestorerPorts {
+  readonly timers: Timers
+  readonly log: Log
+}
 
 /** Recounts distrusted leaves in the background, one partition at a time. Partitions that a caller waits for go first. */
 export class TreeRestorer {
-  readonly #context: RestorerContext
+  readonly #context: RecountContext
+  readonly #ports: RestorerPorts
   readonly #queued = new Set<number>()
   readonly #waiting = new Map<number, PromiseWithResolvers<void>>()
   #running: Promise<void> | null = null
   #stopped: AnnealError | null = null
   #endPause = () => {}
 
-  constructor(context: RestorerContext) {
+  constructor(context: RecountContext, ports: RestorerPorts) {
+    this.#ports = ports
     this.#context = context
     context.trees.onDistrust = (partition) => this.#enqueue(partition)
   }
@@ -65,10 +70,10 @@ export class TreeRestorer {
     if (isTransient(error)) {
       return new Promise((resolve) => {
         this.#endPause = resolve
-        this.#context.timers.set(resolve, retryMs)
+        this.#ports.timers.set(resolve, retryMs)
       })
     }
-    this.#context.log.warn({ partition, error }, 'cannot rebuild a hash tree')
+    this.#ports.log.warn({ partition, error }, 'cannot rebuild a hash tree')
     // A failed or closing store affects all partitions; an unreadable file may affect only this one.
     if (error instanceof AnnealError) return this.#end(error)
     const message = `rows of partition ${partition} cannot be read: ${messageOf(error)}. If this persists, move the data directory away and start again: the node fetches its data from the other replicas`

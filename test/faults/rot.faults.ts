@@ -23,8 +23,8 @@ interface Case {
 }
 
 /**
- * Two nodes are damaged only after a clean stop. After a crash they would recount their dirty leaves and not notice the
- * missing rows.
+ * Two nodes are damaged only after a clean stop. After a crash, the damage could take a part of the journal. They would
+ * then recount their leaves and not notice the missing rows.
  */
 const cases: readonly Case[] = [
   { victims: 1, rot: 'removed', signal: 'SIGKILL' },

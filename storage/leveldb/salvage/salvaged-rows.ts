@@ -1,8 +1,8 @@
 import type { Database } from '../../rows/database.ts'
-import { checkpointsRange, dirtyRange } from '../../rows/keys.ts'
+import { checkpointsRange, dirtyRange, journalRange } from '../../rows/keys.ts'
 import { watermarkRows } from '../../rows/watermark-store.ts'
 
-const derivedRows = [checkpointsRange, dirtyRange, watermarkRows]
+const derivedRows = [checkpointsRange, dirtyRange, journalRange, watermarkRows]
 const rowsAtOnce = 1024
 
 /** A salvage drops checkpoints and proofs, because the rows they describe may be lost or old. */

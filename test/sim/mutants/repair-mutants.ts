@@ -124,15 +124,15 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'dirty-mark-not-written',
-    rule: 'The first change near a leaf after a checkpoint writes a dirty mark in the same batch.',
+    name: 'leaf-not-journaled',
+    rule: 'A batch records the leaves that it changes in the journal.',
     caughtBy: ['trees'],
     situation: restartsAndCrashes,
     edits: [
       {
         file: hashTrees,
-        find: "    return [{ type: 'put', key: dirtyRowKey(partition, leaf), content: noBytes }]",
-        replace: '    return noChanges'
+        find: '    }\n    this.journal.note(partition, leaf)',
+        replace: '    }'
       }
     ]
   },

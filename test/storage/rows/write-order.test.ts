@@ -56,15 +56,15 @@ describe('with durability os, after a power cut', () => {
     afterEveryPowerCut(async ({ store, keeper }) => {
       await put(store, a, writeOf('first')).durable
       await put(store, b, writeOf('second')).durable
-      await keeper.checkpoints.write('first')
+      await keeper.checkpoints.writeAll()
     }, assertTreesMatchRows))
 
-  test('no row is newer than its checkpoint without a dirty mark', () =>
+  test('the journal reveals a lost batch', () =>
     afterEveryPowerCut(async ({ store, keeper }) => {
       await put(store, a, writeOf('first')).durable
-      await keeper.checkpoints.write('first')
-      await put(store, a, writeOf('marks the leaf')).durable
-      await put(store, b, writeOf('finds the leaf marked')).durable
+      await keeper.checkpoints.writeAll()
+      await put(store, a, writeOf('may be lost')).durable
+      await put(store, b, writeOf('may be kept')).durable
     }, assertTreesMatchRows))
 
   test('no row lacks the large value of an older sibling', () =>
@@ -130,7 +130,7 @@ test('with durability os, ordinary puts and deletes are not synced', async () =>
   const world = await openWorld(disk)
   await put(world.store, a, writeOf('first')).durable
   await untilIdle(world)
-  await world.keeper.checkpoints.write('first')
+  await world.keeper.checkpoints.writeAll()
   const { synced } = disk.durability
   for (const value of ['small', Buffer.alloc(10_000), Buffer.alloc(20_000), null]) {
     await put(world.store, a, writeOf(value, { coversAllHeld: true })).durable

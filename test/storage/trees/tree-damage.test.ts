@@ -6,6 +6,7 @@ import type { Database } from '../../../storage/rows/database.ts'
 import {
   checkpointRowKey,
   dirtyRange,
+  journalRowKey,
   metaRowKey,
   partitionRange,
   tombstoneRowKey,
@@ -293,23 +294,23 @@ describe('damage', () => {
   test('survives a crash through the dirty mark of its leaf', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
-    await world.keeper.checkpoints.write('all')
+    await world.keeper.checkpoints.writeAll()
     await flip(disk, key(7).row)
     assert.throws(() => world.store.read(key(7)))
     invalidate(world, 0, 5)
     await world.store.drained()
     const next = await openWorld(await disk.afterCrash(0))
     const { leaf } = next.trees.leafOf(key(7))
-    assert.deepEqual(next.trees.distrustedRanges(1), [{ first: leaf, end: leaf + 16 }])
-    assert.deepEqual(next.trees.distrustedRanges(0), [{ first: 0, end: 16 }])
+    assert.deepEqual(next.trees.distrustedRanges(1), [{ first: leaf, end: leaf + 1 }])
+    assert.deepEqual(next.trees.distrustedRanges(0), [{ first: 5, end: 6 }])
     await assertExact(next)
   })
 
-  test('of a value keeps its leaf out of checkpoints until it is healed', async () => {
+  test('of a value keeps its leaf dirty until it is healed', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
     const checkpoints = async () => {
-      await world.keeper.checkpoints.write('all')
+      await world.keeper.checkpoints.writeAll()
     }
     await checkpoints()
     const [version] = world.store.read(key(3))?.versions ?? []
@@ -319,8 +320,8 @@ describe('damage', () => {
     put(world.store, key(12), writeOf('elsewhere'))
     await assertExact(world)
     await checkpoints()
-    assert.equal(world.trees.of(0).marks.size > 0, true)
-    assert.equal(world.trees.of(3).marks.size > 0, false)
+    assert.equal(world.trees.of(0).dirty.size > 0, true)
+    assert.equal(world.trees.of(3).dirty.size > 0, false)
 
     // A start knows nothing of the damage before the value is read again.
     const next = await openWorld(database)
@@ -329,7 +330,7 @@ describe('damage', () => {
 
     take(world.store, key(3), [{ ...version, value: Buffer.from('x'.repeat(5000)) }])
     await checkpoints()
-    assert.equal(world.trees.of(0).marks.size > 0, false)
+    assert.equal(world.trees.of(0).dirty.size > 0, false)
   })
 
   test('behind the cursor of a recount has the leaf counted again', async () => {
@@ -349,7 +350,7 @@ describe('damage', () => {
   test('that was corrected is not reported again after a crash', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
-    await world.keeper.checkpoints.write('all')
+    await world.keeper.checkpoints.writeAll()
     await disk.batch([{ type: 'del', key: key(4).row }], { sync: true })
     assert.equal((await world.keeper.verify(1)).length, 1)
     await world.store.drained()
@@ -436,32 +437,77 @@ describe('checkpoints', () => {
     assert.deepEqual(await rowsUnder(disk, 'd'), [])
   })
 
-  test('leave only dirty leaves to recount', async () => {
+  /** Changes leaves all over the ring, in `count` batches. */
+  async function writeBatches({ store }: TreeWorld, count: number, keysEach = 1): Promise<void> {
+    for (let i = 0; i < count * keysEach; i++) {
+      put(store, keyWithToken(i * 2654435761, `later ${i}`), writeOf('v', { coversAllHeld: true }))
+      if ((i + 1) % keysEach === 0) await store.drained()
+    }
+  }
+
+  test('and the journal restore the trees after a crash, without reading a row', async () => {
     const disk = await JournaledDatabase.open()
     const world = await filledWorld(disk)
-    await world.keeper.checkpoints.write('all')
-    const { partition, leaf } = world.trees.leafOf(key(9))
-    const oneLeaf = 2 ** 20
-    const neighbour = keyWithToken(2 ** 28 * 9 + 3 * oneLeaf, 'neighbour')
-    assert.deepEqual(world.trees.leafOf(neighbour), { partition, leaf: leaf + 3 })
-    for (let round = 0; round < 3; round++) put(world.store, key(9), writeOf(`${round}`))
-    put(world.store, neighbour, writeOf('v'))
-    await world.store.drained()
-    assert.equal((await rowsUnder(disk, 'd')).length, 1, 'one mark, at the first write')
+    await world.keeper.checkpoints.writeAll()
+    await writeBatches(world, 20, 50)
+    for (const lost of [0, 7]) {
+      const { database, slices } = counting(await disk.afterCrash(lost))
+      const next = await openWorld(database)
+      assert.ok([0, 1, 2, 3].every((p) => next.keeper.isReady(p)))
+      assert.equal(slices(), 0)
+      assert.equal(next.trees.keysIn(0) > 100, true)
+      await assertExact(next)
+    }
+  })
+
+  test('reveal a row that was lost along with a crash', async () => {
+    const disk = await JournaledDatabase.open()
+    const world = await filledWorld(disk)
+    await world.keeper.checkpoints.writeAll()
+    await put(world.store, key(9), writeOf('since the checkpoint')).durable
+    await disk.batch([{ type: 'del', key: key(9).row }], { sync: true })
     const next = await openWorld(await disk.afterCrash(0))
-    assert.deepEqual(next.trees.distrustedRanges(partition), [{ first: leaf, end: leaf + 16 }])
-    assert.ok([0, 1, 3].every((p) => next.keeper.isReady(p)))
+    await next.keeper.check(key(9))
+    assert.deepEqual(next.mismatches, [placeOf(next, 9)])
+  })
+
+  test('are dropped if the journal has a gap, and all leaves are unconfirmed', async () => {
+    const disk = await JournaledDatabase.open()
+    const world = await filledWorld(disk)
+    await world.keeper.checkpoints.writeAll()
+    await writeBatches(world, 5)
+    await disk.batch([{ type: 'del', key: journalRowKey(2) }], { sync: true })
+    const crashed = await disk.afterCrash(0)
+    const next = await openWorld(crashed)
+    assert.ok([0, 1, 2, 3].every((p) => next.trees.of(p).unconfirmed.size === 1024))
     await assertExact(next)
-    assert.deepEqual(
-      [leaf, leaf + 15, leaf + 16].map((one) => !next.trees.of(partition).unconfirmed.has(one)),
-      [false, false, true],
-      'the dirty leaves may have lost rows'
-    )
-    assert.deepEqual(await next.keeper.checkpoints.write('all', 1), [])
-    next.trees.confirm(partition)
-    assert.deepEqual(await next.keeper.checkpoints.write('all', 1), [partition])
-    assert.deepEqual(await next.keeper.checkpoints.write('all', 1), [])
-    assert.equal((await next.store.scanSystemRows(dirtyRange, 10)).rows.length, 0)
+    for (const partition of [0, 1, 2, 3]) next.trees.confirm(partition)
+    await next.keeper.checkpoints.writeAll()
+    await writeBatches(next, 2)
+    const last = await openWorld(await crashed.afterCrash(0))
+    assert.ok([0, 1, 2, 3].every((p) => last.keeper.isReady(p)))
+    await assertExact(last)
+  })
+
+  test('keep the journal short, even while a leaf is unconfirmed', async () => {
+    const disk = await JournaledDatabase.open()
+    const world = await filledWorld(disk)
+    await world.keeper.checkpoints.writeAll()
+    invalidate(world, 0, 5)
+    await untilIdle(world)
+    const crashed = await disk.afterCrash(0)
+    const next = await openWorld(crashed)
+    await untilIdle(next)
+    await writeBatches(next, 50)
+    assert.deepEqual(await next.keeper.checkpoints.writeAll(), [0, 1, 2, 3])
+    assert.ok((await rowsUnder(crashed, 'j')).length < 5)
+    const last = await openWorld(await crashed.afterCrash(0))
+    assert.deepEqual([last.trees.of(0).unconfirmed.size, last.trees.of(1).unconfirmed.size], [1, 0])
+    await assertExact(last)
+    last.trees.confirm(0)
+    assert.deepEqual(await last.keeper.checkpoints.writeAll(), [0])
+    assert.deepEqual(await last.keeper.checkpoints.writeAll(), [])
+    assert.equal((await last.store.scanSystemRows(dirtyRange, 10)).rows.length, 0)
   })
 
   test('that are missing leave all leaves unconfirmed, except in a new database', async () => {
@@ -547,7 +593,7 @@ test('the trees match the rows on a real LevelDB', async (t) => {
     put(world.store, many(i * 7), writeOf(i % 10 === 0 ? null : `${i}`, { coversAllHeld: true }))
     if (i % 500 === 0) await world.store.drained()
     if (i % 2000 === 0) void world.keeper.verify((i / 2000) % 8)
-    if (i % 1500 === 0) await world.keeper.checkpoints.write('all', 1)
+    if (i % 1500 === 0) await world.keeper.checkpoints.writeAll()
   }
   await assertExact(world)
   assert.equal(await scrubRound(world, 500), 0)

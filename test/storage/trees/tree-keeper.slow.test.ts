@@ -91,7 +91,7 @@ class Life {
       case 'checkpoint':
         // As anti-entropy does when all replicas are equal.
         for (let partition = 0; partition < partitions; partition++) trees.confirm(partition)
-        return this.#beside(keeper.checkpoints.write('all', 1))
+        return this.#beside(keeper.checkpoints.writeAll())
       case 'scrub':
         return this.#beside(keeper.scrubSome(step.count * 10))
       case 'crash':
