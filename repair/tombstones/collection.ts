@@ -1,22 +1,30 @@
+import { partitionOf } from '../../ring/token.ts'
+import { dueTimeOf } from '../../storage/rows/due-index.ts'
 import {
+  type DueEntry,
+  type DueKind,
+  dueRange,
+  dueRowKey,
   type ObjectKey,
-  parseTombstoneRowKey,
-  rowAfter,
-  tombstoneRange
+  parseDueRowKey
 } from '../../storage/rows/keys.ts'
-import type { Store } from '../../storage/rows/store.ts'
+import type { Row } from '../../storage/rows/row-codec.ts'
+import type { NewRow, Store } from '../../storage/rows/store.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import {
   type ConflictMode,
-  deadForMs,
+  deadSinceMs,
   isLive,
-  type Version
+  type Version,
+  withoutExpiredValues
 } from '../../storage/versions/version.ts'
+import { isAttemptActor } from '../../storage/versions/version-vector.ts'
+import { DueBacklog, Wait } from './due-backlog.ts'
 import type { Watermarks } from './watermarks.ts'
 
 export interface CollectionOptions {
   readonly store: Store
-  readonly watermarks: Pick<Watermarks, 'collectable' | 'flush' | 'reports'>
+  readonly watermarks: Pick<Watermarks, 'collectable' | 'atOrBelow' | 'flush' | 'reports'>
   readonly modeOf: (key: ObjectKey) => ConflictMode
   /** The earliest clock among the partition's replicas; 0 until all of them are known. */
   readonly nowMsOf: (partition: number) => number
@@ -24,144 +32,257 @@ export interface CollectionOptions {
   /** The minimum age of a collected tombstone. Safety does not depend on it. */
   readonly graceMs: number
   readonly isReplica: (partition: number) => boolean
-  /** A number that grows with every change of the partition's rows. Without it, no sweep is skipped. */
-  readonly changesIn?: (partition: number) => number
 }
 
-type Waiting = Record<'waitingForGrace' | 'notProven', number>
-type Verdict = 'collect' | 'live' | keyof Waiting
-
-/** What a sweep has found in a partition. */
-interface Sweep extends Waiting {
-  /** `changesIn` at its start. */
-  readonly changes: number | undefined
-  /** The time before which a sweep of the same rows collects nothing. */
-  dueMs: number
+/** The progress in one index. */
+interface Queue {
+  readonly kind: DueKind
+  /** An entry is due this long after its time. */
+  readonly delayMs: number
+  /** Each entry before this time is in `backlog` or in a planned visit. LevelDB's deletion markers lie there too. */
+  frontierMs: number
+  /** No entry from the frontier on has an earlier time. */
+  nextMs: number
+  readonly backlog: DueBacklog
 }
 
-const rowsAtOnce = 64
-/** The scrub may have restored entries of the index meanwhile. */
-const skipMsMax = 900_000
-const noneWaiting = (): Waiting => ({ waitingForGrace: 0, notProven: 0 })
+/** A range of an index that remains to be read. */
+interface Visit {
+  from: Buffer
+  readonly to: Buffer
+  /** Null for a range that is read for the first time. */
+  readonly partitions: ReadonlySet<number> | null
+}
 
-/** Sweeps the tombstone index and deletes the dead versions that the watermark covers. */
+/** Index entries are small, so this many take about as long to read as a slice of objects. */
+const entriesAtOnceMax = 8192
+
+/**
+ * Turns expired values into tombstones, and deletes the tombstones that are past their grace period and covered by the
+ * watermark. It reads only the index entries that are due (docs/decisions/0057-collection-by-due-time.md).
+ */
 export class Collection {
+  /** Since the node started. `added` counts the index entries of writes, and `visited` the rows that were read. */
+  readonly counters = { added: 0, visited: 0, expired: 0, collected: 0 }
   readonly #options: CollectionOptions
-  /** The result of the last complete sweep of each partition. */
-  readonly #swept = new Map<number, Sweep>()
-  #partition = 0
-  #from: Buffer | null = null
-  #current: Sweep | null = null
-  #collected = 0
+  readonly #queues: Readonly<Record<DueKind, Queue>>
+  /** A round handles the due expiries, and then the due tombstones. */
+  #round: { readonly queue: Queue; readonly visits: Visit[] } | null = null
+  #isChangingRow = false
 
   constructor(options: CollectionOptions) {
     this.#options = options
+    const queue = (kind: DueKind, delayMs: number): Queue => {
+      return { kind, delayMs, frontierMs: 0, nextMs: 0, backlog: new DueBacklog() }
+    }
+    this.#queues = { expiry: queue('expiry', 0), tombstone: queue('tombstone', options.graceMs) }
+    options.store.dueIndex.onAdded = (entry) => this.#noteAdded(entry)
   }
 
-  /** Counts tombstones and expired versions. `collected` counts since startup. */
-  get counts(): Readonly<Waiting & { held: number; collected: number }> {
-    const sum = noneWaiting()
-    for (const { waitingForGrace, notProven } of this.#swept.values()) {
-      sum.waitingForGrace += waitingForGrace
-      sum.notProven += notProven
+  /** Counts the keys that have a tombstone, and the tombstones that were collected since the node started. */
+  get counts() {
+    const { store, isReplica } = this.#options
+    const held = store.dueIndex.tombstones
+    const notProven = Math.min(held, this.#queues.tombstone.backlog.count(isReplica))
+    return {
+      held,
+      notProven,
+      waitingForGrace: held - notProven,
+      collected: this.counters.collected
     }
-    return { held: sum.waitingForGrace + sum.notProven, collected: this.#collected, ...sum }
   }
 
   /**
-   * Continues the sweep for up to `rowsMax` rows, and resolves with whether it has finished the last
-   * partition. Calls must not overlap. Errors: `overloaded`, or the store's failure.
+   * Handles up to `entriesMax` due entries, and resolves with whether the round is finished. Calls must not overlap.
+   * Errors: `overloaded`, or the store's failure. The next round then visits the omitted entries.
    */
-  async collectSome(rowsMax: number): Promise<boolean> {
-    const { partitions, isReplica, nowMsOf, changesIn } = this.#options
-    for (let left = rowsMax; left > 0; ) {
-      if (this.#partition === partitions) {
-        this.#partition = 0
-        return true
-      }
-      const [last, changes] = [this.#swept.get(this.#partition), changesIn?.(this.#partition)]
-      const nowMs = nowMsOf(this.#partition)
-      const isUnchanged = last !== undefined && changes !== undefined && last.changes === changes
-      if (!isReplica(this.#partition)) this.#finishPartition(undefined)
-      else if (isUnchanged && nowMs < last.dueMs) this.#finishPartition(last)
+  async collectSome(entriesMax: number): Promise<boolean> {
+    for (let left = entriesMax; left > 0; ) {
+      this.#round ??= this.#plan(this.#queues.expiry)
+      const { queue, visits } = this.#round
+      const [visit] = visits
+      if (visit !== undefined) {
+        left -= await this.#visitSlice(visit, Math.min(left, entriesAtOnceMax))
+        if (visit.from !== visit.to) continue
+        if (visit.partitions === null) await this.#findNext(queue)
+        visits.shift()
+      } else if (queue.kind === 'expiry') this.#round = this.#plan(this.#queues.tombstone)
       else {
-        this.#current ??= { ...noneWaiting(), changes, dueMs: nowMs + skipMsMax }
-        left -= await this.#collectSlice(this.#current, Math.min(left, rowsAtOnce))
+        this.#round = null
+        return true
       }
     }
     return false
   }
 
-  #finishPartition(sweep: Sweep | undefined): void {
-    if (sweep === undefined) this.#swept.delete(this.#partition++)
-    else this.#swept.set(this.#partition++, sweep)
-    this.#from = null
-    this.#current = null
+  #noteAdded(entry: DueEntry): void {
+    const queue = this.#queues[entry.kind]
+    if (!this.#isChangingRow) this.counters.added++
+    if (entry.timeMs < queue.frontierMs) this.#waitOf(entry).hasUnjudged = true
+    else queue.nextMs = Math.min(queue.nextMs, entry.timeMs)
   }
 
-  async #collectSlice(sweep: Sweep, limit: number): Promise<number> {
-    const { store, partitions, nowMsOf } = this.#options
-    const { from, to } = tombstoneRange(this.#partition, partitions)
-    const range = { from: this.#from ?? from, to }
-    const { rows, next } = await store.scanReadableSystemRows(range, limit)
-    const nowMs = nowMsOf(this.#partition)
-    for (const { key } of rows) {
-      this.#collectRow(sweep, key, nowMs)
-      // If the next row throws, the sweep must not count this one again.
-      this.#from = rowAfter(key)
+  /** Lists the spans whose wait is over, and the entries that have become due. */
+  #plan(queue: Queue) {
+    const { partitions, watermarks } = this.#options
+    const { kind, delayMs, backlog } = queue
+    if (backlog.isEmpty && queue.nextMs === Number.POSITIVE_INFINITY) return { queue, visits: [] }
+    const clocks = Array.from({ length: partitions }, (_, i) => this.#nowMsOf(i))
+    const released = backlog.release((partition, { hasUnjudged, untilMs, dots }, lastMs) => {
+      const nowMs = clocks[partition] ?? 0
+      if (nowMs === 0) return false
+      if (nowMs >= untilMs || (hasUnjudged && nowMs >= lastMs + delayMs)) return true
+      return dots.values().some((dot) => watermarks.atOrBelow(partition, dot))
+    })
+    const visits = released.map(({ firstMs, lastMs, partitions }): Visit => {
+      const { from, to } = dueRange(kind, firstMs, lastMs + 1)
+      return { from, to, partitions }
+    })
+    const dueMs = Math.floor(clocks.reduce((a, b) => Math.max(a, b)) - delayMs)
+    if (queue.nextMs <= dueMs && dueMs > 0) {
+      const { from, to } = dueRange(kind, queue.nextMs, dueMs + 1)
+      visits.push({ from, to, partitions: null })
+      queue.frontierMs = dueMs + 1
+      queue.nextMs = Number.POSITIVE_INFINITY
     }
-    this.#from = next
-    if (next === null) this.#finishPartition(sweep)
+    return { queue, visits }
+  }
+
+  /** Looks up the first entry that is not due, so that the index is not read again before then. */
+  async #findNext(queue: Queue): Promise<void> {
+    const { store } = this.#options
+    const { to, from: first } = dueRange(queue.kind, queue.frontierMs)
+    for (let from: Buffer | null = first; from !== null; ) {
+      const { rows, next } = await store.scanReadableSystemRows({ from, to }, 1)
+      const [row] = rows
+      if (row !== undefined) queue.nextMs = Math.min(queue.nextMs, parseDueRowKey(row.key).timeMs)
+      from = row === undefined ? next : null
+    }
+    const isEmpty = queue.backlog.isEmpty && queue.nextMs === Number.POSITIVE_INFINITY
+    if (isEmpty && queue.kind === 'tombstone') store.dueIndex.noteNoTombstones()
+  }
+
+  /** Resolves with the number of entries that it has read, and at least 1. */
+  async #visitSlice(visit: Visit, limit: number): Promise<number> {
+    const { store } = this.#options
+    if (!store.hasRoom) await store.written()
+    const { rows, next } = await store.scanReadableSystemRows(visit, limit)
+    visit.from = next ?? visit.to
+    const entries = rows
+      .map(({ key }) => parseDueRowKey(key))
+      .filter((entry) => visit.partitions?.has(this.#partitionOf(entry)) ?? true)
+    const outcomes = await Promise.allSettled(entries.map((entry) => this.#visit(entry)))
+    for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
     return Math.max(1, rows.length)
   }
 
-  #collectRow(sweep: Sweep, indexKey: Buffer, nowMs: number): void {
-    const { store, watermarks, modeOf } = this.#options
-    // Once the tombstone is gone, only the stored watermark keeps its value from returning.
-    watermarks.flush()
-    const key = parseTombstoneRowKey(indexKey)
-    const { result } = store.mutate(
-      key,
-      (row) => {
-        const held = row?.versions ?? []
-        const verdicts = held.map((version) => this.#judge(version, nowMs))
-        for (const version of held) sweep.dueMs = Math.min(sweep.dueMs, this.#dueMs(version, nowMs))
-        if (!verdicts.includes('collect')) return { next: null, result: verdicts }
-        const mayGo = (version: Version) => this.#judge(version, nowMs) === 'collect'
-        const versions = withoutCollectable(held, modeOf(key), mayGo)
-        if (versions === held) {
-          // A twin in the row has not reached all replicas yet.
-          for (const version of held) watermarks.reports.noteOrphans(version)
-          return {
-            next: null,
-            result: verdicts.map((one) => (one === 'collect' ? 'notProven' : one))
-          }
-        }
-        // The next write needs a new actor, or its interval would cover the collected dots.
-        return { next: { versions, localActor: null }, result: verdicts }
-      },
-      // Drops the index entry of a vanished row. The scrub restores missing entries.
-      (outcome) => (outcome.result.length > 0 ? [] : [{ type: 'del', key: indexKey }])
-    )
-    for (const verdict of result) {
-      if (verdict === 'collect') this.#collected++
-      else if (verdict !== 'live') sweep[verdict]++
+  async #visit(entry: DueEntry): Promise<void> {
+    try {
+      if (this.#dueAt(entry) === null) this.#postpone(entry)
+      else if (!this.#collectRow(entry)) this.#dropIfStale(entry)
+    } catch (thrown) {
+      this.#postpone(entry)
+      throw thrown
     }
   }
 
-  /** When the version expires, or its grace period ends. */
-  #dueMs(version: Version, nowMs: number): number {
-    if (isLive(version, nowMs)) return version.expiresAtMs || Number.POSITIVE_INFINITY
-    return nowMs === 0 ? 0 : nowMs + this.#options.graceMs - deadForMs(version, nowMs)
+  /** The time of the entry's partition, or null if the entry is not due by that clock. */
+  #dueAt(entry: DueEntry): number | null {
+    const nowMs = this.#nowMsOf(this.#partitionOf(entry))
+    return nowMs > 0 && nowMs >= entry.timeMs + this.#queues[entry.kind].delayMs ? nowMs : null
   }
 
-  #judge(version: Version, nowMs: number): Verdict {
-    const { watermarks, graceMs } = this.#options
-    if (isLive(version, nowMs)) return 'live'
-    if (nowMs === 0) return 'notProven'
-    if (deadForMs(version, nowMs) < graceMs) return 'waitingForGrace'
-    if (watermarks.collectable(this.#partition, version, nowMs)) return 'collect'
-    watermarks.reports.noteOrphans(version)
-    return 'notProven'
+  #postpone(entry: DueEntry): void {
+    const wait = this.#waitOf(entry)
+    wait.hasUnjudged = true
+    wait.count++
   }
+
+  /** Returns false if the entry does not belong to its row. */
+  #collectRow(entry: DueEntry): boolean {
+    const { store, watermarks } = this.#options
+    const nowMs = this.#dueAt(entry)
+    if (nowMs === null) {
+      this.#postpone(entry)
+      return true
+    }
+    // Once the tombstone is gone, only the stored watermark keeps its value from returning.
+    watermarks.flush()
+    const wait = new Wait()
+    this.counters.visited++
+    this.#isChangingRow = true
+    try {
+      const { row, result } = store.mutate(entry.key, (current) => {
+        if (current === null || !belongsTo(entry, current)) return { next: null, result: false }
+        return { next: this.#reduce(entry, current, nowMs, wait), result: true }
+      })
+      wait.count = 1
+      if (belongsTo(entry, row)) this.#waitOf(entry).include(wait)
+      return result
+    } finally {
+      this.#isChangingRow = false
+    }
+  }
+
+  /** Deletes the entry of a lost or damaged row. The scrub restores it if the row becomes readable again. */
+  #dropIfStale(entry: DueEntry): void {
+    const { store } = this.#options
+    store.mutate(
+      entry.key,
+      () => ({ next: null, result: null }),
+      ({ row }) => {
+        const isStale = !belongsTo(entry, row) && store.readSystemRow(dueRowKey(entry)) !== null
+        return isStale ? [store.dueIndex.remove(entry)] : []
+      }
+    )
+  }
+
+  /** Removes from a row what may go, and adds to `wait` what the rest needs. */
+  #reduce(entry: DueEntry, row: Row, nowMs: number, wait: Wait): NewRow | null {
+    const held = row.versions
+    const mayGo = (version: Version) => this.#mayGo(this.#partitionOf(entry), version, nowMs, wait)
+    const staying = withoutCollectable(held, this.#options.modeOf(entry.key), mayGo)
+    const versions = withoutExpiredValues(staying, nowMs)
+    if (versions === held) return null
+    const values = (some: readonly Version[]) => some.filter(({ tombstone }) => !tombstone).length
+    this.counters.expired += values(held) - values(versions)
+    this.counters.collected += held.length - staying.length
+    // After a collection, the next write needs a new actor, or its interval would cover the collected dots.
+    return { versions, localActor: staying === held ? row.localActor : null }
+  }
+
+  #mayGo(partition: number, version: Version, nowMs: number, wait: Wait): boolean {
+    const { watermarks, graceMs } = this.#options
+    if (isLive(version, nowMs)) return false
+    const dueMs = deadSinceMs(version) + graceMs
+    if (nowMs < dueMs) {
+      wait.untilMs = Math.min(wait.untilMs, dueMs)
+      return false
+    }
+    if (watermarks.collectable(partition, version, nowMs)) return true
+    watermarks.reports.noteOrphans(version)
+    const past = [...version.causalContext].map(([actor, counter]) => ({ actor, counter }))
+    const unproven = [version.dot, ...past].find(
+      (dot) => !isAttemptActor(dot.actor) && !watermarks.atOrBelow(partition, dot)
+    )
+    if (unproven !== undefined) wait.awaitDot(unproven)
+    return false
+  }
+
+  #waitOf(entry: DueEntry): Wait {
+    return this.#queues[entry.kind].backlog.waitOf(entry.timeMs, this.#partitionOf(entry))
+  }
+
+  /** 0 if nothing may be collected in the partition. */
+  #nowMsOf(partition: number): number {
+    return this.#options.isReplica(partition) ? this.#options.nowMsOf(partition) : 0
+  }
+
+  #partitionOf({ key }: DueEntry): number {
+    return partitionOf(key.token, this.#options.partitions)
+  }
+}
+
+function belongsTo({ kind, timeMs }: DueEntry, row: Row | null): boolean {
+  return dueTimeOf(kind, row) === timeMs
 }

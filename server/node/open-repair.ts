@@ -284,7 +284,6 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
   const collection = new Collection({
     partitions: core.partitions,
     isReplica: core.isReplica,
-    changesIn: core.changesIn,
     modeOf: core.modeOf,
     store: core.store,
     watermarks: replica.watermarks,
@@ -293,6 +292,7 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
   })
   const { tasks, scrubbed } = maintenanceTasks({
     pollMs: core.pollMs,
+    clock: core.clock,
     keeper: core.keeper,
     intervalMs: config.repair.intervalMs,
     scrubRowsPerSecond: config.repair.scrubRowsPerSecond,

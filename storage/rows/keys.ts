@@ -10,7 +10,8 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *   b | kind / key                                                              a record of the gossiped table
  *   o | token 8 | bucket length 2 | bucket | key                                an object
  *   v | token 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a large value
- *   t | token 8 | bucket length 2 | bucket | key                                the object has a tombstone or an expiry
+ *   t | time 6 | token 8 | bucket length 2 | bucket | key                       the object has a tombstone, see due-index.ts
+ *   x | time 6 | token 8 | bucket length 2 | bucket | key                       the object has a value that expires
  *   c | partition 2                                                             the checkpoint of a hash tree
  *   d | partition 2 | leaf 2                                                    a start must recount the leaf
  *   h | target length 1 | target | token 8 | bucket length 2 | bucket | key     a hint, see hint-row.ts
@@ -18,31 +19,38 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *   k | …                                                                       proofs, see watermark-store.ts
  *   m | name                                                                    a record of this node
  *   q | id 16                                                                   a quarantined version
- *   p, u                                                                        see `fenceRowKeys`
+ *   p, r, u, w, y                                                                  see `fenceRowKeys`
  */
 const objectPrefix = 0x6f
 const valuePrefix = 0x76
 const metaPrefix = 0x6d
 const tombstonePrefix = 0x74
+const expiryPrefix = 0x78
 const checkpointPrefix = 0x63
 const dirtyPrefix = 0x64
 export const hintPrefix = 0x68
 const journalPrefix = 0x6a
+export const quarantinePrefix = 0x71
 const tablePrefix = 0x62
 
 const tokenOffset = 1
 const tokenLength = 8
+const timeLength = 6
 const bucketLengthOffset = tokenOffset + tokenLength
 const bucketOffset = bucketLengthOffset + 2
 const dotLength = incarnationLength + 6 + 6
 
 /**
- * Permanent rows after the objects and after the tombstone index. LevelDB skips deleted rows until it finds a live one,
- * so a scan would otherwise read all deleted large values.
+ * Permanent rows after the objects, the quarantine, the large values and the indexes. LevelDB skips deleted rows until it finds a live
+ * one, so a scan would otherwise read all deleted rows of the following kind.
  */
-export const fenceRowKeys: readonly Buffer[] = [objectPrefix, tombstonePrefix].map((prefix) =>
-  Buffer.of(prefix + 1)
-)
+export const fenceRowKeys: readonly Buffer[] = [
+  objectPrefix + 1,
+  quarantinePrefix + 1,
+  tombstonePrefix + 1,
+  valuePrefix + 1,
+  expiryPrefix + 1
+].map((prefix) => Buffer.of(prefix))
 
 export interface ObjectKey {
   readonly bucket: Uint8Array
@@ -144,13 +152,43 @@ export function valuesOfRange({ from, to }: RowRange): RowRange {
   return { from: first, to: end }
 }
 
-export function tombstoneRowKey(key: ObjectKey): Buffer {
-  return withPrefix(tombstonePrefix, key.row)
+export type DueKind = 'expiry' | 'tombstone'
+
+/** An entry of one of the two indexes that are ordered by time. */
+export interface DueEntry {
+  readonly kind: DueKind
+  /** Whole milliseconds. */
+  readonly timeMs: number
+  readonly key: ObjectKey
 }
 
-export function parseTombstoneRowKey(rowKey: Uint8Array): ObjectKey {
-  if (rowKey[0] !== tombstonePrefix) throw new DecodeError('not a key of the tombstone index')
-  return parseObjectKey(withPrefix(objectPrefix, rowKey))
+export function dueRowKey({ kind, timeMs, key }: DueEntry): Buffer {
+  const row = Buffer.allocUnsafe(timeLength + key.row.length)
+  key.row.copy(row, timeLength)
+  row[0] = kind === 'expiry' ? expiryPrefix : tombstonePrefix
+  row.writeUIntBE(timeMs, 1, timeLength)
+  return row
+}
+
+export function parseDueRowKey(rowKey: Buffer): DueEntry {
+  const [prefix] = rowKey
+  if ((prefix !== expiryPrefix && prefix !== tombstonePrefix) || rowKey.length <= timeLength) {
+    throw new DecodeError('not the key of an index entry')
+  }
+  const key = parseObjectKey(withPrefix(objectPrefix, rowKey.subarray(timeLength)))
+  const kind = prefix === expiryPrefix ? 'expiry' : 'tombstone'
+  return { kind, timeMs: rowKey.readUIntBE(1, timeLength), key }
+}
+
+/** The entries of an index with a time in [fromMs, toMs). Without `toMs`, the range ends with the index. */
+export function dueRange(kind: DueKind, fromMs = 0, toMs?: number): RowRange {
+  const prefix = kind === 'expiry' ? expiryPrefix : tombstonePrefix
+  const at = (timeMs: number) => {
+    const row = Buffer.alloc(1 + timeLength, prefix)
+    row.writeUIntBE(timeMs, 1, timeLength)
+    return row
+  }
+  return { from: at(fromMs), to: toMs === undefined ? Buffer.of(prefix + 1) : at(toMs) }
 }
 
 export function checkpointRowKey(partition: number): Buffer {
@@ -193,11 +231,6 @@ export function partitionsIn({ from, to }: RowRange, partitionCount: number): nu
     const own = partitionRange(partition, partitionCount)
     return compareBytes(own.from, to) < 0 && compareBytes(from, own.to) < 0
   })
-}
-
-/** The rows of the tombstone index for a partition. */
-export function tombstoneRange(partition: number, partitionCount: number): RowRange {
-  return tokenRange(tombstonePrefix, partition, partition + 1, partitionCount)
 }
 
 /** The objects in the leaves [first, end). Both counts are powers of two. */
@@ -257,7 +290,8 @@ function boundary(prefix: number, tokenHigh: number): Buffer {
 /** Whether bit flips have made a key unparsable. */
 export function isMalformed(row: Buffer): boolean {
   const kind = row[0]
-  if (kind === objectPrefix || kind === tombstonePrefix) return !endsWithNames(row, tokenOffset)
+  if (kind === objectPrefix) return !endsWithNames(row, tokenOffset)
+  if (kind === tombstonePrefix || kind === expiryPrefix) return !endsWithNames(row, 1 + timeLength)
   if (kind === hintPrefix) return row.length < 2 || !endsWithNames(row, 2 + row.readUInt8(1))
   if (kind === checkpointPrefix) return row.length !== checkpointLength
   return kind === dirtyPrefix && row.length !== dirtyLength
@@ -274,7 +308,6 @@ function endsWithNames(row: Buffer, offset: number): boolean {
 /** Whether the operation may leave space to reclaim. */
 export function isDeletion(type: 'put' | 'del', key: Buffer): boolean {
   const [kind] = key
-  if (kind === tombstonePrefix) return true
   return type === 'del' && (kind === objectPrefix || kind === valuePrefix || kind === hintPrefix)
 }
 

@@ -4,7 +4,7 @@ import { hash128 } from '../../core/hash.ts'
 import { decodeObject, encodeObject } from '../versions/object-codec.ts'
 import type { Version } from '../versions/version.ts'
 import { type Dot, encodeDot } from '../versions/version-vector.ts'
-import { type ObjectKey, parseObjectKey, rowAfter } from './keys.ts'
+import { type ObjectKey, parseObjectKey, quarantinePrefix, rowAfter } from './keys.ts'
 import type { Store } from './store.ts'
 import type { SystemRowChange } from './system-rows.ts'
 
@@ -13,7 +13,6 @@ import type { SystemRowChange } from './system-rows.ts'
  *
  *   q | id 16   ->   format 1 | since 6 | key of the object's row | reason | from | object of the one version, whole
  */
-const prefix = 0x71
 const format = 1
 
 export interface Quarantined {
@@ -133,12 +132,12 @@ export class QuarantineStore {
   }
 }
 
-const start = Buffer.of(prefix)
-const end = Buffer.of(prefix + 1)
+const start = Buffer.of(quarantinePrefix)
+const end = Buffer.of(quarantinePrefix + 1)
 const idPattern = /^[0-9a-f]{32}$/
 
 function rowKeyOf(id: string): Buffer {
-  return Buffer.concat([Buffer.of(prefix), Buffer.from(id, 'hex')])
+  return Buffer.concat([Buffer.of(quarantinePrefix), Buffer.from(id, 'hex')])
 }
 
 function encodeEntry({ key, version, reason, from, sinceMs }: ToQuarantine): Buffer {

@@ -1,14 +1,12 @@
-import { noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { merge } from '../versions/merge.ts'
-import { encodeObject, isLargeValue } from '../versions/object-codec.ts'
-import { hasDot, hashObject, type Version, type Versions } from '../versions/version.ts'
+import { encodeObject, hasLargeValue, isLargeValue } from '../versions/object-codec.ts'
+import { hashObject, type Version, type Versions } from '../versions/version.ts'
 import { type Actor, compareDots, covers } from '../versions/version-vector.ts'
 import type { Damage } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
-import { type ObjectKey, tombstoneRowKey, valueRowKey } from './keys.ts'
+import { type ObjectKey, valueRowKey } from './keys.ts'
 import { encodeRow, encodeSealed, type Row } from './row-codec.ts'
-import type { SystemRowChange } from './system-rows.ts'
 
 /** The result of a mutation. Empty `versions` delete the row. */
 export interface NewRow {
@@ -72,30 +70,11 @@ export function rowOperations(
 
 function largeOnlyIn(row: Row | null, other: Row | null): Versions {
   const others = other?.versions ?? []
-  return (row?.versions ?? []).filter((one) => isLargeValue(one) && !hasDot(others, one.dot))
+  return (row?.versions ?? []).filter((one) => isLargeValue(one) && !hasLargeValue(others, one.dot))
 }
 
 /** Deletes the large values that are known to be damaged. */
 export function removalsOfDamage(key: ObjectKey, damage: Damage | undefined): DatabaseOperation[] {
   if (damage === undefined || damage === 'row') return []
   return damage.map((dot) => ({ type: 'del', key: valueRowKey(key, dot) }))
-}
-
-/** Updates the tombstone index. */
-export function indexChanges(
-  key: ObjectKey,
-  stored: StoredRow,
-  row: Row | null
-): SystemRowChange[] {
-  const isNow = isIndexed(row)
-  if (stored !== 'damaged' && isIndexed(stored) === isNow) return noChanges
-  const rowKey = tombstoneRowKey(key)
-  return isNow ? [{ type: 'put', key: rowKey, content: noBytes }] : [{ type: 'del', key: rowKey }]
-}
-
-const noChanges: SystemRowChange[] = []
-
-/** Whether the row belongs in the tombstone index. */
-export function isIndexed(row: Row | null): boolean {
-  return row?.versions.some((version) => version.tombstone || version.expiresAtMs > 0) === true
 }

@@ -1,6 +1,6 @@
 import { AnnealError, DecodeError, messageOf } from '../../core/errors.ts'
-import { isLargeValue } from '../versions/object-codec.ts'
-import { hasDot, lacksValue, type Version, type Versions } from '../versions/version.ts'
+import { hasLargeValue, isLargeValue } from '../versions/object-codec.ts'
+import { lacksValue, type Version, type Versions } from '../versions/version.ts'
 import { sameDot } from '../versions/version-vector.ts'
 import { DamagedRowError, type DamageList, throwIfTransient } from './damage.ts'
 import type { Database } from './database.ts'
@@ -80,7 +80,7 @@ export class RowReader {
       return this.#valueOf(key, version)
     } catch (thrown) {
       throwIfTransient(thrown)
-      if (!hasDot(this.readStagedOrRow(key)?.versions ?? [], version.dot)) {
+      if (!hasLargeValue(this.readStagedOrRow(key)?.versions ?? [], version.dot)) {
         throw new AnnealError('internal', 'cannot read the value of a superseded version')
       }
       throw this.#damaged(key, thrown, this.#options.damage.addValue(key.id, version.dot))

@@ -6,6 +6,7 @@ import { lacksValue, type Versions } from '../versions/version.ts'
 import { DamageList, throwIfTransient } from './damage.ts'
 import { respondToDamage } from './damage-response.ts'
 import type { Database, DatabaseOperation, Throttle } from './database.ts'
+import { DueIndex, tombstoneCountName } from './due-index.ts'
 import { GroupCommit } from './group-commit.ts'
 import {
   fenceRowKeys,
@@ -18,7 +19,6 @@ import {
 import { identityKey, readIdentity, readMetaRow } from './meta-rows.ts'
 import { encodeSealed, type Row } from './row-codec.ts'
 import {
-  indexChanges,
   makeRow,
   removalsOfDamage,
   rowOperations,
@@ -60,6 +60,7 @@ export class Store {
   readonly #reader: RowReader
   readonly #systemRows: SystemRows
   readonly dotGenerator: DotGenerator
+  readonly dueIndex: DueIndex
   readonly #onUnreadable: (range: RowRange, reason: string) => void
   /** The database was empty at the start, so it cannot have lost rows. */
   readonly isNew: boolean
@@ -72,6 +73,7 @@ export class Store {
     this.isNew = isNew
     this.#database = database
     this.dotGenerator = new DotGenerator(options.random, last)
+    this.dueIndex = new DueIndex(this.readMeta(tombstoneCountName))
 
     this.#commit = new GroupCommit({
       write: (operations, sync) => database.batch(this.#completed(operations), { sync }),
@@ -332,7 +334,7 @@ export class Store {
   ): Promise<void> {
     // A row with a damaged value counts as missing.
     const known = this.#damage.get(key.id) === undefined ? stored : 'damaged'
-    const changes = [...indexChanges(key, known, row), ...alongside]
+    const changes = [...this.dueIndex.change(key, known, row), ...alongside]
     const before = known === 'damaged' ? null : known
     this.#options.trees?.change(key, before?.objectHash ?? null, row?.objectHash ?? null)
     const durable = this.#addToBatch(operations, changes, keepsLargeValue(before, row))
@@ -358,7 +360,8 @@ export class Store {
   /** Adds the rows that summarize a batch. They are read only at the start, so they are not staged. */
   #completed(operations: DatabaseOperation[]): DatabaseOperation[] {
     const record = this.#options.trees?.closeBatch(operations.some(needsBarrier)) ?? null
-    return record === null ? operations : [...operations, systemRowOperation(record)]
+    const summaries = [record, this.dueIndex.closeBatch()].filter((change) => change !== null)
+    return operations.concat(summaries.map(systemRowOperation))
   }
 
   #identityOperation(clean: boolean): DatabaseOperation {

@@ -1,5 +1,4 @@
-import { isLargeValue } from '../versions/object-codec.ts'
-import { hasDot } from '../versions/version.ts'
+import { hasLargeValue, isLargeValue } from '../versions/object-codec.ts'
 import type { DatabaseOperation } from './database.ts'
 import type { Row } from './row-codec.ts'
 
@@ -24,5 +23,5 @@ export function needsBarrier({ key }: DatabaseOperation): boolean {
 /** Whether the new row refers to a large value that an earlier batch wrote. */
 export function keepsLargeValue(before: Row | null, after: Row | null): boolean {
   if (before === null || after === null) return false
-  return before.versions.some((old) => isLargeValue(old) && hasDot(after.versions, old.dot))
+  return before.versions.some((old) => isLargeValue(old) && hasLargeValue(after.versions, old.dot))
 }

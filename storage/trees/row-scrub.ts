@@ -1,8 +1,7 @@
-import { noBytes } from '../../core/bytes.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { unlessDamaged } from '../rows/damage.ts'
-import { type ObjectKey, tombstoneRowKey } from '../rows/keys.ts'
-import { isIndexed } from '../rows/row-operations.ts'
+import { dueKinds, dueTimeOf } from '../rows/due-index.ts'
+import { dueRowKey, type ObjectKey } from '../rows/keys.ts'
 import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Store } from '../rows/store.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
@@ -11,7 +10,7 @@ import { type Dot, sameDot } from '../versions/version-vector.ts'
 
 const tickMsMax = 2
 
-/** Extends a recount: verifies large values and restores missing entries of the tombstone index. */
+/** Extends a recount: verifies large values and restores missing entries of the due indexes. */
 export class RowScrub {
   readonly #store: Store
   readonly #clock: Clock
@@ -31,10 +30,12 @@ export class RowScrub {
       for (const version of row.versions) {
         if (lacksValue(version)) this.#values.push({ key, dot: version.dot })
       }
-      if (!isIndexed(row)) continue
-      const indexKey = tombstoneRowKey(key)
-      if (this.#store.readSystemRow(indexKey) !== null) continue
-      missing.push({ type: 'put', key: indexKey, content: noBytes })
+      for (const kind of dueKinds) {
+        const timeMs = dueTimeOf(kind, row)
+        if (timeMs === null) continue
+        if (this.#store.readSystemRow(dueRowKey({ kind, timeMs, key })) !== null) continue
+        missing.push(this.#store.dueIndex.add({ kind, timeMs, key }))
+      }
     }
     if (missing.length > 0) void this.#store.changeSystemRows(missing)
   }

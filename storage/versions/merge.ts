@@ -110,6 +110,8 @@ function sameVersion(a: Version, b: Version): Version {
   if (!equalBytes(a.contentHash, b.contentHash)) {
     throw new AnnealError('internal', `dot ${formatDot(a.dot)} stands for two different payloads`)
   }
+  // The remnant of an expired value wins, so that the bytes do not come back.
+  if (a.tombstone !== b.tombstone) return a.tombstone ? a : b
   return a.value === null && b.value !== null ? b : a
 }
 

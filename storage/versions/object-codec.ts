@@ -8,7 +8,14 @@ import {
   storedMetaBytesMax
 } from '../../core/limits.ts'
 import { logicalPartOf, timestampOf } from './timestamp.ts'
-import { hashContent, lacksValue, type Meta, type Version, type Versions } from './version.ts'
+import {
+  hashContent,
+  isExpiredRemnant,
+  lacksValue,
+  type Meta,
+  type Version,
+  type Versions
+} from './version.ts'
 import {
   compareDots,
   type Dot,
@@ -16,7 +23,8 @@ import {
   decodeVector,
   encodeDot,
   encodeVector,
-  isAttemptActor
+  isAttemptActor,
+  sameDot
 } from './version-vector.ts'
 
 /**
@@ -35,11 +43,16 @@ const contentTypeFlag = 8
 const metaFlag = 16
 const logicalFlag = 32
 const attemptFlag = 64
-const contentFlags = omittedFlag | expiryFlag | contentTypeFlag | metaFlag
+const contentFlags = omittedFlag | contentTypeFlag | metaFlag
 const knownFlags = 127
 
 export function isLargeValue(version: { readonly size: number }): boolean {
   return version.size > inlineValueBytesMax
+}
+
+/** Whether the version with this dot is among them and has a large value. An expired one loses its value. */
+export function hasLargeValue(versions: Versions, dot: Dot): boolean {
+  return versions.some((version) => isLargeValue(version) && sameDot(version.dot, dot))
 }
 
 /** Whether the object is one inline value without expiry. Both forms are then identical. */
@@ -124,11 +137,12 @@ function refuseMixedForms(versions: Versions): void {
   }
 }
 
-/** Decodes a whole object from a peer and verifies its content hashes. */
+/** Decodes a whole object from a peer and verifies its content hashes, as far as the content still exists. */
 export function decodeForeignObject(bytes: Uint8Array | ByteReader): Versions {
   const versions = decodeObject(bytes)
   for (const version of versions) {
     if (lacksValue(version)) throw new DecodeError('a value is missing')
+    if (isExpiredRemnant(version)) continue
     if (!equalBytes(hashContent(version.dot, version), version.contentHash)) {
       throw new DecodeError('a version does not match its content hash')
     }

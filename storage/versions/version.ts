@@ -38,7 +38,7 @@ export interface Payload {
   readonly attempt?: Dot | undefined
 }
 
-/** One write. A dot always has the same payload, on every node. */
+/** One write. A dot has the same payload on every node, until `withoutExpiredValues` reduces it. */
 export interface Version extends Payload {
   readonly dot: Dot
   /** The writes that this version supersedes. */
@@ -103,13 +103,37 @@ export function isLive(version: Version, nowMs: number): boolean {
 }
 
 /**
- * Returns the time since the version was deleted or expired, which is negative before that. A timestamp in the future
- * delays the result. Otherwise the version could be collected here and still beat the next write on the replicas that
- * hold it.
+ * Returns the time at which the version was deleted or expires, which is infinite if neither applies. A timestamp in the
+ * future delays the result. Otherwise the version could be collected here and still beat the next write on the replicas
+ * that hold it.
  */
-export function deadForMs({ tombstone, timeMs, expiresAtMs }: Version, nowMs: number): number {
-  if (!tombstone && expiresAtMs === 0) return Number.NEGATIVE_INFINITY
-  return nowMs - Math.max(Math.floor(timeMs), expiresAtMs)
+export function deadSinceMs({ tombstone, timeMs, expiresAtMs }: Version): number {
+  if (!tombstone && expiresAtMs === 0) return Number.POSITIVE_INFINITY
+  return Math.max(Math.floor(timeMs), expiresAtMs)
+}
+
+/** The time since `deadSinceMs`; negative before it. */
+export function deadForMs(version: Version, nowMs: number): number {
+  return nowMs - deadSinceMs(version)
+}
+
+/**
+ * Replaces each expired value by its remnant: a tombstone with the same dot, causal context, times and content hash.
+ * Digests do not change, so each replica may do this at its own time. Returns `versions` itself if none has expired.
+ */
+export function withoutExpiredValues(versions: Versions, nowMs: number): Versions {
+  const hasExpired = (version: Version) => !version.tombstone && !isLive(version, nowMs)
+  if (!versions.some(hasExpired)) return versions
+  return versions.map((version) =>
+    hasExpired(version)
+      ? { ...version, tombstone: true, contentType: '', meta: [], size: 0, value: null }
+      : version
+  )
+}
+
+/** Whether the version is the result of `withoutExpiredValues`. Its content hash is that of the former value. */
+export function isExpiredRemnant({ tombstone, expiresAtMs }: Version): boolean {
+  return tombstone && expiresAtMs > 0
 }
 
 export function hasDot(versions: Versions, dot: Dot): boolean {

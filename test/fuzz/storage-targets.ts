@@ -18,6 +18,7 @@ import {
   contextOf,
   hashContent,
   hashObject,
+  isExpiredRemnant,
   latestTimeOf,
   type Versions
 } from '../../storage/versions/version.ts'
@@ -96,7 +97,7 @@ export function objectTarget(seed: string): FuzzTarget {
     mustHold(equalBytes(again, input), 'an object has one encoding')
     if (foreign.ok) {
       mustHold(isWhole, 'an object of a peer has all its values')
-      for (const version of versions) {
+      for (const version of versions.filter((one) => !isExpiredRemnant(one))) {
         const hash = hashContent(version.dot, version)
         mustHold(equalBytes(hash, version.contentHash), 'content hashes of a peer are checked')
       }

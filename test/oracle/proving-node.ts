@@ -296,6 +296,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
       : {
           reports: watermarks.reports,
           flush: () => watermarks.flush(),
+          atOrBelow: () => true,
           collectable: (_, dead, nowMs) => !isLive(dead, nowMs)
         },
     isReplica: () => life.replicaIds.includes(id)

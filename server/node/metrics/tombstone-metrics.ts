@@ -5,7 +5,7 @@ import type { MetricTable } from './node-metrics.ts'
 export function tombstoneMetrics({ repair: { collection }, replica }: Node): MetricTable {
   const { ingest, quarantine } = replica
   return {
-    anneal_tombstones: ['Stored tombstones and expired versions', () => collection.counts.held],
+    anneal_tombstones: ['Keys that hold a tombstone', () => collection.counts.held],
     anneal_tombstones_waiting: [
       'Tombstones that cannot be collected yet',
       () => [
@@ -15,6 +15,11 @@ export function tombstoneMetrics({ repair: { collection }, replica }: Node): Met
       'reason'
     ],
     anneal_tombstones_collected_total: ['Tombstones collected', () => collection.counts.collected],
+    anneal_values_expired_total: ['Expired values dropped', () => collection.counters.expired],
+    anneal_collection_rows_read_total: [
+      'Rows read by collection',
+      () => collection.counters.visited
+    ],
     anneal_quarantined_versions: ['Versions in quarantine', () => quarantine.count],
     anneal_quarantined_bytes: ['Size of the versions in quarantine', () => quarantine.bytes],
     anneal_resurrection_alarms_total: ['Resurrected versions', () => ingest.counters.resurrections],

@@ -336,19 +336,20 @@ describe('collection', () => {
     )
   })
 
-  test('counts a row once even if the next one meets backpressure', async ({ mock }) => {
+  test('counts each row once even if one meets backpressure', async ({ mock }) => {
     const { replica, collection } = await open()
     for (const name of ['one', 'two', 'three']) {
       await replica.ingest.receive(keyOf(name), await writtenElsewhere(null), null)
     }
+    replica.clock.nowMs += 1000
     const mutate = mock.method(replica.store, 'mutate')
     const overloaded = new AnnealError('overloaded', 'the disk is slower than the writes')
     mutate.mock.mockImplementationOnce(() => {
       throw overloaded
     }, 1)
     await assert.rejects(collection.collectSome(10), overloaded)
-    assert.equal(await collection.collectSome(10), true)
-    assert.deepEqual([collection.counts.held, collection.counts.waitingForGrace], [3, 3])
+    for (let round = 0; round < 2; round++) assert.equal(await collection.collectSome(10), true)
+    assert.deepEqual([collection.counts.held, collection.counts.notProven], [3, 3])
   })
 
   test('deletes a row with its last version', async () => {

@@ -1,9 +1,14 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Collection, type CollectionOptions } from '../../../repair/tombstones/collection.ts'
-import { tombstoneRowKey } from '../../../storage/rows/keys.ts'
+import { parseDueRowKey } from '../../../storage/rows/keys.ts'
 import { DamagedRowError, type Store } from '../../../storage/rows/store.ts'
-import type { VersionVector } from '../../../storage/versions/version-vector.ts'
+import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
+import {
+  type Dot,
+  incarnationOf,
+  type VersionVector
+} from '../../../storage/versions/version-vector.ts'
 import {
   keyOf,
   memoryDatabase,
@@ -14,18 +19,103 @@ import {
   valuesOf,
   writeOf
 } from '../../storage/open-store.ts'
+import { keyWithToken } from '../../storage/trees/tree-world.ts'
 import { noReports } from '../open-replica.ts'
 
-test('a sweep continues if its current partition leaves the node', async () => {
-  const { store, settle } = await openStore(await memoryDatabase())
-  for (let i = 0; i < 100; i++) put(store, keyOf(`key ${i}`), writeOf(null))
+const writtenMs = 1_000_000
+
+test('reads only the rows that are due, and no index before the next one is', async (t) => {
+  const database = await memoryDatabase()
+  const { store, settle } = await openStore(database)
+  for (let i = 0; i < 1000; i++)
+    put(store, keyOf(`key ${i}`), writeOf('v', { ttlMs: 1000 * (i + 1) }))
   await settle()
-  let isReplica = true
-  const collection = collectionOf(store, { partitions: 4, isReplica: () => isReplica })
-  assert.equal(await collection.collectSome(64), false)
-  isReplica = false
-  assert.equal(await collection.collectSome(64), true)
-  assert.equal(collection.counts.held, 0)
+  let nowMs = writtenMs + 10_000
+  const collection = collectionOf(store, { watermarks: proving(() => true), nowMsOf: () => nowMs })
+  await collection.collectSome(Infinity)
+  assert.deepEqual(collection.counters, { added: 0, visited: 10, expired: 10, collected: 10 })
+  const slice = t.mock.method(database, 'slice')
+  nowMs += 999
+  await collection.collectSome(Infinity)
+  assert.equal(slice.mock.callCount(), 0)
+  nowMs += 1
+  await collection.collectSome(Infinity)
+  assert.equal(collection.counters.visited, 11)
+})
+
+test('tombstones that wait for a proof are not read again, and delay no others', async () => {
+  const [{ store }, other] = [await openStore(await memoryDatabase()), await open()]
+  for (let i = 0; i < 500; i++) {
+    const [key, atMs] = [keyOf(`stuck ${i}`), writtenMs + 2000 * i]
+    take(store, key, put(other, key, writeOf(null), 64, atMs).result.versions)
+  }
+  const proven = new Set([store.dotGenerator.incarnation])
+  let nowMs = writtenMs + 1_000_000
+  const watermarks = proving(({ actor }) => proven.has(incarnationOf(actor)))
+  const collection = collectionOf(store, { watermarks, nowMsOf: () => nowMs, partitions: 4 })
+  for (let round = 0; round < 10; round++) {
+    nowMs += 5000
+    put(store, keyOf(`flowing ${round}`), writeOf(null), 64, nowMs)
+    await collection.collectSome(Infinity)
+  }
+  assert.equal(collection.counters.visited, 510)
+  assert.deepEqual(collection.counts, {
+    held: 500,
+    notProven: 500,
+    waitingForGrace: 0,
+    collected: 10
+  })
+  proven.add(other.dotGenerator.incarnation)
+  await collection.collectSome(Infinity)
+  assert.deepEqual(collection.counts, { held: 0, notProven: 0, waitingForGrace: 0, collected: 510 })
+})
+
+test('an old tombstone that arrives late is collected', async () => {
+  const { store } = await openStore(await memoryDatabase())
+  const collection = collectionOf(store, { watermarks: proving(() => true) })
+  for (const name of ['first', 'late']) {
+    put(store, keyOf(name), writeOf(null))
+    await collection.collectSome(Infinity)
+    assert.equal(store.read(keyOf(name)), null)
+  }
+})
+
+test('each partition follows its own clock, and waits while it has none or is foreign', async () => {
+  const { store } = await openStore(await memoryDatabase())
+  for (const i of [0, 1, 2, 3])
+    put(store, keyWithToken(i * 2 ** 30, 'k'), writeOf('v', { ttlMs: 9 }))
+  const clocks = [writtenMs + 9, writtenMs + 8, 0, writtenMs + 9]
+  let foreign = 3
+  const collection = collectionOf(store, {
+    partitions: 4,
+    nowMsOf: (partition) => clocks[partition] ?? 0,
+    isReplica: (partition) => partition !== foreign
+  })
+  await collection.collectSome(Infinity)
+  assert.equal(collection.counters.expired, 1)
+  clocks.fill(writtenMs + 9)
+  foreign = -1
+  await collection.collectSome(Infinity)
+  assert.equal(collection.counters.expired, 4)
+})
+
+test('an expired value gives up its bytes before the proof, and keeps its digest', async () => {
+  const database = await memoryDatabase()
+  const { store, settle } = await openStore(database)
+  const key = keyOf('key')
+  put(store, key, writeOf('lasting'))
+  const { result, row } = put(store, key, writeOf('v'.repeat(20_000), { ttlMs: 1000 }))
+  await collectionOf(store, { graceMs: Date.now() }).collectSome(Infinity)
+  // A replica that still has the value sends it again.
+  take(store, key, result.versions)
+  await settle()
+  assert.deepEqual(await rowsUnder(database, 'v'), [])
+  const reduced = store.read(key)
+  assert.ok(reduced && row)
+  assert.deepEqual(Buffer.from(reduced.objectHash), Buffer.from(row.objectHash))
+  const other = await open()
+  take(other, key, decodeForeignObject(store.wholeObject(key, reduced)))
+  assert.deepEqual(other.read(key)?.objectBytes, reduced.objectBytes)
 })
 
 test('the index entry of a vanished row is deleted', async () => {
@@ -39,8 +129,8 @@ test('the index entry of a vanished row is deleted', async () => {
   await settle()
   const index = await rowsUnder(database, 't')
   assert.deepEqual(
-    index.map(([rowKey]) => rowKey),
-    [tombstoneRowKey(keyOf('there'))]
+    index.map(([rowKey]) => String(parseDueRowKey(rowKey).key.key)),
+    ['there']
   )
 })
 
@@ -56,7 +146,7 @@ test('a damaged expiring value returns to the index when it is repaired', async 
   assert.throws(() => store.withValues(key, store.read(key)?.versions ?? []), DamagedRowError)
   let nowMs = 0
   const collection = collectionOf(store, {
-    watermarks: { reports: noReports(), flush() {}, collectable: () => true },
+    watermarks: proving(() => true),
     nowMsOf: () => nowMs
   })
   await collection.collectSome(Infinity)
@@ -76,7 +166,7 @@ test('collecting an expired value does not resurrect the value that it supersede
   take(c, key, put(a, key, writeOf('last')).result.versions)
   const nowMs = Date.now() + 3_600_000
   const collection = collectionOf(a, {
-    watermarks: { reports: noReports(), flush() {}, collectable: () => true },
+    watermarks: proving(() => true),
     nowMsOf: () => nowMs
   })
   await collection.collectSome(Infinity)
@@ -102,11 +192,20 @@ function seen({
   return new Map([[dot.actor, dot.counter]])
 }
 
+function proving(isProven: (dot: Dot) => boolean): CollectionOptions['watermarks'] {
+  return {
+    reports: noReports(),
+    flush() {},
+    atOrBelow: (_, dot) => isProven(dot),
+    collectable: (_, { dot }) => isProven(dot)
+  }
+}
+
 /** The collection of a sole replica. By default, nothing is collectable. */
 function collectionOf(store: Store, given: Partial<CollectionOptions> = {}): Collection {
   return new Collection({
     store,
-    watermarks: { reports: noReports(), flush() {}, collectable: () => false },
+    watermarks: proving(() => false),
     modeOf: () => 'siblings',
     nowMsOf: () => Date.now(),
     partitions: 1,

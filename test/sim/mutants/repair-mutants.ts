@@ -86,8 +86,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'storage/rows/store.ts',
-        find: 'trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null)',
-        replace: `trees.change(
+        find: 'trees?.change(key, before?.objectHash ?? null, row?.objectHash ?? null)',
+        replace: `trees?.change(
           key,
           before?.versions.every(({ tombstone }) => tombstone) ? null : (before?.objectHash ?? null),
           row?.versions.every(({ tombstone }) => tombstone) ? null : (row?.objectHash ?? null)
@@ -103,9 +103,9 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'storage/rows/store.ts',
-        find: '    if (trees !== undefined) {\n      changes',
+        find: '?.change(key, before?.objectHash ?? null, row?.objectHash ?? null)',
         replace:
-          '    if (trees !== undefined && (row === null || row.localActor !== null)) {\n      changes'
+          '?.change(key, before?.objectHash ?? null, (row?.localActor === null ? before : row)?.objectHash ?? null)'
       }
     ]
   },
@@ -144,7 +144,7 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: collection,
-        find: 'watermarks.collectable(this.#partition, version, nowMs)',
+        find: 'watermarks.collectable(partition, version, nowMs)',
         replace: 'true'
       }
     ]

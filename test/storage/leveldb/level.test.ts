@@ -7,12 +7,7 @@ import { describe, test } from 'node:test'
 import { Level } from 'level'
 import { AnnealError } from '../../../core/errors.ts'
 import { explainFirstReads, openLevel } from '../../../storage/leveldb/level.ts'
-import {
-  makeObjectKey,
-  metaRowKey,
-  objectsRange,
-  tombstoneRange
-} from '../../../storage/rows/keys.ts'
+import { dueRange, makeObjectKey, metaRowKey, objectsRange } from '../../../storage/rows/keys.ts'
 import { keyOf, openStore, put, valuesOf, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 
@@ -175,7 +170,7 @@ test('fences stop scans of objects and tombstones before the deleted values', as
   const directory = await mkdtemp(join(tmpdir(), 'anneal-level-'))
   t.after(() => rm(directory, { recursive: true, force: true }))
   const timers = { set: () => ({}), clear() {}, atEndOfTick: setImmediate }
-  const ends = [objectsRange, tombstoneRange(0, 1)].map(({ to }) => to)
+  const ends = [objectsRange, dueRange('tombstone'), dueRange('expiry')].map(({ to }) => to)
   // The second pass uses a directory without fences.
   for (const name of ['new', 'existing']) {
     const database = await openLevel(directory, options)

@@ -6,12 +6,12 @@ import type { Database } from '../../../storage/rows/database.ts'
 import {
   checkpointRowKey,
   dirtyRowKey,
+  dueRange,
+  dueRowKey,
   isMalformed,
+  parseDueRowKey,
   parseObjectKey,
-  parseTombstoneRowKey,
-  type RowRange,
-  tombstoneRange,
-  tombstoneRowKey
+  type RowRange
 } from '../../../storage/rows/keys.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
@@ -19,7 +19,8 @@ import { keyWithToken, leavesOfRows, leavesOfTrees, openWorld } from '../trees/t
 
 const parsers = new Map<number, (row: Buffer) => unknown>([
   [0x6f, parseObjectKey],
-  [0x74, parseTombstoneRowKey],
+  [0x74, parseDueRowKey],
+  [0x78, parseDueRowKey],
   [0x68, parseHintRowKey]
 ])
 /** Keys of each kind that are truncated or have wrong lengths. */
@@ -27,7 +28,7 @@ const malformed = [
   Buffer.from('6f20000000000000000009', 'hex'),
   Buffer.from('6f2000000000000000ffff61', 'hex'),
   Buffer.from('6f21', 'hex'),
-  Buffer.from('742000000000000000ffff61', 'hex'),
+  Buffer.from('740000000000012000000000000000ffff61', 'hex'),
   Buffer.from('68', 'hex'),
   Buffer.from('68ff6e31', 'hex'),
   Buffer.from('6300', 'hex'),
@@ -59,7 +60,7 @@ describe('a key in which bits have flipped', () => {
     const key = keyWithToken(7, 'name')
     const written = [
       key.row,
-      tombstoneRowKey(key),
+      dueRowKey({ kind: 'tombstone', timeMs: 1, key }),
       hintRowKey('n1', key),
       checkpointRowKey(3),
       dirtyRowKey(3, 1023),
@@ -80,13 +81,11 @@ describe('a key in which bits have flipped', () => {
       await database.batch([{ type: 'put', key: row, value: Buffer.alloc(40, 1) }], { sync: true })
 
       const { store, trees, keeper, settle } = await openWorld(database, { partitions: 2 })
-      let tombstones = 0
       for (const partition of [0, 1]) {
         await keeper.verify(partition)
         await keeper.ready(partition)
-        tombstones += (await store.scanSystemRows(tombstoneRange(partition, 2), 100)).rows.length
       }
-      assert.equal(tombstones, 14)
+      assert.equal((await store.scanSystemRows(dueRange('tombstone'), 100)).rows.length, 14)
       await store.scanSystemRows({ from: Buffer.from('h'), to: Buffer.from('i') }, 100)
       await settle()
       assert.deepEqual(leavesOfTrees(trees), await leavesOfRows(store, trees))

@@ -1,20 +1,20 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { tombstoneRange, tombstoneRowKey } from '../../../storage/rows/keys.ts'
+import { type DueKind, dueRange, dueRowKey, parseDueRowKey } from '../../../storage/rows/keys.ts'
 import type { Slice } from '../../../storage/rows/staged-rows.ts'
 import type { SystemRow, SystemRowChange } from '../../../storage/rows/system-rows.ts'
 import { HeldDatabase } from '../held-database.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 
-const rowKey = (name: string) => Buffer.from(`x${name}`)
+const rowKey = (name: string) => Buffer.from(`z${name}`)
 const putSystemRow = (name: string, content: string): SystemRowChange => ({
   type: 'put',
   key: rowKey(name),
   content: Buffer.from(content)
 })
 const del = (name: string): SystemRowChange => ({ type: 'del', key: rowKey(name) })
-const range = { from: Buffer.from('x'), to: Buffer.from('y') }
+const range = { from: Buffer.from('z'), to: Buffer.from('{') }
 const shown = (rows: readonly { readonly key: Buffer; readonly content: Buffer | null }[]) =>
   rows.map(({ key, content }) => [key.toString(), content?.toString() ?? null])
 
@@ -73,7 +73,7 @@ describe('a system row', () => {
     const batch = database.next()
     assert.deepEqual(
       batch.operations.map(({ key }) => key.toString()),
-      ['xa']
+      ['za']
     )
     assert.equal(isDurable, false)
     await batch.release()
@@ -111,16 +111,16 @@ describe('a system row', () => {
       from = slice.next
     }
     assert.deepEqual(names, [
-      ['xa', 'new'],
-      ['xd', 'new'],
-      ['xf', 'old']
+      ['za', 'new'],
+      ['zd', 'new'],
+      ['zf', 'old']
     ])
   })
 
   test('is scanned in order when large rows cut slices short', async (t) => {
     const database = new HeldDatabase((await temporaryLevel(t)).database)
     const { store, settle, endTick } = await openStore(database)
-    const large = 'x'.repeat(3 * 1024 * 1024)
+    const large = 'z'.repeat(3 * 1024 * 1024)
     for (const name of ['b', 'd', 'f', 'h'])
       void store.changeSystemRows([putSystemRow(name, large)])
     await settle()
@@ -141,11 +141,11 @@ describe('a system row', () => {
       from = slice.next
     }
     assert.deepEqual(names, [
-      ['xa', 3],
-      ['xd', large.length],
-      ['xf', large.length],
-      ['xg', 3],
-      ['xi', 3]
+      ['za', 3],
+      ['zd', large.length],
+      ['zf', large.length],
+      ['zg', 3],
+      ['zi', 3]
     ])
     assert.ok(slices > 1, `${slices}`)
   })
@@ -162,8 +162,8 @@ describe('a system row', () => {
     const before = told.incarnations
     assert.equal(store.readSystemRow(rowKey('a')), null)
     assert.deepEqual(shown((await store.scanSystemRows(range, 10)).rows), [
-      ['xa', null],
-      ['xb', 'two']
+      ['za', null],
+      ['zb', 'two']
     ])
     assert.equal(told.incarnations, before + 1)
     void store.changeSystemRows([putSystemRow('a', 'again')])
@@ -177,32 +177,38 @@ describe('a system row', () => {
     put(store, keyOf('a'), writeOf('value'))
     put(store, keyOf('b'), writeOf(null))
     await settle()
-    for (const row of [keyOf('a').row, tombstoneRowKey(keyOf('b'))]) {
+    const entry = dueRowKey({ kind: 'tombstone', timeMs: 1_000_000, key: keyOf('b') })
+    for (const row of [keyOf('a').row, entry]) {
       await database.batch([{ type: 'put', key: row, value: Buffer.alloc(20) }], { sync: true })
     }
-    assert.equal(store.readSystemRow(tombstoneRowKey(keyOf('b'))), null)
+    assert.equal(store.readSystemRow(entry), null)
     assert.throws(() => store.read(keyOf('a')))
     assert.deepEqual(store.damagedKeys(16), [keyOf('a')])
   })
 })
 
-describe('the tombstone index', () => {
-  test('has exactly the rows with a tombstone or an expiry', async () => {
-    const { store, settle } = await openStore(await memoryDatabase())
-    const indexed = async () =>
-      (await store.scanSystemRows(tombstoneRange(0, 1), 10)).rows.map((r) => r.key)
+describe('the due indexes', () => {
+  test('have exactly the rows with a tombstone or an expiry, in the order of time', async () => {
+    const database = await memoryDatabase()
+    const { store, settle } = await openStore(database)
+    const indexed = async (kind: DueKind) =>
+      (await store.scanSystemRows(dueRange(kind), 10)).rows
+        .map(({ key }) => parseDueRowKey(key))
+        .map(({ key, timeMs }) => `${key.key} ${timeMs - 1_000_000}`)
     put(store, keyOf('a'), writeOf('value'))
-    put(store, keyOf('b'), writeOf('sibling'))
+    put(store, keyOf('b'), writeOf('sibling', { ttlMs: 9 }))
     put(store, keyOf('b'), writeOf(null))
     put(store, keyOf('c'), writeOf('short', { ttlMs: 1 }))
     await settle()
-    assert.deepEqual(await indexed(), [keyOf('b'), keyOf('c')].map(tombstoneRowKey))
-    const { context } = put(store, keyOf('c'), writeOf('x', { coversAllHeld: true })).result
-    put(store, keyOf('c'), writeOf('lasting', { context, coversAllHeld: true }))
-    await settle()
-    assert.deepEqual(await indexed(), [keyOf('b')].map(tombstoneRowKey))
+    assert.deepEqual(await indexed('expiry'), ['c 1', 'b 9'])
+    assert.deepEqual(await indexed('tombstone'), ['b 0'])
+    assert.equal((await openStore(database)).store.dueIndex.tombstones, 1)
+    put(store, keyOf('c'), writeOf('longer', { ttlMs: 20, coversAllHeld: true }))
+    assert.deepEqual(await indexed('expiry'), ['b 9', 'c 20'])
+    put(store, keyOf('c'), writeOf('lasting', { coversAllHeld: true }))
     store.mutate(keyOf('b'), () => ({ next: { versions: [], localActor: null }, result: null }))
-    assert.deepEqual(await indexed(), [])
+    assert.deepEqual([await indexed('expiry'), await indexed('tombstone')], [[], []])
+    assert.equal(store.dueIndex.tombstones, 0)
   })
 })
 

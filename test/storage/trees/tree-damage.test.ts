@@ -6,10 +6,10 @@ import type { Database } from '../../../storage/rows/database.ts'
 import {
   checkpointRowKey,
   dirtyRange,
+  dueRowKey,
   journalRowKey,
   metaRowKey,
   partitionRange,
-  tombstoneRowKey,
   valueRowKey
 } from '../../../storage/rows/keys.ts'
 import { RowScrub } from '../../../storage/trees/row-scrub.ts'
@@ -157,9 +157,11 @@ describe('a scrub', () => {
     const world = await filledWorld(database)
     put(world.store, key(9), writeOf(null))
     await untilIdle(world)
-    await database.batch([{ type: 'del', key: tombstoneRowKey(key(9)) }], { sync: true })
+    const entry = dueRowKey({ kind: 'tombstone', timeMs: 1_000_000, key: key(9) })
+    assert.notEqual(world.store.readSystemRow(entry), null)
+    await database.batch([{ type: 'del', key: entry }], { sync: true })
     await scrubRound(world)
-    assert.notEqual(world.store.readSystemRow(tombstoneRowKey(key(9))), null)
+    assert.notEqual(world.store.readSystemRow(entry), null)
   })
 
   test('resumes at its cursor and wraps around', async () => {

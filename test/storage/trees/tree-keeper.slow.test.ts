@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { setImmediate as nextTick } from 'node:timers/promises'
 import fc from 'fast-check'
-import { tombstoneRange, tombstoneRowKey, valueRowKey } from '../../../storage/rows/keys.ts'
-import { isIndexed } from '../../../storage/rows/row-operations.ts'
+import { dueKinds, dueTimeOf } from '../../../storage/rows/due-index.ts'
+import { dueRange, dueRowKey, valueRowKey } from '../../../storage/rows/keys.ts'
 import { DamagedRowError } from '../../../storage/rows/store.ts'
 import { isLargeValue } from '../../../storage/versions/object-codec.ts'
 import { lawRuns } from '../../core/law-runs.ts'
@@ -187,13 +187,17 @@ async function checkTrees({ world }: Life): Promise<void> {
 }
 
 async function checkIndex({ world: { store, trees } }: Life): Promise<void> {
-  const { from, to } = tombstoneRange(0, 1)
-  const { rows } = await store.scanSystemRows({ from, to }, 1000)
-  const wanted = keys.filter((key) => isIndexed(store.read(key))).map(tombstoneRowKey)
-  assert.deepEqual(
-    rows.map(({ key }) => key.toString('hex')),
-    wanted.map((key) => key.toString('hex')).sort()
-  )
+  for (const kind of dueKinds) {
+    const { rows } = await store.scanSystemRows(dueRange(kind), 1000)
+    const wanted = keys.flatMap((key) => {
+      const timeMs = dueTimeOf(kind, store.read(key))
+      return timeMs === null ? [] : dueRowKey({ kind, timeMs, key }).toString('hex')
+    })
+    assert.deepEqual(
+      rows.map(({ key }) => key.toString('hex')),
+      wanted.sort()
+    )
+  }
   assert.equal(trees.partitions, partitions)
 }
 
