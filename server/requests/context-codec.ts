@@ -20,7 +20,10 @@ const headsFormat = 2
 /** Added to the format of a context that has a MAC for each of two secrets. */
 const twoMacsFlag = 0x80
 const shortMacBytes = 12
-/** A node may be unable to check one of two MACs, so a checksum shows whether that one was altered. */
+/**
+ * The size of a checksum over the MACs. A node may be unable to check one of two MACs, so the checksum shows whether
+ * that one was altered.
+ */
 const checkBytes = 2
 const twoMacsBytes = 2 * shortMacBytes + checkBytes
 export const givenContextCharactersMax = 32 * 1024

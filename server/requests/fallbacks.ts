@@ -43,7 +43,10 @@ export function fallbackCandidates(context: CoordinatorContext, key: ObjectKey):
   return preferenceList.slice(context.replicasOf(key).length)
 }
 
-/** A fallback in another region would count for the quorum of a region that lacks the write. */
+/**
+ * Whether the node may stand in for the replica. A fallback in another region may not, because it would count for the
+ * quorum of a region that lacks the write.
+ */
 export function mayReplace(context: CoordinatorContext, node: string, replica: string): boolean {
   const { cluster, regionOf } = context
   return 'n' in cluster.ring.replication || regionOf(node) === regionOf(replica)

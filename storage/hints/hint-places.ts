@@ -1,4 +1,4 @@
-/** A fixed number of partition groups keeps the announcement to peers short. */
+/** The number of partition groups. It is fixed, which keeps the announcement to peers short. */
 const groupCount = 256
 
 export function groupOf(partition: number): number {
@@ -32,7 +32,7 @@ export class HintPlaces {
     if (!periods.has(group)) periods.set(group, new HintPeriod())
   }
 
-  /** For a target whose hints are not indexed yet. */
+  /** Assumes hints in all partitions, for a target whose hints are not indexed yet. */
   addAll(target: string): void {
     for (let group = 0; group < groupCount; group++) this.add(target, group)
   }

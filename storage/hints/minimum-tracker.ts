@@ -13,7 +13,7 @@ export class MinimumTracker {
     push(this.#present, value)
   }
 
-  /** The value must be present. */
+  /** Removes a value, which must be present. */
   remove(value: number): void {
     push(this.#removed, value)
     // Removed values would pile up behind a minimum that stays.

@@ -7,7 +7,7 @@ export interface AuditedCaller {
   describe(): object
 }
 
-/** So many lines at once, and then so many a second. */
+/** A rate limit for log lines: a burst, and then a number per second. */
 interface Rate {
   readonly burst: number
   readonly perSecond: number
@@ -39,7 +39,7 @@ export class AuditLog {
     this.#timers = timers
   }
 
-  /** `status` is null if the client disconnected before the answer. */
+  /** Logs an administrative action. `status` is null if the client disconnected before the response. */
   action(
     caller: AuditedCaller,
     tokenName: string | null,

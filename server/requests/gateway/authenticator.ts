@@ -58,7 +58,9 @@ export function isRejection(identity: Grant | Rejection): identity is Rejection 
   return 'code' in identity
 }
 
-/** Finds out what the sender of a request may do. It keeps no verdict, so a revocation applies to the next request. */
+/**
+ * Determines what the sender of a request may do. It caches no verdict, so a revocation applies to the next request.
+ */
 export class Authenticator {
   readonly #node: AuthenticatorParts
   /** Null on a node without authentication. */

@@ -6,7 +6,10 @@ export interface Credential {
   readonly hash: Buffer
 }
 
-/** Tokens are stored and compared as hashes of equal length, so the time of a comparison reveals nothing. */
+/**
+ * Hashes an access token. Tokens are stored and compared as hashes of equal length, so the time of a comparison reveals
+ * nothing.
+ */
 export function hashOfToken(token: string): Buffer {
   return hash('sha256', token, 'buffer')
 }

@@ -39,7 +39,10 @@ export class RequestMetrics {
     })
   }
 
-  /** `startedMs` is when the request had arrived completely and was admitted; null if it never was. */
+  /**
+   * Records a response. `startedMs` is when the request had arrived completely and was admitted, or null if it never
+   * was.
+   */
   record(operation: Operation, status: number, arrivedMs: number, startedMs: number | null): void {
     const { metrics, foreground, overview, clock } = this.#node
     const { isData, isRead, turns } = operations[operation]

@@ -65,7 +65,7 @@ export class RootTokens {
   }
 }
 
-/** An error never quotes the content of the file. */
+/** Reads the root tokens and returns their hashes. An error never quotes the content of the file. */
 function readHashes(path: string): Buffer[] {
   const stats = statSync(path)
   // Reading a pipe would block the node.
