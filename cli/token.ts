@@ -82,7 +82,7 @@ async function revoke({ client, terminal, print }: Invocation, name: string): Pr
 function warnOf(unreached: readonly string[], what: string, terminal: Terminal): void {
   if (unreached.length === 0) return
   const nodes = printable(unreached.join(', '))
-  terminal.err(`anneal: ${what} reaches ${nodes} later: down or cut off\n`)
+  terminal.err(`anneal: ${nodes} could not be reached, and will learn of ${what} later\n`)
 }
 
 function formatTokens(tokens: readonly TokenInfo[]): string {

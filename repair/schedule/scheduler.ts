@@ -166,10 +166,10 @@ export class Scheduler {
       const down = `${id} is down (for ${Math.round((nowMs - state.seen.lastUpMs) / 1000)} s)`
       return hints === 0 ? down : `${down}; ${hints} hints wait for it`
     }
-    if (incompatibility !== null) return `waiting: ${incompatibility}`
+    if (incompatibility !== null) return incompatibility
     if (isRunning) return 'running'
     if (pauseReason !== '') return pauseReason
-    return awaitsHints ? `waiting: ${hints} hints are delivered first` : ''
+    return awaitsHints ? `${hints} hints are delivered first` : ''
   }
 
   /**
@@ -251,5 +251,5 @@ function describeWait(entries: readonly QueueEntry[], { backoff }: PeerState, no
   const seconds = Math.ceil((Math.min(...entries.map(({ dueMs }) => dueMs)) - nowMs) / 1000)
   if (seconds <= 0) return waitingForSession
   if (backoff.untilMs <= nowMs) return `next round in ${seconds} s`
-  return `waiting: ${backoff.cause}; next try in ${seconds} s`
+  return `${backoff.cause}; next try in ${seconds} s`
 }

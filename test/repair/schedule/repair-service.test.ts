@@ -188,7 +188,7 @@ describe('the repair service', () => {
     const of = (partition: number, peer: string) =>
       found.find((pair) => pair.partition === partition && pair.peer === peer)
     assert.equal(of(0, 'n2')?.state, 'differs')
-    assert.match(of(0, 'n2')?.reason ?? '', /^it changed too often; waiting: 2 partitions are left/)
+    assert.match(of(0, 'n2')?.reason ?? '', /^it changed too often; 2 partitions are left/)
     assert.equal(of(1, 'n2')?.state, 'waiting')
     assert.equal(of(2, 'n2')?.state, 'equal')
     assert.equal(of(2, 'n3')?.state, 'never')

@@ -270,7 +270,7 @@ describe('the scheduler', () => {
     assert.equal(full.reasons.get('n5'), 'waiting for another session to end')
     scheduler.ended('n5', round(5000), failedOutcome('n5 is busy', 'busy'))
     const waiting = scheduler.next(facts(5000, peers)).reasons.get('n5') ?? ''
-    assert.match(waiting, /^waiting: n5 is busy; next try in 1 s$/)
+    assert.match(waiting, /^n5 is busy; next try in 1 s$/)
   })
 
   it('returns the exact time until the next session is due', () => {
