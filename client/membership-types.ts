@@ -8,7 +8,10 @@ export interface ChangeRequest {
   readonly remove?: readonly string[]
   /** Maps a member to the waiting node that takes its place. */
   readonly replace?: Readonly<Record<string, string>>
-  readonly set?: Readonly<Record<string, { readonly zone?: string; readonly weight?: number }>>
+  /** `peer` is the new address of a node that has moved. It takes effect at once, and needs a request of its own. */
+  readonly set?: Readonly<
+    Record<string, { readonly zone?: string; readonly weight?: number; readonly peer?: string }>
+  >
   /** Copies of each key; with regions, in each region. */
   readonly replicas?: number
   /** With `remove`: accepts the warnings of the plan in advance, so that the commit needs no `force`. */

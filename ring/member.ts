@@ -14,7 +14,7 @@ export interface Member extends Claimant {
   readonly state: MemberState
   /** Address for clients. */
   readonly http: string
-  /** Address for the other nodes. */
+  /** Address for the other nodes. Empty while it is unknown, in a cluster that was separated from its original. */
   readonly peer: string
 }
 
@@ -24,6 +24,11 @@ const idPattern = /^[A-Za-z0-9._-]{1,64}$/
 
 export function isMemberId(text: string): boolean {
   return idPattern.test(text)
+}
+
+/** Whether the node may hold data. Only an operator changes its peer address, so that a copy cannot take its place. */
+export function hasFixedAddress({ state, peer }: Member): boolean {
+  return (state === 'normal' || state === 'leaving') && peer !== ''
 }
 
 /**

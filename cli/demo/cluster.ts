@@ -1,6 +1,6 @@
 import { removeOpeningMark } from '../../storage/leveldb/salvage/run-with-database.ts'
 import { annealProgram, NodeProcess } from '../bench/cluster/node-process.ts'
-import { waitForMembers } from '../bench/cluster/wait.ts'
+import { waitFor, waitForMembers } from '../bench/cluster/wait.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { type DemoOptions, demoEnvironment, planDemo, portOption } from './plan.ts'
@@ -52,8 +52,22 @@ export class DemoCluster {
 
   /** Starts nodes and waits until all running nodes see each other. */
   async start(nodes: readonly NodeProcess[]): Promise<void> {
-    await Promise.all(nodes.map((node) => node.start(this.signal)))
+    await Promise.all(nodes.flatMap((node) => [node.start(this.signal), this.#followPorts(node)]))
     await waitForMembers(this.running, this.signal)
+  }
+
+  /** If the data directory was last used with other peer ports, all nodes have moved, and each must be told so. */
+  async #followPorts(node: NodeProcess): Promise<void> {
+    const { id, client } = node
+    const { peer } = node.options.flags
+    await waitFor(`${id} to answer`, this.signal, async () => {
+      const status = await client.status({ local: true }).catch(() => null)
+      const record = status?.cluster.members.find((member) => member.id === id)
+      if (record !== undefined && record.peer !== peer) {
+        await client.stageChange({ set: { [id]: { peer } }, force: true })
+      }
+      return status !== null || !node.isRunning
+    })
   }
 
   async kill(node: NodeProcess): Promise<void> {

@@ -12,6 +12,7 @@ interface StagingOptions {
   readonly force?: boolean
   readonly zone?: string
   readonly weight?: number
+  readonly peer?: string
 }
 
 type Help = Parameters<typeof addCommand>[2]
@@ -42,8 +43,10 @@ const helps = {
     examples: ['node replace n1 n6']
   },
   set: {
-    summary: 'stage another zone or weight for a member',
-    examples: ['node set n5 --zone b --weight 2']
+    summary: 'stage another zone or weight for a member, or move it',
+    details:
+      'A new peer address takes effect at once: stop the node first, and ask another member. If you ask the moved node itself, with --force, it leaves its cluster for good and forms a separate one. That is meant for copies.',
+    examples: ['node set n5 --zone b --weight 2', 'node set n5 --peer 10.0.0.9:9801']
   },
   replicas: {
     summary: 'stage another number of replicas',
@@ -51,11 +54,16 @@ const helps = {
   }
 } satisfies Record<string, Help>
 
+const forceHelps: Readonly<Record<string, string>> = {
+  remove: 'even if data may be lost',
+  set: 'with --now; with --peer, separate a copy from its cluster'
+}
+
 /** Adds the commands that stage a step: `join`, `leave`, `remove`, `replace`, `set` and `replicas`. */
 export function registerStaging(node: Command, terminal: Terminal): void {
   const add = (name: keyof typeof helps) => addCommand(node, name, helps[name])
   const stages = (command: Command, toRequest: ToRequest): void => {
-    const force = command.name() === 'remove' ? 'even if data may be lost' : 'with --now'
+    const force = forceHelps[command.name()] ?? 'with --now'
     command
       .option('--now', 'commit all staged steps and wait for the end of the change')
       .option('--force', `accept the warnings of the plan, ${force}`)
@@ -77,6 +85,7 @@ export function registerStaging(node: Command, terminal: Terminal): void {
     .argument('<id>', 'a member')
     .option('--zone <zone>', 'its zone')
     .option('--weight <weight>', 'its capacity relative to the others', wholeNumber(1, 1000))
+    .option('--peer <address>', 'its new peer address, as host:port')
   stages(set, setRequest)
   const replicas = add('replicas').argument(
     '<count>',
@@ -86,15 +95,28 @@ export function registerStaging(node: Command, terminal: Terminal): void {
   stages(replicas, ([count]) => ({ replicas: Number(count) }))
 }
 
-function setRequest([id = '']: readonly string[], { zone, weight }: StagingOptions): ChangeRequest {
-  if (zone === undefined && weight === undefined) {
-    throw new CliExit(exitCodes.usage, 'there is nothing to set; add --zone or --weight')
+function setRequest([id = '']: readonly string[], options: StagingOptions): ChangeRequest {
+  const { zone, weight, peer, force } = options
+  const isStaged = zone !== undefined || weight !== undefined
+  if (peer !== undefined) {
+    if (!isStaged) return { set: { [id]: { peer } }, ...(force && { force }) }
+    throw new CliExit(
+      exitCodes.usage,
+      '--peer takes effect at once; set --zone and --weight separately'
+    )
+  }
+  if (!isStaged) {
+    throw new CliExit(exitCodes.usage, 'there is nothing to set; add --zone, --weight or --peer')
   }
   return { set: { [id]: { ...(zone !== undefined && { zone }), ...(weight && { weight }) } } }
 }
 
 async function stage(invocation: Invocation<StagingOptions>, request: ChangeRequest) {
   const { client, options, print } = invocation
+  if (options.peer !== undefined) {
+    const moved = `${Object.keys(request.set ?? {})} is now at ${options.peer}; this needs no commit\n`
+    return print({ staged: await client.stageChange(request) }, () => moved)
+  }
   if (options.now) return changeNow(invocation, request)
   if (options.force && !request.force) {
     const advice = 'add --now, or pass it to `anneal node commit`'

@@ -5,7 +5,7 @@ import { hash128 } from '../../core/hash.ts'
 import { bucketRecordsMax, bucketsMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import type { Layout } from '../../ring/layout.ts'
-import { nextVersion } from '../../ring/member.ts'
+import { hasFixedAddress, nextVersion } from '../../ring/member.ts'
 import type { Ring, RingOptions } from '../../ring/ring.ts'
 import { memberIn, ringOf } from '../../ring/ring-from-layouts.ts'
 import type { ConflictMode } from '../../storage/versions/version.ts'
@@ -133,6 +133,25 @@ export class ClusterState {
     return this.members.filter((member) => member.id !== ownId && isPresent(member))
   }
 
+  /** Whether this node advertises another peer address than the fixed one in its record. */
+  get hasOtherAddress(): boolean {
+    const { id, peer } = this.#options.self
+    const record = this.#metadata.members.get(id)
+    return record !== undefined && hasFixedAddress(record) && record.peer !== peer
+  }
+
+  /** Whether the other members expect this node at another address. It has moved, or it is a copy. */
+  get isMisplaced(): boolean {
+    return this.hasOtherAddress && this.others.length > 0
+  }
+
+  /** Says what to do about a misplaced node; null if this node is not one. */
+  get misplacedNotice(): string | null {
+    if (!this.isMisplaced) return null
+    const { id, peer } = this.#options.self
+    return `${describeMisplaced(id, peer, this.self?.peer ?? '')}. To run a copy as a separate cluster, or if all members have moved, run that command against this node, with --force`
+  }
+
   /** Whether the node is in no layout and waits for a join. */
   isWaiting(id: string): boolean {
     return this.member(id)?.state === 'joining' && !this.#ring.memberIds.includes(id)
@@ -212,6 +231,20 @@ export class ClusterState {
     this.#records.merge([['', changed]])
   }
 
+  /**
+   * Makes this node the first of a new cluster with the same data and members, whose addresses are unknown. All copies of
+   * one cluster derive the same id, so they form that cluster together.
+   */
+  separate(): void {
+    const { id: original, members, layouts, staged } = this.#metadata
+    assert(original !== null, 'only a member of a cluster separates from it')
+    const id = toHex(hash128(Buffer.from(`copy of ${original}`)))
+    const unplaced = new Map(members.values().map((one) => [one.id, { ...one, peer: '' }]))
+    this.#records.overwrite('', { id, members: unplaced, layouts, staged })
+    this.announceSelf()
+    this.#options.log.warn({ original, cluster: id }, 'this node now belongs to a separate cluster')
+  }
+
   /** Creates or updates this node's member record. */
   announceSelf(): void {
     const record = this.#ownRecord.next()
@@ -271,6 +304,10 @@ export class ClusterState {
 
 function hasChanges({ layouts }: ClusterMetadata): boolean {
   return (layouts.at(-1)?.number ?? 0) > 0
+}
+
+export function describeMisplaced(id: string, advertised: string, recorded: string): string {
+  return `node ${id} advertises ${advertised}, but its cluster has it at ${recorded || 'an unknown address'}. If the node has moved, stop the original and run \`anneal node set ${id} --peer ${advertised}\` against another member`
 }
 
 export function isPresent({ state }: Member): boolean {

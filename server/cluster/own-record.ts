@@ -16,6 +16,7 @@ interface Cluster {
   readonly metadata: ClusterMetadata
   readonly ring: Ring
   readonly self: Member | undefined
+  readonly isMisplaced: boolean
 }
 
 export const removedNotice =
@@ -47,6 +48,7 @@ export class OwnRecord {
     this.#isCurrent = true
     if (known === undefined) return this.#first()
     if (known.state === 'removed') return this.#logOnce('error', removedNotice)
+    if (this.#cluster.isMisplaced) return null
     if (metadata.id === null && known.peer !== self.peer) {
       if (this.#hasTakenRecord) return null
       this.#hasTakenRecord = true

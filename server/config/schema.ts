@@ -61,14 +61,9 @@ export const configSchema = {
     http: setting(listenAddress, '127.0.0.1:8801', 'The address to listen on for clients.'),
     peer: setting(listenAddress, '127.0.0.1:9801', 'The address to listen on for other nodes.'),
     advertiseHttp: optional(address, 'The address that clients connect to. Default: `node.http`.'),
-    advertisePeer: optional(address, 'The address that peers connect to. Default: `node.peer`.'),
-    movedFrom: optional(
+    advertisePeer: optional(
       address,
-      'The previous peer address of a node that was moved permanently by copying its data directory.'
-    ),
-    copiedFrom: optional(
-      address,
-      'The peer address of the original, for a copy that cannot be detected as one, such as a disk snapshot.'
+      'The address that peers connect to. Default: `node.peer`. A member needs `anneal node set --peer` to change it.'
     ),
     zone: setting(
       nameOrEmpty,

@@ -53,9 +53,16 @@ export class MembershipAdmin {
 
   /**
    * Adds steps and resolves with all that are staged. Restating an attribute or the number of replicas stages nothing,
-   * and withdraws the staged step about it. Errors: `impossible_change` if the steps are impossible.
+   * and withdraws the staged step about it. A new peer address is not staged, but takes effect at once.
+   *
+   * Errors: `impossible_change` if the steps are impossible.
    */
   async stage(request: StageRequest): Promise<readonly Step[]> {
+    const addresses = addressesIn(request)
+    if (addresses.size > 0) {
+      await this.#move(addresses, request.force === true)
+      return this.#parts.cluster.metadata.staged.steps
+    }
     await this.#prepare()
     const { selfId, cluster } = this.#parts
     for (let attempt = 1; ; attempt++) {
@@ -125,6 +132,38 @@ export class MembershipAdmin {
     return { layout }
   }
 
+  /** Records new peer addresses. It does not wait for the peers, because they may be unreachable until it is done. */
+  async #move(addresses: ReadonlyMap<string, string>, isForced: boolean): Promise<void> {
+    const { selfId, config, cluster, peers, log } = this.#parts
+    await this.#gossip()
+    this.#checkInCluster()
+    const { misplacedNotice } = cluster
+    if (misplacedNotice !== null) {
+      const advertised = config.node.advertisePeer ?? config.node.peer
+      const isOwnMove = addresses.size === 1 && addresses.get(selfId) === advertised
+      if (!isOwnMove || !isForced) throw new AnnealError('impossible_change', misplacedNotice)
+      cluster.separate()
+      return this.#spread()
+    }
+    const moved = [...addresses].flatMap(([id, peer]) => {
+      const record = cluster.metadata.members.get(id)
+      const refuse = (problem: string): never => {
+        throw new AnnealError('impossible_change', `cannot move node ${id}: ${problem}`)
+      }
+      if (record === undefined) return refuse('the cluster has no such node; check the id')
+      if (record.state === 'removed') return refuse('it was removed, and its id cannot return')
+      if (record.peer === peer) return []
+      if (id === selfId || peers.isUp(id))
+        return refuse(`it is running at ${record.peer}; stop it first`)
+      return [{ ...record, peer }]
+    })
+    for (const record of moved) {
+      cluster.putMember(record)
+      log.info({ member: record.id, address: record.peer }, 'the member has a new peer address')
+    }
+    await this.#spread()
+  }
+
   #propose(steps: readonly Step[]): Proposal {
     const { selfId, cluster, peers } = this.#parts
     if (steps.length === 0) return { ...targetOf(cluster.ring), steps, dead: [] }
@@ -169,14 +208,16 @@ export class MembershipAdmin {
   async #prepare(): Promise<void> {
     const { cluster, peers } = this.#parts
     await this.#gossip()
-    const refuse = (problem: string) => {
-      throw new AnnealError('not_ready', `cannot start a membership change: ${problem}`)
-    }
-    if (cluster.id === null) refuse('this node belongs to no cluster; `anneal init` founds one')
-    if (cluster.self?.state === 'removed') refuse(removedNotice)
+    this.#checkInCluster()
     if (cluster.self === undefined || peers.awaited.length > 0 || peers.isolationReason !== null) {
-      refuse('this node has not found its cluster yet; retry, or use another node')
+      throw notReady('this node has not found its cluster yet; retry, or use another node')
     }
+  }
+
+  #checkInCluster(): void {
+    const { id, self } = this.#parts.cluster
+    if (id === null) throw notReady('this node belongs to no cluster; `anneal init` founds one')
+    if (self?.state === 'removed') throw notReady(removedNotice)
   }
 
   /** Resolves once the metadata is on this disk and with the reachable nodes. */
@@ -192,6 +233,24 @@ export class MembershipAdmin {
       new Promise<void>((done) => peers.gossipMetadata(id, gossipTimeoutMs, done))
     await Promise.all(reachableNodes(this.#parts).map(gossipWith))
   }
+}
+
+function notReady(problem: string): AnnealError {
+  return new AnnealError('not_ready', `cannot change the members: ${problem}`)
+}
+
+/** The new peer addresses, by node id. Errors: `impossible_change` if the request has steps as well. */
+function addressesIn(request: StageRequest): ReadonlyMap<string, string> {
+  const attributes = Object.entries(request.set ?? {})
+  const addresses = new Map(
+    attributes.flatMap(([id, { peer }]) => (peer === undefined ? [] : [[id, peer] as const]))
+  )
+  const isMove = (step: Step) =>
+    step.action === 'set' && step.zone === undefined && step.weight === undefined
+  if (addresses.size === 0 || stepsOf(request).every(isMove)) return addresses
+  const problem =
+    'a new peer address takes effect at once, and other steps are staged: send them separately'
+  throw new AnnealError('impossible_change', problem)
 }
 
 function stepsOf(request: StageRequest): Step[] {

@@ -1,6 +1,7 @@
 import { Type } from 'typebox'
 import { membersMax, replicasMax } from '../../core/limits.ts'
 import { count, dateTime, nullable, optionalFields, text } from '../../core/schema-parts.ts'
+import { address } from '../config/setting-kinds.ts'
 
 const characters = 'of the characters A-Z a-z 0-9 . _ -'
 const nodeId = Type.String({
@@ -12,7 +13,14 @@ const byNode = { maxProperties: membersMax, propertyNames: nodeId }
 
 const attributes = optionalFields({
   zone: Type.String({ pattern: '^[A-Za-z0-9._-]{0,64}$', 'x-takes': `up to 64 ${characters}` }),
-  weight: Type.Integer({ minimum: 1, maximum: 1000 })
+  weight: Type.Integer({ minimum: 1, maximum: 1000 }),
+  peer: Type.String({
+    ...address.jsonSchema,
+    maxLength: 256,
+    'x-takes': address.allowed,
+    description:
+      'The new peer address of a node that has moved. It is not staged, but takes effect at once'
+  })
 })
 
 export const stageSchema = optionalFields({
@@ -33,7 +41,10 @@ export const stageSchema = optionalFields({
     maximum: replicasMax,
     description: 'With regions: in each region'
   }),
-  force: Type.Boolean({ description: 'With remove: the commit goes ahead despite warnings' })
+  force: Type.Boolean({
+    description:
+      'With remove: the commit goes ahead despite warnings. With the new peer address of the answering node: it forms a separate cluster'
+  })
 })
 
 const step = Type.Object({

@@ -1,9 +1,8 @@
 import { regionIn } from '../../ring/ring-from-layouts.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
-import { readCluster } from '../cluster/cluster-rows.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
-import { DataDirectory } from '../cluster/copied-directory.ts'
+import { DataDirectory } from '../cluster/data-directory.ts'
 import { openTable } from '../cluster/table/table-rows.ts'
 import { describeReplication, replicationOf } from '../config/replicas-setting.ts'
 import type { Config } from '../config/schema.ts'
@@ -77,13 +76,6 @@ async function openCluster(ports: NodePorts, storage: NodeStorage) {
   const batchMs = config.replication.regionBatchMs
   const process = ports.random.bytes(processIdBytes)
   const self = describeSelf(config)
-  const directory = new DataDirectory(store, {
-    nodeId: self.id,
-    peerAddress: self.peer,
-    directoryMark: ports.directoryMark,
-    movedFrom: config.node.movedFrom ?? ''
-  })
-  await directory.recognize(readCluster(store), config.node.copiedFrom, log)
   const cluster = new ClusterState(
     {
       self,
@@ -92,6 +84,8 @@ async function openCluster(ports: NodePorts, storage: NodeStorage) {
     },
     await openTable(store, () => !storage.accepts('value'))
   )
+  const directory = new DataDirectory(store, ports.directoryMark)
+  await directory.recognize(cluster, log)
   const peers = openPeers(ports, cluster, directory, process)
   const relays = new Relays({
     clock: ports.clock,
@@ -112,7 +106,7 @@ function openPeers(
 ): Peers {
   const { config, release } = ports
   const { name: clusterName, partitions, heartbeatMs } = config.cluster
-  const { nodeId, peerAddress } = directory.placement
+  const { id: nodeId, peer: peerAddress } = describeSelf(config)
   const self = {
     ...spokenVersions,
     clusterName,
@@ -121,9 +115,7 @@ function openPeers(
     release,
     process,
     peerAddress,
-    get replicas() {
-      return describeReplication(replicationOf(config.replication))
-    }
+    replicas: describeReplication(replicationOf(config.replication))
   }
   const compression = config.replication.regionCompression
   return new Peers(

@@ -1,7 +1,7 @@
 import { equalBytes } from '../../core/bytes.ts'
 import type { Channel, Log } from '../../core/ports.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { DataDirectory } from '../cluster/copied-directory.ts'
+import type { DataDirectory } from '../cluster/data-directory.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import { gossip } from './gossip.ts'
 import { PeerLink, type PeerLinkOptions } from './peer-link.ts'
@@ -32,10 +32,15 @@ export type SeedState = { readonly address: string } & (
   | { readonly kind: 'silent' | 'unclear' }
 )
 
+export const refusedNow = 'the peer belongs to another cluster, or is not at its recorded address'
+
 /** How long an address is assumed to lead to the same node. A DNS name may lead to several. */
 const rememberMs = { alone: 2000, linked: 60_000 }
 
-/** Dials the seeds and the members, and keeps one pair of links to each node that it finds. */
+/**
+ * Dials the seeds and the members. It links a node only at the address that the node advertises, which the handshake has
+ * compared with its member record. Any other address only serves to fetch metadata.
+ */
 export class Discovery {
   /** By address, because the id of a seed is unknown until it answers. */
   readonly dialed = new Map<string, RemoteNode>()
@@ -75,7 +80,7 @@ export class Discovery {
     return { address, kind: isSilent ? 'silent' : 'unclear' }
   }
 
-  /** Dials new addresses, closes the links that are no longer needed, and lets standbys take over. */
+  /** Dials new addresses, closes the links that are no longer needed, and links the nodes that have become usable. */
   refresh(): void {
     const wanted = this.#closed ? [] : this.#wantedAddresses()
     for (const address of wanted) if (!this.dialed.has(address)) this.#dial(address)
@@ -85,16 +90,14 @@ export class Discovery {
       for (const link of remote.links) link.close('the link is no longer needed')
       this.#unlink(remote)
     }
-    for (const remote of this.dialed.values()) {
-      if (remote.isStandby && !this.linked.has(remote.small.peer?.nodeId ?? '')) this.#link(remote)
-    }
+    for (const remote of this.dialed.values()) this.#link(remote)
   }
 
-  /** Disconnects from the peers that belong to another cluster now that this node has one. */
-  dropForeign(): void {
+  /** Disconnects from the peers that a handshake would refuse now. */
+  dropRefused(isRefused: (peer: Greeting) => boolean): void {
     for (const link of this.links) {
-      if (!this.#options.cluster.isForeign(link.peer?.clusterId ?? '')) continue
-      link.reconnect('the peer belongs to another cluster')
+      if (link.peer === null || !isRefused(link.peer)) continue
+      link.reconnect(refusedNow)
       this.#found.delete(link.address)
     }
   }
@@ -112,7 +115,7 @@ export class Discovery {
     if (address !== undefined) this.dialed.get(address)?.[channel].skipBackoff()
     if (!this.#options.directory.isUnconfirmed) return
     void this.#options.directory.confirm()
-    for (const remote of this.dialed.values()) this.#link(remote)
+    this.refresh()
   }
 
   get links(): readonly PeerLink[] {
@@ -138,24 +141,22 @@ export class Discovery {
     // A node that has left may join again, so it is dialed for as long as it runs.
     const departed = cluster.members.filter(({ id, state }) => state === 'left' && hasDialedIn(id))
     const members = [...cluster.others, ...departed].map(({ peer }) => peer)
-    return [...seeds, ...members].filter((address) => !this.isOwnAddress(address))
+    return [...seeds, ...members].filter((address) => address !== '' && !this.isOwnAddress(address))
   }
 
   #dial(address: string): void {
-    const { clock, log, refusals, handshake, silenceMs } = this.#options
+    const { transport, clock, timers, random, handshake, epoch, routeTo } = this.#options
+    const { log, refusals, silenceMs } = this.#options
     const found = (peer: Answer) => this.#found.set(address, { peer, atMs: clock.monotonic() })
     const events: PeerLinkOptions['events'] = {
       onReady: (peer, clockMs) => {
         found(peer)
         remote.clock.set(clockMs, clock.monotonic())
-        remote.bulk.start()
-        this.#link(remote)
-        this.#introduce(remote, peer)
+        this.#onReady(remote, peer)
       },
       onHeard: () => remote.detector.heard(clock.monotonic()),
       onDown: (reason) => {
         remote.hasFailed = true
-        remote.isStandby = false
         const peer = this.#unlink(remote)
         if (peer === undefined) return
         if (remote.pong?.stopping) log.info({ peer, address }, 'peer has stopped')
@@ -164,41 +165,61 @@ export class Discovery {
       onRefused: (code, detail) => {
         this.#refusing.add(address)
         if (code !== 'itself') return refusals.refused(address, code, detail, 'outgoing')
-        if (remote.small.isReady) return this.#dropSplit(remote)
+        if (remote.small.isReady) return
         found({ nodeId: handshake.self.nodeId, clusterId: '' })
         this.refresh()
       }
     }
     const create = (channel: Channel) =>
-      new PeerLink({ ...this.#options, address, channel, events })
+      new PeerLink({
+        address,
+        channel,
+        transport,
+        clock,
+        timers,
+        random,
+        handshake,
+        epoch,
+        routeTo,
+        events
+      })
     const remote = new RemoteNode(create, silenceMs)
     this.dialed.set(address, remote)
     remote.small.start()
   }
 
+  #onReady(remote: RemoteNode, peer: Greeting): void {
+    const { cluster, directory } = this.#options
+    const { small, bulk } = remote
+    // An unconfirmed node gossips only with an empty peer, which could not dial it otherwise.
+    const mayGossip = !directory.isUnconfirmed || peer.clusterId === ''
+    if (small.address !== peer.peerAddress) {
+      const hangUp = () => {
+        for (const link of remote.links) link.backOff('the node advertises another address')
+      }
+      return mayGossip ? gossip(cluster, remote, hangUp) : hangUp()
+    }
+    bulk.start()
+    if (directory.isUnconfirmed && mayGossip) gossip(cluster, remote)
+    this.#link(remote)
+  }
+
   #link(remote: RemoteNode): void {
     const { cluster, directory, clock, log, onLinked } = this.#options
     const { address, peer } = remote.small
-    if (peer === null || !remote.isReady || directory.isUnconfirmed) return
-    if (remote.isSplit) return this.#dropSplit(remote)
-    // Of two addresses of one node, the advertised one wins over a seed.
-    remote.isStandby = this.linked.has(peer.nodeId) && address !== cluster.member(peer.nodeId)?.peer
-    if (remote.isStandby) return
+    const second = remote.bulk.peer
+    if (peer?.peerAddress !== address || second === null) return
+    // A misplaced node may be a copy. If it has moved, the members dial it and send it its new record.
+    if (cluster.isMisplaced || directory.isUnconfirmed || this.linked.has(peer.nodeId)) return
+    // The responses of one process would count for the other.
+    if (!equalBytes(peer.process, second.process)) {
+      for (const link of remote.links) link.backOff('the address leads to two processes')
+      return
+    }
     this.linked.set(peer.nodeId, remote)
-    directory.rememberPeer(peer)
     remote.connected(clock.monotonic())
     log.info({ peer: peer.nodeId, address }, 'peer is up')
     onLinked(peer.nodeId, remote)
-  }
-
-  /**
-   * Gives the address of a restored node to a peer that could not dial it otherwise: an empty one,
-   * or one that expects the node at `node.movedFrom`.
-   */
-  #introduce(remote: RemoteNode, peer: Greeting): void {
-    const { cluster, directory } = this.#options
-    if (!directory.isUnconfirmed) return
-    if (peer.clusterId === '' || directory.placement.movedFrom !== '') gossip(cluster, remote)
   }
 
   /** Returns the id under which the node was linked. */
@@ -206,16 +227,5 @@ export class Discovery {
     const [id] = [...this.linked].find(([, linked]) => linked === remote) ?? []
     if (id !== undefined) this.linked.delete(id)
     return id
-  }
-
-  /**
-   * Drops links that reached two nodes, since the responses of one would count for the other.
-   * Gossips first, to learn the advertised addresses of both.
-   */
-  #dropSplit(remote: RemoteNode): void {
-    gossip(this.#options.cluster, remote, () => {
-      if (!remote.isSplit) return
-      for (const link of remote.links) link.backOff('the address leads to several nodes')
-    })
   }
 }

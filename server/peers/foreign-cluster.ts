@@ -1,12 +1,14 @@
-import type { DataDirectory } from '../cluster/copied-directory.ts'
+import { hasFixedAddress, type Member } from '../../ring/member.ts'
+import { describeMisplaced } from '../cluster/cluster-state.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 
 /** This node's cluster, as the handshake sees it. */
 export interface OwnCluster {
   /** Null while this node is empty. */
   readonly id: string | null
-  readonly directory: Pick<DataDirectory, 'greeted' | 'outdatedReason' | 'isOriginalMember'>
-  member(id: string): { readonly peer: string } | undefined
+  /** Whether this node's own record has another address than the one that it advertises. */
+  readonly isMisplaced: boolean
+  record(id: string): Member | undefined
   /** The seeds that do not lead to this node. */
   seeds(): readonly string[]
   /** Whether the address is a seed or the address of a member. */
@@ -19,11 +21,24 @@ export function foreignClusterReason(
   self: Greeting,
   peer: Greeting
 ): string | null {
-  if (cluster.id !== null && peer.clusterId !== '' && peer.clusterId !== cluster.id) {
-    return `${describe(peer)}, ${describe(self)}: they stay two clusters. Remove the addresses of one cluster from the seeds of the other; to move a node, start it with an empty data directory`
+  if (cluster.id === null || peer.clusterId === '' || peer.clusterId === cluster.id) return null
+  return `${describe(peer)}, ${describe(self)}: they stay two clusters. Remove the addresses of one cluster from the seeds of the other; to move a node, start it with an empty data directory`
+}
+
+/** Returns why the member records do not allow a peer at the address that it advertises, or null. */
+export function wrongAddressReason(cluster: OwnCluster, peer: Greeting): string | null {
+  const { nodeId, peerAddress, clusterId } = peer
+  const isEmpty = clusterId === ''
+  // The records of a misplaced node may be outdated, so the peer decides. An empty peer cannot, and would adopt them.
+  if (cluster.isMisplaced) {
+    if (!isEmpty) return null
+    return `the empty node ${nodeId} has reached a node that is not at its recorded address, and may be a copy: start another member of the cluster`
   }
-  if (peer.clusterId !== '' || !cluster.directory.isOriginalMember(peer)) return null
-  return `${describe(self)}, which was started from a copy: the empty node ${peer.nodeId} has an address of the original cluster, and does not join the copy. To add it to the copy, give it another address`
+  const record = cluster.record(nodeId)
+  if (record === undefined || record.peer === peerAddress) return null
+  // A separated copy does not know where its members are, but an empty node with such an id is meant for the original.
+  const isFixed = hasFixedAddress(record) || (isEmpty && record.peer === '')
+  return isFixed ? describeMisplaced(nodeId, peerAddress, record.peer) : null
 }
 
 /**

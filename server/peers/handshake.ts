@@ -10,7 +10,12 @@ import {
   type Greeting,
   type HandshakeStep
 } from './codec/handshake-codec.ts'
-import { foreignClusterReason, foreignSeedReason, type OwnCluster } from './foreign-cluster.ts'
+import {
+  foreignClusterReason,
+  foreignSeedReason,
+  type OwnCluster,
+  wrongAddressReason
+} from './foreign-cluster.ts'
 import {
   agreedVersion,
   describeGap,
@@ -72,6 +77,7 @@ const refusalCodes = [
   'secret',
   'tls',
   'same_id',
+  'address',
   'itself',
   'malformed'
 ] as const
@@ -111,6 +117,8 @@ export class DialerHandshake {
     if ('kind' in agreed) return agreed
     if (!equalDigests(theirProof, prove(keys, 'acceptor', self, peer)))
       return wrongSecret(self, peer)
+    const misplaced = wrongAddressReason(cluster, peer)
+    if (misplaced !== null) return refuse('address', misplaced)
     const foreign = foreignSeedReason(cluster, self, peer)
     if (foreign !== null) return refuse('cluster_id', foreign)
     this.#agreed = agreed
@@ -148,6 +156,8 @@ export class AcceptorHandshake {
     const agreed = agree(cluster, self, peer)
     if ('kind' in agreed) return agreed
     if (isTaken(peer.nodeId, peer.process)) return sameId(peer.nodeId)
+    const misplaced = wrongAddressReason(cluster, peer)
+    if (misplaced !== null) return refuse('address', misplaced)
     this.#agreed = agreed
     const proof = prove(keys, 'acceptor', peer, self)
     return { kind: 'continue', send: encodeHandshake({ step: 'welcome', greeting: self, proof }) }
@@ -167,8 +177,13 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
   const clusterId = cluster.id ?? ''
   const seeds = cluster.id === null ? cluster.seeds().slice(0, seedsMax) : []
   const nonce = random.bytes(nonceBytes)
-  const described = { ...cluster.directory.greeted, ...self, clusterId, seeds }
-  return createGreeting({ ...described, nonce, secretDigests: secretDigests(keys, nonce) })
+  return createGreeting({
+    ...self,
+    clusterId,
+    seeds,
+    nonce,
+    secretDigests: secretDigests(keys, nonce)
+  })
 }
 
 /** Returns a refusal unless the two nodes can be members of one cluster. */
@@ -195,8 +210,6 @@ function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer 
   }
   const foreign = foreignClusterReason(cluster, self, peer)
   if (foreign !== null) return refuse('cluster_id', foreign)
-  const outdated = cluster.directory.outdatedReason(peer, cluster.member(peer.nodeId)?.peer)
-  if (outdated !== null) return refuse('same_id', outdated)
   return peer.nodeId === self.nodeId ? sameId(self.nodeId) : { peer, version }
 }
 

@@ -33,7 +33,7 @@ export interface PeerAcceptorOptions {
   readonly timers: ports.Timers
   readonly epoch: () => string
   readonly handle: RequestHandler
-  readonly routeTo?: (peer: AgreedPeer) => Route
+  readonly routeTo: (peer: AgreedPeer) => Route | null
   /** Called after the handshake, before the first request. */
   readonly onReady: (acceptor: PeerAcceptor, peer: Greeting) => void
   /** Called when an authenticated connection closes. */
@@ -92,7 +92,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     if (outcome.kind === 'ready') {
       this.#options.timers.clear(this.#timer)
       this.#peer = outcome
-      this.#sender.route = this.#options.routeTo?.(outcome) ?? null
+      this.#sender.route = this.#options.routeTo(outcome)
       this.connection.trust?.()
       this.connection.allowIdle?.()
       this.#options.onReady(this, outcome.peer)

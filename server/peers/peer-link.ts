@@ -38,7 +38,7 @@ export interface PeerLinkOptions {
   readonly random: ports.RandomSource
   readonly handshake: HandshakeOptions
   readonly epoch: () => string
-  readonly routeTo?: (peer: AgreedPeer) => Route
+  readonly routeTo: (peer: AgreedPeer) => Route | null
   readonly events: {
     onReady(peer: Greeting, peerClockMs: number): void
     onHeard(): void
@@ -181,7 +181,7 @@ export class PeerLink {
         if (this.isReady) this.#receiveFrames(message)
         else this.#shakeHands(handshake, message)
       },
-      onRefused: (detail) => this.#refuse('tls', detail),
+      onRefused: (detail) => this.#refuse('tls', detail, true),
       onDrain: () => {
         if (this.#state.kind === 'ready') this.#state.sender.drained()
       },
@@ -202,7 +202,7 @@ export class PeerLink {
     if (outcome.send !== null) connection.send(outcome.send)
     if (outcome.kind === 'ready') {
       const sender = new FrameSender(connection, timers, (id) => this.#pending.has(id))
-      sender.route = this.#options.routeTo?.(outcome) ?? null
+      sender.route = this.#options.routeTo(outcome)
       this.#enter({ ...outcome, connection, sender })
       connection.trust?.()
       connection.allowIdle?.()
@@ -210,16 +210,20 @@ export class PeerLink {
       this.refusal = null
       events.onReady(outcome.peer, outcome.acceptorClockMs)
     } else if (outcome.kind === 'refused') {
-      this.#refuse(outcome.code, outcome.detail)
+      const { code, detail, send } = outcome
+      // Another cluster, or a copy of a member that this node turns away, is no fault of this node.
+      const isHarmless =
+        code === 'itself' || code === 'cluster_id' || (code === 'address' && send !== null)
+      this.#refuse(code, detail, !isHarmless)
       // A close can overtake the refusal, so the side that receives the refusal closes.
       if (outcome.send === null) this.reconnect(outcome.detail)
     }
   }
 
-  #refuse(code: RefusalCode, detail: string): void {
+  #refuse(code: RefusalCode, detail: string, isMisconfigured: boolean): void {
     if (this.#state.kind !== 'handshaking') return
     this.#state = { ...this.#state, kind: 'refused' }
-    this.refusal = code === 'itself' || code === 'cluster_id' ? null : detail
+    this.refusal = isMisconfigured ? detail : null
     this.#options.events.onRefused(code, detail)
   }
 

@@ -6,11 +6,13 @@ import type { ClusterKeys } from '../../core/secrets.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import { type DataDirectory, restoredNotice } from '../cluster/copied-directory.ts'
+import { type DataDirectory, restoredNotice } from '../cluster/data-directory.ts'
 import type { FullDisk } from '../process/full-disk.ts'
 import type { NodeCondition, Ping, Request } from './codec/frames.ts'
+import type { Greeting } from './codec/handshake-codec.ts'
 import type { ChannelOf } from './codec/request-table.ts'
-import { Discovery, type SeedState } from './discovery.ts'
+import { Discovery, refusedNow, type SeedState } from './discovery.ts'
+import { wrongAddressReason } from './foreign-cluster.ts'
 import type { Route } from './frame-sender.ts'
 import { gossip } from './gossip.ts'
 import type { AcceptorHandshakeOptions, AgreedPeer, SelfDescription } from './handshake.ts'
@@ -81,9 +83,18 @@ export class Peers {
     this.#wasEmpty = cluster.id === null
     this.#refusals = new RefusalLog(options.log, options.clock)
     this.#handshake = this.#handshakeOptions()
-    const shared = { ...options, cluster, silenceMs: this.#silenceMs }
+    const { directory, seeds, heartbeatMs, transport, clock, timers, random, log } = options
+    const silenceMs = this.#silenceMs
     this.#discovery = new Discovery({
-      ...shared,
+      cluster,
+      directory,
+      seeds,
+      silenceMs,
+      transport,
+      clock,
+      timers,
+      random,
+      log,
       handshake: this.#handshake,
       refusals: this.#refusals,
       routeTo: (peer) => this.#routeTo(peer),
@@ -97,7 +108,17 @@ export class Peers {
       return this.#handler.condition()
     }
     const roundTripMsTo = (id: string) => this.roundTripTo(id).smoothedMs
-    this.#heartbeats = new Heartbeats({ ...shared, linked: this.#linked, condition, roundTripMsTo })
+    this.#heartbeats = new Heartbeats({
+      cluster,
+      heartbeatMs,
+      silenceMs,
+      clock,
+      timers,
+      random,
+      linked: this.#linked,
+      condition,
+      roundTripMsTo
+    })
     this.polls = new PollTimers(options.timers, () => this.#heartbeats.isIdle)
     cluster.onChange(() => this.#onClusterChange())
   }
@@ -333,7 +354,8 @@ export class Peers {
     const { dialed } = this.#discovery
     // A seed may still tell this node that the member has moved.
     const isDialing = dialed.values().some(({ isReady, hasFailed }) => !isReady && !hasFailed)
-    const isGone = !this.isUp(id) && !isDialing && dialed.get(peer)?.hasFailed === true
+    const isUnreachable = peer === '' || dialed.get(peer)?.hasFailed === true
+    const isGone = !this.isUp(id) && !isDialing && isUnreachable
     const isReplaced =
       peer === this.#cluster.self?.peer || (this.#discovery.nodeAt(peer) ?? id) !== id
     return !this.#isFullyLinked(id) && !isGone && !isReplaced
@@ -358,15 +380,14 @@ export class Peers {
     return this.#refusals.foreign().map(({ detail }) => detail)
   }
 
-  /** Why this member has no peer although other nodes are running, or null. */
+  /** Why the other nodes do not use this member although they may be running, or null. */
   get isolationReason(): string | null {
-    if (this.#linked.size > 0 || this.#cluster.others.length === 0) return null
-    const { directory } = this.#options
+    const cluster = this.#cluster
+    if (cluster.isMisplaced) return cluster.misplacedNotice
+    if (this.#linked.size > 0 || cluster.others.length === 0) return null
     const reachesPeer = this.#discovery.links.some(({ isReady }) => isReady)
-    if (directory.isUnconfirmed && reachesPeer) return restoredNotice
-    // A lone copy that another cluster dials sits at a member's address, and gets its clients.
-    const isDialed = this.#refusals.foreign().some(({ direction }) => direction === 'incoming')
-    return this.refusals[0]?.detail ?? (isDialed ? directory.copyNotice : null)
+    if (this.#options.directory.isUnconfirmed && reachesPeer) return restoredNotice
+    return this.refusals[0]?.detail ?? null
   }
 
   /** The number of requests that wait for a response. */
@@ -401,18 +422,23 @@ export class Peers {
 
   #handshakeOptions(): AcceptorHandshakeOptions {
     const cluster = this.#cluster
-    const { directory, seeds, self } = this.#options
+    const { seeds, self, keys, random, clock } = this.#options
     return {
-      ...this.#options,
+      self,
+      keys,
+      random,
+      clock,
       cluster: {
         get id() {
           return cluster.id
         },
-        directory,
+        get isMisplaced() {
+          return cluster.isMisplaced
+        },
         seeds: () => seeds.filter((seed) => !this.#discovery.isOwnAddress(seed)),
         knowsAddress: (address) =>
           [self.peerAddress, ...seeds, ...cluster.others.map(({ peer }) => peer)].includes(address),
-        member: (id) => cluster.member(id)
+        record: (id) => cluster.metadata.members.get(id)
       },
       isTaken: (id, process) => !equalBytes(this.#ifUp(id)?.small.peer?.process ?? process, process)
     }
@@ -427,10 +453,12 @@ export class Peers {
   }
 
   #onClusterChange(): void {
-    this.#discovery.dropForeign()
+    const isRefused = (peer: Greeting) =>
+      this.#cluster.isForeign(peer.clusterId) ||
+      wrongAddressReason(this.#handshake.cluster, peer) !== null
+    this.#discovery.dropRefused(isRefused)
     for (const { peer, connection } of this.#accepted) {
-      if (this.#cluster.isForeign(peer?.clusterId ?? ''))
-        connection.close('the peer belongs to another cluster')
+      if (peer !== null && isRefused(peer)) connection.close(refusedNow)
     }
     this.#discovery.refresh()
     if (this.#wasEmpty && this.#cluster.id !== null) return this.#onEnteredCluster()

@@ -20,8 +20,6 @@ export class RemoteNode {
   nextGossip: (() => void)[] | null = null
   /** A connection attempt has failed, or a link was lost. */
   hasFailed = false
-  /** Both links are ready, but its node id is linked at another address. It takes over if that link goes. */
-  isStandby = false
   /** When the oldest unanswered ping was sent. */
   awaitsPongSinceMs: number | null = null
   /** Monotonic times of the latest ping, and of the latest work that depended on this link. See `Heartbeats`. */
@@ -40,11 +38,6 @@ export class RemoteNode {
 
   get isReady(): boolean {
     return this.small.isReady && this.bulk.isReady
-  }
-
-  /** The links reached different nodes, through a name with several addresses. */
-  get isSplit(): boolean {
-    return this.small.peer?.nodeId !== this.bulk.peer?.nodeId
   }
 
   /** Whether a ping is unanswered, or a request waits and the peer has sent nothing after `sinceMs`. */

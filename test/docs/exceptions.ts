@@ -43,6 +43,7 @@ export const notRun: readonly NotRun[] = [
   { page: rotate, command: 'anneal cert', why: 'needs the package' },
   { page: rotate, command: 'cat', why: 'needs the package' },
   { page: 'docs/how-to/operate.md', command: 'sudo', why: service },
+  { page: 'docs/how-to/operate.md', command: 'npx anneal node set', why: 'needs a copy of a node' },
   { page: 'docs/how-to/operate.md', command: 'journalctl', why: service },
   { page: 'docs/how-to/export-and-import.md', command: 'python3', why: 'needs Redis or Riak KV' },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'docker', why: container },

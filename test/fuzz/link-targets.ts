@@ -117,6 +117,7 @@ export function peerAcceptorTarget(seed: string): FuzzTarget {
     const ticks = new Ticks()
     let ready = false
     const acceptor = new PeerAcceptor(connection, {
+      routeTo: () => null,
       handshake: acceptorOptions,
       timers: ticks,
       epoch,
@@ -214,6 +215,7 @@ function dial() {
     }
   }
   const link = new PeerLink({
+    routeTo: () => null,
     address: '127.0.0.1:1',
     channel: 'small',
     transport,

@@ -120,6 +120,12 @@ export class Records<Value> implements Iterable<readonly [string, Value]> {
     return hadRoom
   }
 
+  /** Stores a value without a merge. Gossip undoes this, unless the peers that hold the old value are refused. */
+  overwrite(key: string, value: Value): void {
+    this.#values.set(key, value)
+    this.#changed(new Map([[key, this.kind.encode(value)]]))
+  }
+
   clear(): void {
     const changes = new Map(this.#values.keys().map((key) => [key, null]))
     this.#values.clear()

@@ -81,8 +81,7 @@ const greetingBytesMax = 64
 
 function greetingFrom(hello: Hello): Greeting {
   const { clusterName, replicas, nodeId, peerAddress, release, nonce, process } = hello
-  const place = [peerAddress, hello.directoryMark, hello.movedFrom, ...hello.seeds]
-  for (const text of [clusterName, replicas, nodeId, release, ...place]) {
+  for (const text of [clusterName, replicas, nodeId, release, peerAddress, ...hello.seeds]) {
     if (text.length > greetingTextMax)
       throw new DecodeError('a text field of the greeting is too long')
   }

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import type { ChildProcess } from 'node:child_process'
 import { existsSync } from 'node:fs'
+import { mkdtemp, rm } from 'node:fs/promises'
+import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -51,5 +53,25 @@ test('the demo prints its URLs, serves requests, and cleans up on Ctrl-C', async
   } finally {
     child.kill('SIGTERM')
     await Promise.race([end, sleep(10_000, undefined, { ref: false })])
+  }
+})
+
+test('a demo with --data keeps its keys when it starts again on other ports', async (t) => {
+  const data = await mkdtemp(join(tmpdir(), 'anneal-demo-'))
+  t.after(() => rm(data, { recursive: true }))
+  const first = await portsInARow(8)
+  for (const http of [first, first + 4]) {
+    const ports = ['--http-port', `${http}`, '--peer-port', `${http + 2}`]
+    const child = spawnAnneal(['demo', '--nodes', '2', '--data', data, ...ports], {}, starter)
+    const end = ended(child)
+    try {
+      await printed(child, /Ctrl-C/)
+      const url = `http://127.0.0.1:${http}`
+      if (http === first) await send(url, 'PUT', '/kv/demo/greeting', { body: 'hello' })
+      assert.equal((await send(url, 'GET', '/kv/demo/greeting')).text, 'hello')
+    } finally {
+      child.kill('SIGINT')
+      await end
+    }
   }
 })

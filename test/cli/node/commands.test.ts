@@ -26,6 +26,7 @@ test('mistakes are usage errors and stage nothing', async (t) => {
     'join',
     'set n1',
     'set n1 --weight 0',
+    'set n1 --peer host:1 --zone b',
     'replicas x',
     'join n4 --force',
     'jion'
@@ -33,6 +34,12 @@ test('mistakes are usage errors and stage nothing', async (t) => {
     const { exitCode, writes } = await runNode(t, line, {})
     assert.deepEqual([exitCode, writes], [2, []], line)
   }
+})
+
+test('set --peer sends the address, and says that no commit follows', async (t) => {
+  const { exitCode, stdout, writes } = await runNode(t, 'set n3 --peer host:1', {})
+  assert.deepEqual([exitCode, writes], [0, ['POST stage {"set":{"n3":{"peer":"host:1"}}}']])
+  assert.equal(stdout, 'n3 is now at host:1; this needs no commit\n')
 })
 
 test('remove --force stages with force and prints what may be lost', async (t) => {

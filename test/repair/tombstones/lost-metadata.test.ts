@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
-import { metadataKey } from '../../../server/cluster/cluster-rows.ts'
+import { metadataId } from '../../../server/cluster/table/gossiped-table.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
+import { tableRowKey } from '../../../storage/rows/keys.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 interface Circumstances {
@@ -27,7 +28,7 @@ async function restartAlone({ replicas = 3, hasHint = false, row = 'intact' }: C
   }
   await cluster.settle(victim.stop())
   const image = new Map(victim.disk.copy())
-  assert.ok(image.delete(metadataKey.toString('latin1')))
+  assert.ok(image.delete(tableRowKey(metadataId).toString('latin1')))
   const key = keyOf(Buffer.from('b'), Buffer.from('k'))
   if (row === 'lost') assert.ok(image.delete(key.id))
   if (row === 'damaged') image.set(key.id, Buffer.from('noise'))

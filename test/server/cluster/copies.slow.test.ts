@@ -30,89 +30,93 @@ function assertMembers(cluster: SimCluster, addresses = cluster): void {
   }
 }
 
-test('a copy of one node does not take its place while it is down, and serves what it holds', async () => {
-  const cluster = await clusterWithData()
-  const seeds = cluster.nodes.map(({ address }) => address).join()
-  const [, , copy] = copyOf(cluster, [`seeds=${seeds}`]).nodes
-  const [, , original] = cluster.nodes
-  assert.ok(copy && original)
-  original.crash()
-  void copy.start()
-  await later(cluster, 20_000)
-  assert.ok(copy.node?.isReady, copy.node?.unreadiness)
-  assert.equal((await cluster.settle(copy.node.data.get('b', 'k', { r: 1 }))).state, 'found')
-  assert.equal(cluster.nodeAt(0).cluster.member('n3')?.peer, original.address)
-  assert.ok(cluster.nodeAt(0).peers.foreignRefusals.length > 0)
-  void original.start()
-  await later(cluster, 20_000)
-  assertMembers(cluster)
-})
-
-test('copies of all nodes are a cluster of their own', async () => {
-  const cluster = await clusterWithData()
-  const copy = copyOf(cluster)
-  assert.ok(await copy.start())
-  await later(copy, 10_000)
-  for (const one of [cluster, copy]) assertMembers(one)
-  const [first, second] = [cluster, copy].map((one) => one.nodeAt(0).cluster.id)
-  assert.notDeepEqual(first, second)
-})
-
-test('a node whose directory was copied to a new address rejoins with node.movedFrom', async () => {
-  const cluster = await clusterWithData()
-  const [, , original] = cluster.nodes
-  assert.ok(original)
-  await cluster.settle(original.stop())
-  const seeds = cluster.nodes.map(({ address }) => address).join()
-  const [, , moved] = copyOf(cluster, [`seeds=${seeds}`]).nodes
-  assert.ok(moved)
-  // The node starts as a copy, then restarts with the setting that its log suggests.
-  void moved.start()
-  await later(cluster, 10_000)
-  await cluster.settle(moved.stop())
-  moved.changeSettings([`node.movedFrom=${original.address}`])
-  void moved.start()
-  await later(cluster, 20_000)
-  assert.equal(cluster.nodeAt(0).peers.isUp('n3'), true)
-  assert.equal(cluster.nodeAt(0).cluster.member('n3')?.peer, moved.address)
-})
-
 const third = ({ nodes }: SimCluster) => nodes[2] ?? assert.fail()
+const seedsOf = ({ nodes }: SimCluster) => `seeds=${nodes.map(({ address }) => address).join()}`
 
 async function run(cluster: SimCluster, node: SimNode): Promise<void> {
   void node.start()
   await later(cluster, 8000)
 }
 
-test('the directory that a restore has replaced cannot take the place of the node', async () => {
+/** Runs `anneal node set --peer` for the moved node against the asked one. */
+function move(cluster: SimCluster, asked: SimNode | undefined, moved: SimNode, force = false) {
+  const { membership } = asked?.node ?? assert.fail()
+  return cluster.settle(membership.stage({ set: { [moved.id]: { peer: moved.address } }, force }))
+}
+
+for (const what of ['copy', 'disk snapshot']) {
+  test(`a ${what} of one node does not take its place, and serves what it holds once it is separated`, async () => {
+    const cluster = await clusterWithData()
+    const [original, copy] = [third(cluster), third(copyOf(cluster, [seedsOf(cluster)]))]
+    if (what === 'disk snapshot') copy.directoryMark = original.directoryMark
+    original.crash()
+    await run(cluster, copy)
+    assert.match(copy.node?.unreadiness ?? '', RegExp(`anneal node set n3 --peer ${copy.address}`))
+    await assert.rejects(move(cluster, copy, copy), { code: 'impossible_change' })
+    await move(cluster, copy, copy, true)
+    await later(cluster, 8000)
+    assert.ok(copy.node?.isReady, copy.node?.unreadiness)
+    assert.equal((await cluster.settle(copy.node.data.get('b', 'k', { r: 1 }))).state, 'found')
+    assert.ok(cluster.nodeAt(0).peers.foreignRefusals.length > 0)
+    await run(cluster, original)
+    assertMembers(cluster)
+  })
+}
+
+test('separated copies of all nodes are a cluster of their own', async () => {
   const cluster = await clusterWithData()
-  const [original, old] = [third(cluster), third(copyOf(cluster))]
-  old.directoryMark = original.directoryMark
-  await cluster.settle(original.stop())
-  original.replaceDisk(original.disk.copy())
-  await run(cluster, original)
-  for (const node of cluster.nodes) await cluster.settle(node.stop())
-  for (const node of cluster.nodes.slice(0, 2)) void node.start()
-  await run(cluster, old)
-  assert.match(old.node?.unreadiness ?? '', /outdated data directory/)
-  await run(cluster, original)
-  assertMembers(cluster)
+  const copy = copyOf(cluster)
+  for (const node of copy.nodes) await run(cluster, node)
+  assert.ok(copy.nodes.every(({ node }) => node?.isReady === false))
+  for (const node of copy.nodes) await move(cluster, node, node, true)
+  await later(copy, 10_000)
+  for (const one of [cluster, copy]) assertMembers(one)
+  assert.notEqual(cluster.nodeAt(0).cluster.id, copy.nodeAt(0).cluster.id)
+  await cluster.settle(copy.nodeAt(0).data.put('b', 'other', write))
 })
 
-test('node.movedFrom does not let a backup from before the move take the place of the node', async () => {
+for (const directory of ['its own', 'a copied', 'an empty']) {
+  test(`a node with ${directory} directory rejoins at a new address once a member is told`, async () => {
+    const cluster = await clusterWithData()
+    const [original, moved] = [third(cluster), third(copyOf(cluster, [seedsOf(cluster)]))]
+    if (directory === 'its own') moved.directoryMark = original.directoryMark
+    if (directory === 'an empty') moved.replaceDisk(new Map())
+    await assert.rejects(move(cluster, cluster.nodes[0], moved), /is running at .*stop it first/)
+    await cluster.settle(original.stop())
+    await run(cluster, moved)
+    assert.match(moved.node?.unreadiness ?? '', /anneal node set n3 --peer/)
+    await move(cluster, cluster.nodes[0], moved)
+    await later(cluster, 8000)
+    assert.ok(moved.node?.isReady, moved.node?.unreadiness)
+    assert.equal(cluster.nodeAt(1).cluster.member('n3')?.http, moved.node.config.node.http)
+    await cluster.settle(cluster.nodeAt(1).data.put('b', 'other', write))
+  })
+}
+
+test('a member that was down during a move learns of it from another', async () => {
   const cluster = await clusterWithData()
-  await cluster.settle(third(cluster).stop())
-  const settings = [`node.movedFrom=${third(cluster).address}`]
-  const beside = copyOf(cluster, settings)
-  const [moved, backup] = [
-    third(beside),
-    third(new SimCluster({ seed: 3, nodes: 3, beside, settings }))
-  ]
-  backup.replaceDisk(moved.disk.copy())
-  await run(cluster, moved)
-  moved.crash()
-  await run(cluster, backup)
-  assert.equal(cluster.nodeAt(0).cluster.member('n3')?.peer, moved.address)
+  const [first, second = assert.fail()] = cluster.nodes
+  const moved = third(copyOf(cluster))
+  for (const node of [second, third(cluster)]) await cluster.settle(node.stop())
+  await later(cluster, 8000)
+  await move(cluster, first, moved)
+  for (const node of [moved, second]) await run(cluster, node)
+  await cluster.settle(cluster.nodeAt(1).data.put('b', 'other', write))
+})
+
+test('the only node of a cluster moves by itself, and its copy gets another cluster id', async () => {
+  for (const isCopy of [false, true]) {
+    const cluster = new SimCluster({ seed: 1, nodes: 1 })
+    assert.ok(await cluster.start())
+    const [original = assert.fail()] = cluster.nodes
+    const beside = new SimCluster({ seed: 2, nodes: 1, beside: cluster })
+    const [moved = assert.fail()] = beside.nodes
+    moved.replaceDisk(original.disk.copy())
+    if (!isCopy) moved.directoryMark = original.directoryMark
+    await run(cluster, moved)
+    assertMembers(beside)
+    assert.equal(beside.nodeAt(0).cluster.id !== cluster.nodeAt(0).cluster.id, isCopy)
+  }
 })
 
 test('a copy that advertises the address of its original cannot write to the cluster', async () => {
@@ -134,7 +138,7 @@ test('a restored node is not ready if it reaches peers that do not dial it', asy
   await run(cluster, copy)
   await later(cluster, 30_000)
   for (let i = 0; i < 20; i++) {
-    assert.match(copy.node?.unreadiness ?? '', /was restored/)
+    assert.match(copy.node?.unreadiness ?? '', /was copied or restored/)
     await later(cluster, 1000)
   }
   for (const node of cluster.nodes.slice(0, 2)) await cluster.settle(node.stop())
@@ -163,45 +167,32 @@ test('a copy does not capture the empty replacement of a member of the original 
   assertMembers(cluster)
 })
 
-test('a copy does not capture a new node at the address of a member of the original cluster', async () => {
+test('a separated copy does not capture the empty replacement of a member either', async () => {
   const cluster = await clusterWithData()
-  const [copy, fresh] = copyOf(cluster).nodes
-  assert.ok(copy && fresh)
+  const [copy = assert.fail()] = copyOf(cluster, [seedsOf(cluster)]).nodes
   await run(cluster, copy)
-  fresh.replaceDisk(new Map())
-  fresh.changeSettings([`node.advertisePeer=${third(cluster).address}`, `seeds=${copy.address}`])
-  await run(cluster, fresh)
-  assert.equal(fresh.node?.cluster.id, null)
-  assert.match(copy.node?.peers.foreignRefusals.join() ?? '', /does not join the copy/)
+  await move(cluster, copy, copy, true)
+  for (const node of cluster.nodes) await cluster.settle(node.stop())
+  third(cluster).replaceDisk(new Map())
+  await run(cluster, third(cluster))
+  assert.equal(third(cluster).node?.cluster.id, null)
 })
 
-test('a backup from before a move does not take the place of the node, although a seed leads to it', async () => {
+test('a backup from before a move does not take the place of the node, until it is moved back', async () => {
   const cluster = await clusterWithData()
-  const backup = third(cluster)
-  const moved = third(copyOf(cluster, [`seeds=${cluster.nodes[0]?.address}`]))
+  const [backup, moved] = [third(cluster), third(copyOf(cluster))]
   await cluster.settle(backup.stop())
-  moved.directoryMark = backup.directoryMark
+  await later(cluster, 1000)
+  await move(cluster, cluster.nodes[0], moved)
   await run(cluster, moved)
   moved.crash()
   backup.replaceDisk(backup.disk.copy())
   await run(cluster, backup)
-  assert.match(backup.node?.unreadiness ?? '', new RegExp(`node.movedFrom=${moved.address}`))
-  await run(cluster, moved)
-  assert.ok(moved.node?.isReady, moved.node?.unreadiness)
-  assert.equal(cluster.nodeAt(0).cluster.member('n3')?.peer, moved.address)
-})
-
-test('a backup that was inspected and then restored is not ready, and its advice works', async () => {
-  const cluster = await clusterWithData()
-  const [original, copy] = [third(cluster), third(copyOf(cluster))]
-  await run(cluster, copy)
-  for (const node of [copy, original]) await cluster.settle(node.stop())
-  original.replaceDisk(copy.disk.copy())
-  await run(cluster, original)
-  const [advice] = /node.movedFrom=[\d.:]+/.exec(original.node?.unreadiness ?? '') ?? assert.fail()
-  await cluster.settle(original.stop())
-  original.changeSettings([advice])
-  assert.ok(await cluster.start())
+  assert.match(backup.node?.unreadiness ?? '', RegExp(`its cluster has it at ${moved.address}`))
+  assert.equal(cluster.nodeAt(0).peers.isUp('n3'), false)
+  await move(cluster, cluster.nodes[0], backup)
+  await later(cluster, 8000)
+  assertMembers(cluster)
 })
 
 test('a restored node adopts the empty replacements whose seeds do not lead to it', async () => {
@@ -215,21 +206,4 @@ test('a restored node adopts the empty replacements whose seeds do not lead to i
   for (const node of [restored, ...cluster.nodes.slice(0, 2)]) await run(cluster, node)
   assertMembers(cluster)
   assert.equal((await cluster.settle(cluster.nodeAt(0).data.get('b', 'k', {}))).state, 'found')
-})
-
-test('a backup from before a move rejoins at the old address with node.movedFrom', async () => {
-  const cluster = await clusterWithData()
-  const seeds = `seeds=${cluster.nodes[0]?.address}`
-  for (const node of cluster.nodes) {
-    await cluster.settle(node.stop())
-    node.changeSettings([seeds])
-  }
-  const original = third(cluster)
-  const moved = third(copyOf(cluster, [seeds, `node.movedFrom=${original.address}`]))
-  for (const node of [...cluster.nodes.slice(0, 2), moved]) await run(cluster, node)
-  moved.crash()
-  original.replaceDisk(original.disk.copy())
-  original.changeSettings([seeds, `node.movedFrom=${moved.address}`])
-  await run(cluster, original)
-  assertMembers(cluster)
 })

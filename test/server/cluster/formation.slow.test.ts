@@ -52,24 +52,6 @@ describe('nodes that start together find each other', () => {
   }
 })
 
-test('a node that starts again is ready once its seeds have led it to members that have moved', async () => {
-  const seedNames = ['one.seeds:9801', 'two.seeds:9801', 'three.seeds:9801']
-  const cluster = new SimCluster({ seed: 1, nodes: 3, seedNames })
-  assert.ok(await cluster.start())
-  const [restarted] = cluster.nodes
-  assert.ok(restarted)
-  await cluster.settle(restarted.stop())
-  for (const known of ['10.0.0.2:9801', '10.0.0.3:9801']) {
-    cluster.network.alias(known, '10.0.0.77:9801')
-  }
-  void restarted.start()
-  assert.ok(await cluster.time.runUntil(() => restarted.node?.isReady === true, 20_000))
-  assert.deepEqual(
-    ['n2', 'n3'].map((id) => restarted.node?.peers.isUp(id)),
-    [true, true]
-  )
-})
-
 const sharedName = 'any.seeds:9801'
 const key = keyOf(Buffer.from('b'), Buffer.from('k'))
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 3 }

@@ -1,12 +1,11 @@
 import type { OwnCluster } from '../../../server/peers/foreign-cluster.ts'
 
-/** A cluster without seeds or other members, on a directory that is not a copy. */
+/** A cluster without seeds or member records. */
 export function ownCluster(id: string | null): OwnCluster {
-  const greeted = { nodeId: '', peerAddress: '', directoryMark: '', movedFrom: '' }
   return {
     id,
-    directory: { greeted, outdatedReason: () => null, isOriginalMember: () => false },
-    member: () => undefined,
+    isMisplaced: false,
+    record: () => undefined,
     seeds: () => [],
     knowsAddress: () => false
   }

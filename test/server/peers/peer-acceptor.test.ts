@@ -37,6 +37,7 @@ class Stalled implements Connection {
     const read = { kind: 'readReply', same: false, useBulk: false, damaged: false } as const
     const response: Response = { ...read, object, watermark: nothing }
     this.#acceptor = new PeerAcceptor(this, {
+      routeTo: () => null,
       handshake: acceptorOptions,
       timers,
       epoch: () => '0123456789abcdef',

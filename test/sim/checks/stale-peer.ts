@@ -123,6 +123,7 @@ async function converse(
   const random = cluster.random.fork(`stale/${index}`)
   return new Promise((resolve, reject) => {
     const link = new PeerLink({
+      routeTo: () => null,
       address: `10.0.0.${index + 1}:9801`,
       channel: 'small',
       transport: cluster.network.transportFor(`stale${index}`),
