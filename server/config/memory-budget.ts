@@ -42,13 +42,13 @@ export function memoryBudget(storage: Config['storage']): MemoryBudget {
   return {
     totalBytes,
     youngHeapBytes,
-    oldHeapBytes: Math.max(share(27, 4 * gibi), oldHeapBytesMin),
+    oldHeapBytes: Math.max(share(24, 4 * gibi), oldHeapBytesMin),
     requestBytes: share(15, gibi),
     stagedBytes: share(4, 32 * mebi),
     writeBufferBytes: storage.writeBufferBytes ?? share(15, writeBufferBytesMax),
     rowCacheBytes,
     blockCacheBytes: Math.min(Math.floor(rowCacheBytes / 3), gibi),
-    tableIndexBytes: share(8, totalBytes)
+    tableIndexBytes: share(11, totalBytes)
   }
 }
 

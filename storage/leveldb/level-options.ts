@@ -25,8 +25,8 @@ export const levelZeroTablesMax = 12
 const mappedTables = 1000
 /** LevelDB accepts no smaller table. */
 const tableBytesMin = mebi
-/** For rows of 1 KiB, the index and the filter are about this fraction of a table. */
-const indexFraction = 1 / 200
+/** For rows of 1 KiB, the index is about this fraction of a table. The filter of a mapped table is not copied. */
+const indexFraction = 1 / 300
 
 /**
  * Chooses the largest write buffer and tables that the resources allow. Each byte is rewritten less often with a large
