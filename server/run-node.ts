@@ -28,6 +28,7 @@ import { keepObjectShapes } from './process/object-shapes.ts'
 import { connectionsWithin } from './process/open-file-limit.ts'
 import { packageVersion } from './process/package-root.ts'
 import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
+import { readAheadOf } from './process/read-ahead.ts'
 import { onReloadSignal, stopOnSignals } from './process/signals.ts'
 import { systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
 import { type UsageProbe, usageProbe } from './process/usage.ts'
@@ -87,6 +88,7 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
       usage: usageProbe(data),
       eventLoopDelayMs: watchEventLoop()
     }
+    await logReadAhead(data, log)
     const database = {
       data,
       level: await levelOptionsFor(config, log),
@@ -196,6 +198,12 @@ async function levelOptionsFor(config: Config, log: Log): Promise<LevelOptions> 
     'sized the database'
   )
   return options
+}
+
+async function logReadAhead(directory: string, log: Log): Promise<void> {
+  const found = await readAheadOf(directory)
+  if (found?.isLarge !== true) return
+  log.info({ reason: found.advice }, `the read-ahead of ${found.device} is large`)
 }
 
 /** Keeps the secrets of the settings and of the environment out of the log, whichever field they turn up in. */

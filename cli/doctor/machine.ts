@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
 import { showSize } from '../../core/show-size.ts'
 import { openFileLimit } from '../../server/process/open-file-limit.ts'
+import { type ReadAhead, readAheadOf } from '../../server/process/read-ahead.ts'
 import { freeSpace, openFilesAdvice, openFilesWanted } from '../../server/status/machine-limits.ts'
 import { type Check, grade, machineCheck } from './check.ts'
 
@@ -17,6 +18,7 @@ export interface MachineProbes {
   readonly space: (directory: string) => Promise<{ readonly free: number; readonly size: number }>
   readonly sync: (file: FileHandle) => Promise<void>
   readonly nowMs: () => number
+  readonly readAhead: (directory: string) => Promise<ReadAhead | null>
 }
 
 const realProbes: MachineProbes = {
@@ -25,7 +27,8 @@ const realProbes: MachineProbes = {
     return { free: bavail * bsize, size: blocks * bsize }
   },
   sync: (file) => file.sync(),
-  nowMs: () => performance.now()
+  nowMs: () => performance.now(),
+  readAhead: readAheadOf
 }
 
 /** Checks this machine and the disk of `directory`. Writes one small temporary file there. */
@@ -40,7 +43,8 @@ export async function checkMachine(
     nodeVersion(),
     openFiles(),
     await freeDisk(directory, probes).catch(failed('free disk')),
-    await fsyncLatency(directory, probes).catch(failed('fsync'))
+    await fsyncLatency(directory, probes).catch(failed('fsync')),
+    ...readAhead(await probes.readAhead(directory))
   ]
 }
 
@@ -67,6 +71,14 @@ async function freeDisk(directory: string, { space }: MachineProbes): Promise<Ch
   const outcome = grade({ warn: isLow, fail: free < needed })
   const advice = `a node refuses values below ${showSize(needed)}; free space or move the data`
   return machineCheck('free disk', outcome, `${shown} in ${directory}`, advice)
+}
+
+function readAhead(found: ReadAhead | null): readonly Check[] {
+  if (found === null) return []
+  const { device, kibibytes, isLarge, advice } = found
+  return [
+    machineCheck('read-ahead', isLarge ? 'warn' : 'ok', `${kibibytes} KiB on ${device}`, advice)
+  ]
 }
 
 async function fsyncLatency(directory: string, { sync, nowMs }: MachineProbes): Promise<Check> {

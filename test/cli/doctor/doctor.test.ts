@@ -30,7 +30,8 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
   const args = ['doctor', '--data', directory, '--node', cluster.url]
   const checks = checksOf(await run([...args, '--json']))
   assert.deepEqual(
-    [...checks.keys()],
+    // Only some file systems have a device with a read-ahead.
+    [...checks.keys()].filter((name) => name !== 'read-ahead'),
     [
       ...['Node.js', 'open files', 'free disk', 'fsync'],
       ...[
@@ -80,7 +81,15 @@ const probes = (given: Partial<MachineProbes>): MachineProbes => ({
   space: async () => ({ free: 50 * gibi, size: 100 * gibi }),
   sync: async () => {},
   nowMs: () => 0,
+  readAhead: async () => null,
   ...given
+})
+
+test('a large read-ahead is a warning with advice', async (t) => {
+  const found = { device: '/dev/sda', kibibytes: 512, isLarge: true, advice: 'lower it' }
+  const checks = await checkMachine(temporaryDirectory(t), probes({ readAhead: async () => found }))
+  const { outcome, finding, advice } = checks.find(({ name }) => name === 'read-ahead') ?? {}
+  assert.deepEqual([outcome, finding, advice], ['warn', '512 KiB on /dev/sda', 'lower it'])
 })
 
 test('full local disk: a warning near the limit, a failure below it', async (t) => {
