@@ -27,6 +27,7 @@ const commands: Readonly<Record<string, () => Promise<Register>>> = {
   bucket: async () => (await import('./buckets.ts')).registerBucket,
   repair: async () => (await import('./repair/repair.ts')).registerRepair,
   hints: async () => (await import('./hints.ts')).registerHints,
+  compact: async () => (await import('./compact.ts')).registerCompact,
   quarantine: async () => (await import('./quarantine.ts')).registerQuarantine,
   token: async () => (await import('./token.ts')).registerToken,
   cert: async () => (await import('./cert/cert.ts')).registerCert,

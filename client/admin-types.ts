@@ -201,6 +201,24 @@ export interface HintBacklog {
   readonly oldestSeconds: number | null
 }
 
+/** The storage figures of one node. Sizes are in bytes. */
+export interface StorageFigures {
+  readonly liveBytes: number
+  /** An upper bound. */
+  readonly deadBytes: number
+  readonly compactionDebtBytes: number
+  readonly writeAmplification: number
+}
+
+export interface Compaction {
+  readonly state: 'none' | 'running' | 'done' | 'failed'
+  /** From 0 to 1. */
+  readonly progress: number
+  /** Why it failed. */
+  readonly reason: string | null
+  readonly storage: StorageFigures
+}
+
 export interface QuarantineEntry {
   readonly id: string
   readonly bucket: string

@@ -2,6 +2,7 @@ import type {
   BackgroundRepair,
   BucketCounts,
   ClusterStatus,
+  Compaction,
   HintBacklog,
   KeyStatus,
   NodeIdentity,
@@ -205,6 +206,16 @@ export class AnnealClient extends DataClient {
   /** Returns the node's hint backlog for each target. */
   async hints(): Promise<readonly HintBacklog[]> {
     return this.caller.json(call('GET', '/admin/hints'), 'length')
+  }
+
+  /** Makes the node give the space of dead rows back now. `compaction` shows the progress. */
+  async compact(): Promise<Compaction> {
+    return this.caller.json(call('POST', '/admin/compact'), 'state', 'storage')
+  }
+
+  /** Returns the state of the compaction that was requested last on the node. */
+  async compaction(): Promise<Compaction> {
+    return this.caller.json(call('GET', '/admin/compact'), 'state', 'storage')
   }
 
   /** Returns the resurrected versions in the node's quarantine. */

@@ -94,6 +94,7 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
   const sections = [
     lines(heading),
     memberTable(members, versions.size > 1, paint),
+    storageTable(members),
     lines([...activityLines(report), ...findings]),
     historyTable(options.history ? history : history.slice(0, historyShown), paint)
   ]
@@ -123,6 +124,16 @@ function memberTable(members: readonly NodeOverview[], isMixed: boolean, paint: 
     printable(member.http)
   ])
   return table(head, rows)
+}
+
+function storageTable(members: readonly NodeOverview[]): string {
+  const rows = members.flatMap(({ id, storage }) => {
+    if (!storage) return []
+    const sizes = [storage.liveBytes, storage.deadBytes, storage.compactionDebtBytes]
+    return [[printable(id), ...sizes.map(showSize), storage.writeAmplification.toFixed(1)]]
+  })
+  const head = ['storage', 'live', 'dead', 'compaction debt', 'write amplification']
+  return rows.length === 0 ? '' : table(head, rows)
 }
 
 function stateOf({ state, waiting, membership }: NodeOverview): string {

@@ -31,6 +31,7 @@ export function showNodes({ nodes, state }) {
       ...(hasZones ? [[node.region, node.zone].filter(Boolean).join(' / ') || '–'] : []),
       figure(node.keys, count),
       figure(node.dataBytes, size),
+      figure(node.storage?.deadBytes, size),
       diskOf(node),
       figure(node.memoryBytes, size),
       figure(node.cpu, (cores) => `${Math.round(cores * 100)} %`),
@@ -42,6 +43,7 @@ export function showNodes({ nodes, state }) {
   const figures = [
     'Keys',
     'On disk',
+    'Dead',
     'Free disk',
     'Memory',
     'CPU',

@@ -24,6 +24,7 @@ import { registerAdminRoutes } from './routes/admin.ts'
 import { registerBackupRoutes } from './routes/backups.ts'
 import { registerBatchRoute } from './routes/batch.ts'
 import { registerBucketRoutes } from './routes/buckets.ts'
+import { registerCompactRoutes } from './routes/compact.ts'
 import { registerHealthRoutes } from './routes/health.ts'
 import { registerHintAndTreeRoutes } from './routes/hints-and-trees.ts'
 import { registerListRoutes } from './routes/list-keys.ts'
@@ -134,6 +135,7 @@ async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   registerRepairRoutes(app, node)
   registerBackupRoutes(app, node)
   registerHintAndTreeRoutes(app, node)
+  registerCompactRoutes(app, node)
   registerHealthRoutes(app, http)
 }
 

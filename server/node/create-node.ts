@@ -1,5 +1,8 @@
+import type { Governor } from '../../repair/pacing/governor.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { partitionOf } from '../../ring/token.ts'
+import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
+import type { Database } from '../../storage/rows/database.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { Founding } from '../membership/founding.ts'
 import { openRequests } from '../requests/open-requests.ts'
@@ -56,14 +59,14 @@ export async function createNode(ports: NodePorts): Promise<Node> {
     marks: new PriorityMarks()
   })
   try {
-    return await assemble(await openCore(ports, storage))
+    return await assemble(await openCore(ports, storage), ports.database)
   } catch (thrown) {
     await storage.abandon()
     throw thrown
   }
 }
 
-async function assemble(core: NodeCore): Promise<Node> {
+async function assemble(core: NodeCore, database: Database): Promise<Node> {
   const replica = await openReplica(core)
   const governor = createGovernor(core, replica)
   const handoff = await openHints(core, replica, governor.budget)
@@ -77,6 +80,7 @@ async function assemble(core: NodeCore): Promise<Node> {
     requests,
     repair,
     history,
+    reclaim: openReclaim(core, database, governor),
     founding: new Founding(core),
     data: requests.data,
     membership: repair.membership,
@@ -98,10 +102,25 @@ async function assemble(core: NodeCore): Promise<Node> {
     overview: openOverview(running),
     backup: openBackup(running)
   })
-  node.services.push(node.overview, node.backup)
+  node.services.push(node.overview, node.backup, node.reclaim)
   for (const table of metricTables) core.metrics.expose(table(node))
   await core.peers.listen(new PeerService(node))
   return node
+}
+
+function openReclaim(core: NodeCore, database: Database, { budget }: Governor): SpaceReclaim {
+  const { store, space, throttle, disk, clock, timers, log } = core
+  return new SpaceReclaim({
+    database,
+    store,
+    counters: space,
+    throttle,
+    disk,
+    budget,
+    clock,
+    timers,
+    log
+  })
 }
 
 function openCoordinators(core: NodeCore, replica: Replica, handoff: HintedHandoff) {

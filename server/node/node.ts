@@ -1,5 +1,6 @@
 import type { NodeBackup } from '../../backup/node-backup.ts'
 import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
+import type { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
 import { removedNotice } from '../cluster/own-record.ts'
 import type { Founding } from '../membership/founding.ts'
 import type { Requests } from '../requests/open-requests.ts'
@@ -22,6 +23,7 @@ interface NodeParts extends Readonly<NodeCore> {
   readonly data: Requests['data']
   readonly repair: NodeRepair
   readonly membership: NodeRepair['membership']
+  readonly reclaim: SpaceReclaim
   readonly founding: Founding
   readonly foreground: ForegroundLatency
   readonly quarantine: QuarantineAdmin

@@ -41,6 +41,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     metrics: storage.metrics,
     marks: storage.marks,
     disk: storage.disk,
+    space: storage.space,
     throttle: storage.throttle,
     store: storage.store,
     trees: storage.trees,

@@ -3,7 +3,7 @@ import type { Timers } from '../../core/ports.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { partitionOf } from '../../ring/token.ts'
 import { stackDatabase } from '../../storage/leveldb/database-stack.ts'
-import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
+import { SpaceCounters } from '../../storage/leveldb/space-counters.ts'
 import { WriteThrottle } from '../../storage/leveldb/write-throttle.ts'
 import { objectsRange, partitionsIn, valuesOfRange } from '../../storage/rows/keys.ts'
 import { Store } from '../../storage/rows/store.ts'
@@ -47,17 +47,17 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   const { partitions } = config.cluster
   const { rowCacheBytes, stagedBytes: pendingBytesMax } = memoryBudget(config.storage)
   const trees = new HashTrees({ partitions, hasher: ports.keys.tree })
-  const reclaim = new SpaceReclaim(ports.database, ports.clock)
+  const space = new SpaceCounters()
   const throttle = new WriteThrottle(ports.database, ports.clock, ports.timers)
   let opened: Store | null = null
-  const disk = watchDisk(ports, reclaim, () => opened?.pendingBytes ?? 0)
-  const health = watchStore(ports, observers, disk)
+  const disk = watchDisk(ports, () => opened?.pendingBytes ?? 0)
+  const health = watchStore(ports, observers, disk, space)
   const store = await Store.open({
     random: ports.random,
     log: ports.log,
     database: stackDatabase(ports.database, {
       rowCacheBytes,
-      reclaim,
+      space,
       throttle,
       room: () => disk?.room ?? null
     }),
@@ -84,6 +84,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     fullDisk: health.fullDisk,
     onSystemRowDamage: health.onSystemRowDamage,
     disk,
+    space,
     throttle,
     store,
     trees,
@@ -114,7 +115,7 @@ function openTreeKeeper(ports: StoragePorts, store: Store, trees: HashTrees, mar
 }
 
 /** Watches the free space of the data directory. Returns null if there is no disk to watch. */
-function watchDisk(ports: StoragePorts, reclaim: SpaceReclaim, pendingBytes: () => number) {
+function watchDisk(ports: StoragePorts, pendingBytes: () => number) {
   const { readDisk, timers, log, config } = ports
   if (readDisk === null) return null
   return new DiskWatch({
@@ -124,13 +125,17 @@ function watchDisk(ports: StoragePorts, reclaim: SpaceReclaim, pendingBytes: () 
     minFreeBytes: config.limits.minFreeDiskBytes,
     workingBytes: ports.database.workingBytes ?? 0,
     nodeId: config.node.id,
-    pendingBytes,
-    reclaim: (freeBytes) => reclaim.compactSome(freeBytes)
+    pendingBytes
   })
 }
 
 /** Turns the store's events into metrics and priority marks, and tracks whether it can write. */
-function watchStore(ports: StoragePorts, { metrics, marks }: Observers, disk: DiskWatch | null) {
+function watchStore(
+  ports: StoragePorts,
+  { metrics, marks }: Observers,
+  disk: DiskWatch | null,
+  space: SpaceCounters
+) {
   const { partitions } = ports.config.cluster
   const damageListeners: DamageListener[] = []
   let failure: AnnealError | null = null
@@ -141,6 +146,7 @@ function watchStore(ports: StoragePorts, { metrics, marks }: Observers, disk: Di
       metrics.batchBytes.inc(bytes)
       disk?.noteWritten(bytes)
     },
+    onReplace: (key, before, after) => space.noteRow(key, before, after),
     onDamage({ token, bucket, key }, reason) {
       metrics.damagedRows.inc()
       marks.damaged(partitionOf(token, partitions))

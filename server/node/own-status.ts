@@ -6,6 +6,7 @@ import type { Vitals } from '../status/history/alarm-watch.ts'
 import { endpointsOf, hasFailedReload } from '../tls/node-tls.ts'
 import type { Node } from './node.ts'
 import { backgroundReport } from './repair-report.ts'
+import { storageReport } from './storage-report.ts'
 
 /** The time that nodes need to find each other when they start together. */
 const startMs = 5000
@@ -37,6 +38,7 @@ export class OwnStatus {
     const figures = {
       ...this.#usage,
       ...load,
+      ...storageReport(this.#node),
       nowMs: clock.now(),
       diskFreeBytes: disk?.space?.freeBytes ?? 0,
       diskBytes: disk?.space?.totalBytes ?? 0,

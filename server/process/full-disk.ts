@@ -19,8 +19,6 @@ interface DiskWatchOptions {
   readonly nodeId: string
   /** Bytes that are staged but not yet written. */
   readonly pendingBytes: () => number
-  /** Compacts some deleted rows, temporarily using up to `freeBytes`. Returns false if it cannot. */
-  readonly reclaim: (freeBytes: number) => Promise<boolean>
 }
 
 const intervalMs = 2000
@@ -112,8 +110,7 @@ export class DiskWatch {
   async start(): Promise<void> {
     await this.#measure()
     if (this.#isClosed) return
-    const again = () => void this.#reclaim().then(() => this.start())
-    this.#timer = this.#options.timers.set(again, intervalMs)
+    this.#timer = this.#options.timers.set(() => void this.start(), intervalMs)
   }
 
   /** Counts a written batch. Measures early once a tenth of the distance to the next threshold is used. */
@@ -132,18 +129,10 @@ export class DiskWatch {
     if (this.#timer !== null) this.#options.timers.clear(this.#timer)
   }
 
-  /** If values are refused, compacts deleted rows until twice the limit is free. */
-  async #reclaim(): Promise<void> {
-    const { reclaim, log } = this.#options
-    if (!this.#isRefusing) return
-    try {
-      while (!this.#isClosed && this.#space && this.#space.freeBytes <= 2 * this.#needed.values) {
-        if (!(await reclaim(this.#space.freeBytes - this.#needed.any))) return
-        await this.#measure()
-      }
-    } catch (thrown) {
-      log.warn({ reason: AnnealError.from(thrown).message }, 'cannot compact deleted rows')
-    }
+  /** Measures the free space that a compaction may use. */
+  async spareBytes(): Promise<number> {
+    await this.#measure()
+    return (this.#space?.freeBytes ?? 0) - this.#needed.any
   }
 
   async #measure(): Promise<void> {
@@ -153,7 +142,8 @@ export class DiskWatch {
       const writtenBefore = this.#writtenBytes
       this.#space = await read()
       this.#needed = thresholdsOf(this.#space, this.#options)
-      this.#writtenBytes -= writtenBefore
+      // Measurements may overlap.
+      this.#writtenBytes = Math.max(0, this.#writtenBytes - writtenBefore)
     } catch (thrown) {
       log.error({ reason: AnnealError.from(thrown).message }, 'cannot measure free disk space')
     }

@@ -121,6 +121,14 @@ function describeNode(
     partitionsHeld: verifiedAt.length,
     keys: answer?.keys.counts.length ? sum(answer.keys.counts) : null,
     dataBytes: figures?.dataBytes || null,
+    storage: figures
+      ? {
+          liveBytes: figures.liveBytes,
+          deadBytes: figures.deadBytes,
+          compactionDebtBytes: figures.compactionDebtBytes,
+          writeAmplification: figures.writeAmplification
+        }
+      : null,
     diskFreeBytes: figures?.diskBytes ? figures.diskFreeBytes : null,
     diskBytes: figures?.diskBytes || null,
     certificateSeconds: facts?.tls.length
@@ -154,6 +162,12 @@ function secondsBetween(fromMs: number, toMs: number): number {
 export const limitedView = {
   replicas: (replicas: Overview['replicas']) => ({ ...replicas, keys: null }),
   nodes: (nodes: Overview['nodes']) =>
-    nodes.map((node) => ({ ...node, keys: null, dataBytes: null, diskFreeBytes: null })),
+    nodes.map((node) => ({
+      ...node,
+      keys: null,
+      dataBytes: null,
+      storage: null,
+      diskFreeBytes: null
+    })),
   history: (history: Overview['history']) => history.filter(({ kind }) => kind !== 'backup')
 }

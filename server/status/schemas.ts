@@ -89,6 +89,17 @@ const wait = Type.Object({
   summary: Type.String({ description: 'The other two fields as a sentence' })
 })
 
+export const storageSchema = Type.Object({
+  liveBytes: Type.Number({ description: 'The current rows and values, before compression' }),
+  deadBytes: Type.Number({
+    description: 'At most this much of replaced and deleted rows is still on disk'
+  }),
+  compactionDebtBytes: Type.Number({ description: 'What the pending compactions must rewrite' }),
+  writeAmplification: Type.Number({
+    description: 'Bytes written to disk for each byte stored, since the start of the node'
+  })
+})
+
 const node = Type.Object({
   id: Type.String(),
   http: Type.String(),
@@ -108,6 +119,7 @@ const node = Type.Object({
     'The number of keys, including tombstones; null while the node recounts them after a crash'
   ),
   dataBytes: figure('The size of its data directory'),
+  storage: nullable(storageSchema),
   diskFreeBytes: figure('The free space on the disk of its data directory'),
   diskBytes: figure('The size of that disk'),
   certificateSeconds: figure(

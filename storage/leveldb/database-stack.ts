@@ -1,13 +1,12 @@
 import type { Database, DatabaseOperation } from '../rows/database.ts'
 import { isObjectRowKey } from '../rows/keys.ts'
 import { RowCache } from './row-cache.ts'
-import type { SpaceReclaim } from './space-reclaim.ts'
+import type { SpaceCounters } from './space-counters.ts'
 import type { WriteThrottle } from './write-throttle.ts'
 
 export interface StackOptions {
   readonly rowCacheBytes: number
-  /** Is told of each batch, so that it knows which ranges have deleted rows. */
-  readonly reclaim: Pick<SpaceReclaim, 'note'>
+  readonly space: Pick<SpaceCounters, 'noteBatch'>
   /** Writes the batches to the disk. */
   readonly throttle: WriteThrottle
   /** Returns null if the disk has room for a batch, and otherwise a promise that resolves when it has. */
@@ -21,7 +20,7 @@ export interface StackOptions {
 export function stackDatabase(disk: Database, options: StackOptions): Database {
   const { throttle } = options
   const batch: Database['batch'] = (operations, batchOptions) => {
-    options.reclaim.note(operations)
+    options.space.noteBatch(operations)
     const room = options.room()
     return room === null
       ? throttle.batch(operations, batchOptions)

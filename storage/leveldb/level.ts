@@ -13,13 +13,14 @@ import {
   type LevelStats,
   sliceBytesMax
 } from '../rows/database.ts'
-import { fenceRowKeys, type RowRange } from '../rows/keys.ts'
+import { fenceRowKeys, type RowRange, rowAfter } from '../rows/keys.ts'
 import { type LevelOptions, levelZeroTablesMax } from './level-options.ts'
 import { syncLogs, withSyncBarrier } from './sync-barrier.ts'
 
 /** On Node.js `level` is classic-level, but its types list only the methods that browsers have too. */
 export interface LevelDb extends Level<Buffer, Buffer> {
   compactRange(start: Buffer, end: Buffer): Promise<void>
+  approximateSize(start: Buffer, end: Buffer): Promise<number>
   getProperty(name: string): string
 }
 type AnyLevel = AbstractLevel<string | Buffer | Uint8Array, Buffer, Buffer>
@@ -59,12 +60,18 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
     if (level.status === 'open') statsText = level.getProperty('leveldb.stats')
     return parseStats(statsText, writeBufferBytes)
   }
-  const compact = async ({ from, to }: RowRange, freeBytes: number): Promise<boolean> => {
+  const compact = async (range: RowRange, freeBytes: number): Promise<boolean> => {
     if (Math.max(writeBufferBytes, compactionBytes(stats(), tableBytes)) > freeBytes) return false
     // The flush frees the log, but may add a table to level 0.
     await flush()
     if (compactionBytes(stats(), tableBytes) > freeBytes) return false
-    await level.compactRange(from, to)
+    // LevelDB may meanwhile move dead rows to a new, deeper level, which that call does not reach.
+    const depth = () => stats().levelBytes.findLastIndex((bytes) => bytes > 0)
+    let depthBefore: number
+    do {
+      depthBefore = depth()
+      await compactDeepest(level, range)
+    } while (depth() > depthBefore)
     return true
   }
   let compacting = Promise.resolve(true)
@@ -72,6 +79,7 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
     ...withSyncBarrier(database, () => syncLogs(level.location)),
     stats,
     workingBytes: levelZeroTablesMax * writeBufferBytes,
+    sizeOf: ({ from, to }) => level.approximateSize(from, to),
     compact: (range, freeBytes) => {
       compacting = compact(range, freeBytes)
       return compacting
@@ -79,6 +87,15 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
     // The library would close the database during a compaction.
     close: () => compacting.catch(() => false).then(() => database.close())
   }
+}
+
+/**
+ * Compacts a range down to its deepest level. LevelDB rewrites a table of that level only if a table above overlaps it,
+ * and a flush can put a row and its deletion there together. Deleting two keys that no row has creates the overlap.
+ */
+async function compactDeepest(level: LevelDb, { from, to }: RowRange): Promise<void> {
+  await level.batch([from, to].map((end) => ({ type: 'del', key: rowAfter(end) })))
+  await level.compactRange(from, to)
 }
 
 /**

@@ -1,70 +1,246 @@
-import type { Clock } from '../../core/ports.ts'
-import { allHints, isHintRowKey } from '../hints/hint-row.ts'
-import type { Database, DatabaseOperation } from '../rows/database.ts'
-import { isDeletion, leafRange, pieceOf, type RowRange, valuesOfRange } from '../rows/keys.ts'
+import { assert } from '../../core/assert.ts'
+import { messageOf } from '../../core/errors.ts'
+import type { Clock, Log, Timers } from '../../core/ports.ts'
+import type { Database, Throttle } from '../rows/database.ts'
+import { type RowRange, spaceRange } from '../rows/keys.ts'
+import type { Store } from '../rows/store.ts'
+import { createSleeper, type Sleeper } from './sleeper.ts'
+import { areas, type SpaceCounters } from './space-counters.ts'
 
-/** The ring is divided into `2 ** pieceBits` equal pieces. */
-const pieceBits = 10
-const pieceCount = 2 ** pieceBits
-/** The target duration of one compaction, which cannot be interrupted. */
-const callMs = 500
+export interface ReclaimOptions {
+  readonly database: Pick<Database, 'compact' | 'sizeOf' | 'stats'>
+  readonly store: Pick<Store, 'written' | 'changeSystemRows' | 'scanReadableSystemRows'>
+  readonly counters: SpaceCounters
+  readonly throttle: Pick<Throttle, 'isSlowing'>
+  /** Null if there is no disk to watch. */
+  readonly disk: {
+    /** Not null while the disk refuses values. */
+    readonly full: object | null
+    /** Measures the free space that a compaction may use. */
+    spareBytes(): Promise<number>
+  } | null
+  /** The governor's budget. `rateFraction` is 0 while background work is paused. */
+  readonly budget: { readonly rateFraction: number; readonly isBusy: boolean }
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly log: Log
+}
+
+/** The compaction that an operator has requested last. */
+export interface RequestedCompaction {
+  readonly state: 'none' | 'running' | 'done' | 'failed'
+  /** The fraction of the key ranges that is compacted. */
+  readonly progress: number
+  /** Why it failed; otherwise null. */
+  readonly reason: string | null
+}
+
+/** `requested` and `sweep` compact all areas; `dead` only those that have their share of the dead bytes. */
+type Round = 'requested' | 'sweep' | 'dead'
+
+const mebi = 1024 * 1024
+const pollMs = 2000
+/** A round starts at this many dead bytes and this share of the database, while more rows keep dying. */
+const whileGrowing = { bytes: 32 * mebi, share: 1 / 3 }
+/** The same limits once the dead bytes grow by less than `settledGrowth` between two polls. */
+const onceSettled = { bytes: mebi, share: 1 / 20 }
+const settledGrowth = 0.002
+const whileFullBytes = 64 * 1024
+/** From this share on, the disk would fill up if compaction waited for the clients' load to end. */
+const urgentShare = 1 / 2
+/** A step flushes the write buffer, so it waits while level 0 has this many tables. */
+const levelZeroTablesMax = 8
+const stepBytesMin = 16 * mebi
+const lacksSpace =
+  'the disk has too little free space for a compaction; free or add disk space, and try again'
 
 /**
- * Frees the space of deleted rows by compacting the ranges that had deletions. LevelDB compacts only as more data is
- * written, so on a full disk a delete alone would free nothing.
+ * Gives the space of dead rows back. LevelDB compacts only as more data is written, so a delete alone frees nothing.
+ * A round passes over the key ranges in short steps, because LevelDB has one compaction thread, and its own
+ * compactions wait during a step (decision 0055).
  */
 export class SpaceReclaim {
-  readonly #database: Pick<Database, 'compact'>
-  readonly #clock: Clock
-  /** Pieces with deletions since their last compaction. At the start, any piece may have some. */
-  readonly #isDue = new Uint8Array(pieceCount).fill(1)
-  #areHintsDue = true
-  /** The number of adjacent pieces per compaction. Adapts to `callMs`. */
-  #width = 1
+  readonly #options: ReclaimOptions
+  readonly #sleeper: Sleeper
+  #requested: RequestedCompaction = { state: 'none', progress: 0, reason: null }
+  #running: Promise<void> | null = null
+  #isStopped = false
+  /** A crash loses the latest counts, so a full disk has all areas compacted once. */
+  #hasSwept = false
+  #polledDeadBytes = 0
 
-  constructor(database: Pick<Database, 'compact'>, clock: Clock) {
-    this.#database = database
-    this.#clock = clock
+  constructor(options: ReclaimOptions) {
+    this.#options = options
+    this.#sleeper = createSleeper(options.timers)
   }
 
-  /** Call this for every batch. */
-  note(operations: readonly DatabaseOperation[]): void {
-    for (const { type, key } of operations) {
-      if (!isDeletion(type, key)) continue
-      if (isHintRowKey(key)) this.#areHintsDue = true
-      else this.#isDue[pieceOf(key, pieceBits)] = 1
+  get requested(): RequestedCompaction {
+    return this.#requested
+  }
+
+  /** Compacts all rows now, whatever the load. Does nothing while an earlier request is running. */
+  request(): void {
+    if (this.#requested.state === 'running') return
+    this.#requested = { state: 'running', progress: 0, reason: null }
+    this.#sleeper.wake()
+  }
+
+  /** Does nothing for a database that cannot compact. */
+  start(): void {
+    if (this.#options.database.compact !== undefined) this.#running = this.#run()
+  }
+
+  /** Waits for the current step, and saves the counters. */
+  async stop(): Promise<void> {
+    this.#isStopped = true
+    this.#sleeper.close()
+    await this.#running
+  }
+
+  async #run(): Promise<void> {
+    await this.#attempt(() => this.#restore())
+    while (!this.#isStopped) {
+      const round = this.#dueRound()
+      if (round !== null) await this.#attempt(() => this.#round(round))
+      await this.#attempt(() => this.#save())
+      if (this.#requested.state !== 'running') await this.#sleeper.sleep(pollMs)
+    }
+    await this.#attempt(() => this.#save())
+  }
+
+  async #attempt(work: () => Promise<void>): Promise<void> {
+    try {
+      await work()
+    } catch (thrown) {
+      const reason = messageOf(thrown)
+      this.#options.log.warn({ reason }, 'cannot compact dead rows')
+      if (this.#requested.state !== 'running') return
+      this.#requested = { state: 'failed', progress: this.#requested.progress, reason }
     }
   }
 
-  /** Compacts some pieces. Returns false if none is due or `freeBytes` might not suffice. */
-  async compactSome(freeBytes: number): Promise<boolean> {
-    const first = this.#isDue.indexOf(1)
-    if (first >= 0) return this.#compactPieces(first, freeBytes)
-    if (!this.#areHintsDue) return false
-    this.#areHintsDue = false
-    const isDone = await this.#compact([allHints], freeBytes)
-    if (!isDone) this.#areHintsDue = true
-    return isDone
+  async #restore(): Promise<void> {
+    const { store, counters } = this.#options
+    const { rows } = await store.scanReadableSystemRows(spaceRange, 1)
+    for (const { content } of rows) if (content !== null) counters.restore(content)
   }
 
-  async #compactPieces(first: number, freeBytes: number): Promise<boolean> {
+  async #save(): Promise<void> {
+    const { store, counters } = this.#options
+    if (!counters.isChanged) return
+    // The write is not awaited, because a full disk holds it back.
+    void store.changeSystemRows([{ type: 'put', key: spaceRange.from, content: counters.encode() }])
+  }
+
+  #dueRound(): Round | null {
+    const { deadBytes } = this.#options.counters
+    const hasSettled = deadBytes - this.#polledDeadBytes < deadBytes * settledGrowth
+    this.#polledDeadBytes = deadBytes
+    if (this.#requested.state === 'running') return 'requested'
+    if (this.#isDiskFull && !this.#hasSwept) return 'sweep'
+    if (this.#isDiskFull) return deadBytes >= whileFullBytes ? 'dead' : null
+    const { bytes, share } = hasSettled ? onceSettled : whileGrowing
+    return deadBytes >= bytes && this.#deadShare >= share ? 'dead' : null
+  }
+
+  get #isDiskFull(): boolean {
+    return (this.#options.disk?.full ?? null) !== null
+  }
+
+  get #deadShare(): number {
+    const { counters, database } = this.#options
+    const { deadBytes, liveBytes } = counters
+    const tableBytes = database.stats?.().levelBytes.reduce((a, b) => a + b, 0) ?? 0
+    return deadBytes / Math.max(1, tableBytes, liveBytes + deadBytes)
+  }
+
+  #isWanted(round: Round): boolean {
+    if (this.#isStopped) return false
+    if (round === 'requested') return true
+    return this.#requested.state !== 'running' && (round === 'dead' || this.#isDiskFull)
+  }
+
+  async #round(round: Round): Promise<void> {
+    const { counters, clock, log } = this.#options
+    const { deadBytes } = counters
+    // Skipping the steps with less than half the average leaves less than half of the dead bytes.
+    const deadPerByteMin = deadBytes / Math.max(1, await this.#sizeOf(0, areas.length)) / 2
+    const isUrgent = this.#deadShare >= urgentShare
+    let stepMs = 0
+    for (let first = 0; first < areas.length; ) {
+      const { end, bytes } = await this.#planStep(first)
+      const dead = counters.deadIn(first, end)
+      if (round !== 'dead' || (dead > 0 && dead >= bytes * deadPerByteMin)) {
+        await this.#awaitTurn(round, isUrgent, stepMs)
+        if (!this.#isWanted(round)) return
+        const startedMs = clock.monotonic()
+        if (!(await this.#compact(first, end))) {
+          if (round === 'requested') throw new Error(lacksSpace)
+          return
+        }
+        stepMs = clock.monotonic() - startedMs
+      }
+      first = end
+      if (round === 'requested')
+        this.#requested = { ...this.#requested, progress: end / areas.length }
+    }
+    if (round !== 'dead') this.#hasSwept = true
+    if (round === 'requested') this.#requested = { state: 'done', progress: 1, reason: null }
+    log.debug({ round, deadBytes }, 'compacted dead rows')
+  }
+
+  /** Finds the most areas from `first` on that hold two write buffers, and at least one. */
+  async #planStep(first: number): Promise<{ end: number; bytes: number }> {
+    const writeBufferBytes = this.#options.database.stats?.().writeBufferBytes ?? 0
+    const bytesMax = Math.max(2 * writeBufferBytes, stepBytesMin)
     let end = first + 1
-    while (end < pieceCount && end < first + this.#width && this.#isDue[end] === 1) end++
-    // Clear first, because the compaction may miss concurrent deletions.
-    this.#isDue.fill(0, first, end)
-    const startedMs = this.#clock.monotonic()
-    const objects = leafRange({ partition: 0, first, end }, 1, pieceCount)
-    const isDone = await this.#compact([objects, valuesOfRange(objects)], freeBytes)
-    if (!isDone) this.#isDue.fill(1, first, end)
-    else if (this.#clock.monotonic() - startedMs < callMs) this.#width *= 2
-    else this.#width = Math.max(1, this.#width >>> 1)
-    return isDone
+    for (let endMax = areas.length; end < endMax; ) {
+      const middle = Math.ceil((end + endMax) / 2)
+      if ((await this.#sizeOf(first, middle)) <= bytesMax) end = middle
+      else endMax = middle - 1
+    }
+    return { end, bytes: await this.#sizeOf(first, end) }
   }
 
-  async #compact(ranges: readonly RowRange[], freeBytes: number): Promise<boolean> {
-    for (const range of ranges) {
-      if ((await this.#database.compact?.(range, freeBytes)) !== true) return false
+  /** Sleeps in proportion to the previous step, and while LevelDB or the clients need the compaction thread. */
+  async #awaitTurn(round: Round, isUrgent: boolean, stepMs: number): Promise<void> {
+    const { clock, throttle, database, budget } = this.#options
+    const sinceMs = clock.monotonic()
+    const sleepPerWork = () => {
+      if (round === 'requested' || this.#isDiskFull) return 0
+      if (isUrgent || this.#deadShare >= urgentShare) return 1
+      return (budget.isBusy ? 4 : 1) / budget.rateFraction
     }
+    while (this.#isWanted(round)) {
+      const isBehind = (database.stats?.().levelZeroTables ?? 0) >= levelZeroTablesMax
+      // The first step has no previous one, but must wait too while the governor pauses.
+      const leftMs = Math.max(stepMs, 1) * sleepPerWork() - (clock.monotonic() - sinceMs)
+      if (leftMs <= 0 && !isBehind && !throttle.isSlowing) return
+      await this.#sleeper.sleep(leftMs > 0 ? Math.min(Math.ceil(leftMs), pollMs) : pollMs)
+      await this.#save()
+    }
+  }
+
+  /** Returns false if the disk has too little room. */
+  async #compact(first: number, end: number): Promise<boolean> {
+    const { counters, store, database, disk } = this.#options
+    const clear = counters.prepareClear(first, end)
+    // The counters include staged changes.
+    await store.written()
+    const freeBytes = (await disk?.spareBytes()) ?? Number.POSITIVE_INFINITY
+    if ((await database.compact?.(rangeOf(first, end), freeBytes)) !== true) return false
+    clear()
     return true
   }
+
+  async #sizeOf(first: number, end: number): Promise<number> {
+    return (await this.#options.database.sizeOf?.(rangeOf(first, end))) ?? 0
+  }
+}
+
+/** The keys of the areas [first, end). */
+function rangeOf(first: number, end: number): RowRange {
+  const [from, to] = [areas[first]?.from, areas[end - 1]?.to]
+  assert(from !== undefined && to !== undefined, 'the areas exist')
+  return { from, to }
 }

@@ -18,6 +18,8 @@ export interface Database {
   readonly throttle?: Throttle
   /** The free disk space that compactions may need at once, in bytes. */
   readonly workingBytes?: number
+  /** The bytes that the tables have in a range, from their indexes. */
+  sizeOf?(range: RowRange): Promise<number>
   /** Frees the space of deleted rows. Returns false if that might need more than `freeBytes`. */
   compact?(range: RowRange, freeBytes: number): Promise<boolean>
   /** Drops cached rows after damage was found. */

@@ -18,6 +18,7 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *   j | …                                                                       changed leaves, see tree-journal.ts
  *   k | …                                                                       proofs, see watermark-store.ts
  *   m | name                                                                    a record of this node
+ *   n                                                                           live and dead bytes, see space-counters.ts
  *   q | id 16                                                                   a quarantined version
  *   p, r, u, w, y                                                                  see `fenceRowKeys`
  */
@@ -31,6 +32,7 @@ const dirtyPrefix = 0x64
 export const hintPrefix = 0x68
 const journalPrefix = 0x6a
 export const quarantinePrefix = 0x71
+const spacePrefix = 0x6e
 const tablePrefix = 0x62
 
 const tokenOffset = 1
@@ -250,6 +252,7 @@ export function hashOfRowKey(bytes: Buffer, start = 0): number {
 }
 
 export const objectsRange: RowRange = kindRange(objectPrefix)
+export const spaceRange: RowRange = kindRange(spacePrefix)
 export const tableRange: RowRange = kindRange(tablePrefix)
 export const checkpointsRange: RowRange = kindRange(checkpointPrefix)
 export const journalRange: RowRange = kindRange(journalPrefix)
@@ -303,12 +306,6 @@ const dirtyLength = 5
 function endsWithNames(row: Buffer, offset: number): boolean {
   const head = offset + tokenLength + 2
   return row.length >= head && row.length >= head + row.readUInt16BE(head - 2)
-}
-
-/** Whether the operation may leave space to reclaim. */
-export function isDeletion(type: 'put' | 'del', key: Buffer): boolean {
-  const [kind] = key
-  return type === 'del' && (kind === objectPrefix || kind === valuePrefix || kind === hintPrefix)
 }
 
 /** The smallest key after `row`. */

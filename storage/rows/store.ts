@@ -340,6 +340,7 @@ export class Store {
     const durable = this.#addToBatch(operations, changes, keepsLargeValue(before, row))
     this.#staged.add(key.id, { rowKey: key.row, row, content: null })
     this.#damage.healed(key.id)
+    this.#options.events.onReplace?.(key, before, row)
     return durable
   }
 

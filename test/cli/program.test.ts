@@ -31,6 +31,7 @@ const commands = [
   'bucket',
   'repair',
   'hints',
+  'compact',
   'quarantine',
   'token',
   'cert',

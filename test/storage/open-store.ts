@@ -37,7 +37,8 @@ let lastSeed = 0
 
 export async function openStore(
   database: Database,
-  options: Partial<StoreOptions> = {}
+  options: Partial<StoreOptions> = {},
+  onReplace: NonNullable<StoreOptions['events']['onReplace']> = () => {}
 ): Promise<OpenedStore> {
   const told: Told = { batches: [], damage: [], systemRowDamage: [], failures: [], incarnations: 0 }
   const tick: (() => void)[] = []
@@ -54,6 +55,7 @@ export async function openStore(
     pendingBytesMax: 64 * 1024 * 1024,
     events: {
       onBatch: (report) => told.batches.push(report),
+      onReplace,
       onDamage: (key, reason) => told.damage.push({ key, reason }),
       onSystemRowDamage: (row) => told.systemRowDamage.push(row),
       onIncarnation: () => told.incarnations++,

@@ -172,6 +172,16 @@ groups:
           description: '{{ $value | humanizePercentage }} is free. Below limits.minFreeDiskBytes the node refuses values, but still serves reads and deletes.'
           runbook: docs/how-to/alerts.md#annealdisknearlyfull
 
+      - alert: AnnealWritesThrottled
+        expr: rate(anneal_storage_throttled_seconds_total[5m]) > 0.5
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.instance }} slows its writers'
+          description: 'Compactions cannot keep up with the writes. Writes that would wait more than a second are refused.'
+          runbook: docs/how-to/alerts.md#annealwritesthrottled
+
       - alert: AnnealRepairPaused
         expr: min_over_time(anneal_repair_pace{state="paused"}[5m]) == 1
         for: 30m

@@ -165,6 +165,22 @@ tests:
 
   - interval: 1m
     input_series:
+      - series: 'anneal_storage_throttled_seconds_total{job="anneal", instance="a"}'
+        values: '0+50x30'
+      - series: 'anneal_storage_throttled_seconds_total{job="anneal", instance="b"}'
+        values: '0+10x30'
+    alert_rule_test:
+      - eval_time: 25m
+        alertname: AnnealWritesThrottled
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal, instance: a }
+            exp_annotations:
+              summary: 'a slows its writers'
+              description: 'Compactions cannot keep up with the writes. Writes that would wait more than a second are refused.'
+              runbook: docs/how-to/alerts.md#annealwritesthrottled
+
+  - interval: 1m
+    input_series:
       - series: 'anneal_hints_bytes{job="anneal", instance="a", target="b"}'
         values: '200000000x20 0x20'
       - series: 'anneal_hints_oldest_age_seconds{job="anneal", instance="a", target="b"}'

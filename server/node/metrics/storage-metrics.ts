@@ -1,8 +1,10 @@
 import type { DiskWatch } from '../../process/full-disk.ts'
 import type { Node } from '../node.ts'
+import { storageReport } from '../storage-report.ts'
 import type { MetricTable } from './node-metrics.ts'
 
-export function storageMetrics({ store, repair, disk, isSalvaged, clock }: Node): MetricTable {
+export function storageMetrics(node: Node): MetricTable {
+  const { store, repair, disk, isSalvaged, clock } = node
   const { scrubbed } = repair
   const salvagedSeconds = isSalvaged ? clock.now() / 1000 : 0
   return {
@@ -14,7 +16,33 @@ export function storageMetrics({ store, repair, disk, isSalvaged, clock }: Node)
     anneal_scrub_rows_total: ['Rows checked by the scrub', () => scrubbed.rows],
     anneal_scrub_damaged_leaves_total: ['Damaged leaves found by the scrub', () => scrubbed.leaves],
     anneal_scrub_rounds_total: ['Completed scrubs of all rows', () => scrubbed.rounds],
+    ...compactionMetrics(node),
     ...(disk && diskMetrics(disk))
+  }
+}
+
+function compactionMetrics(node: Node): MetricTable {
+  const { throttle } = node
+  const figure = (name: keyof ReturnType<typeof storageReport>) => () => storageReport(node)[name]
+  return {
+    anneal_storage_live_bytes: ['Size of the current rows and values', figure('liveBytes')],
+    anneal_storage_dead_bytes: ['Size of dead rows that may be on disk', figure('deadBytes')],
+    anneal_storage_compaction_debt_bytes: [
+      'Bytes that the pending compactions must rewrite',
+      figure('compactionDebtBytes')
+    ],
+    anneal_storage_write_amplification: [
+      'Bytes written to disk for each byte stored',
+      figure('writeAmplification')
+    ],
+    anneal_storage_table_written_bytes_total: [
+      'Bytes that flushes and compactions have written',
+      () => throttle.stats?.writtenBytes ?? 0
+    ],
+    anneal_storage_throttled_seconds_total: [
+      'Time for which writes were held back for compactions',
+      () => throttle.delayedMs / 1000
+    ]
   }
 }
 

@@ -15,8 +15,7 @@ test('by default, a disk of any size refuses values while LevelDB still has room
       minFreeBytes: null,
       workingBytes: 12 * mebi,
       nodeId: 'n1',
-      pendingBytes: () => 0,
-      reclaim: async () => false
+      pendingBytes: () => 0
     })
     await disk.start()
     assert.equal(disk.refusal('value')?.code, 'disk_full', `${totalMib} MiB`)

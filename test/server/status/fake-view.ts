@@ -59,6 +59,7 @@ export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> 
     },
     keys: { counts: [5, 5, 5, 5] },
     figures: {
+      ...{ liveBytes: 1024, deadBytes: 512, compactionDebtBytes: 0, writeAmplification: 2 },
       ...{ nowMs, dataBytes: 2048, diskFreeBytes: 50 * gibi, diskBytes: 100 * gibi, hints: [] },
       entropy: [],
       ...{ memoryBytes: gibi, openFiles: 90, openFilesMax: 65_536, cpu: 0, requestsPerSecond: 0 },

@@ -189,7 +189,7 @@ test('a limited token sees neither backups nor amounts of data in the status or 
   await ask(node, rootToken, 'POST /admin/backups', { target })
   const status = async (as: string) => (await ask(node, as, 'GET /admin/status')).text
   await node.until('shows the backup', async () => (await status(rootToken)).includes('payroll'))
-  const amounts = /"(keys|dataBytes)":\d/
+  const amounts = /"(keys|dataBytes|liveBytes)":\d/
   assert.match(await status(rootToken), amounts)
   assert.doesNotMatch(await status(token), amounts)
   assert.doesNotMatch(await status(token), /payroll/)

@@ -1,0 +1,77 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Command } from 'commander'
+import { AnnealClientError, type Compaction } from '../client/index.ts'
+import { showSize } from '../core/show-size.ts'
+import { addCommand, clusterAction } from './common/command.ts'
+import { CliExit, exitCodes } from './common/exit.ts'
+import { printable } from './common/format.ts'
+import type { Paint, Terminal } from './common/terminal.ts'
+import { askDataHolders, isDegraded, type Reply, replyTable } from './connection/data-holders.ts'
+
+const watchMs = 500
+
+export function registerCompact(program: Command, terminal: Terminal): void {
+  const command = addCommand(program, 'compact', {
+    summary: 'give the disk space of dead rows back now',
+    details:
+      'Every node rewrites all its tables, which slows its requests. Nodes also do this by themselves, more slowly, where rows have died. The exit code is 1 if a compaction fails, and 3 if a member is down.',
+    examples: ['compact', 'compact --watch']
+  }).option('--watch', 'show the progress until all nodes have finished')
+  clusterAction<{ readonly watch?: boolean }>(command, terminal, async (invocation) => {
+    let replies = await askDataHolders(invocation, (member) => member.compact())
+    for (let shown = ''; invocation.options.watch && replies.some(isRunning); ) {
+      const line = showProgress(replies)
+      if (line !== shown && !invocation.options.json) terminal.err(line)
+      shown = line
+      await sleep(watchMs)
+      replies = await Promise.all(replies.map(refresh))
+    }
+    const nodes = replies.map(({ member, answer, failure }) => ({
+      node: member.id,
+      compaction: answer,
+      failure
+    }))
+    await invocation.print({ nodes }, (paint) => formatCompactions(replies, paint))
+    for (const { member, answer } of replies) {
+      if (answer?.state !== 'failed') continue
+      const message = `${member.id} did not finish: ${answer.reason}`
+      throw new CliExit(exitCodes.failed, printable(message))
+    }
+    if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
+  })
+}
+
+function isRunning({ answer }: Reply<Compaction>): boolean {
+  return answer?.state === 'running'
+}
+
+async function refresh(reply: Reply<Compaction>): Promise<Reply<Compaction>> {
+  if (reply.failure !== null || !isRunning(reply)) return reply
+  const { member, client } = reply
+  const failed = (failure: string) => ({ member, answer: null, failure, isOutOfReach: false })
+  try {
+    const answer = await client.compaction()
+    if (answer.state !== 'none') return { member, answer, client, failure: null }
+    return failed(`${member.id} has restarted, which ended its compaction`)
+  } catch (thrown) {
+    if (!(thrown instanceof AnnealClientError)) throw thrown
+    return failed(`${member.id} does not answer: ${thrown.message}`)
+  }
+}
+
+function showProgress(replies: readonly Reply<Compaction>[]): string {
+  const parts = replies.flatMap(({ member, answer }) =>
+    answer === null ? [] : `${printable(member.id)} ${Math.floor(answer.progress * 100)} %`
+  )
+  return `compacting: ${parts.join(', ')}\n`
+}
+
+function formatCompactions(replies: readonly Reply<Compaction>[], paint: Paint): string {
+  const rows = replies.flatMap(({ member, answer }) => {
+    if (answer === null) return []
+    const { liveBytes, deadBytes } = answer.storage
+    return [[member.id, answer.state, showSize(liveBytes), showSize(deadBytes)]]
+  })
+  const advice = replies.some(isRunning) ? '`anneal compact --watch` shows the progress.\n' : ''
+  return replyTable(['node', 'compaction', 'live', 'dead'], rows, replies, paint) + advice
+}

@@ -1,0 +1,130 @@
+import type { DatabaseOperation } from '../rows/database.ts'
+import {
+  hintPrefix,
+  type ObjectKey,
+  partitionRange,
+  pieceOf,
+  type RowRange,
+  valuesOfRange
+} from '../rows/keys.ts'
+import type { Row } from '../rows/row-codec.ts'
+import { isLargeValue } from '../versions/object-codec.ts'
+import { hasDot, type Versions } from '../versions/version.ts'
+
+/** The ring is divided into `2 ** pieceBits` equal pieces. */
+const pieceBits = 10
+const pieces = Array.from({ length: 2 ** pieceBits }, (_, i) => partitionRange(i, 2 ** pieceBits))
+/** The prefixes of the system rows that come and go in large numbers: hints, the tree journal and the two indexes. */
+const transientPrefixes = [...Buffer.from('hjtx')]
+
+/** The key ranges whose dead bytes are counted, in key order. */
+export const areas: readonly RowRange[] = [
+  ...pieces,
+  ...pieces.map(valuesOfRange),
+  ...transientPrefixes.map((prefix) => ({ from: Buffer.of(prefix), to: Buffer.of(prefix + 1) }))
+].sort((a, b) => a.from.compare(b.from))
+
+const firstAreaOf = (prefix: number) => areas.findIndex(({ from }) => from[0] === prefix)
+const [firstObjects = 0, firstValues = 0] = [...Buffer.from('ov')].map(firstAreaOf)
+const transientAreas = new Map(transientPrefixes.map((prefix) => [prefix, firstAreaOf(prefix)]))
+
+/** The checksum, flags, local actor and hash of a row. */
+const rowHeadBytes = 40
+const encodedBytes = 8 + 4 * areas.length
+
+/**
+ * Counts the bytes of the current objects, and the dead bytes that replaced and deleted rows have left in each area.
+ * Sizes are before compression. LevelDB does not report what its own compactions drop, so the dead bytes are an upper
+ * bound until `SpaceReclaim` has compacted the area.
+ */
+export class SpaceCounters {
+  liveBytes = 0
+  /** Whether the counters have changed since `encode`. */
+  isChanged = false
+  readonly #dead = new Float64Array(areas.length)
+  /** A moving average. The deletion of a hint does not tell its size. */
+  #hintBytes = 1024
+
+  get deadBytes(): number {
+    return this.deadIn(0, areas.length)
+  }
+
+  /** The dead bytes of the areas [first, end). */
+  deadIn(first: number, end: number): number {
+    let sum = 0
+    for (let area = first; area < end; area++) sum += this.#dead[area] ?? 0
+    return sum
+  }
+
+  /** Counts the replacement of an object's row. Null stands for a missing row. */
+  noteRow(key: ObjectKey, before: Row | null, after: Row | null): void {
+    const piece = pieceOf(key.row, pieceBits)
+    const deadRow = rowBytes(key, before)
+    const deadValues = before === null ? 0 : largeBytesOnlyIn(before.versions, after)
+    const newValues = after === null ? 0 : largeBytesOnlyIn(after.versions, before)
+    this.#add(firstObjects + piece, deadRow)
+    this.#add(firstValues + piece, deadValues)
+    const growth = rowBytes(key, after) + newValues - deadRow - deadValues
+    this.liveBytes = Math.max(0, this.liveBytes + growth)
+  }
+
+  /** Counts the system rows that a batch deletes. */
+  noteBatch(operations: readonly DatabaseOperation[]): void {
+    for (const operation of operations) {
+      const [prefix = 0] = operation.key
+      if (operation.type === 'put') {
+        if (prefix === hintPrefix)
+          this.#hintBytes += (operation.value.length - this.#hintBytes) >> 4
+        continue
+      }
+      const area = transientAreas.get(prefix)
+      const valueBytes = prefix === hintPrefix ? this.#hintBytes : 0
+      // The key is stored twice: in the row, and in the marker of its deletion.
+      if (area !== undefined) this.#add(area, 2 * operation.key.length + valueBytes)
+    }
+  }
+
+  /** Returns a function that forgets the present dead bytes of the areas [first, end), but not later ones. */
+  prepareClear(first: number, end: number): () => void {
+    const counted = this.#dead.slice(first, end)
+    return () => {
+      for (const [i, bytes] of counted.entries()) this.#add(first + i, -bytes)
+    }
+  }
+
+  /** live bytes as a float 8 | dead bytes of each area as a float 4 */
+  encode(): Buffer {
+    const content = Buffer.alloc(encodedBytes)
+    content.writeDoubleLE(this.liveBytes)
+    for (const [area, bytes] of this.#dead.entries()) content.writeFloatLE(bytes, 8 + 4 * area)
+    this.isChanged = false
+    return content
+  }
+
+  /** Adds the counters of an earlier run. */
+  restore(content: Buffer): void {
+    if (content.length !== encodedBytes) return
+    this.liveBytes += content.readDoubleLE()
+    for (const area of areas.keys()) this.#add(area, content.readFloatLE(8 + 4 * area))
+    this.isChanged = false
+  }
+
+  #add(area: number, bytes: number): void {
+    this.#dead[area] = (this.#dead[area] ?? 0) + bytes
+    this.isChanged = true
+  }
+}
+
+function rowBytes(key: ObjectKey, row: Row | null): number {
+  return row === null ? 0 : key.row.length + rowHeadBytes + row.objectBytes.length
+}
+
+/** The size of the large values that `other` does not have. An expired version keeps its dot and loses its value. */
+function largeBytesOnlyIn(versions: Versions, other: Row | null): number {
+  let bytes = 0
+  for (const version of versions) {
+    if (!isLargeValue(version)) continue
+    if (!hasDot(other?.versions.filter(isLargeValue) ?? [], version.dot)) bytes += version.size
+  }
+  return bytes
+}

@@ -1,0 +1,143 @@
+import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
+import { readdir, stat } from 'node:fs/promises'
+import { join } from 'node:path'
+import { type TestContext, test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Timers } from '../../../core/ports.ts'
+import { SpaceCounters } from '../../../storage/leveldb/space-counters.ts'
+import { SpaceReclaim } from '../../../storage/leveldb/space-reclaim.ts'
+import { makeObjectKey } from '../../../storage/rows/keys.ts'
+import { openStore, put, writeOf } from '../open-store.ts'
+import { temporaryLevel } from '../temporary-level.ts'
+
+const mebi = 1024 * 1024
+const rowCount = 200
+const valueBytes = 20_000
+const keys = Array.from({ length: rowCount }, (_, i) =>
+  makeObjectKey(Buffer.alloc(8, i), Buffer.from('b'), Buffer.from(`k${i}`))
+)
+const log = { debug() {}, info() {}, warn: (fields: object) => assert.ifError(fields), error() {} }
+
+/** A store with 4 MB in a real LevelDB whose write buffer holds them all. Timers fire after a millisecond. */
+async function setUp(t: TestContext) {
+  let polls = 0
+  const timers: Timers = {
+    set: (callback) => {
+      polls++
+      return setTimeout(callback, 1)
+    },
+    clear() {},
+    atEndOfTick: (callback) => setImmediate(callback)
+  }
+  const running: SpaceReclaim[] = []
+  t.after(() => Promise.all(running.map((reclaim) => reclaim.stop())))
+  const { directory, database } = await temporaryLevel(t, 16 * mebi)
+  const counters = new SpaceCounters()
+  const { store } = await openStore(database, { timers }, (key, before, after) =>
+    counters.noteRow(key, before, after)
+  )
+  for (const key of keys) put(store, key, writeOf(randomBytes(valueBytes)))
+  await store.drained()
+  const budget = { rateFraction: 1, isBusy: false }
+  const throttle = { isSlowing: false }
+  const disk = { full: null as object | null, spareBytes: async () => 1024 * mebi }
+  const clock = { now: Date.now, monotonic: () => performance.now() }
+  const start = (own = counters) => {
+    const parts = { store, throttle, disk, budget, clock, timers, log }
+    const reclaim = new SpaceReclaim({ ...parts, database, counters: own })
+    running.push(reclaim)
+    reclaim.start()
+    return reclaim
+  }
+  return {
+    ...{ counters, budget, throttle, disk, start },
+    async remove(count: number) {
+      const next = { versions: [], localActor: null }
+      for (const key of keys.slice(0, count)) store.mutate(key, () => ({ next, result: null }))
+      await store.drained()
+    },
+    async somePolls() {
+      const wanted = polls + 20
+      await until(() => polls >= wanted)
+    },
+    async rowsOnDisk() {
+      const sizes = (await readdir(directory)).map((name) => stat(join(directory, name)))
+      const bytes = (await Promise.all(sizes)).reduce((sum, { size }) => sum + size, 0)
+      return Math.round(bytes / valueBytes / 10) * 10
+    }
+  }
+}
+
+async function until(condition: () => boolean): Promise<void> {
+  while (!condition()) await sleep(2)
+}
+
+test('deleted rows give their space back without further writes', async (t) => {
+  const { counters, remove, start, rowsOnDisk } = await setUp(t)
+  await remove(80)
+  assert.equal(Math.round(counters.liveBytes / valueBytes), 121)
+  assert.equal(Math.round(counters.deadBytes / valueBytes), 80)
+  const reclaim = start()
+  await until(() => counters.deadBytes === 0)
+  await reclaim.stop()
+  assert.equal(await rowsOnDisk(), 120)
+})
+
+test('a paused governor holds compaction back until half of the database is dead', async (t) => {
+  const { counters, budget, remove, start, somePolls } = await setUp(t)
+  budget.rateFraction = 0
+  await remove(80)
+  start()
+  await somePolls()
+  assert.ok(counters.deadBytes > mebi)
+  await remove(150)
+  await until(() => counters.deadBytes === 0)
+})
+
+test('even a requested compaction waits while writers are being slowed', async (t) => {
+  const { throttle, remove, start, somePolls, rowsOnDisk } = await setUp(t)
+  throttle.isSlowing = true
+  await remove(10)
+  const reclaim = start()
+  reclaim.request()
+  await somePolls()
+  assert.deepEqual(reclaim.requested, { state: 'running', progress: 0, reason: null })
+  throttle.isSlowing = false
+  await until(() => reclaim.requested.state === 'done')
+  assert.equal(await rowsOnDisk(), 190)
+})
+
+test('a requested compaction fails with a reason if the disk has no room for it', async (t) => {
+  const { disk, start } = await setUp(t)
+  const warn = t.mock.method(log, 'warn', () => {})
+  disk.spareBytes = async () => mebi
+  const reclaim = start()
+  reclaim.request()
+  await until(() => reclaim.requested.state === 'failed')
+  assert.match(reclaim.requested.reason ?? '', /too little free space/)
+  assert.equal(warn.mock.callCount(), 1)
+})
+
+test('the counters survive a restart', async (t) => {
+  const { counters, remove, start } = await setUp(t)
+  await remove(10)
+  await start().stop()
+  const restored = new SpaceCounters()
+  await start(restored).stop()
+  assert.deepEqual(
+    [restored.liveBytes, restored.deadBytes],
+    [counters.liveBytes, counters.deadBytes]
+  )
+})
+
+test('a full disk gets back the space of deletes that a crash left uncounted', async (t) => {
+  const { disk, remove, start, rowsOnDisk } = await setUp(t)
+  await remove(100)
+  disk.full = {}
+  const swept = Promise.withResolvers<void>()
+  t.mock.method(log, 'debug', () => swept.resolve())
+  start(new SpaceCounters())
+  await swept.promise
+  assert.equal(await rowsOnDisk(), 100)
+})
