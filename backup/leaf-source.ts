@@ -5,7 +5,11 @@ import type { Clock, Timers } from '../core/ports.ts'
 import type { Budget } from '../repair/pacing/budget.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
 import { unlessDamaged } from '../storage/rows/damage.ts'
+import type { ObjectKey } from '../storage/rows/keys.ts'
 import { partitionRange } from '../storage/rows/keys.ts'
+import { lacksValues } from '../storage/rows/row-codec.ts'
+import { wholeRow } from '../storage/rows/row-loader.ts'
+import type { Slice } from '../storage/rows/staged-rows.ts'
 import type { ScannedRow, Store } from '../storage/rows/store.ts'
 import type { HashTrees } from '../storage/trees/hash-trees.ts'
 import { LeafSums } from '../storage/trees/leaf-sums.ts'
@@ -98,11 +102,13 @@ export class LeafSource {
           sinceMs ||= clock.monotonic()
           return response.wants(row)
         }
-        const visit = (slice: { rows: readonly ScannedRow[]; next: Buffer | null }) => {
-          for (const row of slice.rows) response.add(row)
-          return slice.next
+        const range = { from: next, to }
+        const slice: Slice<ScannedRow> = await store.visitSlice(range, (found) => found, isWanted)
+        for (const scanned of slice.rows) {
+          if (lacksValues(scanned.row) && !response.isFull) await response.loadAndAdd(scanned.key)
+          else response.add(scanned)
         }
-        next = await store.visitSlice({ from: next, to }, visit, isWanted)
+        next = slice.next
         if (sinceMs > 0) budget.worked(sinceMs)
         await budget.sleep()
       }
@@ -150,6 +156,15 @@ class ResponseBuilder {
 
   wants(row: Buffer): boolean {
     return this.#positions[this.#options.trees.leafOf({ row }).leaf] !== -1
+  }
+
+  /** Adds a row with large values. It is read again, because a write may delete the values that the scan saw. */
+  async loadAndAdd(key: ObjectKey): Promise<void> {
+    const { store } = this.#options
+    await store.withRows(key, wholeRow, () => {
+      const found = unlessDamaged(() => ({ row: store.read(key) }))
+      if (found?.row !== null) this.add({ key, row: found?.row ?? null })
+    })
   }
 
   add({ key, row }: ScannedRow): void {

@@ -38,7 +38,9 @@ RUN ln -s /app/node_modules/anneal/bin/anneal.js /usr/local/bin/anneal
 COPY --from=build --chown=1000:1000 /data /var/lib/anneal
 
 # The glibc settings return freed memory to the system sooner, and put large blocks into huge pages (decision 0019).
+# More threads let a node keep more disk reads in flight (decision 0056).
 ENV NODE_ENV=production \
+    UV_THREADPOOL_SIZE=16 \
     MALLOC_ARENA_MAX=2 \
     MALLOC_MMAP_THRESHOLD_=131072 \
     GLIBC_TUNABLES=glibc.malloc.hugetlb=1 \

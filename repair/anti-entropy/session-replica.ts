@@ -123,7 +123,7 @@ export interface SessionReplica {
   /** Lists the leaves in the given order, without corrupt rows. */
   list(partition: number, leaves: readonly number[]): Promise<readonly LeafListing[]>
   entryDigest(key: ObjectKey, objectHash: Uint8Array): Uint8Array
-  /** Returns the current versions of a key, or none if its row is corrupt. */
+  /** Returns the current versions of a key if its row is in memory, as after a recent write. Otherwise it returns none. */
   held(key: ObjectKey): Versions
   /** Reads rows in the given order. If a wanted version was superseded, its row is read whole. A missing or corrupt row is null. */
   readRows(wanted: readonly WantedRow[]): Promise<readonly (ShippedRow | null)[]>

@@ -2,6 +2,8 @@ import type { Clock, Log, RandomSource, TimerHandle, Timers } from '../../core/p
 import { hintRowKey } from '../../storage/hints/hint-row.ts'
 import type { Hint } from '../../storage/hints/hint-store.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
+import type { Needs } from '../../storage/rows/row-loader.ts'
+import type { Store } from '../../storage/rows/store.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Budget } from '../pacing/budget.ts'
@@ -17,6 +19,7 @@ export interface DeliveryOutcome {
 
 export interface HintDeliveryOptions extends RegionHintsOptions {
   readonly selfId: string
+  readonly store: Pick<Store, 'withRows'>
   readonly clock: Clock
   readonly timers: Timers
   readonly random: RandomSource
@@ -38,7 +41,7 @@ export interface HintDeliveryOptions extends RegionHintsOptions {
     bytesInFlight: number,
     done: (node: string, outcome: DeliveryOutcome) => void
   ) => void
-  /** Whether this node's own row already covers the versions. */
+  /** Whether this node's own row is in memory and already covers the versions. */
   readonly isHeldHere: (key: ObjectKey, versions: Versions) => boolean
   readonly budget: Budget
   /** Called when a hint went to other replicas. Its target then needs anti-entropy in the partition soon. */
@@ -56,6 +59,8 @@ class TargetQueue {
   nextExpiryCheckMs = 0
   /** Expired hints that the last full pass could not hand over. */
   overdue = 0
+  /** Deletions that wait for their hint to be read again. */
+  deleting = 0
   /** Wakes the pass when it waits for a response. */
   wake = () => {}
 
@@ -69,6 +74,16 @@ class TargetQueue {
  * replicas have taken it, or if another pass had claimed it.
  */
 type Leftovers = Record<'overdue' | 'stranded' | 'refused', number>
+
+type Departure = 'deliver' | 'handOver'
+
+interface Deletion {
+  readonly how: Departure
+  /** See `HintStore.deleteIfUnchanged`. */
+  readonly reliesOnOwnRow: boolean
+  /** The ring epoch in which the receivers were replicas. */
+  readonly epoch: string
+}
 
 const expiryCheckEveryMs = 30_000
 const sliceHints = 32
@@ -178,7 +193,7 @@ export class HintDelivery {
   }
 
   async #runPass(target: string, queue: TargetQueue): Promise<void> {
-    const { hints, ringEpoch, clock, random } = this.#options
+    const { store, hints, ringEpoch, clock, random } = this.#options
     const epoch = ringEpoch()
     const isFullPass = queue.from === null
     const left: Leftovers = { overdue: 0, stranded: 0, refused: 0 }
@@ -188,8 +203,7 @@ export class HintDelivery {
       const slice = await hints.scan(target, queue.from, sliceHints)
       for (const hint of slice.hints) {
         workingSinceMs = await this.#yieldToClients(queue, workingSinceMs)
-        if (this.#regions.isTakenAlong(hint)) left.stranded++
-        else await this.#deliver(hint, queue, left)
+        await store.withRows(hint.key, this.#needsOf(hint), () => this.#deliver(hint, queue, left))
         if (this.#isHalted(queue)) return this.#drain(queue)
       }
       queue.from = slice.next
@@ -214,8 +228,22 @@ export class HintDelivery {
     )
   }
 
+  /** The own row matters only if the hint cannot go to its target. */
+  #needsOf(hint: Hint): Needs {
+    const { selfId, hints, replicasOf, canTake } = this.#options
+    const { target, key, versions } = hint
+    const replicas = replicasOf(key)
+    const isDirect = replicas.includes(target) && canTake(target, kindOfObject(versions))
+    return {
+      row: !isDirect && replicas.includes(selfId),
+      systemRows: () => hints.rowsOf(this.#regions.targetsRead(hint), key)
+    }
+  }
+
+  /** Reads the rows of `#needsOf` before its first wait. */
   async #deliver(hint: Hint, queue: TargetQueue, left: Leftovers): Promise<void> {
     const { selfId, canTake, ringEpoch } = this.#options
+    if (this.#regions.isTakenAlong(hint)) return void left.stranded++
     const epoch = ringEpoch()
     const route = this.#route(hint)
     if (route.kind === 'wait') {
@@ -226,7 +254,9 @@ export class HintDelivery {
     }
     const reliesOnOwnRow = hint.target === selfId || !route.to.includes(hint.target)
     const acknowledged: string[] = []
-    if (route.isEnough(acknowledged)) return this.#delete(hint, route.kind, reliesOnOwnRow)
+    const remove = (one: Hint, how: Departure, isBarrier: boolean) =>
+      void this.#delete(one, { how, reliesOnOwnRow: isBarrier, epoch }, queue)
+    if (route.isEnough(acknowledged)) return remove(hint, route.kind, reliesOnOwnRow)
     const onVerdict = (to: string, verdict: DeliveryVerdict) => {
       const isRouted = route.to.includes(to)
       if (isRouted && verdict === 'refused') left.refused++
@@ -234,10 +264,10 @@ export class HintDelivery {
         left.stranded++
       // In another ring epoch, the receivers may no longer be replicas.
       if (verdict !== 'acknowledged' || this.#closed || epoch !== ringEpoch()) return
-      if (!isRouted) return this.#delete({ ...hint, target: to }, 'deliver', false)
+      if (!isRouted) return remove({ ...hint, target: to }, 'deliver', false)
       if (route.isEnough(acknowledged)) return
       acknowledged.push(to)
-      if (route.isEnough(acknowledged)) this.#delete(hint, route.kind, reliesOnOwnRow)
+      if (route.isEnough(acknowledged)) remove(hint, route.kind, reliesOnOwnRow)
     }
     for (const group of this.#regions.group(route.to))
       await this.#send(hint, group, queue, onVerdict)
@@ -308,21 +338,28 @@ export class HintDelivery {
     )
   }
 
-  #delete({ target, key, objectHash }: Hint, how: 'deliver' | 'handOver', reliesOnOwnRow: boolean) {
-    const { hints, onRangeMissed, partitionOf, log } = this.#options
+  async #delete({ target, key, objectHash }: Hint, deletion: Deletion, queue: TargetQueue) {
+    const { hints, onRangeMissed, partitionOf, ringEpoch, log } = this.#options
+    const { how, reliesOnOwnRow, epoch } = deletion
     // Mark first: a crash in between then costs an extra repair instead of a missing one.
     if (how === 'handOver') onRangeMissed(partitionOf(key), target)
+    queue.deleting++
     try {
-      if (hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow) !== 'deleted') return
-      this.#counters[how === 'deliver' ? 'delivered' : 'expired']++
-      this.doneByTarget.set(target, (this.doneByTarget.get(target) ?? 0) + 1)
+      await hints.withHints([target], key, () => {
+        if (epoch !== ringEpoch()) return
+        if (hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow) !== 'deleted') return
+        this.#counters[how === 'deliver' ? 'delivered' : 'expired']++
+        this.doneByTarget.set(target, (this.doneByTarget.get(target) ?? 0) + 1)
+      })
     } catch (error) {
       log.debug({ target, error }, 'could not delete a delivered hint; it will be sent again')
     }
+    queue.deleting--
+    queue.wake()
   }
 
   #drain(queue: TargetQueue): Promise<void> {
-    return this.#until(queue, () => queue.window.inFlight === 0)
+    return this.#until(queue, () => queue.window.inFlight === 0 && queue.deleting === 0)
   }
 
   async #until(queue: TargetQueue, condition: () => boolean): Promise<void> {

@@ -41,6 +41,14 @@ export class RegionHints {
     return [...Map.groupBy(receivers, (id, index) => otherRegionOf(id) ?? index).values()]
   }
 
+  /** The targets whose hints `isTakenAlong` and `claim` read. The caller loads them. */
+  targetsRead({ target, key }: Hint): readonly string[] {
+    const { replicasOf, otherRegionOf } = this.#options
+    const region = otherRegionOf(target)
+    if (region === null) return []
+    return [target, ...replicasOf(key).filter((id) => otherRegionOf(id) === region)]
+  }
+
   /** Whether another pass is delivering a hint that was just scanned, or has delivered it. */
   isTakenAlong({ target, key }: Hint): boolean {
     const { hints, otherRegionOf } = this.#options

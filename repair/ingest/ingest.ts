@@ -5,6 +5,7 @@ import { partitionOf } from '../../ring/token.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
+import { rowOnly } from '../../storage/rows/row-loader.ts'
 import {
   type Change,
   DamagedRowError,
@@ -84,7 +85,7 @@ export class Ingest {
 
   /**
    * Ingests an object and resolves when the result is durable. `sender` is its holder, if any, and
-   * `bytes` its encoding. Errors: throws or rejects with `overloaded` or the store's failure.
+   * `bytes` its encoding. The row must be loaded. Errors: throws or rejects with `overloaded` or the store's failure.
    */
   receive(
     key: ObjectKey,
@@ -126,11 +127,12 @@ export class Ingest {
 
   /** Answers a peer check. Before it votes `lacks`, the replica verifies that it has lost no rows. */
   async votes(key: ObjectKey, dots: readonly Dot[]): Promise<Votes> {
-    const unchecked = this.#votesNow(key, dots)
+    const vote = () => this.#options.store.withRows(key, rowOnly, () => this.#votesNow(key, dots))
+    const unchecked = await vote()
     if (!unchecked.votes.includes('lacks')) return unchecked
     const isSure = await this.#checkRows(key)
     if (isSure === null) return { ...unchecked, votes: dots.map(() => 'unknown') }
-    const checked = this.#votesNow(key, dots)
+    const checked = await vote()
     if (isSure) return checked
     mark('a replica that may have lost rows votes unsure')
     const votes = checked.votes.map((one) => (one === 'lacks' ? 'unsure' : one))
@@ -178,8 +180,9 @@ export class Ingest {
       const versions = current.versions.filter((version) => !isNamed(version))
       return { next: { versions, localActor: null }, result: whole }
     }
-    return store.mutate(key, remove, ({ result }) => this.#quarantineRows(key, result, selfId))
-      .durable
+    const move = () =>
+      store.mutate(key, remove, ({ result }) => this.#quarantineRows(key, result, selfId)).durable
+    return store.withRows(key, { row: true, values: (row) => row.versions.filter(isNamed) }, move)
   }
 
   async #askPeers(
@@ -190,7 +193,7 @@ export class Ingest {
     askedAt: WatermarkVector,
     isWanted = () => true
   ): Promise<ReceiveOutcome> {
-    const { peerCheck } = this.#options
+    const { peerCheck, store } = this.#options
     let suspects = doubtful
     let watermark = askedAt
     let isUnsure = false
@@ -209,13 +212,18 @@ export class Ingest {
         isUnsure = !isSure
         if (isUnsure) continue
       }
-      if (!isWanted()) return this.#refuse('the anti-entropy session has ended')
-      if (!this.#options.standings.may('store', key)) return this.#refuse(notReplica)
-      const isCurrent = watermark === this.#watermarkOf(key) && inDoubt === this.#isInDoubt(key)
-      watermark = this.#watermarkOf(key)
-      // If the watermark has risen, a version that a voter held may have been deleted since.
-      const conclusions = isCurrent ? answers : noConclusions
-      const { result, durable } = this.#merge(key, incoming, watermark, conclusions, sender)
+      const merged = await store.withRows(key, rowOnly, () => {
+        if (!isWanted()) return 'the anti-entropy session has ended'
+        if (!this.#options.standings.may('store', key)) return notReplica
+        const isCurrent = watermark === this.#watermarkOf(key) && inDoubt === this.#isInDoubt(key)
+        watermark = this.#watermarkOf(key)
+        // If the watermark has risen, a version that a voter held may have been deleted since.
+        const conclusions = isCurrent ? answers : noConclusions
+        const { result, durable } = this.#merge(key, incoming, watermark, conclusions, sender)
+        return { result, durable, conclusions }
+      })
+      if (typeof merged === 'string') return this.#refuse(merged)
+      const { result, durable, conclusions } = merged
       if (result.kind === 'take') {
         await durable
         this.counters.regained += [...conclusions.values()].filter((one) => one === 'take').length

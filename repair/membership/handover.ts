@@ -7,6 +7,7 @@ import { isMajorityInForce } from '../../ring/ring-from-layouts.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
+import { rowOnly, wholeRow } from '../../storage/rows/row-loader.ts'
 import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
@@ -18,7 +19,7 @@ export interface HandoverOptions {
   readonly store: Store
   readonly trees: HashTrees
   readonly keeper: Pick<TreeKeeper, 'ready' | 'isReady' | 'verify'>
-  readonly hints: Pick<HintStore, 'change' | 'countFor' | 'isReady'>
+  readonly hints: Pick<HintStore, 'rowsOf' | 'change' | 'countFor' | 'isReady'>
   readonly governor: Pick<Governor, 'budget' | 'pace'>
   readonly clock: Clock
   readonly pollMs: number
@@ -159,8 +160,8 @@ export class Handover {
     let sinceMs = clock.monotonic()
     for (const batch of batches(rows)) {
       if (ring !== this.#options.ring()) return
-      for (const { key } of batch)
-        this.#delete(key, compared.isSafe[trees.leafOf(key).leaf] === true)
+      const isSafe = (key: ObjectKey) => compared.isSafe[trees.leafOf(key).leaf] === true
+      await Promise.all(batch.map(({ key }) => this.#loadAndDelete(ring, key, isSafe(key))))
       sinceMs = await governor.budget.giveWay(sinceMs)
     }
     governor.budget.worked(sinceMs)
@@ -169,11 +170,19 @@ export class Handover {
     this.#compared.delete(partition)
     // A scan skips the damaged rows that it cannot even find.
     for (const key of store.damagedKeys(sliceRowsMax)) {
-      const isOwn = this.#options.ring().holds(partition, this.#options.selfId)
-      if (trees.leafOf(key).partition === partition && !isOwn) this.#delete(key, false)
+      if (trees.leafOf(key).partition === partition) await this.#loadAndDelete(ring, key, false)
     }
     // The tree still counts rows that were lost.
     if (trees.keysIn(partition) !== 0) await keeper.verify(partition)
+  }
+
+  /** Leaves the row if the ring has changed, because this node may be a replica again. */
+  async #loadAndDelete(ring: Ring, key: ObjectKey, isSafe: boolean): Promise<void> {
+    const { selfId, store, hints } = this.#options
+    const needs = isSafe ? rowOnly : { ...wholeRow, systemRows: () => hints.rowsOf([selfId], key) }
+    await store.withRows(key, needs, () => {
+      if (ring === this.#options.ring()) this.#delete(key, isSafe)
+    })
   }
 
   #delete(key: ObjectKey, isSafe: boolean): void {

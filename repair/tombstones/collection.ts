@@ -9,6 +9,7 @@ import {
   parseDueRowKey
 } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
+import { rowOnly } from '../../storage/rows/row-loader.ts'
 import type { NewRow, Store } from '../../storage/rows/store.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import {
@@ -56,6 +57,8 @@ interface Visit {
 
 /** Index entries are small, so this many take about as long to read as a slice of objects. */
 const entriesAtOnceMax = 8192
+/** A client's read of a row that is not cached may queue behind this many reads. */
+const rowsAtOnce = 128
 
 /**
  * Turns expired values into tombstones, and deletes the tombstones that are past their grace period and covered by the
@@ -171,15 +174,22 @@ export class Collection {
     const entries = rows
       .map(({ key }) => parseDueRowKey(key))
       .filter((entry) => visit.partitions?.has(this.#partitionOf(entry)) ?? true)
-    const outcomes = await Promise.allSettled(entries.map((entry) => this.#visit(entry)))
+    const outcomes: PromiseSettledResult<void>[] = []
+    for (let first = 0; first < entries.length; first += rowsAtOnce) {
+      const some = entries.slice(first, first + rowsAtOnce)
+      outcomes.push(...(await Promise.allSettled(some.map((entry) => this.#visit(entry)))))
+    }
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
     return Math.max(1, rows.length)
   }
 
   async #visit(entry: DueEntry): Promise<void> {
+    const { store } = this.#options
     try {
-      if (this.#dueAt(entry) === null) this.#postpone(entry)
-      else if (!this.#collectRow(entry)) this.#dropIfStale(entry)
+      if (this.#dueAt(entry) === null) return this.#postpone(entry)
+      if (await store.withRows(entry.key, rowOnly, () => this.#collectRow(entry))) return
+      const systemRows = () => [{ key: dueRowKey(entry), bytes: 0 }]
+      await store.withRows(entry.key, { row: true, systemRows }, () => this.#dropIfStale(entry))
     } catch (thrown) {
       this.#postpone(entry)
       throw thrown

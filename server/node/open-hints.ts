@@ -52,6 +52,7 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
   })
   const delivery = new HintDelivery({
     selfId: core.selfId,
+    store: core.store,
     pollMs: core.pollMs,
     clock: core.clock,
     random: core.random,
@@ -128,10 +129,11 @@ function classify(outcome: Outcome): DeliveryOutcome {
 }
 
 /**
- * Whether the local row already contains the versions. The row may still be staged, but it reaches
+ * Whether the local row is in memory and contains the versions. The row may still be staged, but it reaches
  * the disk before the deletion of the hint does.
  */
 function isHeldHere({ store, modeOf }: NodeCore, key: ObjectKey, versions: Versions): boolean {
+  if (!store.isLoaded(key)) return false
   try {
     const held = store.read(key)?.versions ?? []
     return held.length > 0 && sameVersions(merge(held, versions, modeOf(key)), held)

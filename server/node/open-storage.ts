@@ -5,6 +5,7 @@ import { partitionOf } from '../../ring/token.ts'
 import { stackDatabase } from '../../storage/leveldb/database-stack.ts'
 import { SpaceCounters } from '../../storage/leveldb/space-counters.ts'
 import { WriteThrottle } from '../../storage/leveldb/write-throttle.ts'
+import { readsInFlightMaxOf } from '../../storage/rows/disk-reads.ts'
 import { objectsRange, partitionsIn, valuesOfRange } from '../../storage/rows/keys.ts'
 import { Store } from '../../storage/rows/store.ts'
 import type { StoreEvents } from '../../storage/rows/store-options.ts'
@@ -31,6 +32,7 @@ type StoragePorts = Pick<
   | 'database'
   | 'isSalvaged'
   | 'readDisk'
+  | 'environment'
   | 'onFailure'
 >
 type DamageListener = (row: Buffer, reason: string) => void
@@ -64,8 +66,9 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     timers: afterSending(ports.timers),
     durability: config.durability,
     pendingBytesMax,
+    readsInFlightMax: readsInFlightMaxOf(ports.environment['UV_THREADPOOL_SIZE']),
     trees,
-    keyOf,
+    keyOf: ({ bucket, key }) => keyOf(bucket, key),
     events: health.events
   })
   opened = store

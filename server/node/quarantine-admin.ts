@@ -58,7 +58,7 @@ export class QuarantineAdmin {
     const { quarantine, writes, clock, config, disk } = this.#options
     const { w } = config.replication
     const timeoutMs = config.http.defaultTimeoutMs
-    const entry = quarantine.get(id)
+    const entry = await quarantine.get(id)
     if (entry === null) throw this.#notFound(id)
     const wantedMs = clock.monotonic()
     const write = writeOf(entry, clock.now())

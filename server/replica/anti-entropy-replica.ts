@@ -23,6 +23,8 @@ import type { Standing, Standings } from '../../repair/standing.ts'
 import type { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
+import { lacksValues } from '../../storage/rows/row-codec.ts'
+import { rowOnly, wholeRow } from '../../storage/rows/row-loader.ts'
 import { DamagedRowError, type ScannedRow, type Store } from '../../storage/rows/store.ts'
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
@@ -102,11 +104,15 @@ export class AntiEntropyReplica implements SessionReplica {
   }
 
   held(key: ObjectKey): Versions {
-    return orNone(() => this.#options.store.read(key)?.versions ?? null) ?? []
+    const { store } = this.#options
+    if (!store.isLoaded(key)) return []
+    return orNone(() => store.read(key)?.versions ?? null) ?? []
   }
 
   async readRows(wanted: readonly WantedRow[]): Promise<readonly (ShippedRow | null)[]> {
-    return wanted.map(({ key, dots }) => this.#readRow(key, dots))
+    const read = async ({ key, dots }: WantedRow) =>
+      this.#options.store.withRows(key, wholeRow, () => this.#readRow(key, dots))
+    return Promise.all(wanted.map(read))
   }
 
   async slice(request: SliceRequest): Promise<RowSlice> {
@@ -124,7 +130,9 @@ export class AntiEntropyReplica implements SessionReplica {
       const found = await store.scan({ from, to: range.to }, Math.min(limit, sliceRowsMax))
       const before = { rows: rows.length, bytes }
       for (const scanned of found.rows) {
-        const row = this.#present(partition, scanned, absence)
+        const row = lacksValues(scanned.row)
+          ? await this.#loadPresent(partition, scanned.key, absence)
+          : this.#present(partition, scanned, absence)
         if (row === null) continue
         rows.push(row)
         bytes += row.object.length + row.key.row.length
@@ -153,22 +161,24 @@ export class AntiEntropyReplica implements SessionReplica {
     if (refusal !== null && writesRefused('delete') !== null) throw refusal
     if (store.throttle?.isSlowing) await store.throttle.yieldToClients()
     if (store.pendingBytes > pendingBytesMax) await this.#unlessFull(store.written())
-    if (!isWanted()) throw new AnnealError('not_ready', 'the anti-entropy session was ended')
     const outcomes: (RowOutcome | Promise<RowOutcome>)[] = []
-    try {
-      for (const row of rows) {
-        const fits =
-          refusal === null || this.#isDelete(row) || (catchesUp && this.#fitsReserve(row))
-        if (fits) outcomes.push(this.#take(row, peer, isWanted))
-      }
+    const take = (row: ShippedRow, index: number): void => {
+      if (!isWanted()) throw new AnnealError('not_ready', 'the anti-entropy session was ended')
+      const fits = refusal === null || this.#isDelete(row) || (catchesUp && this.#fitsReserve(row))
       // Fails the whole request, so that the peer stops sending values until the disk has room.
-      if (refusal !== null && outcomes.length < rows.length) throw refusal
-    } catch (thrown) {
-      // Peer checks of earlier rows are still running, and may reject too.
-      await Promise.allSettled(outcomes)
-      throw thrown
+      if (!fits) throw refusal
+      const outcome = this.#take(row, peer, isWanted)
+      // A peer check may fail while other rows are still being loaded. The caller sees that later.
+      if (outcome instanceof Promise) outcome.catch(() => {})
+      outcomes[index] = outcome
     }
-    return outcomes
+    const taken = await Promise.allSettled(
+      rows.map(async (row, index) => store.withRows(row.key, rowOnly, () => take(row, index)))
+    )
+    const failed = taken.find((one) => one.status === 'rejected')
+    if (failed === undefined) return outcomes
+    await Promise.allSettled(outcomes)
+    throw failed.reason
   }
 
   quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
@@ -263,6 +273,14 @@ export class AntiEntropyReplica implements SessionReplica {
       const isWanted = ({ dot }: Version) => dots.some((other) => compareDots(dot, other) === 0)
       return this.#ship(key, row.versions.filter(isWanted))
     })
+  }
+
+  /** Like `#present`, but reads the row again, because a write may delete the large values that the scan saw. */
+  async #loadPresent(partition: number, key: ObjectKey, rule: AbsenceRule) {
+    const { store } = this.#options
+    return store.withRows(key, wholeRow, () =>
+      this.#present(partition, { key, row: orNone(() => store.read(key)) }, rule)
+    )
   }
 
   #present(partition: number, { key, row }: ScannedRow, rule: AbsenceRule): ShippedRow | null {

@@ -31,24 +31,33 @@ export class LocalHints {
   }
 
   /**
-   * Stores a hint as a fallback. Resolves once it is durable and announced.
+   * Stores a hint as a fallback. Resolves once it is durable and announced. `check` runs just before the hint is
+   * staged, and throws to refuse it.
    *
-   * Errors: throws `overloaded` at the target's size limit, or the store's failure.
+   * Errors: `overloaded` at the target's size limit; the store's failure; those of `check`.
    */
-  store(target: string, key: ObjectKey, versions: Versions): Promise<void> {
-    beforeIngest(this.#options, versions)
-    const put = this.#options.hints.put(target, key, versions)
-    if (put.kind !== 'stored') throw this.#limitReached([target])
-    return this.#announce([target], key, put.durable)
-  }
-
-  /** Stores a hint as the coordinator. It does not count for the quorum, so it is best effort. */
-  keep(target: string, key: ObjectKey, versions: Versions): void {
+  store(target: string, key: ObjectKey, versions: Versions, check: () => void): Promise<void> {
     const { hints } = this.#options
-    this.#orMarkMissed(target, key, () => hints.put(target, key, versions).kind === 'stored')
+    beforeIngest(this.#options, versions)
+    const stored = hints.beforePut(target, key, versions, () => {
+      check()
+      const put = hints.put(target, key, versions)
+      if (put.kind !== 'stored') throw this.#limitReached([target])
+      return { announced: this.#announce([target], key, put.durable) }
+    })
+    return stored.then(({ announced }) => announced)
   }
 
-  /** As `keep`, but returns the changes, for the batch that writes the row. */
+  /** Stores a hint as the coordinator, in the background. It does not count for the quorum, so it is best effort. */
+  keep(target: string, key: ObjectKey, versions: Versions): void {
+    const { hints, onRangeMissed, partitionOf } = this.#options
+    const put = () => hints.put(target, key, versions).kind === 'stored'
+    hints
+      .beforePut(target, key, versions, () => this.#orMarkMissed(target, key, put))
+      .catch(() => onRangeMissed(partitionOf(key), target))
+  }
+
+  /** As `keep`, but returns the changes, for the batch that writes the row. The targets' hints must be loaded. */
   changes(targets: readonly string[], key: ObjectKey, versions: Versions): SystemRowChange[] {
     const { hints } = this.#options
     return targets.flatMap(
@@ -59,6 +68,7 @@ export class LocalHints {
   /**
    * Coordinates a write as a fallback: creates a version and merges it into the hints for the key.
    * The version gets a new actor, because this node forgets the key when its hints are delivered.
+   * The key's hints for all targets must be loaded.
    *
    * Errors: `stale`, `too_many_siblings`; `overloaded` if all targets are at their size limit.
    */

@@ -4,6 +4,7 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
+import { type Needs, rowOnly } from '../../storage/rows/row-loader.ts'
 import { type Change, DamagedRowError, type Store } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import {
@@ -50,6 +51,7 @@ export class LocalReplica {
 
   /**
    * Creates a version and merges it into the row, unless an earlier attempt has. The changes from `hintsFor` join the same batch.
+   * The row must be loaded with its values.
    *
    * Errors: `stale`, `too_many_siblings`, and those of `Store.mutate`.
    */
@@ -91,8 +93,11 @@ export class LocalReplica {
    */
   receive(key: ObjectKey, versions: Versions, sender: string | null, encoded?: Uint8Array) {
     beforeIngest(this.#options, versions)
-    this.#copies.note(versions)
-    return this.#options.ingest.receive(key, versions, sender, encoded)
+    const { store, ingest } = this.#options
+    return store.withRows(key, needsToReceive(versions), () => {
+      this.#copies.note(versions)
+      return ingest.receive(key, versions, sender, encoded)
+    })
   }
 
   /** As `receive` without a sender. Resolves with false on a refusal or an error. */
@@ -104,24 +109,26 @@ export class LocalReplica {
     }
   }
 
-  /** As `receive`, but returns as soon as the object is staged. Errors: also DecodeError. */
+  /** As `receive`, but for a loaded row, and returns as soon as the object is staged. Errors: also DecodeError. */
   takeBytes(key: ObjectKey, object: Uint8Array, sender: string, isWanted: () => boolean) {
     const versions = decodeForeignObject(object)
     beforeIngest(this.#options, versions)
     return this.#options.ingest.take(key, versions, sender, object, isWanted)
   }
 
-  /** Whether a peer's object would add a value or only delete. Errors: DecodeError. */
+  /** Whether a peer's object would add a value or only delete. The row must be loaded. Errors: DecodeError. */
   kindOfIngest(key: ObjectKey, object: Uint8Array): WriteKind {
     const row = this.#row(key)
     const held = typeof row === 'string' ? [] : row.versions
     return kindOfIngest(held, decodeForeignObject(object), this.#options.modeOf(key))
   }
 
-  inspect(key: ObjectKey): Inspected {
-    const row = this.#row(key)
-    if (typeof row === 'string') return { kind: 'inspected', state: row, object: noBytes }
-    return { kind: 'inspected', state: 'ok', object: row.objectBytes }
+  inspect(key: ObjectKey): Inspected | Promise<Inspected> {
+    return this.#options.store.withRows(key, rowOnly, (): Inspected => {
+      const row = this.#row(key)
+      if (typeof row === 'string') return { kind: 'inspected', state: row, object: noBytes }
+      return { kind: 'inspected', state: 'ok', object: row.objectBytes }
+    })
   }
 
   /** Quarantines the versions that a peer's acknowledgement reported as resurrected. */
@@ -140,6 +147,11 @@ export class LocalReplica {
       throw thrown
     }
   }
+}
+
+/** A merge reads the row, but none of its large values. */
+export function needsToReceive(versions: Versions): Needs {
+  return { row: true, heldBytes: versions.reduce((sum, { size }) => sum + size, 0) }
 }
 
 /** Terminates because the store leaves out each damaged value once it has met it. */

@@ -7,6 +7,7 @@ import type { Standings } from '../../repair/standing.ts'
 import { encodeWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Row } from '../../storage/rows/row-codec.ts'
 import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
 import { decodeDots, encodeDots } from '../../storage/versions/dots-codec.ts'
 import { decodeForeignObject, encodeObject } from '../../storage/versions/object-codec.ts'
@@ -22,7 +23,7 @@ import type {
 } from '../peers/codec/frames.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { LocalHints } from './local-hints.ts'
-import { behindError, type LocalReplica } from './local-replica.ts'
+import { behindError, type LocalReplica, needsToReceive } from './local-replica.ts'
 import { keyOf } from './object-key.ts'
 
 interface ReplicaParts {
@@ -55,10 +56,13 @@ export class ReplicaService {
 
   read(request: ReadRequest, origin: RequestOrigin): Response | Promise<Response> {
     const key = keyOf(request.bucket, request.key)
-    if (request.fallback) return this.#readHints(key, request, origin)
-    const startup = this.#parts.standings.startupWait(key, origin.nodeId)
-    if (startup === null) return this.#readRow(key, request, origin)
-    return startup.then(() => this.#readRow(key, request, origin))
+    const { handoff, standings } = this.#parts
+    if (request.fallback) {
+      return handoff.store.withHints(null, key, () => this.#readHints(key, request, origin))
+    }
+    const startup = standings.startupWait(key, origin.nodeId)
+    if (startup === null) return this.#loadAndRead(key, request, origin)
+    return startup.then(() => this.#loadAndRead(key, request, origin))
   }
 
   replicate({ bucket, key: name, object, synced }: ReplicateRequest, sender: string) {
@@ -68,12 +72,15 @@ export class ReplicaService {
       throw new AnnealError('overloaded', 'compactions are behind; deliver the hint later')
     }
     const key = keyOf(bucket, name)
-    this.#checkWritable(() => {
-      const kind = local.kindOfIngest(key, object)
-      // Only hints are synced, and a sender offers a full replica only the hints that a membership change waits for.
-      return kind === 'value' && synced && cluster.ring.phase !== 'settled' ? 'move' : kind
+    const versions = decodeForeignObject(object)
+    const reply = store.withRows(key, needsToReceive(versions), () => {
+      this.#checkWritable(() => {
+        const kind = local.kindOfIngest(key, object)
+        // Only hints are synced, and a sender offers a full replica only the hints that a membership change waits for.
+        return kind === 'value' && synced && cluster.ring.phase !== 'settled' ? 'move' : kind
+      })
+      return local.receive(key, versions, sender, object).then(acknowledge)
     })
-    const reply = local.receive(key, decodeForeignObject(object), sender, object).then(acknowledge)
     return synced ? reply.then(() => store.sync()).then(() => reply) : reply
   }
 
@@ -83,8 +90,14 @@ export class ReplicaService {
     if (!cluster.member(target)) throw new DecodeError(`a hint for unknown member ${target}`)
     const versions = decodeForeignObject(object)
     if (versions.length === 0) throw new DecodeError('a hint without versions')
-    this.#checkWritable(() => kindOfObject(versions))
-    await handoff.local.store(target, keyOf(bucket, key), versions)
+    const { epoch } = cluster.ring
+    await handoff.local.store(target, keyOf(bucket, key), versions, () => {
+      // A node that has left the ring meanwhile may have reported that it holds no more hints.
+      if (cluster.ring.epoch !== epoch) {
+        throw new AnnealError('not_ready', 'the members changed before the hint was stored; retry')
+      }
+      this.#checkWritable(() => kindOfObject(versions))
+    })
     return acknowledged
   }
 
@@ -97,12 +110,21 @@ export class ReplicaService {
     return { kind: 'peerCheckReply', votes: codes, watermark: encodeWatermark(floor) }
   }
 
+  /** Loads the large values only if the reply will contain them. */
+  #loadAndRead(key: ObjectKey, request: ReadRequest, origin: RequestOrigin) {
+    const values = (row: Row) =>
+      equalBytes(row.objectHash, request.objectHash) || needsBulk(row, origin) ? [] : row.versions
+    const read = () => this.#readRow(key, request, origin)
+    return this.#parts.store.withRows(key, { row: true, values }, read)
+  }
+
   #readRow(key: ObjectKey, { objectHash }: ReadRequest, origin: RequestOrigin): Response {
     const { store, ingest, standings } = this.#parts
     if (!standings.may('serve', key, origin.nodeId)) throw behindError()
     try {
       const row = store.read(key)
       if (row !== null && equalBytes(row.objectHash, objectHash)) return { ...notFound, same: true }
+      if (row !== null && needsBulk(row, origin)) return { ...notFound, useBulk: true }
       const object = row === null ? noBytes : store.wholeObject(key, row)
       return replyWith(object, ingest.watermarkName(key), origin)
     } catch (thrown) {
@@ -127,6 +149,12 @@ export class ReplicaService {
     const refusal = writesRefused('delete') ?? writesRefused(kind())
     if (refusal !== null) throw refusal
   }
+}
+
+/** Whether the values alone are too large for the channel of the request. */
+function needsBulk({ versions }: Row, { channel }: RequestOrigin): boolean {
+  if (channel !== 'small') return false
+  return versions.reduce((sum, { size }) => sum + size, 0) > smallMessageBytesMax
 }
 
 /** A large object would block the small channel, so the coordinator asks again on the bulk one. */

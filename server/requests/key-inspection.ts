@@ -18,10 +18,9 @@ export async function inspectKey(context: CoordinatorContext, key: ObjectKey, lo
   const { selfId, cluster, local, peers } = context
   const request = { kind: 'inspect', bucket: key.bucket, key: key.key } as const
   const inspect = async (node: string) => {
-    const outcome = await new Promise<Outcome>((done) => {
-      if (node === selfId) done(local.inspect(key))
-      else peers.request(node, 'small', request, timeoutMs, done)
-    })
+    const outcome = await (node === selfId
+      ? local.inspect(key)
+      : peers.ask(node, 'small', request, timeoutMs))
     return { node, digest: null, versions: [], ...describeRow(outcome, context.clock.now()) }
   }
   const partition = context.partitionOf(key)

@@ -107,15 +107,18 @@ export class HintIndex {
     return storedMs === null ? null : Math.max(0, nowMs - storedMs)
   }
 
-  leastDots(
+  /** The least counter of each incarnation in any of the indexes, by partition. */
+  static leastDots(
+    indexes: readonly HintIndex[],
     incarnations: ReadonlySet<Incarnation>
   ): ReadonlyMap<number, ReadonlyMap<Incarnation, number>> {
-    const partitions = new Map<number, ReadonlyMap<Incarnation, number>>()
-    for (const [partition, dots] of this.#dots) {
-      const least = new Map<Incarnation, number>()
+    const partitions = new Map<number, Map<Incarnation, number>>()
+    for (const [partition, dots] of indexes.flatMap((index) => [...index.#dots])) {
+      const least = partitions.get(partition) ?? new Map<Incarnation, number>()
       for (const [incarnation, counters] of dots) {
         const minimum = incarnations.has(incarnation) ? counters.minimum() : null
-        if (minimum !== null) least.set(incarnation, minimum)
+        if (minimum === null) continue
+        least.set(incarnation, Math.min(minimum, least.get(incarnation) ?? minimum))
       }
       if (least.size > 0) partitions.set(partition, least)
     }

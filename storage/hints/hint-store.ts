@@ -4,6 +4,7 @@ import { sliceRowsMax } from '../../core/limits.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { areFilesDamaged } from '../rows/damage.ts'
 import type { ObjectKey, RowRange } from '../rows/keys.ts'
+import type { Needs, WantedRow } from '../rows/row-loader.ts'
 import type { Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
 import type { SystemRow, SystemRowChange } from '../rows/system-rows.ts'
@@ -28,7 +29,10 @@ import {
 } from './hint-row.ts'
 
 export interface HintStoreOptions {
-  readonly store: Pick<Store, 'readSystemRow' | 'changeSystemRows' | 'scanSystemRows' | 'checkRoom'>
+  readonly store: Pick<
+    Store,
+    'withRows' | 'readSystemRow' | 'changeSystemRows' | 'scanSystemRows' | 'checkRoom'
+  >
   readonly clock: Clock
   readonly log: Log
   /** Includes the row keys. */
@@ -55,7 +59,7 @@ export type HintPut =
 
 /**
  * Stores the writes that other nodes missed, merged by target and key. A background scan builds the index after the
- * start; all methods work meanwhile.
+ * start; all methods work meanwhile. The synchronous methods that take a key need its hints loaded, see `rowsOf`.
  */
 export class HintStore {
   readonly #options: HintStoreOptions
@@ -65,8 +69,12 @@ export class HintStore {
   readonly counters = { stored: 0, overflowed: 0, damaged: 0 }
   /** Rows before the cursor are indexed. Null once all are. */
   #cursor: Buffer | null = null
-  /** Rows from the cursor on that changed while the scan was reading. */
-  readonly #touched = new Map<string, Buffer>()
+  /** Rows from the cursor on that changed while the scan was reading, with their new hints. */
+  readonly #touched = new Map<string, readonly [row: Buffer, hint: IndexedHint | null]>()
+  /** The versions that `withHint` is about to store. */
+  readonly #arriving = new HintIndex()
+  /** The size of the largest hint since the start. */
+  #largestBytes = 0
   #generation = 0
   #ready: Promise<void> = Promise.resolve()
   /** The last scan failed. The next caller that needs the index restarts it. */
@@ -104,6 +112,40 @@ export class HintStore {
 
   get isReady(): boolean {
     return this.#cursor === null
+  }
+
+  /** The rows to load for a key's hints, as `Needs.systemRows`. */
+  rowsOf(targets: readonly string[], key: ObjectKey): WantedRow[] {
+    // Until the scan has seen all hints, any of them may be huge.
+    const bytes = this.isReady ? this.#largestBytes : Number.POSITIVE_INFINITY
+    return targets.map((target) => ({ key: hintRowKey(target, key), bytes }))
+  }
+
+  /** Like `Store.withRows`, for the hints of a key. With null, it loads those of all targets. */
+  withHints<T>(targets: readonly string[] | null, key: ObjectKey, use: () => T) {
+    const systemRows = () => this.rowsOf(targets ?? this.targets, key)
+    return this.#options.store.withRows(key, { row: false, systemRows }, use)
+  }
+
+  /**
+   * Like `withHints`, for a caller that will put these versions. They count for `ownDotsByPartition` during the wait.
+   * Otherwise this node could deny having a hint that it has received, and the watermark would pass the write.
+   */
+  async beforePut<T>(target: string, key: ObjectKey, versions: Versions, use: () => T): Promise<T> {
+    const { store, partitionOf } = this.#options
+    const bytes = versions.reduce((sum, { size }) => sum + size, 0)
+    const arriving = { target, partition: partitionOf(key), bytes, storedMs: 0, versions }
+    const needs: Needs = {
+      row: false,
+      systemRows: () => this.rowsOf([target], key),
+      heldBytes: bytes
+    }
+    this.#arriving.add(arriving)
+    try {
+      return await store.withRows(key, needs, use)
+    } finally {
+      this.#arriving.remove(arriving)
+    }
   }
 
   /** Merges versions into the target's hint. Errors: as `Store.checkRoom`. */
@@ -236,7 +278,7 @@ export class HintStore {
     incarnations: ReadonlySet<Incarnation>
   ): ReadonlyMap<number, ReadonlyMap<Incarnation, number>> | null {
     if (this.#hasFailed) this.#count()
-    return this.isReady ? this.#index.leastDots(incarnations) : null
+    return this.isReady ? HintIndex.leastDots([this.#index, this.#arriving], incarnations) : null
   }
 
   #indexed(hint: Hint): IndexedHint {
@@ -245,8 +287,9 @@ export class HintStore {
   }
 
   #changed(row: Buffer, before: Hint | null, after: IndexedHint | null): void {
+    this.#largestBytes = Math.max(this.#largestBytes, after?.bytes ?? 0)
     if (this.#cursor !== null && compareBytes(row, this.#cursor) >= 0) {
-      this.#touched.set(row.toString('latin1'), row)
+      this.#touched.set(row.toString('latin1'), [row, after])
       return
     }
     if (before !== null) this.#index.remove(this.#indexed(before))
@@ -270,6 +313,7 @@ export class HintStore {
     try {
       const { storedMs, versions } = decodeHint(content)
       const bytes = row.length + content.length
+      this.#largestBytes = Math.max(this.#largestBytes, bytes)
       return { target, key, storedMs, versions, bytes, objectHash: hashObject(versions) }
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
@@ -290,6 +334,7 @@ export class HintStore {
     onRangeMissed(partitionOf(key), target)
     void store.changeSystemRows([{ type: 'del', key: row }]).catch(() => {})
     if (this.#cursor === null || compareBytes(row, this.#cursor) < 0) this.#count()
+    else this.#touched.set(row.toString('latin1'), [row, null])
   }
 
   #count(): void {
@@ -335,11 +380,8 @@ export class HintStore {
       const hint = this.#read(row)
       if (hint !== null) this.#index.add(this.#indexed(hint))
     }
-    for (const row of this.#touched.values()) {
-      if (compareBytes(row, end) >= 0) continue
-      const { target, key } = parseHintRowKey(row)
-      const hint = this.get(target, key)
-      if (hint !== null) this.#index.add(this.#indexed(hint))
+    for (const [row, hint] of this.#touched.values()) {
+      if (hint !== null && compareBytes(row, end) < 0) this.#index.add(hint)
     }
   }
 }

@@ -44,13 +44,9 @@ export function withRowCache(database: Database, cacheBytes: number): Database {
   }
   return {
     ...database,
-    getSync: (key) => {
-      if (!isObjectRowKey(key)) return database.getSync(key)
-      const cached = cache.get(key)
-      if (cached !== undefined) return cached
-      const bytes = database.getSync(key)
-      if (bytes !== undefined) cache.set(key, bytes)
-      return bytes
+    cached: (key) => (isObjectRowKey(key) ? cache.get(key) : undefined) ?? database.cached?.(key),
+    remember: (key, bytes) => {
+      if (isObjectRowKey(key)) cache.set(key, bytes)
     },
     batch: async (operations, options) => {
       try {

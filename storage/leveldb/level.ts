@@ -13,6 +13,7 @@ import {
   type LevelStats,
   sliceBytesMax
 } from '../rows/database.ts'
+import { readEach } from '../rows/disk-reads.ts'
 import { fenceRowKeys, type RowRange, rowAfter } from '../rows/keys.ts'
 import { type LevelOptions, levelZeroTablesMax } from './level-options.ts'
 import { syncLogs, withSyncBarrier } from './sync-barrier.ts'
@@ -130,21 +131,14 @@ const tablesPerCompaction = 12
 
 /** Fences get their own table. With other rows in it, the table would overlap all objects. */
 async function putFences(database: Database, flush: () => Promise<void>): Promise<void> {
-  const missing = fenceRowKeys.filter((key) => !isReadable(database, key))
+  const found = await readEach(database, fenceRowKeys)
+  const missing = fenceRowKeys.filter((_, i) => !Buffer.isBuffer(found[i]))
   if (missing.length === 0) return
   await database.batch(
     missing.map((key) => ({ type: 'put', key, value: key }) as const),
     { sync: true }
   )
   await flush()
-}
-
-function isReadable(database: Database, key: Buffer): boolean {
-  try {
-    return database.getSync(key) !== undefined
-  } catch {
-    return false
-  }
 }
 
 /** Opens LevelDB without any wrapper. */
@@ -169,7 +163,7 @@ export async function openFiles(directory: string, options: LevelOptions): Promi
 /** Adapts an abstract-level database with buffer encodings. */
 export function adaptLevel(level: AnyLevel): Database {
   return {
-    getSync: (key) => level.getSync(key),
+    getMany: (keys) => level.getMany(keys),
     async batch(operations, { sync }) {
       // The abstract types do not know `sync`.
       const options: object = { sync }
@@ -208,7 +202,7 @@ export function adaptLevel(level: AnyLevel): Database {
         for (;;) {
           const [row] = await iterator.nextv(1)
           if (row === undefined) return rows
-          rows.push([row[0], newestOf(level, row[0], noBytes) ?? noBytes])
+          rows.push([row[0], (await newestOf(level, row[0], noBytes)) ?? noBytes])
           if (isCutShort(rows)) return rows
         }
       } catch (thrown) {
@@ -229,9 +223,13 @@ const leftBytesMax = 16 * 1024
  * Checks a row that an iterator returned, which may be an old copy. Returns null if the newest copy is unreadable, and
  * `otherwise` if a lookup finds none.
  */
-export function newestOf(level: AnyLevel, key: Buffer, otherwise: Buffer): Buffer | null {
+export async function newestOf(
+  level: AnyLevel,
+  key: Buffer,
+  otherwise: Buffer
+): Promise<Buffer | null> {
   try {
-    return level.getSync(key, bufferEncodings) ?? otherwise
+    return (await level.get(key, bufferEncodings)) ?? otherwise
   } catch (thrown) {
     if (!isDamage(thrown)) throw thrown
     return null

@@ -20,12 +20,12 @@ export function respondToDamage(
 ) {
   const unreadable = new Set<string>()
   const distrust = (key: ObjectKey): void => {
-    const changes = trees?.distrust(key) ?? []
+    const changes = trees.distrust(key)
     if (changes.length > 0) void store.changeSystemRows(changes)
   }
   return {
     onDamage(found: ObjectKey, reason: string): void {
-      const key = keyOf?.(found.bucket, found.key) ?? found
+      const key = keyOf(found)
       // The token does not match the names, so bits of the key have flipped. No replica can heal such a row.
       if (key.id !== found.id) {
         damage.healed(found.id)
@@ -42,14 +42,14 @@ export function respondToDamage(
     onSystemRowDamage(rowKey: Buffer, reason: string): void {
       const fields = { kind: rowKey.toString('latin1', 0, 1), row: toHex(rowKey), reason }
       log.error(fields, 'a system row is damaged and counts as missing')
-      events.onSystemRowDamage?.(rowKey, reason)
+      events.onSystemRowDamage(rowKey, reason)
       store.noteLoss(`damaged row: ${reason}`)
     },
     onMalformed(keys: readonly Buffer[], range: RowRange): void {
       const fields = { rows: keys.slice(0, keysLoggedMax).map(toHex), count: keys.length }
       log.error(fields, 'keys in the database are damaged; fetching their rows from other replicas')
       void store.changeSystemRows(deletionsOf(keys))
-      events.onUnreadable?.(range)
+      events.onUnreadable(range)
       store.noteLoss('damaged keys')
     },
     onUnreadable(range: RowRange, reason: string): void {
@@ -58,7 +58,7 @@ export function respondToDamage(
       unreadable.add(from)
       const fields = { from, to: toHex(range.to), reason }
       log.error(fields, 'part of the database cannot be read; fetching it from other replicas')
-      events.onUnreadable?.(range)
+      events.onUnreadable(range)
       store.noteLoss(`unreadable rows: ${reason}`)
     }
   }

@@ -1,8 +1,13 @@
 import type { RowRange } from './keys.ts'
 
-/** An ordered key-value database. `storage/leveldb/level.ts` opens the real one. */
+/** An ordered key-value database. No method reads the disk synchronously. `storage/leveldb/level.ts` opens the real one. */
 export interface Database {
-  getSync(key: Buffer): Buffer | undefined
+  /** Reads rows on one thread of the pool. A missing row is undefined. Rejects if any of them is unreadable. */
+  getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]>
+  /** Returns a row from memory: null if it is known to be missing, and undefined if only the disk can tell. */
+  cached?(key: Buffer): Buffer | null | undefined
+  /** Offers a row to the cache. No write of that row may have been staged since it was read. */
+  remember?(key: Buffer, bytes: Buffer): void
   /** All or nothing. With `sync` it is a write barrier: earlier batches reach the disk first, and it resolves once it is on disk. */
   batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void>
   /**

@@ -212,6 +212,10 @@ export function metaRowKey(name: string): Buffer {
   return Buffer.concat([Buffer.of(metaPrefix), Buffer.from(name)])
 }
 
+export function isMetaRowKey(row: Uint8Array): boolean {
+  return row[0] === metaPrefix
+}
+
 export function tableRowKey(id: string): Buffer {
   return Buffer.concat([Buffer.of(tablePrefix), Buffer.from(id)])
 }
@@ -253,6 +257,7 @@ export function hashOfRowKey(bytes: Buffer, start = 0): number {
 
 export const objectsRange: RowRange = kindRange(objectPrefix)
 export const spaceRange: RowRange = kindRange(spacePrefix)
+export const metaRange: RowRange = kindRange(metaPrefix)
 export const tableRange: RowRange = kindRange(tablePrefix)
 export const checkpointsRange: RowRange = kindRange(checkpointPrefix)
 export const journalRange: RowRange = kindRange(journalPrefix)

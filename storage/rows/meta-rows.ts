@@ -1,40 +1,76 @@
+import { sliceRowsMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import { decodeIdentity, type Identity } from '../versions/dot-generator.ts'
-import { throwIfTransient } from './damage.ts'
-import type { Database } from './database.ts'
-import { metaRowKey } from './keys.ts'
+import { isDamage, throwIfTransient } from './damage.ts'
+import { type Database, type DatabaseOperation, isCutShort } from './database.ts'
+import { isMetaRowKey, metaRange, metaRowKey, rowAfter } from './keys.ts'
 import { decodeSealed } from './row-codec.ts'
-
-export interface MetaRowOptions {
-  readonly database: Database
-  readonly log: Log
-}
 
 export const identityKey = metaRowKey('identity')
 
-/** Null if the identity is missing or damaged. */
-export function readIdentity(options: MetaRowOptions): Identity | null {
-  const content = readMetaRow(options, identityKey)
-  if (content === null) return null
-  try {
-    return decodeIdentity(content)
-  } catch (error) {
-    options.log.error({ error }, 'the identity of this node is damaged')
-    return null
-  }
-}
+/** Keeps the records of this node in memory. They are few and small, and their readers cannot wait for the disk. */
+export class MetaRows {
+  readonly #log: Log
+  /** The rows in their disk format, by their keys in Latin-1. Staged changes are included. */
+  readonly #rows = new Map<string, Buffer>()
 
-/** Null if the row is missing or damaged. Errors: `overloaded` for a transient read error. */
-export function readMetaRow(options: MetaRowOptions, key: Buffer): Buffer | null {
-  try {
-    const bytes = options.database.getSync(key)
-    return bytes === undefined ? null : decodeSealed(key, bytes)
-  } catch (error) {
-    throwIfTransient(error)
-    options.log.error(
-      { row: key.subarray(1).toString(), error },
-      'a row of the node itself is damaged'
-    )
-    return null
+  private constructor(log: Log) {
+    this.#log = log
+  }
+
+  /** Errors: `overloaded` for a transient read error. */
+  static async load(database: Database, log: Log): Promise<MetaRows> {
+    const meta = new MetaRows(log)
+    const { to } = metaRange
+    for (let from: Buffer | null = metaRange.from; from !== null; ) {
+      const start: Buffer = from
+      const rows = await database.slice(start, to, sliceRowsMax).catch((error: unknown) => {
+        throwIfTransient(error)
+        if (!isDamage(error) || database.sliceReadable === undefined) throw error
+        log.error({ error }, 'some records of this node may be unreadable, and count as missing')
+        return database.sliceReadable(start, to, sliceRowsMax)
+      })
+      for (const [key, bytes] of rows) meta.#rows.set(key.toString('latin1'), bytes)
+      const last = rows.length === sliceRowsMax || isCutShort(rows) ? rows.at(-1) : undefined
+      from = last === undefined ? null : rowAfter(last[0])
+    }
+    return meta
+  }
+
+  /** Returns a row in its disk format, or null if it is missing. */
+  bytesOf(id: string): Buffer | null {
+    return this.#rows.get(id) ?? null
+  }
+
+  /** Returns the content of a row, or null if it is missing or damaged. */
+  read(key: Buffer): Buffer | null {
+    const bytes = this.bytesOf(key.toString('latin1'))
+    try {
+      return bytes && decodeSealed(key, bytes)
+    } catch (error) {
+      const row = key.subarray(1).toString()
+      this.#log.error({ row, error }, 'a row of the node itself is damaged')
+      return null
+    }
+  }
+
+  /** Returns null if the identity is missing or damaged. */
+  readIdentity(): Identity | null {
+    const content = this.read(identityKey)
+    try {
+      return content && decodeIdentity(content)
+    } catch (error) {
+      this.#log.error({ error }, 'the identity of this node is damaged')
+      return null
+    }
+  }
+
+  noteWrites(operations: readonly DatabaseOperation[]): void {
+    for (const operation of operations) {
+      if (!isMetaRowKey(operation.key)) continue
+      const id = operation.key.toString('latin1')
+      if (operation.type === 'put') this.#rows.set(id, operation.value)
+      else this.#rows.delete(id)
+    }
   }
 }

@@ -86,9 +86,9 @@ export class QuarantineStore {
   }
 
   /** Null if the entry is missing or damaged. */
-  get(id: string): Quarantined | null {
+  async get(id: string): Promise<Quarantined | null> {
     if (!idPattern.test(id)) return null
-    const content = this.#store.readSystemRow(rowKeyOf(id))
+    const content = await this.#store.fetchSystemRow(rowKeyOf(id))
     return content === null ? null : decodeEntry(id, content)
   }
 

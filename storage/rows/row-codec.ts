@@ -2,7 +2,7 @@ import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { checksum64, checksumBytes, digestBytes } from '../../core/hash.ts'
 import { decodeObject, isPlainObject } from '../versions/object-codec.ts'
-import type { Versions } from '../versions/version.ts'
+import { lacksValue, type Versions } from '../versions/version.ts'
 import { type Actor, decodeActor } from '../versions/version-vector.ts'
 
 /** An object as this node stores it. */
@@ -17,6 +17,11 @@ export interface Row {
   readonly objectHash: Uint8Array
   /** `encodeObject(versions, 'row')`. */
   readonly objectBytes: Buffer
+}
+
+/** Whether the row has large values that are not in memory. A plain object is not decoded for this. */
+export function lacksValues(row: Row | null): boolean {
+  return row !== null && !isPlainObject(row.objectBytes) && row.versions.some(lacksValue)
 }
 
 const format = 1

@@ -2,10 +2,10 @@ import { AnnealError, DecodeError, messageOf } from '../../core/errors.ts'
 import { hasLargeValue, isLargeValue } from '../versions/object-codec.ts'
 import { lacksValue, type Version, type Versions } from '../versions/version.ts'
 import { sameDot } from '../versions/version-vector.ts'
-import { DamagedRowError, type DamageList, throwIfTransient } from './damage.ts'
-import type { Database } from './database.ts'
-import { type ObjectKey, parseObjectKey, parseValueRowKey, valueRowKey } from './keys.ts'
+import { DamagedRowError, type DamageList, throwIfTransient, unlessDamaged } from './damage.ts'
+import { type ObjectKey, parseObjectKey, valueRowKey } from './keys.ts'
 import { decodeRow, decodeRowLazily, decodeSealed, type Row } from './row-codec.ts'
+import type { LoadedRow, Needs, RowLoader, WantedRow } from './row-loader.ts'
 import type { IntactVersions, StoredRow } from './row-operations.ts'
 import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
 
@@ -22,7 +22,7 @@ export interface RowForChange {
 }
 
 export interface RowReaderOptions {
-  readonly database: Database
+  readonly loader: RowLoader
   readonly staged: StagedRows
   readonly damage: DamageList
   /** Called once for a damaged row, and once for each damaged value. */
@@ -31,7 +31,9 @@ export interface RowReaderOptions {
   readonly onReadable: (key: ObjectKey) => void
 }
 
-/** Reads object rows, staged changes included, and verifies their checksums. */
+const noRows: readonly WantedRow[] = []
+
+/** Reads object rows from memory, staged changes included, and verifies their checksums. */
 export class RowReader {
   readonly #options: RowReaderOptions
 
@@ -39,19 +41,36 @@ export class RowReader {
     this.#options = options
   }
 
+  /** Returns what an operation lacks of the object: its row, or else the large values. */
+  missing(key: ObjectKey, needs: Needs): readonly WantedRow[] {
+    const { staged, loader, damage } = this.#options
+    let row = staged.get(key.id)?.row
+    if (row === undefined) {
+      const loaded = loader.pin(key)
+      if (loaded === undefined) return [{ key: key.row, bytes: 0 }]
+      row = intactRowOf(key, loaded)
+    }
+    if (row === null || !row.versions.some(lacksValue)) return noRows
+    // A change tries the damaged values again, and keeps the others.
+    const versions = damage.get(key.id) === undefined ? needs.values?.(row) : row.versions
+    return (versions ?? [])
+      .filter(lacksValue)
+      .map(({ dot, size }) => ({ key: valueRowKey(key, dot), bytes: size }))
+      .filter((value) => loader.find(value.key, value.key.toString('latin1')) === undefined)
+  }
+
   /** Errors: DamagedRowError if the row or one of its large values is damaged. */
   read(key: ObjectKey): Row | null {
-    const damage = this.#options.damage.get(key.id)
-    if (damage !== undefined && damage !== 'row') {
-      throw new DamagedRowError('a large value is damaged')
-    }
+    if (this.#hasDamagedValue(key)) throw new DamagedRowError('a large value is damaged')
     return this.readStagedOrRow(key)
   }
 
   /** Like `read`, but ignores damaged large values. */
   readStagedOrRow(key: ObjectKey): Row | null {
     const staged = this.#options.staged.get(key.id)
-    return staged === undefined ? this.#readRow(key) : staged.row
+    if (staged !== undefined) return staged.row
+    const loaded = this.#options.loader.get(key.row, key.id)
+    return this.#verify(key, () => rowOf(key, loaded))
   }
 
   /** Reads the row for a mutation. `current` is null if any part of it is damaged. */
@@ -76,54 +95,57 @@ export class RowReader {
   }
 
   #readValue(key: ObjectKey, version: Version): Buffer {
-    try {
-      return this.#valueOf(key, version)
-    } catch (thrown) {
-      throwIfTransient(thrown)
-      if (!hasLargeValue(this.readStagedOrRow(key)?.versions ?? [], version.dot)) {
-        throw new AnnealError('internal', 'cannot read the value of a superseded version')
-      }
-      throw this.#damaged(key, thrown, this.#options.damage.addValue(key.id, version.dot))
+    const value = this.#valueOf(key, version)
+    if (Buffer.isBuffer(value)) return value
+    throwIfTransient(value)
+    if (!hasLargeValue(this.readStagedOrRow(key)?.versions ?? [], version.dot)) {
+      throw new AnnealError('internal', 'cannot read the value of a superseded version')
     }
+    throw this.#damaged(key, value, this.#options.damage.addValue(key.id, version.dot))
   }
 
-  decodeSlice(found: Slice<FoundRow>, isWanted?: (rowKey: Buffer) => boolean): Slice<ScannedRow> {
-    const { damage } = this.#options
+  decodeSlice(slice: Slice<FoundRow>, isWanted?: (rowKey: Buffer) => boolean): Slice<ScannedRow> {
     const rows: ScannedRow[] = []
-    for (const [rowKey, bytes] of found.rows) {
+    for (const [rowKey, found] of slice.rows) {
       if (isWanted?.(rowKey) === false) continue
       const key = parseObjectKey(rowKey)
-      const needsRead = bytes === null || (!damage.isEmpty && damage.get(key.id) !== undefined)
-      try {
-        const row = needsRead ? this.read(key) : this.#decode(key, bytes)
-        if (row !== null) rows.push({ key, row })
-      } catch (thrown) {
-        if (!(thrown instanceof DamagedRowError)) throw thrown
-        rows.push({ key, row: null })
-      }
+      if (this.#hasDamagedValue(key)) rows.push({ key, row: null })
+      else if (Buffer.isBuffer(found)) rows.push({ key, row: this.#decodeScanned(key, found) })
+      else if (found.row !== null) rows.push({ key, row: found.row })
     }
-    return { rows, next: found.next }
+    return { rows, next: slice.next }
   }
 
-  /** Whether no row refers to this large value. A damaged row might. */
-  isStrayValue(rowKey: Buffer): boolean {
+  #decodeScanned(key: ObjectKey, bytes: Buffer): Row | null {
+    return unlessDamaged(() => this.#verify(key, () => decodeRowLazily(key.row, bytes)))
+  }
+
+  #hasDamagedValue(key: ObjectKey): boolean {
+    const { damage } = this.#options
+    return !damage.isEmpty && Array.isArray(damage.get(key.id))
+  }
+
+  /** Whether the object's row does not refer to this large value. A damaged row might. */
+  isStrayValue(key: ObjectKey, rowKey: Buffer): boolean {
+    const refersToIt = (one: Version) =>
+      isLargeValue(one) && valueRowKey(key, one.dot).equals(rowKey)
+    return unlessDamaged(() => !this.readStagedOrRow(key)?.versions.some(refersToIt)) ?? false
+  }
+
+  /** Returns a loaded large value, or the reason why it is unreadable. */
+  #valueOf(key: ObjectKey, version: Version): Buffer | Error {
+    const rowKey = valueRowKey(key, version.dot)
+    const loaded = this.#options.loader.get(rowKey, rowKey.toString('latin1'))
+    const { result } = loaded
+    if (!Buffer.isBuffer(result)) return result ?? new DecodeError('a large value is missing')
     try {
-      const key = parseValueRowKey(rowKey)
-      const versions = this.readStagedOrRow(key)?.versions ?? []
-      return !versions.some((one) => isLargeValue(one) && valueRowKey(key, one.dot).equals(rowKey))
+      loaded.value ??= decodeSealed(rowKey, result)
     } catch (thrown) {
-      if (thrown instanceof DamagedRowError || thrown instanceof DecodeError) return false
+      if (thrown instanceof DecodeError) return thrown
       throw thrown
     }
-  }
-
-  #valueOf(key: ObjectKey, version: Version): Buffer {
-    const rowKey = valueRowKey(key, version.dot)
-    const bytes = this.#options.database.getSync(rowKey)
-    if (bytes === undefined) throw new DecodeError('a large value is missing')
-    const value = decodeSealed(rowKey, bytes)
-    if (value.length !== version.size) throw new DecodeError('a value of another length')
-    return value
+    const hasLength = loaded.value.length === version.size
+    return hasLength ? loaded.value : new DecodeError('a value of another length')
   }
 
   /** Retries each value, because the error may have been transient. */
@@ -142,40 +164,49 @@ export class RowReader {
   }
 
   #canBeRead(key: ObjectKey, version: Version): boolean {
-    try {
-      this.#valueOf(key, version)
-      return true
-    } catch (thrown) {
-      throwIfTransient(thrown)
-      return false
-    }
+    // A staged version may still have its value.
+    const value = lacksValue(version) ? this.#valueOf(key, version) : null
+    if (value instanceof Error) throwIfTransient(value)
+    return !(value instanceof Error)
   }
 
-  #readRow(key: ObjectKey): Row | null {
+  /** Runs `decode`, and records whether the row is damaged or readable again. */
+  #verify(key: ObjectKey, decode: () => Row | null): Row | null {
     const { damage, onReadable } = this.#options
-    const row = this.#decode(key, null)
-    if (damage.get(key.id) === 'row') {
+    let row: Row | null
+    try {
+      row = decode()
+    } catch (thrown) {
+      throwIfTransient(thrown)
+      throw this.#damaged(key, thrown, damage.addRow(key.id))
+    }
+    if (!damage.isEmpty && damage.get(key.id) === 'row') {
       damage.healed(key.id)
       onReadable(key)
     }
     return row
   }
 
-  /** Decodes the bytes that a scan has read, or else reads them. */
-  #decode(key: ObjectKey, scanned: Buffer | null): Row | null {
-    try {
-      if (scanned !== null) return decodeRowLazily(key.row, scanned)
-      const bytes = this.#options.database.getSync(key.row)
-      return bytes === undefined ? null : decodeRow(key.row, bytes)
-    } catch (thrown) {
-      throwIfTransient(thrown)
-      throw this.#damaged(key, thrown, this.#options.damage.addRow(key.id))
-    }
-  }
-
   #damaged(key: ObjectKey, thrown: unknown, isNew: boolean): DamagedRowError {
     const reason = messageOf(thrown)
     if (isNew) this.#options.onDamage(key, reason)
     return new DamagedRowError(reason)
+  }
+}
+
+/** Errors: DecodeError, or the error of the read. */
+function rowOf(key: ObjectKey, loaded: LoadedRow): Row | null {
+  const { result } = loaded
+  if (result instanceof Error) throw result
+  loaded.row ??= result && decodeRow(key.row, result)
+  return loaded.row
+}
+
+/** Like `rowOf`, but returns null for a damaged row. The operation's own read then reports the damage. */
+function intactRowOf(key: ObjectKey, loaded: LoadedRow): Row | null {
+  try {
+    return rowOf(key, loaded)
+  } catch {
+    return null
   }
 }

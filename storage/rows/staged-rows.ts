@@ -1,20 +1,22 @@
-import { compareBytes } from '../../core/bytes.ts'
+import { compareBytes, noBytes } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
-import { isDamage } from './damage.ts'
+import { type DamageList, isDamage, throwIfTransient } from './damage.ts'
 import { type Database, isCutShort } from './database.ts'
+import { type DiskReads, readEach } from './disk-reads.ts'
 import { isMalformed, type RowRange, rowAfter } from './keys.ts'
 import type { Row } from './row-codec.ts'
+
 /** One step of a scan. The following slice begins at `next`, which is null at the end. */
 export interface Slice<T> {
   readonly rows: readonly T[]
   readonly next: Buffer | null
 }
 
-/** A row in a slice. The bytes are null if the row has changed, and the caller must read it again. */
-export type FoundRow = readonly [key: Buffer, bytes: Buffer | null]
+/** A row in a slice: its bytes on disk, or its latest change. */
+export type FoundRow = readonly [key: Buffer, found: Buffer | StagedRow]
 
 /** An object (`row`) or a system row (`content`). Both are null for a deletion. */
-interface StagedRow {
+export interface StagedRow {
   readonly rowKey: Buffer
   readonly row: Row | null
   readonly content: Buffer | null
@@ -26,18 +28,23 @@ interface StagedBatch {
   readonly rows: Map<string, StagedRow>
 }
 
+export interface StagedRowsOptions {
+  readonly database: Database
+  readonly reads: DiskReads
+  readonly damage: DamageList
+  readonly onMalformed: (keys: readonly Buffer[], range: RowRange) => void
+}
+
 /** The rows that wait to be written. They shadow the database in reads and scans. */
 export class StagedRows {
-  readonly #database: Database
-  readonly #onMalformed: (keys: readonly Buffer[], range: RowRange) => void
+  readonly #options: StagedRowsOptions
   /** At most two, oldest first. Each has its own map, because one long-lived map keeps V8 from freeing written rows early. */
   readonly #batches: StagedBatch[] = []
-  /** For each slice in progress, the rows that it may show outdated. */
-  readonly #slices = new Set<Map<string, Buffer>>()
+  /** For each slice in progress, the latest changes of the rows that it may show outdated. */
+  readonly #slices = new Set<Map<string, StagedRow>>()
 
-  constructor(database: Database, onMalformed: (keys: readonly Buffer[], range: RowRange) => void) {
-    this.#database = database
-    this.#onMalformed = onMalformed
+  constructor(options: StagedRowsOptions) {
+    this.#options = options
   }
 
   get(id: string): StagedRow | undefined {
@@ -56,7 +63,7 @@ export class StagedRows {
 
   add(id: string, staged: StagedRow): void {
     this.#batches.at(-1)?.rows.set(id, staged)
-    for (const changed of this.#slices) changed.set(id, staged.rowKey)
+    for (const changed of this.#slices) changed.set(id, staged)
   }
 
   oldestWritten(): void {
@@ -73,23 +80,25 @@ export class StagedRows {
     visit: (slice: Slice<FoundRow>) => T,
     onUnreadable?: (range: RowRange, reason: string) => void
   ): Promise<T> {
-    const { from, to } = range
-    const changed = new Map<string, Buffer>()
-    for (const { rows } of this.#batches) {
-      for (const [id, { rowKey }] of rows) if (contains(range, rowKey)) changed.set(id, rowKey)
+    const changed = new Map<string, StagedRow>()
+    const read = () => {
+      for (const { rows } of this.#batches) {
+        for (const [id, staged] of rows) if (contains(range, staged.rowKey)) changed.set(id, staged)
+      }
+      this.#slices.add(changed)
+      return this.#readSlice(range, limit, onUnreadable)
     }
-    this.#slices.add(changed)
     try {
-      const stored = await this.#database.slice(from, to, limit).catch(async (thrown) => {
-        if (!isDamage(thrown) || !onUnreadable || !this.#database.sliceReadable) throw thrown
-        const readable = await this.#database.sliceReadable(from, to, limit)
-        onUnreadable(range, messageOf(thrown))
-        return readable
-      })
+      const stored = await this.#options.reads.scan(read)
+      const checked = new Set<Buffer>()
+      for (let some = this.#suspects(stored, checked); some.length > 0; ) {
+        await this.#readAgain(some, checked)
+        some = this.#suspects(stored, checked)
+      }
       const { rows, next } = overlay(stored, changed, range, limit)
-      const malformed = rows.filter(([key, bytes]) => bytes !== null && isMalformed(key))
+      const malformed = rows.filter(([key, found]) => found instanceof Buffer && isMalformed(key))
       if (malformed.length > 0)
-        this.#onMalformed(
+        this.#options.onMalformed(
           malformed.map(([key]) => key),
           range
         )
@@ -98,11 +107,51 @@ export class StagedRows {
       this.#slices.delete(changed)
     }
   }
+
+  async #readSlice(
+    range: RowRange,
+    limit: number,
+    onUnreadable?: (range: RowRange, reason: string) => void
+  ): Promise<StoredEntry[]> {
+    const { database } = this.#options
+    try {
+      return await database.slice(range.from, range.to, limit)
+    } catch (thrown) {
+      if (!isDamage(thrown) || !onUnreadable || !database.sliceReadable) throw thrown
+      const readable = await database.sliceReadable(range.from, range.to, limit)
+      onUnreadable(range, messageOf(thrown))
+      return readable
+    }
+  }
+
+  /** Selects the rows that count as damaged. A scan may skip such a row's block and show an older, intact copy. */
+  #suspects(stored: readonly StoredEntry[], checked: ReadonlySet<Buffer>): StoredEntry[] {
+    const { damage } = this.#options
+    if (damage.isEmpty) return []
+    return stored.filter(
+      ([key]) => !checked.has(key) && damage.get(key.toString('latin1')) === 'row'
+    )
+  }
+
+  /** Empties the entries whose bytes a lookup does not confirm. They then fail their checksum. */
+  async #readAgain(entries: readonly StoredEntry[], checked: Set<Buffer>): Promise<void> {
+    const { database, reads } = this.#options
+    const keys = entries.map(([key]) => key)
+    const results = await reads.scan(() => readEach(database, keys))
+    for (const [i, entry] of entries.entries()) {
+      const result = results[i]
+      throwIfTransient(result)
+      if (!(result instanceof Buffer && result.equals(entry[1]))) entry[1] = noBytes
+      checked.add(entry[0])
+    }
+  }
 }
 
+type StoredEntry = [key: Buffer, bytes: Buffer]
+
 function overlay(
-  stored: [Buffer, Buffer][],
-  changed: ReadonlyMap<string, Buffer>,
+  stored: StoredEntry[],
+  changed: ReadonlyMap<string, StagedRow>,
   { from, to }: RowRange,
   limit: number
 ): Slice<FoundRow> {
@@ -112,7 +161,9 @@ function overlay(
   let rows: FoundRow[] = stored
   if (changed.size > 0) {
     rows = stored.filter(([key]) => !changed.has(key.toString('latin1')))
-    for (const key of changed.values()) if (contains(covered, key)) rows.push([key, null])
+    for (const staged of changed.values()) {
+      if (contains(covered, staged.rowKey)) rows.push([staged.rowKey, staged])
+    }
     rows = rows.sort(([a], [b]) => compareBytes(a, b)).slice(0, limit)
   }
   const last = rows.length >= limit ? rows.at(-1) : cutAt

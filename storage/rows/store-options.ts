@@ -14,11 +14,14 @@ export interface StoreOptions {
   readonly log: Log
   /** `fsync`: a write is durable once it is on disk. `os`: once the operating system has it. */
   readonly durability: 'fsync' | 'os'
+  /** The most bytes that may wait to be written. The operations that wait for reads have the same limit. */
   readonly pendingBytesMax: number
-  /** Computes an object's key, to detect a damaged token. */
-  readonly keyOf?: (bucket: Uint8Array, key: Uint8Array) => ObjectKey
+  /** The most threads of the pool that reads may occupy. */
+  readonly readsInFlightMax: number
+  /** Computes an object's key from its names, to detect a damaged token. */
+  readonly keyOf: (found: ObjectKey) => ObjectKey
   readonly events: StoreEvents
-  readonly trees?: RowWatcher
+  readonly trees: RowWatcher
 }
 
 export interface StoreEvents {
@@ -28,8 +31,8 @@ export interface StoreEvents {
   /** The row counts as missing until a copy from another replica heals it. */
   onDamage(key: ObjectKey, reason: string): void
   /** Some blocks in the range are unreadable. Reported once per slice position. */
-  onUnreadable?(range: RowRange): void
-  onSystemRowDamage?(rowKey: Buffer, reason: string): void
+  onUnreadable(range: RowRange): void
+  onSystemRowDamage(rowKey: Buffer, reason: string): void
   /** This node ended its incarnation while running. */
   onIncarnation(): void
   /** The store has failed permanently. */

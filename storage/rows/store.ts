@@ -1,4 +1,4 @@
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { sliceRowsMax } from '../../core/limits.ts'
 import { DotGenerator, encodeIdentity, type Identity } from '../versions/dot-generator.ts'
 import { encodeObject, isLargeValue, isPlainObject } from '../versions/object-codec.ts'
@@ -6,6 +6,7 @@ import { lacksValue, type Versions } from '../versions/version.ts'
 import { DamageList, throwIfTransient } from './damage.ts'
 import { respondToDamage } from './damage-response.ts'
 import type { Database, DatabaseOperation, Throttle } from './database.ts'
+import { DiskReads } from './disk-reads.ts'
 import { DueIndex, tombstoneCountName } from './due-index.ts'
 import { GroupCommit } from './group-commit.ts'
 import {
@@ -13,11 +14,14 @@ import {
   metaRowKey,
   type ObjectKey,
   parseObjectKey,
+  parseValueRowKey,
   type RowRange,
+  rowAfter,
   valuesOfKey
 } from './keys.ts'
-import { identityKey, readIdentity, readMetaRow } from './meta-rows.ts'
+import { identityKey, MetaRows } from './meta-rows.ts'
 import { encodeSealed, type Row } from './row-codec.ts'
+import { type Needs, RowLoader, rowOnly, type WantedRow } from './row-loader.ts'
 import {
   makeRow,
   removalsOfDamage,
@@ -43,11 +47,14 @@ export type { ScannedRow } from './row-reader.ts'
 export type { Change, Mutation, RowWatcher, StoreEvents, StoreOptions } from './store-options.ts'
 
 const written = Promise.resolve()
+const noRows: readonly WantedRow[] = []
 
 /**
  * Reads and changes all rows. A mutation reads, merges and stages without an `await`, so two writers never start from
  * the same row. Batches are atomic and written in order; `write-order.ts` covers power cuts. Every read verifies a
  * checksum, because LevelDB does not.
+ *
+ * The synchronous methods see only rows in memory, so callers wrap them in `withRows`.
  *
  * Methods throw `not_ready` once the store is closing, and its failure once a batch has failed.
  */
@@ -57,6 +64,8 @@ export class Store {
   readonly #commit: GroupCommit
   readonly #staged: StagedRows
   readonly #damage = new DamageList()
+  readonly #meta: MetaRows
+  readonly #loader: RowLoader
   readonly #reader: RowReader
   readonly #systemRows: SystemRows
   readonly dotGenerator: DotGenerator
@@ -67,11 +76,17 @@ export class Store {
   #closing = false
   #sweeping: Promise<void> = written
 
-  private constructor(options: StoreOptions, last: Identity | null, isNew: boolean) {
+  private constructor(
+    options: StoreOptions,
+    meta: MetaRows,
+    last: Identity | null,
+    isNew: boolean
+  ) {
     const { database, timers, events } = options
     this.#options = options
     this.isNew = isNew
     this.#database = database
+    this.#meta = meta
     this.dotGenerator = new DotGenerator(options.random, last)
     this.dueIndex = new DueIndex(this.readMeta(tombstoneCountName))
 
@@ -87,18 +102,32 @@ export class Store {
       onFailure: events.onFailure
     })
     const damage = this.#damage
-    const response = respondToDamage(this, damage, options)
-    this.#staged = new StagedRows(database, response.onMalformed)
-    this.#reader = new RowReader({ database, staged: this.#staged, damage, ...response })
-    this.#systemRows = new SystemRows(database, this.#staged, response.onSystemRowDamage)
-    this.#onUnreadable = response.onUnreadable
+    const { onMalformed, onDamage, onReadable, onSystemRowDamage, onUnreadable } = respondToDamage(
+      this,
+      damage,
+      options
+    )
+    const reads = new DiskReads(database, timers, options.readsInFlightMax)
+    const staged = new StagedRows({ database, reads, damage, onMalformed })
+    const loader = new RowLoader({
+      database,
+      reads,
+      waitingBytesMax: options.pendingBytesMax,
+      missing: (key, needs) => this.#missing(key, needs)
+    })
+    this.#staged = staged
+    this.#loader = loader
+    this.#reader = new RowReader({ loader, staged, damage, onDamage, onReadable })
+    this.#systemRows = new SystemRows({ loader, staged, meta, onDamage: onSystemRowDamage })
+    this.#onUnreadable = onUnreadable
   }
 
   /** Opens the store under a new incarnation. */
   static async open(options: StoreOptions): Promise<Store> {
-    const last = readIdentity(options)
+    const meta = await MetaRows.load(options.database, options.log)
+    const last = meta.readIdentity()
     const isNew = last === null && (await isEmpty(options.database))
-    const store = new Store(options, last, isNew)
+    const store = new Store(options, meta, last, isNew)
     await options.database.batch([store.#identityOperation(false)], { sync: true })
     const { incarnation } = store.dotGenerator
     const kept = last?.clean === true
@@ -109,7 +138,23 @@ export class Store {
     return store
   }
 
-  /** Errors: DamagedRowError. */
+  /**
+   * Calls `use` when the rows in `needs` are in memory, and returns its result. If they are there already, the call is
+   * synchronous and creates no promise. Operations on one key run in the order of their calls, and never wait for another
+   * key. Any state may change during the wait, so `use` must make the checks that it relies on.
+   *
+   * Errors: throws or rejects with those of `use`; rejects with `overloaded` if too many operations wait for the disk.
+   */
+  withRows<T>(key: ObjectKey, needs: Needs, use: () => T): T | Promise<Awaited<T>> {
+    return this.#loader.withRows(key, needs, use)
+  }
+
+  /** Whether `read` can return the object's row now. */
+  isLoaded({ row, id }: ObjectKey): boolean {
+    return this.#staged.get(id) !== undefined || this.#loader.find(row, id) !== undefined
+  }
+
+  /** Returns the loaded row, or null if it is missing. Errors: DamagedRowError. */
   read(key: ObjectKey): Row | null {
     this.#checkOpen()
     return this.#reader.read(key)
@@ -124,7 +169,7 @@ export class Store {
     return this.#damage.hasIn(from.toString('latin1'), to.toString('latin1'))
   }
 
-  /** Fills in the large values. Errors: DamagedRowError. */
+  /** Fills in the large values, which must be loaded. Errors: DamagedRowError. */
   withValues(key: ObjectKey, versions: Versions): Versions {
     if (!versions.some(lacksValue)) return versions
     this.#checkOpen()
@@ -138,7 +183,7 @@ export class Store {
   }
 
   /**
-   * Replaces a row by the result of `change`, which runs once and synchronously. A damaged row counts as missing. The
+   * Replaces a loaded row by the result of `change`, which runs once and synchronously. A damaged row counts as missing. The
    * changes from `alongside` join the same batch, even if the row stays.
    *
    * Errors: `overloaded`; any error of `change`. Nothing has changed then.
@@ -169,17 +214,23 @@ export class Store {
 
   /** Reads a named record of this node. Null if it is missing or damaged. */
   readMeta(name: string): Buffer | null {
-    return readMetaRow(this.#options, metaRowKey(name))
+    return this.#meta.read(metaRowKey(name))
   }
 
   writeMeta(name: string, content: Uint8Array): Promise<void> {
     return this.changeSystemRows([{ type: 'put', key: metaRowKey(name), content }])
   }
 
-  /** Reads a system row, staged changes included. Null if it is missing or damaged. */
+  /** Reads a loaded system row or a record of this node, staged changes included. Null if it is missing or damaged. */
   readSystemRow(rowKey: Buffer): Buffer | null {
     this.#checkOpen()
     return this.#systemRows.read(rowKey)
+  }
+
+  /** Like `readSystemRow`, for a row that belongs to no object. It may have changed again when the caller resumes. */
+  async fetchSystemRow(rowKey: Buffer): Promise<Buffer | null> {
+    const { rows } = await this.scanReadableSystemRows({ from: rowKey, to: rowAfter(rowKey) }, 1)
+    return rows[0]?.content ?? null
   }
 
   /**
@@ -227,22 +278,23 @@ export class Store {
 
   /** Deletes, in the background, the large values that a damaged or lost row has left behind. */
   deleteStrayValues(range: RowRange): void {
-    const deleteIn = ({ rows, next }: Slice<FoundRow>) => {
-      const stray = rows.map(([key]) => key).filter((key) => this.#reader.isStrayValue(key))
-      // A barrier, or a power cut could bring back the old row without its value.
-      if (stray.length > 0) void this.changeSystemRows(deletionsOf(stray), true)
-      return next
-    }
     const sweep = async () => {
-      let from: Buffer | null = range.from
-      while (from !== null) from = await this.#slice({ from, to: range.to }, sliceRowsMax, deleteIn)
+      for (let from: Buffer | null = range.from; from !== null; ) {
+        const keysOf = ({ rows, next }: Slice<FoundRow>) => ({
+          rows: rows.map(([key]) => key),
+          next
+        })
+        const slice: Slice<Buffer> = await this.#slice({ from, to: range.to }, sliceRowsMax, keysOf)
+        await Promise.all(slice.rows.map((rowKey) => this.#deleteIfStray(rowKey)))
+        from = slice.next
+      }
     }
     this.#sweeping = this.#sweeping.then(sweep).catch(() => {})
   }
 
   /** Starts a new incarnation, because the data on disk is in doubt. */
   renewIncarnation(reason: string): void {
-    this.#database.forgetCached?.()
+    this.#loader.forget()
     this.dotGenerator.renew()
     this.#options.events.onIncarnation()
     this.#options.log.warn({ reason }, 'this node takes a new incarnation')
@@ -251,7 +303,7 @@ export class Store {
   /** Reacts to lost or reverted rows. An incarnation that has generated no dot can continue. */
   noteLoss(reason: string): void {
     if (this.dotGenerator.counter > 0) this.renewIncarnation(reason)
-    else this.#database.forgetCached?.()
+    else this.#loader.forget()
   }
 
   /** False while the disk cannot keep up with the writes. */
@@ -309,6 +361,29 @@ export class Store {
     if (this.#closing) throw new AnnealError('not_ready', 'this node is stopping; try another one')
   }
 
+  #missing(key: ObjectKey, needs: Needs): readonly WantedRow[] {
+    // The operation runs at once then, and its first read throws.
+    if (this.#closing || this.#commit.failure !== null) return noRows
+    const ofObject = needs.row ? this.#reader.missing(key, needs) : noRows
+    const ofSystem = needs.systemRows?.() ?? noRows
+    if (ofSystem.length === 0) return ofObject
+    return [...ofObject, ...ofSystem.filter((row) => !this.#systemRows.isLoaded(row.key))]
+  }
+
+  async #deleteIfStray(rowKey: Buffer): Promise<void> {
+    try {
+      const key = parseValueRowKey(rowKey)
+      await this.withRows(key, rowOnly, () => {
+        this.#checkOpen()
+        // A barrier, or a power cut could bring back the old row without its value.
+        if (this.#reader.isStrayValue(key, rowKey))
+          void this.changeSystemRows(deletionsOf([rowKey]), true)
+      })
+    } catch (thrown) {
+      if (!(thrown instanceof DecodeError)) throw thrown
+    }
+  }
+
   async #slice<T>(
     range: RowRange,
     limit: number,
@@ -336,7 +411,7 @@ export class Store {
     const known = this.#damage.get(key.id) === undefined ? stored : 'damaged'
     const changes = [...this.dueIndex.change(key, known, row), ...alongside]
     const before = known === 'damaged' ? null : known
-    this.#options.trees?.change(key, before?.objectHash ?? null, row?.objectHash ?? null)
+    this.#options.trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null)
     const durable = this.#addToBatch(operations, changes, keepsLargeValue(before, row))
     this.#staged.add(key.id, { rowKey: key.row, row, content: null })
     this.#damage.healed(key.id)
@@ -353,6 +428,8 @@ export class Store {
     if (!this.dotGenerator.isRecorded) operations.push(this.#identityOperation(false))
     const sync = isBarrier || this.#options.durability === 'fsync' || operations.some(needsBarrier)
     const durable = this.#commit.add(operations, sync)
+    this.#loader.noteWrites(operations)
+    this.#meta.noteWrites(operations)
     this.#staged.begin(durable)
     for (const change of changes) this.#systemRows.stage(change)
     return durable
@@ -360,7 +437,7 @@ export class Store {
 
   /** Adds the rows that summarize a batch. They are read only at the start, so they are not staged. */
   #completed(operations: DatabaseOperation[]): DatabaseOperation[] {
-    const record = this.#options.trees?.closeBatch(operations.some(needsBarrier)) ?? null
+    const record = this.#options.trees.closeBatch(operations.some(needsBarrier))
     const summaries = [record, this.dueIndex.closeBatch()].filter((change) => change !== null)
     return operations.concat(summaries.map(systemRowOperation))
   }

@@ -1,7 +1,11 @@
 import { messageOf } from '../../core/errors.ts'
 import { DamageList, throwIfTransient } from './damage.ts'
-import type { Database, DatabaseOperation } from './database.ts'
+import type { DatabaseOperation } from './database.ts'
+import type { ReadResult } from './disk-reads.ts'
+import { isMetaRowKey } from './keys.ts'
+import type { MetaRows } from './meta-rows.ts'
 import { decodeSealed, encodeSealed } from './row-codec.ts'
+import type { RowLoader } from './row-loader.ts'
 import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
 
 /** System rows are all rows but objects and their values: hints, indexes, marks, proofs. */
@@ -15,50 +19,61 @@ export interface SystemRow {
   readonly content: Buffer | null
 }
 
-/** Reads system rows, staged changes included. Reports each damaged row once. */
+export interface SystemRowsOptions {
+  readonly loader: RowLoader
+  readonly staged: StagedRows
+  readonly meta: MetaRows
+  readonly onDamage: (key: Buffer, reason: string) => void
+}
+
+/** Reads system rows from memory, staged changes included. Reports each damaged row once. */
 export class SystemRows {
-  readonly #database: Database
-  readonly #staged: StagedRows
-  readonly #onDamage: (key: Buffer, reason: string) => void
+  readonly #options: SystemRowsOptions
   readonly #damage = new DamageList()
 
-  constructor(
-    database: Database,
-    staged: StagedRows,
-    onDamage: (key: Buffer, reason: string) => void
-  ) {
-    this.#database = database
-    this.#staged = staged
-    this.#onDamage = onDamage
+  constructor(options: SystemRowsOptions) {
+    this.#options = options
   }
 
-  /** Returns null if the row is missing or damaged. `scanned` is the row's bytes, if a scan has read them. */
-  read(key: Buffer, scanned: Buffer | null = null): Buffer | null {
+  isLoaded(key: Buffer): boolean {
+    const { staged, loader } = this.#options
     const id = key.toString('latin1')
-    const staged = this.#staged.get(id)
-    if (staged !== undefined) return staged.content
-    try {
-      const bytes = scanned ?? this.#database.getSync(key)
-      return bytes === undefined ? null : decodeSealed(key, bytes)
-    } catch (error) {
-      throwIfTransient(error)
-      if (this.#damage.addRow(id)) this.#onDamage(key, messageOf(error))
-      return null
-    }
+    return staged.get(id) !== undefined || isMetaRowKey(key) || loader.find(key, id) !== undefined
+  }
+
+  /** Returns null if the row is missing or damaged. The row must be loaded. */
+  read(key: Buffer): Buffer | null {
+    const { staged, loader, meta } = this.#options
+    const id = key.toString('latin1')
+    const change = staged.get(id)
+    if (change !== undefined) return change.content
+    return this.#decode(key, isMetaRowKey(key) ? meta.bytesOf(id) : loader.get(key, id).result)
   }
 
   decodeSlice({ rows, next }: Slice<FoundRow>): Slice<SystemRow> {
-    const decoded = rows.flatMap(([key, bytes]) => {
-      const content = this.read(key, bytes)
-      return content === null && bytes === null ? [] : [{ key, content }]
+    const decoded = rows.flatMap(([key, found]): SystemRow[] => {
+      if (Buffer.isBuffer(found)) return [{ key, content: this.#decode(key, found) }]
+      return found.content === null ? [] : [{ key, content: found.content }]
     })
     return { rows: decoded, next }
+  }
+
+  #decode(key: Buffer, result: ReadResult): Buffer | null {
+    try {
+      if (result instanceof Error) throw result
+      return result && decodeSealed(key, result)
+    } catch (error) {
+      throwIfTransient(error)
+      const isNew = this.#damage.addRow(key.toString('latin1'))
+      if (isNew) this.#options.onDamage(key, messageOf(error))
+      return null
+    }
   }
 
   stage(change: SystemRowChange): void {
     const id = change.key.toString('latin1')
     const content = change.type === 'put' ? Buffer.from(change.content) : null
-    this.#staged.add(id, { rowKey: change.key, row: null, content })
+    this.#options.staged.add(id, { rowKey: change.key, row: null, content })
     this.#damage.healed(id)
   }
 }

@@ -69,7 +69,7 @@ export class WatermarkStore {
     }
     for (const name of contents.keys()) this.#contents.add(name)
     for (const archive of archives) this.#archives.add(toHex(hash64(archive)))
-    return { table: this.#store.readSystemRow(tableKey), archives, entries }
+    return { table: await this.#store.fetchSystemRow(tableKey), archives, entries }
   }
 
   saveTable(table: Uint8Array): void {

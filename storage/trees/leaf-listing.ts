@@ -3,12 +3,15 @@ import { sliceRowsMax } from '../../core/limits.ts'
 import { unlessDamaged } from '../rows/damage.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { Row } from '../rows/row-codec.ts'
+import { rowOnly } from '../rows/row-loader.ts'
 import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
 import type { Versions } from '../versions/version.ts'
 import type { HashTrees } from './hash-trees.ts'
 import { LeafSums } from './leaf-sums.ts'
+import type { PartitionTree } from './partition-tree.ts'
+
 export interface ListedRow {
   readonly key: ObjectKey
   /** Without large values. */
@@ -25,7 +28,7 @@ export interface LeafListing {
   readonly agrees: boolean
 }
 
-/** Lists ascending leaves in one scan. Rows that change meanwhile are read again with the last slice. */
+/** Lists ascending leaves in one scan. Rows that change meanwhile are read again after the last slice. */
 export async function listLeaves(
   store: Store,
   trees: HashTrees,
@@ -47,31 +50,40 @@ export async function listLeaves(
     const entryDigest = trees.entryDigest(key.row, objectHash)
     ofLeaf?.set(key.id, { key, versions, objectHash, entryDigest })
   }
-  const visit = ({ rows, next }: Slice<ScannedRow>): Buffer | LeafListing[] => {
+  const visit = ({ rows, next }: Slice<ScannedRow>): Buffer | null => {
     for (const { key, row } of rows) put(key, row)
-    if (next !== null) return next
-    for (const key of changedKeys.values())
-      put(
-        key,
-        unlessDamaged(() => store.read(key))
-      )
-    return [...listed].map(([leaf, found]) => {
-      const entries = [...found.values()].sort((a, b) => compareBytes(a.key.row, b.key.row))
-      const sums = new LeafSums(1)
-      for (const { entryDigest } of entries) sums.change(0, null, entryDigest)
-      const agrees = tree.leaves.isEqual(leaf, sums, 0) && !tree.distrusted.has(leaf)
-      return { leaf, entries, agrees }
-    })
+    return next
+  }
+  const readAgain = (key: ObjectKey): void => {
+    changedKeys.delete(key.id)
+    put(
+      key,
+      unlessDamaged(() => store.read(key))
+    )
   }
   const isWanted = (row: Buffer) => listed.has(trees.leafOf({ row }).leaf)
   trees.observers.add(observer)
   try {
-    let step: Buffer | LeafListing[] = from
-    while (Buffer.isBuffer(step)) step = await store.visitSlice({ from: step, to }, visit, isWanted)
-    return step
+    for (let step: Buffer | null = from; step !== null; ) {
+      step = await store.visitSlice({ from: step, to }, visit, isWanted)
+    }
+    // The iteration also meets the keys that change during its waits.
+    for (const key of changedKeys.values()) {
+      if (store.isLoaded(key)) readAgain(key)
+      else await store.withRows(key, rowOnly, () => readAgain(key))
+    }
+    return [...listed].map(([leaf, found]) => listingOf(tree, leaf, [...found.values()]))
   } finally {
     trees.observers.delete(observer)
   }
+}
+
+function listingOf(tree: PartitionTree, leaf: number, entries: ListedRow[]): LeafListing {
+  entries.sort((a, b) => compareBytes(a.key.row, b.key.row))
+  const sums = new LeafSums(1)
+  for (const { entryDigest } of entries) sums.change(0, null, entryDigest)
+  const agrees = tree.leaves.isEqual(leaf, sums, 0) && !tree.distrusted.has(leaf)
+  return { leaf, entries, agrees }
 }
 
 /** Starting a slice costs as much as reading this many rows. */

@@ -1,10 +1,10 @@
 import type { Clock, Timers } from '../../core/ports.ts'
 import { unlessDamaged } from '../rows/damage.ts'
 import { dueKinds, dueTimeOf } from '../rows/due-index.ts'
-import { dueRowKey, type ObjectKey } from '../rows/keys.ts'
+import { type DueEntry, dueRowKey, type ObjectKey } from '../rows/keys.ts'
+import type { Row } from '../rows/row-codec.ts'
 import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Store } from '../rows/store.ts'
-import type { SystemRowChange } from '../rows/system-rows.ts'
 import { lacksValue } from '../versions/version.ts'
 import { type Dot, sameDot } from '../versions/version-vector.ts'
 
@@ -15,6 +15,7 @@ export class RowScrub {
   readonly #store: Store
   readonly #clock: Clock
   readonly #timers: Timers
+  #entries: DueEntry[] = []
   #values: { readonly key: ObjectKey; readonly dot: Dot }[] = []
 
   constructor(store: Store, { clock, timers }: { readonly clock: Clock; readonly timers: Timers }) {
@@ -24,7 +25,6 @@ export class RowScrub {
   }
 
   visit(rows: readonly ScannedRow[]): void {
-    const missing: SystemRowChange[] = []
     for (const { key, row } of rows) {
       if (row === null) continue
       for (const version of row.versions) {
@@ -32,25 +32,37 @@ export class RowScrub {
       }
       for (const kind of dueKinds) {
         const timeMs = dueTimeOf(kind, row)
-        if (timeMs === null) continue
-        if (this.#store.readSystemRow(dueRowKey({ kind, timeMs, key })) !== null) continue
-        missing.push(this.#store.dueIndex.add({ kind, timeMs, key }))
+        if (timeMs !== null) this.#entries.push({ kind, timeMs, key })
       }
     }
-    if (missing.length > 0) void this.#store.changeSystemRows(missing)
   }
 
-  /** Reads the slice's large values, yielding to the event loop every `tickMsMax`. */
+  async #restoreEntry(entry: DueEntry): Promise<void> {
+    const store = this.#store
+    const { kind, timeMs, key } = entry
+    const systemRows = () => [{ key: dueRowKey(entry), bytes: 0 }]
+    const isMissing = () => store.readSystemRow(dueRowKey(entry)) === null
+    // Most entries exist, and their rows need not be read again.
+    if (!(await store.withRows(key, { row: false, systemRows }, isMissing))) return
+    await store.withRows(key, { row: true, systemRows }, () => {
+      const row = unlessDamaged(() => store.read(key))
+      if (dueTimeOf(kind, row) !== timeMs || !isMissing()) return
+      void store.changeSystemRows([store.dueIndex.add(entry)])
+    })
+  }
+
+  /** Checks the slice's index entries and reads its large values, yielding to the event loop every `tickMsMax`. */
   async afterSlice(): Promise<void> {
+    await Promise.all(this.#entries.splice(0).map((entry) => this.#restoreEntry(entry)))
     const values = this.#values
     this.#values = []
     let beganMs = this.#clock.monotonic()
     for (const { key, dot } of values) {
-      unlessDamaged(() => {
-        // The version may have been superseded since the slice.
-        const version = this.#store.read(key)?.versions.find((held) => sameDot(held.dot, dot))
-        if (version !== undefined) this.#store.withValues(key, [version])
-      })
+      // The version may have been superseded since the slice.
+      const select = (row: Row | null) => row?.versions.filter((one) => sameDot(one.dot, dot)) ?? []
+      await this.#store.withRows(key, { row: true, values: select }, () =>
+        unlessDamaged(() => this.#store.withValues(key, select(this.#store.read(key))))
+      )
       if (this.#clock.monotonic() < beganMs + tickMsMax) continue
       await new Promise<void>((resolve) => this.#timers.set(resolve, 0))
       beganMs = this.#clock.monotonic()

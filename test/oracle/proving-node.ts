@@ -25,7 +25,7 @@ import {
   incarnationOf
 } from '../../storage/versions/version-vector.ts'
 import { standingsOf } from '../repair/open-replica.ts'
-import { newRow } from '../storage/open-store.ts'
+import { newRow, withoutTrees } from '../storage/open-store.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type DiskImage, SimulatedDisk } from './simulated-disk.ts'
 
@@ -248,7 +248,11 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
     log: silent,
     durability: life.durability,
     pendingBytesMax: Number.MAX_SAFE_INTEGER,
+    readsInFlightMax: 1,
+    ...withoutTrees,
     events: {
+      onUnreadable() {},
+      onSystemRowDamage() {},
       onBatch() {},
       onDamage() {},
       onIncarnation() {},

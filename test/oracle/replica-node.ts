@@ -13,7 +13,7 @@ import {
   type Versions
 } from '../../storage/versions/version.ts'
 import { type Actor, isOfIncarnation } from '../../storage/versions/version-vector.ts'
-import { newRow } from '../storage/open-store.ts'
+import { newRow, withoutTrees } from '../storage/open-store.ts'
 import { dotGeneratorUnder, type Rules } from './mutants.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type DiskImage, SimulatedDisk } from './simulated-disk.ts'
@@ -230,7 +230,7 @@ export class ReplicaNode {
     await this.settle()
     const { disk } = this.#session
     const old = this.#oldRow
-    this.#oldRow = disk.getSync(key.row) ?? null
+    this.#oldRow = disk.cached(key.row) ?? null
     if (old !== null) await disk.tamper(key.row, () => old)
   }
 
@@ -277,7 +277,11 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
     log: silent,
     durability: options.durability,
     pendingBytesMax: Number.MAX_SAFE_INTEGER,
+    readsInFlightMax: 1,
+    ...withoutTrees,
     events: {
+      onUnreadable() {},
+      onSystemRowDamage() {},
       onBatch() {},
       onDamage() {},
       onIncarnation() {},

@@ -27,7 +27,10 @@ export class SimulatedDisk implements Database {
       valueEncoding: 'buffer'
     })
     await level.open()
-    const disk = new SimulatedDisk(adaptLevel(level), image)
+    const disk = new SimulatedDisk(
+      { ...adaptLevel(level), cached: (key) => level.getSync(key) ?? null },
+      image
+    )
     await disk.#database.batch(
       [...image].map(([key, value]) => ({ type: 'put', key: Buffer.from(key, 'latin1'), value })),
       { sync: true }
@@ -35,8 +38,12 @@ export class SimulatedDisk implements Database {
     return disk
   }
 
-  getSync(key: Buffer): Buffer | undefined {
-    return this.#database.getSync(key)
+  getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]> {
+    return this.#database.getMany(keys)
+  }
+
+  cached(key: Buffer): Buffer | null | undefined {
+    return this.#database.cached?.(key)
   }
 
   async batch(

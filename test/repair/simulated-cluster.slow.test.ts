@@ -5,6 +5,7 @@ import type { Node } from '../../server/node/node.ts'
 import { pairReports, summarizePairs } from '../../server/node/repair-report.ts'
 import { keyOf } from '../../server/replica/object-key.ts'
 import { SimCluster } from '../sim/world/sim-cluster.ts'
+import { atOnce } from '../sim/world/sim-disk.ts'
 
 const settings = [
   'hints.enabled=false',
@@ -295,8 +296,8 @@ describe('repair in a simulated cluster', () => {
       cluster.nodeAt(0).requests.reads.repairKey(keyOf(Buffer.from('b'), Buffer.from('key0')))
     )
     assert.equal(
-      (damaged.node as Node).store.read(keyOf(Buffer.from('b'), Buffer.from('key0')))?.versions
-        .length,
+      atOnce(() => (damaged.node as Node).store.read(keyOf(Buffer.from('b'), Buffer.from('key0'))))
+        ?.versions.length,
       1
     )
   })

@@ -321,6 +321,7 @@ export function clusterOptionsOf(parameters: LifeParameters): SimClusterOptions 
     settings: settingsOf(parameters),
     latencyMs: { minMs: Math.min(0.2, latencyMaxMs / 10), maxMs: latencyMaxMs },
     diskMs: { min: 0.05, max: diskMaxMs },
+    readMsMax: diskMaxMs / 4,
     clockOffsetMsMax: parameters.clockOffsetMaxMs,
     driftPpmMax: parameters.driftPpmMax,
     contextEntriesMax: parameters.contextEntriesMax

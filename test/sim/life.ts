@@ -340,7 +340,8 @@ class Life {
       const quarantined = await this.#cluster.settle(replica.quarantine.list(100))
       for (const { id: entry, key } of quarantined) {
         const history = this.#workload.histories.get(Buffer.from(key.key).toString())
-        const value = replica.quarantine.get(entry)?.version.value ?? null
+        const value =
+          (await this.#cluster.settle(replica.quarantine.get(entry)))?.version.value ?? null
         if (value === null || history?.mayBeOverwritten(idOf(value))) continue
         this.#violate('quarantine', `${id} quarantined a version that was not superseded`, history)
       }

@@ -19,8 +19,12 @@ export class HeldDatabase implements Database {
     this.#database = database
   }
 
-  getSync(key: Buffer): Buffer | undefined {
-    return this.#database.getSync(key)
+  getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]> {
+    return this.#database.getMany(keys)
+  }
+
+  cached(key: Buffer): Buffer | null | undefined {
+    return this.#database.cached?.(key)
   }
 
   batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void> {

@@ -1,3 +1,4 @@
+import { setImmediate as nextTick } from 'node:timers/promises'
 import { MemoryLevel } from 'memory-level'
 import type { AnnealError } from '../../core/errors.ts'
 import { contextEntriesMax } from '../../core/limits.ts'
@@ -6,6 +7,7 @@ import { adaptLevel } from '../../storage/leveldb/level.ts'
 import type { Database } from '../../storage/rows/database.ts'
 import type { BatchReport } from '../../storage/rows/group-commit.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
+import { wholeRow } from '../../storage/rows/row-loader.ts'
 import { type Mutation, Store, type StoreOptions } from '../../storage/rows/store.ts'
 import { type AppliedWrite, applyWrite, type Write } from '../../storage/versions/apply-write.ts'
 import type { GeneratedOn } from '../../storage/versions/dot-generator.ts'
@@ -35,6 +37,12 @@ export interface OpenedStore {
 const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
 let lastSeed = 0
 
+/** The options of a store that has no trees, and whose keys have arbitrary tokens. */
+export const withoutTrees: Pick<StoreOptions, 'trees' | 'keyOf'> = {
+  trees: { change() {}, distrust: () => [], closeBatch: () => null },
+  keyOf: (key) => key
+}
+
 export async function openStore(
   database: Database,
   options: Partial<StoreOptions> = {},
@@ -53,7 +61,10 @@ export async function openStore(
     log: silent,
     durability: 'fsync',
     pendingBytesMax: 64 * 1024 * 1024,
+    readsInFlightMax: 3,
+    ...withoutTrees,
     events: {
+      onUnreadable() {},
       onBatch: (report) => told.batches.push(report),
       onReplace,
       onDamage: (key, reason) => told.damage.push({ key, reason }),
@@ -75,10 +86,46 @@ export async function openStore(
   return { store, told, endTick, settle }
 }
 
+/** A database that has all its rows in memory, so that a store on it never waits for a read. */
 export async function memoryDatabase(): Promise<Database> {
   const level = new MemoryLevel<Buffer, Buffer>({ keyEncoding: 'buffer', valueEncoding: 'buffer' })
   await level.open()
-  return adaptLevel(level)
+  return { ...adaptLevel(level), cached: (key) => level.getSync(key) ?? null }
+}
+
+/** Makes the point reads for which `errorOf` returns a message go to the disk, and fail there. */
+export function withFailingReads(
+  database: Database,
+  errorOf: (key: Buffer) => string | false
+): Database {
+  return {
+    ...database,
+    cached: (key) => (errorOf(key) ? undefined : database.cached?.(key)),
+    async getMany(keys) {
+      const message = keys.map(errorOf).find(Boolean)
+      if (message) throw new Error(message)
+      return database.getMany(keys)
+    }
+  }
+}
+
+/** Loads a row with its large values, and then calls `use`. */
+export async function whenLoaded<T>(
+  { store, endTick }: Pick<OpenedStore, 'store' | 'endTick'>,
+  key: ObjectKey,
+  use: () => T
+): Promise<T> {
+  let isDone = false
+  const result = Promise.resolve().then(() => store.withRows(key, wholeRow, use))
+  const finish = () => {
+    isDone = true
+  }
+  result.then(finish, finish)
+  while (!isDone) {
+    endTick()
+    await nextTick()
+  }
+  return result
 }
 
 /** Keys in the order of their names, all in one partition. */

@@ -4,6 +4,7 @@ import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { openLevel } from '../../storage/leveldb/level.ts'
 import type { Database } from '../../storage/rows/database.ts'
+import type { StoreOptions } from '../../storage/rows/store.ts'
 import { type OpenedStore, openStore } from './open-store.ts'
 
 export interface TemporaryLevel {
@@ -27,7 +28,34 @@ export async function temporaryLevel(
     await database.close()
     await rm(directory, { recursive: true, force: true })
   })
-  return { directory, database }
+  return { directory, database: withCopyInMemory(database) }
+}
+
+/** Keeps a copy of all rows of an empty database, so that a store on it never waits for a point read. */
+function withCopyInMemory(database: Database): Database {
+  const rows = new Map<string, Buffer>()
+  return {
+    ...database,
+    cached: (key) => rows.get(key.toString('latin1')) ?? null,
+    async batch(operations, options) {
+      await database.batch(operations, options)
+      for (const operation of operations) {
+        const id = operation.key.toString('latin1')
+        if (operation.type === 'put') rows.set(id, operation.value)
+        else rows.delete(id)
+      }
+    }
+  }
+}
+
+/** The options of a store that runs on the real event loop. */
+export const onEventLoop: Partial<StoreOptions> = {
+  durability: 'os',
+  timers: {
+    set: (callback, delayMs) => setTimeout(callback, delayMs),
+    clear() {},
+    atEndOfTick: (callback) => setImmediate(callback)
+  }
 }
 
 /** A store on a real LevelDB and the real event loop. */
@@ -36,13 +64,6 @@ export async function temporaryStore(
   writeBufferBytes?: number
 ): Promise<OpenedStore & TemporaryLevel> {
   const level = await temporaryLevel(t, writeBufferBytes)
-  const opened = await openStore(level.database, {
-    durability: 'os',
-    timers: {
-      set: (callback, delayMs) => setTimeout(callback, delayMs),
-      clear() {},
-      atEndOfTick: (callback) => setImmediate(callback)
-    }
-  })
+  const opened = await openStore(level.database, onEventLoop)
   return { ...level, ...opened, settle: () => opened.store.drained() }
 }

@@ -67,6 +67,8 @@ export interface ReadParts {
  */
 type ReadState = 'collecting' | 'verifying' | 'repairing' | 'answered' | 'restarted'
 
+/** Below the least delay of a speculation, so that a slow disk here does not make the peers look slow. */
+const ownRowWaitMs = 3
 const otherEpoch: ReadAnswer = { kind: 'epoch' }
 
 /** Runs one quorum read on one ring: sends the requests and acts on the decisions of its tally. */
@@ -88,6 +90,10 @@ export class ReadOperation {
   #state: ReadState = 'collecting'
   /** This node's row, set at most once. */
   #own: VersionsAnswer | null = null
+  /** Not null while this node's row is being read from disk: the peers to ask once its hash is known. */
+  #afterOwnRow: string[] | null = null
+  /** Ends that wait if this node's disk is slow. */
+  #ownRowTimer: TimerHandle | null = null
   /** At most one read per hint holder. It resolves with the holder's failure, or with null. */
   #hintReads: Map<string, Promise<ReadAnswer | null>> | null = null
   /**
@@ -221,14 +227,29 @@ export class ReadOperation {
   }
 
   #readReplica(replica: string): void {
+    if (this.#afterOwnRow !== null) return this.#waitForOwnRow(replica)
     const { selfId, standings } = this.#context
     const node = this.#plan.nodeFor(replica)
     const onAnswer = (answer: ReadAnswer) => this.#onAnswer(replica, answer)
     // A node that has just started first learns from its peers whether its rows are behind.
     const startup = replica === selfId ? standings.startupWait(this.#key, null) : null
+    if (startup === null && replica === selfId) this.#afterOwnRow = []
     if (startup === null) return this.#readNode(node, node !== replica, onAnswer)
     this.#startTimer()
     this.#after(startup, () => this.#readNode(node, false, onAnswer))
+  }
+
+  #waitForOwnRow(replica: string): void {
+    this.#afterOwnRow?.push(replica)
+    this.#ownRowTimer ??= this.#context.timers.set(() => this.#stopWaitingForOwnRow(), ownRowWaitMs)
+  }
+
+  #stopWaitingForOwnRow(): void {
+    const replicas = this.#afterOwnRow ?? []
+    this.#afterOwnRow = null
+    if (this.#ownRowTimer !== null) this.#context.timers.clear(this.#ownRowTimer)
+    this.#ownRowTimer = null
+    if (this.#state !== 'restarted') for (const replica of replicas) this.#readReplica(replica)
   }
 
   #readNode(node: string, fallback: boolean, done: (answer: ReadAnswer) => void): void {
@@ -259,6 +280,7 @@ export class ReadOperation {
     if (this.#state === 'verifying') mark('an answer arrives during the peer check of a read')
     const { selfId, isUp } = this.#context
     if (replica === selfId && answer.kind === 'versions') this.#own = answer
+    if (replica === selfId) this.#stopWaitingForOwnRow()
     // A fallback is the last resort: any replica that is up knows more.
     const needsFallback =
       answer.kind === 'unreachable' && this.#isUndecided && !this.#tally.spares().some(isUp)

@@ -3,6 +3,7 @@ import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { LatencyHistogram } from '../../../core/latency-histogram.ts'
 import type { Channel } from '../../../core/ports.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { wholeRow } from '../../../storage/rows/row-loader.ts'
 import { DamagedRowError } from '../../../storage/rows/store.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import { hashObject } from '../../../storage/versions/version.ts'
@@ -48,11 +49,11 @@ export class ReplicaReader {
     return farMs + Math.min(speculationMaxMs, Math.max(speculationMinMs, this.#slowMs * 2))
   }
 
-  /** Reads from one node and calls `done` once. For this node, the call is synchronous. */
+  /** Reads from one node and calls `done` once, by the deadline. The call is synchronous if this node has the rows in memory. */
   read(read: NodeRead, done: (answer: ReadAnswer) => void, channel: Channel = 'small'): void {
     const { selfId, peers, cluster, clock } = this.#context
     const { node, fallback, own } = read
-    if (node === selfId) return done(this.#readLocal(read))
+    if (node === selfId) return this.#loadAndRead(read, done)
     const { bucket, key } = read.key
     const objectHash = own?.objectHash ?? noBytes
     const request = { kind: 'read', bucket, key, objectHash, fallback } as const
@@ -72,6 +73,25 @@ export class ReplicaReader {
     if (this.#replies < percentileEvery || this.#replies % percentileEvery === 0) {
       this.#slowMs = this.latency.percentileMs(speculationPercentile)
     }
+  }
+
+  #loadAndRead(read: NodeRead, done: (answer: ReadAnswer) => void): void {
+    const { store, hintStore, timers, clock } = this.#context
+    const use = () => this.#readLocal(read)
+    const answer = read.fallback
+      ? hintStore.withHints(null, read.key, use)
+      : store.withRows(read.key, wholeRow, use)
+    if (!(answer instanceof Promise)) return done(answer)
+    let isDone = false
+    const finish = (given: ReadAnswer) => {
+      if (isDone) return
+      isDone = true
+      timers.clear(timer)
+      done(given)
+    }
+    const leftMs = Math.max(0, read.deadlineMs - clock.monotonic())
+    const timer = timers.set(() => finish({ kind: 'timeout' }), leftMs)
+    answer.then(finish, () => finish({ kind: 'failed' }))
   }
 
   #readLocal({ key, fallback }: NodeRead): ReadAnswer {

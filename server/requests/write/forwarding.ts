@@ -20,7 +20,7 @@ import { isQuorumSpec } from '../../cluster/buckets/bucket-record.ts'
 import type { Coordinated, CoordinateRequest } from '../../peers/codec/frames.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { startedTooLate } from './write-errors.ts'
+import { cannotCoordinate, startedTooLate } from './write-errors.ts'
 import type { WriteOptions, WriteResult } from './write-operation.ts'
 
 /** After a process pause, a node refuses forwarded writes that are older than this. */
@@ -119,7 +119,7 @@ export function acceptForwarded(
   const asFallback = !context.replicasOf(key).includes(selfId)
   const mayStore = !asFallback || (request.asFallback && hints !== null)
   if (mayStore && mayCoordinate(context, key, write, options)) return { write, options, asFallback }
-  throw new AnnealError('not_ready', `node ${selfId} cannot coordinate this write now`)
+  throw cannotCoordinate(selfId)
 }
 
 export function toResponse(result: WriteResult): Coordinated {

@@ -1,6 +1,7 @@
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { type Needs, wholeRow } from '../../../storage/rows/row-loader.ts'
 import { staleContext, type Write, type WriteRules } from '../../../storage/versions/apply-write.ts'
 import { addVector, copyOf } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
@@ -15,7 +16,13 @@ import { writeUnavailable } from '../quorum-errors.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { ForwardedWrite } from './forwarded-write.ts'
 import { acceptForwarded, mayCoordinate, toResponse } from './forwarding.ts'
-import { notStored, ringChanged, startedTooLate, timedOutBeforeStart } from './write-errors.ts'
+import {
+  cannotCoordinate,
+  notStored,
+  ringChanged,
+  startedTooLate,
+  timedOutBeforeStart
+} from './write-errors.ts'
 import {
   WriteOperation,
   type WriteOptions,
@@ -69,17 +76,38 @@ export class WriteCoordinator {
 
   #route(key: ObjectKey, write: Write, options: WriteOptions): Promise<WriteResult> {
     const context = this.#context
-    const isReplica = context.replicasOf(key).includes(context.selfId)
-    if (isReplica && context.store.hasRoom && mayCoordinate(context, key, write, options)) {
-      return this.#coordinate(key, write, options, false)
+    const forward = (left: WriteOptions) => {
+      const here = (attempt: Write, rest: WriteOptions) =>
+        this.#coordinate(key, attempt, rest, !context.replicasOf(key).includes(context.selfId))
+      return new ForwardedWrite(context, key, write, left, here).run()
     }
-    const here = (attempt: Write, left: WriteOptions) =>
-      this.#coordinate(key, attempt, left, !context.replicasOf(key).includes(context.selfId))
-    return new ForwardedWrite(context, key, write, options, here).run()
+    if (!this.#isFit(key, write, options, false)) return forward(options)
+    return this.#coordinate(key, write, options, false, forward)
   }
 
-  #coordinate(key: ObjectKey, write: Write, options: WriteOptions, asFallback: boolean) {
-    const writing = this.#attempt(key, write, options, asFallback)
+  /** Whether this node can coordinate the write now, in the given role. */
+  #isFit(key: ObjectKey, write: Write, options: WriteOptions, asFallback: boolean): boolean {
+    const context = this.#context
+    const hasRole = context.replicasOf(key).includes(context.selfId) !== asFallback
+    return hasRole && context.store.hasRoom && mayCoordinate(context, key, write, options)
+  }
+
+  /** `forward` takes over if this node has become unfit while it read its rows. Without it, the write is refused then. */
+  #coordinate(
+    key: ObjectKey,
+    write: Write,
+    options: WriteOptions,
+    asFallback: boolean,
+    forward?: (left: WriteOptions) => Promise<WriteResult>
+  ): Promise<WriteResult> {
+    const start = (attempt: Write, given: WriteOptions) =>
+      this.#whenLoaded(key, this.#needsOf(key, attempt, asFallback), given, (left) => {
+        if (left === given || this.#isFit(key, attempt, left, asFallback)) {
+          return this.#attempt(key, attempt, left, asFallback)
+        }
+        return forward?.(left) ?? Promise.reject(this.#refusal(key, attempt, left, asFallback))
+      })
+    const writing = start(write, options)
     // A fallback coordinates only if no replica is reachable, so it cannot fetch the heads.
     if (write.headsOnly !== true || asFallback) return writing
     return writing.catch(async (thrown: unknown) => {
@@ -89,7 +117,63 @@ export class WriteCoordinator {
       const resolved = await this.#fetchHeads(key, write, options)
       const timeoutMs = Math.ceil(deadlineMs - this.#context.clock.monotonic())
       if (timeoutMs <= 0) throw timedOutBeforeStart(options.timeoutMs)
-      return this.#attempt(key, resolved, { ...options, timeoutMs }, asFallback)
+      return start(resolved, { ...options, timeoutMs })
+    })
+  }
+
+  #refusal(key: ObjectKey, write: Write, options: WriteOptions, asFallback: boolean): AnnealError {
+    const { selfId, replicasOf } = this.#context
+    if (replicasOf(key).includes(selfId) === asFallback) return ringChanged(selfId)
+    if (mayCoordinate(this.#context, key, write, options)) return startedTooLate(selfId)
+    return cannotCoordinate(selfId)
+  }
+
+  /** A replica reads its row and the hints for the replicas that are down. A fallback reads all hints for the key. */
+  #needsOf(key: ObjectKey, write: Write, asFallback: boolean): Needs {
+    const { selfId, hints, hintStore, peers, replicasOf } = this.#context
+    if (hints === null) return wholeRow
+    const isDown = (id: string) => id !== selfId && !peers.accepts(id, kindOfWrite(write))
+    const targets = () =>
+      asFallback ? [...hintStore.targets, ...replicasOf(key)] : replicasOf(key).filter(isDown)
+    const systemRows = () => hintStore.rowsOf(targets(), key)
+    return asFallback ? { row: false, systemRows } : { ...wholeRow, systemRows }
+  }
+
+  /**
+   * Calls `start` when the rows are in memory: with `options` itself if there was no wait, and otherwise with the time
+   * that is left. A write whose timeout expires first is never started.
+   */
+  #whenLoaded(
+    key: ObjectKey,
+    needs: Needs,
+    options: WriteOptions,
+    start: (left: WriteOptions) => Promise<WriteResult>
+  ): Promise<WriteResult> {
+    const { store, clock, timers } = this.#context
+    let isStarted = false
+    let afterWait: (() => Promise<WriteResult>) | null = null
+    const writing = store.withRows(key, needs, () => {
+      isStarted = true
+      return afterWait === null ? start(options) : afterWait()
+    })
+    if (isStarted) return writing
+    return new Promise((resolve, reject) => {
+      const deadlineMs = clock.monotonic() + options.timeoutMs
+      let isExpired = false
+      const timer = timers.set(() => {
+        isExpired = true
+        reject(timedOutBeforeStart(options.timeoutMs))
+      }, options.timeoutMs)
+      afterWait = () => {
+        timers.clear(timer)
+        const timeoutMs = Math.ceil(deadlineMs - clock.monotonic())
+        if (isExpired || timeoutMs <= 0) throw timedOutBeforeStart(options.timeoutMs)
+        return start({ ...options, timeoutMs })
+      }
+      writing.then(resolve, (thrown: unknown) => {
+        timers.clear(timer)
+        reject(isStarted ? thrown : notStored(thrown))
+      })
     })
   }
 

@@ -22,6 +22,11 @@ export function ringChanged(node: string): AnnealError {
   return new AnnealError('not_ready', message, { stored: false })
 }
 
+export function cannotCoordinate(node: string): AnnealError {
+  const message = `node ${node} cannot coordinate this write now: nothing was written; retry`
+  return new AnnealError('not_ready', message, { stored: false })
+}
+
 export function isStartedTooLate(thrown: unknown): boolean {
   if (!(thrown instanceof AnnealError)) return false
   return thrown.code === 'overloaded' && thrown.details['stored'] === false

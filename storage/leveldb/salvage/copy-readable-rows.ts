@@ -68,9 +68,11 @@ async function copyReadable(source: LevelDb, target: LevelDb): Promise<number> {
   let rows = 0
   for await (const entries of readableEntries(source)) {
     const batch = target.batch()
-    for (const [key, shown] of entries) {
-      // If a table's first key is damaged, only an iterator finds its rows.
-      const value = survivesSalvage(key) ? newestOf(source, key, shown) : null
+    const kept = entries.filter(([key]) => survivesSalvage(key))
+    // If a table's first key is damaged, only an iterator finds its rows.
+    const values = await Promise.all(kept.map(([key, shown]) => newestOf(source, key, shown)))
+    for (const [i, [key]] of kept.entries()) {
+      const value = values[i] ?? null
       if (value === null) continue
       batch.put(key, value)
       rows++

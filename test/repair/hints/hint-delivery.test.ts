@@ -9,6 +9,7 @@ import {
 import { HintStore } from '../../../storage/hints/hint-store.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import type { Store } from '../../../storage/rows/store.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import { formatDot } from '../../../storage/versions/version-vector.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
@@ -49,6 +50,7 @@ class Bench {
   readonly #generateDot: (name: string) => Versions
 
   private constructor(
+    store: Store,
     hints: HintStore,
     generateDot: (name: string) => Versions,
     time: VirtualTime
@@ -58,6 +60,7 @@ class Bench {
     this.time = time
     const options: HintDeliveryOptions = {
       selfId: 'n1',
+      store,
       hints,
       clock: time.clock,
       timers: time.timers,
@@ -112,7 +115,7 @@ class Bench {
     })
     const generateDot = (name: string) =>
       put(other.store, keyOf(name), writeOf(name)).result.versions
-    const bench = new Bench(hints, generateDot, time)
+    const bench = new Bench(store, hints, generateDot, time)
     bench.delivery.start()
     return bench
   }

@@ -4,6 +4,7 @@ import type { Node } from '../../../server/node/node.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import type { WriteReceipt } from '../../../server/requests/data-service.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const put = { contentType: 'text/plain', meta: [] }
@@ -95,7 +96,9 @@ async function read({ cluster }: Ready, at: SimNode | undefined, options = {}) {
 function held({ replicas }: Ready): string[] {
   return replicas.map((replica) => {
     const { store } = up(replica)
-    return (store.read(objectKey)?.versions ?? []).map(({ value }) => String(value)).join()
+    return (atOnce(() => store.read(objectKey))?.versions ?? [])
+      .map(({ value }) => String(value))
+      .join()
   })
 }
 
@@ -222,7 +225,7 @@ describe('hinted handoff', () => {
     await back(at, at.replicas)
     await drained(at)
     for (const replica of at.replicas) {
-      const versions = up(replica).store.read(objectKey)?.versions ?? []
+      const versions = atOnce(() => up(replica).store.read(objectKey))?.versions ?? []
       assert.deepEqual(
         versions.map(({ tombstone }) => tombstone),
         [true]
@@ -241,7 +244,7 @@ describe('hinted handoff', () => {
     const others = at.cluster.nodes.filter((node) => node !== third)
     const isKept = () => others.flatMap(backlogOf).some(([target]) => target === third.id)
     assert.equal(await at.cluster.time.runUntil(isKept, 30_000), true)
-    assert.equal(up(second).store.read(objectKey)?.versions.length, 1)
+    assert.equal(atOnce(() => up(second).store.read(objectKey))?.versions.length, 1)
     await back(at, [third])
     await drained(at)
     assert.deepEqual(held(at), ['x', 'x', 'x'])
@@ -259,7 +262,10 @@ describe('hinted handoff', () => {
       await assert.rejects(read(at, node, { sloppy: false }), { code: 'quorum_unavailable' })
     }
     for (const node of [at.replicas[0], ...at.others]) assert.deepEqual(backlogOf(node), [])
-    assert.equal(up(at.replicas[0]).store.read(objectKey), null)
+    assert.equal(
+      atOnce(() => up(at.replicas[0]).store.read(objectKey)),
+      null
+    )
     await back(at, at.replicas.slice(1))
     await stop(at)
   })
@@ -348,7 +354,7 @@ describe('hinted handoff', () => {
       0
     )
     assert.equal(expired, 1)
-    assert.deepEqual(up(second).store.read(objectKey)?.versions.length, 1)
+    assert.deepEqual(atOnce(() => up(second).store.read(objectKey))?.versions.length, 1)
     await back(at, [third])
     await drained(at)
     await stop(at)

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
@@ -34,14 +35,20 @@ describe('a hint from an old disk for a deleted version', () => {
       assert.equal(await cluster.untilReady(60_000), true)
       assert.equal(await comesTrue(keepsNone), true)
       await cluster.settle(up(away).data.delete('b', 'k', {}))
-      assert.equal(await comesTrue(() => up(away).store.read(objectKey) === null), true)
+      assert.equal(
+        await comesTrue(() => atOnce(() => up(away).store.read(objectKey)) === null),
+        true
+      )
 
       await cluster.settle(holder.stop())
       holder.replaceDisk(old)
       void holder.start()
       assert.equal(await cluster.untilReady(60_000), true)
       assert.equal(await comesTrue(keepsNone), true, 'it is not kept for ever')
-      assert.equal(up(away).store.read(objectKey), null)
+      assert.equal(
+        atOnce(() => up(away).store.read(objectKey)),
+        null
+      )
       assert.equal(up(away).replica.quarantine.count, 1)
       for (const node of cluster.nodes) await cluster.settle(node.stop())
     })

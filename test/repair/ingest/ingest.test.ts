@@ -79,7 +79,10 @@ describe('a proven version that the replica lacks', () => {
     assert.deepEqual(outcome, { kind: 'quarantined', dots: versions.map(({ dot }) => dot) })
     assert.equal(replica.store.read(key), null)
     const [entry] = await replica.quarantine.list(10)
-    assert.equal(String(replica.quarantine.get(entry?.id ?? '')?.version.value), 'resurrected')
+    assert.equal(
+      String((await replica.quarantine.get(entry?.id ?? ''))?.version.value),
+      'resurrected'
+    )
     assert.equal(entry?.from, 'n2')
     assert.equal(replica.ingest.counters.resurrections, 1)
   })

@@ -265,12 +265,15 @@ describe('tombstones in a simulated cluster', () => {
     // Two concurrent requests restore it once.
     await cluster.settle(Promise.all([one, one].map(({ id }) => quarantine.restore(id))))
     // So do consecutive requests to two nodes that both quarantined it.
-    const others = cluster.nodes.flatMap(({ node }) =>
-      node?.replica.quarantine.get(one.id) ? [node.quarantine] : []
-    )
+    const holders = async () => {
+      const nodes = cluster.nodes.flatMap(({ node }) => node ?? [])
+      const entries = await Promise.all(nodes.map(({ replica }) => replica.quarantine.get(one.id)))
+      return nodes.filter((_, i) => entries[i] !== null).map((node) => node.quarantine)
+    }
+    const others = await cluster.settle(holders())
     assert.ok(others.length > 0)
     for (const other of others) await cluster.settle(other.restore(one.id))
-    assert.ok(cluster.nodes.every(({ node }) => node?.replica.quarantine.get(one.id) === null))
+    assert.equal((await cluster.settle(holders())).length, 0)
     const restored = await cluster.settle(cluster.nodeAt(0).data.get('bucket', one.key, {}))
     assert.deepEqual(
       restored.siblings.map(({ value }) => String(value)),

@@ -4,6 +4,7 @@ import { bucketRecordsMax, bucketsMax } from '../../../core/limits.ts'
 import type { BucketRecord } from '../../../server/cluster/cluster-metadata.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
 
 // A node that reaches no peer for 1.5 s announces itself and refreshes its links. At some of these latencies only one
 // of the two links to a peer is open by then.
@@ -76,7 +77,10 @@ describe('a name with several nodes behind it', () => {
     assert.ok(await cluster.untilReady(60_000))
     const { answered } = await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', write))
     assert.equal(answered, 3)
-    assert.ok(cluster.nodeAt(2).store.read(key), 'every node reported to hold the write holds it')
+    assert.ok(
+      atOnce(() => cluster.nodeAt(2).store.read(key)),
+      'every node reported to hold the write holds it'
+    )
   })
 })
 

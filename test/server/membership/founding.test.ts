@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
 
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 'all' } as const
 const idsOf = ({ nodes }: SimCluster) => nodes.map(({ node }) => node?.cluster.id ?? null)
@@ -85,7 +86,7 @@ test('wiped nodes found no second cluster while a seed is unreachable, and rejoi
   assert.ok(await cluster.start())
   assert.deepEqual(idsOf(cluster), before)
   const key = cluster.nodeAt(0).data.checkKey('b', 'k')
-  const isFilled = () => cluster.nodes.every(({ node }) => node?.store.read(key))
+  const isFilled = () => cluster.nodes.every(({ node }) => atOnce(() => node?.store.read(key)))
   assert.ok(await cluster.time.runUntil(isFilled, 300_000))
 })
 

@@ -4,6 +4,7 @@ import { partitionOf } from '../../../ring/token.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { StageRequest } from '../../../server/membership/membership-admin.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
 const partitions = 8
@@ -94,7 +95,8 @@ export class ScriptedCluster extends OperatedCluster {
   get holders(): string[] {
     return this.running
       .filter(
-        ({ store, handoff }) => store.read(key) !== null || handoff.store.backlog().length > 0
+        ({ store, handoff }) =>
+          atOnce(() => store.read(key)) !== null || handoff.store.backlog().length > 0
       )
       .map(({ id }) => id)
   }

@@ -33,6 +33,7 @@ async function open(
       }),
       keys: await deriveKeys('a cluster', 'a secret'),
       readDisk: null,
+      environment: {},
       onFailure: (error) => assert.fail(error)
     },
     { metrics, marks }

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const request = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
@@ -56,7 +57,7 @@ describe('a disk that another program has filled completely', () => {
     await cluster.begin()
     const key = keyOf(Buffer.from('b'), Buffer.from('k'))
     for (const { node } of cluster.nodes) {
-      const dots = node?.store.read(key)?.versions.map(({ dot }) => dot) ?? []
+      const dots = atOnce(() => node?.store.read(key))?.versions.map(({ dot }) => dot) ?? []
       await cluster.settle(node?.replica.ingest.quarantine(key, dots) ?? Promise.resolve())
     }
     await cluster.fill()

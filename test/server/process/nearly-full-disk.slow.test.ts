@@ -4,6 +4,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const mebi = 1024 * 1024
@@ -54,7 +55,7 @@ class Filling extends SimCluster {
 const objectKey = (key: string) => keyOf(Buffer.from('x'), Buffer.from(key))
 
 function holdsValue(node: Node | null, key: string): boolean {
-  const versions = node?.store.read(objectKey(key))?.versions ?? []
+  const versions = atOnce(() => node?.store.read(objectKey(key)))?.versions ?? []
   return versions.some(({ tombstone }) => !tombstone)
 }
 

@@ -21,11 +21,10 @@ class FloodedCluster extends SimCluster {
         const database = await open(timers)
         return {
           ...database,
-          getSync: (key) => {
-            if (!this.isFlooded || key.toString('latin1', 0, 1) !== kind) {
-              return database.getSync(key)
-            }
-            throw new Error(tooManyFiles)
+          getMany: async (keys) => {
+            const isHit = keys.some((key) => key.toString('latin1', 0, 1) === kind)
+            if (this.isFlooded && isHit) throw new Error(tooManyFiles)
+            return database.getMany(keys)
           },
           slice: async (from, to, limit) => {
             if (this.isFlooded && this.floodsScans && from.toString('latin1', 0, 1) === kind) {

@@ -4,6 +4,7 @@ import { linkRequestsInFlightMax } from '../../../core/limits.ts'
 import { partitionOf } from '../../../ring/token.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const settings = ['repair.enabled=false', 'readRepair.mode=off']
@@ -57,7 +58,7 @@ describe('an overloaded replica gets no fallback', () => {
     cluster.stalled.clear()
     const isDelivered = () => up(second).handoff.store.backlog().length === 0
     assert.ok(await cluster.time.runUntil(isDelivered, 60_000))
-    for (const replica of cluster.replicas) assert.ok(up(replica).store.read(key))
+    for (const replica of cluster.replicas) assert.ok(atOnce(() => up(replica).store.read(key)))
   })
 
   it('for a read, because the fallback holds nothing', async () => {
@@ -69,7 +70,9 @@ describe('an overloaded replica gets no fallback', () => {
     // Otherwise the read asks the fallbacks for hints first, and the overload ends meanwhile.
     assert.ok(await cluster.time.runUntil(() => !peers.hasHintHolders, 5000))
     // Simulates a missed write.
-    store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+    atOnce(() =>
+      store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+    )
     for (const busy of [first, third]) {
       for (let i = 0; i < linkRequestsInFlightMax; i++) {
         peers.request(

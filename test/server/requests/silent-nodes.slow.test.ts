@@ -4,6 +4,7 @@ import { partitionOf } from '../../../ring/token.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import { failuresWhileSilent, silences } from '../../sim/faults/silent-node.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const putOf = (text: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(text) })
@@ -53,7 +54,10 @@ describe('a write whose first coordinator stores it and cannot say so', () => {
     for (const { id } of nodes.replicas.slice(1)) cluster.network.cutOneWay(id, first.id)
     const receipt = await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
     assert.notEqual(receipt.coordinator, first.id)
-    assert.notEqual(nodeOf(first).store.read(key), null)
+    assert.notEqual(
+      atOnce(() => nodeOf(first).store.read(key)),
+      null
+    )
     const heal = async (ms = 10_000) => {
       cluster.network.healAll()
       await cluster.time.advance(ms)
@@ -96,7 +100,8 @@ describe('a write whose first coordinator stores it and cannot say so', () => {
     await cluster.settle(outsider.data.delete('b', 'k', {}))
     await heal()
     assert.deepEqual(await values(), [])
-    const isCollected = () => replicas.every((host) => nodeOf(host).store.read(key) === null)
+    const isCollected = () =>
+      replicas.every((host) => atOnce(() => nodeOf(host).store.read(key)) === null)
     assert.ok(await cluster.time.runUntil(isCollected, 600_000))
     assert.deepEqual(await values(), [])
     assert.ok(replicas.every((host) => nodeOf(host).replica.quarantine.count === 0))

@@ -2,6 +2,7 @@
  * Runs the stories in testdata/ on a simulated cluster of real nodes. Every message takes 1 ms and
  * disks take no time. Messages are decoded from the network and printed when they arrive.
  */
+
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
@@ -16,6 +17,7 @@ import type { ReplicaCounts } from '../../../server/requests/quorum.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'
 import { type CommandInput, runTranscript } from '../../support/transcript.ts'
 
@@ -88,10 +90,10 @@ class Story {
   show(): string[] {
     return this.#cluster.nodes.map(({ id, node }) => {
       if (node === null) return `${id}: down`
-      const row = node.store.read(key)
+      const row = atOnce(() => node.store.read(key))
       const held = row === null ? [] : [`row ${showVersions(row.versions)}`]
       for (const target of node.handoff.store.targets) {
-        const hint = node.handoff.store.get(target, key)
+        const hint = atOnce(() => node.handoff.store.get(target, key))
         if (hint !== null) held.push(`hint for ${target} ${showVersions(hint.versions)}`)
       }
       return `${id}: ${held.join(', ') || '-'}`

@@ -2,6 +2,7 @@ import type { Node } from '../../../server/node/node.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { ConflictMode, Versions } from '../../../storage/versions/version.ts'
 import { formatDot } from '../../../storage/versions/version-vector.ts'
+import { atOnce } from '../world/sim-disk.ts'
 import { hasSeen } from './watermark-check.ts'
 
 export interface IngestCheckOptions {
@@ -21,13 +22,13 @@ export function watchIngest(node: Node, options: IngestCheckOptions): void {
   ingest.receive = (key, arriving, sender, bytes) => {
     const before = options.tampered()
     const outcome = receive(key, arriving, sender, bytes)
-    const atOnce = heldBy(node, key)
+    const atFirst = heldBy(node, key)
     void outcome.then(
       ({ kind }) => {
         if (kind !== 'taken' || options.tampered() !== before) return
         const now = heldBy(node, key)
         const lacking = arriving.filter((version) =>
-          [atOnce, now].every((held) => held !== null && !hasSeen(held, version, options.mode))
+          [atFirst, now].every((held) => held !== null && !hasSeen(held, version, options.mode))
         )
         const [first] = lacking
         if (first === undefined) return
@@ -46,7 +47,7 @@ export function watchIngest(node: Node, options: IngestCheckOptions): void {
 /** Returns null if the row cannot be read. */
 function heldBy({ store }: Node, key: ObjectKey): Versions | null {
   try {
-    return store.read(key)?.versions ?? []
+    return atOnce(() => store.read(key))?.versions ?? []
   } catch {
     return null
   }

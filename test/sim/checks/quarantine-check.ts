@@ -3,6 +3,7 @@ import type { Node } from '../../../server/node/node.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { bucket, idOf } from '../workload/written-values.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
+import { atOnce } from '../world/sim-disk.ts'
 import type { WriteId } from './key-history.ts'
 
 export interface Emptied {
@@ -24,7 +25,7 @@ const arrivesMs = 5000
 export async function quarantineKey(cluster: SimCluster, name: string): Promise<void> {
   const key = keyOf(Buffer.from(bucket), Buffer.from(name))
   const holders = cluster.nodes.flatMap(({ node }) => {
-    const dots = node?.store.read(key)?.versions.map(({ dot }) => dot) ?? []
+    const dots = atOnce(() => node?.store.read(key))?.versions.map(({ dot }) => dot) ?? []
     return node === null || dots.length === 0 ? [] : [{ node, dots }]
   })
   if (holders.every(({ node, dots }) => dots.length > node.config.limits.maxSiblings)) return
@@ -39,7 +40,7 @@ export async function emptyQuarantine(cluster: SimCluster): Promise<Emptied> {
   for (const { node } of cluster.nodes) {
     if (node === null) continue
     for (const { id, key } of await cluster.settle(node.quarantine.list(entriesMax))) {
-      const value = node.replica.quarantine.get(id)?.version.value ?? null
+      const value = (await cluster.settle(node.replica.quarantine.get(id)))?.version.value ?? null
       const isWanted = value !== null && !restored.has(id)
       const failure = isWanted ? await restore(cluster, node, id) : null
       if (isWanted && failure === null) restored.set(id, [node, key, idOf(value)])

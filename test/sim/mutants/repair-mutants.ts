@@ -44,9 +44,9 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/replica/replica-service.ts',
-        find: 'const reply = local.receive(',
+        find: 'return local.receive(key, versions, sender, object)',
         replace:
-          'if (synced) return Promise.resolve(local.takeBytes(key, object, sender, () => true)).then(acknowledge)\nconst reply = local.receive('
+          'if (synced) return Promise.resolve(local.takeBytes(key, object, sender, () => true)).then(acknowledge)\nreturn local.receive(key, versions, sender, object)'
       }
     ]
   },
@@ -86,8 +86,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'storage/rows/store.ts',
-        find: 'trees?.change(key, before?.objectHash ?? null, row?.objectHash ?? null)',
-        replace: `trees?.change(
+        find: 'trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null)',
+        replace: `trees.change(
           key,
           before?.versions.every(({ tombstone }) => tombstone) ? null : (before?.objectHash ?? null),
           row?.versions.every(({ tombstone }) => tombstone) ? null : (row?.objectHash ?? null)
@@ -103,9 +103,9 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'storage/rows/store.ts',
-        find: '?.change(key, before?.objectHash ?? null, row?.objectHash ?? null)',
+        find: '.change(key, before?.objectHash ?? null, row?.objectHash ?? null)',
         replace:
-          '?.change(key, before?.objectHash ?? null, (row?.localActor === null ? before : row)?.objectHash ?? null)'
+          '.change(key, before?.objectHash ?? null, (row?.localActor === null ? before : row)?.objectHash ?? null)'
       }
     ]
   },

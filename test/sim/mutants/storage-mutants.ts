@@ -206,14 +206,28 @@ export const storageMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'stale-fetched-row',
+    rule: 'A fetched row is discarded when a write of that row is staged.',
+    caughtBy: ['read'],
+    edits: [
+      { file: 'storage/rows/store.ts', find: 'this.#loader.noteWrites(operations)', replace: '' },
+      {
+        file: 'storage/rows/row-loader.ts',
+        find: 'for (const id of queue.rowIds) this.#fetches.delete(id)',
+        replace: ''
+      }
+    ]
+  },
+  {
     name: 'staged-not-seen',
     rule: 'A staged row shadows the database until its batch is written.',
     caughtBy: ['read'],
     edits: [
       {
         file: 'storage/rows/row-reader.ts',
-        find: 'return staged === undefined ? this.#readRow(key) : staged.row',
-        replace: 'return staged === null ? null : this.#readRow(key)'
+        find: 'if (staged !== undefined) return staged.row',
+        replace:
+          'if (staged !== undefined && !this.#options.loader.find(key.row, key.id)) return staged.row'
       }
     ]
   },

@@ -33,6 +33,8 @@ export interface SimClusterOptions {
   readonly regions?: readonly string[]
   readonly latencyMs?: { readonly minMs: number; readonly maxMs: number }
   readonly diskMs?: { readonly min: number; readonly max: number }
+  /** See `SimDiskOptions`. */
+  readonly readMsMax?: number
   readonly clockOffsetMsMax?: number
   readonly driftPpmMax?: number
   /** See `NodePorts`. */
@@ -91,7 +93,8 @@ export class SimCluster {
       const disk = new SimDisk({
         image: new Map(),
         random: random.fork(`disk/${i}`),
-        writeMs: diskMs
+        writeMs: diskMs,
+        readMsMax: options.readMsMax ?? 0
       })
       const offsetMs = Math.floor(draw.between(-1, 1) * (options.clockOffsetMsMax ?? 0))
       const driftPpm = Math.floor(draw.between(-1, 1) * (options.driftPpmMax ?? 0))

@@ -13,9 +13,13 @@ export interface SimDiskOptions {
   readonly random: SeededRandom
   /** The range from which each batch's latency is drawn. */
   readonly writeMs: { readonly min: number; readonly max: number }
+  /** The usual upper bound of a read's latency. With 0, point reads take one timer and scans no time. */
+  readonly readMsMax: number
 }
 
 const emptyDiskBytes = 1e12
+const slowReads = 0.05
+const slowReadFactor = 10
 const keptBySalvage = 0.8
 const flipsInKeys = 0.25
 const tombstoneRowKind = 't'.charCodeAt(0)
@@ -25,14 +29,30 @@ interface Unsynced {
   readonly sync: boolean
 }
 
+let isInspecting = false
+
+/** Calls `inspect` while all simulated disks answer from memory, so that a test can read or change a row without waiting. */
+export function atOnce<T>(inspect: () => T): T {
+  const outer = isInspecting
+  isInspecting = true
+  try {
+    return inspect()
+  } finally {
+    isInspecting = outer
+  }
+}
+
 /**
  * A simulated disk: the rows that the node reads, plus the image that would survive a power failure. Batches take virtual
  * time, and unsynced ones may be lost. After a write error no later batch becomes durable, because recovery stops at a
- * hole in the log.
+ * hole in the log. Reads take virtual time too, so they finish out of order, and may be outdated when they do.
  */
 export class SimDisk {
   readonly #random: SeededRandom
   readonly #writeMs: SimDiskOptions['writeMs']
+  readonly #readMsMax: number
+  /** Separate, so that reads do not change the faults of a seed. */
+  readonly #readRandom: SeededRandom
   readonly #history = new Map<string, Buffer>()
   readonly #rolledBack = new Set<string>()
   #image: DiskImage
@@ -49,6 +69,8 @@ export class SimDisk {
   hasReordered = false
   /** Each batch takes this much longer. */
   stallMs = 0
+  /** Each point read takes this much longer. */
+  readStallMs = 0
   /** Called with the old and new bytes when an object row loses its tombstones. */
   onTombstoneGone: (rowId: string, before: Buffer, after: Buffer | undefined) => void = () => {}
   /** Called when a hint is durably deleted. */
@@ -59,6 +81,8 @@ export class SimDisk {
     this.#hintRows = hintRowsIn(options.image)
     this.#random = options.random
     this.#writeMs = options.writeMs
+    this.#readMsMax = options.readMsMax
+    this.#readRandom = options.random.fork('reads')
   }
 
   /** Opens the database for one node process. Batches wait on its timers. */
@@ -69,8 +93,15 @@ export class SimDisk {
     const rows = new SortedRows(this.#image)
     this.#rows = rows
     return {
-      getSync: (key) => rows.get(key.toString('latin1')),
-      slice: async (from, to, limit) => rows.slice(from, to, limit),
+      cached: (key) => (isInspecting ? (rows.get(key.toString('latin1')) ?? null) : undefined),
+      getMany: (keys) => {
+        const found = keys.map((key) => rows.get(key.toString('latin1')))
+        return this.#read(session, timers, found, this.readStallMs)
+      },
+      slice: async (from, to, limit) => {
+        const found = rows.slice(from, to, limit)
+        return this.#readMsMax === 0 ? found : this.#read(session, timers, found, 0)
+      },
       batch: (operations, { sync }) => this.#batch(session, rows, timers, operations, sync),
       close: async () => {
         if (session !== this.#session) return
@@ -242,6 +273,15 @@ export class SimDisk {
     const at = this.#random.int(flipped.length)
     flipped[at] = (flipped[at] ?? 0) ^ (1 << this.#random.int(8))
     return flipped
+  }
+
+  /** Answers a read later. Its result is that of the time of the call, as in LevelDB. */
+  #read<T>(session: number, timers: Timers, result: T, stallMs: number): Promise<T> {
+    const factor = this.#readRandom.chance(slowReads) ? slowReadFactor : 1
+    const delayMs = this.#readRandom.between(0, this.#readMsMax * factor) + stallMs
+    return new Promise((resolve) => {
+      timers.set(() => session === this.#session && resolve(result), delayMs)
+    })
   }
 
   #batch(

@@ -13,7 +13,7 @@ import { hashObject, type Versions } from '../../../storage/versions/version.ts'
 import { covers, formatDot, incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { HeldDatabase } from '../held-database.ts'
-import { keyOf, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
+import { keyOf, memoryDatabase, openStore, put, withFailingReads, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 import { causalHistories, dotsOf } from '../versions/causal-history.ts'
 
@@ -43,6 +43,7 @@ async function open(
       onDamage() {},
       onIncarnation() {},
       onFailure() {},
+      onUnreadable() {},
       onSystemRowDamage: (row, reason) => noteDamage(row, reason)
     }
   })
@@ -135,6 +136,7 @@ test('every scan reports unreadable hint files', async () => {
   const corrupt = new Error('Corruption: bad entry in block')
   const hints = await HintStore.open({
     store: {
+      withRows: (key, needs, use) => store.withRows(key, needs, use),
       readSystemRow: (row) => store.readSystemRow(row),
       changeSystemRows: (changes) => store.changeSystemRows(changes),
       checkRoom: () => {},
@@ -277,6 +279,7 @@ describe('hints', () => {
     let changed = false
     const options: HintStoreOptions = {
       store: {
+        withRows: (key, needs, use) => store.withRows(key, needs, use),
         readSystemRow: (row) => store.readSystemRow(row),
         changeSystemRows: (changes) => store.changeSystemRows(changes),
         checkRoom: () => store.checkRoom(),
@@ -320,7 +323,6 @@ describe('hints', () => {
     const slices: number[] = []
     const measured: Database = {
       ...disk,
-      getSync: (key) => disk.getSync(key),
       async slice(from, to, limit) {
         const rows = await disk.slice(from, to, limit)
         slices.push(rows.reduce((sum, [, bytes]) => sum + bytes.length, 0))
@@ -340,19 +342,16 @@ describe('hints', () => {
 
   it('survive a shortage of file descriptors and are recounted', async () => {
     const disk = await memoryDatabase()
+    const tooManyFiles = 'IO error: db/000005.ldb: Too many open files'
     let isFlooded = false
     const check = () => {
-      if (isFlooded) throw new Error('IO error: db/000005.ldb: Too many open files')
+      if (isFlooded) throw new Error(tooManyFiles)
     }
     const flooded: Database = {
-      ...disk,
-      getSync: (key) => {
-        if (isHintRowKey(key)) check()
-        return disk.getSync(key)
-      },
+      ...withFailingReads(disk, (key) => isFlooded && isHintRowKey(key) && tooManyFiles),
       slice: async (from, to, limit) => {
         // Spare the search for targets, which the start needs.
-        if (limit > 1) check()
+        if (limit > 1 && isHintRowKey(from)) check()
         return disk.slice(from, to, limit)
       }
     }
@@ -361,7 +360,9 @@ describe('hints', () => {
     before.hints.put('n1', keyOf('a'), first)
     await before.settle()
     isFlooded = true
-    assert.throws(() => before.hints.get('n1', keyOf('a')), { code: 'overloaded' })
+    const reading = before.hints.withHints(null, keyOf('a'), () => before.hints.heldFor(keyOf('a')))
+    before.endTick()
+    await assert.rejects(Promise.resolve(reading), { code: 'overloaded' })
     await assert.rejects(open(flooded), /Too many open files/)
     const after = await open(flooded, {}, false)
     await assert.rejects(after.hints.ready)
@@ -464,8 +465,8 @@ describe('hints', () => {
 })
 
 async function spoil(disk: Database, row: Buffer): Promise<void> {
-  const bytes = disk.getSync(row)
-  assert.ok(bytes !== undefined)
+  const bytes = disk.cached?.(row)
+  assert.ok(bytes)
   const corrupt = Buffer.from(bytes)
   corrupt[corrupt.length - 1] = (corrupt[corrupt.length - 1] ?? 0) ^ 1
   await disk.batch([{ type: 'put', key: row, value: corrupt }], { sync: true })

@@ -8,7 +8,8 @@ import { Level } from 'level'
 import { AnnealError } from '../../../core/errors.ts'
 import { explainFirstReads, openLevel } from '../../../storage/leveldb/level.ts'
 import { dueRange, makeObjectKey, metaRowKey, objectsRange } from '../../../storage/rows/keys.ts'
-import { keyOf, openStore, put, valuesOf, writeOf } from '../open-store.ts'
+import { rowOnly } from '../../../storage/rows/row-loader.ts'
+import { keyOf, openStore, put, valuesOf, whenLoaded, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 
 const options = {
@@ -36,8 +37,8 @@ describe('a LevelDB', () => {
       [Buffer.of(0x80), Buffer.of(0x80)]
     ])
     assert.equal((await again.slice(Buffer.of(0), Buffer.of(0xff), 2)).length, 2)
-    assert.deepEqual(again.getSync(Buffer.of(0x7f)), Buffer.of(0x7f))
-    assert.equal(again.getSync(Buffer.of(1)), undefined)
+    assert.deepEqual((await again.getMany([Buffer.of(0x7f)]))[0], Buffer.of(0x7f))
+    assert.equal((await again.getMany([Buffer.of(1)]))[0], undefined)
     await again.close()
   })
 
@@ -57,7 +58,7 @@ describe('a LevelDB', () => {
       ],
       { sync: true }
     )
-    assert.deepEqual(database.getSync(key), Buffer.of(2))
+    assert.deepEqual((await database.getMany([key]))[0], Buffer.of(2))
   })
 
   test('does not compact when a new directory receives objects in key order', async (t) => {
@@ -156,14 +157,18 @@ test('a store on LevelDB keeps acknowledged writes across a clean stop', async (
   const timers = { set: () => ({}), clear() {}, atEndOfTick: setImmediate }
   const first = await openStore(await openLevel(directory, options), { timers })
   const key = keyOf('key')
-  await put(first.store, key, writeOf('x'.repeat(5000))).durable
-  put(first.store, keyOf('beside'), writeOf('staged when the stop came'))
+  const beside = keyOf('beside')
+  await whenLoaded(first, key, () => put(first.store, key, writeOf('x'.repeat(5000))).durable)
+  await first.store.withRows(beside, rowOnly, () =>
+    put(first.store, beside, writeOf('staged when the stop came'))
+  )
   await first.store.close()
 
   const second = await openStore(await openLevel(directory, options), { timers })
   t.after(() => second.store.close())
-  assert.deepEqual(valuesOf(second.store, key), ['x'.repeat(5000)])
-  assert.deepEqual(valuesOf(second.store, keyOf('beside')), ['staged when the stop came'])
+  const read = (one: typeof key) => whenLoaded(second, one, () => valuesOf(second.store, one))
+  assert.deepEqual(await read(key), ['x'.repeat(5000)])
+  assert.deepEqual(await read(beside), ['staged when the stop came'])
 })
 
 test('fences stop scans of objects and tombstones before the deleted values', async (t) => {

@@ -1,10 +1,11 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { partitionRange, rowAfter } from '../../../storage/rows/keys.ts'
+import { rowOnly } from '../../../storage/rows/row-loader.ts'
 import type { Store } from '../../../storage/rows/store.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
-import { keyOf, put, writeOf } from '../open-store.ts'
-import { temporaryStore } from '../temporary-level.ts'
+import { keyOf, openStore, put, writeOf } from '../open-store.ts'
+import { onEventLoop, temporaryLevel } from '../temporary-level.ts'
 
 /**
  * LevelDB 1.20 can return an old value or a deleted key if an iterator stays open across a compaction
@@ -31,7 +32,8 @@ function readNumber(store: Store, key: (typeof keys)[number]): number {
 }
 
 test(`${overwrites} overwrites beside a scan: every read gives what was last written`, async (t) => {
-  const { store } = await temporaryStore(t, 4 * 1024 * 1024)
+  const { database } = await temporaryLevel(t, 4 * 1024 * 1024)
+  const { store } = await openStore({ ...database, cached: () => undefined }, onEventLoop)
   const random = seededRandom(320)
   // Compressible values would never fill the levels.
   const noise = Buffer.from(random.bytes(64 * 1024))
@@ -41,10 +43,18 @@ test(`${overwrites} overwrites beside a scan: every read gives what was last wri
   let wrong = 0
   let scanned = 0
 
-  function overwrite(operation: number): void {
+  /** Runs `use` on a random key, once its row is loaded. */
+  async function onRandomKey(use: (key: (typeof keys)[number], i: number) => void): Promise<void> {
     const i = random.below(keyCount)
-    const key = keys[i]
-    if (key === undefined) return
+    const key = keys[i] ?? assert.fail()
+    await store.withRows(key, rowOnly, () => use(key, i))
+  }
+
+  function check(key: (typeof keys)[number], i: number): void {
+    if (readNumber(store, key) !== lastWritten[i]) wrong++
+  }
+
+  function overwrite(key: (typeof keys)[number], i: number, operation: number): void {
     if (random.below(20) === 0) {
       store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
       lastWritten[i] = -1
@@ -77,16 +87,14 @@ test(`${overwrites} overwrites beside a scan: every read gives what was last wri
   }
 
   for (let operation = 0; operation < overwrites; operation += burst) {
-    for (let i = 0; i < burst; i++) overwrite(operation + i)
-    await scanOneSlice()
-    for (let i = 0; i < burst; i++) {
-      const at = random.below(keyCount)
-      const key = keys[at]
-      if (key !== undefined && readNumber(store, key) !== lastWritten[at]) wrong++
-    }
+    const writes = Array.from({ length: burst }, (_, n) =>
+      onRandomKey((key, i) => overwrite(key, i, operation + n))
+    )
+    await Promise.all(writes)
+    await Promise.all([scanOneSlice(), ...Array.from({ length: burst }, () => onRandomKey(check))])
   }
   await store.drained()
-  for (const [i, key] of keys.entries()) if (readNumber(store, key) !== lastWritten[i]) wrong++
+  for (const [i, key] of keys.entries()) await store.withRows(key, rowOnly, () => check(key, i))
   assert.equal(wrong, 0, 'reads that did not return the last write')
   assert.ok(scanned > overwrites, `only ${scanned} rows were scanned`)
 })

@@ -3,11 +3,11 @@ import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import { withRowCache } from '../../../storage/leveldb/database-stack.ts'
 import { RowCache } from '../../../storage/leveldb/row-cache.ts'
-import type { DatabaseOperation } from '../../../storage/rows/database.ts'
+import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
 import { makeObjectKey, metaRowKey } from '../../../storage/rows/keys.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { counted } from '../counted-database.ts'
-import { memoryDatabase, openStore, put, valuesOf, writeOf } from '../open-store.ts'
+import { openStore, put, valuesOf, whenLoaded, writeOf } from '../open-store.ts'
 
 /** Keys with colliding tokens. */
 function rowKey(number: number): Buffer {
@@ -119,12 +119,12 @@ describe('a database with a row cache', () => {
         fc.integer({ min: 8, max: 4000 }),
         fc.array(fc.array(operation, { minLength: 1, maxLength: 5 }), { maxLength: 30 }),
         async (capacity, batches) => {
-          const plain = await memoryDatabase()
+          const { database: plain } = await counted()
           const cached = withRowCache(plain, capacity)
           for (const batch of batches) {
             await cached.batch(batch.map(toOperation), { sync: true })
             for (let key = 0; key <= 12; key++) {
-              assert.deepEqual(cached.getSync(rowKey(key)), plain.getSync(rowKey(key)))
+              assert.deepEqual(await read(cached, rowKey(key)), await read(plain, rowKey(key)))
             }
           }
           await cached.close()
@@ -140,12 +140,12 @@ describe('a database with a row cache', () => {
     const meta = metaRowKey('name')
     await database.batch([putOf(rowKey(1), 'one'), putOf(meta, 'meta')], { sync: true })
     for (let i = 0; i < 3; i++) {
-      assert.equal(String(cached.getSync(rowKey(1))), 'one')
-      assert.equal(String(cached.getSync(meta)), 'meta')
+      assert.equal(String(await read(cached, rowKey(1))), 'one')
+      assert.equal(String(await read(cached, meta)), 'meta')
     }
     assert.deepEqual(asked, { rows: 1, others: 3 })
     await cached.batch([putOf(rowKey(1), 'two')], { sync: true })
-    assert.equal(String(cached.getSync(rowKey(1))), 'two')
+    assert.equal(String(await read(cached, rowKey(1))), 'two')
     assert.equal(asked.rows, 1)
   })
 
@@ -155,7 +155,7 @@ describe('a database with a row cache', () => {
     const row = (i: number) => `row ${i}`.padEnd(400)
     const some = Array.from({ length: 125 }, (_, i) => putOf(spreadKey(i), row(i)))
     await cached.batch(some, { sync: true })
-    for (let i = 0; i < 125; i++) assert.equal(String(cached.getSync(spreadKey(i))), row(i))
+    for (let i = 0; i < 125; i++) assert.equal(String(await read(cached, spreadKey(i))), row(i))
     assert.equal(asked.rows, 0)
   })
 
@@ -163,12 +163,12 @@ describe('a database with a row cache', () => {
     const { database, asked } = await counted()
     const cached = withRowCache(database, 4096)
     await database.batch([putOf(rowKey(1), 'one')], { sync: true })
-    cached.getSync(rowKey(1))
+    await read(cached, rowKey(1))
     const many = Array.from({ length: 50 }, (_, i) => putOf(spreadKey(i), 'x'.repeat(400)))
     await cached.batch(many, { sync: true })
-    assert.equal(String(cached.getSync(rowKey(1))), 'one')
+    assert.equal(String(await read(cached, rowKey(1))), 'one')
     assert.equal(asked.rows, 1)
-    for (let i = 0; i < 2; i++) assert.equal(cached.getSync(spreadKey(49))?.length, 400)
+    for (let i = 0; i < 2; i++) assert.equal((await read(cached, spreadKey(49)))?.length, 400)
     assert.equal(asked.rows, 2)
   })
 
@@ -185,29 +185,39 @@ describe('a database with a row cache', () => {
       1024
     )
     await cached.batch([putOf(rowKey(1), 'one')], { sync: true })
-    assert.equal(String(cached.getSync(rowKey(1))), 'one')
+    assert.equal(String(await read(cached, rowKey(1))), 'one')
     assert.equal(asked.rows, 0)
     const failing = [putOf(rowKey(1), 'two'), putOf(rowKey(2), 'two')]
     await assert.rejects(cached.batch(failing, { sync: true }))
-    assert.equal(String(cached.getSync(rowKey(1))), 'one')
+    assert.equal(String(await read(cached, rowKey(1))), 'one')
     assert.equal(asked.rows, 1)
   })
 
   test('a store drops its cache when it suspects the disk', async () => {
     const { database, asked } = await counted()
-    const { store, settle } = await openStore(withRowCache(database, 64 * 1024))
+    const opened = await openStore(withRowCache(database, 64 * 1024))
+    const { store, settle } = opened
     const key = makeObjectKey(Buffer.alloc(8, 1), Buffer.from('b'), Buffer.from('k'))
-    put(store, key, writeOf('value'))
+    await whenLoaded(opened, key, () => put(store, key, writeOf('value')))
     await settle()
-    assert.deepEqual(valuesOf(store, key), ['value'])
+    assert.deepEqual(await whenLoaded(opened, key, () => valuesOf(store, key)), ['value'])
     const before = asked.rows
-    assert.deepEqual(valuesOf(store, key), ['value'])
+    assert.deepEqual(await whenLoaded(opened, key, () => valuesOf(store, key)), ['value'])
     assert.equal(asked.rows, before)
     store.renewIncarnation('a row is damaged')
-    assert.deepEqual(valuesOf(store, key), ['value'])
+    assert.deepEqual(await whenLoaded(opened, key, () => valuesOf(store, key)), ['value'])
     assert.equal(asked.rows, before + 1)
   })
 })
+
+/** Reads a row as the store does: from the cache, or else from the disk into the cache. */
+async function read(database: Database, key: Buffer): Promise<Buffer | undefined> {
+  const cached = database.cached?.(key)
+  if (cached !== undefined) return cached ?? undefined
+  const [bytes] = await database.getMany([key])
+  if (bytes !== undefined) database.remember?.(key, bytes)
+  return bytes
+}
 
 function toOperation({
   type,

@@ -44,7 +44,7 @@ test('a synced batch is not written if the logs cannot be synced', async (t) => 
   datasync.mock.mockImplementation(() => Promise.reject(new Error('EIO')))
   await write('row', false)
   await assert.rejects(write('checkpoint', true), /EIO/)
-  assert.equal(database.getSync(Buffer.from('checkpoint')), undefined)
+  assert.equal((await database.getMany([Buffer.from('checkpoint')]))[0], undefined)
   assert.equal(datasync.mock.callCount(), 1)
 })
 

@@ -3,6 +3,7 @@ import { describe, type TestContext, test } from 'node:test'
 import { sliceRowsMax } from '../../../core/limits.ts'
 import { openLevel } from '../../../storage/leveldb/level.ts'
 import { partitionRange } from '../../../storage/rows/keys.ts'
+import { rowOnly } from '../../../storage/rows/row-loader.ts'
 import { DamagedRowError, type Store } from '../../../storage/rows/store.ts'
 import { damagedLevel, keys, levelOptions } from '../damaged-level.ts'
 import { put, writeOf } from '../open-store.ts'
@@ -16,9 +17,9 @@ async function openDamaged(t: TestContext) {
   return { database, objects }
 }
 
-function isReadable(store: Store, key: (typeof keys)[number]): boolean {
+async function isReadable(store: Store, key: (typeof keys)[number]): Promise<boolean> {
   try {
-    return store.read(key) !== null
+    return await store.withRows(key, rowOnly, () => store.read(key) !== null)
   } catch (thrown) {
     assert.ok(thrown instanceof DamagedRowError)
     return false
@@ -29,8 +30,11 @@ describe('blocks of a table that cannot be read', () => {
   test('do not prevent scans and recounts of the other rows', async (t) => {
     const { database, objects } = await openDamaged(t)
     const { store, trees, keeper, mismatches, told } = await openWorld(database)
-    put(store, keyWithToken(0, 'key 0'), writeOf('generated'))
-    const lost = keys.filter((key) => !isReadable(store, key))
+    const first = keyWithToken(0, 'key 0')
+    await store.withRows(first, rowOnly, () => put(store, first, writeOf('generated')))
+    // Readable and unreadable rows share calls to the database.
+    const readable = await Promise.all(keys.map((key) => isReadable(store, key)))
+    const lost = keys.filter((_, i) => !readable[i])
     assert.ok(lost.length > 5 && lost.length < keys.length / 2, `${lost.length} rows are lost`)
     await assert.rejects(
       database.slice(partitionRange(0, 1).from, partitionRange(0, 1).to, 100_000),
@@ -52,10 +56,11 @@ describe('blocks of a table that cannot be read', () => {
     // Repairs the rows as anti-entropy would.
     for (const key of lost) {
       const versions = objects.get(key.id) ?? []
-      store.mutate(key, () => ({ next: { versions, localActor: null }, result: null }))
+      const change = { next: { versions, localActor: null }, result: null }
+      await store.withRows(key, rowOnly, () => store.mutate(key, () => change))
     }
     await store.drained()
-    for (const key of keys) assert.ok(isReadable(store, key))
+    for (const key of keys) assert.ok(await isReadable(store, key))
     for (let partition = 0; partition < trees.partitions; partition++) {
       await keeper.ready(partition)
       assert.deepEqual(await keeper.verify(partition), [])
@@ -80,6 +85,6 @@ describe('blocks of a table that cannot be read', () => {
       from = next
     }
     const whole = new Set(scanned.filter(({ isWhole }) => isWhole).map(({ id }) => id))
-    for (const key of keys) assert.equal(whole.has(key.id), isReadable(store, key))
+    for (const key of keys) assert.equal(whole.has(key.id), await isReadable(store, key))
   })
 })

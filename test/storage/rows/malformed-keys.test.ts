@@ -104,6 +104,7 @@ describe('a key in which bits have flipped', () => {
           told.incarnations++
         },
         onFailure() {},
+        onSystemRowDamage() {},
         onUnreadable: (range) => unreadable.push(range)
       }
     })

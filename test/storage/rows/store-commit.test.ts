@@ -248,5 +248,5 @@ test('meta rows round-trip, and a damaged one counts as missing', async () => {
   assert.equal(store.readMeta('other'), null)
   const rowKey = Buffer.from('mname')
   await database.batch([{ type: 'put', key: rowKey, value: Buffer.alloc(20, 1) }], { sync: true })
-  assert.equal(store.readMeta('name'), null)
+  assert.equal((await openStore(database)).store.readMeta('name'), null)
 })

@@ -11,6 +11,8 @@ import {
   rowsUnder,
   take,
   valuesOf,
+  whenLoaded,
+  withFailingReads,
   writeOf
 } from '../open-store.ts'
 
@@ -23,7 +25,7 @@ async function openDamaged() {
   const { version } = put(opened.store, key, writeOf('one')).result
   put(opened.store, keyOf('other'), writeOf('intact'))
   await opened.settle()
-  const row = Buffer.from(database.getSync(key.row) ?? [])
+  const row = Buffer.from(database.cached?.(key.row) ?? [])
   row.writeUInt8(row.readUInt8(row.length - 1) ^ 1, row.length - 1)
   await database.batch([{ type: 'put', key: key.row, value: row }], { sync: true })
   return { database, ...opened, version, incarnation: opened.store.dotGenerator.incarnation }
@@ -81,15 +83,14 @@ describe('a damaged row', () => {
 
   test('is assumed when the database fails to read it', async () => {
     const database = await memoryDatabase()
-    const failing = {
-      ...database,
-      getSync(row: Buffer): Buffer | undefined {
-        if (row.equals(key.row)) throw new Error('Corruption: block checksum mismatch')
-        return database.getSync(row)
-      }
-    }
-    const { store, told } = await openStore(failing)
-    assert.throws(() => store.read(key), DamagedRowError)
+    const opened = await openStore(
+      withFailingReads(database, () => 'Corruption: block checksum mismatch')
+    )
+    const { store, told } = opened
+    await assert.rejects(
+      whenLoaded(opened, key, () => store.read(key)),
+      DamagedRowError
+    )
     assert.match(told.damage[0]?.reason ?? '', /block checksum mismatch/)
   })
 })
@@ -116,18 +117,18 @@ describe('a damaged large value', () => {
   test('is detected after the row itself was briefly unreadable', async () => {
     const database = await memoryDatabase()
     let isFailing = false
-    const { store, settle } = await openStore({
-      ...database,
-      getSync: (row) => {
-        if (isFailing) throw new Error('IO error: too many open files')
-        return database.getSync(row)
-      }
-    })
+    const opened = await openStore(
+      withFailingReads(database, () => isFailing && 'IO error: too many open files')
+    )
+    const { store, settle } = opened
     const large = Buffer.alloc(inlineValueBytesMax + 1, 'x')
     const { version: lost } = put(store, key, writeOf(large)).result
     await settle()
     isFailing = true
-    assert.throws(() => store.read(key), DamagedRowError)
+    await assert.rejects(
+      whenLoaded(opened, key, () => store.read(key)),
+      DamagedRowError
+    )
     isFailing = false
     await database.batch([{ type: 'del', key: valueRowKey(key, lost.dot) }], { sync: true })
     assert.throws(() => store.withValues(key, [{ ...lost, value: null }]), DamagedRowError)

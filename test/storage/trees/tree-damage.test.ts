@@ -13,7 +13,15 @@ import {
   valueRowKey
 } from '../../../storage/rows/keys.ts'
 import { RowScrub } from '../../../storage/trees/row-scrub.ts'
-import { memoryDatabase, put, rowsUnder, take, writeOf } from '../open-store.ts'
+import {
+  memoryDatabase,
+  put,
+  rowsUnder,
+  take,
+  whenLoaded,
+  withFailingReads,
+  writeOf
+} from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 import {
   invalidate,
@@ -42,7 +50,7 @@ async function filledWorld(database: Database): Promise<TreeWorld> {
 }
 
 async function flip(database: Database, row: Buffer): Promise<void> {
-  const value = Buffer.from(database.getSync(row) ?? [])
+  const value = Buffer.from(database.cached?.(row) ?? [])
   value.writeUInt8(value.readUInt8(10) ^ 1, 10)
   await database.batch([{ type: 'put', key: row, value }], { sync: true })
 }
@@ -77,7 +85,7 @@ describe('a scrub', () => {
   test('finds a reverted row', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
-    const old = Buffer.from(database.getSync(key(6).row) ?? [])
+    const old = Buffer.from(database.cached?.(key(6).row) ?? [])
     put(world.store, key(6), writeOf('new'))
     await untilIdle(world)
     await database.batch([{ type: 'put', key: key(6).row, value: old }], { sync: true })
@@ -267,17 +275,14 @@ describe('damage', () => {
   test('that was transient leaves the row and its successor counted once', async () => {
     const database = await memoryDatabase()
     let isFailing = false
-    const failing: Database = {
-      ...database,
-      getSync: (row) => {
-        if (isFailing && row.equals(key(7).row)) throw new Error('IO error: too many open files')
-        return database.getSync(row)
-      }
-    }
+    const failing = withFailingReads(
+      database,
+      (row) => isFailing && row.equals(key(7).row) && 'IO error: too many open files'
+    )
     const world = await filledWorld(failing)
     const fail = async () => {
       isFailing = true
-      assert.throws(() => world.store.read(key(7)))
+      await assert.rejects(whenLoaded(world, key(7), () => world.store.read(key(7))))
       await untilIdle(world)
       isFailing = false
       assert.equal(world.trees.keysIn(1), 3)
@@ -415,7 +420,8 @@ describe('checkpoints', () => {
   function counting(database: Database): { database: Database; slices: () => number } {
     let slices = 0
     const counted: Database = {
-      getSync: (row) => database.getSync(row),
+      getMany: (rows) => database.getMany(rows),
+      cached: (row) => database.cached?.(row),
       batch: (operations, options) => database.batch(operations, options),
       slice: (from, to, limit) => {
         if (from[0] === 0x6f) slices++
@@ -609,16 +615,13 @@ test('the trees match the rows on a real LevelDB', async (t) => {
 test('trees are recounted after a shortage of file descriptors', async () => {
   for (const isDamaged of [false, true]) {
     const memory = await memoryDatabase()
+    const tooManyFiles = 'IO error: db/000005.ldb: Too many open files'
     let isFlooded = false
     const check = () => {
-      if (isFlooded) throw new Error('IO error: db/000005.ldb: Too many open files')
+      if (isFlooded) throw new Error(tooManyFiles)
     }
     const world = await filledWorld({
-      ...memory,
-      getSync: (row) => {
-        check()
-        return memory.getSync(row)
-      },
+      ...withFailingReads(memory, () => isFlooded && tooManyFiles),
       slice: async (...range) => {
         if (!isDamaged) check()
         return memory.slice(...range)

@@ -140,8 +140,8 @@ class Life {
   }
 
   async #overwrite(key: Buffer, how: 'lost' | 'flipped'): Promise<void> {
-    const bytes = this.database.getSync(key)
-    if (bytes === undefined) return
+    const bytes = this.database.cached?.(key)
+    if (!bytes) return
     const flipped = Buffer.from(bytes)
     flipped.writeUInt8(flipped.readUInt8(9) ^ 4, 9)
     const operation =

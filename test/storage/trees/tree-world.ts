@@ -101,7 +101,8 @@ export async function untilIdle({ keeper, trees, store }: TreeWorld): Promise<vo
 /** Delays slices by a few ticks, as a disk does. */
 export function slowSlices(database: Database): Database {
   return {
-    getSync: (key) => database.getSync(key),
+    getMany: (keys) => database.getMany(keys),
+    cached: (key) => database.cached?.(key),
     batch: (operations, options) => database.batch(operations, options),
     slice: async (from, to, limit) => {
       await nextTick()
@@ -158,8 +159,12 @@ export class JournaledDatabase implements Database {
     return this.#journal.length
   }
 
-  getSync(key: Buffer): Buffer | undefined {
-    return this.#database.getSync(key)
+  getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]> {
+    return this.#database.getMany(keys)
+  }
+
+  cached(key: Buffer): Buffer | null | undefined {
+    return this.#database.cached?.(key)
   }
 
   /** A batch is in the journal from the moment in which it was handed over. */

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { toHex } from '../../../../core/bytes.ts'
 import { decodeLinkMessage } from '../../../../server/peers/codec/frame-codec.ts'
+import { atOnce } from '../../../sim/world/sim-disk.ts'
 import { FarCluster } from './far-cluster.ts'
 
 const regions = ['eu', 'us', 'ap']
@@ -51,7 +52,7 @@ class Clients {
       assert.equal(replicas.length, 9)
       for (const { store, data, id } of replicas.map((id) => this.#cluster.node(id))) {
         const key = data.checkKey('b', name)
-        const versions = store.withValues(key, store.read(key)?.versions ?? [])
+        const versions = atOnce(() => store.withValues(key, store.read(key)?.versions ?? []))
         const found = versions.flatMap(({ value, tombstone }) =>
           tombstone || !value ? [] : [toHex(value)]
         )

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { partitionOf } from '../../../../ring/token.ts'
 import type { Cause } from '../../../../server/peers/codec/request-table.ts'
 import type { PutRequest } from '../../../../server/requests/data-service.ts'
+import { atOnce } from '../../../sim/world/sim-disk.ts'
 import { OperatedCluster } from '../../membership/operated-cluster.ts'
 
 interface Options {
@@ -58,7 +59,9 @@ export class FarCluster extends OperatedCluster {
 
   /** The running nodes that have a row for the key. */
   holdersOf(key: string): string[] {
-    const holders = this.running.filter(({ store, data }) => store.read(data.checkKey('b', key)))
+    const holders = this.running.filter(({ store, data }) =>
+      atOnce(() => store.read(data.checkKey('b', key)))
+    )
     return holders.map(({ id }) => id)
   }
 

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { ScanRequest } from '../../../../server/requests/list/key-scan.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../../sim/world/sim-disk.ts'
 
 const settings = ['hints.enabled=false', 'repair.enabled=false', 'readRepair.mode=off']
 const bucket = Buffer.from('bucket')
@@ -32,7 +33,9 @@ async function lose(cluster: SimCluster, index: number, keys: readonly string[])
   const { store } = cluster.nodeAt(index)
   for (const key of keys) {
     const row = keyOf(bucket, Buffer.from(key))
-    await cluster.settle(store.mutate(row, () => ({ next: nothing, result: null })).durable)
+    await cluster.settle(
+      atOnce(() => store.mutate(row, () => ({ next: nothing, result: null }))).durable
+    )
   }
 }
 

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { atOnce } from '../../../sim/world/sim-disk.ts'
 import { key, partition, ScriptedCluster } from '../../membership/scripted-cluster.ts'
 
 test('a write survives the death of its fallback in reads, while a replica has it', async () => {
@@ -16,6 +17,9 @@ test('a write survives the death of its fallback in reads, while a replica has i
   cluster.sim.network.cut(a, c)
   for (const id of [b, c]) await cluster.restart(id)
   await cluster.sim.time.advance(5000)
-  assert.equal(cluster.node(b).store.read(key), null)
+  assert.equal(
+    atOnce(() => cluster.node(b).store.read(key)),
+    null
+  )
   assert.equal(await cluster.read(b), 'x')
 })

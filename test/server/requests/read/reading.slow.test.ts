@@ -6,6 +6,7 @@ import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { ObjectKey } from '../../../../storage/rows/keys.ts'
 import { hashContent, type Version } from '../../../../storage/versions/version.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../../sim/world/sim-node.ts'
 
 const settings = ['hints.enabled=false', 'repair.intervalMs=2000', 'tombstones.graceMs=1000']
@@ -42,10 +43,12 @@ function contradict({ store }: Node, key: ObjectKey): void {
     const forged = { ...version, value: Buffer.from('other') }
     return { ...forged, contentHash: hashContent(version.dot, forged) }
   }
-  store.mutate(key, (row) => {
-    const next = row && { versions: row.versions.map(forge), localActor: null }
-    return { next, result: null }
-  })
+  atOnce(() =>
+    store.mutate(key, (row) => {
+      const next = row && { versions: row.versions.map(forge), localActor: null }
+      return { next, result: null }
+    })
+  )
 }
 
 async function stop(cluster: SimCluster): Promise<void> {
@@ -85,12 +88,14 @@ describe('reads in a simulated cluster', () => {
         reader.data.put('bucket', 'key', { ...put, context, value: Buffer.from(value) })
       )
     const { context } = await write('old')
-    const old = reader.store.read(key)?.versions ?? []
+    const old = atOnce(() => reader.store.read(key))?.versions ?? []
     await write('new', context)
     for (const stale of [reader, slow]) {
-      stale.store.mutate(key, () => ({ next: { versions: old, localActor: null }, result: null }))
+      atOnce(() =>
+        stale.store.mutate(key, () => ({ next: { versions: old, localActor: null }, result: null }))
+      )
       await cluster.settle(reader.data.get('bucket', 'key', {}))
-      const held = stale.store.read(key)?.versions
+      const held = atOnce(() => stale.store.read(key))?.versions
       assert.equal(String(held?.[0]?.value), 'new', `${stale.id} was stale`)
     }
     await stop(cluster)
@@ -114,10 +119,13 @@ describe('reads in a simulated cluster', () => {
         .map((id) => cluster.nodes.find((node) => node.id === id))
       assert.ok(reader?.node && down)
       // Simulates a write that only the other two replicas received.
-      reader.node.store.mutate(key, () => ({
-        next: { versions: [], localActor: null },
-        result: null
-      }))
+      const { store } = reader.node
+      atOnce(() =>
+        store.mutate(key, () => ({
+          next: { versions: [], localActor: null },
+          result: null
+        }))
+      )
       down.crash()
       const { peers, data } = reader.node
       await cluster.time.runUntil(() => !peers.isUp(down.id), waitMs)
@@ -174,7 +182,9 @@ describe('reads in a simulated cluster', () => {
       await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
       for (const node of nodesOf(cluster)) await compareAll(cluster, node)
       const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-      first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+      atOnce(() =>
+        first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+      )
       contradict(third, key)
       const read = first.data.get('bucket', 'key', { r: 2 }).then(({ state }) => state, String)
       assert.match(await cluster.settle(read), /^found$|two different payloads/)
@@ -189,7 +199,9 @@ describe('reads in a simulated cluster', () => {
     await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
     for (const node of nodesOf(cluster)) await compareAll(cluster, node)
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-    first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+    atOnce(() =>
+      first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+    )
     const { peers } = first
     const request = peers.request.bind(peers)
     peers.gossipMetadata = (_id, _timeoutMs, done) => done()
@@ -263,11 +275,13 @@ describe('reads in a simulated cluster', () => {
     for (const node of nodesOf(cluster)) await compareAll(cluster, node)
     for (const { repair } of nodesOf(cluster)) await cluster.settle(repair.service.pause())
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-    first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+    atOnce(() =>
+      first.store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))
+    )
     const { state } = await cluster.settle(first.data.get('bucket', 'key', {}))
     assert.equal(state, 'found')
     await cluster.time.advance(1000)
-    assert.equal(first.store.read(key)?.versions.length, 1)
+    assert.equal(atOnce(() => first.store.read(key))?.versions.length, 1)
     await stop(cluster)
   })
 
@@ -279,24 +293,33 @@ describe('reads in a simulated cluster', () => {
       first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') })
     )
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-    const before = third.store.read(key)
+    const before = atOnce(() => third.store.read(key))
     assert.ok(before)
     const seen = await cluster.settle(first.data.delete('bucket', 'key', { context }))
-    const allGone = () => nodesOf(cluster).every(({ store }) => store.read(key) === null)
+    const allGone = () =>
+      nodesOf(cluster).every(({ store }) => atOnce(() => store.read(key)) === null)
     assert.equal(await cluster.time.runUntil(allGone, waitMs), true, 'the tombstone is collected')
     // Reverts the row to an older state with a valid checksum.
-    third.store.mutate(key, () => ({
-      next: { versions: before.versions, localActor: null },
-      result: null
-    }))
+    atOnce(() =>
+      third.store.mutate(key, () => ({
+        next: { versions: before.versions, localActor: null },
+        result: null
+      }))
+    )
     const read = first.data.get('bucket', 'key', { r: 1, context: seen.context })
     const answers = await cluster.settle(Promise.allSettled([read]))
     for (const answer of answers) {
       if (answer.status === 'fulfilled') assert.equal(answer.value.state, 'none')
     }
     await cluster.time.advance(1000)
-    assert.equal(first.store.read(key), null)
-    assert.equal(second.store.read(key), null)
+    assert.equal(
+      atOnce(() => first.store.read(key)),
+      null
+    )
+    assert.equal(
+      atOnce(() => second.store.read(key)),
+      null
+    )
     await stop(cluster)
   })
 
@@ -308,16 +331,19 @@ describe('reads in a simulated cluster', () => {
       first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') })
     )
     const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))
-    const before = third.store.read(key)
+    const before = atOnce(() => third.store.read(key))
     assert.ok(before)
     await cluster.settle(first.data.delete('bucket', 'key', { context }))
-    const allGone = () => nodesOf(cluster).every(({ store }) => store.read(key) === null)
+    const allGone = () =>
+      nodesOf(cluster).every(({ store }) => atOnce(() => store.read(key)) === null)
     assert.equal(await cluster.time.runUntil(allGone, waitMs), true, 'the tombstone is collected')
     for (const { data } of nodesOf(cluster)) {
-      third.store.mutate(key, () => ({
-        next: { versions: before.versions, localActor: null },
-        result: null
-      }))
+      atOnce(() =>
+        third.store.mutate(key, () => ({
+          next: { versions: before.versions, localActor: null },
+          result: null
+        }))
+      )
       const { state } = await cluster.settle(data.get('bucket', 'key', { r: 2, context }))
       assert.equal(state, 'none')
     }
@@ -382,11 +408,11 @@ describe('writes in a simulated cluster', () => {
     const write = (text: string, context?: string) =>
       cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from(text), context }))
     const one = await write('one')
-    const before = first.store.read(key)
+    const before = atOnce(() => first.store.read(key))
     assert.ok(before)
     await write('two', one.context)
     // Reverts the row to an older state with a valid checksum.
-    first.store.mutate(key, () => ({ next: before, result: null }))
+    atOnce(() => first.store.mutate(key, () => ({ next: before, result: null })))
     const three = await write('three', one.context)
     await write('four', three.context)
     const second = cluster.nodeAt(1)

@@ -4,6 +4,7 @@ import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { Versions } from '../../../../storage/versions/version.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../../sim/world/sim-disk.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 
 const key = keyOf(Buffer.from('b'), Buffer.from('k'))
@@ -23,10 +24,10 @@ async function collectedKey() {
     const put = { value: Buffer.from(text), contentType: 'text/plain', meta: [], w: 'all' } as const
     await cluster.settle(data.put('b', 'k', put))
   }
-  const siblings = store.read(key)?.versions ?? []
+  const siblings = atOnce(() => store.read(key))?.versions ?? []
   assert.equal(siblings.length, 2)
   await cluster.settle(data.delete('b', 'k', { w: 'all' }))
-  const tombstones = store.read(key)?.versions ?? []
+  const tombstones = atOnce(() => store.read(key))?.versions ?? []
   assert.ok(await cluster.time.runUntil(() => holdersIn(cluster).length === 0, 120_000))
   return { cluster, siblings, tombstones }
 }
@@ -37,7 +38,9 @@ function holdersIn({ nodes }: SimCluster): string[] {
 
 /** Gives a replica an earlier state of the row, as a faulty disk can. */
 function rollBack({ store }: Node, versions: Versions): Promise<void> {
-  return store.mutate(key, () => ({ next: { versions, localActor: null }, result: null })).durable
+  return atOnce(() =>
+    store.mutate(key, () => ({ next: { versions, localActor: null }, result: null }))
+  ).durable
 }
 
 /** Reads a deleted key after n2 and n3 have each resurrected a different sibling. */

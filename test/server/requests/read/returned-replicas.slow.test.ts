@@ -6,6 +6,7 @@ import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { RequestOptions } from '../../../../server/requests/data-service.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../../sim/world/sim-node.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 
@@ -81,7 +82,7 @@ class Outage {
     }
     assert.equal(await this.cluster.time.runUntil(areBack, 60_000), true)
     const [first] = this.away
-    assert.equal(String(up(first).store.read(objectKey)?.versions[0]?.value), 'old')
+    assert.equal(String(atOnce(() => up(first).store.read(objectKey))?.versions[0]?.value), 'old')
   }
 
   /** Reads through every node and returns the distinct results. */

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import type { AnnealError } from '../../../../core/errors.ts'
 import { partitionOf } from '../../../../ring/token.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../../sim/world/sim-disk.ts'
 
 /** Starts a cluster in which the first replica of b/k has missed the put that the other two hold. */
 async function withStaleReplica(nodes: number) {
@@ -17,7 +18,8 @@ async function withStaleReplica(nodes: number) {
   await cluster.settle(data.put('b', 'k', put))
   await cluster.settle(data.get('b', 'k', { r: 'all' }))
   const remove = () => ({ next: { versions: [], localActor: null }, result: null })
-  await cluster.settle(stale.node.store.mutate(key, remove).durable)
+  const { store } = stale.node
+  await cluster.settle(atOnce(() => store.mutate(key, remove)).durable)
   return { cluster, stale: stale.node, holders }
 }
 

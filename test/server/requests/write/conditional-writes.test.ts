@@ -4,6 +4,7 @@ import { AnnealError } from '../../../../core/errors.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { KeyView } from '../../../../server/requests/data-service.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../../sim/world/sim-disk.ts'
 
 const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x') }
 const latencyMs = { minMs: 150, maxMs: 150 }
@@ -67,7 +68,7 @@ describe('a conditional write', () => {
     await cluster.settle(data.put('b', 'k', { ...put, w: 'all' }))
     const nothing = { next: { versions: [], localActor: null }, result: null }
     const row = keyOf(Buffer.from('b'), Buffer.from('k'))
-    await cluster.settle(store.mutate(row, () => nothing).durable)
+    await cluster.settle(atOnce(() => store.mutate(row, () => nothing)).durable)
     await cluster.settle(data.delete('b', 'k', { precondition: () => {} }))
     assert.equal((await cluster.settle(data.get('b', 'k', { r: 'all' }))).state, 'deleted')
     for (const node of cluster.nodes) await cluster.settle(node.stop())

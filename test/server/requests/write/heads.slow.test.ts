@@ -4,6 +4,7 @@ import { partitionOf } from '../../../../ring/token.ts'
 import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../../sim/world/sim-node.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 
@@ -31,9 +32,8 @@ function running({ node }: SimNode): Node {
 
 function heldBy(node: SimNode): string[] {
   return (
-    running(node)
-      .store.read(objectKey)
-      ?.versions.map(({ value }) => String(value)) ?? []
+    atOnce(() => running(node).store.read(objectKey))?.versions.map(({ value }) => String(value)) ??
+    []
   )
 }
 
@@ -109,7 +109,8 @@ describe('a write whose context is shortened to its heads', () => {
     const { data } = running(first)
     await cluster.settle(data.put('b', 'k', { ...put('old'), w: 'all' }))
     const { context } = await cluster.settle(data.delete('b', 'k', {}))
-    const isGone = () => replicas.every(({ node }) => node?.store.read(objectKey) === null)
+    const isGone = () =>
+      replicas.every(({ node }) => atOnce(() => node?.store.read(objectKey)) === null)
     assert.ok(await cluster.time.runUntil(isGone, 600_000))
     await cluster.time.advance(60_000)
     await cluster.settle(data.put('b', 'k', put('again', context)))

@@ -8,6 +8,7 @@ import { reasonOf } from '../../../../server/requests/peer-outcome.ts'
 import { hashContent, type Version } from '../../../../storage/versions/version.ts'
 import { makeActor } from '../../../../storage/versions/version-vector.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../../sim/world/sim-node.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
 
@@ -59,7 +60,9 @@ it('a delete without a context works even if the causal context is too large for
   assert.ok(await cluster.start())
   for (const { node } of cluster.nodes) {
     for (const name of ['x', 'y']) {
-      const received = node?.replica.ingest.receive(objectKey, [longSibling(name)], null)
+      const received = atOnce(() =>
+        node?.replica.ingest.receive(objectKey, [longSibling(name)], null)
+      )
       await cluster.settle(received ?? assert.fail())
     }
   }
@@ -295,7 +298,7 @@ it('a malformed forwarded write leaves no unreadable row', async () => {
     const isTooLong = [content, ...(content.siblings ?? [])].some(({ meta }) => meta === numbered)
     assert.equal(reasonOf(outcome), isTooLong ? 'lost' : 'bad_request')
     await cluster.time.advance(3000)
-    assert.equal(String(store.read(objectKey)?.versions[0]?.value), 'x')
+    assert.equal(String(atOnce(() => store.read(objectKey))?.versions[0]?.value), 'x')
   }
   assert.equal(
     (await passedOn({ contentType: 'a/b', meta: numbered.slice(0, 2) })).kind,

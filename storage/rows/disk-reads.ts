@@ -1,0 +1,137 @@
+import type { Timers } from '../../core/ports.ts'
+import type { Database } from './database.ts'
+
+/** The bytes of a row, null if it is missing, or the database's error. */
+export type ReadResult = Buffer | null | Error
+
+interface PointRead {
+  readonly key: Buffer
+  /** The expected size of the row, or 0 if it is small. */
+  readonly bytes: number
+  readonly done: (result: ReadResult) => void
+}
+
+/** A call to the thread pool costs about as much CPU time as four lookups, so fewer keys are not split further. */
+const keysPerCallMin = 4
+/** A call reads its keys one after the other, and answers all of them together. */
+const keysPerCallMax = 32
+/** A call takes no further row once it expects this many bytes. */
+const bytesPerCallMax = 1024 * 1024
+
+/**
+ * Returns how many reads may run at once, given the value of `UV_THREADPOOL_SIZE`. A quarter of the pool stays free, so
+ * that a commit never queues behind reads of a slow disk.
+ */
+export function readsInFlightMaxOf(threadPoolSize: string | undefined): number {
+  const threads = threadPoolSize === undefined ? 4 : Number.parseInt(threadPoolSize, 10) || 1
+  return Math.max(1, Math.floor(Math.min(threads, 1024) * 0.75))
+}
+
+/**
+ * Schedules all reads of the store on the thread pool. The point reads of one event-loop tick share calls. Scans get at
+ * most half of the threads, so that they cannot hold up the point reads.
+ */
+export class DiskReads {
+  readonly #database: Database
+  readonly #timers: Timers
+  readonly #inFlightMax: number
+  readonly #points: PointRead[] = []
+  /** Each function starts a scan that waits for a thread. */
+  readonly #scans: (() => void)[] = []
+  #inFlight = 0
+  #scansInFlight = 0
+  #isScheduled = false
+
+  constructor(database: Database, timers: Timers, inFlightMax: number) {
+    this.#database = database
+    this.#timers = timers
+    this.#inFlightMax = inFlightMax
+  }
+
+  /** Reads one row. Calls `done` once, and never synchronously. */
+  get(read: PointRead): void {
+    this.#points.push(read)
+    if (this.#isScheduled) return
+    this.#isScheduled = true
+    this.#timers.atEndOfTick(() => {
+      this.#isScheduled = false
+      this.#startPoints()
+    })
+  }
+
+  /** Runs `read`, which may use one thread at a time, as soon as a thread is free. */
+  async scan<T>(read: () => Promise<T>): Promise<T> {
+    if (this.#mayScan) this.#countScan(1)
+    else await new Promise<void>((start) => this.#scans.push(start))
+    try {
+      return await read()
+    } finally {
+      this.#countScan(-1)
+      this.#startPoints()
+      this.#startScans()
+    }
+  }
+
+  get #mayScan(): boolean {
+    return this.#inFlight < this.#inFlightMax && this.#scansInFlight < this.#inFlightMax / 2
+  }
+
+  #countScan(change: 1 | -1): void {
+    this.#inFlight += change
+    this.#scansInFlight += change
+  }
+
+  #startScans(): void {
+    while (this.#scans.length > 0 && this.#mayScan) {
+      this.#countScan(1)
+      this.#scans.shift()?.()
+    }
+  }
+
+  /** Spreads the waiting reads over the threads, because a disk answers parallel reads faster. */
+  #startPoints(): void {
+    const share = Math.ceil(this.#points.length / this.#inFlightMax)
+    const keysMax = Math.min(keysPerCallMax, Math.max(keysPerCallMin, share))
+    while (this.#points.length > 0 && this.#inFlight < this.#inFlightMax) {
+      let count = 0
+      for (let bytes = 0; count < keysMax && bytes < bytesPerCallMax; count++) {
+        bytes += this.#points[count]?.bytes ?? 0
+      }
+      void this.#call(this.#points.splice(0, count))
+    }
+  }
+
+  async #call(reads: readonly PointRead[]): Promise<void> {
+    const keys = reads.map(({ key }) => key)
+    let results: readonly (ReadResult | undefined)[]
+    this.#inFlight++
+    try {
+      results = await this.#database.getMany(keys)
+    } catch (thrown) {
+      results = keys.length === 1 ? [asError(thrown)] : await readEach(this.#database, keys)
+    }
+    this.#inFlight--
+    // A finished point read offers its thread to a scan first, and a finished scan to the point reads.
+    this.#startScans()
+    this.#startPoints()
+    for (const [i, { done }] of reads.entries()) done(results[i] ?? null)
+  }
+}
+
+/** Reads rows one by one, so that an unreadable row does not fail the others. */
+export async function readEach(database: Database, keys: readonly Buffer[]): Promise<ReadResult[]> {
+  const results: ReadResult[] = []
+  for (const key of keys) {
+    try {
+      const [bytes] = await database.getMany([key])
+      results.push(bytes ?? null)
+    } catch (thrown) {
+      results.push(asError(thrown))
+    }
+  }
+  return results
+}
+
+function asError(thrown: unknown): Error {
+  return thrown instanceof Error ? thrown : new Error(String(thrown))
+}

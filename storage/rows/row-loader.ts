@@ -1,0 +1,216 @@
+import { assert } from '../../core/assert.ts'
+import { AnnealError } from '../../core/errors.ts'
+import type { Versions } from '../versions/version.ts'
+import type { Database, DatabaseOperation } from './database.ts'
+import type { DiskReads, ReadResult } from './disk-reads.ts'
+import type { ObjectKey } from './keys.ts'
+import type { Row } from './row-codec.ts'
+
+/** A row to load. `bytes` is its expected size, or 0 if it is small. */
+export interface WantedRow {
+  readonly key: Buffer
+  readonly bytes: number
+}
+
+/** The rows that an operation on one key reads. The functions are called again after each wait, and must not throw. */
+export interface Needs {
+  /** Whether the operation reads or changes the object's row. */
+  readonly row: boolean
+  /** Selects the versions of that row whose large values the operation reads. */
+  readonly values?: (row: Row) => Versions
+  /** System rows that belong to this key alone, such as its hints. */
+  readonly systemRows?: () => readonly WantedRow[]
+  /** The memory that the operation occupies while it waits, if no other limit covers it. */
+  readonly heldBytes?: number
+}
+
+export const rowOnly: Needs = { row: true }
+/** The row with all its large values. */
+export const wholeRow: Needs = { row: true, values: (row) => row.versions }
+
+/** A row in memory, in its disk format. Its readers share the decoded form. */
+export interface LoadedRow {
+  readonly id: string
+  readonly result: ReadResult
+  /** Set once an object row has passed its checksum. */
+  row: Row | null
+  /** Set once a large value has passed its checksum. */
+  value: Buffer | null
+}
+
+export interface RowLoaderOptions {
+  readonly database: Database
+  readonly reads: DiskReads
+  /** Above this many bytes of waiting operations, further ones are refused. */
+  readonly waitingBytesMax: number
+  /** Returns the rows that an operation needs and that are neither staged nor found by `find`. */
+  readonly missing: (key: ObjectKey, needs: Needs) => readonly WantedRow[]
+}
+
+interface Operation {
+  readonly needs: Needs
+  readonly bytes: number
+  /** Runs the operation and settles its promise. */
+  readonly run: () => void
+}
+
+/** The operations that wait on one key, in the order of their arrival. */
+class KeyQueue {
+  readonly key: ObjectKey
+  readonly operations: Operation[] = []
+  /** The ids of the rows that were fetched for this queue. They are released when it is empty. */
+  readonly rowIds = new Set<string>()
+  fetchesInFlight = 0
+  isRunning = false
+
+  constructor(key: ObjectKey) {
+    this.key = key
+  }
+}
+
+interface Fetch {
+  readonly queue: KeyQueue
+  /** Null while the read is in flight. */
+  loaded: LoadedRow | null
+}
+
+/** An estimate for the request, promises and closures of a waiting operation. */
+const operationBytes = 1024
+
+/**
+ * Brings rows into memory, so that the store can read and change them without waiting (decision 0056).
+ *
+ * A fetch starts only while its row is not staged, and staging a write discards the fetch. A fetched row is therefore
+ * always the current one. Otherwise a write could land after the fetch, and a later one would start from the old row and
+ * overwrite it.
+ */
+export class RowLoader {
+  readonly #options: RowLoaderOptions
+  /** By the id of the object's key. */
+  readonly #queues = new Map<string, KeyQueue>()
+  /** By row id. */
+  readonly #fetches = new Map<string, Fetch>()
+  /** The cached row of the running operation. It outlives a cache that is cleared because the operation found damage. */
+  #pinned: LoadedRow | null = null
+  #waitingBytes = 0
+
+  constructor(options: RowLoaderOptions) {
+    this.#options = options
+  }
+
+  /** See `Store.withRows`. */
+  withRows<T>(key: ObjectKey, needs: Needs, use: () => T): T | Promise<Awaited<T>> {
+    const queue = this.#queues.size === 0 ? undefined : this.#queues.get(key.id)
+    // A call from within an operation on the same key is part of that operation.
+    if (queue === undefined || queue.isRunning) {
+      const outer = this.#pinned
+      try {
+        if (this.#missing(key, needs).length === 0) return use()
+      } finally {
+        this.#pinned = outer
+      }
+    }
+    return this.#enqueue(key, needs, use)
+  }
+
+  /** Returns a row that is in memory. The caller must look among the staged rows first. */
+  find(rowKey: Buffer, id: string): LoadedRow | undefined {
+    if (this.#pinned?.id === id) return this.#pinned
+    const fetched = this.#fetches.size === 0 ? undefined : this.#fetches.get(id)?.loaded
+    if (fetched) return fetched
+    const result = this.#options.database.cached?.(rowKey)
+    return result === undefined ? undefined : { id, result, row: null, value: null }
+  }
+
+  /** Like `find`, for a row that the running operation has named in its needs. */
+  get(rowKey: Buffer, id: string): LoadedRow {
+    const loaded = this.find(rowKey, id)
+    assert(loaded !== undefined, 'a row is loaded with Store.withRows before it is read')
+    return loaded
+  }
+
+  /** Like `find`, and keeps the row until the operation that is being prepared has run. */
+  pin(key: ObjectKey): LoadedRow | undefined {
+    const loaded = this.find(key.row, key.id)
+    this.#pinned = loaded ?? null
+    return loaded
+  }
+
+  /** Discards the fetches of rows that are being staged. */
+  noteWrites(operations: readonly DatabaseOperation[]): void {
+    if (this.#fetches.size === 0) return
+    for (const { key } of operations) this.#fetches.delete(key.toString('latin1'))
+  }
+
+  /** Drops all rows that were read before damage was found, except those of the running operation. */
+  forget(): void {
+    this.#options.database.forgetCached?.()
+    for (const [id, { queue }] of this.#fetches) if (!queue.isRunning) this.#fetches.delete(id)
+  }
+
+  #missing(key: ObjectKey, needs: Needs): readonly WantedRow[] {
+    return this.#options.missing(key, needs)
+  }
+
+  #enqueue<T>(key: ObjectKey, needs: Needs, use: () => T): Promise<Awaited<T>> {
+    if (this.#waitingBytes >= this.#options.waitingBytesMax) {
+      const message = 'the disk cannot keep up with the reads; try again'
+      return Promise.reject(new AnnealError('overloaded', message))
+    }
+    const { promise, resolve, reject } = Promise.withResolvers<Awaited<T>>()
+    const run = () => {
+      try {
+        resolve(use() as Awaited<T>)
+      } catch (thrown) {
+        reject(thrown)
+      }
+    }
+    const bytes = operationBytes + (needs.heldBytes ?? 0)
+    this.#waitingBytes += bytes
+    const known = this.#queues.get(key.id)
+    const queue = known ?? new KeyQueue(key)
+    queue.operations.push({ needs, bytes, run })
+    if (known === undefined) {
+      this.#queues.set(key.id, queue)
+      this.#advance(queue)
+    }
+    return promise
+  }
+
+  /** Runs the queue's operations until one lacks a row. A row that was evicted or written meanwhile is fetched again. */
+  #advance(queue: KeyQueue): void {
+    const { key, operations } = queue
+    const outer = this.#pinned
+    queue.isRunning = true
+    for (let next = operations[0]; next !== undefined; next = operations[0]) {
+      this.#pinned = null
+      for (const wanted of this.#missing(key, next.needs)) this.#fetch(queue, wanted)
+      if (queue.fetchesInFlight > 0) break
+      operations.shift()
+      this.#waitingBytes -= next.bytes
+      next.run()
+    }
+    queue.isRunning = false
+    this.#pinned = outer
+    if (operations.length > 0) return
+    this.#queues.delete(key.id)
+    for (const id of queue.rowIds) this.#fetches.delete(id)
+  }
+
+  #fetch(queue: KeyQueue, { key, bytes }: WantedRow): void {
+    const id = key === queue.key.row ? queue.key.id : key.toString('latin1')
+    if (this.#fetches.get(id)?.queue === queue) return
+    const fetch: Fetch = { queue, loaded: null }
+    this.#fetches.set(id, fetch)
+    queue.rowIds.add(id)
+    queue.fetchesInFlight++
+    const done = (result: ReadResult) => {
+      if (this.#fetches.get(id) === fetch) {
+        fetch.loaded = { id, result, row: null, value: null }
+        if (result instanceof Buffer) this.#options.database.remember?.(key, result)
+      }
+      if (--queue.fetchesInFlight === 0) this.#advance(queue)
+    }
+    this.#options.reads.get({ key, bytes, done })
+  }
+}
