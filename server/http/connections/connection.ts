@@ -1,14 +1,9 @@
 import type { Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { assert } from '../../../core/assert.ts'
+import { type FairShare, type Hold, type Party, strangers } from '../../process/fair-share.ts'
 import { tcpSocketOf } from '../../process/socket-watch.ts'
 import { type Credential, credentialOf } from '../../requests/gateway/credential.ts'
-import {
-  type FairShare,
-  type Hold,
-  type Party,
-  strangers
-} from '../../requests/gateway/fair-share.ts'
 
 const bearer = /^bearer +([!-~]+)$/i
 const connections = new WeakMap<Socket, Connection>()

@@ -1,7 +1,7 @@
 import { Server, type Socket } from 'node:net'
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises'
 import type { FastifyInstance } from 'fastify'
-import type { FairShare } from '../../requests/gateway/fair-share.ts'
+import type { FairShare } from '../../process/fair-share.ts'
 
 const pollMs = 20
 const shortTickMs = 0.2

@@ -1,6 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
-import type { FairShare, Hold } from '../../requests/gateway/fair-share.ts'
+import type { FairShare, Hold } from '../../process/fair-share.ts'
 import { connectionOf } from './connection.ts'
 
 // Limits for the waiting requests of one connection. Node.js keeps reading requests until responses pile up.

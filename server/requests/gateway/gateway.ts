@@ -1,7 +1,7 @@
 import type { Clock, Log, Timers } from '../../../core/ports.ts'
+import { FairShare } from '../../process/fair-share.ts'
 import { AuditLog } from './audit-log.ts'
 import { Authenticator, type AuthenticatorParts } from './authenticator.ts'
-import { FairShare } from './fair-share.ts'
 import { RequestMetrics, type RequestMetricsParts } from './request-metrics.ts'
 import { Turns } from './turns.ts'
 

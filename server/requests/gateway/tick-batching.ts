@@ -1,5 +1,5 @@
+import { openGroup, type Party, strangers } from '../../process/fair-share.ts'
 import { scheduleEndOfTick } from '../../process/system-ports.ts'
-import { openGroup, type Party, strangers } from './fair-share.ts'
 
 /** The replicas work on one batch while this node starts the next. */
 export const requestsPerTick = 32

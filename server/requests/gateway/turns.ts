@@ -1,5 +1,5 @@
 import type { Timers } from '../../../core/ports.ts'
-import type { FairShare, Hold } from './fair-share.ts'
+import type { FairShare, Hold } from '../../process/fair-share.ts'
 
 interface Waiter {
   readonly hold: Hold

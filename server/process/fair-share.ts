@@ -1,4 +1,4 @@
-import type { Clock } from '../../../core/ports.ts'
+import type { Clock } from '../../core/ports.ts'
 
 /** A client as far as a node can tell clients apart. A resource is shared first among groups, then among their addresses. */
 export interface Party {

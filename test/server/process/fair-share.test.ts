@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Registry } from 'prom-client'
-import { systemTimers } from '../../../../server/process/system-ports.ts'
-import { FairShare } from '../../../../server/requests/gateway/fair-share.ts'
+import { FairShare } from '../../../server/process/fair-share.ts'
+import { systemTimers } from '../../../server/process/system-ports.ts'
 import {
   RequestMetrics,
   type RequestMetricsParts
-} from '../../../../server/requests/gateway/request-metrics.ts'
-import { Turns } from '../../../../server/requests/gateway/turns.ts'
+} from '../../../server/requests/gateway/request-metrics.ts'
+import { Turns } from '../../../server/requests/gateway/turns.ts'
 
 function shareOf(limit: number) {
   const time = { ms: 0 }
