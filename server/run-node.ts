@@ -40,6 +40,8 @@ const clientsShare = 0.6
 const tablesShare = 0.15
 /** Compactions may need this share of the space that is free at the start. */
 const workingShare = 0.1
+/** An idle connection takes a tenth of this, and one with the longest headers and a small body a third. */
+const budgetPerConnection = 128 * 1024
 const keepaliveMs = 3000
 const eventLinesPerMinute = 60
 
@@ -129,7 +131,7 @@ async function serve(
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
   let http: HttpServer
   try {
-    const gateway = new Gateway(node, connectionsWithin(clientsShare, config.limits.maxConnections))
+    const gateway = new Gateway(node, connectionsMax(config))
     http = await startHttpServer(node, gateway, extraRoutes)
     await node.start()
   } catch (thrown) {
@@ -204,6 +206,12 @@ async function logReadAhead(directory: string, log: Log): Promise<void> {
   const found = await readAheadOf(directory)
   if (found?.isLarge !== true) return
   log.info({ reason: found.advice }, `the read-ahead of ${found.device} is large`)
+}
+
+/** The HTTP connections that the settings, the memory budget and the open-file limit allow. */
+function connectionsMax({ limits, storage }: Config): number {
+  const affordable = Math.floor(memoryBudget(storage).totalBytes / budgetPerConnection)
+  return connectionsWithin(clientsShare, Math.min(limits.maxConnections, affordable))
 }
 
 /** Keeps the secrets of the settings and of the environment out of the log, whichever field they turn up in. */

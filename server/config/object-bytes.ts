@@ -1,13 +1,23 @@
 import { largestValuesPerObject, objectBytesMax } from '../../core/limits.ts'
+import { memoryBudget } from './memory-budget.ts'
+import type { Config } from './schema.ts'
 
-/**
- * The limit on the total size of a key's siblings. It keeps a response with all of them, in base64, below
- * `maxInFlightBytes`, but always allows a few values of the largest size.
- */
+/** A value in flight exists several times: as a body, an object, a message and a row. */
+const copiesInFlight = 4
+/** The size limit of a key does not follow the budget, because all replicas must agree on it. */
+const objectBytesDefault = 16 * 1024 * 1024
+
+/** The bytes of values that the requests of clients may hold together. */
+export function inFlightBytesOf({ limits, storage }: Pick<Config, 'limits' | 'storage'>): number {
+  return limits.maxInFlightBytes ?? Math.floor(memoryBudget(storage).requestBytes / copiesInFlight)
+}
+
+/** The most bytes that the siblings of one key may have together. A key always has room for a few of the largest values. */
 export function objectBytesOf(limits: {
   readonly maxValueBytes: number
-  readonly maxInFlightBytes: number
+  readonly maxInFlightBytes: number | null
 }): number {
-  const needed = largestValuesPerObject * limits.maxValueBytes
-  return Math.max(needed, Math.min(objectBytesMax, Math.floor(limits.maxInFlightBytes / 2)))
+  const { maxValueBytes, maxInFlightBytes } = limits
+  const wanted = maxInFlightBytes === null ? objectBytesDefault : Math.floor(maxInFlightBytes / 2)
+  return Math.max(largestValuesPerObject * maxValueBytes, Math.min(objectBytesMax, wanted))
 }

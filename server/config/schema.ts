@@ -227,15 +227,14 @@ export const configSchema = {
       1024,
       'The most data requests in progress. A further request gets 503, unless its client is within its fair share.'
     ),
-    maxInFlightBytes: setting(
+    maxInFlightBytes: optional(
       bytes(kibi, tebi),
-      32 * mebi,
-      'Bodies held in memory. More get 503, unless their client is within its fair share.'
+      'The bytes of values that the requests of clients hold together. Further requests wait. Default: a share of `storage.memory`.'
     ),
     maxConnections: setting(
       integer(1, 1_000_000),
       20_000,
-      'The most open HTTP connections. At the limit, a new connection replaces an idle one.'
+      'The most open HTTP connections. At the limit, a new connection replaces an idle one. The limit is lower if `storage.memory` has less than 128 KiB for each.'
     ),
     minFreeDiskBytes: optional(
       bytes(0, 1024 * tebi),

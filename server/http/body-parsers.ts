@@ -3,6 +3,9 @@ import { AnnealError } from '../../core/errors.ts'
 
 export const jsonOnly = 'the body must be JSON: send it with Content-Type: application/json'
 
+/** A parsed item takes up to twenty times the memory of its text, so the size of a body does not bound the heap. */
+const itemsMax = 200_000
+
 // A lenient decoder would map different invalid keys to the same text.
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
@@ -22,11 +25,24 @@ export function parseJsonBodies(app: FastifyInstance, maxValueBytes: number): vo
 function parseJson({ headers }: FastifyRequest, body: Buffer): unknown {
   if (body.length === 0) return undefined
   const isDeclared = /^application\/json\s*(;|$)/i.test(headers['content-type'] ?? '')
+  checkItemCount(body)
   try {
     return JSON.parse(utf8.decode(body))
   } catch (thrown) {
     const reason = AnnealError.from(thrown).message
     const advice = isDeclared ? '' : '; send it with Content-Type: application/json'
     throw new AnnealError('bad_body', `the body is not JSON: ${reason}${advice}`)
+  }
+}
+
+/** Counts commas and opening brackets, also within strings. Base64 has none. */
+function checkItemCount(body: Buffer): void {
+  if (body.length <= itemsMax) return
+  let count = 0
+  for (const mark of Buffer.from(',[{')) {
+    for (let at = body.indexOf(mark); at >= 0; at = body.indexOf(mark, at + 1)) {
+      if (++count <= itemsMax) continue
+      throw new AnnealError('bad_body', `the body has more than ${itemsMax} JSON items: split it`)
+    }
   }
 }

@@ -8,13 +8,10 @@ import type { Gateway } from '../requests/gateway/gateway.ts'
 import type { Operation } from '../requests/gateway/operations.ts'
 import { type Caller, overloaded, Ticket } from '../requests/gateway/ticket.ts'
 import { type Connection, connectionOf } from './connections/connection.ts'
+import { receiveBody } from './connections/request-body.ts'
 
-/** Request bodies up to this size are not counted: the connection limit bounds them. */
-const uncountedBodyBytes = 4 * 1024
-/** Smaller responses fit into the socket's buffer. */
-const countedResponseBytes = 64 * 1024
-/** A message of at most this share of the memory limit is small. */
-const smallShare = 1 / 128
+/** The connection limit bounds smaller responses too. */
+const countedResponseBytes = 16 * 1024
 const readerCheckMs = 200
 /** The audit log limits the number of lines, so a client must not choose their length. */
 const pathCharactersMax = 256
@@ -68,49 +65,13 @@ export class Call implements Caller {
   }
 
   /**
-   * Reads the body and counts it as it arrives, until `finish`. An announced length reserves nothing.
+   * Reads the body and counts it as it arrives, until `finish`. While memory is short, the upload pauses for up to `waitMs`.
    *
-   * Errors: `value_too_large`; `overloaded`, also if the body stalls while memory is short; `bad_request` after a disconnect.
+   * Errors: as `receiveBody`.
    */
-  readBody(bytesMax: number): Promise<Buffer> {
-    const { request } = this
-    const isChunked = request.headers['transfer-encoding'] !== undefined
-    const announced = isChunked ? bytesMax : Number(request.headers['content-length'] ?? 0)
-    if (announced === 0) return Promise.resolve(Buffer.alloc(0))
-    if (announced > bytesMax) return Promise.reject(this.#tooLarge())
-    return new Promise((resolve, reject) => {
-      const chunks: Buffer[] = []
-      let bytes = 0
-      const fail = (error: AnnealError) => {
-        request.off('data', onData).off('end', onEnd).off('close', onClose)
-        chunks.length = 0
-        this.#body?.release()
-        reject(error)
-      }
-      const onData = (chunk: Buffer) => {
-        bytes += chunk.length
-        if (bytes > bytesMax) return fail(this.#tooLarge())
-        append(chunks, chunk)
-        if (bytes <= uncountedBodyBytes) return
-        if (this.#body === null) {
-          this.#body = this.#gateway.memory.hold(this.ticket.party)
-          this.#body.waitForClient(() => fail(overloaded('the body arrived too slowly')))
-        }
-        this.#body.noteProgress(chunk.length)
-        const message = { held: this.#body.amount, isSmall: this.#isSmall(announced) }
-        if (!this.#body.tryGrow(bytes - message.held, message)) fail(this.#noMemory())
-      }
-      const onEnd = () => {
-        this.#body?.stopWaiting()
-        const parts = chunks.splice(0)
-        resolve(parts.length === 1 && parts[0] ? parts[0] : Buffer.concat(parts, bytes))
-      }
-      const onClose = () => {
-        if (!request.readableEnded) fail(new AnnealError('bad_request', 'the body is incomplete'))
-      }
-      if (request.destroyed) onClose()
-      else request.on('data', onData).on('end', onEnd).on('close', onClose)
-    })
+  readBody(bytesMax: number, waitMs?: number): Promise<Buffer> {
+    this.#body = this.ticket.memory.part()
+    return receiveBody(this.#gateway, this.request, this.#body, { bytesMax, waitMs })
   }
 
   /** Counts a large response before it is built, until the client has read it. Errors: `overloaded`. */
@@ -120,12 +81,14 @@ export class Call implements Caller {
     this.growResponse(bytes)
   }
 
-  /** Counts one more part of a response. Errors: `overloaded`, also after a disconnect. */
+  /** Counts one more part of a response. Only its first part may exceed the limit. Errors: `overloaded`, also after a disconnect. */
   growResponse(bytes: number): void {
     const answer = this.#answerHold()
     if (answer === null) throw new AnnealError('overloaded', 'the client has disconnected')
-    const message = { held: 0, isSmall: this.#isSmall(answer.amount + bytes) }
-    if (bytes > 0 && !answer.tryGrow(bytes, message)) throw this.#noMemory()
+    if (bytes === 0) return
+    const { rules, used } = this.#gateway.memory
+    const isTooLong = answer.amount > 0 && answer.amount + bytes > rules.limit
+    if (isTooLong || !answer.tryKeep(bytes)) throw overloaded(`requests hold ${used} bytes`)
   }
 
   /** Counts a response that is already built, and so cannot be refused. Stalled transfers still give way to it. */
@@ -157,30 +120,9 @@ export class Call implements Caller {
   #answerHold(): Hold | null {
     if (this.request.socket.destroyed) return null
     if (this.#answer !== null) return this.#answer
-    const answer = this.#gateway.memory.hold(this.ticket.party)
+    const answer = this.ticket.memory.part()
     this.response.once('close', () => answer.release())
     this.#answer = answer
     return answer
   }
-
-  #isSmall(bytes: number): boolean {
-    return bytes <= this.#gateway.memory.rules.limit * smallShare
-  }
-
-  #noMemory(): AnnealError {
-    return overloaded(`${this.#gateway.memory.used} bytes of bodies are held`)
-  }
-
-  #tooLarge(): AnnealError {
-    const { maxValueBytes } = this.#gateway.node.config.limits
-    const detail = `the body is too large: a value may have up to ${maxValueBytes} bytes; split it, or raise limits.maxValueBytes`
-    return new AnnealError('value_too_large', detail, { maxValueBytes })
-  }
-}
-
-/** Joins tiny chunks. A buffer for each byte would take a hundred times the memory that is counted. */
-function append(chunks: Buffer[], chunk: Buffer): void {
-  const last = chunks.at(-1)
-  if (last === undefined || last.length + chunk.length > uncountedBodyBytes) chunks.push(chunk)
-  else chunks[chunks.length - 1] = Buffer.concat([last, chunk])
 }

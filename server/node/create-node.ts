@@ -137,6 +137,7 @@ function openCoordinators(core: NodeCore, replica: Replica, handoff: HintedHando
     regionOf: cluster.regionOf,
     isUp: (node) => node === selfId || peers.isUp(node),
     relays: core.relays,
+    memory: core.memory,
     modeOf: core.modeOf,
     store: core.store,
     trees: core.trees,

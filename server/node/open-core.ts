@@ -9,6 +9,7 @@ import type { Config } from '../config/schema.ts'
 import { Peers } from '../peers/peers.ts'
 import { spokenVersions } from '../peers/protocol-versions.ts'
 import { Relays } from '../peers/regions/relays.ts'
+import { RequestMemory } from '../process/request-memory.ts'
 import type { NodePorts } from './node-ports.ts'
 import type { NodeStorage } from './open-storage.ts'
 
@@ -22,7 +23,8 @@ const pollMsMax = 10_000
 /** Loads the cluster's metadata from the storage, and creates the links to the peers. */
 export async function openCore(ports: NodePorts, storage: NodeStorage) {
   const { config } = ports
-  const { cluster, peers, relays, mayBeOutdated } = await openCluster(ports, storage)
+  const memory = new RequestMemory(config, ports.clock, ports.timers)
+  const { cluster, peers, relays, mayBeOutdated } = await openCluster(ports, storage, memory)
   return {
     config,
     keys: ports.keys,
@@ -56,6 +58,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     cluster,
     peers,
     relays,
+    memory,
     selfId: config.node.id,
     partitions: config.cluster.partitions,
     /** The data directory was restored or salvaged, so it may lack what this node once knew. */
@@ -70,7 +73,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
   }
 }
 
-async function openCluster(ports: NodePorts, storage: NodeStorage) {
+async function openCluster(ports: NodePorts, storage: NodeStorage, memory: RequestMemory) {
   const { config, log } = ports
   const { store } = storage
   const { partitions } = config.cluster
@@ -87,7 +90,7 @@ async function openCluster(ports: NodePorts, storage: NodeStorage) {
   )
   const directory = new DataDirectory(store, ports.directoryMark)
   await directory.recognize(cluster, log)
-  const peers = openPeers(ports, cluster, directory, process)
+  const peers = openPeers(ports, cluster, directory, process, memory)
   const relays = new Relays({
     clock: ports.clock,
     timers: ports.timers,
@@ -103,7 +106,8 @@ function openPeers(
   ports: NodePorts,
   cluster: ClusterState,
   directory: DataDirectory,
-  process: Uint8Array
+  process: Uint8Array,
+  memory: RequestMemory
 ): Peers {
   const { config, release } = ports
   const { name: clusterName, partitions, heartbeatMs } = config.cluster
@@ -126,6 +130,7 @@ function openPeers(
       timers: ports.timers,
       random: ports.random,
       transport: ports.transport,
+      memory,
       log: ports.log,
       listenAddress: config.node.peer,
       seeds: config.seeds,

@@ -1,3 +1,4 @@
+import { noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
@@ -7,6 +8,7 @@ import { answerGossip } from '../peers/gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peers.ts'
 import { passOn } from '../peers/regions/pass-on.ts'
+import { outOfMemory } from '../process/request-memory.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
 import type { Node } from './node.ts'
@@ -48,20 +50,24 @@ function handlersOf(node: Node, service: PeerService): Handlers {
     askSchedule: () => ({ kind: 'scheduleState', ...node.backup.schedule.state }),
     askStatus: (request) => node.overview.answer(request),
     askLoad: (request) => node.overview.answer(request),
+    async reserve(request, { linkMemory }) {
+      if (await linkMemory.grant(request)) return { kind: 'acknowledged', quarantined: noBytes }
+      throw outOfMemory(request.bytes)
+    },
     read(request, origin) {
       node.foreground.served()
       return replica.read(request, origin)
     },
     replicate(request, { nodeId }) {
       node.foreground.served()
-      return replica.replicate(request, request.sender || nodeId)
+      return afterBacklog(node, request, () => replica.replicate(request, request.sender || nodeId))
     },
     relay: (request, origin) => passOn(node, request, origin, service.handle),
-    coordinate(request) {
-      if (node.isReady) return node.requests.writes.answerForwarded(request)
+    coordinate(request, { memory }) {
+      if (node.isReady) return node.requests.writes.answerForwarded(request, memory)
       throw new AnnealError('not_ready', 'this node is starting or stopping')
     },
-    storeHint: (request) => replica.storeHint(request),
+    storeHint: (request) => afterBacklog(node, request, () => replica.storeHint(request)),
     inspect: ({ bucket, key }) => node.replica.local.inspect(keyOf(bucket, key)),
     listKeys: (request, { nodeId }) => node.requests.keyScan.answer(request, nodeId),
     countBuckets: ({ partitions }) => node.requests.countBuckets(partitions),
@@ -162,6 +168,20 @@ export class PeerService implements PeerHandler {
     if (code === 'internal') log.error(fields, 'a peer request failed')
     return { kind: 'failure', code, message, details: encodeDetails(error.details) }
   }
+}
+
+/** Stores a large object once the disk has caught up. Its reservation bounds the requests that wait here. */
+function afterBacklog(
+  node: Node,
+  request: { readonly object: Uint8Array },
+  store: () => Promise<Response>
+): Promise<Response> {
+  if (!node.store.mustWait(request.object.length)) return store()
+  const { epoch } = node.cluster.ring
+  return node.store.written().then(() => {
+    if (node.cluster.ring.epoch === epoch) return afterBacklog(node, request, store)
+    throw new AnnealError('not_ready', 'the members changed before the object was stored; retry')
+  })
 }
 
 /** The type parameter ties the handler to the request. */

@@ -5,6 +5,7 @@ import {
   smallMessageBytesMax
 } from '../../core/limits.ts'
 import type { Connection, TimerHandle, Timers } from '../../core/ports.ts'
+import type { Hold } from '../process/fair-share.ts'
 import { compressMessage } from './codec/compression.ts'
 import { type EncodedFrame, encodeLinkMessage } from './codec/frame-codec.ts'
 import type { PeerTraffic } from './traffic.ts'
@@ -14,6 +15,9 @@ export interface Route {
   readonly traffic: PeerTraffic
   readonly compresses: () => boolean
 }
+
+/** `hold` is released when the frame leaves the queue. */
+type QueuedFrame = EncodedFrame & { readonly hold?: Hold }
 
 const waitingBytesMax = 64 * 1024 * 1024
 
@@ -27,7 +31,7 @@ export class FrameSender {
   readonly #connection: Connection
   readonly #timers: Timers
   readonly #isAwaited: (id: number) => boolean
-  #frames: EncodedFrame[] = []
+  #frames: QueuedFrame[] = []
   #bytes = 0
   #scheduled = false
   #full = false
@@ -67,7 +71,7 @@ export class FrameSender {
   }
 
   /** With `lingerMs`, the frame waits up to about that long for others to share its message. */
-  send(frame: EncodedFrame, lingerMs = 0): void {
+  send(frame: QueuedFrame, lingerMs = 0): void {
     this.#frames.push(frame)
     this.#bytes += frame.bytes
     if (this.#full) return
@@ -86,9 +90,18 @@ export class FrameSender {
   /** Drops expired requests when the connection drains, so that they do not delay the others. */
   drained(): void {
     this.#full = false
+    this.dropUnawaited()
+    this.#flush()
+  }
+
+  dropUnawaited(): void {
     this.#frames = this.#frames.filter(({ id }) => this.#isAwaited(id))
     this.#bytes = this.#frames.reduce((sum, { bytes }) => sum + bytes, 0)
-    this.#flush()
+  }
+
+  close(): void {
+    for (const { hold } of this.#frames.splice(0)) hold?.release()
+    this.#bytes = 0
   }
 
   readonly #endBatch = (): void => {
@@ -111,6 +124,7 @@ export class FrameSender {
       const batch = this.#frames
       this.#frames = batch.splice(count)
       this.#bytes -= bytes
+      for (const { hold } of batch) hold?.release()
       const plain = encodeLinkMessage(batch)
       const message = this.route?.compresses() ? compressMessage(plain) : plain
       this.route?.traffic.countMessage(message.length)

@@ -1,6 +1,8 @@
 import { DecodeError } from '../../core/errors.ts'
-import { linkRequestsInFlightMax } from '../../core/limits.ts'
+import { linkRequestsInFlightMax, smallMessageBytesMax } from '../../core/limits.ts'
 import type * as ports from '../../core/ports.ts'
+import type { Hold } from '../process/fair-share.ts'
+import type { RequestMemory } from '../process/request-memory.ts'
 import { decodeLinkMessage, encodeFrame } from './codec/frame-codec.ts'
 import { type Frame, isRequest, type Request, type Response } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
@@ -12,6 +14,7 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
+import { LinkMemory } from './link-memory.ts'
 
 export interface RequestOrigin {
   readonly nodeId: string
@@ -19,6 +22,9 @@ export interface RequestOrigin {
   readonly channel: ports.Channel
   /** Identifies the connection, so that a handler can detect a reconnect. */
   readonly connection: object
+  /** Covers the values of the request, and may grow for those of the response. It is released when the response has left. */
+  readonly memory: Hold
+  readonly linkMemory: LinkMemory
 }
 
 /** Executes a request and calls `respond` exactly once. */
@@ -31,6 +37,7 @@ export type RequestHandler = (
 export interface PeerAcceptorOptions {
   readonly handshake: AcceptorHandshakeOptions
   readonly timers: ports.Timers
+  readonly memory: RequestMemory
   readonly epoch: () => string
   readonly handle: RequestHandler
   readonly routeTo: (peer: AgreedPeer) => Route | null
@@ -41,6 +48,11 @@ export interface PeerAcceptorOptions {
   readonly onRefused: (remote: string, code: RefusalCode, detail: string) => void
 }
 
+interface AcceptedPeer {
+  readonly peer: Greeting
+  readonly linkMemory: LinkMemory
+}
+
 /** An incoming connection from a peer: authenticates it, then serves its requests. */
 export class PeerAcceptor implements ports.ConnectionEvents {
   readonly #options: PeerAcceptorOptions
@@ -48,7 +60,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   readonly #handshake: AcceptorHandshake
   readonly #sender: FrameSender
   readonly #timer: ports.TimerHandle
-  #peer: AgreedPeer | null = null
+  #peer: AcceptedPeer | null = null
   #inFlight = 0
   #closed = false
   #isRefused = false
@@ -81,6 +93,8 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   onClose(): void {
     this.#closed = true
     this.#options.timers.clear(this.#timer)
+    this.#sender.close()
+    this.#peer?.linkMemory.close()
     if (this.#peer !== null) this.#options.onGone(this)
   }
 
@@ -91,7 +105,9 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     if (outcome.send !== null) this.connection.send(outcome.send)
     if (outcome.kind === 'ready') {
       this.#options.timers.clear(this.#timer)
-      this.#peer = outcome
+      const { memory, timers } = this.#options
+      const linkMemory = new LinkMemory(memory, outcome.peer.nodeId, timers)
+      this.#peer = { peer: outcome.peer, linkMemory }
       this.#sender.route = this.#options.routeTo(outcome)
       this.connection.trust?.()
       this.connection.allowIdle?.()
@@ -103,7 +119,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     }
   }
 
-  #receiveFrames(peer: AgreedPeer, message: Uint8Array): void {
+  #receiveFrames(peer: AcceptedPeer, message: Uint8Array): void {
     const unknown: number[] = []
     let frames: Frame[]
     try {
@@ -121,7 +137,12 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   }
 
   /** `request` is null for a frame that holds no request of this release. */
-  #handle({ peer }: AgreedPeer, id: number, epoch: string, request: Request | null): void {
+  #handle(
+    { peer, linkMemory }: AcceptedPeer,
+    id: number,
+    epoch: string,
+    request: Request | null
+  ): void {
     // Twice the sender's limit, because the sender stops counting requests that time out.
     if (this.#inFlight + this.#sender.waitingFrames >= 2 * linkRequestsInFlightMax) {
       return this.connection.close('more requests in flight than the protocol allows')
@@ -131,23 +152,26 @@ export class PeerAcceptor implements ports.ConnectionEvents {
       return this.#fail(id, 'bad_request', `${problem}: run the same release on all nodes`)
     }
     if (this.#sender.isOverfull) return this.#fail(id, 'overloaded', 'too many unsent responses')
+    const memory = linkMemory.holdFor(request)
+    if (memory === null) return this.#fail(id, 'overloaded', 'no memory is free for this request')
     this.#inFlight++
     const connection = this.connection
     const { channel } = connection
-    const origin = { nodeId: peer.nodeId, epoch, channel, connection }
+    const origin = { nodeId: peer.nodeId, epoch, channel, connection, memory, linkMemory }
     // A relay finishes the objects of one message in several ticks. Their responses share a message again.
     const lingerMs = request.kind === 'relay' ? request.lingerMs : 0
     this.#options.handle(request, origin, (response) => {
       this.#inFlight--
-      if (!this.#closed) this.#respond(id, response, lingerMs)
+      if (this.#closed) return memory.release()
+      const frame = encodeFrame({ id, epoch: this.#options.epoch(), body: response })
+      const isLarge = frame.bytes > smallMessageBytesMax
+      memory.resize(isLarge ? frame.bytes : 0)
+      this.#sender.send(isLarge ? { ...frame, hold: memory } : frame, lingerMs)
     })
   }
 
   #fail(id: number, code: 'bad_request' | 'overloaded', message: string): void {
-    this.#respond(id, { kind: 'failure', code, message, details: '' })
-  }
-
-  #respond(id: number, body: Response, lingerMs = 0): void {
-    this.#sender.send(encodeFrame({ id, epoch: this.#options.epoch(), body }), lingerMs)
+    const body = { kind: 'failure', code, message, details: '' } as const
+    this.#sender.send(encodeFrame({ id, epoch: this.#options.epoch(), body }))
   }
 }

@@ -1,8 +1,14 @@
 import { DecodeError } from '../../core/errors.ts'
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
 import type * as ports from '../../core/ports.ts'
-import { decodeLinkMessage, encodeFrame } from './codec/frame-codec.ts'
-import { type Frame, isRequest, type Request, type Response } from './codec/frames.ts'
+import { decodeLinkMessage, type EncodedFrame, encodeFrame } from './codec/frame-codec.ts'
+import {
+  type Frame,
+  isRequest,
+  type Request,
+  type ReserveRequest,
+  type Response
+} from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import { type Cause, requestTable } from './codec/request-table.ts'
 import { FrameSender, type Route } from './frame-sender.ts'
@@ -13,6 +19,7 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
+import { reservationFor } from './link-memory.ts'
 import type { RequestCounts } from './traffic.ts'
 
 /** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
@@ -27,6 +34,18 @@ export interface SendOptions {
   readonly lingerMs?: number
   /** A client waits for the response to this write. */
   readonly isAwaited?: boolean
+  readonly cancellation?: Cancellation | undefined
+}
+
+/** Lets a sender give up requests before their deadline, so that their bytes are freed. They end as timeouts. */
+export class Cancellation {
+  isCancelled = false
+  readonly listeners: (() => void)[] = []
+
+  cancel(): void {
+    this.isCancelled = true
+    for (const listener of this.listeners.splice(0)) listener()
+  }
 }
 
 export interface PeerLinkOptions {
@@ -48,10 +67,12 @@ export interface PeerLinkOptions {
 }
 
 interface Pending {
-  readonly deadlineMs: number
+  deadlineMs: number
   readonly sentMs: number
   readonly counts: RequestCounts | undefined
   callback: ((outcome: Outcome) => void) | null
+  /** The frame of a large request, until the peer has reserved memory for it. */
+  unsent: EncodedFrame | null
 }
 
 type LinkState =
@@ -65,6 +86,8 @@ const backoffMsMax = 2000
 /** The granularity of request deadlines. */
 const sweepMsMin = 25
 const lost: Outcome = { kind: 'noResponse', reason: 'lost' }
+const timedOut: Outcome = { kind: 'noResponse', reason: 'timeout' }
+const overloaded: Outcome = { kind: 'noResponse', reason: 'overloaded' }
 
 /**
  * An outgoing connection to a peer: dials with backoff, shakes hands, and multiplexes requests by
@@ -142,8 +165,9 @@ export class PeerLink {
     const state = this.#state
     if (state.kind !== 'ready') return callback({ kind: 'noResponse', reason: 'unreachable' })
     if (this.#pending.size >= linkRequestsInFlightMax || state.sender.isOverfull) {
-      return callback({ kind: 'noResponse', reason: 'overloaded' })
+      return callback(overloaded)
     }
+    if (options?.cancellation?.isCancelled) return callback(timedOut)
     const id = this.#nextId++
     const sentMs = this.#options.clock.monotonic()
     const deadlineMs = sentMs + timeoutMs
@@ -154,9 +178,34 @@ export class PeerLink {
     )
     // A long-lived Map rehashes into the old generation, where only a full collection frees its tables.
     if (this.#pending.size === 0) this.#pending = new Map()
-    this.#pending.set(id, { deadlineMs, sentMs, counts, callback })
+    const reservation = reservationFor(body, timeoutMs)
+    const unsent = reservation === null ? null : frame
+    this.#pending.set(id, { deadlineMs, sentMs, counts, callback, unsent })
     this.#sweepBy(deadlineMs)
-    state.sender.send(frame, options?.lingerMs)
+    options?.cancellation?.listeners.push(this.#expire.bind(this, id))
+    if (reservation === null) state.sender.send(frame, options?.lingerMs)
+    else this.#reserveFor(id, reservation, timeoutMs, options?.cause)
+  }
+
+  /** Sends a large request once the peer has room for it. */
+  #reserveFor(id: number, reservation: ReserveRequest, timeoutMs: number, cause: Cause = 'write') {
+    const onOutcome = (outcome: Outcome) => {
+      const pending = this.#pending.get(id)
+      if (!pending?.unsent) return
+      if (outcome.kind === 'noResponse') return this.#complete(id, outcome)
+      if (outcome.kind !== 'acknowledged') return this.#complete(id, overloaded)
+      if (this.#state.kind === 'ready') this.#state.sender.send(pending.unsent)
+      pending.unsent = null
+    }
+    this.request(reservation, timeoutMs, onOutcome, { cause })
+  }
+
+  /** Lets the next sweep end a request. */
+  #expire(id: number): void {
+    const pending = this.#pending.get(id)
+    if (pending === undefined) return
+    pending.deadlineMs = 0
+    this.#sweepBy(0)
   }
 
   #enter(state: LinkState): void {
@@ -252,6 +301,7 @@ export class PeerLink {
     const { callback } = pending
     // A Map's discarded tables keep their entries alive until a full garbage collection.
     pending.callback = null
+    pending.unsent = null
     if (outcome.kind === 'pong' && this.#state.kind === 'ready') {
       const elapsedMs = this.#options.clock.monotonic() - pending.sentMs
       this.#state.sender.route?.traffic.roundTrip.observe(elapsedMs)
@@ -277,8 +327,9 @@ export class PeerLink {
     let firstMs = Number.POSITIVE_INFINITY
     for (const [id, { deadlineMs }] of [...this.#pending]) {
       if (deadlineMs > nowMs) firstMs = Math.min(firstMs, deadlineMs)
-      else this.#complete(id, { kind: 'noResponse', reason: 'timeout' })
+      else this.#complete(id, timedOut)
     }
+    if (this.#state.kind === 'ready') this.#state.sender.dropUnawaited()
     this.#sweepBy(firstMs)
   }
 

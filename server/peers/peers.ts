@@ -8,6 +8,7 @@ import type { Member } from '../cluster/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type DataDirectory, restoredNotice } from '../cluster/data-directory.ts'
 import type { FullDisk } from '../process/full-disk.ts'
+import type { RequestMemory } from '../process/request-memory.ts'
 import type { NodeCondition, Ping, Request } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import type { ChannelOf } from './codec/request-table.ts'
@@ -34,6 +35,7 @@ interface PeersOptions {
   /** Whether messages to other regions are compressed. */
   readonly compression: boolean
   readonly transport: ports.Transport
+  readonly memory: RequestMemory
   readonly clock: ports.Clock
   readonly timers: ports.Timers
   readonly random: ports.RandomSource
@@ -130,6 +132,7 @@ export class Peers {
     const options: PeerAcceptorOptions = {
       handshake: this.#handshake,
       timers,
+      memory: this.#options.memory,
       handle: (request, origin, respond) => {
         if (request.kind === 'read' || request.kind === 'replicate') this.noteClient()
         handler.handle(request, origin, respond)

@@ -1,8 +1,8 @@
-import type { Clock } from '../../core/ports.ts'
+import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
 
 /** A client as far as a node can tell clients apart. A resource is shared first among groups, then among their addresses. */
 export interface Party {
-  /** The name of the access token, `openGroup` or `strangers`. */
+  /** The name of the access token, `openGroup` or `strangers`; or the id of a peer. */
   readonly group: string
   readonly address: string
 }
@@ -22,7 +22,7 @@ export interface ShareRules {
   readonly ownPatienceMs: number
 }
 
-/** The indivisible thing for which a hold grows, such as a body or one result of a batch. */
+/** The indivisible thing for which a hold grows, such as a body or the copy of an object. */
 interface Message {
   /** How much of it the hold already has. */
   readonly held: number
@@ -30,7 +30,17 @@ interface Message {
   readonly isSmall: boolean
 }
 
-const wholeMessage: Message = { held: 0, isSmall: false }
+/** A message of at most this share of the limit is small. */
+const smallShare = 1 / 128
+/** How often the waiters look for holds that have stalled meanwhile. */
+const retryMs = 100
+
+interface Waiter {
+  readonly hold: Hold
+  readonly amount: number
+  readonly message: Message
+  readonly end: (isGranted: boolean) => void
+}
 
 interface Group {
   used: number
@@ -47,40 +57,147 @@ interface Account {
 /**
  * A bounded resource that no client can take from the others. Below the limit, any client may use all of it. At the
  * limit, the node first evicts stalled holds of larger parties and of the requester's own. If that is not enough, only a
- * requester within its fair share gets in, on the reserve.
+ * requester within its fair share gets in, on the reserve. The others wait or are refused.
+ *
+ * Among the requests that can wait, one at a time may overdraw the limit. Otherwise four uploads that have each
+ * received a part of their body would wait for each other, and an object larger than the limit could never be read
+ * (docs/decisions/0059-memory-of-requests.md).
  */
 export class FairShare {
   readonly rules: ShareRules
   readonly clock: Clock
+  readonly #timers: Timers
   readonly #groups = new Map<string, Group>()
+  /** In the order of their arrival. */
+  readonly #waiters = new Set<Waiter>()
+  /** The request that may exceed the limit, until it has ended or everything fits again. */
+  #overdrawn: Hold | null = null
   #used = 0
+  #isWakeDue = false
+  #retry: TimerHandle | null = null
 
-  constructor(rules: ShareRules, clock: Clock) {
+  constructor(rules: ShareRules, clock: Clock, timers: Timers) {
     this.rules = rules
     this.clock = clock
+    this.#timers = timers
   }
 
   get used(): number {
     return this.#used
   }
 
-  /** Returns an empty hold. */
-  hold(party: Party): Hold {
-    return new Hold(this, party)
+  get waiting(): number {
+    return this.#waiters.size
   }
 
-  /** Evicts what must give way to a hold that grows, and returns whether it may grow. */
-  makeRoom(hold: Hold, amount: number, message: Message): boolean {
+  /** The use that counts against the limit. */
+  get #counted(): number {
+    return this.#used - (this.#overdrawn?.total ?? 0)
+  }
+
+  /** Returns an empty hold for a new request or connection. */
+  hold(party: Party): Hold {
+    return new Hold(this, party, null)
+  }
+
+  /** Describes a message of `total` units, of which a hold already has `held`. */
+  message(total: number, held = 0): Message {
+    return { held, isSmall: total <= this.rules.limit * smallShare }
+  }
+
+  /** Evicts what must give way to a hold that grows, and returns whether it may grow. Only a claim passes the waiters. */
+  makeRoom(hold: Hold, amount: number, message: Message, isNext = this.waiting === 0): boolean {
     const { limit, reserve } = this.rules
-    // A lone message may exceed the limit. Otherwise a key with large siblings could never be read and resolved.
-    while (this.#used + amount > limit && this.#used > message.held) {
+    if (hold.root === this.#overdrawn) return true
+    while (this.#counted + amount > limit) {
       const stalled = this.#findStalled(hold, amount)
-      if (stalled === undefined) {
-        return this.#used + amount <= limit + reserve * this.#claimOf(hold, amount, message)
-      }
+      if (stalled === undefined) break
       stalled.evict()
     }
+    if (isNext && this.#counted + amount <= limit) return true
+    const claim = this.#claimOf(hold, amount, message)
+    return claim > 0 && this.#counted + amount <= limit + reserve * claim
+  }
+
+  /** As `makeRoom`, but lets the hold's request overdraw the limit if no other request does. */
+  admit(hold: Hold, amount: number, message: Message, isNext = this.waiting === 0): boolean {
+    if (this.makeRoom(hold, amount, message, isNext)) return true
+    if (!isNext || this.#overdrawn !== null) return false
+    this.#overdrawn = hold.root
     return true
+  }
+
+  /** Whether bytes that were produced under a reservation may stay, although they are more than it covered. */
+  mayKeep(hold: Hold, amount: number): boolean {
+    const { limit, reserve } = this.rules
+    return this.makeRoom(hold, amount, this.message(amount)) || this.#counted < limit + reserve / 2
+  }
+
+  /** Resolves with true once the hold has grown, or with false after `waitMs`. */
+  enqueue(hold: Hold, amount: number, message: Message, waitMs: number): Promise<boolean> {
+    const { promise, resolve } = Promise.withResolvers<boolean>()
+    const end = (isGranted: boolean) => {
+      this.#waiters.delete(waiter)
+      this.#timers.clear(timer)
+      if (isGranted) hold.resize(hold.amount + amount)
+      else this.#scheduleWake()
+      resolve(isGranted)
+    }
+    const waiter = { hold, amount, message, end }
+    const timer = this.#timers.set(() => end(false), waitMs)
+    this.#waiters.add(waiter)
+    this.#scheduleRetry()
+    return promise
+  }
+
+  /** Ends the waits of a hold without a grant. */
+  cancel(hold: Hold): void {
+    for (const waiter of this.#waiters) if (waiter.hold === hold) waiter.end(false)
+  }
+
+  /** Waits for the end of the tick, so that a request can trade one hold for another without losing its place. */
+  #scheduleWake(): void {
+    if (this.#isWakeDue || (this.waiting === 0 && this.#overdrawn === null)) return
+    this.#isWakeDue = true
+    this.#timers.atEndOfTick(() => {
+      this.#isWakeDue = false
+      this.#wake()
+    })
+  }
+
+  #scheduleRetry(): void {
+    if (this.#retry !== null || this.waiting === 0) return
+    this.#retry = this.#timers.set(() => {
+      this.#retry = null
+      this.#wake()
+      for (const { hold, amount, message, end } of this.#waiters) {
+        if (this.makeRoom(hold, amount, message)) end(true)
+      }
+      this.#scheduleRetry()
+    }, retryMs)
+  }
+
+  #wake(): void {
+    if (this.#overdrawn?.total === 0 || this.#used <= this.rules.limit) this.#overdrawn = null
+    for (let next = this.#next(); next !== undefined; next = this.#next()) {
+      if (!this.admit(next.hold, next.amount, next.message, true)) return
+      next.end(true)
+    }
+  }
+
+  /** The waiter whose turn it is. Among equals, it is the one that came first. */
+  #next(): Waiter | undefined {
+    let best: { waiter: Waiter; rank: readonly number[] } | undefined
+    for (const waiter of this.#waiters) {
+      const { root, party } = waiter.hold
+      if (root === this.#overdrawn) return waiter
+      const group = this.#groups.get(party.group)
+      const ofAddress = group?.accounts.get(party.address)?.used ?? 0
+      // Small messages go first, then the parties that use least, then the requests that are nearest to their end.
+      const rank = [Number(!waiter.message.isSmall), group?.used ?? 0, ofAddress, -root.total]
+      if (best === undefined || isBefore(rank, best.rank)) best = { waiter, rank }
+    }
+    return best?.waiter
   }
 
   /** Books a change of a party's use, and returns its account. */
@@ -94,6 +211,7 @@ export class FairShare {
     account.used += change
     if (account.used === 0) group.accounts.delete(address)
     if (group.used === 0) this.#groups.delete(name)
+    if (change < 0) this.#scheduleWake()
     return account
   }
 
@@ -132,6 +250,11 @@ export class FairShare {
   }
 }
 
+function isBefore(rank: readonly number[], other: readonly number[]): boolean {
+  const at = rank.findIndex((value, i) => value !== other[i])
+  return (rank[at] ?? 0) < (other[at] ?? 0)
+}
+
 /** Returns what `find` yields for the largest user that has at least `usedMin` and yields anything. */
 function fromLargest<User extends { readonly used: number }>(
   users: Iterable<User>,
@@ -152,24 +275,56 @@ function fromLargest<User extends { readonly used: number }>(
 /** A transfer that moves fewer bytes than this within the patience is stalled, so trickling does not keep a hold. */
 const progressBytes = 16 * 1024
 
-/** The part of a resource that one request or connection uses. */
+/** The part of a resource that one request, one step of a request, or one connection uses. */
 export class Hold {
   readonly party: Party
+  /** The hold of the whole request. It is this hold, unless this one came from `part`. */
+  readonly root: Hold
   amount = 0
+  /** On a root: its own amount and that of its parts. */
+  total = 0
   waitsSinceMs = 0
   readonly #share: FairShare
   #account: Account | null = null
   #onEvicted: (() => void) | null = null
   #movedBytes = 0
+  #hasWaited = false
 
-  constructor(share: FairShare, party: Party) {
+  constructor(share: FairShare, party: Party, root: Hold | null) {
     this.#share = share
     this.party = party
+    this.root = root ?? this
+  }
+
+  /** Returns an empty hold for a step of the same request. It is released by itself, possibly after the request. */
+  part(): Hold {
+    return new Hold(this.#share, this.party, this.root)
   }
 
   /** Returns false, and takes nothing, if there is no room. */
-  tryGrow(amount: number, message = wholeMessage): boolean {
-    const hasRoom = this.#share.makeRoom(this, amount, message)
+  tryGrow(amount: number, message = this.#share.message(Number.POSITIVE_INFINITY)): boolean {
+    return this.#growIf(this.#share.makeRoom(this, amount, message), amount)
+  }
+
+  /** The first step of `reserve`, for a caller that continues synchronously if there is room. */
+  tryReserve(amount: number, message = this.#share.message(amount)): boolean {
+    return this.#growIf(this.#share.admit(this, amount, message), amount)
+  }
+
+  /** Waits for room and takes it. Resolves with false, and takes nothing, after `waitMs` or a release. */
+  reserve(amount: number, waitMs: number, message = this.#share.message(amount)): Promise<boolean> {
+    if (this.tryReserve(amount, message)) return Promise.resolve(true)
+    if (waitMs <= 0) return Promise.resolve(false)
+    this.#hasWaited = true
+    return this.#share.enqueue(this, amount, message, waitMs)
+  }
+
+  /** Counts a result that takes over from a reservation. Returns false if too many results are waiting already. */
+  tryKeep(amount: number): boolean {
+    return this.#growIf(this.#share.mayKeep(this, amount), amount)
+  }
+
+  #growIf(hasRoom: boolean, amount: number): boolean {
     if (hasRoom) this.resize(this.amount + amount)
     return hasRoom
   }
@@ -179,6 +334,7 @@ export class Hold {
     if (amount === this.amount) return
     const account = this.#share.book(this.party, amount - this.amount)
     const wasEmpty = this.amount === 0
+    this.root.total += amount - this.amount
     this.amount = amount
     this.#account = amount === 0 ? null : account
     if (amount === 0) account.waiting.delete(this)
@@ -187,10 +343,12 @@ export class Hold {
 
   release(): void {
     this.#onEvicted = null
+    if (this.#hasWaited) this.#share.cancel(this)
+    this.#hasWaited = false
     this.resize(0)
   }
 
-  /** Marks the hold as waiting for its client from now on, so that it can be evicted. */
+  /** Marks the hold as waiting for its client or a slow peer from now on, so that it can be evicted. */
   waitForClient(onEvicted: () => void): void {
     this.#onEvicted = onEvicted
     this.#movedBytes = 0

@@ -10,8 +10,12 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
 import { decodeDots, encodeDots } from '../../storage/versions/dots-codec.ts'
-import { decodeForeignObject, encodeObject } from '../../storage/versions/object-codec.ts'
-import { hashObject } from '../../storage/versions/version.ts'
+import {
+  decodeForeignObject,
+  encodeObject,
+  valueBytesOf
+} from '../../storage/versions/object-codec.ts'
+import { hashObject, type Versions } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type {
@@ -22,6 +26,7 @@ import type {
   StoreHintRequest
 } from '../peers/codec/frames.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
+import { outOfMemory } from '../process/request-memory.ts'
 import type { LocalHints } from './local-hints.ts'
 import { behindError, type LocalReplica, needsToReceive } from './local-replica.ts'
 import { keyOf } from './object-key.ts'
@@ -41,7 +46,7 @@ const notFound = {
   kind: 'readReply',
   same: false,
   object: noBytes,
-  useBulk: false,
+  withheldBytes: 0,
   damaged: false,
   watermark: noBytes
 } as const
@@ -54,11 +59,21 @@ export class ReplicaService {
     this.#parts = parts
   }
 
+  /** Sends a large object only once both nodes have reserved memory for it. Errors: `overloaded`, `not_ready`. */
   read(request: ReadRequest, origin: RequestOrigin): Response | Promise<Response> {
+    const { reservedBytes, waitMs } = request
+    if (reservedBytes === 0) return this.#read(request, origin)
+    return origin.memory.reserve(reservedBytes, waitMs).then((hasRoom) => {
+      if (!hasRoom) throw outOfMemory(reservedBytes)
+      return this.#read(request, origin)
+    })
+  }
+
+  #read(request: ReadRequest, origin: RequestOrigin): Response | Promise<Response> {
     const key = keyOf(request.bucket, request.key)
     const { handoff, standings } = this.#parts
     if (request.fallback) {
-      return handoff.store.withHints(null, key, () => this.#readHints(key, request, origin))
+      return handoff.store.withHints(null, key, () => this.#readHints(key, request))
     }
     const startup = standings.startupWait(key, origin.nodeId)
     if (startup === null) return this.#loadAndRead(key, request, origin)
@@ -113,33 +128,39 @@ export class ReplicaService {
   /** Loads the large values only if the reply will contain them. */
   #loadAndRead(key: ObjectKey, request: ReadRequest, origin: RequestOrigin) {
     const values = (row: Row) =>
-      equalBytes(row.objectHash, request.objectHash) || needsBulk(row, origin) ? [] : row.versions
+      equalBytes(row.objectHash, request.objectHash)
+        ? []
+        : reservedVersions(row, request.reservedBytes)
     const read = () => this.#readRow(key, request, origin)
     return this.#parts.store.withRows(key, { row: true, values }, read)
   }
 
-  #readRow(key: ObjectKey, { objectHash }: ReadRequest, origin: RequestOrigin): Response {
+  #readRow(key: ObjectKey, request: ReadRequest, origin: RequestOrigin): Response {
     const { store, ingest, standings } = this.#parts
     if (!standings.may('serve', key, origin.nodeId)) throw behindError()
     try {
       const row = store.read(key)
-      if (row !== null && equalBytes(row.objectHash, objectHash)) return { ...notFound, same: true }
-      if (row !== null && needsBulk(row, origin)) return { ...notFound, useBulk: true }
+      if (row !== null && equalBytes(row.objectHash, request.objectHash))
+        return { ...notFound, same: true }
+      const withheldBytes = unreservedBytes(row?.versions ?? [], request.reservedBytes)
+      if (withheldBytes > 0) return { ...notFound, withheldBytes }
       const object = row === null ? noBytes : store.wholeObject(key, row)
-      return replyWith(object, ingest.watermarkName(key), origin)
+      return { ...notFound, object, watermark: ingest.watermarkName(key) }
     } catch (thrown) {
       if (thrown instanceof DamagedRowError) return { ...notFound, damaged: true }
       throw thrown
     }
   }
 
-  #readHints(key: ObjectKey, { objectHash }: ReadRequest, origin: RequestOrigin): Response {
+  #readHints(key: ObjectKey, { objectHash, reservedBytes }: ReadRequest): Response {
     const { handoff } = this.#parts
     if (handoff.local === null && handoff.store.targets.length === 0) throw hintsDisabled()
     const versions = handoff.store.heldFor(key)
     if (versions.length === 0) return notFound
     if (equalBytes(hashObject(versions), objectHash)) return { ...notFound, same: true }
-    return replyWith(encodeObject(versions, 'whole'), noBytes, origin)
+    const withheldBytes = unreservedBytes(versions, reservedBytes)
+    if (withheldBytes > 0) return { ...notFound, withheldBytes }
+    return { ...notFound, object: encodeObject(versions, 'whole') }
   }
 
   /** Calls `kind`, which is costly, only while the disk takes deletes but no values. */
@@ -151,16 +172,15 @@ export class ReplicaService {
   }
 }
 
-/** Whether the values alone are too large for the channel of the request. */
-function needsBulk({ versions }: Row, { channel }: RequestOrigin): boolean {
-  if (channel !== 'small') return false
-  return versions.reduce((sum, { size }) => sum + size, 0) > smallMessageBytesMax
+/** The size of an object that a read may not load with this reservation; 0 if it may. A small object needs none. */
+export function unreservedBytes(versions: Versions, reservedBytes: number): number {
+  const bytes = valueBytesOf(versions)
+  return bytes > Math.max(reservedBytes, smallMessageBytesMax) ? bytes : 0
 }
 
-/** A large object would block the small channel, so the coordinator asks again on the bulk one. */
-function replyWith(object: Buffer, watermark: Uint8Array, { channel }: RequestOrigin): Response {
-  const useBulk = channel === 'small' && object.length > smallMessageBytesMax
-  return useBulk ? { ...notFound, useBulk } : { ...notFound, object, watermark }
+/** The versions whose values a read may load with this reservation: all or none. */
+export function reservedVersions({ versions }: Row, reservedBytes: number): Versions {
+  return unreservedBytes(versions, reservedBytes) > 0 ? [] : versions
 }
 
 function acknowledge(outcome: ReceiveOutcome): Response {

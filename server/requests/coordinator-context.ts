@@ -15,6 +15,7 @@ import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { Relays } from '../peers/regions/relays.ts'
 import type { FullDisk } from '../process/full-disk.ts'
+import type { RequestMemory } from '../process/request-memory.ts'
 import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
 import type { SlowPeers } from './slow-peers.ts'
@@ -29,6 +30,7 @@ export interface CoordinatorContext {
   readonly cluster: ClusterState
   readonly peers: Peers
   readonly relays: Relays
+  readonly memory: RequestMemory
   readonly store: Store
   readonly trees: { keysIn(partition: number): number }
   readonly local: LocalReplica

@@ -15,6 +15,7 @@ import {
   type Versions
 } from '../../storage/versions/version.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
+import type { Hold } from '../process/fair-share.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { type ClientContext, decodeContext, encodeContext } from './context-codec.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
@@ -22,6 +23,7 @@ import type { ReplicaCounts } from './quorum.ts'
 import type { ReadCoordinator } from './read/read-coordinator.ts'
 import type { ReadResult } from './read/read-operation.ts'
 import { checkContentType, checkSiblings, checkValueSize } from './write/content-checks.ts'
+import { bytesOf } from './write/forwarding.ts'
 import {
   type GivenSibling,
   type IfPresent,
@@ -43,6 +45,8 @@ export interface RequestOptions {
   readonly sloppy?: boolean | undefined
   /** The value of a Causal-Context header. */
   readonly context?: string | undefined
+  /** The memory of the client's request. Without it, large values count as this node's own work. */
+  readonly memory?: Hold | undefined
 }
 
 export interface WriteRequest extends RequestOptions {
@@ -206,7 +210,7 @@ export class DataService {
     const { http, replication } = this.#context.config
     const { timeoutMs = http.defaultTimeoutMs, sloppy = replication.sloppy } = request
     const r = this.readQuorum(bucket, request)
-    return this.#reads.read(key, { r, timeoutMs, sloppy, atLeast })
+    return this.#reads.read(key, { r, timeoutMs, sloppy, atLeast, memory: request.memory })
   }
 
   async #write(bucket: string, key: ObjectKey, given: Write, request: WriteRequest) {
@@ -229,7 +233,7 @@ export class DataService {
     startedMs: number
   ) {
     const { config, clock } = this.#context
-    const { timeoutMs = config.http.defaultTimeoutMs } = request
+    const { timeoutMs = config.http.defaultTimeoutMs + transferMs(write) } = request
     for (let isRetry = false; ; isRetry = true) {
       const leftMs = Math.ceil(timeoutMs - (clock.monotonic() - startedMs))
       if (leftMs <= 0) throw timedOutBeforeStart(timeoutMs)
@@ -239,6 +243,7 @@ export class DataService {
           timeoutMs: leftMs,
           wantedMs: await (request.stillWanted?.() ?? startedMs),
           stillWanted: request.stillWanted,
+          memory: request.memory,
           sloppy: request.sloppy ?? config.replication.sloppy,
           returnObject: request.returnObject === true
         })
@@ -342,6 +347,11 @@ export class DataService {
     const expiryMs = this.#context.expiryMsOf(key)
     return versions.filter((version) => !hasExpired(version) || !isLive(version, expiryMs))
   }
+}
+
+/** What the default timeout of a write allows for its size: a second for each full 4 MiB. */
+function transferMs(write: Write): number {
+  return 1000 * Math.floor(bytesOf(write) / (4 * 1024 * 1024))
 }
 
 function asShownAt(nowMs: number): (version: Version) => Version {

@@ -10,10 +10,17 @@ export function reasonOf(outcome: Outcome | undefined) {
  * Why a node gave no data to a read or a listing. `not_ready`: a replica is behind its peers, or a
  * fallback has hinted handoff turned off and holds no hints. `epoch`: ring epoch mismatch.
  */
-export type ReadFailure = 'unreachable' | 'timeout' | 'not_ready' | 'epoch' | 'failed'
+export type ReadFailure =
+  | 'unreachable'
+  | 'timeout'
+  | 'not_ready'
+  | 'epoch'
+  | 'overloaded'
+  | 'failed'
 
 export function failureOf(outcome: Outcome): ReadFailure {
   const reason = reasonOf(outcome)
   if (reason === 'lost' || reason === 'unreachable') return 'unreachable'
+  if (reason === 'overloaded') return reason
   return reason === 'timeout' || reason === 'not_ready' || reason === 'epoch' ? reason : 'failed'
 }

@@ -21,6 +21,11 @@ export function quorumTimeout(
   return new AnnealError('timeout', message, { ...numbers })
 }
 
+export function readOverloaded(numbers: QuorumNumbers): AnnealError {
+  const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the read needs answered, because a node is overloaded or short of memory; try again in a second`
+  return new AnnealError('overloaded', message, { ...numbers })
+}
+
 /** Names the replicas that are down, and those in `behind`, which refuse reads. */
 export function quorumUnavailable(
   context: CoordinatorContext,

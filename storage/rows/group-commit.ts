@@ -1,4 +1,5 @@
 import { AnnealError, messageOf } from '../../core/errors.ts'
+import { batchBytesMax } from '../../core/limits.ts'
 import type { Timers } from '../../core/ports.ts'
 import { areFilesDamaged, hasMetFullDisk, isTransient } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
@@ -23,6 +24,7 @@ interface Batch {
   readonly operations: DatabaseOperation[]
   readonly durable: PromiseWithResolvers<void>
   bytes: number
+  largeBytes: number
   sync: boolean
 }
 
@@ -36,6 +38,8 @@ export class GroupCommit {
   #open: Batch | null = null
   #writing: Batch | null = null
   #pendingBytes = 0
+  /** The part of the pending bytes that is in large operations. */
+  #largeBytes = 0
   #failure: AnnealError | null = null
 
   constructor(options: GroupCommitOptions) {
@@ -50,8 +54,14 @@ export class GroupCommit {
     return this.#failure
   }
 
+  /** Large operations do not count, or one large value would get all small writes refused. See `isBacklogged`. */
   get hasRoom(): boolean {
-    return this.#pendingBytes < this.#options.pendingBytesMax()
+    return this.#pendingBytes - this.#largeBytes < this.#options.pendingBytesMax()
+  }
+
+  /** Whether a large write should wait for `written`. It need not if `checkRoom` refuses it anyway. */
+  get isBacklogged(): boolean {
+    return this.hasRoom && this.#pendingBytes >= this.#options.pendingBytesMax()
   }
 
   /** Errors: `overloaded` if too many bytes are pending; the failure of an earlier batch. */
@@ -73,6 +83,9 @@ export class GroupCommit {
       batch.operations.push(operation)
       batch.bytes += bytes
       this.#pendingBytes += bytes
+      if (bytes <= batchBytesMax) continue
+      batch.largeBytes += bytes
+      this.#largeBytes += bytes
     }
     return batch.durable.promise
   }
@@ -95,7 +108,7 @@ export class GroupCommit {
     const durable = Promise.withResolvers<void>()
     // A failed batch without a waiter must not be an unhandled rejection.
     durable.promise.catch(() => {})
-    const batch: Batch = { operations: [], durable, bytes: 0, sync: false }
+    const batch: Batch = { operations: [], durable, bytes: 0, largeBytes: 0, sync: false }
     this.#open = batch
     if (this.#writing === null) this.#options.timers.atEndOfTick(() => this.#writeNext())
     return batch
@@ -115,6 +128,7 @@ export class GroupCommit {
   #written(batch: Batch): void {
     this.#writing = null
     this.#pendingBytes -= batch.bytes
+    this.#largeBytes -= batch.largeBytes
     this.#options.onBatch({ operations: batch.operations.length, bytes: batch.bytes })
     batch.durable.resolve()
     this.#writeNext()

@@ -1,5 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { batchBytesMax } from '../../core/limits.ts'
 import type { Versions } from '../versions/version.ts'
 import type { Database, DatabaseOperation } from './database.ts'
 import type { DiskReads, ReadResult } from './disk-reads.ts'
@@ -165,7 +166,8 @@ export class RowLoader {
         reject(thrown)
       }
     }
-    const bytes = operationBytes + (needs.heldBytes ?? 0)
+    // A large object has a reservation of its own, and must not get the small operations refused.
+    const bytes = operationBytes + Math.min(needs.heldBytes ?? 0, batchBytesMax)
     this.#waitingBytes += bytes
     const known = this.#queues.get(key.id)
     const queue = known ?? new KeyQueue(key)

@@ -1,5 +1,5 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { sliceRowsMax } from '../../core/limits.ts'
+import { batchBytesMax, sliceRowsMax } from '../../core/limits.ts'
 import { DotGenerator, encodeIdentity, type Identity } from '../versions/dot-generator.ts'
 import { encodeObject, isLargeValue, isPlainObject } from '../versions/object-codec.ts'
 import { lacksValue, type Versions } from '../versions/version.ts'
@@ -314,6 +314,11 @@ export class Store {
   /** Null if the database never holds batches back. */
   get throttle(): Throttle | null {
     return this.#database.throttle ?? null
+  }
+
+  /** Whether a write of this size should wait for `written`. Large writes wait for the disk instead of being refused. */
+  mustWait(bytes: number): boolean {
+    return bytes > batchBytesMax && this.#commit.isBacklogged
   }
 
   /** Errors: `overloaded` if too many bytes wait to be written. */

@@ -55,6 +55,13 @@ export function hasLargeValue(versions: Versions, dot: Dot): boolean {
   return versions.some((version) => isLargeValue(version) && sameDot(version.dot, dot))
 }
 
+/** The bytes of all values of an object. */
+export function valueBytesOf(versions: Versions): number {
+  let bytes = 0
+  for (const { size } of versions) bytes += size
+  return bytes
+}
+
 /** Whether the object is one inline value without expiry. Both forms are then identical. */
 export function isPlainObject(bytes: Uint8Array): boolean {
   const flags = bytes[2] ?? knownFlags

@@ -12,6 +12,7 @@ import { PeerAcceptor, type RequestHandler } from '../../server/peers/peer-accep
 import { type Outcome, PeerLink } from '../../server/peers/peer-link.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import { coldBodies, framesOf, hotBodies } from '../server/peers/codec/bodies.ts'
+import { ampleMemory } from '../support/request-memory.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { acceptorOptions, answeredBy, dialedBy, dialerOptions } from './handshake-targets.ts'
 import { mutateMessages, packMessages, unpackMessages } from './message-list.ts'
@@ -120,6 +121,7 @@ export function peerAcceptorTarget(seed: string): FuzzTarget {
       routeTo: () => null,
       handshake: acceptorOptions,
       timers: ticks,
+      memory: ampleMemory(ticks),
       epoch,
       handle,
       onReady: () => {

@@ -10,7 +10,7 @@ const bodyBytesMax = 4 * 1024 * 1024
 /** The memory of a waiting request apart from its headers and its body. */
 const requestBytes = 2048
 /** A shorter queue is not counted: the connection limit bounds it. */
-const uncountedBytes = 64 * 1024
+const uncountedBytes = 16 * 1024
 
 interface Queue {
   readonly hold: Hold

@@ -75,11 +75,14 @@ async function serve(
     if (refusal !== null) return refuse(http, call, refusal)
     if (bucket === null || key === null) throw badPath()
     const query = queryOf(match[3], how)
-    const body = how.role === 'write' ? await call.readBody(config.limits.maxValueBytes) : noBytes
+    const body =
+      how.role === 'write'
+        ? await call.readBody(config.limits.maxValueBytes, query.timeout)
+        : noBytes
     await call.start(body.length)
     let response: HttpResponse
     if (how.role === 'read') {
-      const view = await data.get(bucket, key, optionsOf(request, query))
+      const view = await data.get(bucket, key, optionsOf(call, query))
       response = readResponse(http, call, view, query.sibling)
     } else if (how.operation === 'put') {
       response = writeResponse(
@@ -89,7 +92,7 @@ async function serve(
       )
     } else {
       const receipt = await data.delete(bucket, key, {
-        ...optionsOf(request, query),
+        ...optionsOf(call, query),
         ...preconditionOf(request.headers),
         stillWanted: () => ticket.checkStillWanted()
       })

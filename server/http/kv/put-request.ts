@@ -8,14 +8,11 @@ import { type DataQuery, optionsOf } from './request-options.ts'
 import { defaultContentType } from './value-formats.ts'
 
 /** Reads a put from the headers and the query of its request. Errors: `bad_parameter`. */
-export function putRequestOf(
-  { request, ticket }: Call,
-  query: DataQuery,
-  value: Uint8Array
-): PutRequest {
+export function putRequestOf(call: Call, query: DataQuery, value: Uint8Array): PutRequest {
+  const { request, ticket } = call
   const { headers } = request
   checkWholeValue(headers)
-  const { r, w, timeoutMs, sloppy, context } = optionsOf(request, query)
+  const { r, w, timeoutMs, sloppy, context, memory } = optionsOf(call, query)
   const conditions = preconditionOf(headers)
   return {
     r,
@@ -23,6 +20,7 @@ export function putRequestOf(
     timeoutMs,
     sloppy,
     context,
+    memory,
     value,
     contentType: headers['content-type'] || defaultContentType,
     meta: metaOf(headers),

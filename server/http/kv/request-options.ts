@@ -1,6 +1,6 @@
-import type { IncomingMessage } from 'node:http'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { RequestOptions } from '../../requests/data-service.ts'
+import type { Call } from '../call.ts'
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
 
 /** The validated query of a data request. */
@@ -15,11 +15,18 @@ export interface DataQuery {
 }
 
 /** Reads the options that all data requests share. An empty `Causal-Context` means none. */
-export function optionsOf(request: IncomingMessage, query: DataQuery): RequestOptions {
+export function optionsOf({ request, ticket }: Call, query: DataQuery): RequestOptions {
   const { r, w, timeout, sloppy } = query
   if (timeout !== undefined) extendSocketTimeout(request, timeout)
   const context = request.headers['causal-context']?.toString() || undefined
-  return { r: quorumOf(r), w: quorumOf(w), timeoutMs: timeout, sloppy, context }
+  return {
+    r: quorumOf(r),
+    w: quorumOf(w),
+    timeoutMs: timeout,
+    sloppy,
+    context,
+    memory: ticket.memory
+  }
 }
 
 /** Converts a quorum that has passed validation. */

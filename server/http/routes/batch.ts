@@ -13,14 +13,16 @@ import { type BatchOperation, batchSchema } from '../schemas/data.ts'
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. Not atomic. */
 export function registerBatchRoute(app: App, { node, gateway }: HttpContext): void {
-  app.post('/kv/batch', { schema: batchSchema }, async ({ raw, query, body, call }, reply) => {
+  app.post('/kv/batch', { schema: batchSchema }, async ({ query, body, call }, reply) => {
     const { ticket } = call
-    const options = { ...optionsOf(raw, query), stillWanted: () => ticket.checkStillWanted() }
+    const options = { ...optionsOf(call, query), stillWanted: () => ticket.checkStillWanted() }
     const hold = resultHolder(call)
     let isAudited = false
     const results = await runAll(call, body.ops, async (operation) => {
       const refusal = ticket.refusal(operation.op === 'get' ? 'read' : 'write', operation.bucket)
-      if (refusal === null) return runOne(node, operation, options, hold)
+      // If the operations shared the memory of the request, all of them could overdraw the limit at once.
+      const memory = gateway.memory.hold(ticket.party)
+      if (refusal === null) return runOne(node, operation, { ...options, memory }, hold)
       if (!isAudited) gateway.audit.refusal(call, ticket.tokenName, refusal)
       isAudited = true
       return toJson(problemOf(refusal))

@@ -29,8 +29,8 @@ export function registerListRoutes(app: App, node: Node): void {
 }
 
 async function listKeys(node: Node, bucket: string, query: ListQuery, reply: FastifyReply) {
-  const { raw } = reply.request
-  const options = optionsOf(raw, query)
+  const { raw, call } = reply.request
+  const options = optionsOf(call, query)
   const listing = {
     bucket: node.data.checkName('bucket', bucket),
     prefix: Buffer.from(query.prefix ?? '')
@@ -45,6 +45,7 @@ async function listKeys(node: Node, bucket: string, query: ListQuery, reply: Fas
     sloppy: options.sloppy ?? node.config.replication.sloppy,
     timeoutMs: options.timeoutMs ?? node.config.http.defaultTimeoutMs
   })
+  call.holdResponse(keys.reduce((sum, key) => sum + key.length, 0))
   const cursor =
     next === null ? null : encodeCursor(node.keys, withoutForeignKey(next, listing), listing)
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)

@@ -59,6 +59,7 @@ export type Pong = Body<'pong'>
 export type ReadRequest = Body<'read'>
 export type ReadReply = Body<'readReply'>
 export type ReplicateRequest = Body<'replicate'>
+export type ReserveRequest = Body<'reserve'>
 export type RelayRequest = Body<'relay'>
 export type Relayed = Body<'relayed'>
 export type StoreHintRequest = Body<'storeHint'>

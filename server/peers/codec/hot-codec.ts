@@ -106,6 +106,8 @@ function encodeRead(body: ReadRequest): Buffer {
   writeBytes(writer, 2, body.key)
   writeBytes(writer, 3, body.objectHash)
   writeBool(writer, 4, body.fallback)
+  writeUint(writer, 5, body.reservedBytes)
+  writeUint(writer, 6, body.waitMs)
   return writer.finish()
 }
 
@@ -115,22 +117,26 @@ function decodeRead(fields: FieldReader): ReadRequest {
     bucket: noBytes,
     key: noBytes,
     objectHash: noBytes,
-    fallback: false
+    fallback: false,
+    reservedBytes: 0,
+    waitMs: 0
   }
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === 1) body.bucket = fields.bytes()
     else if (field === 2) body.key = fields.bytes()
     else if (field === 3) body.objectHash = fields.bytes()
     else if (field === 4) body.fallback = fields.bool()
+    else if (field === 5) body.reservedBytes = fields.uint()
+    else if (field === 6) body.waitMs = fields.uint()
   }
   return body
 }
 
 function encodeReadReply(body: ReadReply): Buffer {
-  const writer = new ByteWriter(16 + body.object.length)
+  const writer = new ByteWriter(48 + body.object.length + body.watermark.length)
   writeBool(writer, 1, body.same)
   writeBytes(writer, 2, body.object)
-  writeBool(writer, 3, body.useBulk)
+  writeUint(writer, 3, body.withheldBytes)
   writeBool(writer, 4, body.damaged)
   writeBytes(writer, 5, body.watermark)
   return writer.finish()
@@ -139,17 +145,17 @@ function encodeReadReply(body: ReadReply): Buffer {
 function decodeReadReply(fields: FieldReader): ReadReply {
   let same = false
   let object: Buffer = noBytes
-  let useBulk = false
+  let withheldBytes = 0
   let damaged = false
   let watermark = noBytes
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === 1) same = fields.bool()
     else if (field === 2) object = fields.bytes()
-    else if (field === 3) useBulk = fields.bool()
+    else if (field === 3) withheldBytes = fields.uint()
     else if (field === 4) damaged = fields.bool()
     else if (field === 5) watermark = fields.bytes()
   }
-  return { kind: 'readReply', same, object, useBulk, damaged, watermark }
+  return { kind: 'readReply', same, object, withheldBytes, damaged, watermark }
 }
 
 function encodeReplicate(body: ReplicateRequest): Buffer {

@@ -34,6 +34,7 @@ export const requestTable = {
   askStatus:       { response: 'nodeStatus',       channel: 'small',  epoch: 'any',        cause: 'admin' },
   askLoad:         { response: 'load',             channel: 'small',  epoch: 'any',        cause: 'admin' },
   init:            { response: 'acknowledged',     channel: 'small',  epoch: 'any',        cause: 'membership' },
+  reserve:         { response: 'acknowledged',     channel: 'either', epoch: 'any',        cause: 'write' },
   read:            { response: 'readReply',        channel: 'either', epoch: 'throughout', cause: 'read' },
   replicate:       { response: 'acknowledged',     channel: 'either', epoch: 'throughout', cause: 'write' },
   relay:           { response: 'relayed',          channel: 'either', epoch: 'throughout', cause: 'write' },

@@ -2,7 +2,7 @@ import { DecodeError } from '../../../core/errors.ts'
 import type { Clock, TimerHandle, Timers } from '../../../core/ports.ts'
 import type { Relayed, RelayRequest } from '../codec/frames.ts'
 import type { RequestHandler, RequestOrigin } from '../peer-acceptor.ts'
-import type { Outcome } from '../peer-link.ts'
+import { Cancellation, type Outcome } from '../peer-link.ts'
 import type { Peers } from '../peers.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 
@@ -38,8 +38,12 @@ export function passOn(
   const { promise, resolve } = Promise.withResolvers<Relayed>()
   const tally = { stored: 0, acknowledged: 0, answered: 0 }
   let timer: TimerHandle | null = null
+  const cancellation = new Cancellation()
+  const stragglers = origin.memory.part()
   const answer = () => {
     if (timer !== null) timers.clear(timer)
+    stragglers.resize(tally.answered < receivers.length ? object.length : 0)
+    stragglers.waitForClient(() => cancellation.cancel())
     resolve({ kind: 'relayed', stored: tally.stored })
   }
   const count = (index: number, outcome: Outcome) => {
@@ -58,7 +62,12 @@ export function passOn(
     const body = requestFor(receiver, write)
     const done = (outcome: Outcome) => count(index, outcome)
     if (node === selfId) handleHere(body, origin, done)
-    else peers.request(node, origin.channel, body, timeoutMs, done, { cause: 'relay', lingerMs })
+    else
+      peers.request(node, origin.channel, body, timeoutMs, done, {
+        cause: 'relay',
+        lingerMs,
+        cancellation
+      })
   })
   return promise
 }

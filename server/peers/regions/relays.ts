@@ -7,7 +7,7 @@ import type { Ring } from '../../../ring/ring.ts'
 import type { ClusterState } from '../../cluster/cluster-state.ts'
 import type { Receiver, ReplicateRequest, Request } from '../codec/frames.ts'
 import type { Cause } from '../codec/request-table.ts'
-import type { Outcome } from '../peer-link.ts'
+import type { Cancellation, Outcome } from '../peer-link.ts'
 import type { Peers } from '../peers.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 
@@ -32,6 +32,7 @@ export interface Shipment {
    * `prompt`: at once. `batched`: within `batchMs`, together with other objects.
    */
   readonly pace: 'awaited' | 'prompt' | 'batched'
+  readonly cancellation?: Cancellation | undefined
   /** Called once for each receiver, possibly before `send` returns. */
   readonly onOutcome: (receiver: Receiver, outcome: Outcome) => void
 }
@@ -201,6 +202,7 @@ export class Relays {
     peers.request(node, channel, body, timeoutMs, done, {
       cause,
       lingerMs,
+      cancellation: crossing.cancellation,
       isAwaited: pace === 'awaited'
     })
   }

@@ -32,6 +32,8 @@ const catchUpMs = 100
  */
 export class Ticket {
   readonly party: Party
+  /** The memory of the request. Its body, its reads and writes and its response each take a part. */
+  readonly memory: Hold
   readonly #gateway: Gateway
   readonly #caller: Caller
   readonly #operation: Operation
@@ -46,6 +48,7 @@ export class Ticket {
     const identity = gateway.authenticator.identify(caller.credential)
     const group = isRejection(identity) ? strangers : (identity.name ?? openGroup)
     this.party = { group, address: caller.address }
+    this.memory = gateway.memory.hold(this.party)
     this.#gateway = gateway
     this.#caller = caller
     this.#operation = operation
@@ -108,11 +111,8 @@ export class Ticket {
     if (!this.#running.tryGrow(1)) throw overloaded(`${requests.used} requests are in progress`)
     this.#startedMs = gateway.node.clock.monotonic()
     if (turns !== null) {
-      this.#turn = gateway[turns].share.hold(this.party)
-      const hasTurn = await gateway[turns].take(
-        this.#turn,
-        gateway.node.config.http.requestTimeoutMs
-      )
+      this.#turn = gateway[turns].hold(this.party)
+      const hasTurn = await this.#turn.reserve(1, gateway.node.config.http.requestTimeoutMs)
       if (!hasTurn || !this.#caller.isConnected)
         throw overloaded(`too many ${turns} are in progress`)
     }
@@ -146,9 +146,8 @@ export class Ticket {
   finish(status: number): void {
     if (this.#isFinished) return
     this.#isFinished = true
-    const { turns } = operations[this.#operation]
     this.#running?.release()
-    if (turns !== null && this.#turn !== null) this.#gateway[turns].giveBack(this.#turn)
+    this.#turn?.release()
     this.#gateway.metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs)
   }
 }

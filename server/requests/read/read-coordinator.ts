@@ -1,6 +1,7 @@
 import { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import { encodeObject } from '../../../storage/versions/object-codec.ts'
+import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
+import { Cancellation } from '../../peers/peer-link.ts'
 import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import {
@@ -71,10 +72,23 @@ export class ReadCoordinator {
   }
 }
 
-function createReadRepair({ selfId, local, relays, metrics }: CoordinatorContext): ReadRepair {
+function createReadRepair(context: CoordinatorContext): ReadRepair {
+  const { selfId, local, relays, metrics, memory } = context
   return new ReadRepair({
     onOutcome: (outcome) => metrics.readRepairs.inc({ outcome }),
-    push: (replicas, objectKey, versions, done) => {
+    push: (replicas, objectKey, versions, report) => {
+      const hold = memory.partOf(undefined)
+      if (!hold.tryKeep(valueBytesOf(versions))) {
+        for (const _ of replicas) report(false)
+        return
+      }
+      const cancellation = new Cancellation()
+      hold.waitForClient(() => cancellation.cancel())
+      let outstanding = replicas.length
+      const done = (isStored: boolean) => {
+        if (--outstanding === 0) hold.release()
+        report(isStored)
+      }
       if (replicas.includes(selfId)) void local.tryReceive(objectKey, versions).then(done)
       const others = replicas.filter((id) => id !== selfId)
       if (others.length === 0) return
@@ -86,6 +100,7 @@ function createReadRepair({ selfId, local, relays, metrics }: CoordinatorContext
         channel: 'bulk',
         timeoutMs: repairTimeoutMs,
         pace: 'prompt',
+        cancellation,
         onOutcome: (_, outcome) => {
           if (outcome.kind === 'acknowledged') local.quarantine(objectKey, outcome.quarantined)
           done(outcome.kind === 'acknowledged')

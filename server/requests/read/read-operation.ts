@@ -22,11 +22,13 @@ import {
 } from '../../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { Config } from '../../config/schema.ts'
+import type { Hold } from '../../process/fair-share.ts'
 import type { ClientContext } from '../context-codec.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReplicaCounts } from '../quorum.ts'
-import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
+import { quorumTimeout, quorumUnavailable, readOverloaded } from '../quorum-errors.ts'
 import { awaitHolder, maySkipHolder } from './hint-holders.ts'
+import { LargeCopies } from './large-copies.ts'
 import { ReadPlan } from './read-plan.ts'
 import { type ReadAnswer, ReadTally, type VersionsAnswer } from './read-tally.ts'
 import type { ReplicaReader } from './replica-reader.ts'
@@ -40,6 +42,8 @@ export interface ReadOptions {
   readonly atLeast: ClientContext | null
   /** Counts damaged rows for the quorum, for a caller that wants the repair and not the result. */
   readonly countsDamaged?: boolean
+  /** The memory of the client's request. Without it, large copies count as this node's own work. */
+  readonly memory?: Hold | undefined
 }
 
 export interface ReadResult extends ReplicaCounts {
@@ -69,6 +73,7 @@ type ReadState = 'collecting' | 'verifying' | 'repairing' | 'answered' | 'restar
 
 /** Below the least delay of a speculation, so that a slow disk here does not make the peers look slow. */
 const ownRowWaitMs = 3
+const memoryRecheckMs = 250
 const otherEpoch: ReadAnswer = { kind: 'epoch' }
 
 /** Runs one quorum read on one ring: sends the requests and acts on the decisions of its tally. */
@@ -111,6 +116,9 @@ export class ReadOperation {
   #afterRepair: (() => void) | null = null
   /** The last object that read repair sent, and its receivers. None receives it twice. */
   #pushed: { readonly hash: Uint8Array; readonly replicas: readonly string[] } | null = null
+  /** Null until a node withholds a large copy. Released in a final state, once no node read is open. */
+  #large: LargeCopies | null = null
+  #openReads = 0
 
   /** Errors: those of `ReadPlan`. */
   constructor(
@@ -158,6 +166,11 @@ export class ReadOperation {
   #speculate(): void {
     this.#speculation = null
     if (this.#state !== 'collecting') return
+    // While this node is short of memory, one more copy would only add to the shortage.
+    if (this.#large?.waiting) {
+      this.#speculation = this.#context.timers.set(() => this.#speculate(), memoryRecheckMs)
+      return
+    }
     // A fallback lacks the writes from before the outage, so it must not overtake a slow replica.
     const more = this.#tally.speculate((replica) => !this.#plan.hasFallback(replica))
     if (more.length === 0) return
@@ -253,13 +266,33 @@ export class ReadOperation {
   }
 
   #readNode(node: string, fallback: boolean, done: (answer: ReadAnswer) => void): void {
-    const read = { node, fallback, key: this.#key, deadlineMs: this.#deadlineMs, own: this.#own }
-    this.#parts.reader.read(read, (given) => {
+    const { reader } = this.#parts
+    const read = {
+      node,
+      fallback,
+      key: this.#key,
+      deadlineMs: this.#deadlineMs,
+      own: this.#own,
+      reservedBytes: 0
+    }
+    const onAnswer = (given: ReadAnswer) => {
+      this.#openReads--
       // Answers from two ring epochs do not form a quorum.
       const answer = this.#context.cluster.ring === this.#plan.ring ? given : otherEpoch
       if (answer.kind === 'epoch' && this.#isUndecided && this.#restarts < epochRetriesMax) {
         this.#restart(node)
       } else if (this.#state !== 'restarted') done(answer)
+      this.#releaseIfOver()
+    }
+    this.#openReads++
+    reader.read(read, (given) => {
+      if (given.kind !== 'withheld') return onAnswer(given)
+      this.#large ??= new LargeCopies(this.#context, reader, this.#options.memory)
+      this.#large
+        .fetch(read, given.bytes, () => this.#isUndecided)
+        .catch((): ReadAnswer => ({ kind: 'failed' }))
+        .then(onAnswer)
+        .catch((thrown: unknown) => this.#fail(thrown))
     })
   }
 
@@ -461,6 +494,8 @@ export class ReadOperation {
 
   #failQuorum(timedOut: boolean): void {
     const { shortfall, shortfallAtBest } = this.#tally
+    if (this.#tally.replicasWith('overloaded').length > 0)
+      return this.#fail(readOverloaded(shortfall))
     if (timedOut) return this.#fail(quorumTimeout('read', shortfall, this.#options.timeoutMs))
     const { replicas } = this.#plan
     const behind = this.#tally.replicasWith('not_ready')
@@ -477,5 +512,11 @@ export class ReadOperation {
     this.#state = state
     if (this.#speculation !== null) this.#context.timers.clear(this.#speculation)
     if (this.#timer !== null) this.#context.timers.clear(this.#timer)
+    this.#releaseIfOver()
+  }
+
+  #releaseIfOver(): void {
+    const isFinal = this.#state === 'answered' || this.#state === 'restarted'
+    if (isFinal && this.#openReads === 0) this.#large?.release()
   }
 }

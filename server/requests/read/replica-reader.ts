@@ -1,26 +1,32 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { LatencyHistogram } from '../../../core/latency-histogram.ts'
-import type { Channel } from '../../../core/ports.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import { wholeRow } from '../../../storage/rows/row-loader.ts'
+import type { Row } from '../../../storage/rows/row-codec.ts'
 import { DamagedRowError } from '../../../storage/rows/store.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import { hashObject } from '../../../storage/versions/version.ts'
+import { peerWaitMs } from '../../peers/link-memory.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
+import { reservedVersions, unreservedBytes } from '../../replica/replica-service.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { failureOf } from '../peer-outcome.ts'
 import type { ReadAnswer, VersionsAnswer } from './read-tally.ts'
 
 /** A read of one node's row or, with `fallback`, of the hints that it holds for the key. */
-interface NodeRead {
+export interface NodeRead {
   readonly node: string
   readonly key: ObjectKey
   readonly fallback: boolean
   readonly deadlineMs: number
   /** The coordinator's own copy. A peer with an equal one answers "same" and sends no object. */
   readonly own: VersionsAnswer | null
+  /** The memory that the coordinator has reserved for a large object, or 0. */
+  readonly reservedBytes: number
 }
+
+/** `withheld`: the node's object is large, and exceeds the reservation. */
+export type NodeAnswer = ReadAnswer | { readonly kind: 'withheld'; readonly bytes: number }
 
 const speculationPercentile = 0.99
 const speculationMinMs = 5
@@ -50,19 +56,29 @@ export class ReplicaReader {
   }
 
   /** Reads from one node and calls `done` once, by the deadline. The call is synchronous if this node has the rows in memory. */
-  read(read: NodeRead, done: (answer: ReadAnswer) => void, channel: Channel = 'small'): void {
+  read(read: NodeRead, done: (answer: NodeAnswer) => void): void {
     const { selfId, peers, cluster, clock } = this.#context
-    const { node, fallback, own } = read
+    const { node, fallback, own, reservedBytes } = read
     if (node === selfId) return this.#loadAndRead(read, done)
     const { bucket, key } = read.key
     const objectHash = own?.objectHash ?? noBytes
-    const request = { kind: 'read', bucket, key, objectHash, fallback } as const
     const sentMs = clock.monotonic()
-    peers.request(node, channel, request, read.deadlineMs - sentMs, (outcome) => {
-      if (outcome.kind === 'readReply') {
-        if (!cluster.isFar(node)) this.#observe(clock.monotonic() - sentMs)
-        if (outcome.useBulk && channel === 'small') return this.read(read, done, 'bulk')
-      }
+    const leftMs = read.deadlineMs - sentMs
+    const isLarge = reservedBytes > 0
+    const waitMs = isLarge ? peerWaitMs(leftMs) : 0
+    const request = {
+      kind: 'read',
+      bucket,
+      key,
+      objectHash,
+      fallback,
+      reservedBytes,
+      waitMs
+    } as const
+    // A large object would block the small channel.
+    peers.request(node, isLarge ? 'bulk' : 'small', request, leftMs, (outcome) => {
+      const isUsual = outcome.kind === 'readReply' && !isLarge && !cluster.isFar(node)
+      if (isUsual) this.#observe(clock.monotonic() - sentMs)
       done(toAnswer(outcome, own))
     })
   }
@@ -75,15 +91,16 @@ export class ReplicaReader {
     }
   }
 
-  #loadAndRead(read: NodeRead, done: (answer: ReadAnswer) => void): void {
+  #loadAndRead(read: NodeRead, done: (answer: NodeAnswer) => void): void {
     const { store, hintStore, timers, clock } = this.#context
     const use = () => this.#readLocal(read)
+    const values = (row: Row) => reservedVersions(row, read.reservedBytes)
     const answer = read.fallback
       ? hintStore.withHints(null, read.key, use)
-      : store.withRows(read.key, wholeRow, use)
+      : store.withRows(read.key, { row: true, values }, use)
     if (!(answer instanceof Promise)) return done(answer)
     let isDone = false
-    const finish = (given: ReadAnswer) => {
+    const finish = (given: NodeAnswer) => {
       if (isDone) return
       isDone = true
       timers.clear(timer)
@@ -94,16 +111,20 @@ export class ReplicaReader {
     answer.then(finish, () => finish({ kind: 'failed' }))
   }
 
-  #readLocal({ key, fallback }: NodeRead): ReadAnswer {
+  #readLocal({ key, fallback, reservedBytes }: NodeRead): NodeAnswer {
     const { store, hintStore, standings } = this.#context
     try {
       if (fallback) {
         const versions = hintStore.heldFor(key)
+        const bytes = unreservedBytes(versions, reservedBytes)
+        if (bytes > 0) return { kind: 'withheld', bytes }
         return { kind: 'versions', versions, objectHash: hashObject(versions) }
       }
       if (!standings.may('serve', key)) return { kind: 'not_ready' }
       const row = store.read(key)
       if (row === null) return absent
+      const bytes = unreservedBytes(row.versions, reservedBytes)
+      if (bytes > 0) return { kind: 'withheld', bytes }
       const versions = store.withValues(key, row.versions)
       return { kind: 'versions', versions, objectHash: row.objectHash }
     } catch (thrown) {
@@ -115,10 +136,11 @@ export class ReplicaReader {
   }
 }
 
-function toAnswer(outcome: Outcome, own: VersionsAnswer | null): ReadAnswer {
+function toAnswer(outcome: Outcome, own: VersionsAnswer | null): NodeAnswer {
   if (outcome.kind !== 'readReply') return { kind: failureOf(outcome) }
   const { object, watermark } = outcome
   if (outcome.damaged) return { kind: 'damaged' }
+  if (outcome.withheldBytes > 0) return { kind: 'withheld', bytes: outcome.withheldBytes }
   if (outcome.same) return own ?? { kind: 'failed' }
   if (object.length === 0) return { ...absent, watermark }
   try {

@@ -7,7 +7,7 @@ import { type Attempt, firstAttempt } from '../../../storage/versions/attempts.t
 import { addDot, copyOf } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
-import type { Outcome } from '../../peers/peer-link.ts'
+import { Cancellation, type Outcome } from '../../peers/peer-link.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { fallbackCandidates } from '../fallbacks.ts'
 import { reasonOf } from '../peer-outcome.ts'
@@ -46,6 +46,8 @@ export class ForwardedWrite {
   readonly #tries = new Map<string, number>()
   /** The coordinators that have not answered yet. */
   readonly #open = new Set<string>()
+  /** Frees the large requests to silent coordinators once the client has its answer. */
+  readonly #cancellation = new Cancellation()
   /** The next attempt. */
   #attempt: Attempt
   /** Runs while the latest coordinator may still start the write. */
@@ -160,7 +162,7 @@ export class ForwardedWrite {
     const sentMs = clock.monotonic()
     this.#patience = patience
     this.#open.add(target)
-    void sendWrite(context, target, this.#key, write, options, patienceMs)
+    void sendWrite(context, target, this.#key, write, options, patienceMs, this.#cancellation)
       .then(async (outcome) => {
         if (outcome.kind === 'coordinated') {
           slowPeers.forwarding.observe(clock.monotonic() - sentMs)
@@ -243,6 +245,7 @@ export class ForwardedWrite {
   }
 
   #succeed(result: WriteResult): void {
+    this.#cancellation.cancel()
     this.#isOver = true
     const context = this.#coveringAttempts(result)
     if (context === result.context) return this.#result.resolve(result)
@@ -251,6 +254,7 @@ export class ForwardedWrite {
   }
 
   #fail(thrown: unknown): void {
+    this.#cancellation.cancel()
     this.#isOver = true
     if (this.#patience !== null) this.#context.timers.clear(this.#patience)
     const error = AnnealError.from(thrown)

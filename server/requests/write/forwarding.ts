@@ -18,7 +18,7 @@ import { decodeVector, encodeVector } from '../../../storage/versions/version-ve
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { isQuorumSpec } from '../../cluster/buckets/bucket-record.ts'
 import type { Coordinated, CoordinateRequest } from '../../peers/codec/frames.ts'
-import type { Outcome } from '../../peers/peer-link.ts'
+import type { Cancellation, Outcome } from '../../peers/peer-link.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { cannotCoordinate, startedTooLate } from './write-errors.ts'
 import type { WriteOptions, WriteResult } from './write-operation.ts'
@@ -51,7 +51,8 @@ export function sendWrite(
   key: ObjectKey,
   write: Write,
   { w, timeoutMs, sloppy, returnObject }: WriteOptions,
-  startWithinMs: number
+  startWithinMs: number,
+  cancellation: Cancellation
 ): Promise<Outcome> {
   const request: CoordinateRequest = {
     kind: 'coordinate',
@@ -78,7 +79,8 @@ export function sendWrite(
     attempt: write.attempt ? encodeDots([write.attempt]) : noBytes
   }
   const channel = returnObject || bytesOf(write) > smallMessageBytesMax ? 'bulk' : 'small'
-  return peers.ask(target, channel, request, timeoutMs)
+  const options = channel === 'bulk' ? { cancellation } : undefined
+  return new Promise((done) => peers.request(target, channel, request, timeoutMs, done, options))
 }
 
 /** Decodes a forwarded write, or throws if this node must not coordinate it. It is never forwarded again. */

@@ -1,12 +1,14 @@
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import { type Needs, wholeRow } from '../../../storage/rows/row-loader.ts'
+import type { Row } from '../../../storage/rows/row-codec.ts'
+import type { Needs } from '../../../storage/rows/row-loader.ts'
 import { staleContext, type Write, type WriteRules } from '../../../storage/versions/apply-write.ts'
 import { addVector, copyOf } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'
 import type { CoordinateRequest, Response } from '../../peers/codec/frames.ts'
+import type { Hold } from '../../process/fair-share.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
 import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -29,6 +31,13 @@ import {
   type WritePlan,
   type WriteResult
 } from './write-operation.ts'
+import { WriteRoom } from './write-room.ts'
+
+/** How this node takes part in a write. `forward` takes over if it has become unfit during a wait. */
+interface Role {
+  readonly asFallback: boolean
+  readonly forward: ((left: WriteOptions) => Promise<WriteResult>) | undefined
+}
 
 /**
  * Coordinates a write in three steps: plan where it goes, stage it on this node, and replicate the
@@ -57,10 +66,10 @@ export class WriteCoordinator {
   }
 
   /** Coordinates a write for a peer. Errors: as `write`; DecodeError. */
-  async answerForwarded(request: CoordinateRequest): Promise<Response> {
+  async answerForwarded(request: CoordinateRequest, memory: Hold): Promise<Response> {
     const key = keyOf(request.bucket, request.key)
     const { write, options, asFallback } = acceptForwarded(this.#context, key, request)
-    const writing = this.#coordinate(key, write, options, asFallback)
+    const writing = this.#coordinate(key, write, { ...options, memory }, asFallback)
     this.#forwarded.add(writing)
     try {
       return toResponse(await writing)
@@ -101,12 +110,7 @@ export class WriteCoordinator {
     forward?: (left: WriteOptions) => Promise<WriteResult>
   ): Promise<WriteResult> {
     const start = (attempt: Write, given: WriteOptions) =>
-      this.#whenLoaded(key, this.#needsOf(key, attempt, asFallback), given, (left) => {
-        if (left === given || this.#isFit(key, attempt, left, asFallback)) {
-          return this.#attempt(key, attempt, left, asFallback)
-        }
-        return forward?.(left) ?? Promise.reject(this.#refusal(key, attempt, left, asFallback))
-      })
+      this.#start(key, attempt, given, { asFallback, forward })
     const writing = start(write, options)
     // A fallback coordinates only if no replica is reachable, so it cannot fetch the heads.
     if (write.headsOnly !== true || asFallback) return writing
@@ -121,6 +125,35 @@ export class WriteCoordinator {
     })
   }
 
+  /** Loads the rows, takes the room for the object, and stages the write. `reserved` is given after a wait for room. */
+  #start(
+    key: ObjectKey,
+    write: Write,
+    options: WriteOptions,
+    role: Role,
+    reserved?: WriteRoom
+  ): Promise<WriteResult> {
+    const { asFallback, forward } = role
+    const room = reserved ?? new WriteRoom(this.#context, write, options.memory)
+    let isLoaded = false
+    const needs = this.#needsOf(key, write, asFallback, room)
+    const writing = this.#whenLoaded(key, needs, options, (left) => {
+      isLoaded = true
+      const hasWaited = reserved !== undefined || left !== options
+      if (hasWaited && !this.#isFit(key, write, left, asFallback)) {
+        room.memory.release()
+        return forward?.(left) ?? Promise.reject(this.#refusal(key, write, left, asFallback))
+      }
+      if (asFallback) room.valuesToLoad(this.#context.hintStore.heldFor(key))
+      if (room.tryTake()) return this.#attempt(key, write, left, asFallback, room.memory)
+      const again = (timeoutMs: number) =>
+        this.#start(key, write, { ...left, timeoutMs }, role, room)
+      return room.wait(left.timeoutMs).then(again)
+    })
+    if (reserved !== undefined) writing.catch(() => isLoaded || room.memory.release())
+    return writing
+  }
+
   #refusal(key: ObjectKey, write: Write, options: WriteOptions, asFallback: boolean): AnnealError {
     const { selfId, replicasOf } = this.#context
     if (replicasOf(key).includes(selfId) === asFallback) return ringChanged(selfId)
@@ -129,14 +162,15 @@ export class WriteCoordinator {
   }
 
   /** A replica reads its row and the hints for the replicas that are down. A fallback reads all hints for the key. */
-  #needsOf(key: ObjectKey, write: Write, asFallback: boolean): Needs {
+  #needsOf(key: ObjectKey, write: Write, asFallback: boolean, room: WriteRoom): Needs {
     const { selfId, hints, hintStore, peers, replicasOf } = this.#context
-    if (hints === null) return wholeRow
+    const values = (row: Row) => room.valuesToLoad(row.versions)
+    if (hints === null) return { row: true, values }
     const isDown = (id: string) => id !== selfId && !peers.accepts(id, kindOfWrite(write))
     const targets = () =>
       asFallback ? [...hintStore.targets, ...replicasOf(key)] : replicasOf(key).filter(isDown)
     const systemRows = () => hintStore.rowsOf(targets(), key)
-    return asFallback ? { row: false, systemRows } : { ...wholeRow, systemRows }
+    return asFallback ? { row: false, systemRows } : { row: true, values, systemRows }
   }
 
   /**
@@ -177,12 +211,13 @@ export class WriteCoordinator {
     })
   }
 
-  #attempt(key: ObjectKey, write: Write, options: WriteOptions, asFallback: boolean) {
+  #attempt(key: ObjectKey, write: Write, options: WriteOptions, asFallback: boolean, memory: Hold) {
     try {
       const plan = this.#plan(key, kindOfWrite(write), options, asFallback)
       const staged = this.#stage(plan, write)
-      return new WriteOperation(this.#context, plan, staged).run()
+      return new WriteOperation(this.#context, plan, staged, memory).run()
     } catch (thrown) {
+      memory.release()
       const error = AnnealError.from(thrown)
       return Promise.reject(error.code === 'overloaded' ? notStored(error) : error)
     }
@@ -242,12 +277,18 @@ export class WriteCoordinator {
    *
    * Errors: those of a read; `stale` if no reachable replica knows the heads.
    */
-  async #fetchHeads(key: ObjectKey, write: Write, { timeoutMs, sloppy }: WriteOptions) {
+  async #fetchHeads(key: ObjectKey, write: Write, { timeoutMs, sloppy, memory }: WriteOptions) {
     const { local } = this.#context
     // A later timestamp would satisfy a read in an `lww` bucket, but it does not tell what the heads superseded.
     const atLeast = { context: write.context, headsOnly: true, timeMs: Number.POSITIVE_INFINITY }
     try {
-      const { versions } = await this.#reads.read(key, { r: 'one', timeoutMs, sloppy, atLeast })
+      const { versions } = await this.#reads.read(key, {
+        r: 'one',
+        timeoutMs,
+        sloppy,
+        atLeast,
+        memory
+      })
       const received = versions.length === 0 ? null : await local.receive(key, versions, null)
       if (received?.kind === 'refused') throw staleContext()
       // The row may still not know a head: it drops a tombstone that it has collected, and with `lww` a loser.

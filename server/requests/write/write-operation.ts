@@ -9,8 +9,9 @@ import type { WriteKind } from '../../../storage/versions/write-kind.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import type { Receiver, ReplicateRequest } from '../../peers/codec/frames.ts'
-import type { Outcome } from '../../peers/peer-link.ts'
+import { Cancellation, type Outcome } from '../../peers/peer-link.ts'
 import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
+import type { Hold } from '../../process/fair-share.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { type FallbackPlan, Fallbacks } from '../fallbacks.ts'
@@ -36,6 +37,8 @@ export interface WriteOptions {
   readonly stillWanted?: (() => Promise<number>) | undefined
   /** For a forwarded write: the monotonic time at which its sender goes on with another coordinator. */
   readonly notAfterMs?: number
+  /** The memory of the request. Without it, a large object counts as this node's own work. */
+  readonly memory?: Hold | undefined
   readonly sloppy: boolean
   readonly returnObject: boolean
   /** The region that `local_quorum` refers to, if it is not this node's. */
@@ -90,6 +93,10 @@ export class WriteOperation {
   readonly #context: CoordinatorContext
   readonly #plan: WritePlan
   readonly #staged: StagedWrite
+  /** Covers the object until `#pending` reaches 0. */
+  readonly #memory: Hold
+  /** Gives up on the slow replicas if memory is short after the answer. They get hints instead. */
+  readonly #cancellation: Cancellation | undefined
   /** The ring whose acknowledgements `#tally` counts. `#restart` replaces both. */
   #ring: Ring
   #tally: WriteTally
@@ -112,11 +119,13 @@ export class WriteOperation {
   /** Null until a replica fails or is down. */
   #retries: Map<string, Retries> | null = null
 
-  constructor(context: CoordinatorContext, plan: WritePlan, staged: StagedWrite) {
+  constructor(context: CoordinatorContext, plan: WritePlan, staged: StagedWrite, memory: Hold) {
     const { bucket, key } = plan.key
     this.#context = context
     this.#plan = plan
     this.#staged = staged
+    this.#memory = memory
+    this.#cancellation = memory.amount > 0 ? new Cancellation() : undefined
     this.#ring = plan.ring
     this.#tally = new WriteTally(plan.replicas, plan.quorum)
     this.#deadlineMs = context.clock.monotonic() + plan.options.timeoutMs
@@ -176,6 +185,7 @@ export class WriteOperation {
       channel: this.#staged.object.length > smallMessageBytesMax ? 'bulk' : 'small',
       timeoutMs: this.#leftMs(),
       pace: this.#waitsForOtherRegions() ? 'awaited' : 'batched',
+      cancellation: this.#cancellation,
       onOutcome: ({ node, hintFor }, outcome) => {
         if (hintFor !== '') this.#onFallback(tally, hintFor, node, outcome)
         else if (tally === this.#tally && tally.replicas.includes(node))
@@ -326,7 +336,9 @@ export class WriteOperation {
   }
 
   #finishStep(): void {
-    if (--this.#pending > 0 || this.#staged.isAdopted) return
+    if (--this.#pending > 0) return
+    this.#memory.release()
+    if (this.#staged.isAdopted) return
     this.#context.remoteHints.endWrite(this.#staged.result.version.dot)
   }
 
@@ -345,6 +357,7 @@ export class WriteOperation {
     if (decision === 'wait' || this.#state === 'answered') return
     this.#state = 'answered'
     this.#context.timers.clear(this.#timer)
+    if (this.#memory.amount > 0) this.#memory.waitForClient(() => this.#cancellation?.cancel())
     if (decision !== 'acknowledged') return this.#result.reject(this.#explain(decision))
     const { context, headsOnly, contextTimeMs, version, versions } = this.#staged.result
     const result = {

@@ -124,7 +124,7 @@ test('the event stream releases the body of its request', async () => {
   assert.deepEqual(await inFlight(), { requests: 0, bytes: 0 })
 })
 
-test('clients that stop reading an answer hold no more than the limit', async () => {
+test('clients that stop reading an answer hold no more than the limit and one answer', async () => {
   const value = randomBytes(mebi)
   assert.equal((await put(node.url, '/kv/a/large', value)).status, 204)
   const deaf = await Promise.all(Array.from({ length: 10 }, open))
@@ -140,7 +140,7 @@ test('clients that stop reading an answer hold no more than the limit', async ()
   }
   try {
     await node.until('holds answers', async () => (await inFlight()).bytes >= mebi)
-    assert.ok((await inFlight()).bytes <= 8 * mebi)
+    assert.ok((await inFlight()).bytes <= 9 * mebi)
     await assertHealthy()
   } finally {
     for (const connection of deaf) connection.destroy()
@@ -251,6 +251,11 @@ test('a value that is nearly all padding is refused at once', async () => {
   )
   assert.equal(results[0]?.code, 'bad_body')
   await assertHealthy()
+})
+
+test('a body with too many JSON items is refused before it is parsed', async () => {
+  const answer = await sendJson(node.url, 'POST', '/kv/batch', { ops: Array(150_000).fill([]) })
+  assert.match(answer.text, /more than 200000 JSON items/)
 })
 
 test('malformed JSON gets bad_body', async () => {

@@ -107,7 +107,7 @@ test('many small chunked bodies are accepted concurrently', async () => {
   assert.equal((await send(n1, 'GET', '/kv/chunked/99')).text, 'value 99')
 })
 
-test('chunked bodies over the memory limit are refused and released', async () => {
+test('chunked bodies over the memory limit wait for each other and are released', async () => {
   const value = 'x'.repeat(maxValueBytes - 1024)
   const head = 'Host: a\r\nTransfer-Encoding: chunked\r\n\r\n'
   const begin = async (i: number) => {
@@ -116,13 +116,9 @@ test('chunked bodies over the memory limit are refused and released', async () =
     return connection.send(`PUT /kv/chunked/large-${i} HTTP/1.1\r\n${head}${chunk}`)
   }
   const connections: RawConnection[] = []
-  for (let i = 0; i < 5; i++) connections.push(await begin(i))
-  const refused = await Promise.any(connections.map((one) => one.receivedTimes('"overloaded"', 1)))
-  assert.match(refused, /^HTTP\/1\.1 503 /)
-  for (const one of connections) one.send('0\r\n\r\n')
+  for (let i = 0; i < 8; i++) connections.push((await begin(i)).send('0\r\n\r\n'))
   await Promise.all(connections.map((one) => one.receivedTimes('HTTP/1.1 ', 1)))
-  const stored = connections.filter(({ received }) => received.startsWith('HTTP/1.1 204'))
-  assert.equal(stored.length, 4)
+  for (const { received } of connections) assert.match(received, /^HTTP\/1\.1 204 /)
   const huge = { body: 'x'.repeat(3 * maxValueBytes), chunked: true }
   expectProblem(await send(n1, 'PUT', '/kv/chunked/huge', huge), 413, 'value_too_large')
   // A disconnect in mid-body releases the bytes.
@@ -302,21 +298,16 @@ test('X-Meta in JSON is the text that was sent', async () => {
   )
 })
 
-test('a write succeeds even if its response body exceeds the memory limit', async () => {
+test('a write returns a key whose response exceeds the memory limit', async () => {
   const path = '/kv/roomless/k'
-  const value = 'x'.repeat(maxValueBytes - 1024)
-  for (let i = 0; i < 3; i++) await send(n1, 'PUT', path, { body: value })
+  const body = 'x'.repeat(maxValueBytes - 1024)
+  for (let i = 0; i < 3; i++) await send(n1, 'PUT', path, { body })
   const head = `PUT /kv/a/half HTTP/1.1\r\nHost: a\r\nContent-Length: ${maxValueBytes}\r\n\r\n`
-  // On a busy machine the upload can count as stalled and give way, so that the body fits.
-  await cluster.node(1).until('omitting the body', async () => {
-    const half = (await RawConnection.open(n1)).send(head + value)
-    await cluster.node(1).until('holding its bytes', async () => (await heldBytes(n1)) > 0)
-    const answer = await send(n1, 'PUT', `${path}?return=body`, { body: 'small' })
-    half.destroy()
-    assert.ok([204, 300].includes(answer.status), describe(answer))
-    assert.notEqual(answer.headers['causal-context'], undefined)
-    return answer.status === 204
-  })
+  const half = (await RawConnection.open(n1)).send(head + body)
+  await cluster.node(1).until('holding its bytes', async () => (await heldBytes(n1)) > 0)
+  const answer = await send(n1, 'PUT', `${path}?return=body`, { body: 'small' })
+  half.destroy()
+  assert.equal(answer.status, 300, describe(answer))
 })
 
 test('If-Match on a read applies to the selected sibling, and not to a missing key', async () => {

@@ -10,6 +10,7 @@ import {
 import type { Frame, Request, Response } from '../../../server/peers/codec/frames.ts'
 import { PeerAcceptor } from '../../../server/peers/peer-acceptor.ts'
 import { acceptorOptions, dialedBy } from '../../fuzz/handshake-targets.ts'
+import { ampleMemory } from '../../support/request-memory.ts'
 
 const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTick: (callback) => callback() }
 const nothing = new Uint8Array()
@@ -18,7 +19,9 @@ const request: Request = {
   bucket: Buffer.from('b'),
   key: Buffer.from('k'),
   objectHash: nothing,
-  fallback: false
+  fallback: false,
+  reservedBytes: 0,
+  waitMs: 0
 }
 
 /** A peer that sends requests but reads no responses until `takeAll`. */
@@ -34,12 +37,13 @@ class Stalled implements Connection {
 
   constructor(responseBytes: number) {
     const object = Buffer.alloc(responseBytes)
-    const read = { kind: 'readReply', same: false, useBulk: false, damaged: false } as const
+    const read = { kind: 'readReply', same: false, withheldBytes: 0, damaged: false } as const
     const response: Response = { ...read, object, watermark: nothing }
     this.#acceptor = new PeerAcceptor(this, {
       routeTo: () => null,
       handshake: acceptorOptions,
       timers,
+      memory: ampleMemory(timers),
       epoch: () => '0123456789abcdef',
       handle: (_request, _origin, respond) => {
         this.handled++

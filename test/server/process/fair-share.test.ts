@@ -7,12 +7,15 @@ import {
   RequestMetrics,
   type RequestMetricsParts
 } from '../../../server/requests/gateway/request-metrics.ts'
-import { Turns } from '../../../server/requests/gateway/turns.ts'
 
 function shareOf(limit: number) {
   const time = { ms: 0 }
   const clock = { now: () => time.ms, monotonic: () => time.ms }
-  const share = new FairShare({ limit, reserve: limit, patienceMs: 100, ownPatienceMs: 100 }, clock)
+  const share = new FairShare(
+    { limit, reserve: limit, patienceMs: 100, ownPatienceMs: 100 },
+    clock,
+    systemTimers
+  )
   /** Takes single units until one is refused. */
   const fill = (group: string, address: string, onEvicted?: () => void) => {
     const holds = []
@@ -66,19 +69,53 @@ test('a trickle is no progress', () => {
   assert.deepEqual([fast?.amount, slow?.amount], [1, 0])
 })
 
-test('expensive requests wait for a turn, and another token passes the queue', async () => {
+test('requests wait for a turn, and another token passes the queue', async () => {
   const { share } = shareOf(2)
-  const turns = new Turns(share, systemTimers)
-  const holds = ['flood', 'flood', 'flood', 'shop'].map((group) =>
+  const holds = ['flood', 'flood', 'flood', 'flood', 'shop'].map((group) =>
     share.hold({ group, address: 'a' })
   )
-  const taken = holds.map((hold) => turns.take(hold, 60_000))
+  const taken = holds.map((hold) => hold.reserve(1, 60_000))
   assert.deepEqual(
     holds.map(({ amount }) => amount),
-    [1, 1, 0, 1]
+    [1, 1, 1, 0, 1]
   )
-  for (const hold of holds.toSpliced(2, 1)) turns.giveBack(hold)
-  assert.deepEqual(await Promise.all(taken), [true, true, true, true])
+  for (const hold of holds.toSpliced(3, 1)) hold.release()
+  assert.deepEqual(await Promise.all(taken), [true, true, true, true, true])
+})
+
+test('uploads that each hold a part of the limit finish one after the other', async () => {
+  const { share } = shareOf(1000)
+  let peak = 0
+  const upload = async () => {
+    const hold = share.hold({ group: 'open', address: 'a' })
+    while (hold.amount < 900) {
+      assert.ok(await hold.reserve(100, 60_000, share.message(900, hold.amount)))
+      peak = Math.max(peak, share.used)
+    }
+    hold.release()
+  }
+  await Promise.all(Array.from({ length: 8 }, upload))
+  assert.ok(peak <= 1000 + 900, `${peak} bytes were held`)
+})
+
+test('a small message passes the large ones that wait, and a medium one does not', async () => {
+  const { share } = shareOf(1280)
+  const hold = () => share.hold({ group: 'open', address: 'a' })
+  const [first, second, third] = [hold(), hold(), hold()]
+  assert.ok(first.tryReserve(1000) && second.tryReserve(5000))
+  const waiting = third.reserve(5000, 60_000)
+  assert.deepEqual([hold().tryReserve(10), hold().tryReserve(100)], [true, false])
+  second.release()
+  assert.ok(await waiting)
+})
+
+test('a wait ends without a grant when its hold is released', async () => {
+  const { share } = shareOf(10)
+  const [first, second] = [1, 2].map(() => share.hold({ group: 'open', address: 'a' }))
+  assert.ok(first?.tryReserve(30))
+  const waiting = second?.reserve(20, 60_000)
+  second?.release()
+  assert.deepEqual([await waiting, share.used, share.waiting], [false, 30, 0])
 })
 
 test('listings, batches and the time of an upload do not pace repair', () => {

@@ -59,7 +59,15 @@ function firstPartitionOf(ring: Ring, id: string): number {
 async function askForRow(ask: Ask): Promise<string> {
   const [bucket, key] = [Buffer.from('stale'), Buffer.from('key')]
   const objectHash = Buffer.alloc(0)
-  const answer = await ask({ kind: 'read', bucket, key, objectHash, fallback: false })
+  const answer = await ask({
+    kind: 'read',
+    bucket,
+    key,
+    objectHash,
+    fallback: false,
+    reservedBytes: 0,
+    waitMs: 0
+  })
   return answer.kind === 'failure' ? answer.code : answer.kind
 }
 

@@ -3,13 +3,14 @@ import { Socket } from 'node:net'
 import { test } from 'node:test'
 import { Connection } from '../../../../server/http/connections/connection.ts'
 import { FairShare, strangers } from '../../../../server/process/fair-share.ts'
-import { systemClock } from '../../../../server/process/system-ports.ts'
+import { systemClock, systemTimers } from '../../../../server/process/system-ports.ts'
 import { hashOfToken } from '../../../../server/requests/gateway/credential.ts'
 
 test('a connection does not mistake a token for the one before it', () => {
   const share = new FairShare(
     { limit: 1, reserve: 0, patienceMs: 0, ownPatienceMs: 0 },
-    systemClock
+    systemClock,
+    systemTimers
   )
   const hold = share.hold({ group: strangers, address: 'a' })
   const connection = new Connection(new Socket(), share, hold)

@@ -1,8 +1,10 @@
 import assert from 'node:assert/strict'
 import { Agent, createServer, type IncomingMessage, request } from 'node:http'
 import { test } from 'node:test'
-import { stalledSocketMs } from '../../../../server/http/connections/socket-timeout.ts'
-import { optionsOf } from '../../../../server/http/kv/request-options.ts'
+import {
+  extendSocketTimeout,
+  stalledSocketMs
+} from '../../../../server/http/connections/socket-timeout.ts'
 
 const agent = new Agent({ keepAlive: true, maxSockets: 1 })
 
@@ -24,7 +26,7 @@ test('a long request timeout extends the socket timeout for that request only', 
   const sockets = new Set<unknown>()
   const granted: (number | undefined)[] = []
   const server = createServer((incoming, response) => {
-    optionsOf(incoming, { timeout: timeoutOf(incoming) })
+    extendSocketTimeout(incoming, timeoutOf(incoming))
     sockets.add(incoming.socket)
     granted.push(incoming.socket.timeout)
     response.end()

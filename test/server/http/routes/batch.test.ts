@@ -3,6 +3,8 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { type TestContext, test } from 'node:test'
 import { startHttpServer } from '../../../../server/http/http-server.ts'
+import { RequestMemory } from '../../../../server/process/request-memory.ts'
+import { systemClock, systemTimers } from '../../../../server/process/system-ports.ts'
 import type { KeyView } from '../../../../server/requests/data-service.ts'
 import { Gateway } from '../../../../server/requests/gateway/gateway.ts'
 import { version } from '../../../repair/anti-entropy/memory-replica.ts'
@@ -19,7 +21,8 @@ async function serve(t: TestContext, maxInFlightBytes: number, get: () => Promis
   const node = cluster.nodeAt(0)
   const limits = { ...node.config.limits, maxInFlightBytes }
   const config = { ...node.config, limits, node: { ...node.config.node, http: '127.0.0.1:0' } }
-  const gateway = new Gateway(Object.assign(node, { config, data: { get } }), 10)
+  const memory = new RequestMemory(config, systemClock, systemTimers)
+  const gateway = new Gateway(Object.assign(node, { config, memory, data: { get } }), 10)
   const server = await startHttpServer(node, gateway)
   t.after(() => server.close(0))
   return { gateway, url: `http://${server.address}` }

@@ -31,7 +31,15 @@ const failureCodes = fc.constantFrom<ErrorCode | 'epoch'>('epoch', ...errorCodes
 /** The bodies of reads and writes. */
 export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record(
-    { kind: kind('read'), bucket: bytes, key: bytes, objectHash: bytes, fallback: bool },
+    {
+      kind: kind('read'),
+      bucket: bytes,
+      key: bytes,
+      objectHash: bytes,
+      fallback: bool,
+      reservedBytes: uint32,
+      waitMs: uint32
+    },
     plain
   ),
   fc.record(
@@ -39,7 +47,7 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       kind: kind('readReply'),
       same: bool,
       object: bytes,
-      useBulk: bool,
+      withheldBytes: uint32,
       damaged: bool,
       watermark: bytes
     },

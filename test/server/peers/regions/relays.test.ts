@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { noBytes } from '../../../../core/bytes.ts'
 import { DecodeError } from '../../../../core/errors.ts'
 import type { Request } from '../../../../server/peers/codec/frames.ts'
+import { LinkMemory } from '../../../../server/peers/link-memory.ts'
 import type { RequestOrigin } from '../../../../server/peers/peer-acceptor.ts'
 import type { Outcome } from '../../../../server/peers/peer-link.ts'
 import type { Peers } from '../../../../server/peers/peers.ts'
@@ -10,9 +11,11 @@ import { passOn } from '../../../../server/peers/regions/pass-on.ts'
 import { replicaReceiver } from '../../../../server/peers/regions/relay-protocol.ts'
 import { Relays } from '../../../../server/peers/regions/relays.ts'
 import { RoundTrip } from '../../../../server/peers/round-trip.ts'
+import { systemTimers } from '../../../../server/process/system-ports.ts'
 import { foundedRing, memberOf } from '../../../ring/arbitraries.ts'
 import { VirtualTime } from '../../../sim/world/virtual-time.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
+import { ampleMemory } from '../../../support/request-memory.ts'
 
 const object = { bucket: noBytes, key: noBytes, object: noBytes, synced: true }
 const acknowledged = { kind: 'acknowledged', quarantined: noBytes } as const
@@ -91,11 +94,14 @@ describe('the sender', () => {
 })
 
 describe('the relay', () => {
+  const memory = ampleMemory(systemTimers)
   const origin: RequestOrigin = {
     nodeId: 'eu1',
     epoch: '',
     channel: 'small',
-    connection: {}
+    connection: {},
+    memory: memory.partOf(undefined),
+    linkMemory: new LinkMemory(memory, 'eu1', systemTimers)
   }
 
   function relay(to = receivers) {

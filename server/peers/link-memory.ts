@@ -1,0 +1,104 @@
+import { batchBytesMax, inlineValueBytesMax } from '../../core/limits.ts'
+import type { TimerHandle, Timers } from '../../core/ports.ts'
+import type { FairShare, Hold, Party } from '../process/fair-share.ts'
+import type { RequestMemory } from '../process/request-memory.ts'
+import type { Request, ReserveRequest } from './codec/frames.ts'
+
+/** A peer must not make this node keep a reservation for long. */
+const waitMsMax = 120_000
+
+/** The bytes of values that a request brings. Repair and backup bound their own messages. */
+function carriedBytes(request: Request): number {
+  if (request.kind !== 'coordinate') return 'object' in request ? request.object.length : 0
+  return request.siblings.reduce((sum, { value }) => sum + value.length, request.value.length)
+}
+
+function isForwarded({ kind }: Request): boolean {
+  return kind === 'coordinate' || kind === 'relay'
+}
+
+/** How long a peer may wait for memory, so that its refusal arrives before the request times out. */
+export function peerWaitMs(timeoutMs: number): number {
+  return Math.min(Math.max(0, Math.floor(timeoutMs * 0.9)), waitMsMax)
+}
+
+/** The request that must be granted before this one is sent; null if this one is small. */
+export function reservationFor(request: Request, timeoutMs: number): ReserveRequest | null {
+  const bytes = carriedBytes(request)
+  if (bytes <= batchBytesMax) return null
+  return {
+    kind: 'reserve',
+    bytes,
+    isForwarded: isForwarded(request),
+    waitMs: peerWaitMs(timeoutMs)
+  }
+}
+
+interface Grant {
+  readonly request: ReserveRequest
+  readonly hold: Hold
+  readonly expiry: TimerHandle
+}
+
+/**
+ * The memory of the requests on one incoming link. A peer asks before it sends a large request, so a request that waits
+ * does not block the stream and stays in the memory of its sender.
+ */
+export class LinkMemory {
+  readonly #memory: RequestMemory
+  readonly #party: Party
+  readonly #timers: Timers
+  /** The reservations whose request has not arrived. */
+  readonly #grants = new Set<Grant>()
+
+  constructor(memory: RequestMemory, peer: string, timers: Timers) {
+    this.#memory = memory
+    this.#party = { group: peer, address: '' }
+    this.#timers = timers
+  }
+
+  /** Resolves with whether the memory is reserved. A reservation gives way to others if its request is late. */
+  async grant(request: ReserveRequest): Promise<boolean> {
+    const hold = this.#poolOf(request.isForwarded).hold(this.#party)
+    const waitMs = Math.min(request.waitMs, waitMsMax)
+    const grant = { request, hold, expiry: this.#timers.set(() => this.#drop(grant), waitMs) }
+    this.#grants.add(grant)
+    if (!(await hold.reserve(request.bytes, waitMs))) return false
+    hold.waitForClient(() => {})
+    return true
+  }
+
+  /** Returns the hold for a request that has arrived, or null if there is no room for its values. */
+  holdFor(request: Request): Hold | null {
+    const bytes = carriedBytes(request)
+    const granted = bytes > batchBytesMax ? this.#takeGrant(bytes, isForwarded(request)) : null
+    // An evicted grant still counts, because a slow line would otherwise carry the request in vain.
+    granted?.resize(bytes)
+    if (granted !== null) return granted
+    const hold = this.#poolOf(isForwarded(request)).hold(this.#party)
+    return bytes <= inlineValueBytesMax || hold.tryKeep(bytes) ? hold : null
+  }
+
+  close(): void {
+    for (const grant of this.#grants) this.#drop(grant)
+  }
+
+  #takeGrant(bytes: number, isForwarded: boolean): Hold | null {
+    for (const grant of this.#grants) {
+      if (grant.request.bytes !== bytes || grant.request.isForwarded !== isForwarded) continue
+      this.#drop(grant)
+      return grant.hold
+    }
+    return null
+  }
+
+  #drop(grant: Grant): void {
+    this.#grants.delete(grant)
+    this.#timers.clear(grant.expiry)
+    grant.hold.release()
+  }
+
+  #poolOf(isForwarded: boolean): FairShare {
+    return isForwarded ? this.#memory.forwarded : this.#memory.replica
+  }
+}

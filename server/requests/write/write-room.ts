@@ -1,0 +1,80 @@
+import { inlineValueBytesMax } from '../../../core/limits.ts'
+import type { Write } from '../../../storage/versions/apply-write.ts'
+import { isLargeValue, valueBytesOf } from '../../../storage/versions/object-codec.ts'
+import type { Versions } from '../../../storage/versions/version.ts'
+import type { Hold } from '../../process/fair-share.ts'
+import { outOfMemory } from '../../process/request-memory.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import { bytesOf } from './forwarding.ts'
+
+/** A write waits for at most this share of its timeout. It needs the rest, because a timeout has an unknown outcome. */
+const waitShare = 0.75
+
+/**
+ * The room that one write needs on its coordinator: memory for the merged object, and a disk that has caught up with
+ * the earlier large writes. The write loads the large values of its row only after it has reserved memory for them.
+ */
+export class WriteRoom {
+  /** The caller releases it, unless `wait` fails. */
+  readonly memory: Hold
+  readonly #context: CoordinatorContext
+  readonly #writeBytes: number
+  #objectBytes: number
+  #lacksValues = false
+
+  /** `request` is the memory of the request, if there is one. */
+  constructor(context: CoordinatorContext, write: Write, request: Hold | undefined) {
+    this.memory = context.memory.partOf(request)
+    this.#context = context
+    this.#writeBytes = bytesOf(write)
+    this.#objectBytes = this.#writeBytes
+  }
+
+  /** Notes the versions that this node holds for the key, and returns those whose values may be loaded now. */
+  valuesToLoad(held: Versions): Versions {
+    this.#objectBytes = valueBytesOf(held) + this.#writeBytes
+    this.#lacksValues = this.#lackingBytes > 0 && held.some(isLargeValue)
+    return this.#lacksValues ? [] : held
+  }
+
+  /** Returns whether the write may be staged now. Otherwise it must call `wait`, and load its row again. */
+  tryTake(): boolean {
+    if (this.#lacksValues) return false
+    const lacking = this.#lackingBytes
+    if (lacking > 0 && !this.memory.tryReserve(lacking)) return false
+    return !this.#context.store.mustWait(this.#writeBytes)
+  }
+
+  /** Resolves with the part of `timeoutMs` that is left. Errors: `overloaded`. */
+  async wait(timeoutMs: number): Promise<number> {
+    const { clock } = this.#context
+    const deadlineMs = clock.monotonic() + timeoutMs
+    const lacking = this.#lackingBytes
+    const waitMs = timeoutMs * waitShare
+    const hasRoom = await (lacking > 0
+      ? this.memory.reserve(lacking, waitMs)
+      : this.#waitForDisk(waitMs))
+    const leftMs = Math.ceil(deadlineMs - clock.monotonic())
+    this.#lacksValues = false
+    if (hasRoom && leftMs > 0) return leftMs
+    this.memory.release()
+    throw outOfMemory(this.#objectBytes)
+  }
+
+  /** The limit on requests in flight bounds the objects that fit into a row. */
+  get #lackingBytes(): number {
+    return this.#objectBytes <= inlineValueBytesMax ? 0 : this.#objectBytes - this.memory.amount
+  }
+
+  #waitForDisk(waitMs: number): Promise<boolean> {
+    const { store, timers } = this.#context
+    return new Promise((resolve) => {
+      const timer = timers.set(() => resolve(false), waitMs)
+      // After a failure of the disk, the next attempt reports it.
+      void Promise.allSettled([store.written()]).then(() => {
+        timers.clear(timer)
+        resolve(true)
+      })
+    })
+  }
+}

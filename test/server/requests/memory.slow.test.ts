@@ -1,0 +1,110 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import type { AnnealError } from '../../../core/errors.ts'
+import type { Node } from '../../../server/node/node.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
+
+const kibi = 1024
+const valueBytes = 300 * kibi
+const limit = 2 * valueBytes
+const put = (fill: number) => ({
+  value: Buffer.alloc(valueBytes, fill),
+  contentType: 'a/b',
+  meta: []
+})
+const times = <T>(length: number, make: (i: number) => T) =>
+  Array.from({ length }, (_, i) => make(i))
+
+async function start(nodes: number, more: readonly string[] = []) {
+  const limits = [`limits.maxInFlightBytes=${limit}`, `limits.maxValueBytes=${valueBytes}`]
+  const cluster = new SimCluster({
+    seed: 1,
+    nodes,
+    settings: [...limits, 'repair.enabled=false', ...more]
+  })
+  assert.ok(await cluster.start())
+  return { cluster, nodes: times(nodes, (i) => cluster.nodeAt(i)) }
+}
+
+function poolsOf({ memory }: Node) {
+  return [memory.clients, memory.forwarded, memory.replica]
+}
+
+/** Runs the cluster until the work ends. Asserts that memory is reserved, bounded and given back. */
+async function settleWithin<T>(
+  cluster: SimCluster,
+  nodes: Node[],
+  bytesMax: number,
+  work: Promise<T>
+) {
+  const pools = nodes.flatMap(poolsOf)
+  let peak = 0
+  let isOver = false
+  void Promise.allSettled([work]).then(() => {
+    isOver = true
+  })
+  const isIdle = await cluster.time.runUntil(() => {
+    peak = Math.max(peak, ...pools.map(({ used }) => used))
+    return isOver && pools.every(({ used }) => used === 0)
+  }, 60_000)
+  assert.ok(isIdle, 'all memory is released')
+  assert.ok(peak >= valueBytes && peak <= bytesMax, `a pool held ${peak} bytes`)
+  return work
+}
+
+test('large writes through all nodes at once succeed, also those that are forwarded', async () => {
+  const { cluster, nodes } = await start(5)
+  const writes = nodes.flatMap(({ data }, n) =>
+    times(8, (i) => data.put('b', `${n}-${i}`, { ...put(i), w: 'all' }))
+  )
+  await settleWithin(cluster, nodes, limit + 2 * valueBytes, Promise.all(writes))
+})
+
+test('reads of a key that is larger than the limit succeed through every node', async () => {
+  const { cluster, nodes } = await start(4)
+  for (let i = 0; i < 3; i++) await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', put(i)))
+  const reads = nodes.flatMap(({ data }) => times(6, () => data.get('b', 'k', {})))
+  // A node that is no replica fetches up to three copies for one read.
+  const views = await settleWithin(cluster, nodes, 2 * limit + 9 * valueBytes, Promise.all(reads))
+  for (const { siblings } of views) {
+    assert.deepEqual(siblings.map(({ value }) => value?.[0]).sort(), [0, 1, 2])
+  }
+})
+
+test('without memory, large requests are refused as overloaded and small ones are served', async () => {
+  const { cluster } = await start(3)
+  const { data, memory } = cluster.nodeAt(0)
+  await cluster.settle(data.put('b', 'k', put(1)))
+  await cluster.time.advance(100)
+  for (const bytes of [limit, limit]) assert.ok(memory.partOf(undefined).tryReserve(bytes))
+  const codeOf = (work: Promise<unknown>) => work.catch(({ code }: AnnealError) => code)
+  const large = Promise.all([codeOf(data.get('b', 'k', {})), codeOf(data.put('b', 'new', put(2)))])
+  await cluster.settle(data.put('b', 'small', { ...put(0), value: Buffer.from('x') }), 100)
+  assert.equal((await cluster.settle(data.get('b', 'small', {}), 100)).state, 'found')
+  assert.deepEqual(await cluster.settle(large), ['overloaded', 'overloaded'])
+  assert.equal((await cluster.settle(data.get('b', 'new', {}))).state, 'none')
+})
+
+test('writes that wait for a frozen third replica give way, and leave hints', async () => {
+  const { cluster, nodes } = await start(3, ['cluster.heartbeatMs=10000'])
+  const first = cluster.nodeAt(0)
+  cluster.nodes[2]?.pause()
+  const writes = Promise.all(times(9, (i) => first.data.put('b', `k${i}`, put(i))))
+  await settleWithin(cluster, nodes.slice(0, 2), limit + valueBytes, writes)
+  await cluster.time.advance(100)
+  assert.equal(first.handoff.store.countFor('n3'), 9)
+})
+
+test('a read repairs a large value', async () => {
+  const { cluster, nodes } = await start(3, ['hints.enabled=false'])
+  cluster.nodes[2]?.crash()
+  await cluster.time.advance(5000)
+  await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', put(7)))
+  void cluster.nodes[2]?.start()
+  assert.ok(await cluster.untilReady(60_000))
+  const read = cluster.nodeAt(0).data.get('b', 'k', { r: 'all' })
+  await settleWithin(cluster, nodes.slice(0, 2), limit + valueBytes, read)
+  const { data, replica } = cluster.nodeAt(2)
+  const inspect = async () => replica.local.inspect(data.checkKey('b', 'k'))
+  assert.equal((await cluster.settle(inspect())).state, 'ok')
+})
