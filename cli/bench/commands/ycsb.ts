@@ -63,6 +63,9 @@ export function registerYcsbBench(bench: Command, terminal: Terminal): void {
       // The plot is written before the first size too, so that a wrong path fails at once.
       const reports = await runYcsbBenchmark(options, generator, watcher, async (finished) => {
         if (options.plot !== undefined) await writeFile(options.plot, plotSizes(finished))
+        // A large size may take hours, so the results so far appear with the progress.
+        const isOver = finished.length === options.keys.length
+        if (finished.length > 0 && !isOver) watcher.progress(formatYcsbReport(finished.slice(-1)))
       })
       const runs = reports.flatMap(({ load, workloads }) => [
         load,
