@@ -68,7 +68,8 @@ async function runRound(cluster: ClusterState, remote: RemoteNode): Promise<void
     id: greeting.nodeId,
     ask: (request) => new Promise((resolve) => small.request(request, timeoutMs, resolve))
   }
-  let pulled = await pullRecords(cluster, peer)
+  // A link that returns usually has nothing new to tell, and one digest is smaller than those of all groups.
+  let pulled = await pullRecords(cluster, peer, { comparesFirst: !remote.hasGossiped })
   if (pulled === 'foreign') {
     for (const link of remote.links) link.backOff('the peer belongs to another cluster')
   }
@@ -94,18 +95,23 @@ export function pushRecords(
   return exchange(cluster, peer, { records, wantsPage: false, groupDigests: noBytes, after: '' })
 }
 
-/** Fetches the groups of records that differ, page by page. */
+/** Fetches the groups of records that differ, page by page. With `comparesFirst`, it first asks only for the peer's digest. */
 export async function pullRecords(
   cluster: ClusterState,
-  peer: GossipPeer
+  peer: GossipPeer,
+  { comparesFirst = false } = {}
 ): Promise<Pulled | GossipFailure> {
   const { table, id: clusterId } = cluster
   let metadata = cluster.metadataRecord.value
   let isPartial = false
+  const { digest } = table
   for (let after = ''; ; ) {
     const request = { records: [], wantsPage: true, groupDigests: table.groupDigests, after }
-    const page = await exchange(cluster, peer, request)
+    const page = await (comparesFirst
+      ? pushRecords(cluster, peer, [])
+      : exchange(cluster, peer, request))
     if (typeof page === 'string') return page
+    if (comparesFirst && !equalBytes(page.digest, digest)) return pullRecords(cluster, peer)
     metadata = page.records.find(isMetadata)?.value ?? metadata
     isPartial ||= page.isPartial
     if (page.next === '') {

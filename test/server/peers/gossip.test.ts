@@ -88,6 +88,7 @@ for (const disk of ['its own', 'an empty']) {
     await cluster.settle(late.stop())
     if (disk === 'an empty') late.replaceDisk(new Map())
     cluster.nodeAt(0).cluster.setBucket('b', { ...defaultProperties, conflict: 'lww' })
+    assert.ok(await cluster.time.runUntil(() => cluster.nodeAt(1).cluster.buckets.size > 0, 10_000))
     for (const index of [0, 1]) {
       t.mock.method(cluster.nodeAt(index).cluster.table, 'page', () => {
         throw new Error('the page is lost')
