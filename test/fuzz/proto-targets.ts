@@ -132,7 +132,8 @@ const known: ClusterMetadata = {
   ...emptyMetadata,
   members: new Map(['a', 'b', 'c'].map((id) => [id, memberOf(id, { version: 2, zone: id })])),
   id: clusterId,
-  layouts: [layoutOf(0, ['a', 'b', 'c'])]
+  // A layout's id determines its members, so no generated layout may share this one.
+  layouts: [layoutOf(0, ['a', 'b', 'c'], { id: 'the known layout' })]
 }
 const ringOptions = { partitions: 16, replication: { n: 3 } } as const
 const largestRing = 12
