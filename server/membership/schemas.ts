@@ -34,7 +34,8 @@ export const stageSchema = optionalFields({
   }),
   set: Type.Record(Type.String(), attributes, {
     ...byNode,
-    'x-takes': 'an object such as {"n5":{"zone":"b","weight":2}}, with weights from 1 to 1000'
+    'x-takes':
+      'an object such as {"n5":{"zone":"b","weight":2}}, with weights from 1 to 1000 and peer addresses as host:port'
   }),
   replicas: Type.Integer({
     minimum: 1,

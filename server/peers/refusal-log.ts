@@ -11,7 +11,6 @@ const strangerCodes: readonly RefusalCode[] = ['secret', 'malformed', 'protocol'
 interface Refusal {
   readonly code: RefusalCode
   readonly detail: string
-  readonly direction: 'incoming' | 'outgoing'
   readonly loggedMs: number
   readonly lastMs: number
 }
@@ -31,7 +30,7 @@ export class RefusalLog {
     remote: string,
     code: RefusalCode,
     detail: string,
-    direction: Refusal['direction']
+    direction: 'incoming' | 'outgoing'
   ): void {
     if (code === 'itself') return
     // A stranger chooses its port and its node id, and must not get a line for each.
@@ -47,7 +46,7 @@ export class RefusalLog {
       if (this.#remembered.size >= rememberedMax) return
     }
     const loggedMs = isQuiet ? known.loggedMs : nowMs
-    this.#remembered.set(key, { code, detail, direction, loggedMs, lastMs: nowMs })
+    this.#remembered.set(key, { code, detail, loggedMs, lastMs: nowMs })
     if (!isQuiet) this.#log.error({ remote, code, detail }, 'peer refused')
   }
 
