@@ -186,10 +186,10 @@ export const configSchema = {
       50,
       'The target for the p99 latency of client requests. Above it, repair slows down and then pauses.'
     ),
-    scrubRowsPerSecond: setting(
-      integer(0, 1_000_000),
-      1000,
-      'How fast the scrub checks stored rows against the Merkle trees. It sleeps for up to 15 repair intervals after each pass. 0 turns it off.'
+    scrubPeriodMs: setting(
+      durationMs(0, yearMs),
+      7 * 24 * hourMs,
+      'The scrub checks every stored row against the Merkle trees at least once in this time, if `repair.maxBytesPerSecond` allows it. A small database is checked more often. 0 turns it off.'
     )
   },
   tombstones: {

@@ -9,6 +9,7 @@ import { Governor } from '../../repair/pacing/governor.ts'
 import { BackgroundTasks } from '../../repair/schedule/background-tasks.ts'
 import { maintenanceTasks } from '../../repair/schedule/maintenance-tasks.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
+import { Scrub } from '../../repair/schedule/scrub.ts'
 import { Collection } from '../../repair/tombstones/collection.ts'
 import type { HintedDots } from '../../repair/tombstones/remote-hints.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
@@ -65,7 +66,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
   const { replica, governor, handoff } = parts
   const reports = openReports(core, parts)
   const { service, requestFailures } = openAntiEntropy(core, parts, reports)
-  const { tasks, collection, scrubbed } = openMaintenance(core, parts)
+  const { tasks, collection, scrub } = openMaintenance(core, parts)
   const handover = openHandover(core, parts)
   const membership = openMembership(core, handoff, handover, service)
   const entropy = openEntropy(core, handoff, service)
@@ -91,7 +92,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     governor,
     reports,
     collection,
-    scrubbed,
+    scrub,
     entropy,
     handover,
     membership,
@@ -290,18 +291,29 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
     nowMsOf: replica.nowMsOf,
     graceMs: config.tombstones.graceMs
   })
-  const { tasks, scrubbed } = maintenanceTasks({
+  const acceptsWrites = () => core.accepts('value')
+  const scrub = new Scrub({
+    store: core.store,
+    trees: core.trees,
+    keeper: core.keeper,
+    clock: core.clock,
+    pollMs: core.pollMs,
+    periodMs: config.repair.scrubPeriodMs,
+    intervalMs: config.repair.intervalMs,
+    governor,
+    acceptsWrites
+  })
+  const tasks = maintenanceTasks({
     pollMs: core.pollMs,
     clock: core.clock,
     keeper: core.keeper,
-    intervalMs: config.repair.intervalMs,
-    scrubRowsPerSecond: config.repair.scrubRowsPerSecond,
+    scrub,
     governor,
     collection,
-    acceptsWrites: () => core.accepts('value'),
+    acceptsWrites,
     healDamage: () => healDamage(core.store, readFromAll)
   })
-  return { collection, scrubbed, tasks }
+  return { collection, scrub, tasks }
 }
 
 function openEntropy({ clock, cluster }: NodeCore, handoff: HintedHandoff, service: RepairService) {

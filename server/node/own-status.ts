@@ -138,7 +138,7 @@ export class OwnStatus {
     return (
       isSalvaged ||
       marks.hasFoundDamage ||
-      repair.scrubbed.leaves + handoff.store.counters.damaged > 0
+      repair.scrub.counters.leaves + handoff.store.counters.damaged > 0
     )
   }
 }

@@ -23,12 +23,11 @@ export interface RecountResult {
 
 /**
  * Recounts leaves from their rows and corrects the tree, while writes continue. A write behind the cursor is added to the
- * count, and the scan meets a write ahead of it. Stops after about `rowsMax` rows, but not before one leaf is complete.
+ * count, and the scan meets a write ahead of it.
  */
 export async function recountLeaves(
   { store, trees, onDiffering }: RecountContext,
   range: LeafRange,
-  rowsMax = Number.POSITIVE_INFINITY,
   scrub?: RowScrub
 ): Promise<RecountResult> {
   const { partition, first } = range
@@ -73,7 +72,7 @@ export async function recountLeaves(
   }
   trees.observers.add(observer)
   try {
-    while (result.end < range.end && (result.rows < rowsMax || result.end === first)) {
+    while (result.end < range.end) {
       await store.visitSlice({ from: cursor, to }, visit)
       await scrub?.afterSlice()
     }

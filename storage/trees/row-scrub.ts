@@ -12,6 +12,8 @@ const tickMsMax = 2
 
 /** Extends a recount: verifies large values and restores missing entries of the due indexes. */
 export class RowScrub {
+  /** The size of the visited rows and their large values. */
+  bytes = 0
   readonly #store: Store
   readonly #clock: Clock
   readonly #timers: Timers
@@ -27,8 +29,10 @@ export class RowScrub {
   visit(rows: readonly ScannedRow[]): void {
     for (const { key, row } of rows) {
       if (row === null) continue
-      for (const version of row.versions) {
-        if (lacksValue(version)) this.#values.push({ key, dot: version.dot })
+      this.bytes += key.row.length + row.objectBytes.length
+      for (const version of row.versions.filter(lacksValue)) {
+        this.bytes += version.size
+        this.#values.push({ key, dot: version.dot })
       }
       for (const kind of dueKinds) {
         const timeMs = dueTimeOf(kind, row)

@@ -2,9 +2,9 @@ import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
 import { type ObjectKey, valuesOfRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
-import type { HashTrees } from './hash-trees.ts'
+import type { HashTrees, LeafRange } from './hash-trees.ts'
 import { groupNearbyLeaves, type LeafListing, listLeaves } from './leaf-listing.ts'
-import { type RecountContext, type RecountResult, recountLeaves } from './leaf-recount.ts'
+import { type RecountContext, recountLeaves } from './leaf-recount.ts'
 import { RowScrub } from './row-scrub.ts'
 import { TreeCheckpoints } from './tree-checkpoint.ts'
 import { TreeRestorer } from './tree-restorer.ts'
@@ -18,6 +18,15 @@ export interface TreeKeeperOptions {
   readonly log: Log
   /** Rows of a leaf have vanished or reverted. The tree matches the rows again, so anti-entropy finds the difference. */
   readonly events: { onLeafMismatch(partition: number, leaf: number): void }
+}
+
+export interface ScrubStep {
+  rows: number
+  /** The size of the rows and their large values. */
+  bytes: number
+  faultyLeaves: number
+  /** The position at which to continue; null after the last leaf. */
+  next: number | null
 }
 
 /** After this time without a change, all checkpoints are written, and the disk can be idle. */
@@ -38,7 +47,6 @@ export class TreeKeeper {
   readonly #verifying = new Map<number, Promise<readonly number[]>>()
   #lastChange = { changes: -1, atMs: 0 }
   #recountedDueMs: number
-  #scrubAt = { partition: 0, leaf: 0 }
 
   private constructor(options: TreeKeeperOptions) {
     this.#options = options
@@ -107,23 +115,24 @@ export class TreeKeeper {
     return begun
   }
 
-  /** Scrubs about `rowsMax` rows and their values. The next call continues from there. */
-  async scrubSome(
-    rowsMax: number
-  ): Promise<{ rows: number; differing: number; finishedRound: boolean }> {
-    let rows = 0
-    let differing = 0
-    while (rows < rowsMax) {
-      const { partition, leaf } = this.#scrubAt
-      const part = await this.#scrub(partition, leaf, rowsMax - rows)
-      rows += part.rows
-      differing += part.faulty.size
-      const isLast = part.end === leavesPerPartition
-      const following = isLast ? (partition + 1) % this.#trees.partitions : partition
-      this.#scrubAt = { partition: following, leaf: isLast ? 0 : part.end }
-      if (isLast && following === 0) return { rows, differing, finishedRound: true }
+  /** Scrubs whole leaves with about `rowsMax` rows, and their values. `position` numbers the leaves across partitions. */
+  async scrubFrom(position: number, rowsMax: number): Promise<ScrubStep> {
+    const step: ScrubStep = { rows: 0, bytes: 0, faultyLeaves: 0, next: position }
+    for (let planned = 0; step.next !== null && planned < rowsMax; ) {
+      const partition = Math.floor(step.next / leavesPerPartition)
+      const first: number = step.next % leavesPerPartition
+      await this.ready(partition)
+      const { leaves } = this.#trees.of(partition)
+      let end = first
+      while (end < leavesPerPartition && planned < rowsMax) planned += leaves.count(end++)
+      const { rows, bytes, faulty } = await this.#scrub({ partition, first, end })
+      step.rows += rows
+      step.bytes += bytes
+      step.faultyLeaves += faulty.size
+      const next: number = partition * leavesPerPartition + end
+      step.next = next < this.#trees.partitions * leavesPerPartition ? next : null
     }
-    return { rows, differing, finishedRound: false }
+    return step
   }
 
   /**
@@ -155,15 +164,16 @@ export class TreeKeeper {
   }
 
   async #verify(partition: number): Promise<readonly number[]> {
-    const { faulty } = await this.#scrub(partition, 0)
+    const { faulty } = await this.#scrub({ partition, first: 0, end: leavesPerPartition })
     await this.ready(partition)
     return [...faulty].sort((a, b) => a - b)
   }
 
-  async #scrub(partition: number, first: number, rowsMax?: number): Promise<RecountResult> {
-    await this.ready(partition)
-    const range = { partition, first, end: leavesPerPartition }
-    return recountLeaves(this.#context, range, rowsMax, new RowScrub(this.#store, this.#options))
+  async #scrub(range: LeafRange) {
+    await this.ready(range.partition)
+    const scrub = new RowScrub(this.#store, this.#options)
+    const { rows, faulty } = await recountLeaves(this.#context, range, scrub)
+    return { rows, faulty, bytes: scrub.bytes }
   }
 
   #noteMismatch(partition: number, leaves: readonly number[]): void {

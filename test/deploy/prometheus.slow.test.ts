@@ -102,7 +102,7 @@ describe('a real Prometheus that watches a real cluster', { skip }, () => {
     await writeTexts(files, await nodeTexts(await newAuthority()))
     const tls = Object.entries(files).map(([name, path]) => `peer.tls.${name}=${path}`)
     cluster = await ClusterProcess.start({
-      set: ['repair.intervalMs=1000', 'repair.scrubRowsPerSecond=1000', ...tls]
+      set: ['repair.intervalMs=1000', ...tls]
     })
     const targets = cluster.nodes.map(({ settings }) => settings.http)
     prometheus = await PrometheusProcess.start(targets, hurriedRules())

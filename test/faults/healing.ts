@@ -10,7 +10,7 @@ import { type MetricsReading, metricsOf, treesOf } from './node-admin.ts'
 const healingSettings: readonly string[] = [
   'repair.intervalMs=1000',
   'repair.latencyTargetMs=5000',
-  'repair.scrubRowsPerSecond=20000',
+  'repair.scrubPeriodMs=2000',
   'tombstones.graceMs=1000'
 ]
 

@@ -205,7 +205,7 @@ describe('repair in a simulated cluster', () => {
   })
 
   it('detects rows that vanished from a disk and restores them from peers', async () => {
-    const cluster = await startCluster(3, ['repair.scrubRowsPerSecond=1000'])
+    const cluster = await startCluster(3)
     await write(cluster, cluster.nodeAt(0), 40, 'k')
     await cluster.time.advance(20_000)
     assert.equal(isEqual(cluster), true)
@@ -220,7 +220,7 @@ describe('repair in a simulated cluster', () => {
     void victim.start()
     assert.equal(await cluster.untilReady(60_000), true)
     // The trees were checkpointed before the rows vanished, so only the scrub detects the loss.
-    const hasFound = () => cluster.nodeAt(2).repair.scrubbed.leaves > 0
+    const hasFound = () => cluster.nodeAt(2).repair.scrub.counters.leaves > 0
     assert.equal(await cluster.time.runUntil(hasFound, 60_000), true)
     const isHealed = () => rootsOf(cluster)[2] === before && isEqual(cluster)
     assert.equal(await cluster.time.runUntil(isHealed, 60_000), true)
@@ -303,7 +303,7 @@ describe('repair in a simulated cluster', () => {
   })
 
   it('drops a damaged row that no other replica holds', async () => {
-    const graces = ['repair.scrubRowsPerSecond=1000', 'tombstones.graceMs=1000']
+    const graces = ['tombstones.graceMs=1000']
     const cluster = await startCluster(4, graces)
     const { data } = cluster.nodeAt(0)
     await cluster.settle(data.put('b', 'k', { ...put, value: Buffer.from('v'), w: 'all' }))

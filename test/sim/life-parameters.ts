@@ -34,7 +34,7 @@ export interface HealingParameters {
   readonly concurrency: number
   readonly bytesPerSecondMax: number
   readonly latencyTargetMs: number
-  readonly scrubRowsPerSecond: number
+  readonly scrubPeriodMs: number
   readonly hints: boolean
   readonly hintBytesMax: number
   readonly hintAgeMs: number
@@ -271,7 +271,7 @@ function drawHealing(random: SeededRandom, nodes: number): HealingParameters {
     concurrency: random.pick([1, 2, 4]),
     bytesPerSecondMax: random.pick([4096, 65_536, 16_777_216, 16_777_216]),
     latencyTargetMs: random.pick([50, 1000, 60_000]),
-    scrubRowsPerSecond: random.pick([2, 20, 1000]),
+    scrubPeriodMs: random.pick([600_000, 20_000, 2000]),
     hints: random.chance(0.85),
     hintBytesMax: random.pick([2048, 16_384, 1_048_576]),
     hintAgeMs: random.pick([10_000, 60_000, lastingHintAgeMs]),
@@ -341,7 +341,7 @@ function settingsOf(parameters: LifeParameters): string[] {
     `repair.concurrency=${healing.concurrency}`,
     `repair.maxBytesPerSecond=${healing.bytesPerSecondMax}`,
     `repair.latencyTargetMs=${healing.latencyTargetMs}`,
-    `repair.scrubRowsPerSecond=${healing.scrubRowsPerSecond}`,
+    `repair.scrubPeriodMs=${healing.scrubPeriodMs}`,
     `hints.enabled=${healing.hints}`,
     `hints.maxBytesPerTarget=${healing.hintBytesMax}`,
     `hints.maxAgeMs=${healing.hintAgeMs}`,

@@ -57,7 +57,7 @@ export const everyRequest: Situation = ({ healing }) => ({
   scarcePerMinute: 0,
   lossyFault: 'none',
   faults: noFaults,
-  healing: { ...healing, intervalMs: 5000, bytesPerSecondMax: 16 * mebi, scrubRowsPerSecond: 1000 }
+  healing: { ...healing, intervalMs: 5000, bytesPerSecondMax: 16 * mebi, scrubPeriodMs: 600_000 }
 })
 
 /** Like `everyRequest`, while messages are lost, links are cut and nodes crash. Only anti-entropy repairs replicas. */
@@ -250,7 +250,7 @@ export const forgottenRows: Situation = ({ faults, healing }) => ({
   rowCacheBytes: 0,
   lossyFault: 'forget',
   faults: { ...faults, lossy: 90, split: 0, diskFull: 0, diskError: 0 },
-  healing: { ...healing, intervalMs: 60_000, scrubRowsPerSecond: 2, readRepair: 'off' }
+  healing: { ...healing, intervalMs: 60_000, scrubPeriodMs: 600_000, readRepair: 'off' }
 })
 
 /** Like `forgottenRows`, but watermarks cover the lost versions, and their repair races with new writes. */

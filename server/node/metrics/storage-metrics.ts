@@ -5,7 +5,7 @@ import type { MetricTable } from './node-metrics.ts'
 
 export function storageMetrics(node: Node): MetricTable {
   const { store, repair, disk, isSalvaged, clock } = node
-  const { scrubbed } = repair
+  const scrubbed = repair.scrub.counters
   const salvagedSeconds = isSalvaged ? clock.now() / 1000 : 0
   return {
     anneal_storage_pending_bytes: ['Bytes waiting to be written', () => store.pendingBytes],
@@ -15,6 +15,7 @@ export function storageMetrics(node: Node): MetricTable {
     ],
     anneal_scrub_rows_total: ['Rows checked by the scrub', () => scrubbed.rows],
     anneal_scrub_damaged_leaves_total: ['Damaged leaves found by the scrub', () => scrubbed.leaves],
+    anneal_scrub_progress_ratio: ['Progress of the current scrub', () => repair.scrub.progress],
     anneal_scrub_rounds_total: ['Completed scrubs of all rows', () => scrubbed.rounds],
     ...compactionMetrics(node),
     ...(disk && diskMetrics(disk))

@@ -232,9 +232,9 @@ export const repairMutants: readonly Mutant[] = [
     situation: rottingRows,
     edits: [
       {
-        file: 'repair/schedule/maintenance-tasks.ts',
-        find: '    if (rowsMax === 0) return pollMs\n',
-        replace: '    if (rowsMax >= 0) return pollMs\n'
+        file: 'repair/schedule/scrub.ts',
+        find: 'if (periodMs === 0 ||',
+        replace: 'if (periodMs >= 0 ||'
       }
     ]
   },

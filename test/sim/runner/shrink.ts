@@ -95,7 +95,7 @@ const quietHealing: readonly (readonly [keyof HealingParameters, number | string
   ['latencyTargetMs', 60_000],
   ['hintBytesMax', 1_048_576],
   ['hintAgeMs', 600_000],
-  ['scrubRowsPerSecond', 1000],
+  ['scrubPeriodMs', 600_000],
   ['graceMs', 0],
   ['intervalMs', 20_000]
 ]

@@ -13,6 +13,7 @@ import {
   valueRowKey
 } from '../../../storage/rows/keys.ts'
 import { RowScrub } from '../../../storage/trees/row-scrub.ts'
+import type { ScrubStep } from '../../../storage/trees/tree-keeper.ts'
 import {
   memoryDatabase,
   put,
@@ -57,11 +58,12 @@ async function flip(database: Database, row: Buffer): Promise<void> {
 
 async function scrubRound({ keeper }: TreeWorld, rowsMax = 3): Promise<number> {
   let differing = 0
-  for (;;) {
-    const report = await keeper.scrubSome(rowsMax)
-    differing += report.differing
-    if (report.finishedRound) return differing
+  for (let position: number | null = 0; position !== null; ) {
+    const step: ScrubStep = await keeper.scrubFrom(position, rowsMax)
+    differing += step.faultyLeaves
+    position = step.next
   }
+  return differing
 }
 
 async function assertExact(world: TreeWorld): Promise<void> {
@@ -172,19 +174,15 @@ describe('a scrub', () => {
     assert.notEqual(world.store.readSystemRow(entry), null)
   })
 
-  test('resumes at its cursor and wraps around', async () => {
+  test('reads each row once, in steps of the given size', async () => {
     const world = await filledWorld(await memoryDatabase())
     const counts: number[] = []
-    for (let rounds = 0; rounds < 2; ) {
-      const { rows, finishedRound } = await world.keeper.scrubSome(3)
-      counts.push(rows)
-      if (finishedRound) rounds++
+    for (let position: number | null = 0; position !== null; ) {
+      const step: ScrubStep = await world.keeper.scrubFrom(position, 3)
+      counts.push(step.rows)
+      position = step.next
     }
-    assert.equal(
-      counts.reduce((a, b) => a + b),
-      32
-    )
-    assert.ok(counts.length >= 8)
+    assert.deepEqual(counts, [3, 3, 3, 3, 3, 1])
   })
 
   for (const [pace, msPerLook] of [

@@ -93,7 +93,7 @@ class Life {
         for (let partition = 0; partition < partitions; partition++) trees.confirm(partition)
         return this.#beside(keeper.checkpoints.writeAll())
       case 'scrub':
-        return this.#beside(keeper.scrubSome(step.count * 10))
+        return this.#beside(keeper.scrubFrom(step.count * 97, step.count * 10))
       case 'crash':
         return this.#reopen(await this.database.afterCrash(step.count))
       case 'stop':
