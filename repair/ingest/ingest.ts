@@ -25,6 +25,7 @@ import { compareDots, type Dot, formatDot } from '../../storage/versions/version
 import type { Standings } from '../standing.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
+import type { PeerCheck } from './peer-check.ts'
 import {
   type Conclusions,
   conclude,
@@ -34,8 +35,7 @@ import {
   noConclusions,
   type Votes,
   voteOn
-} from './ingest-rule.ts'
-import type { PeerCheck } from './peer-check.ts'
+} from './resurrection-rule.ts'
 
 /** The outcome of an ingest. An object is either taken whole, apart from quarantined versions, or refused. */
 export type ReceiveOutcome =

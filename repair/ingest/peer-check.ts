@@ -12,7 +12,7 @@ import {
   ended,
   type WatermarkVector
 } from '../tombstones/watermark-vector.ts'
-import { type Conclusions, conclude, type Vote, type Votes } from './ingest-rule.ts'
+import { type Conclusions, conclude, type Vote, type Votes } from './resurrection-rule.ts'
 
 interface PeerCheckOptions {
   readonly selfId: string

@@ -15,7 +15,7 @@ import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import { memoryBudget } from '../config/memory-budget.ts'
 import { DiskWatch } from '../process/full-disk.ts'
 import { keyOf } from '../replica/object-key.ts'
-import { checkIdentity } from './directory-identity.ts'
+import { checkIdentity } from './fixed-settings.ts'
 import type { NodeMetrics } from './metrics/node-metrics.ts'
 import type { NodePorts } from './node-ports.ts'
 

@@ -1,4 +1,4 @@
-import { isKnown } from '../../repair/ingest/ingest-rule.ts'
+import { isKnown } from '../../repair/ingest/resurrection-rule.ts'
 import type { ReportTable } from '../../repair/tombstones/report-table.ts'
 import {
   coversVersion,

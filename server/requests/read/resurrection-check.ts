@@ -4,7 +4,7 @@ import {
   conclude,
   concludeUnheld,
   isKnown
-} from '../../../repair/ingest/ingest-rule.ts'
+} from '../../../repair/ingest/resurrection-rule.ts'
 import { isAtOrBelow, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { ConflictMode, Version, Versions } from '../../../storage/versions/version.ts'

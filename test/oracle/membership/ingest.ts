@@ -11,7 +11,7 @@ import {
   type Versions
 } from './versions.ts'
 
-/** The votes of `repair/ingest/ingest-rule.ts`, without damage. */
+/** The votes of `repair/ingest/resurrection-rule.ts`, without damage. */
 type Vote = 'has' | 'lowFloor' | 'lacks' | 'unsure' | 'unknown'
 type Conclusion = 'take' | 'quarantine' | 'refuse'
 

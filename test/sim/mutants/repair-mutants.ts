@@ -15,7 +15,7 @@ import {
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
-const ingestRule = 'repair/ingest/ingest-rule.ts'
+const ingestRule = 'repair/ingest/resurrection-rule.ts'
 const collection = 'repair/tombstones/collection.ts'
 const ingest = 'repair/ingest/ingest.ts'
 const hashTrees = 'storage/trees/hash-trees.ts'

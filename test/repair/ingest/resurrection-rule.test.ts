@@ -9,7 +9,7 @@ import {
   type IngestRules,
   type Vote,
   voteOn
-} from '../../../repair/ingest/ingest-rule.ts'
+} from '../../../repair/ingest/resurrection-rule.ts'
 import type { ConflictMode, Version } from '../../../storage/versions/version.ts'
 import { type Actor, formatDot, makeActor } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
