@@ -1,5 +1,9 @@
-import type { Placement } from './layout.ts'
-import type { Replication } from './replication.ts'
+import { assert } from '../core/assert.ts'
+import { ByteWriter, toHex } from '../core/bytes.ts'
+import { hash64 } from '../core/hash.ts'
+import { hasReached, includesMember, type Layout, layoutsSince, type Placement } from './layout.ts'
+import type { Member } from './member.ts'
+import { majority, type Replication } from './replication.ts'
 
 export interface RingOptions {
   /** A power of two up to 65536, fixed for the life of a cluster. */
@@ -33,4 +37,165 @@ export interface Ring {
   holds(partition: number, id: string): boolean
   /** The members of the layouts in force: the replicas, then the fallbacks in order. */
   preferenceList(partition: number): readonly string[]
+}
+
+/** The part of the cluster metadata that decides where the partitions are. */
+export interface MembershipState {
+  /** By id. Removed members stay, because their ids must not return. */
+  readonly members: ReadonlyMap<string, Member>
+  /** Sorted by `compareLayouts`. Empty on a node that belongs to no cluster. */
+  readonly layouts: readonly Layout[]
+}
+
+/** Computes the ring from the layouts. Returns `previous` if the ring epoch is unchanged. */
+export function ringOf(
+  { members, layouts }: MembershipState,
+  options: RingOptions,
+  previous?: Ring
+): Ring {
+  if (layouts.length === 0) return previous ?? emptyRing(options)
+  const current = layoutsSince(layouts, 'complete')
+  const inForce = current.filter((layout) => hasReached(layout, 'inForce'))
+  const filling = current.at(-1)?.state === 'announced' ? current.slice(-1) : []
+  const named = new Set([...inForce, ...filling].flatMap(idsOf))
+  const dead = new Set([...named].filter((id) => members.get(id)?.state === 'removed').sort())
+  const phase = phaseOf(inForce, filling)
+  const writer = new ByteWriter().string(phase)
+  for (const { id } of [...inForce, ...filling]) writer.string(id)
+  for (const id of dead) writer.string(id)
+  const epoch = toHex(hash64(writer.finish()))
+  if (previous?.epoch === epoch) return previous
+  const memberIds = [...named.difference(dead)].sort()
+  const facts = { epoch, phase, dead, memberIds, partitions: options.partitions }
+  return { ...facts, ...tablesOf(inForce, filling[0] ?? null, facts) }
+}
+
+/** The ring of a node without a cluster. No partition has a replica. */
+function emptyRing({ partitions, replication }: RingOptions): Ring {
+  const replicas = Array.from({ length: partitions }, () => [])
+  const facts = { dead: new Set<string>(), partitions }
+  const tables = tablesOf([{ members: [], replication, replicas }], null, facts)
+  return { epoch: '0'.repeat(16), phase: 'settled', memberIds: [], ...facts, ...tables }
+}
+
+function idsOf({ members }: Placement): string[] {
+  return members.map(({ id }) => id)
+}
+
+function phaseOf(inForce: readonly Layout[], filling: readonly Layout[]): Ring['phase'] {
+  if (filling.length > 0) return 'filling'
+  if (inForce.length > 1) return 'joint'
+  return inForce[0]?.state === 'settled' ? 'settled' : 'handover'
+}
+
+function tablesOf(
+  inForce: readonly Placement[],
+  filling: Placement | null,
+  { dead, partitions }: Pick<Ring, 'dead' | 'partitions'>
+) {
+  const newest = inForce.at(-1)
+  assert(newest !== undefined, 'some layout is complete')
+  const living = (ids: readonly string[]) => [...new Set(ids).difference(dead)]
+  const replicas = Array.from({ length: partitions }, (_, partition) =>
+    living(inForce.toReversed().flatMap((layout) => layout.replicas[partition] ?? []))
+  )
+  const pending = replicas.map((counted, partition) =>
+    living(filling?.replicas[partition] ?? []).filter((id) => !counted.includes(id))
+  )
+  const fallbacks = living(inForce.flatMap(idsOf))
+  return {
+    inForce,
+    filling,
+    replication: newest.replication,
+    owners: replicas.flatMap((ids) => ids.slice(0, 1)),
+    replicas: (partition: number) => replicas[partition] ?? [],
+    pending: (partition: number) => pending[partition] ?? [],
+    holds: (partition: number, id: string) =>
+      replicas[partition]?.includes(id) === true || pending[partition]?.includes(id) === true,
+    preferenceList: (partition: number) => [
+      ...new Set([...(replicas[partition] ?? []), ...rotate(fallbacks, partition)])
+    ]
+  }
+}
+
+/** Starts the list at a position that depends on the partition, so that all entries come first equally often. */
+export function rotate<T>(list: readonly T[], partition: number): T[] {
+  const first = (Math.imul(partition + 1, 0x9e3779b1) >>> 16) % list.length
+  return [...list.slice(first), ...list.slice(0, first)]
+}
+
+/** The layout that the ring is moving to, or its only one. */
+export function targetOf({ filling, inForce }: Ring): Placement {
+  const target = filling ?? inForce.at(-1)
+  assert(target !== undefined, 'some layout is in force')
+  return target
+}
+
+/** Whether the layouts that count, or the one being filled, give the partition different replicas. */
+export function isMoving(ring: Ring, partition: number): boolean {
+  const wanted = targetOf(ring).replicas[partition] ?? []
+  return ring.inForce.some(({ replicas: { [partition]: ids = [] } }) => {
+    return ids.length !== wanted.length || ids.some((id) => !wanted.includes(id))
+  })
+}
+
+/**
+ * Whether a majority of the partition's replicas passes the test, in each region if there are regions. The nodes in
+ * `lost` cannot count, so all other replicas are enough. That is the way out of a layout without a majority.
+ */
+export function hasMajority(
+  { members, replication, replicas }: Placement,
+  partition: number,
+  passes: (id: string) => boolean,
+  lost: ReadonlySet<string> = new Set()
+): boolean {
+  const regionOf = (id: string) =>
+    'n' in replication ? '' : members.find((member) => member.id === id)?.region
+  return Map.groupBy(replicas[partition] ?? [], regionOf)
+    .values()
+    .every((group) => {
+      const living = group.filter((id) => !lost.has(id))
+      return living.filter(passes).length >= Math.min(majority(group.length), living.length)
+    })
+}
+
+/** Whether these nodes are a majority of the partition's replicas in every layout in force. */
+export function isMajorityInForce(ring: Ring, partition: number, ids: readonly string[]): boolean {
+  return ring.inForce.every((layout, i) => {
+    const lost = i < ring.inForce.length - 1 ? ring.dead : undefined
+    return hasMajority(layout, partition, (id) => ids.includes(id), lost)
+  })
+}
+
+/**
+ * Returns a member as the layouts describe it. Its own record says only what it would like to be, and whether it still
+ * has rows to hand over (`normal`) or not (`left`).
+ */
+export function memberIn(ring: Ring, layouts: readonly Layout[], record: Member): Member {
+  const { id, state } = record
+  if (layouts.length === 0 || state === 'removed') return record
+  const known = [...ring.inForce, targetOf(ring)].flatMap(({ members }) => members)
+  const placed = { ...record, ...known.findLast((member) => member.id === id) }
+  if (includesMember(targetOf(ring), id)) {
+    const isNew = !ring.inForce.slice(0, 1).some((oldest) => includesMember(oldest, id))
+    return { ...placed, state: isNew ? 'joining' : 'normal' }
+  }
+  return ring.memberIds.includes(id) || state === 'normal'
+    ? { ...placed, state: 'leaving' }
+    : record
+}
+
+const regionsByRing = new WeakMap<Ring, ReadonlyMap<string, string>>()
+
+/**
+ * Returns the region in which a member holds replicas. It is empty unless replicas are counted by region, and is fixed
+ * within a ring epoch.
+ */
+export function regionIn(ring: Ring, id: string): string {
+  if ('n' in ring.replication) return ''
+  if (!regionsByRing.has(ring)) {
+    const members = [...ring.inForce, targetOf(ring)].flatMap((layout) => layout.members)
+    regionsByRing.set(ring, new Map(members.map((member) => [member.id, member.region])))
+  }
+  return regionsByRing.get(ring)?.get(id) ?? ''
 }

@@ -1,6 +1,5 @@
 import type { Claimant } from '../claim/claimant.ts'
-import type { Ring } from '../ring.ts'
-import { rotate } from '../ring-from-layouts.ts'
+import { type Ring, rotate } from '../ring.ts'
 
 /**
  * Lists the replicas that can fill a node, the best first: its zone, then its region, then the rest. Equally near

@@ -12,8 +12,7 @@ import {
 } from '../layout.ts'
 import { type Member, nextVersion } from '../member.ts'
 import { replicaCount } from '../replication.ts'
-import type { Ring } from '../ring.ts'
-import { type MembershipState, targetOf } from '../ring-from-layouts.ts'
+import { type MembershipState, type Ring, targetOf } from '../ring.ts'
 import { addSteps, applySteps } from './steps.ts'
 
 /** A layout before it is announced. */

@@ -7,7 +7,7 @@ import { mergeLayouts, mergeStaged, nothingStaged, type Staged } from '../../rin
 import { decodeLayouts, decodeStaged, encodeLayout, encodeStaged } from '../../ring/layout-codec.ts'
 import { compareMembers, type Member, validateMember } from '../../ring/member.ts'
 import { mergeRecords } from '../../ring/merge-records.ts'
-import type { MembershipState } from '../../ring/ring-from-layouts.ts'
+import type { MembershipState } from '../../ring/ring.ts'
 import { metadataKindName, type RecordKind } from './table/records.ts'
 
 export type { Member, MemberState } from '../../ring/member.ts'

@@ -1,8 +1,7 @@
 import { membersMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import { compareMembers } from '../../ring/member.ts'
-import type { Ring, RingOptions } from '../../ring/ring.ts'
-import { targetOf } from '../../ring/ring-from-layouts.ts'
+import { type Ring, type RingOptions, targetOf } from '../../ring/ring.ts'
 import { describeReplication } from '../config/replicas-setting.ts'
 import type { ClusterMetadata, Member } from './cluster-metadata.ts'
 

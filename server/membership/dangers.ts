@@ -3,8 +3,7 @@ import { includesMember, type Placement } from '../../ring/layout.ts'
 import { holdsData } from '../../ring/membership/steps.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import { quotasOf, replicaCount } from '../../ring/replication.ts'
-import type { Ring } from '../../ring/ring.ts'
-import { hasMajority, targetOf } from '../../ring/ring-from-layouts.ts'
+import { hasMajority, type Ring, targetOf } from '../../ring/ring.ts'
 import type { Answers, MembershipParts } from './progress.ts'
 
 interface Receiver {

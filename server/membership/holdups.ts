@@ -1,7 +1,6 @@
 import { mark } from '../../core/coverage-marks.ts'
 import { hasReached, includesMember, layoutsSince, type Placement } from '../../ring/layout.ts'
-import type { Ring } from '../../ring/ring.ts'
-import { hasMajority, isMoving, targetOf } from '../../ring/ring-from-layouts.ts'
+import { hasMajority, isMoving, type Ring, targetOf } from '../../ring/ring.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
 import type { Answers } from './progress.ts'
 

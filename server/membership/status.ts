@@ -1,7 +1,7 @@
 import { hasReached, type Layout } from '../../ring/layout.ts'
 import { historyOf } from '../../ring/membership/history.ts'
 import { replicaCount } from '../../ring/replication.ts'
-import { isMoving, targetOf } from '../../ring/ring-from-layouts.ts'
+import { isMoving, targetOf } from '../../ring/ring.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import type { Survey } from './change-driver.ts'
 import { type Answers, type MembershipParts, rowsIn } from './progress.ts'

@@ -1,4 +1,4 @@
-import { regionIn } from '../../ring/ring-from-layouts.ts'
+import { regionIn } from '../../ring/ring.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'

@@ -4,7 +4,7 @@ import { type DeliveryOutcome, HintDelivery } from '../../repair/hints/hint-deli
 import type { DeliveryVerdict } from '../../repair/hints/send-window.ts'
 import type { Budget } from '../../repair/pacing/budget.ts'
 import { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
-import { isMajorityInForce } from '../../ring/ring-from-layouts.ts'
+import { isMajorityInForce } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/token.ts'
 import { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'

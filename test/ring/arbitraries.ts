@@ -8,8 +8,7 @@ import {
   type Step
 } from '../../ring/layout.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
-import type { Ring, RingOptions } from '../../ring/ring.ts'
-import { ringOf } from '../../ring/ring-from-layouts.ts'
+import { type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
 import type {
   BucketRecord,
   ClusterMetadata,

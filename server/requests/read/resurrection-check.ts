@@ -33,7 +33,7 @@ type Context = Pick<
 >
 
 /**
- * Applies the ingest rule to reads. If one replica returns a version that another once had and now
+ * Applies the resurrection rule to reads. If one replica returns a version that another once had and now
  * lacks, a peer check decides whether the version was lost there or resurrected from an old disk.
  */
 export class ResurrectionCheck {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { targetOf } from '../../../ring/ring-from-layouts.ts'
+import { targetOf } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/token.ts'
 import type { StageRequest } from '../../../server/membership/membership-admin.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'

@@ -1,5 +1,5 @@
 import { includesMember } from '../../../ring/layout.ts'
-import { targetOf } from '../../../ring/ring-from-layouts.ts'
+import { targetOf } from '../../../ring/ring.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'

@@ -1,6 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { includesMember } from '../../../ring/layout.ts'
-import { targetOf } from '../../../ring/ring-from-layouts.ts'
+import { targetOf } from '../../../ring/ring.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { describeChange, unsettled } from '../checks/membership-check.ts'
 import type { FaultInjector } from '../faults/fault-injector.ts'
