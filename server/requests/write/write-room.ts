@@ -15,7 +15,7 @@ const waitShare = 0.75
  * the earlier large writes. The write loads the large values of its row only after it has reserved memory for them.
  */
 export class WriteRoom {
-  /** The caller releases it, unless `wait` fails. */
+  /** The caller releases it. */
   readonly memory: Hold
   readonly #context: CoordinatorContext
   readonly #writeBytes: number
@@ -45,20 +45,15 @@ export class WriteRoom {
     return !this.#context.store.mustWait(this.#writeBytes)
   }
 
-  /** Resolves with the part of `timeoutMs` that is left. Errors: `overloaded`. */
-  async wait(timeoutMs: number): Promise<number> {
-    const { clock } = this.#context
-    const deadlineMs = clock.monotonic() + timeoutMs
+  /** Waits for memory, or else for the disk. Errors: `overloaded`. */
+  async wait(timeoutMs: number): Promise<void> {
     const lacking = this.#lackingBytes
     const waitMs = timeoutMs * waitShare
     const hasRoom = await (lacking > 0
       ? this.memory.reserve(lacking, waitMs)
       : this.#waitForDisk(waitMs))
-    const leftMs = Math.ceil(deadlineMs - clock.monotonic())
     this.#lacksValues = false
-    if (hasRoom && leftMs > 0) return leftMs
-    this.memory.release()
-    throw outOfMemory(this.#objectBytes)
+    if (!hasRoom) throw outOfMemory(this.#objectBytes)
   }
 
   /** The limit on requests in flight bounds the objects that fit into a row. */

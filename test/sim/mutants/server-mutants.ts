@@ -203,7 +203,7 @@ export const serverMutants: readonly Mutant[] = [
           'cluster.ring.preferenceList(partitionOfKey(key)).filter((id) => id === selfId || peers.isUp(id)).slice(0, 3)'
       },
       {
-        file: 'server/requests/write/write-coordinator.ts',
+        file: 'server/requests/write/local-write.ts',
         find: 'ring.replicas(partition)',
         replace: 'context.replicasOf(key)'
       },
