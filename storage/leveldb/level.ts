@@ -65,6 +65,7 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
     if (Math.max(writeBufferBytes, compactionBytes(stats(), tableBytes)) > freeBytes) return false
     // The flush frees the log, but may add a table to level 0.
     await flush()
+    if (range.from.equals(range.to)) return true
     if (compactionBytes(stats(), tableBytes) > freeBytes) return false
     // LevelDB may meanwhile move dead rows to a new, deeper level, which that call does not reach.
     const depth = () => stats().levelBytes.findLastIndex((bytes) => bytes > 0)

@@ -68,6 +68,7 @@ export class SpaceReclaim {
   /** A crash loses the latest counts, so a full disk has all areas compacted once. */
   #hasSwept = false
   #polledDeadBytes = 0
+  #mayHaveObsoleteTables = false
 
   constructor(options: ReclaimOptions) {
     this.#options = options
@@ -102,6 +103,7 @@ export class SpaceReclaim {
     while (!this.#isStopped) {
       const round = this.#dueRound()
       if (round !== null) await this.#attempt(() => this.#round(round))
+      else if (this.#mayHaveObsoleteTables) await this.#attempt(() => this.#deleteObsoleteTables())
       await this.#attempt(() => this.#save())
       if (this.#requested.state !== 'running') await this.#sleeper.sleep(pollMs)
     }
@@ -223,14 +225,26 @@ export class SpaceReclaim {
 
   /** Returns false if the disk has too little room. */
   async #compact(first: number, end: number): Promise<boolean> {
-    const { counters, store, database, disk } = this.#options
+    const { counters, store, database } = this.#options
     const clear = counters.prepareClear(first, end)
     // The counters include staged changes.
     await store.written()
-    const freeBytes = (await disk?.spareBytes()) ?? Number.POSITIVE_INFINITY
+    const freeBytes = await this.#spareBytes()
     if ((await database.compact?.(rangeOf(first, end), freeBytes)) !== true) return false
     clear()
+    this.#mayHaveObsoleteTables = true
     return true
+  }
+
+  /** If a scan is reading a table when a compaction replaces it, LevelDB keeps the file until the next flush. */
+  async #deleteObsoleteTables(): Promise<void> {
+    const { from } = spaceRange
+    this.#mayHaveObsoleteTables = false
+    await this.#options.database.compact?.({ from, to: from }, await this.#spareBytes())
+  }
+
+  async #spareBytes(): Promise<number> {
+    return (await this.#options.disk?.spareBytes()) ?? Number.POSITIVE_INFINITY
   }
 
   async #sizeOf(first: number, end: number): Promise<number> {

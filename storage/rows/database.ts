@@ -25,7 +25,10 @@ export interface Database {
   readonly workingBytes?: number
   /** The bytes that the tables have in a range, from their indexes. */
   sizeOf?(range: RowRange): Promise<number>
-  /** Frees the space of deleted rows. Returns false if that might need more than `freeBytes`. */
+  /**
+   * Frees the space of deleted rows. Returns false if that might need more than `freeBytes`. An empty range only flushes
+   * the write buffer and deletes obsolete tables.
+   */
   compact?(range: RowRange, freeBytes: number): Promise<boolean>
   /** Drops cached rows after damage was found. */
   forgetCached?(): void

@@ -4,7 +4,9 @@ import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
+import { Level } from 'level'
 import type { Timers } from '../../../core/ports.ts'
+import type { LevelDb } from '../../../storage/leveldb/level.ts'
 import { SpaceCounters } from '../../../storage/leveldb/space-counters.ts'
 import { SpaceReclaim } from '../../../storage/leveldb/space-reclaim.ts'
 import { makeObjectKey } from '../../../storage/rows/keys.ts'
@@ -80,6 +82,26 @@ test('deleted rows give their space back without further writes', async (t) => {
   assert.equal(Math.round(counters.deadBytes / valueBytes), 80)
   const reclaim = start()
   await until(() => counters.deadBytes === 0)
+  await reclaim.stop()
+  assert.equal(await rowsOnDisk(), 120)
+})
+
+test('a table that a scan was reading during its compaction is deleted afterwards', async (t) => {
+  const { counters, remove, start, somePolls, rowsOnDisk } = await setUp(t)
+  await remove(80)
+  const { compactRange } = Level.prototype as LevelDb
+  t.mock.method(
+    Level.prototype as LevelDb,
+    'compactRange',
+    async function (this: LevelDb, from: Buffer, to: Buffer) {
+      const scan = this.iterator()
+      await compactRange.call(this, from, to)
+      await scan.close()
+    }
+  )
+  const reclaim = start()
+  await until(() => counters.deadBytes === 0)
+  await somePolls()
   await reclaim.stop()
   assert.equal(await rowsOnDisk(), 120)
 })
