@@ -1,4 +1,4 @@
-import { partitionOf } from '../ring/token.ts'
+import { partitionOf } from '../ring/ring-position.ts'
 import type { ObjectKey } from '../storage/rows/keys.ts'
 import type { Role } from './membership/filled-partitions.ts'
 import type { StartupReadGate } from './tombstones/startup-read-gate.ts'

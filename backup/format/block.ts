@@ -1,7 +1,7 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { messageBytesMax } from '../../core/limits.ts'
-import { tokenOf } from '../../ring/token.ts'
+import { tokenOf } from '../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
 import { leafBytes } from '../../storage/trees/leaf-sums.ts'
 import { compress, decompress } from './compression.ts'

@@ -3,7 +3,7 @@
 import { asBuffer } from '../../core/bytes.ts'
 import { sum } from '../../core/sum.ts'
 import type { DotLists, Rows } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import { partitionsMax, tokenOf } from '../../ring/token.ts'
+import { partitionsMax, tokenOf } from '../../ring/ring-position.ts'
 import { makeObjectKey } from '../../storage/rows/keys.ts'
 import {
   counterMax,

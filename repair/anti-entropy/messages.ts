@@ -2,7 +2,7 @@ import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
 import { DecodeError, type ErrorCode } from '../../core/errors.ts'
 import { decodeMessage, type FieldLimits } from '../../core/protobuf.ts'
 import * as schema from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import { partitionsMax } from '../../ring/token.ts'
+import { partitionsMax } from '../../ring/ring-position.ts'
 
 export type Request = schema.AntiEntropyRequest
 export type Response = schema.AntiEntropyResponse

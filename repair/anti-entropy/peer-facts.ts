@@ -5,7 +5,7 @@ import {
   type OpenRequest,
   type OpenResponse
 } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import { partitionsMax } from '../../ring/token.ts'
+import { partitionsMax } from '../../ring/ring-position.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { decodeRanges, encodeRanges } from './columns.ts'
 import { check } from './messages.ts'

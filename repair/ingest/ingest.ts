@@ -1,7 +1,7 @@
 import { asBuffer, noBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import type { Clock, Log } from '../../core/ports.ts'
-import { partitionOf } from '../../ring/token.ts'
+import { partitionOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'

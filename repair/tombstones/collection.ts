@@ -1,4 +1,4 @@
-import { partitionOf } from '../../ring/token.ts'
+import { partitionOf } from '../../ring/ring-position.ts'
 import { dueTimeOf } from '../../storage/rows/due-index.ts'
 import {
   type DueEntry,

@@ -1,7 +1,7 @@
 // Encodes the `hinted` and `watermarks` fields of report gossip, as described in peer.proto.
 import { ByteReader, ByteWriter, noBytes, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { partitionsMax } from '../../ring/token.ts'
+import { partitionsMax } from '../../ring/ring-position.ts'
 import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
 import type { HintedDots } from './remote-hints.ts'
 

@@ -2,7 +2,7 @@ import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { vectorEntriesMax } from '../../core/limits.ts'
-import { partitionsMax } from '../../ring/token.ts'
+import { partitionsMax } from '../../ring/ring-position.ts'
 import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
 import { memoize } from './memoize.ts'
 import {

@@ -1,6 +1,6 @@
 import type { Governor } from '../../repair/pacing/governor.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
-import { partitionOf } from '../../ring/token.ts'
+import { partitionOf } from '../../ring/ring-position.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
 import type { Database } from '../../storage/rows/database.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'

@@ -1,7 +1,7 @@
 import type { AnnealError } from '../../core/errors.ts'
 import type { Timers } from '../../core/ports.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
-import { partitionOf } from '../../ring/token.ts'
+import { partitionOf } from '../../ring/ring-position.ts'
 import { stackDatabase } from '../../storage/leveldb/database-stack.ts'
 import { SpaceCounters } from '../../storage/leveldb/space-counters.ts'
 import { WriteThrottle } from '../../storage/leveldb/write-throttle.ts'

@@ -1,4 +1,4 @@
-import { tokenOf } from '../../ring/token.ts'
+import { tokenOf } from '../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
 
 /** Hashes a bucket and key to their position on the ring and in the store. */

@@ -1,6 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { leafOf } from '../../ring/token.ts'
+import { leafOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { decodeObject } from '../../storage/versions/object-codec.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'

@@ -1,6 +1,6 @@
 import { noBytes } from '../../core/bytes.ts'
 import type { Log } from '../../core/ports.ts'
-import { partitionOf } from '../../ring/token.ts'
+import { partitionOf } from '../../ring/ring-position.ts'
 import type { Node } from '../../server/node/node.ts'
 import { parseHintRowKey } from '../../storage/hints/hint-row.ts'
 import { parseObjectKey } from '../../storage/rows/keys.ts'

@@ -10,7 +10,7 @@ import {
   type TransferRequest,
   type TreeNodes
 } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import { partitionOf } from '../../../ring/token.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
 import { allows } from '../../standing.ts'
 import {
   decodeDeltas,

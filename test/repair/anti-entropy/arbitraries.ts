@@ -1,5 +1,5 @@
 import fc from 'fast-check'
-import { partitionsMax } from '../../../ring/token.ts'
+import { partitionsMax } from '../../../ring/ring-position.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
 import { keyOf } from './memory-replica.ts'
 

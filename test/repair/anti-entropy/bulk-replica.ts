@@ -11,7 +11,7 @@ import type {
   SliceRequest,
   WantedRow
 } from '../../../repair/anti-entropy/session-replica.ts'
-import { leafOf, partitionOf, tokenOf } from '../../../ring/token.ts'
+import { leafOf, partitionOf, tokenOf } from '../../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Version, Versions } from '../../../storage/versions/version.ts'

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { compareBytes } from '../../../core/bytes.ts'
 import type { SessionReplica, ShippedRow } from '../../../repair/anti-entropy/session-replica.ts'
-import { partitionOf } from '../../../ring/token.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
 import { keyOf, MemoryReplica, replicaWith, version } from './memory-replica.ts'
 import { Pair } from './pair.ts'
 

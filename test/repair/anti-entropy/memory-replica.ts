@@ -18,7 +18,7 @@ import type {
   SliceRequest,
   WantedRow
 } from '../../../repair/anti-entropy/session-replica.ts'
-import { tokenOf } from '../../../ring/token.ts'
+import { tokenOf } from '../../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { HashTrees } from '../../../storage/trees/hash-trees.ts'
 import { merge } from '../../../storage/versions/merge.ts'

@@ -19,7 +19,7 @@ import {
 } from '../../../repair/anti-entropy/messages.ts'
 import { encodeOffers } from '../../../repair/anti-entropy/peer-facts.ts'
 import { decodeHeaders, encodeHeaders } from '../../../repair/anti-entropy/row-headers.ts'
-import { partitionsMax } from '../../../ring/token.ts'
+import { partitionsMax } from '../../../ring/ring-position.ts'
 import { dotLists, leafHeaders, partitionSets, rowLists } from './arbitraries.ts'
 import { keyOf, version } from './memory-replica.ts'
 

@@ -1,6 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { Ring } from '../../../ring/ring.ts'
-import { partitionOf } from '../../../ring/token.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { StageRequest } from '../../../server/membership/membership-admin.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'

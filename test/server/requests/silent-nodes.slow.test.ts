@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { partitionOf } from '../../../ring/token.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import { failuresWhileSilent, silences } from '../../sim/faults/silent-node.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { partitionOf } from '../../../ring/token.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
 import { OperatedCluster } from '../membership/operated-cluster.ts'
 import { agreedOverview, describeFrom, repairOn, wait } from './watched-cluster.ts'
 

@@ -1,5 +1,5 @@
 import { toHex } from '../../../core/bytes.ts'
-import { partitionOf } from '../../../ring/token.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { parseObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'

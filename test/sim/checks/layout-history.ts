@@ -1,7 +1,7 @@
 import { noWatermark, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
 import { majority } from '../../../ring/replication.ts'
 import type { Ring } from '../../../ring/ring.ts'
-import { partitionOf } from '../../../ring/token.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { ClusterState } from '../../../server/cluster/cluster-state.ts'
 import type { Node } from '../../../server/node/node.ts'

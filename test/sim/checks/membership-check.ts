@@ -1,4 +1,4 @@
-import { partitionOf } from '../../../ring/token.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { SimNode } from '../world/sim-node.ts'
 

@@ -1,5 +1,5 @@
 import { majority } from '../../../ring/replication.ts'
-import { partitionOf } from '../../../ring/token.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { KeyView } from '../../../server/requests/data-service.ts'

@@ -1,4 +1,4 @@
-import { partitionOf } from '../../../ring/token.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import { failuresWhileSilent, silences } from '../faults/silent-node.ts'

@@ -4,7 +4,7 @@ import {
   type WatermarkVector
 } from '../../../repair/tombstones/watermark-vector.ts'
 import type { Ring } from '../../../ring/ring.ts'
-import { partitionOf } from '../../../ring/token.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
 import { parseHintRowKey } from '../../../storage/hints/hint-row.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { isLater } from '../../../storage/versions/merge.ts'

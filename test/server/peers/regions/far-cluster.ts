@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { partitionOf } from '../../../../ring/token.ts'
+import { partitionOf } from '../../../../ring/ring-position.ts'
 import type { Cause } from '../../../../server/peers/codec/request-table.ts'
 import type { PutRequest } from '../../../../server/requests/data-service.ts'
 import { atOnce } from '../../../sim/world/sim-disk.ts'

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
-import { partitionOf } from '../../../../ring/token.ts'
+import { partitionOf } from '../../../../ring/ring-position.ts'
 import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import type { RequestOptions } from '../../../../server/requests/data-service.ts'

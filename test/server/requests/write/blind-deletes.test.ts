@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { AnnealError } from '../../../../core/errors.ts'
-import { partitionOf } from '../../../../ring/token.ts'
+import { partitionOf } from '../../../../ring/ring-position.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../../sim/world/sim-disk.ts'
 

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { ByteWriter, toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
-import { leafOf, partitionOf, tokenBytes, tokenOf } from '../../ring/token.ts'
+import { leafOf, partitionOf, tokenBytes, tokenOf } from '../../ring/ring-position.ts'
 
 const names = fc.uint8Array({ maxLength: 700 })
 const tokens = fc.uint8Array({ minLength: tokenBytes, maxLength: tokenBytes })
