@@ -111,6 +111,6 @@ export class Standings {
   #partitionOf(subject: number | ObjectKey): number {
     return typeof subject === 'number'
       ? subject
-      : partitionOf(subject.token, this.#options.partitions)
+      : partitionOf(subject.ringPosition, this.#options.partitions)
   }
 }

@@ -134,7 +134,7 @@ export class PartitionView {
       })
       if (response.kind !== 'hintsListed') throw malformed(holder)
       for (const key of response.keys.map(parseObjectKey)) {
-        const leaf = leafOf(key.token, this.#ring.partitions, leavesPerPartition)
+        const leaf = leafOf(key.ringPosition, this.#ring.partitions, leavesPerPartition)
         this.hinted.set(leaf, [...(this.hinted.get(leaf) ?? []), key])
       }
       this.#job.signal.throwIfAborted()

@@ -1,7 +1,7 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { messageBytesMax } from '../../core/limits.ts'
-import { tokenOf } from '../../ring/ring-position.ts'
+import { ringPositionOf } from '../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
 import { leafBytes } from '../../storage/trees/leaf-sums.ts'
 import { compress, decompress } from './compression.ts'
@@ -79,5 +79,5 @@ export function rowCountOf({ leaves, sums }: Pick<Block, 'leaves' | 'sums'>): nu
 }
 
 export function keyOfRow({ bucket, key }: PackedRow): ObjectKey {
-  return makeObjectKey(tokenOf(bucket, key), bucket, key)
+  return makeObjectKey(ringPositionOf(bucket, key), bucket, key)
 }

@@ -3,7 +3,7 @@
 import { asBuffer } from '../../core/bytes.ts'
 import { sum } from '../../core/sum.ts'
 import type { DotLists, Rows } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import { partitionsMax, tokenOf } from '../../ring/ring-position.ts'
+import { partitionsMax, ringPositionOf } from '../../ring/ring-position.ts'
 import { makeObjectKey } from '../../storage/rows/keys.ts'
 import {
   counterMax,
@@ -111,7 +111,7 @@ export function* decodeRows(rows: Rows | undefined): Generator<ShippedRow> {
     const key = take(rows.keyLengths[i])
     check(bucket.length <= 0xffff, 'a bucket name is too long')
     const object = take(rows.objectLengths[i])
-    yield { key: makeObjectKey(tokenOf(bucket, key), bucket, key), object }
+    yield { key: makeObjectKey(ringPositionOf(bucket, key), bucket, key), object }
   }
 }
 

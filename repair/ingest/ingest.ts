@@ -317,8 +317,8 @@ export class Ingest {
     return this.#options.watermarks.doubt(this.#partitionOf(key)) !== null
   }
 
-  #partitionOf({ token }: ObjectKey): number {
-    return partitionOf(token, this.#options.partitions)
+  #partitionOf({ ringPosition }: ObjectKey): number {
+    return partitionOf(ringPosition, this.#options.partitions)
   }
 }
 

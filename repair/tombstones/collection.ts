@@ -289,7 +289,7 @@ export class Collection {
   }
 
   #partitionOf({ key }: DueEntry): number {
-    return partitionOf(key.token, this.#options.partitions)
+    return partitionOf(key.ringPosition, this.#options.partitions)
   }
 }
 

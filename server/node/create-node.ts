@@ -125,7 +125,7 @@ function openReclaim(core: NodeCore, database: Database, { budget }: Governor): 
 
 function openCoordinators(core: NodeCore, replica: Replica, handoff: HintedHandoff) {
   const { selfId, cluster, peers } = core
-  const partitionOfKey = (key: ObjectKey) => partitionOf(key.token, core.partitions)
+  const partitionOfKey = (key: ObjectKey) => partitionOf(key.ringPosition, core.partitions)
   return openRequests({
     selfId,
     cluster,

@@ -27,7 +27,7 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
   const { selfId, cluster, peers } = core
   const settings = core.config.hints
   const parts = {
-    partitionOf: (key: ObjectKey) => partitionOf(key.token, core.partitions),
+    partitionOf: (key: ObjectKey) => partitionOf(key.ringPosition, core.partitions),
     onRangeMissed: (partition: number, target: string) => core.marks.missed(partition, target)
   }
   const hints = await HintStore.open({

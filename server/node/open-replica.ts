@@ -49,8 +49,8 @@ export async function openReplica(core: NodeCore) {
   const clocks = new PeerClocks(clock)
   const othersOf = (partition: number) => replicasOf(partition).filter((id) => id !== selfId)
   const nowMsOf = (partition: number) => clocks.earliestOf(othersOf(partition))
-  const expiryMsOf = ({ token }: ObjectKey) =>
-    clocks.earliestHeard(othersOf(partitionOf(token, partitions)))
+  const expiryMsOf = ({ ringPosition }: ObjectKey) =>
+    clocks.earliestHeard(othersOf(partitionOf(ringPosition, partitions)))
   const ingest = new Ingest({
     selfId: core.selfId,
     partitions: core.partitions,
@@ -105,7 +105,7 @@ function createPeerCheck({ selfId, cluster, peers, partitions }: NodeCore, water
   return new PeerCheck({
     selfId,
     reports: watermarks.reports,
-    replicasOf: (key) => cluster.ring.replicas(partitionOf(key.token, partitions)),
+    replicasOf: (key) => cluster.ring.replicas(partitionOf(key.ringPosition, partitions)),
     async request(peer, fields) {
       const body = { kind: 'peerCheck', ...fields } as const
       const outcome = await peers.ask(peer, 'small', body, peerCheckTimeoutMs)

@@ -150,9 +150,9 @@ function watchStore(
       disk?.noteWritten(bytes)
     },
     onReplace: (key, before, after) => space.noteRow(key, before, after),
-    onDamage({ token, bucket, key }, reason) {
+    onDamage({ ringPosition, bucket, key }, reason) {
       metrics.damagedRows.inc()
-      marks.damaged(partitionOf(token, partitions))
+      marks.damaged(partitionOf(ringPosition, partitions))
       ports.log.error(
         { bucket: String(bucket), key: String(key), reason },
         'a stored row is damaged; fetching it from the other replicas'

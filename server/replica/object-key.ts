@@ -1,7 +1,7 @@
-import { tokenOf } from '../../ring/ring-position.ts'
+import { ringPositionOf } from '../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
 
 /** Hashes a bucket and key to their position on the ring and in the store. */
 export function keyOf(bucket: Uint8Array, key: Uint8Array): ObjectKey {
-  return makeObjectKey(tokenOf(bucket, key), bucket, key)
+  return makeObjectKey(ringPositionOf(bucket, key), bucket, key)
 }

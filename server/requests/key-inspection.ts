@@ -28,7 +28,7 @@ export async function inspectKey(context: CoordinatorContext, key: ObjectKey, lo
   const nodes = localOnly ? [selfId] : [...ring.replicas(partition), ...ring.pending(partition)]
   return {
     partition,
-    leaf: leafOf(key.token, ring.partitions, leavesPerPartition),
+    leaf: leafOf(key.ringPosition, ring.partitions, leavesPerPartition),
     replicas: await Promise.all(nodes.map(inspect))
   }
 }

@@ -5,13 +5,13 @@ import { decodeObject, encodeObject } from '../versions/object-codec.ts'
 import { lacksValue, type Versions } from '../versions/version.ts'
 
 /**
- * Hints sort by target, then by token:
+ * Hints sort by target, then by ring position:
  *
- *   h | target length 1 | target | token 8 | bucket length 2 | bucket | key   ->   format 1 | stored 6 | whole object
+ *   h | target length 1 | target | position 8 | bucket length 2 | bucket | key   ->   format 1 | stored 6 | whole object
  */
 
 const format = 1
-const tokenLength = 8
+const positionLength = 8
 const storedMsMax = 2 ** 48 - 1
 
 export interface HintKey {
@@ -34,10 +34,10 @@ export function parseHintRowKey(row: Uint8Array): HintKey {
   const reader = new ByteReader(row)
   if (reader.uint8() !== hintPrefix) throw new DecodeError('not the key of a hint')
   const target = reader.bytes(reader.uint8()).toString('utf8')
-  const token = reader.bytes(tokenLength)
+  const ringPosition = reader.bytes(positionLength)
   const bucket = reader.bytes(reader.uint8() * 256 + reader.uint8())
   const key = reader.bytes(reader.remaining)
-  return { target, key: makeObjectKey(token, bucket, key) }
+  return { target, key: makeObjectKey(ringPosition, bucket, key) }
 }
 
 export function isHintRowKey(row: Uint8Array): boolean {

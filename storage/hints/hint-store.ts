@@ -221,7 +221,7 @@ export class HintStore {
     return this.#index.oldestMs(target, this.#options.clock.now())
   }
 
-  /** Reads one slice of a target's hints, in token order. */
+  /** Reads one slice of a target's hints, in the order of their ring positions. */
   async scan(
     target: string,
     from: Buffer | null,

@@ -23,7 +23,7 @@ const movesMax = 32
  *   entry: its length 4, with `inUse` | length of the key 2 | length of the row's bytes 2 | key | bytes
  *          | room to grow, up to a multiple of 8
  *
- * The index is four-way set-associative by token. An entry without a slot counts as evicted.
+ * The index is four-way set-associative by ring position. An entry without a slot counts as evicted.
  */
 export class RowCache {
   readonly #ring: Buffer

@@ -26,7 +26,7 @@ export function respondToDamage(
   return {
     onDamage(found: ObjectKey, reason: string): void {
       const key = keyOf(found)
-      // The token does not match the names, so bits of the key have flipped. No replica can heal such a row.
+      // The ring position does not match the names, so bits of the key have flipped. No replica can heal such a row.
       if (key.id !== found.id) {
         damage.healed(found.id)
         void store.changeSystemRows(deletionsOf([found.row]))

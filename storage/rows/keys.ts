@@ -3,18 +3,18 @@ import { DecodeError } from '../../core/errors.ts'
 import { type Dot, incarnationLength } from '../versions/version-vector.ts'
 
 /**
- * The layout of the database. The token comes first, so a partition or leaf is one key range.
+ * The layout of the database. The ring position comes first, so a partition or leaf is one key range.
  * Frequently written system rows sort before the objects: an empty replica receives objects in
  * key order, and LevelDB need not compact tables that overlap no others.
  *
  *   b | kind / key                                                              a record of the gossiped table
- *   o | token 8 | bucket length 2 | bucket | key                                an object
- *   v | token 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a large value
- *   t | time 6 | token 8 | bucket length 2 | bucket | key                       the object has a tombstone, see due-index.ts
- *   x | time 6 | token 8 | bucket length 2 | bucket | key                       the object has a value that expires
+ *   o | position 8 | bucket length 2 | bucket | key                                an object
+ *   v | position 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a large value
+ *   t | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a tombstone, see due-index.ts
+ *   x | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a value that expires
  *   c | partition 2                                                             the checkpoint of a hash tree
  *   d | partition 2 | leaf 2                                                    a start must recount the leaf
- *   h | target length 1 | target | token 8 | bucket length 2 | bucket | key     a hint, see hint-row.ts
+ *   h | target length 1 | target | position 8 | bucket length 2 | bucket | key     a hint, see hint-row.ts
  *   j | …                                                                       changed leaves, see tree-journal.ts
  *   k | …                                                                       proofs, see watermark-store.ts
  *   m | name                                                                    a record of this node
@@ -35,10 +35,10 @@ export const quarantinePrefix = 0x71
 const spacePrefix = 0x6e
 const tablePrefix = 0x62
 
-const tokenOffset = 1
-const tokenLength = 8
+const positionOffset = 1
+const positionLength = 8
 const timeLength = 6
-const bucketLengthOffset = tokenOffset + tokenLength
+const bucketLengthOffset = positionOffset + positionLength
 const bucketOffset = bucketLengthOffset + 2
 const dotLength = incarnationLength + 6 + 6
 
@@ -58,41 +58,45 @@ export interface ObjectKey {
   readonly bucket: Uint8Array
   readonly key: Uint8Array
   /** 8 bytes, the position on the ring. */
-  readonly token: Uint8Array
+  readonly ringPosition: Uint8Array
   /** The key of the object's row. */
   readonly row: Buffer
   /** `row` as a latin1 string, for maps. */
   readonly id: string
 }
 
-export function makeObjectKey(token: Uint8Array, bucket: Uint8Array, key: Uint8Array): ObjectKey {
+export function makeObjectKey(
+  ringPosition: Uint8Array,
+  bucket: Uint8Array,
+  key: Uint8Array
+): ObjectKey {
   const row = Buffer.allocUnsafe(bucketOffset + bucket.length + key.length)
   row[0] = objectPrefix
-  row.set(token, tokenOffset)
+  row.set(ringPosition, positionOffset)
   row.writeUInt16BE(bucket.length, bucketLengthOffset)
   row.set(bucket, bucketOffset)
   row.set(key, bucketOffset + bucket.length)
-  return new RowKey(bucket, key, row, token)
+  return new RowKey(bucket, key, row, ringPosition)
 }
 
-/** Computes `token` and `id` lazily, because scans rarely need them. */
+/** Computes `ringPosition` and `id` lazily, because scans rarely need them. */
 class RowKey implements ObjectKey {
   readonly bucket: Uint8Array
   readonly key: Uint8Array
   readonly row: Buffer
-  #token: Uint8Array | null
+  #ringPosition: Uint8Array | null
   #id: string | null = null
 
-  constructor(bucket: Uint8Array, key: Uint8Array, row: Buffer, token: Uint8Array | null) {
+  constructor(bucket: Uint8Array, key: Uint8Array, row: Buffer, ringPosition: Uint8Array | null) {
     this.bucket = bucket
     this.key = key
     this.row = row
-    this.#token = token
+    this.#ringPosition = ringPosition
   }
 
-  get token(): Uint8Array {
-    this.#token ??= this.row.subarray(tokenOffset, bucketLengthOffset)
-    return this.#token
+  get ringPosition(): Uint8Array {
+    this.#ringPosition ??= this.row.subarray(positionOffset, bucketLengthOffset)
+    return this.#ringPosition
   }
 
   get id(): string {
@@ -120,7 +124,7 @@ export function namesBucket(row: Buffer, bucket: Uint8Array): boolean {
   return row.subarray(bucketOffset, end).equals(bucket)
 }
 
-/** The position just before all objects with the same token. */
+/** The row key just before all objects with the same ring position. */
 export function withoutNames(row: Buffer): Buffer {
   return row.subarray(0, bucketLengthOffset)
 }
@@ -228,7 +232,7 @@ export interface RowRange {
 
 /** All objects of a partition. `partitionCount` is a power of two. */
 export function partitionRange(partition: number, partitionCount: number): RowRange {
-  return tokenRange(objectPrefix, partition, partition + 1, partitionCount)
+  return positionRange(objectPrefix, partition, partition + 1, partitionCount)
 }
 
 /** The partitions that overlap a range. */
@@ -247,12 +251,12 @@ export function leafRange(
 ): RowRange {
   const base = place.partition * leafCount
   const slots = partitionCount * leafCount
-  return tokenRange(objectPrefix, base + place.first, base + place.end, slots)
+  return positionRange(objectPrefix, base + place.first, base + place.end, slots)
 }
 
-/** The low 32 bits of the token in the row key that begins at `start`. */
+/** The low 32 bits of the ring position in the row key that begins at `start`. */
 export function hashOfRowKey(bytes: Buffer, start = 0): number {
-  return bytes.readUInt32LE(start + tokenOffset + 4)
+  return bytes.readUInt32LE(start + positionOffset + 4)
 }
 
 export const objectsRange: RowRange = kindRange(objectPrefix)
@@ -264,15 +268,15 @@ export const journalRange: RowRange = kindRange(journalPrefix)
 export const journalHeadKey = journalRange.from
 export const dirtyRange: RowRange = kindRange(dirtyPrefix)
 
-/** The first `bits` bits of the token, at most 32: the object's partition or leaf. */
+/** The first `bits` bits of the ring position, at most 32: the object's partition or leaf. */
 export function pieceOf(objectRow: Buffer, bits: number): number {
-  const first = objectRow.readUInt32BE(tokenOffset)
+  const first = objectRow.readUInt32BE(positionOffset)
   // Two shifts, because JavaScript treats a shift by 32 as a shift by 0.
   return bits === 32 ? first : (first >>> 1) >>> (31 - bits)
 }
 
 /** The pieces [first, end) of a ring of `count` equal pieces. */
-function tokenRange(prefix: number, first: number, end: number, count: number): RowRange {
+function positionRange(prefix: number, first: number, end: number, count: number): RowRange {
   const width = 0x1_0000_0000 / count
   return { from: boundary(prefix, first * width), to: boundary(prefix, end * width) }
 }
@@ -287,18 +291,18 @@ function kindRange(prefix: number): RowRange {
   return { from: Buffer.of(prefix), to: Buffer.of(prefix + 1) }
 }
 
-function boundary(prefix: number, tokenHigh: number): Buffer {
-  if (tokenHigh >= 0x1_0000_0000) return Buffer.of(prefix + 1)
+function boundary(prefix: number, positionHigh: number): Buffer {
+  if (positionHigh >= 0x1_0000_0000) return Buffer.of(prefix + 1)
   const row = Buffer.alloc(5)
   row[0] = prefix
-  row.writeUInt32BE(tokenHigh, 1)
+  row.writeUInt32BE(positionHigh, 1)
   return row
 }
 
 /** Whether bit flips have made a key unparsable. */
 export function isMalformed(row: Buffer): boolean {
   const kind = row[0]
-  if (kind === objectPrefix) return !endsWithNames(row, tokenOffset)
+  if (kind === objectPrefix) return !endsWithNames(row, positionOffset)
   if (kind === tombstonePrefix || kind === expiryPrefix) return !endsWithNames(row, 1 + timeLength)
   if (kind === hintPrefix) return row.length < 2 || !endsWithNames(row, 2 + row.readUInt8(1))
   if (kind === checkpointPrefix) return row.length !== checkpointLength
@@ -309,7 +313,7 @@ const checkpointLength = 3
 const dirtyLength = 5
 
 function endsWithNames(row: Buffer, offset: number): boolean {
-  const head = offset + tokenLength + 2
+  const head = offset + positionLength + 2
   return row.length >= head && row.length >= head + row.readUInt16BE(head - 2)
 }
 

@@ -18,7 +18,7 @@ export interface StoreOptions {
   readonly pendingBytesMax: number
   /** The most threads of the pool that reads may occupy. */
   readonly readsInFlightMax: number
-  /** Computes an object's key from its names, to detect a damaged token. */
+  /** Computes an object's key from its names, to detect a damaged ring position. */
   readonly keyOf: (found: ObjectKey) => ObjectKey
   readonly events: StoreEvents
   readonly trees: RowWatcher

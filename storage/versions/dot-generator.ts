@@ -207,24 +207,24 @@ export class RecentDots {
   }
 
   /** Returns the last counter or time that was recorded for the key, or 0 if it is unknown. */
-  last({ token }: ObjectKey): number {
-    const place = this.#placeOf(token)
-    return this.#tags[place] === tagOf(token) ? (this.#lasts[place] ?? 0) : 0
+  last({ ringPosition }: ObjectKey): number {
+    const place = this.#placeOf(ringPosition)
+    return this.#tags[place] === tagOf(ringPosition) ? (this.#lasts[place] ?? 0) : 0
   }
 
-  note({ token }: ObjectKey, last: number): void {
-    const place = this.#placeOf(token)
-    this.#tags[place] = tagOf(token)
+  note({ ringPosition }: ObjectKey, last: number): void {
+    const place = this.#placeOf(ringPosition)
+    this.#tags[place] = tagOf(ringPosition)
     this.#lasts[place] = last
   }
 
-  #placeOf(token: Uint8Array): number {
-    return uint32At(token, placeOffset) % this.#tags.length
+  #placeOf(ringPosition: Uint8Array): number {
+    return uint32At(ringPosition, placeOffset) % this.#tags.length
   }
 }
 
-function tagOf(token: Uint8Array): number {
-  return uint32At(token, tagOffset)
+function tagOf(ringPosition: Uint8Array): number {
+  return uint32At(ringPosition, tagOffset)
 }
 
 // A DataView would force V8 to move a fresh digest off its heap.

@@ -174,9 +174,9 @@ export function objectKeyTarget(seed: string): FuzzTarget {
   const run = (input: Buffer): Verdict => {
     const parsed = attempt(() => parseObjectKey(input), 'decode error')
     if (!parsed.ok) return 'refused'
-    const { token, bucket, key } = parsed.value
+    const { ringPosition, bucket, key } = parsed.value
     mustHold(
-      equalBytes(makeObjectKey(token, bucket, key).row, input),
+      equalBytes(makeObjectKey(ringPosition, bucket, key).row, input),
       'the key of a row has one encoding'
     )
     return 'accepted'

@@ -133,7 +133,7 @@ describe('repair in a simulated cluster', () => {
     assert.ok(victim !== undefined)
     victim.crash()
     const image = victim.disk.copy()
-    // Corrupt the token, the bucket and the key. Each moves the row from its proper position.
+    // Corrupt the ring position, the bucket and the key. Each moves the row from its proper position.
     for (const [i, id] of [...image.keys()].filter((id) => id.startsWith('o')).entries()) {
       const flipped = Buffer.from(id, 'latin1')
       const at = [2, 5, 11, flipped.length - 1][i % 4] ?? 0

@@ -195,7 +195,7 @@ class Life {
     const row = Buffer.from(rowId, 'latin1')
     const key = parseObjectKey(row)
     if (!this.#layouts.hasGivenUp(host, key)) return false
-    const partition = partitionOf(key.token, this.#cluster.partitions)
+    const partition = partitionOf(key.ringPosition, this.#cluster.partitions)
     const isProven = ({ dot }: Version) => host.node?.replica.watermarks.atOrBelow(partition, dot)
     return !versionsOf(row, before).every(isProven)
   }

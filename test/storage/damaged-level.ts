@@ -4,7 +4,7 @@ import type { TestContext } from 'node:test'
 import type { Versions } from '../../storage/versions/version.ts'
 import { put, writeOf } from './open-store.ts'
 import { temporaryLevel } from './temporary-level.ts'
-import { keyWithToken, openWorld } from './trees/tree-world.ts'
+import { keyAtPosition, openWorld } from './trees/tree-world.ts'
 
 export const levelOptions = {
   cacheBytes: 1024 * 1024,
@@ -12,7 +12,7 @@ export const levelOptions = {
   tableBytes: 1024 * 1024,
   maxOpenTables: 64
 }
-export const keys = Array.from({ length: 3000 }, (_, i) => keyWithToken(i * 1_400_000, `key ${i}`))
+export const keys = Array.from({ length: 3000 }, (_, i) => keyAtPosition(i * 1_400_000, `key ${i}`))
 
 /** A closed LevelDB with corrupt blocks in one table, and its objects before the damage. */
 export interface DamagedLevel {

@@ -37,7 +37,7 @@ export interface OpenedStore {
 const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
 let lastSeed = 0
 
-/** The options of a store that has no trees, and whose keys have arbitrary tokens. */
+/** The options of a store that has no trees, and whose keys have arbitrary ring positions. */
 export const withoutTrees: Pick<StoreOptions, 'trees' | 'keyOf'> = {
   trees: { change() {}, distrust: () => [], closeBatch: () => null },
   keyOf: (key) => key

@@ -105,7 +105,7 @@ export class SessionContext {
   }
 
   partitionOf({ key }: ShippedRow): number {
-    return partitionOf(key.token, this.replica.partitionCount)
+    return partitionOf(key.ringPosition, this.replica.partitionCount)
   }
 
   /**

@@ -284,7 +284,7 @@ export class ResponderSession {
   }
 
   #partitionOf({ key }: ShippedRow): number {
-    return partitionOf(key.token, this.#ports.replica.partitionCount)
+    return partitionOf(key.ringPosition, this.#ports.replica.partitionCount)
   }
 }
 

@@ -51,7 +51,7 @@ test('values that fill several responses arrive whole', async (t) => {
   const cluster = await OperatedCluster.start({ keys: 0, partitions: 8 })
   const target = temporaryTarget(t)
   const textOf = (i: number) => String(i).repeat(500_000)
-  const first = (i: number) => cluster.node('n1').data.checkKey('b', `k${i}`).token[0] ?? 0
+  const first = (i: number) => cluster.node('n1').data.checkKey('b', `k${i}`).ringPosition[0] ?? 0
   const inOnePartition = [...Array(100).keys()].filter((i) => i > 9 && first(i) < 32).slice(0, 7)
   for (const i of inOnePartition) await put(cluster, `k${i}`, textOf(i), { w: 'all' })
   await create(cluster, { target })

@@ -11,7 +11,7 @@ import type {
   SliceRequest,
   WantedRow
 } from '../../../repair/anti-entropy/session-replica.ts'
-import { leafOf, partitionOf, tokenOf } from '../../../ring/ring-position.ts'
+import { leafOf, partitionOf, ringPositionOf } from '../../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Version, Versions } from '../../../storage/versions/version.ts'
@@ -41,9 +41,9 @@ export class Population {
     const leaves = new Uint32Array(size)
     const starts = new Uint32Array(partitionCount * leafCount + 1)
     for (let i = 0; i < size; i++) {
-      const token = tokenOf(bucket, this.#name(i))
-      const leaf = leafOf(token, partitionCount, leafCount)
-      leaves[i] = partitionOf(token, partitionCount) * leafCount + leaf
+      const ringPosition = ringPositionOf(bucket, this.#name(i))
+      const leaf = leafOf(ringPosition, partitionCount, leafCount)
+      leaves[i] = partitionOf(ringPosition, partitionCount) * leafCount + leaf
       increase(starts, (leaves[i] ?? 0) + 1, 1)
     }
     for (let n = 1; n < starts.length; n++) increase(starts, n, starts[n - 1] ?? 0)
@@ -69,7 +69,7 @@ export class Population {
 
   keyOf(i: number): ObjectKey {
     const name = this.#name(i)
-    return makeObjectKey(tokenOf(bucket, name), bucket, name)
+    return makeObjectKey(ringPositionOf(bucket, name), bucket, name)
   }
 
   indexOf({ key }: ObjectKey): number {

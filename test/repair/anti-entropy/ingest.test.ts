@@ -24,7 +24,7 @@ class SlowReplica extends MemoryReplica {
   ): ReturnType<SessionReplica['receive']> {
     const [first] = arriving
     assert.ok(first)
-    const partition = partitionOf(first.key.token, this.partitionCount)
+    const partition = partitionOf(first.key.ringPosition, this.partitionCount)
     this.taken.push(partition)
     await this.work(partition)
     const outcomes = await super.receive(arriving, peer, isWanted)

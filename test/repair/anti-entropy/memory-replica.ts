@@ -18,7 +18,7 @@ import type {
   SliceRequest,
   WantedRow
 } from '../../../repair/anti-entropy/session-replica.ts'
-import { tokenOf } from '../../../ring/ring-position.ts'
+import { ringPositionOf } from '../../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { HashTrees } from '../../../storage/trees/hash-trees.ts'
 import { merge } from '../../../storage/versions/merge.ts'
@@ -39,7 +39,7 @@ export const tableContent = Buffer.from('the table')
 
 export function keyOf(bucket: string, key: string): ObjectKey {
   const [b, k] = [Buffer.from(bucket), Buffer.from(key)]
-  return makeObjectKey(tokenOf(b, k), b, k)
+  return makeObjectKey(ringPositionOf(b, k), b, k)
 }
 
 let counter = 0

@@ -31,7 +31,7 @@ async function ready(
   })
   assert.equal(await cluster.start(), true, 'the cluster gets ready')
   const { ring } = up(cluster.nodes[0]).cluster
-  const partition = (objectKey.token[0] ?? 0) >> 4
+  const partition = (objectKey.ringPosition[0] ?? 0) >> 4
   const ids = ring.replicas(partition)
   const byId = (id: string) => cluster.nodes.find((node) => node.id === id)
   const replicas = ids.flatMap((id) => byId(id) ?? [])
@@ -381,7 +381,7 @@ describe('hinted handoff', () => {
     const [first, second] = at.replicas
     assert.ok(first && second)
     await down(at, [second])
-    const preferred = up(first).cluster.ring.preferenceList((objectKey.token[0] ?? 0) >> 4)
+    const preferred = up(first).cluster.ring.preferenceList((objectKey.ringPosition[0] ?? 0) >> 4)
     const fallback = at.others.find(
       ({ id }) => id === preferred.find((other) => !isReplica(at, other))
     )

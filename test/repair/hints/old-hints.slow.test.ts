@@ -20,7 +20,9 @@ describe('a hint from an old disk for a deleted version', () => {
       const cluster = new SimCluster({ seed: 1, nodes: 2, partitions: 8, settings })
       assert.equal(await cluster.start(), true)
       const comesTrue = (holds: () => boolean) => cluster.time.runUntil(holds, 60_000)
-      const [target] = cluster.nodeAt(0).cluster.ring.replicas((objectKey.token[0] ?? 0) >> 5)
+      const [target] = cluster
+        .nodeAt(0)
+        .cluster.ring.replicas((objectKey.ringPosition[0] ?? 0) >> 5)
       const away = cluster.nodes.find(({ id }) => id === target)
       const holder = cluster.nodes.find(({ id }) => id !== target)
       assert.ok(away && holder)

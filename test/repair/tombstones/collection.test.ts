@@ -19,7 +19,7 @@ import {
   valuesOf,
   writeOf
 } from '../../storage/open-store.ts'
-import { keyWithToken } from '../../storage/trees/tree-world.ts'
+import { keyAtPosition } from '../../storage/trees/tree-world.ts'
 import { noReports } from '../open-replica.ts'
 
 const writtenMs = 1_000_000
@@ -83,7 +83,7 @@ test('an old tombstone that arrives late is collected', async () => {
 test('each partition follows its own clock, and waits while it has none or is foreign', async () => {
   const { store } = await openStore(await memoryDatabase())
   for (const i of [0, 1, 2, 3])
-    put(store, keyWithToken(i * 2 ** 30, 'k'), writeOf('v', { ttlMs: 9 }))
+    put(store, keyAtPosition(i * 2 ** 30, 'k'), writeOf('v', { ttlMs: 9 }))
   const clocks = [writtenMs + 9, writtenMs + 8, 0, writtenMs + 9]
   let foreign = 3
   const collection = collectionOf(store, {

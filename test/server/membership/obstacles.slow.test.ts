@@ -131,8 +131,8 @@ function sharedKey(cluster: ScriptedCluster, prefix: string): string {
     (ids) => ids.includes('n1') && ids.includes('n4')
   )
   for (let i = 0; ; i++) {
-    const { token } = keyOf(Buffer.from('b'), Buffer.from(`${prefix} ${i}`))
-    if (partitionOf(token, ring.partitions) === shared) return `${prefix} ${i}`
+    const { ringPosition } = keyOf(Buffer.from('b'), Buffer.from(`${prefix} ${i}`))
+    if (partitionOf(ringPosition, ring.partitions) === shared) return `${prefix} ${i}`
   }
 }
 

@@ -13,7 +13,7 @@ const nearlyFullBytes = 100 * 1024 * 1024
 
 /** The one key of a script. */
 export const key = keyOf(Buffer.from('b'), Buffer.from('k'))
-export const partition = partitionOf(key.token, partitions)
+export const partition = partitionOf(key.ringPosition, partitions)
 
 /** Longer than a change waits for an old member that is down. */
 export const longMs = 45_000

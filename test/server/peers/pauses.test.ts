@@ -45,8 +45,8 @@ describe('a node that resumes after a process pause', () => {
     it(`refuses a write that was passed on to it before, and ${then}`, async () => {
       const cluster = await startCluster(2, ['replication.n=1', 'hints.enabled=false'])
       const { ring } = cluster.nodeAt(0).cluster
-      const { token } = keyOf(Buffer.from('b'), Buffer.from('k'))
-      const [replica] = ring.replicas(partitionOf(token, ring.partitions))
+      const { ringPosition } = keyOf(Buffer.from('b'), Buffer.from('k'))
+      const [replica] = ring.replicas(partitionOf(ringPosition, ring.partitions))
       const stalled = cluster.nodes.find(({ id }) => id === replica) ?? assert.fail()
       const { data, clock } = cluster.nodes.find(({ id }) => id !== replica)?.node ?? assert.fail()
       let looks = 0

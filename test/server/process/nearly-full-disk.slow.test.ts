@@ -46,8 +46,8 @@ class Filling extends SimCluster {
 
   replicasOf(key: string): readonly SimNode[] {
     const { ring } = this.nodeAt(0).cluster
-    const { token } = objectKey(key)
-    const ids = ring.replicas((token[0] ?? 0) >> 4)
+    const { ringPosition } = objectKey(key)
+    const ids = ring.replicas((ringPosition[0] ?? 0) >> 4)
     return ids.flatMap((id) => this.nodes.find((node) => node.id === id) ?? [])
   }
 }

@@ -34,7 +34,7 @@ class BusyCluster extends SimCluster {
 
   get replicas(): SimNode[] {
     const { ring } = this.nodeAt(0).cluster
-    const ids = ring.replicas(partitionOf(key.token, this.partitions))
+    const ids = ring.replicas(partitionOf(key.ringPosition, this.partitions))
     return ids.flatMap((id) => this.nodes.find((node) => node.id === id) ?? [])
   }
 }

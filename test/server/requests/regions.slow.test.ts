@@ -36,8 +36,8 @@ function placesIn(cluster: SimCluster) {
   const node = (id: string | undefined) => cluster.nodes.find((other) => other.id === id)
   const regionOf = (id: string | undefined) => up(asked).cluster.member(id ?? '')?.region
   for (let i = 0; ; i++) {
-    const { token } = keyOf(Buffer.from('b'), Buffer.from(`k${i}`))
-    const replicas = ring.replicas(partitionOf(token, ring.partitions))
+    const { ringPosition } = keyOf(Buffer.from('b'), Buffer.from(`k${i}`))
+    const replicas = ring.replicas(partitionOf(ringPosition, ring.partitions))
     const [far, near] = replicas.map(node)
     if (replicas.includes(asked.id) || regionOf(far?.id) === regionOf(asked.id)) continue
     assert.ok(near && far)

@@ -19,7 +19,7 @@ async function fiveNodes(settings: readonly string[] = []) {
   await cluster.settle(data.get('b', 'k', { r: 'all' }))
   await cluster.settle(store.written())
   const key = data.checkKey('b', 'k')
-  const ids = state.ring.replicas(partitionOf(key.token, cluster.partitions))
+  const ids = state.ring.replicas(partitionOf(key.ringPosition, cluster.partitions))
   const replicas = ids.flatMap((id) => cluster.nodes.filter((node) => node.id === id))
   const [first = assert.fail()] = replicas
   const outsider = nodeOf(cluster.nodes.find((node) => !replicas.includes(node)))

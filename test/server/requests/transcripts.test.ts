@@ -46,7 +46,7 @@ class Story {
     assert.ok(await this.#cluster.start())
     await this.#settle()
     const { ring } = this.#node('n1').cluster
-    const list = ring.preferenceList(partitionOf(key.token, ring.partitions))
+    const list = ring.preferenceList(partitionOf(key.ringPosition, ring.partitions))
     return [`replicas: ${list.slice(0, 3).join(' ')}`, `fallbacks: ${list.slice(3).join(' ')}`]
   }
 
@@ -136,7 +136,7 @@ class Story {
   /** A heartbeat is shown only if it tells its receiver of new hints. */
   #showAnnouncement(body: Frame['body'], from: string, to: string): string | null {
     if (body.kind !== 'ping') return null
-    const partition = partitionOf(key.token, this.#cluster.partitions)
+    const partition = partitionOf(key.ringPosition, this.#cluster.partitions)
     const { peers, cluster } = this.#node(to)
     if (cluster.ring.replicas(partition).includes(from)) return null
     const held = body.hints.find(

@@ -11,7 +11,7 @@ async function failingShares(cluster: OperatedCluster) {
   const { data, partitions } = cluster.node('n1')
   const keys = new Map<number, string>()
   for (let i = 0; keys.size < partitions; i++) {
-    keys.set(partitionOf(data.checkKey('b', `probe-${i}`).token, partitions), `probe-${i}`)
+    keys.set(partitionOf(data.checkKey('b', `probe-${i}`).ringPosition, partitions), `probe-${i}`)
   }
   const value = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }
   const share = async (request: (key: string) => Promise<unknown>) => {

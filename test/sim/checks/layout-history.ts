@@ -106,7 +106,9 @@ export class LayoutHistory {
   /** Whether the node has ever stopped being a replica of the key, and so may have deleted its row. */
   hasGivenUp({ id }: SimNode, key: ObjectKey): boolean {
     if (!this.hasChanged) return false
-    return this.#held.get(id)?.lost.has(partitionOf(key.token, this.#cluster.partitions)) === true
+    return (
+      this.#held.get(id)?.lost.has(partitionOf(key.ringPosition, this.#cluster.partitions)) === true
+    )
   }
 
   #noteHeld(id: string, ring: Ring): void {

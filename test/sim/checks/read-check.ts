@@ -197,8 +197,8 @@ export class ReadCheck {
 
   /** Returns a probe for whether a replica may have been isolated: it had reached no other replica since its start. */
   #watchAlone({ cluster: { ring } }: Node, name: string): () => boolean {
-    const { token } = keyNamed(name)
-    const ids = ring.replicas(partitionOf(token, ring.partitions))
+    const { ringPosition } = keyNamed(name)
+    const ids = ring.replicas(partitionOf(ringPosition, ring.partitions))
     const replicas = this.#options.cluster.nodes.filter(({ id }) => ids.includes(id))
     const isAnyAlone = () => replicas.some(({ node }) => node !== null && isAlone(node, ids))
     const wereDown = replicas.filter(({ node }) => node === null)
@@ -209,7 +209,7 @@ export class ReadCheck {
   #watchHints(node: Node, name: string): () => boolean {
     const key = keyNamed(name)
     const { ring } = node.cluster
-    const replicas = ring.replicas(partitionOf(key.token, ring.partitions))
+    const replicas = ring.replicas(partitionOf(key.ringPosition, ring.partitions))
     const { nodes } = this.#options.cluster
     return watchUp(
       node,

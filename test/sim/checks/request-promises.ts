@@ -57,8 +57,9 @@ async function laterWriteThatLoses(cluster: SimCluster): Promise<string | null> 
 
 function replicasOf(cluster: SimCluster, bucket: string) {
   const nodes = cluster.present.flatMap(({ node }) => node ?? [])
-  const { token } = nodes[0]?.data.checkKey(bucket, 'k') ?? {}
-  const ids = token && nodes[0]?.cluster.ring.replicas(partitionOf(token, cluster.partitions))
+  const { ringPosition } = nodes[0]?.data.checkKey(bucket, 'k') ?? {}
+  const ids =
+    ringPosition && nodes[0]?.cluster.ring.replicas(partitionOf(ringPosition, cluster.partitions))
   const [stale, other] = nodes.filter(({ id }) => ids?.includes(id))
   if (stale === undefined || other === undefined) throw new Error('two replicas must be up')
   return { stale, other }

@@ -37,7 +37,7 @@ export function falseWatermarks(
   for (const { node } of nodes) {
     if (node === null || versions.length === 0) continue
     const { ring } = node.cluster
-    const partition = partitionOf(key.token, ring.partitions)
+    const partition = partitionOf(key.ringPosition, ring.partitions)
     const watermark = node.replica.watermarks.vector(partition)
     if (watermark.size === 0) continue
     const owners = nodes.filter(
@@ -115,7 +115,7 @@ export function lostWithHint(
   const { mode, hintsExpire, layouts } = options
   const rings = nodes.flatMap(({ node }) => node?.cluster.ring ?? [])
   const { target, key } = parseHintRowKey(gone.row)
-  const partition = partitionOf(key.token, rings[0]?.partitions ?? 1)
+  const partition = partitionOf(key.ringPosition, rings[0]?.partitions ?? 1)
   const isFormer = (ring: Ring) => !ring.replicas(partition).includes(target)
   const hasGivenUp = nodes.some((node) => node.id === target && layouts.hasGivenUp(node, key))
   const mayGoElsewhere = hintsExpire || hasGivenUp || (layouts.hasChanged && rings.some(isFormer))

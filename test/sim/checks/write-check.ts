@@ -134,7 +134,7 @@ export class WriteCheck {
     if (up === undefined || up === null) return []
     const { ring } = up.cluster
     const key = keyNamed(history.name)
-    return ring.replicas(partitionOf(key.token, ring.partitions))
+    return ring.replicas(partitionOf(key.ringPosition, ring.partitions))
   }
 
   #lives(): Map<string, number> {

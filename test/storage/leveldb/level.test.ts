@@ -68,9 +68,9 @@ describe('a LevelDB', () => {
     const name = { type: 'put', key: metaRowKey('name'), value: Buffer.of(1) } as const
     await database.batch([name], { sync: false })
     for (let i = 0; i < rows; i++) {
-      const token = Buffer.alloc(8)
-      token.writeUInt32BE(i * 800_000)
-      const key = makeObjectKey(token, Buffer.from('b'), Buffer.from(`${i}`)).row
+      const ringPosition = Buffer.alloc(8)
+      ringPosition.writeUInt32BE(i * 800_000)
+      const key = makeObjectKey(ringPosition, Buffer.from('b'), Buffer.from(`${i}`)).row
       await database.batch([{ type: 'put', key, value: randomBytes(4000) }], { sync: false })
     }
     await database.close()

@@ -9,11 +9,11 @@ import { lawRuns } from '../../core/law-runs.ts'
 import { counted } from '../counted-database.ts'
 import { openStore, put, valuesOf, whenLoaded, writeOf } from '../open-store.ts'
 
-/** Keys with colliding tokens. */
+/** Keys with colliding ring positions. */
 function rowKey(number: number): Buffer {
-  const token = Buffer.alloc(8)
-  token.writeUInt32BE(number % 7, 4)
-  return makeObjectKey(token, Buffer.from('b'), Buffer.from(`key-${number}`)).row
+  const ringPosition = Buffer.alloc(8)
+  ringPosition.writeUInt32BE(number % 7, 4)
+  return makeObjectKey(ringPosition, Buffer.from('b'), Buffer.from(`key-${number}`)).row
 }
 
 const step = fc.record({
@@ -100,9 +100,9 @@ describe('a row cache', () => {
 })
 
 function spreadKey(number: number): Buffer {
-  const token = Buffer.alloc(8)
-  token.writeUInt32BE(Math.imul(number + 1, 0x9e3779b1) >>> 0, 4)
-  return makeObjectKey(token, Buffer.from('b'), Buffer.from(`key-${number}`)).row
+  const ringPosition = Buffer.alloc(8)
+  ringPosition.writeUInt32BE(Math.imul(number + 1, 0x9e3779b1) >>> 0, 4)
+  return makeObjectKey(ringPosition, Buffer.from('b'), Buffer.from(`key-${number}`)).row
 }
 
 const operation = fc.record({

@@ -7,7 +7,7 @@ import { rowOnly } from '../../../storage/rows/row-loader.ts'
 import { DamagedRowError, type Store } from '../../../storage/rows/store.ts'
 import { damagedLevel, keys, levelOptions } from '../damaged-level.ts'
 import { put, writeOf } from '../open-store.ts'
-import { keyWithToken, leavesOfRows, openWorld } from '../trees/tree-world.ts'
+import { keyAtPosition, leavesOfRows, openWorld } from '../trees/tree-world.ts'
 
 /** A database with corrupt blocks in one table. */
 async function openDamaged(t: TestContext) {
@@ -30,7 +30,7 @@ describe('blocks of a table that cannot be read', () => {
   test('do not prevent scans and recounts of the other rows', async (t) => {
     const { database, objects } = await openDamaged(t)
     const { store, trees, keeper, mismatches, told } = await openWorld(database)
-    const first = keyWithToken(0, 'key 0')
+    const first = keyAtPosition(0, 'key 0')
     await store.withRows(first, rowOnly, () => put(store, first, writeOf('generated')))
     // Readable and unreadable rows share calls to the database.
     const readable = await Promise.all(keys.map((key) => isReadable(store, key)))

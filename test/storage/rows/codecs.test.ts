@@ -146,22 +146,22 @@ describe('round trips', () => {
     )
   })
 
-  test('keys of objects, and they sort by token, then by bucket length', () => {
+  test('keys of objects, and they sort by ring position, then by bucket length', () => {
     const parts = fc.tuple(
       fc.uint8Array({ minLength: 8, maxLength: 8 }),
       fc.uint8Array({ maxLength: 300 }),
       fc.uint8Array({ maxLength: 300 })
     )
     fc.assert(
-      fc.property(parts, parts, ([token, bucket, key], [otherToken]) => {
-        const made = makeObjectKey(token, bucket, key)
+      fc.property(parts, parts, ([ringPosition, bucket, key], [otherPosition]) => {
+        const made = makeObjectKey(ringPosition, bucket, key)
         const parsed = parseObjectKey(Buffer.from(made.row))
-        assert.deepEqual([...parsed.token], [...token])
+        assert.deepEqual([...parsed.ringPosition], [...ringPosition])
         assert.deepEqual([...parsed.bucket], [...bucket])
         assert.deepEqual([...parsed.key], [...key])
         assert.equal(parsed.id, made.id)
-        const order = Buffer.compare(token, otherToken)
-        const other = makeObjectKey(otherToken, Buffer.alloc(0), Buffer.alloc(0))
+        const order = Buffer.compare(ringPosition, otherPosition)
+        const other = makeObjectKey(otherPosition, Buffer.alloc(0), Buffer.alloc(0))
         if (order !== 0) assert.equal(Buffer.compare(made.row, other.row), order)
       }),
       lawRuns(300)

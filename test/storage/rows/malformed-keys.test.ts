@@ -15,7 +15,7 @@ import {
 } from '../../../storage/rows/keys.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
-import { keyWithToken, leavesOfRows, leavesOfTrees, openWorld } from '../trees/tree-world.ts'
+import { keyAtPosition, leavesOfRows, leavesOfTrees, openWorld } from '../trees/tree-world.ts'
 
 const parsers = new Map<number, (row: Buffer) => unknown>([
   [0x6f, parseObjectKey],
@@ -57,7 +57,7 @@ describe('a key in which bits have flipped', () => {
   })
 
   test('is not confused with a valid key', () => {
-    const key = keyWithToken(7, 'name')
+    const key = keyAtPosition(7, 'name')
     const written = [
       key.row,
       dueRowKey({ kind: 'tombstone', timeMs: 1, key }),
@@ -74,7 +74,11 @@ describe('a key in which bits have flipped', () => {
       const database = await memoryDatabase()
       const first = await openWorld(database, { partitions: 2 })
       for (let i = 0; i < 40; i++) {
-        put(first.store, keyWithToken(i * 0x0600_0000, `key ${i}`), writeOf(i % 3 ? 'value' : null))
+        put(
+          first.store,
+          keyAtPosition(i * 0x0600_0000, `key ${i}`),
+          writeOf(i % 3 ? 'value' : null)
+        )
       }
       await first.keeper.close()
       await first.settle()
@@ -108,7 +112,7 @@ describe('a key in which bits have flipped', () => {
         onUnreadable: (range) => unreadable.push(range)
       }
     })
-    put(store, keyWithToken(0, 'generated'), writeOf('value'))
+    put(store, keyAtPosition(0, 'generated'), writeOf('value'))
     const [row] = malformed
     assert.ok(row !== undefined)
     await database.batch([{ type: 'put', key: row, value: Buffer.alloc(40, 1) }], { sync: true })

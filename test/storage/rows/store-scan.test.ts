@@ -48,7 +48,7 @@ describe('a scan', () => {
 
   test('keeps to its partition', async () => {
     const { store, settle } = await openStore(await memoryDatabase())
-    // The first and the last token of each of 256 ranges.
+    // The first and the last ring position of each of 256 ranges.
     const keys = Array.from({ length: 256 }, (_, i) =>
       [0, 255].map((rest) => keyAt(i, rest))
     ).flat()

@@ -6,7 +6,7 @@ import { WatermarkStore } from '../../../storage/rows/watermark-store.ts'
 import { put, rowsUnder, valuesOf, writeOf } from '../open-store.ts'
 import {
   JournaledDatabase,
-  keyWithToken,
+  keyAtPosition,
   leavesOfRows,
   leavesOfTrees,
   openWorld,
@@ -14,7 +14,7 @@ import {
   untilIdle
 } from '../trees/tree-world.ts'
 
-const [a, b] = [keyWithToken(1, 'a'), keyWithToken(2, 'b')]
+const [a, b] = [keyAtPosition(1, 'a'), keyAtPosition(2, 'b')]
 
 /** Runs `write`, then `check` on every state that a power cut at any moment could have left. */
 async function afterEveryPowerCut(
@@ -111,7 +111,7 @@ describe('with durability os, after a power cut', () => {
     test(`${name} is ordered after earlier rows and before later ones`, () =>
       afterEveryPowerCut(
         async (world) => {
-          await put(world.store, keyWithToken(3, 'c'), writeOf('first')).durable
+          await put(world.store, keyAtPosition(3, 'c'), writeOf('first')).durable
           await put(world.store, a, writeOf('earlier')).durable
           record(world)
           await world.store.written()

@@ -7,21 +7,24 @@ import { type LeafListing, listLeaves } from '../../../storage/trees/leaf-listin
 import type { TreeSnapshot } from '../../../storage/trees/tree-snapshot.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { memoryDatabase, put, take, writeOf } from '../open-store.ts'
-import { hasher, keyWithToken, openWorld, slowSlices, untilIdle } from './tree-world.ts'
+import { hasher, keyAtPosition, openWorld, slowSlices, untilIdle } from './tree-world.ts'
 
 const partitions = 2
 const digest = fc.uint8Array({ minLength: 16, maxLength: 16 })
-const objects = fc.uniqueArray(fc.record({ token: fc.nat({ max: 2 ** 31 }), hash: digest }), {
-  selector: ({ token }) => token,
-  maxLength: 30
-})
-const keyOf = (token: number) => keyWithToken(token * 2, `key ${token}`)
+const objects = fc.uniqueArray(
+  fc.record({ ringPosition: fc.nat({ max: 2 ** 31 }), hash: digest }),
+  {
+    selector: ({ ringPosition }) => ringPosition,
+    maxLength: 30
+  }
+)
+const keyOf = (ringPosition: number) => keyAtPosition(ringPosition * 2, `key ${ringPosition}`)
 
 function treesOf(
-  rows: readonly { readonly token: number; readonly hash: Uint8Array }[]
+  rows: readonly { readonly ringPosition: number; readonly hash: Uint8Array }[]
 ): HashTrees {
   const trees = new HashTrees({ partitions, hasher })
-  for (const { token, hash } of rows) trees.change(keyOf(token), null, hash)
+  for (const { ringPosition, hash } of rows) trees.change(keyOf(ringPosition), null, hash)
   return trees
 }
 
@@ -48,10 +51,10 @@ describe('the root of a hash tree', () => {
         .sort((a, b) => a.place - b.place)
         .map(({ row }) => row)
       const detour = new HashTrees({ partitions, hasher })
-      for (const { token } of shuffled) detour.change(keyOf(token), null, other)
-      for (const { token, hash } of rows) detour.change(keyOf(token), other, hash)
+      for (const { ringPosition } of shuffled) detour.change(keyOf(ringPosition), null, other)
+      for (const { ringPosition, hash } of rows) detour.change(keyOf(ringPosition), other, hash)
       assert.deepEqual(rootsOf(detour), rootsOf(treesOf(rows)))
-      for (const { token, hash } of shuffled) detour.change(keyOf(token), hash, null)
+      for (const { ringPosition, hash } of shuffled) detour.change(keyOf(ringPosition), hash, null)
       assert.deepEqual(rootsOf(detour), rootsOf(treesOf([])))
     })
     fc.assert(law, lawRuns(60))
@@ -62,7 +65,7 @@ describe('the root of a hash tree', () => {
       const row = rows[place % Math.max(1, rows.length)]
       fc.pre(row !== undefined && !Buffer.from(row.hash).equals(other))
       const without = rows.filter((r) => r !== row)
-      const changed = [...without, { token: row?.token ?? 0, hash: other }]
+      const changed = [...without, { ringPosition: row?.ringPosition ?? 0, hash: other }]
       const roots = [rows, without, changed].map((set) => rootsOf(treesOf(set)).join())
       assert.equal(new Set(roots).size, 3)
     })
@@ -71,7 +74,7 @@ describe('the root of a hash tree', () => {
 
   test('differs for different secrets', async () => {
     const { tree } = await deriveKeys('trees', 'another secret')
-    const rows = [{ token: 1, hash: new Uint8Array(16) }]
+    const rows = [{ ringPosition: 1, hash: new Uint8Array(16) }]
     const others = new HashTrees({ partitions, hasher: tree })
     others.change(keyOf(1), null, new Uint8Array(16))
     assert.notEqual(rootsOf(others)[0], rootsOf(treesOf(rows))[0])
@@ -80,7 +83,7 @@ describe('the root of a hash tree', () => {
   test('ignores causal contexts', async () => {
     const a = await openWorld(await memoryDatabase())
     const b = await openWorld(await memoryDatabase())
-    const key = keyWithToken(7, 'key')
+    const key = keyAtPosition(7, 'key')
     const first = put(a.store, key, writeOf('one')).result
     const second = put(a.store, key, writeOf('two', { context: first.context })).result
     take(b.store, key, second.versions)
@@ -103,13 +106,13 @@ describe('a snapshot', () => {
       const old = trees.snapshot(0)
       const remembered = digestsOf(old)
       const bytes = Buffer.concat(Array.from({ length: 1024 }, (_, i) => old.node(3, i)))
-      for (const { token, hash } of before) trees.change(keyOf(token), hash, null)
-      for (const { token, hash } of after) trees.change(keyOf(token), null, hash)
+      for (const { ringPosition, hash } of before) trees.change(keyOf(ringPosition), hash, null)
+      for (const { ringPosition, hash } of after) trees.change(keyOf(ringPosition), null, hash)
       const now = trees.snapshot(0)
       assert.notEqual(now.id, old.id)
       assert.deepEqual(digestsOf(old), remembered)
       assert.deepEqual(Buffer.concat(Array.from({ length: 1024 }, (_, i) => old.node(3, i))), bytes)
-      assert.equal(old.keys, before.filter(({ token }) => token < 2 ** 30).length)
+      assert.equal(old.keys, before.filter(({ ringPosition }) => ringPosition < 2 ** 30).length)
 
       const differing: number[] = []
       for (let leaf = 0; leaf < 1024; leaf++) {
@@ -153,7 +156,7 @@ function descend(a: TreeSnapshot, b: TreeSnapshot, level: number, index: number)
 }
 
 describe('a listing', () => {
-  const key = (i: number) => keyWithToken(2 ** 30 + i, `key ${i}`)
+  const key = (i: number) => keyAtPosition(2 ** 30 + i, `key ${i}`)
 
   test('of a large leaf is consistent under concurrent writes', async () => {
     const world = await openWorld(slowSlices(await memoryDatabase()))

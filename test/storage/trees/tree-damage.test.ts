@@ -27,7 +27,7 @@ import { temporaryLevel } from '../temporary-level.ts'
 import {
   invalidate,
   JournaledDatabase,
-  keyWithToken,
+  keyAtPosition,
   leavesOfRows,
   leavesOfTrees,
   openWorld,
@@ -37,7 +37,7 @@ import {
   untilIdle
 } from './tree-world.ts'
 
-const key = (i: number) => keyWithToken(2 ** 28 * i, `key ${i}`)
+const key = (i: number) => keyAtPosition(2 ** 28 * i, `key ${i}`)
 const placeOf = ({ trees }: TreeWorld, i: number) => {
   const { partition, leaf } = trees.leafOf(key(i))
   return `${partition}/${leaf}`
@@ -143,7 +143,7 @@ describe('a scrub', () => {
 
   test('never reports a concurrent write', async () => {
     const world = await filledWorld(slowSlices(await memoryDatabase()))
-    for (let i = 0; i < 600; i++) put(world.store, keyWithToken(i, `many ${i}`), writeOf('v'))
+    for (let i = 0; i < 600; i++) put(world.store, keyAtPosition(i, `many ${i}`), writeOf('v'))
     await untilIdle(world)
     const { incarnation } = world.store.dotGenerator
     let scrubbing = true
@@ -151,8 +151,8 @@ describe('a scrub', () => {
       scrubbing = false
     })
     for (let i = 0; scrubbing; i++) {
-      put(world.store, keyWithToken((i * 37) % 600, `many ${(i * 37) % 600}`), writeOf(`${i}`))
-      const gone = keyWithToken((i * 11) % 600, `many ${(i * 11) % 600}`)
+      put(world.store, keyAtPosition((i * 37) % 600, `many ${(i * 37) % 600}`), writeOf(`${i}`))
+      const gone = keyAtPosition((i * 11) % 600, `many ${(i * 11) % 600}`)
       world.store.mutate(gone, () => ({ next: { versions: [], localActor: null }, result: null }))
       await nextTick()
     }
@@ -341,12 +341,12 @@ describe('damage', () => {
   test('behind the cursor of a recount has the leaf counted again', async () => {
     const database = await memoryDatabase()
     const world = await openWorld(slowSlices(database))
-    for (let i = 0; i < 600; i++) put(world.store, keyWithToken(i, `many ${i}`), writeOf('v'))
+    for (let i = 0; i < 600; i++) put(world.store, keyAtPosition(i, `many ${i}`), writeOf('v'))
     await untilIdle(world)
     const verified = world.keeper.verify(0)
     for (let ticks = 0; ticks < 4; ticks++) await nextTick()
-    await flip(database, keyWithToken(0, 'many 0').row)
-    assert.throws(() => world.store.read(keyWithToken(0, 'many 0')))
+    await flip(database, keyAtPosition(0, 'many 0').row)
+    assert.throws(() => world.store.read(keyAtPosition(0, 'many 0')))
     assert.deepEqual(await verified, [0])
     assert.equal(world.trees.keysIn(0), 599)
     await assertExact(world)
@@ -446,7 +446,7 @@ describe('checkpoints', () => {
   /** Changes leaves all over the ring, in `count` batches. */
   async function writeBatches({ store }: TreeWorld, count: number, keysEach = 1): Promise<void> {
     for (let i = 0; i < count * keysEach; i++) {
-      put(store, keyWithToken(i * 2654435761, `later ${i}`), writeOf('v', { coversAllHeld: true }))
+      put(store, keyAtPosition(i * 2654435761, `later ${i}`), writeOf('v', { coversAllHeld: true }))
       if ((i + 1) % keysEach === 0) await store.drained()
     }
   }
@@ -594,7 +594,7 @@ test('a checkpoint of another secret stays invalid when that secret returns', as
 test('the trees match the rows on a real LevelDB', async (t) => {
   const { database } = await temporaryLevel(t)
   const world = await openWorld(database, { partitions: 8 })
-  const many = (i: number) => keyWithToken(((i % 3000) * 2654435761) % 2 ** 32, `key ${i % 3000}`)
+  const many = (i: number) => keyAtPosition(((i % 3000) * 2654435761) % 2 ** 32, `key ${i % 3000}`)
   for (let i = 0; i < 9000; i++) {
     put(world.store, many(i * 7), writeOf(i % 10 === 0 ? null : `${i}`, { coversAllHeld: true }))
     if (i % 500 === 0) await world.store.drained()

@@ -11,7 +11,7 @@ import { put, writeOf } from '../open-store.ts'
 import {
   invalidate,
   JournaledDatabase,
-  keyWithToken,
+  keyAtPosition,
   leavesOfRows,
   leavesOfTrees,
   openWorld,
@@ -25,9 +25,9 @@ const keyCount = 16
 /** Keys in few leaves, at both ends of the ring and of partitions. */
 const keys = Array.from({ length: keyCount }, (_, i) => {
   const places = [0, 1, 2 ** 20, 2 ** 20 - 1, 2 ** 30, 2 ** 30 - 1, 2 ** 31, 2 ** 32 - 1]
-  return keyWithToken(places[i % places.length] ?? 0, `key ${i}`)
+  return keyAtPosition(places[i % places.length] ?? 0, `key ${i}`)
 })
-const keyAt = (i: number) => keys[i] ?? keyWithToken(0, 'none')
+const keyAt = (i: number) => keys[i] ?? keyAtPosition(0, 'none')
 
 type Step =
   | {

@@ -45,11 +45,11 @@ export async function openWorld(
   return { ...opened, trees, keeper, mismatches, warnings, settle: () => opened.store.drained() }
 }
 
-/** A key whose token begins with the given 32 bits. */
-export function keyWithToken(first: number, name: string): ObjectKey {
-  const token = Buffer.alloc(8)
-  token.writeUInt32BE(first >>> 0)
-  return makeObjectKey(token, Buffer.from('bucket'), Buffer.from(name))
+/** A key whose ring position begins with the given 32 bits. */
+export function keyAtPosition(first: number, name: string): ObjectKey {
+  const ringPosition = Buffer.alloc(8)
+  ringPosition.writeUInt32BE(first >>> 0)
+  return makeObjectKey(ringPosition, Buffer.from('bucket'), Buffer.from(name))
 }
 
 /** Computes the expected count and sums of each non-empty `partition/leaf` from the rows. */
@@ -189,8 +189,8 @@ export function invalidate(
   partition: number,
   leaf: number
 ): void {
-  const token = trees.rangeOf(partition, leaf, leaf + 1).from.readUInt32BE(1)
-  void store.changeSystemRows(trees.distrust(keyWithToken(token, 'invalidated')))
+  const ringPosition = trees.rangeOf(partition, leaf, leaf + 1).from.readUInt32BE(1)
+  void store.changeSystemRows(trees.distrust(keyAtPosition(ringPosition, 'invalidated')))
 }
 
 export async function trustedSnapshot({ keeper, trees }: TreeWorld, partition: number) {

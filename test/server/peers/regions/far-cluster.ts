@@ -54,7 +54,9 @@ export class FarCluster extends OperatedCluster {
 
   replicasOf(key: string): readonly string[] {
     const [{ data, cluster } = assert.fail('no node runs')] = this.running
-    return cluster.ring.replicas(partitionOf(data.checkKey('b', key).token, this.sim.partitions))
+    return cluster.ring.replicas(
+      partitionOf(data.checkKey('b', key).ringPosition, this.sim.partitions)
+    )
   }
 
   /** The running nodes that have a row for the key. */

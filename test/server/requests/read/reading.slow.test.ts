@@ -21,8 +21,8 @@ async function startCluster(seed: number, more: readonly string[] = []): Promise
 
 function replicasOf(cluster: SimCluster, name: string): SimNode[] {
   const { ring } = cluster.nodeAt(0).cluster
-  const { token } = keyOf(Buffer.from('bucket'), Buffer.from(name))
-  const ids = ring.replicas(partitionOf(token, ring.partitions))
+  const { ringPosition } = keyOf(Buffer.from('bucket'), Buffer.from(name))
+  const ids = ring.replicas(partitionOf(ringPosition, ring.partitions))
   return ids.flatMap((id) => cluster.nodes.find((node) => node.id === id) ?? [])
 }
 
@@ -115,7 +115,7 @@ describe('reads in a simulated cluster', () => {
       await cluster.settle(first.data.put('bucket', 'key', { ...put, value: Buffer.from('value') }))
       const { ring } = first.cluster
       const [reader, , down] = ring
-        .replicas(partitionOf(key.token, ring.partitions))
+        .replicas(partitionOf(key.ringPosition, ring.partitions))
         .map((id) => cluster.nodes.find((node) => node.id === id))
       assert.ok(reader?.node && down)
       // Simulates a write that only the other two replicas received.

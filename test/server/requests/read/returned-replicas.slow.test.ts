@@ -27,7 +27,7 @@ class Outage {
 
   constructor(cluster: SimCluster) {
     const { ring } = cluster.nodeAt(0).cluster
-    const replicas = ring.replicas(partitionOf(objectKey.token, ring.partitions))
+    const replicas = ring.replicas(partitionOf(objectKey.ringPosition, ring.partitions))
     const [stayed, ...away] = cluster.nodes.filter(({ id }) => replicas.includes(id))
     assert.ok(stayed)
     this.cluster = cluster
@@ -131,8 +131,8 @@ describe('replicas that come back', () => {
     // A key of the same partition has the same replicas.
     const { partitions } = up(stayed).cluster.ring
     const isNear = (name: string) =>
-      partitionOf(keyOf(Buffer.from('b'), Buffer.from(name)).token, partitions) ===
-      partitionOf(objectKey.token, partitions)
+      partitionOf(keyOf(Buffer.from('b'), Buffer.from(name)).ringPosition, partitions) ===
+      partitionOf(objectKey.ringPosition, partitions)
     const name = Array.from({ length: 1000 }, (_, i) => `k${i}`).find(isNear) ?? ''
     await cluster.settle(up(stayed).data.put('b', name, put))
     await outage.swapReplicas()
@@ -169,7 +169,7 @@ describe('replicas that come back', () => {
     await outage.overwrite()
     const holders = fallbacks.filter((node) => up(node).handoff.store.targets.length > 0)
     assert.ok(holders.length > 0)
-    const partition = partitionOf(objectKey.token, cluster.partitions)
+    const partition = partitionOf(objectKey.ringPosition, cluster.partitions)
     for (const holder of holders) {
       const [target = ''] = up(holder).handoff.store.targets
       for (const { id, node } of cluster.nodes) {

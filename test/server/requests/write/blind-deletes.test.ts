@@ -11,7 +11,7 @@ async function withStaleReplica(nodes: number) {
   assert.ok(await cluster.start())
   const { data, cluster: state } = cluster.nodeAt(0)
   const key = data.checkKey('b', 'k')
-  const ids = state.ring.replicas(partitionOf(key.token, cluster.partitions))
+  const ids = state.ring.replicas(partitionOf(key.ringPosition, cluster.partitions))
   const [stale, ...holders] = ids.flatMap((id) => cluster.nodes.filter((node) => node.id === id))
   assert.ok(stale?.node)
   const put = { contentType: 'text/plain', meta: [], value: Buffer.from('x'), w: 'all' } as const

@@ -20,7 +20,7 @@ async function oldCluster(nodes: number, settings: readonly string[]) {
   const cluster = new SimCluster({ seed: 1, nodes, settings, ...options })
   assert.ok(await cluster.start())
   const { ring } = cluster.nodeAt(0).cluster
-  const ids = ring.replicas(partitionOf(objectKey.token, ring.partitions))
+  const ids = ring.replicas(partitionOf(objectKey.ringPosition, ring.partitions))
   const replicas = ids.flatMap((id) => cluster.nodes.find((node) => node.id === id) ?? [])
   const others = cluster.nodes.filter((node) => !replicas.includes(node))
   return { cluster, replicas, others }

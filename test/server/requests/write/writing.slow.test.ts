@@ -20,7 +20,7 @@ async function clusterWithDisks() {
   const diskMs = { min: 0.1, max: 0.5 }
   const cluster = new SimCluster({ seed: 1, nodes: 5, settings: ['repair.enabled=false'], diskMs })
   assert.ok(await cluster.start(60_000))
-  const ids = cluster.nodeAt(0).cluster.ring.replicas((objectKey.token[0] ?? 0) >> 4)
+  const ids = cluster.nodeAt(0).cluster.ring.replicas((objectKey.ringPosition[0] ?? 0) >> 4)
   const replicas = ids.flatMap((id) => cluster.nodes.find((node) => node.id === id) ?? [])
   const [first] = replicas
   assert.ok(first?.node)
