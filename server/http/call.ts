@@ -13,7 +13,9 @@ import { receiveBody } from './connections/request-body.ts'
 /** The connection limit bounds smaller responses too. */
 const countedResponseBytes = 16 * 1024
 const readerCheckMs = 200
-/** The audit log limits the number of lines, so a client must not choose their length. */
+/**
+ * The longest path in an audit line. The log limits only the number of lines, so a client must not choose their length.
+ */
 const pathCharactersMax = 256
 /** A name that is long enough to be a mistyped root token. */
 const longTokenName = /(?<=^\/admin\/tokens\/).{16,}/
@@ -48,7 +50,7 @@ export class Call implements Caller {
     return this.request.socket.writable
   }
 
-  /** Omits the query, in which a client may have put a secret. */
+  /** Describes the request for the audit log. It omits the query, in which a client may have put a secret. */
   describe() {
     const { method, url = '' } = this.request
     const [given = ''] = url.slice(0, 16 * pathCharactersMax).split('?', 1)

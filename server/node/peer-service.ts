@@ -15,7 +15,7 @@ import type { Node } from './node.ts'
 
 type Respond = (response: Response) => void
 
-/** A handler may throw or reject. The sender then gets a failure. */
+/** Answers one kind of peer request. If it throws or rejects, the sender gets a failure. */
 type Handler<Kind extends RequestKind> = (
   request: Body<Kind>,
   origin: RequestOrigin
@@ -25,7 +25,7 @@ type Handlers = { readonly [Kind in RequestKind]: Handler<Kind> }
 
 const servedWhileEmpty = new Set<RequestKind>(['ping', 'gossip', 'init', 'askStatus', 'askLoad'])
 
-/** Names the part of the node that answers each request of the request table. */
+/** Maps each request of the request table to the part of the node that answers it. */
 function handlersOf(node: Node, service: PeerService): Handlers {
   const replica = new ReplicaService({
     handoff: node.handoff,
@@ -184,7 +184,7 @@ function afterBacklog(
   })
 }
 
-/** The type parameter ties the handler to the request. */
+/** Calls the handler of a request. The type parameter lets the compiler match the two. */
 function callHandler<Kind extends RequestKind>(
   handlers: Handlers,
   kind: Kind,

@@ -90,7 +90,7 @@ export class QuarantineAdmin {
     )
   }
 
-  /** Rejects with `not_found` or `disk_full`. */
+  /** Deletes a version from the quarantine. Rejects with `not_found` or `disk_full`. */
   async drop(id: string): Promise<void> {
     if (!(await this.#drop(id))) throw this.#notFound(id)
   }

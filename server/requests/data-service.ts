@@ -117,14 +117,16 @@ export class DataService {
     this.#writes = writes
   }
 
-  /** Errors: `bad_key`, `bad_context`, and those of `ReadCoordinator.read`. */
+  /** Reads a key. Errors: `bad_key`, `bad_context`, and the errors of `ReadCoordinator.read`. */
   async get(bucket: string, name: string, request: RequestOptions): Promise<KeyView> {
     const key = this.checkKey(bucket, name)
     const atLeast = this.#decodeContext(key, request)
     return this.#viewOf(key, await this.#read(bucket, key, request, atLeast))
   }
 
-  /** Errors: `bad_key`, `bad_context`, `value_too_large`, and those of `WriteCoordinator.write`. */
+  /**
+   * Writes a value. Errors: `bad_key`, `bad_context`, `value_too_large`, and the errors of `WriteCoordinator.write`.
+   */
   async put(bucket: string, name: string, request: PutRequest): Promise<WriteReceipt> {
     const { config, cluster } = this.#context
     checkValueSize(request, config.limits)
@@ -135,7 +137,10 @@ export class DataService {
     return await this.#write(bucket, key, writeOf(request, ttlSeconds * 1000, seen), request)
   }
 
-  /** Without a context, deletes what a read finds and what the coordinator holds. Errors: as `put` and `get`. */
+  /**
+   * Deletes a key. Without a context, it deletes the versions that a read finds or the coordinator holds. Errors: as
+   * `put` and `get`.
+   */
   async delete(bucket: string, name: string, request: WriteRequest): Promise<WriteReceipt> {
     const key = this.checkKey(bucket, name)
     const write = writeOf(tombstone, 0, this.#decodeContext(key, request))
@@ -184,12 +189,12 @@ export class DataService {
     return r ?? cluster.propertiesOf(bucket).r ?? config.replication.r
   }
 
-  /** Errors: as `checkName`. */
+  /** Validates a bucket and a key, and returns their object key. Errors: as `checkName`. */
   checkKey(bucket: string, name: string): ObjectKey {
     return keyOf(this.checkName('bucket', bucket), this.checkName('key', name))
   }
 
-  /** Errors: `bad_key` for a name that is empty, too long, or not well-formed Unicode. */
+  /** Validates a name and returns its bytes. Errors: `bad_key` if it is empty, too long, or not well-formed Unicode. */
   checkName(what: 'bucket' | 'key', text: string): Buffer {
     const bytes = Buffer.from(text)
     const { maxKeyBytes } = this.#context.config.limits
@@ -327,8 +332,9 @@ export class DataService {
   }
 
   /**
-   * A shortened context of an `lww` bucket stands for its heads alone. A head may lose to a concurrent write and leave
-   * no trace, so a coordinator that insisted on knowing it would refuse correct clients.
+   * Encodes the context for a client. In an `lww` bucket, a shortened context stands for its heads alone: a head may
+   * lose to a concurrent write and leave no trace, so a coordinator that insisted on knowing it would refuse correct
+   * clients.
    */
   #encodeContext(key: ObjectKey, seen: ClientContext): string {
     const { keys, modeOf } = this.#context

@@ -26,7 +26,10 @@ export function readOverloaded(numbers: QuorumNumbers): AnnealError {
   return new AnnealError('overloaded', message, { ...numbers })
 }
 
-/** Names the replicas that are down, and those in `behind`, which refuse reads. */
+/**
+ * Builds the error of a read that cannot reach its quorum. It names the replicas that are down, and the replicas in
+ * `behind`, which refuse reads.
+ */
 export function quorumUnavailable(
   context: CoordinatorContext,
   what: 'read' | 'write',
@@ -48,7 +51,10 @@ export function quorumUnavailable(
   return new AnnealError(unavailableCode(context), message, { ...numbers, down })
 }
 
-/** Right after a process pause, a peer that seems down may only have gone unheard. */
+/**
+ * Returns the error code for a missed quorum. Right after a process pause it is `overloaded`, because a peer that seems
+ * down may only have gone unheard.
+ */
 function unavailableCode({ peers }: CoordinatorContext): 'overloaded' | 'quorum_unavailable' {
   return peers.wasPaused ? 'overloaded' : 'quorum_unavailable'
 }

@@ -35,7 +35,7 @@ export interface RequestedCompaction {
   readonly reason: string | null
 }
 
-/** `requested` and `sweep` compact all areas; `dead` only those that have their share of the dead bytes. */
+/** `requested` and `sweep` compact all areas; `dead` only the areas that have their share of the dead bytes. */
 type Round = 'requested' | 'sweep' | 'dead'
 
 const mebi = 1024 * 1024

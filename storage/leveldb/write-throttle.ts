@@ -92,7 +92,7 @@ export class WriteThrottle implements Throttle {
 
   #delayFor(bytes: number): number {
     const nowMs = this.#sample()
-    // New writes are refused. Those that were accepted, and the node's own records, still fit into the write buffer.
+    // New writes are refused. Accepted writes, and the node's own records, still fit into the write buffer.
     if (this.#bytesPerMs === 0) return 0
     const fromMs = Math.max(this.#usedUntilMs, nowMs - burstMs)
     this.#usedUntilMs = Math.min(fromMs + bytes / this.#bytesPerMs, nowMs + waitMsMax)

@@ -8,7 +8,10 @@ import { type Credential, credentialOf } from '../../requests/gateway/credential
 const bearer = /^bearer +([!-~]+)$/i
 const connections = new WeakMap<Socket, Connection>()
 
-/** Counts the connections of a server. At the limit, a new one displaces an idle one of the largest party. */
+/**
+ * Limits the connections of a server. At the limit, a new connection displaces an idle one of the party that has the
+ * most.
+ */
 export function limitConnections(server: Server, share: FairShare): void {
   const listeners = server.listeners('connection')
   server.removeAllListeners('connection').on('connection', (socket) => {
@@ -28,12 +31,18 @@ export function connectionOf(socket: Socket): Connection {
   return below
 }
 
-/** A client's connection. It belongs to the strangers until its first request, then to the party of its latest one. */
+/**
+ * A client's connection. It counts as unauthenticated until its first request, and then belongs to the party of its
+ * latest request.
+ */
 export class Connection {
   readonly #share: FairShare
   readonly #disconnect: () => void
   #hold: Hold
-  /** A connection nearly always repeats its token, and hashing it again would add a twentieth to the cost of a get. */
+  /**
+   * The credential of the previous request. A connection nearly always repeats its access token, and hashing it again
+   * would add a twentieth to the cost of a get.
+   */
   #last: { readonly header: string; readonly credential: Credential } | null = null
 
   constructor(socket: Socket, share: FairShare, hold: Hold) {
@@ -76,7 +85,10 @@ export class Connection {
   }
 }
 
-/** Takes a time that does not reveal where the texts differ. Behind a proxy, several clients share a connection. */
+/**
+ * Compares two texts in a time that does not reveal where they differ. Behind a proxy, several clients share a
+ * connection.
+ */
 function equalTexts(a: string, b: string): boolean {
   if (a.length !== b.length) return false
   let difference = 0

@@ -5,7 +5,7 @@ import type { FairShare } from '../../process/fair-share.ts'
 
 const pollMs = 20
 const shortTickMs = 0.2
-/** A busy client sends its next request within this time. */
+/** How long the drain waits for further requests. A busy client sends its next one within this time. */
 const lastRequestsMs = 200
 /** The share of the drain time that may be spent on accepting connections. */
 const acceptingShare = 0.2

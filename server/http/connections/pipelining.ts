@@ -9,7 +9,7 @@ const headerBytesMax = 512 * 1024
 const bodyBytesMax = 4 * 1024 * 1024
 /** The memory of a waiting request apart from its headers and its body. */
 const requestBytes = 2048
-/** A shorter queue is not counted: the connection limit bounds it. */
+/** The size up to which a queue is not counted. The connection limit bounds that memory. */
 const uncountedBytes = 16 * 1024
 
 interface Queue {

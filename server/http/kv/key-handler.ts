@@ -104,7 +104,7 @@ async function serve(
   }
 }
 
-/** Null if the segment is not percent-encoded UTF-8. */
+/** Decodes a path segment. Returns null if it is not percent-encoded UTF-8. */
 function decode(segment = ''): string | null {
   try {
     return segment.includes('%') ? decodeURIComponent(segment) : segment

@@ -11,7 +11,9 @@ import { bucketParams, listLimitDefault, listSchema } from '../schemas/data.ts'
 
 type ListQuery = Static<typeof listSchema.querystring>
 
-/** A cursor contains a key. A longer cursor is sent only in the body. */
+/**
+ * The longest cursor that is also sent as a header. A cursor contains a key, and a longer one is sent only in the body.
+ */
 const cursorHeaderMax = answerHeadBytesMax - 1024
 const ndjson = 'application/x-ndjson'
 

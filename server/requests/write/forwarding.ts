@@ -27,8 +27,8 @@ import type { WriteOptions, WriteResult } from './write-operation.ts'
 const ageAfterPauseMsMax = 1000
 
 /**
- * A replica that is behind may hold deleted versions, so it must not return its object. One that is not filled yet
- * coordinates nothing.
+ * Whether this node may coordinate a forwarded write. A replica that is behind may hold deleted versions, so it must
+ * not return its object. A replica that is not filled yet coordinates nothing.
  */
 export function mayCoordinate(
   { accepts, standings }: CoordinatorContext,

@@ -6,7 +6,7 @@ import { filling, joinN4, membership, past, plan, problem, runNode } from './fak
 
 const warnings = ['only 2 zones for 3 replicas']
 
-test('each staging command sends its step, and prints what is staged and what comes next', async (t) => {
+test('each staging command sends its step, and prints the staged steps and the next command', async (t) => {
   for (const [line, body] of Object.entries({
     'join n4 n5': '{"join":["n4","n5"]}',
     'leave n2': '{"leave":["n2"]}',

@@ -52,7 +52,7 @@ async function settleWithin<T>(
   return work
 }
 
-test('large writes through all nodes at once succeed, also those that are forwarded', async () => {
+test('large writes through all nodes at once succeed, even if they are forwarded', async () => {
   const { cluster, nodes } = await start(5)
   const writes = nodes.flatMap(({ data }, n) =>
     times(8, (i) => data.put('b', `${n}-${i}`, { ...put(i), w: 'all' }))

@@ -95,7 +95,7 @@ test('a stranger gets nothing from the peer port, and old protocols are refused'
   await load.progress()
 })
 
-test('new certificates are taken up without a signal, and their expiry is reported', async () => {
+test('new certificates are reloaded without a signal, and their expiry is reported', async () => {
   const renewed = await Promise.all(
     nodes.map(async (node) => ({ node, texts: await nodeTexts(oldCa, days(-1, 5)) }))
   )
