@@ -47,6 +47,11 @@ export const repairMutants: readonly Mutant[] = [
         find: 'return local.receive(key, versions, sender, object)',
         replace:
           'if (synced) return Promise.resolve(local.takeBytes(key, object, sender, () => true)).then(acknowledge)\nreturn local.receive(key, versions, sender, object)'
+      },
+      {
+        file: 'server/replica/replica-service.ts',
+        find: 'reply.then(() => store.sync()).then(() => reply)',
+        replace: 'reply'
       }
     ]
   },
