@@ -37,14 +37,9 @@ export class MetaRows {
     return meta
   }
 
-  /** Returns a row in its disk format, or null if it is missing. */
-  bytesOf(id: string): Buffer | null {
-    return this.#rows.get(id) ?? null
-  }
-
   /** Returns the content of a row, or null if it is missing or damaged. */
   read(key: Buffer): Buffer | null {
-    const bytes = this.bytesOf(key.toString('latin1'))
+    const bytes = this.#rows.get(key.toString('latin1')) ?? null
     try {
       return bytes && decodeSealed(key, bytes)
     } catch (error) {

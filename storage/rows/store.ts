@@ -118,7 +118,7 @@ export class Store {
     this.#staged = staged
     this.#loader = loader
     this.#reader = new RowReader({ loader, staged, damage, onDamage, onReadable })
-    this.#systemRows = new SystemRows({ loader, staged, meta, onDamage: onSystemRowDamage })
+    this.#systemRows = new SystemRows({ loader, staged, onDamage: onSystemRowDamage })
     this.#onUnreadable = onUnreadable
   }
 
@@ -221,7 +221,7 @@ export class Store {
     return this.changeSystemRows([{ type: 'put', key: metaRowKey(name), content }])
   }
 
-  /** Reads a loaded system row or a record of this node, staged changes included. Null if it is missing or damaged. */
+  /** Reads a loaded system row, staged changes included. Null if it is missing or damaged. */
   readSystemRow(rowKey: Buffer): Buffer | null {
     this.#checkOpen()
     return this.#systemRows.read(rowKey)

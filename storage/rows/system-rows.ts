@@ -2,8 +2,6 @@ import { messageOf } from '../../core/errors.ts'
 import { DamageList, throwIfTransient } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
 import type { ReadResult } from './disk-reads.ts'
-import { isMetaRowKey } from './keys.ts'
-import type { MetaRows } from './meta-rows.ts'
 import { decodeSealed, encodeSealed } from './row-codec.ts'
 import type { RowLoader } from './row-loader.ts'
 import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
@@ -22,7 +20,6 @@ export interface SystemRow {
 export interface SystemRowsOptions {
   readonly loader: RowLoader
   readonly staged: StagedRows
-  readonly meta: MetaRows
   readonly onDamage: (key: Buffer, reason: string) => void
 }
 
@@ -38,16 +35,16 @@ export class SystemRows {
   isLoaded(key: Buffer): boolean {
     const { staged, loader } = this.#options
     const id = key.toString('latin1')
-    return staged.get(id) !== undefined || isMetaRowKey(key) || loader.find(key, id) !== undefined
+    return staged.get(id) !== undefined || loader.find(key, id) !== undefined
   }
 
   /** Returns null if the row is missing or damaged. The row must be loaded. */
   read(key: Buffer): Buffer | null {
-    const { staged, loader, meta } = this.#options
+    const { staged, loader } = this.#options
     const id = key.toString('latin1')
     const change = staged.get(id)
     if (change !== undefined) return change.content
-    return this.#decode(key, isMetaRowKey(key) ? meta.bytesOf(id) : loader.get(key, id).result)
+    return this.#decode(key, loader.get(key, id).result)
   }
 
   decodeSlice({ rows, next }: Slice<FoundRow>): Slice<SystemRow> {
