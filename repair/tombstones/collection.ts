@@ -84,9 +84,12 @@ export class Collection {
 
   /** Counts the keys that have a tombstone, and the tombstones that were collected since the node started. */
   get counts() {
-    const { store, isReplica } = this.#options
+    const { store, isReplica, partitions } = this.#options
     const held = store.dueIndex.tombstones
-    const notProven = Math.min(held, this.#queues.tombstone.backlog.count(isReplica))
+    // Until the replicas' clocks are known, no entry is visited, and every tombstone waits for those replicas.
+    const hasClock = Array.from({ length: partitions }).some((_, i) => this.#nowMsOf(i) > 0)
+    const unproven = hasClock ? this.#queues.tombstone.backlog.count(isReplica) : held
+    const notProven = Math.min(held, unproven)
     return {
       held,
       notProven,
@@ -256,7 +259,9 @@ export class Collection {
     if (versions === held) return null
     const values = (some: readonly Version[]) => some.filter(({ tombstone }) => !tombstone).length
     this.counters.expired += values(held) - values(versions)
-    this.counters.collected += held.length - staying.length
+    // A live value that lost under `lww` goes with the tombstone, but is not counted as one.
+    const isCollected = (version: Version) => !isLive(version, nowMs) && !staying.includes(version)
+    this.counters.collected += held.filter(isCollected).length
     // After a collection, the next write needs a new actor, or its interval would cover the collected dots.
     return { versions, localActor: staying === held ? row.localActor : null }
   }

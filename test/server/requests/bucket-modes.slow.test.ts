@@ -102,7 +102,7 @@ describe('an lww bucket', () => {
     await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', brief))
     for (const { node } of [second, third] as SimNode[]) {
       // These nodes collect later.
-      if (node !== null) node.repair.collection.collectSome = async () => false
+      if (node !== null) node.repair.collection.collectSome = async () => true
     }
     await cluster.time.advance(waitMs)
     await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', { ...text('new'), w: 'all' }))
@@ -166,12 +166,12 @@ describe('an lww bucket', () => {
     const sweeps = cluster.nodes.map(({ node }) => {
       const { collection } = (node as Node).repair
       const collectSome = collection.collectSome.bind(collection)
-      collection.collectSome = async () => false
+      collection.collectSome = async () => true
       return async () => {
         collection.collectSome = collectSome
         // The first call finishes the sweep in progress.
         for (let call = 0; call < 2; call++) await cluster.settle(collectSome(Infinity))
-        collection.collectSome = async () => false
+        collection.collectSome = async () => true
       }
     })
     await cluster.time.advance(60_000)
