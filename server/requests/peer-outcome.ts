@@ -21,6 +21,7 @@ export type ReadFailure =
 export function failureOf(outcome: Outcome): ReadFailure {
   const reason = reasonOf(outcome)
   if (reason === 'lost' || reason === 'unreachable') return 'unreachable'
-  if (reason === 'overloaded') return reason
+  // Only the peer's own refusal counts. A request that found its link's queue full has merely failed.
+  if (reason === 'overloaded' && outcome.kind === 'failure') return reason
   return reason === 'timeout' || reason === 'not_ready' || reason === 'epoch' ? reason : 'failed'
 }

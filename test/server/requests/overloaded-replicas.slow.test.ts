@@ -51,7 +51,9 @@ describe('an overloaded replica gets no fallback', () => {
     const [first, second, third] = cluster.replicas
     for (const busy of [first, third]) {
       cluster.stalled.add(up(busy).id)
-      void up(busy).store.writeMeta('much', Buffer.alloc(33 * 1024 * 1024))
+      // One large row would not get small writes refused.
+      for (let i = 0; i < 33 * 8; i++)
+        void up(busy).store.writeMeta(`much ${i}`, Buffer.alloc(128 * 1024))
     }
     const writing = cluster.settle(up(second).data.put('b', 'k', put))
     await assert.rejects(writing, { code: 'overloaded' })
