@@ -33,7 +33,9 @@ before(async () => {
   // requests.
   const limit = 'limits.maxInFlightRequests=256'
   // Peers must keep waiting for a node that is short of CPU time.
-  cluster = await ClusterProcess.start({ set: [limit, 'cluster.heartbeatMs=3000'] })
+  cluster = await ClusterProcess.start({
+    set: [limit, 'limits.maxInFlightBytes=32MiB', 'cluster.heartbeatMs=3000']
+  })
 })
 
 after(() => cluster?.stop())
@@ -123,8 +125,9 @@ test('a refused client succeeds on retry while other programs occupy the CPUs', 
   const store = async (client: number) => {
     const value = randomBytes(mebi)
     const { url } = cluster.node((client % 3) + 1)
-    for (;;) {
-      const path = `/kv/busy/${client}?timeout=20000`
+    // A request waits for memory until its timeout, so only an impatient one is refused.
+    for (let timeoutMs = 100; ; timeoutMs = 20_000) {
+      const path = `/kv/busy/${client}?timeout=${timeoutMs}`
       const answer = await call(url, path, { method: 'PUT', value, agent })
       if (answer.status === 204) return
       if (answer.status === 504) continue

@@ -185,7 +185,10 @@ test('a node that served reads on a full disk accepts writes once there is room'
   // Below a sixteenth of the limit, the node holds back system rows from its next measurement on. Until then there is
   // room for them and for a full compaction.
   const from = node.log.length
+  // A node that saw the disk half filled would still have room to merge its tables ahead of the reads.
+  node.signal('SIGSTOP')
   await leave(8 * mebi)
+  node.signal('SIGCONT')
   await node.logged(/nearly full/, from)
   await leave(0)
   const gets = Array.from({ length: 3000 }, (_, i) => ({ op: 'get', bucket: 'b', key: `k${i}` }))

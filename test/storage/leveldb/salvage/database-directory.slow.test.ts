@@ -183,8 +183,9 @@ async function outOfOrder(t: TestContext, hasBrokenBlock = false) {
   for (let table = 0; table < 4; table++) {
     const { database: level } = await database.open()
     const names = Array.from({ length: 50 }, (_, i) => `m ${100 + i} ${table}`)
+    // Nineteen of these rows fill a block.
     await level.batch(
-      names.map((name) => ({ type: 'put', key: Buffer.from(name), value: randomBytes(200) })),
+      names.map((name) => ({ type: 'put', key: Buffer.from(name), value: randomBytes(420) })),
       { sync: true }
     )
     await level.close()
