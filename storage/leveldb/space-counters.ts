@@ -1,3 +1,4 @@
+import { sumOf } from '../../core/sum.ts'
 import type { DatabaseOperation } from '../rows/database.ts'
 import {
   hintPrefix,
@@ -8,8 +9,7 @@ import {
   valuesOfRange
 } from '../rows/keys.ts'
 import type { Row } from '../rows/row-codec.ts'
-import { isLargeValue } from '../versions/object-codec.ts'
-import { hasDot, type Versions } from '../versions/version.ts'
+import { largeOnlyIn } from '../rows/row-operations.ts'
 
 /** The ring is divided into `2 ** pieceBits` equal pieces. */
 const pieceBits = 10
@@ -60,8 +60,8 @@ export class SpaceCounters {
   noteRow(key: ObjectKey, before: Row | null, after: Row | null): void {
     const piece = pieceOf(key.row, pieceBits)
     const deadRow = rowBytes(key, before)
-    const deadValues = before === null ? 0 : largeBytesOnlyIn(before.versions, after)
-    const newValues = after === null ? 0 : largeBytesOnlyIn(after.versions, before)
+    const deadValues = largeBytesOnlyIn(before, after)
+    const newValues = largeBytesOnlyIn(after, before)
     this.#add(firstObjects + piece, deadRow)
     this.#add(firstValues + piece, deadValues)
     const growth = rowBytes(key, after) + newValues - deadRow - deadValues
@@ -119,12 +119,6 @@ function rowBytes(key: ObjectKey, row: Row | null): number {
   return row === null ? 0 : key.row.length + rowHeadBytes + row.objectBytes.length
 }
 
-/** The size of the large values that `other` does not have. An expired version keeps its dot and loses its value. */
-function largeBytesOnlyIn(versions: Versions, other: Row | null): number {
-  let bytes = 0
-  for (const version of versions) {
-    if (!isLargeValue(version)) continue
-    if (!hasDot(other?.versions.filter(isLargeValue) ?? [], version.dot)) bytes += version.size
-  }
-  return bytes
+function largeBytesOnlyIn(row: Row | null, other: Row | null): number {
+  return sumOf(largeOnlyIn(row, other), ({ size }) => size)
 }

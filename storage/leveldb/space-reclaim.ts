@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { messageOf } from '../../core/errors.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
+import { sum } from '../../core/sum.ts'
 import type { Database, Throttle } from '../rows/database.ts'
 import { type RowRange, spaceRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
@@ -152,7 +153,7 @@ export class SpaceReclaim {
   get #deadShare(): number {
     const { counters, database } = this.#options
     const { deadBytes, liveBytes } = counters
-    const tableBytes = database.stats?.().levelBytes.reduce((a, b) => a + b, 0) ?? 0
+    const tableBytes = sum(database.stats?.().levelBytes ?? [])
     return deadBytes / Math.max(1, tableBytes, liveBytes + deadBytes)
   }
 

@@ -1,5 +1,12 @@
 import type { Clock, Timers } from '../../core/ports.ts'
-import type { Database, DatabaseOperation, LevelStats, Throttle } from '../rows/database.ts'
+import { sumOf } from '../../core/sum.ts'
+import {
+  type Database,
+  type DatabaseOperation,
+  type LevelStats,
+  operationBytes,
+  type Throttle
+} from '../rows/database.ts'
 import { levelZeroTablesMax } from './level-options.ts'
 import { createSleeper, type Sleeper } from './sleeper.ts'
 
@@ -79,9 +86,7 @@ export class WriteThrottle implements Throttle {
   /** Writes a batch once the rate allows it. Calls must not overlap. */
   batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void> {
     if (this.#disk.stats === undefined) return this.#disk.batch(operations, options)
-    let bytes = 0
-    for (const one of operations)
-      bytes += one.key.length + (one.type === 'put' ? one.value.length : 0)
+    const bytes = sumOf(operations, operationBytes)
     this.writtenBytes += bytes
     const delayMs = this.#delayFor(bytes)
     if (delayMs < 1) return this.#write(operations, options)

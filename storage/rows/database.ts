@@ -75,3 +75,8 @@ export function bytesOf(rows: readonly (readonly [Buffer, Buffer])[]): number {
   for (const [key, value] of rows) sum += key.length + value.length
   return sum
 }
+
+/** The bytes of an operation's key and value. */
+export function operationBytes(operation: DatabaseOperation): number {
+  return operation.key.length + (operation.type === 'put' ? operation.value.length : 0)
+}

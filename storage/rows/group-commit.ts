@@ -2,7 +2,7 @@ import { AnnealError, messageOf } from '../../core/errors.ts'
 import { batchBytesMax } from '../../core/limits.ts'
 import type { Timers } from '../../core/ports.ts'
 import { areFilesDamaged, hasMetFullDisk, isTransient } from './damage.ts'
-import type { DatabaseOperation } from './database.ts'
+import { type DatabaseOperation, operationBytes } from './database.ts'
 
 export interface BatchReport {
   readonly operations: number
@@ -79,7 +79,7 @@ export class GroupCommit {
     const batch = this.#open ?? this.#openBatch()
     if (sync) batch.sync = true
     for (const operation of operations) {
-      const bytes = operation.key.length + (operation.type === 'put' ? operation.value.length : 0)
+      const bytes = operationBytes(operation)
       batch.operations.push(operation)
       batch.bytes += bytes
       this.#pendingBytes += bytes

@@ -68,7 +68,8 @@ export function rowOperations(
   return operations
 }
 
-function largeOnlyIn(row: Row | null, other: Row | null): Versions {
+/** The versions of `row` with a large value that `other` lacks. An expired version keeps its dot and loses its value. */
+export function largeOnlyIn(row: Row | null, other: Row | null): Versions {
   const others = other?.versions ?? []
   return (row?.versions ?? []).filter((one) => isLargeValue(one) && !hasLargeValue(others, one.dot))
 }
