@@ -1,4 +1,4 @@
-import { type Command, Option } from 'commander'
+import type { Command } from 'commander'
 import { addCommand } from '../../common/command.ts'
 import { wholeNumber } from '../../common/options.ts'
 import type { Terminal } from '../../common/terminal.ts'
@@ -10,8 +10,8 @@ import {
   addBenchOptions,
   benchOptions,
   listOf,
-  parseUrls,
   runBenchmark,
+  runningClusterOption,
   seconds
 } from './run-benchmark.ts'
 
@@ -30,11 +30,7 @@ export function registerLoadBench(bench: Command, terminal: Terminal): void {
       'bench load --node http://127.0.0.1:8801 --seconds 10 --json'
     ]
   })
-    .addOption(
-      new Option('--node <urls>', 'comma-separated nodes of a running cluster to load')
-        .argParser(parseUrls)
-        .conflicts(['data', 'durability', 'spread'])
-    )
+    .addOption(runningClusterOption('spread'))
     .option(
       '--workloads <list>',
       'any of put, get, update',

@@ -63,8 +63,14 @@ export function listOf<Name extends string>(allowed: readonly Name[]): (text: st
   }
 }
 
-/** Parses the comma-separated URLs of nodes. */
-export function parseUrls(text: string): string[] {
+/** The option `--node`. It excludes the options of a cluster that the benchmark starts, among them `ownOption`. */
+export function runningClusterOption(ownOption: string): Option {
+  return new Option('--node <urls>', 'comma-separated nodes of a running cluster to load')
+    .argParser(parseUrls)
+    .conflicts(['data', 'durability', ownOption])
+}
+
+function parseUrls(text: string): string[] {
   return text.split(',').map((part) => {
     const url = URL.parse(part.trim())
     if (url !== null && /^https?:$/.test(url.protocol) && url.href === `${url.origin}/`)

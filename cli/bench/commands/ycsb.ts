@@ -1,5 +1,5 @@
 import { writeFile } from 'node:fs/promises'
-import { type Command, Option } from 'commander'
+import type { Command } from 'commander'
 import { addCommand } from '../../common/command.ts'
 import { wholeNumber } from '../../common/options.ts'
 import type { Terminal } from '../../common/terminal.ts'
@@ -17,8 +17,8 @@ import {
   addBenchOptions,
   benchOptions,
   listOf,
-  parseUrls,
   runBenchmark,
+  runningClusterOption,
   seconds
 } from './run-benchmark.ts'
 
@@ -51,11 +51,7 @@ export function registerYcsbBench(bench: Command, terminal: Terminal): void {
       wholeNumber(1, 1e7)
     )
     .option('--nodes <n>', 'nodes to start', wholeNumber(1, 64), 3)
-    .addOption(
-      new Option('--node <urls>', 'comma-separated nodes of a running cluster to load')
-        .argParser(parseUrls)
-        .conflicts(['data', 'durability', 'nodes'])
-    )
+    .addOption(runningClusterOption('nodes'))
     .option('--plot <file>', 'write throughput and p99 against the size to an SVG file')
   addBenchOptions(command, ['fsync', 'os'], 1024).action(() => {
     const options = benchOptions<YcsbOptions & { readonly plot?: string }>(command)
