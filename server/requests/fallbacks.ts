@@ -44,7 +44,7 @@ export function fallbackCandidates(context: CoordinatorContext, key: ObjectKey):
 }
 
 /**
- * Whether the node may stand in for the replica. A fallback in another region may not, because it would count for the
+ * Whether the node may be a fallback for the replica. A fallback in another region may not, because it would count for the
  * quorum of a region that lacks the write.
  */
 export function mayReplace(context: CoordinatorContext, node: string, replica: string): boolean {

@@ -12,7 +12,7 @@ test('the nodes of a region take turns by salt, in the order of their ids', () =
   assert.deepEqual(choices(all), ['b1', 'b2', 'b3', 'b1'])
 })
 
-test('the next node stands in for one that is down or not preferred, and no other turn moves', () => {
+test('the next node replaces one that is down or not preferred, and no other turn moves', () => {
   assert.deepEqual(choices(allBut('b2')), ['b1', 'b3', 'b3', 'b1'])
   assert.deepEqual(choices(all, allBut('b3')), ['b1', 'b2', 'b1', 'b1'])
 })
