@@ -1,6 +1,7 @@
 /** Lists and checks a target from the command line, for when no cluster runs. */
-import { type Access, openArchive } from './access.ts'
+
 import { Job } from './job.ts'
+import { type Access, openArchive } from './open-archive.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
 import { noCourtesy } from './read/read-backup.ts'
 import { verifyBackups } from './read/verify-backups.ts'

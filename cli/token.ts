@@ -1,6 +1,6 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { Role, TokenInfo } from '../client/index.ts'
-import { roles } from '../server/cluster/access/grant.ts'
+import { roles } from '../server/cluster/access/permissions.ts'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
 import { printable, table } from './common/format.ts'
 import { timeToLive } from './common/options.ts'

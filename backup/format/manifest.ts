@@ -8,7 +8,7 @@ import { hasTooManyValues } from '../../core/json.ts'
 import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
 import { compress, decompress } from './compression.ts'
-import { KeyMismatch } from './envelope.ts'
+import { KeyMismatch } from './encryption.ts'
 import { type Archive, numberOf, packBytesMax, packNamePattern, showNumber } from './pack.ts'
 
 const format = 1

@@ -6,7 +6,7 @@ import { leafBytes } from '../../storage/trees/leaf-sums.ts'
 import type { Target } from '../target/target.ts'
 import { type Block, leavesIn } from './block.ts'
 import { compress, decompress } from './compression.ts'
-import type { Envelope } from './envelope.ts'
+import type { Envelope } from './encryption.ts'
 
 /**
  * A pack is a file of leaves. It is written once and describes itself. Blocks and index are in envelopes.

@@ -1,7 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
-import { withoutTwins } from '../../storage/versions/attempts.ts'
 import { merge } from '../../storage/versions/merge.ts'
+import { withoutTwins } from '../../storage/versions/repeated-writes.ts'
 import { isLive, type Versions } from '../../storage/versions/version.ts'
 import { describeGap, isGood, readCatalog } from '../format/catalog.ts'
 import type { Manifest, SavedProperties } from '../format/manifest.ts'

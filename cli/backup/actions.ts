@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import type { Access } from '../../backup/access.ts'
+import type { Access } from '../../backup/open-archive.ts'
 import { s3AccessOf, withCaBundle } from '../../backup/target/s3-access.ts'
 import {
   AnnealClientError,

@@ -1,5 +1,5 @@
 import { type Command, InvalidArgumentError } from 'commander'
-import { keepPattern, keepWords } from '../../backup/create/keep-rule.ts'
+import { keepPattern, keepWords } from '../../backup/create/retention-rule.ts'
 import { parseByteSize } from '../../server/config/byte-size.ts'
 import { addCommand, clusterAction } from '../common/command.ts'
 import { timeToLive } from '../common/options.ts'

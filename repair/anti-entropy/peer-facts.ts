@@ -7,7 +7,7 @@ import {
 } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
-import { decodeRanges, encodeRanges } from './columns.ts'
+import { decodeRanges, encodeRanges } from './column-codec.ts'
 import { check } from './messages.ts'
 import type { AbsenceRule, FactName, FactOffer, SessionReplica } from './session-replica.ts'
 

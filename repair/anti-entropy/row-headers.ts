@@ -8,7 +8,7 @@ import {
   encodeDotLists,
   split,
   trimEnd
-} from './columns.ts'
+} from './column-codec.ts'
 import { keyDigestBytes } from './leaf-content.ts'
 import { check } from './messages.ts'
 

@@ -22,7 +22,7 @@ import {
   type Versions
 } from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
-import type { Standings } from '../standing.ts'
+import type { Standings } from '../partition-standing.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import type { PeerCheck } from './peer-check.ts'

@@ -1,5 +1,5 @@
-import { isTwin } from '../../storage/versions/attempts.ts'
 import { isLater } from '../../storage/versions/merge.ts'
+import { isTwin } from '../../storage/versions/repeated-writes.ts'
 import {
   type ConflictMode,
   deadForMs,

@@ -2,7 +2,7 @@ import { sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import type { Governor } from '../pacing/governor.ts'
-import type { Collection } from '../tombstones/collection.ts'
+import type { Collection } from '../tombstones/expire-and-collect.ts'
 import type { BackgroundTask } from './background-tasks.ts'
 import type { Scrub } from './scrub.ts'
 

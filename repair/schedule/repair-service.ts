@@ -1,7 +1,7 @@
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
-import { CatchUp, type CatchUpOptions } from '../membership/catch-up.ts'
+import { CatchUp, type CatchUpOptions } from '../membership/fill-and-catch-up.ts'
 import type { Pace } from '../pacing/rate-control.ts'
 import { IncomingSessions, type IncomingSessionsOptions } from './incoming-sessions.ts'
 import type { PriorityReason } from './ledger.ts'

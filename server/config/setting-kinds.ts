@@ -1,4 +1,4 @@
-import { keepPattern, keepWords } from '../../backup/create/keep-rule.ts'
+import { keepPattern, keepWords } from '../../backup/create/retention-rule.ts'
 import { replicasMax } from '../../core/limits.ts'
 import { type QuorumSpec, quorumNames } from '../../ring/replication.ts'
 import { byteSizePattern, formatByteSize } from './byte-size.ts'

@@ -1,12 +1,12 @@
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { problems } from '../../core/schema-parts.ts'
-import type { Grant } from '../cluster/access/grant.ts'
-import { everyBucket, noBucket, type Scope } from '../requests/gateway/ticket.ts'
+import type { Grant } from '../cluster/access/permissions.ts'
+import { everyBucket, noBucket, type Scope } from '../requests/gateway/admission-ticket.ts'
 import { Call } from './call.ts'
 import { refuse } from './problem.ts'
 import { admit, strangerRefusal } from './request-checks.ts'
 import type { App, HttpContext } from './response.ts'
-import { accessOfRoute, type RouteAccess } from './schemas/roles.ts'
+import { accessOfRoute, type RouteAccess } from './schemas/route-roles.ts'
 
 declare module 'fastify' {
   interface FastifyRequest {

@@ -1,12 +1,12 @@
 import type { IncomingMessage } from 'node:http'
 import { AnnealError } from '../../core/errors.ts'
-import type { Role } from '../cluster/access/grant.ts'
-import { noBucket, type Scope } from '../requests/gateway/ticket.ts'
+import type { Role } from '../cluster/access/permissions.ts'
+import { noBucket, type Scope } from '../requests/gateway/admission-ticket.ts'
 import type { Call } from './call.ts'
 import { certificateRefusal } from './connections/https.ts'
+import { checkOrigin } from './cross-origin-checks.ts'
 import type { Failure } from './problem.ts'
 import type { HttpContext } from './response.ts'
-import { checkOrigin } from './web-pages.ts'
 
 /**
  * Runs the checks that every request passes before its body is read. Returns the reason why the client may not make the

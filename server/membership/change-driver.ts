@@ -4,7 +4,7 @@ import { describeSteps } from '../../ring/layout.ts'
 import { advance, announce, type Proposal, propose } from '../../ring/membership/transitions.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { Progress } from '../peers/codec/frames.ts'
-import { type Holdups, holdupsOf } from './holdups.ts'
+import { type Holdups, holdupsOf } from './phase-conditions.ts'
 import { describePlan } from './plan.ts'
 import {
   type Answers,

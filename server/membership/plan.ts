@@ -3,7 +3,7 @@ import { hash128 } from '../../core/hash.ts'
 import { sourcesFor } from '../../ring/membership/sources.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import type { Ring } from '../../ring/ring.ts'
-import { dangersOf } from './dangers.ts'
+import { dangersOf } from './commit-safety-checks.ts'
 import { type Answers, type MembershipParts, rowsIn } from './progress.ts'
 import { plannedSeconds } from './time-left.ts'
 

@@ -1,5 +1,5 @@
 import type { Clock, Log, RandomSource } from '../../core/ports.ts'
-import type { CatchUp } from '../../repair/membership/catch-up.ts'
+import type { CatchUp } from '../../repair/membership/fill-and-catch-up.ts'
 import type { Handover } from '../../repair/membership/handover.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'

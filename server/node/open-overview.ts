@@ -1,6 +1,6 @@
 import { historyOf } from '../../ring/membership/history.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
-import { spread } from '../peers/spread.ts'
+import { spread } from '../peers/spread-records.ts'
 import type { Ask } from '../status/collect/ask.ts'
 import { History } from '../status/history/history.ts'
 import { OverviewService, type OverviewSources } from '../status/overview-service.ts'

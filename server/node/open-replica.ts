@@ -1,7 +1,7 @@
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import { FilledPartitions } from '../../repair/membership/filled-partitions.ts'
-import { Standings } from '../../repair/standing.ts'
+import { Standings } from '../../repair/partition-standing.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
 import { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import { ReportGossip, type ReportGossipOptions } from '../../repair/tombstones/report-gossip.ts'

@@ -19,7 +19,7 @@ import type {
   WantedRow
 } from '../../repair/anti-entropy/session-replica.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
-import type { Standing, Standings } from '../../repair/standing.ts'
+import type { Standing, Standings } from '../../repair/partition-standing.ts'
 import type { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'

@@ -1,6 +1,6 @@
 import { asBuffer } from '../../core/bytes.ts'
 import type { Copy } from '../../storage/versions/apply-write.ts'
-import type { Attempt } from '../../storage/versions/attempts.ts'
+import type { Attempt } from '../../storage/versions/repeated-writes.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import type { Actor } from '../../storage/versions/version-vector.ts'
 

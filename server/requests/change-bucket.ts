@@ -4,7 +4,7 @@ import type { BucketProperties, BucketRecord } from '../cluster/buckets/bucket-r
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
-import { spread } from '../peers/spread.ts'
+import { spread } from '../peers/spread-records.ts'
 
 interface Coordinator {
   readonly cluster: ClusterState

@@ -5,7 +5,7 @@ import { stateOf, type TokenRecord } from '../cluster/access/token-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
-import { spread } from '../peers/spread.ts'
+import { spread } from '../peers/spread-records.ts'
 
 interface Coordinator {
   readonly cluster: ClusterState

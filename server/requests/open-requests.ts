@@ -1,6 +1,6 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
-import { DataService } from './data-service.ts'
+import { DataService } from './get-put-delete.ts'
 import { inspectKey } from './key-inspection.ts'
 import { countBuckets, type IsLacking, takeCensus } from './list/bucket-census.ts'
 import { KeyScan } from './list/key-scan.ts'

@@ -39,7 +39,7 @@ import {
   SystemRows,
   systemRowOperation
 } from './system-rows.ts'
-import { keepsLargeValue, needsBarrier } from './write-order.ts'
+import { keepsLargeValue, needsBarrier } from './write-barriers.ts'
 
 export { DamagedRowError } from './damage.ts'
 export type { NewRow } from './row-operations.ts'
@@ -51,7 +51,7 @@ const noRows: readonly WantedRow[] = []
 
 /**
  * Reads and changes all rows. A mutation reads, merges and stages without an `await`, so two writers never start from
- * the same row. Batches are atomic and written in order; `write-order.ts` covers power cuts. Every read verifies a
+ * the same row. Batches are atomic and written in order; `write-barriers.ts` covers power cuts. Every read verifies a
  * checksum, because LevelDB does not.
  *
  * The synchronous methods see only rows in memory, so callers wrap them in `withRows`.

@@ -1,9 +1,15 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { ObjectKey } from '../rows/keys.ts'
-import { type Attempt, hasSeenWrite, isTwin, withoutOldAttempts, withoutTwins } from './attempts.ts'
-import { type CausalContext, contextOfShown } from './causal-context.ts'
 import type { DotGenerator } from './dot-generator.ts'
 import { merge } from './merge.ts'
+import {
+  type Attempt,
+  hasSeenWrite,
+  isTwin,
+  withoutOldAttempts,
+  withoutTwins
+} from './repeated-writes.ts'
+import { type CausalContext, contextOfShown } from './shortened-context.ts'
 import { nextTimestamp, timeMsMax } from './timestamp.ts'
 import {
   type ConflictMode,

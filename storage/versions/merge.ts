@@ -1,6 +1,6 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { isTwin } from './attempts.ts'
+import { isTwin } from './repeated-writes.ts'
 import type { ConflictMode, Version, Versions } from './version.ts'
 import {
   type Actor,

@@ -37,7 +37,7 @@ export function makeActor(incarnation: Incarnation, epoch: number): Actor {
   return incarnation + bytes.toString('latin1')
 }
 
-/** The actor of a forwarded write's attempts (`attempts.ts`). No node's actor has the epoch 0. */
+/** The actor of a forwarded write's attempts (`repeated-writes.ts`). No node's actor has the epoch 0. */
 export function attemptActorOf(writeId: Uint8Array): Actor {
   return makeActor(`\xff${Buffer.from(writeId).toString('latin1')}`, 0)
 }

@@ -34,7 +34,7 @@ export interface Payload {
   readonly size: number
   /** Null for a tombstone, and for a large value that was not read. */
   readonly value: Uint8Array | null
-  /** Set if the write was forwarded to its coordinator. See `attempts.ts`. */
+  /** Set if the write was forwarded to its coordinator. See `repeated-writes.ts`. */
   readonly attempt?: Dot | undefined
 }
 

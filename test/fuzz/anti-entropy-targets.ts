@@ -8,7 +8,7 @@ import {
   encodeRanges,
   encodeRows,
   rowBytes
-} from '../../repair/anti-entropy/columns.ts'
+} from '../../repair/anti-entropy/column-codec.ts'
 import {
   decodeRequest,
   decodeResponse,

@@ -1,8 +1,8 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
-import { type CausalContext, contextOfShown } from '../../storage/versions/causal-context.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
+import { type CausalContext, contextOfShown } from '../../storage/versions/shortened-context.ts'
 import {
   type ConflictMode,
   contextOf,

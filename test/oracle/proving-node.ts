@@ -1,6 +1,6 @@
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
-import { Collection } from '../../repair/tombstones/collection.ts'
+import { Collection } from '../../repair/tombstones/expire-and-collect.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
 import { type HintedDots, RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import { ReportGossip } from '../../repair/tombstones/report-gossip.ts'

@@ -1,4 +1,4 @@
-import type { CausalContext } from '../../storage/versions/causal-context.ts'
+import type { CausalContext } from '../../storage/versions/shortened-context.ts'
 import type { ConflictMode, Version, Versions } from '../../storage/versions/version.ts'
 import { compareDots, covers, formatDot } from '../../storage/versions/version-vector.ts'
 

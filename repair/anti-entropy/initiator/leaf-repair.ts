@@ -1,6 +1,6 @@
 import { mark } from '../../../core/coverage-marks.ts'
 import { leavesPerPartition } from '../../../core/limits.ts'
-import { decodeDeltas, encodeDeltas } from '../columns.ts'
+import { decodeDeltas, encodeDeltas } from '../column-codec.ts'
 import { contentOf, entryBytes } from '../leaf-content.ts'
 import { check } from '../messages.ts'
 import { decodeHeaders } from '../row-headers.ts'

@@ -1,6 +1,6 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { sum } from '../../../core/sum.ts'
-import { decodeRanges, encodeDotLists, encodeRanges } from '../columns.ts'
+import { decodeRanges, encodeDotLists, encodeRanges } from '../column-codec.ts'
 import { partitionOfLeaf } from '../tree-nodes.ts'
 import { LeafRepair } from './leaf-repair.ts'
 import { openPartitions } from './open-partitions.ts'

@@ -7,7 +7,7 @@ import {
   encodeDigests,
   encodeDotLists,
   rowBytes
-} from '../columns.ts'
+} from '../column-codec.ts'
 import { keyDigestOf, keyPrefixBytes, prefixOf } from '../leaf-content.ts'
 import { check, rowsBytesMax } from '../messages.ts'
 import type { ShippedRow } from '../session-replica.ts'

@@ -5,7 +5,7 @@ import { sum } from '../../../core/sum.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
-import { encodeRows, rowBytes } from '../columns.ts'
+import { encodeRows, rowBytes } from '../column-codec.ts'
 import {
   check,
   dataBytesOf,

@@ -9,7 +9,7 @@ import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
-import { decodeDeltas, decodeDigests, decodeDotLists, encodeDeltas } from '../columns.ts'
+import { decodeDeltas, decodeDigests, decodeDotLists, encodeDeltas } from '../column-codec.ts'
 import {
   contentOf,
   entryBytes,

@@ -11,7 +11,7 @@ import {
   type TreeNodes
 } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
-import { allows } from '../../standing.ts'
+import { allows } from '../../partition-standing.ts'
 import {
   decodeDeltas,
   decodeDotLists,
@@ -22,7 +22,7 @@ import {
   encodeRanges,
   encodeRows,
   rowBytes
-} from '../columns.ts'
+} from '../column-codec.ts'
 import {
   check,
   encodeResponse,

@@ -5,7 +5,7 @@ import { metadataTokensMax } from '../../../core/limits.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
 import { type AccessToken, AccessTokenSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { RecordKind } from '../table/records.ts'
-import { type Grant, roles } from './grant.ts'
+import { type Grant, roles } from './permissions.ts'
 
 /** A token as the cluster stores it. Only `revokedAtMs` ever changes, once. */
 export interface TokenRecord extends Grant {

@@ -7,7 +7,7 @@ const rowsPerSlice = 256
 
 /**
  * Loads the table, which has one row for each record. Skips damaged rows; gossip fetches those records again.
- * A batch with one of these rows is a write barrier: see storage/rows/write-order.ts.
+ * A batch with one of these rows is a write barrier: see storage/rows/write-barriers.ts.
  */
 export async function openTable(store: Store, isNearlyFull: () => boolean): Promise<GossipedTable> {
   const rows: [string, Uint8Array][] = []

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Version } from '../../../storage/versions/version.ts'
-import { etagOf, type KeyView, type WriteReceipt } from '../../requests/data-service.ts'
+import { etagOf, type KeyView, type WriteReceipt } from '../../requests/get-put-delete.ts'
 import type { Call } from '../call.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import { type Failure, problemResponse } from '../problem.ts'

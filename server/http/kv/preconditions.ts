@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { AnnealError } from '../../../core/errors.ts'
-import type { KeyView, WriteRequest } from '../../requests/data-service.ts'
+import type { KeyView, WriteRequest } from '../../requests/get-put-delete.ts'
 
 /** Whether an `If-Match` or `If-None-Match` header lists an ETag. Ignores `W/` and quotes. */
 export function listsEtag(header: string, etag: string): boolean {

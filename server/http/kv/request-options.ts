@@ -1,5 +1,5 @@
 import type { QuorumSpec } from '../../../ring/replication.ts'
-import type { RequestOptions } from '../../requests/data-service.ts'
+import type { RequestOptions } from '../../requests/get-put-delete.ts'
 import type { Call } from '../call.ts'
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
 

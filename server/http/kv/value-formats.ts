@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { assert } from '../../../core/assert.ts'
 import type { Version } from '../../../storage/versions/version.ts'
-import { etagOf } from '../../requests/data-service.ts'
+import { etagOf } from '../../requests/get-put-delete.ts'
 
 export const defaultContentType = 'application/octet-stream'
 

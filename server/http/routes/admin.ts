@@ -1,7 +1,7 @@
 import { Type } from 'typebox'
 import { json, operation, optionalFields } from '../../../core/schema-parts.ts'
 import { summarizeHints } from '../../../repair/hints/hints-report.ts'
-import { hasAllBuckets, hasBucket } from '../../cluster/access/grant.ts'
+import { hasAllBuckets, hasBucket } from '../../cluster/access/permissions.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
 import { statusReport } from '../../node/repair-report.ts'

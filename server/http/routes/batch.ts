@@ -1,7 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../node/node.ts'
-import type { KeyView, WriteRequest } from '../../requests/data-service.ts'
 import { joinBatch, requestsPerTick } from '../../requests/gateway/tick-batching.ts'
+import type { KeyView, WriteRequest } from '../../requests/get-put-delete.ts'
 import type { Call } from '../call.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { notFound } from '../kv/key-response.ts'

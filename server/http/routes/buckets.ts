@@ -8,7 +8,7 @@ import {
   optionalFields,
   text
 } from '../../../core/schema-parts.ts'
-import { hasBucket } from '../../cluster/access/grant.ts'
+import { hasBucket } from '../../cluster/access/permissions.ts'
 import { type BucketProperties, ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 import { defaultProperties } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'

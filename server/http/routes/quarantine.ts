@@ -1,6 +1,6 @@
 import { Type } from 'typebox'
 import { empty, json, operation, optionalFields, text } from '../../../core/schema-parts.ts'
-import { hasBucket } from '../../cluster/access/grant.ts'
+import { hasBucket } from '../../cluster/access/permissions.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../response.ts'
 import { quarantinedSchema } from '../schemas/repair.ts'

@@ -1,6 +1,6 @@
 import { asBuffer, toHex } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import { allBuckets } from '../../cluster/access/grant.ts'
+import { allBuckets } from '../../cluster/access/permissions.ts'
 import { areBucketPatterns, stateOf, type TokenRecord } from '../../cluster/access/token-record.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'

@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { keepWords } from '../../../backup/create/keep-rule.ts'
+import { keepWords } from '../../../backup/create/retention-rule.ts'
 import { count, dateTime, nullable, optionalFields, text } from '../../../core/schema-parts.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 

@@ -7,7 +7,7 @@ import {
   optionalFields,
   text
 } from '../../../core/schema-parts.ts'
-import { roles } from '../../cluster/access/grant.ts'
+import { roles } from '../../cluster/access/permissions.ts'
 import {
   bucketPatternCharactersMax,
   bucketPatternsMax,

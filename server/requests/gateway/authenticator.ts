@@ -1,6 +1,6 @@
 import { timingSafeEqual } from 'node:crypto'
 import type { Clock, Log } from '../../../core/ports.ts'
-import { allBuckets, type Grant } from '../../cluster/access/grant.ts'
+import { allBuckets, type Grant } from '../../cluster/access/permissions.ts'
 import { stateOf } from '../../cluster/access/token-record.ts'
 import { type ClusterState, isPresent } from '../../cluster/cluster-state.ts'
 import type { Config } from '../../config/schema.ts'

@@ -1,6 +1,6 @@
 import { sliceRowsMax } from '../../../core/limits.ts'
 import { partitionRange } from '../../../storage/rows/keys.ts'
-import { liveVersions } from '../../../storage/versions/attempts.ts'
+import { liveVersions } from '../../../storage/versions/repeated-writes.ts'
 import type { BucketsCounted } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 

@@ -1,7 +1,7 @@
 import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { isTransient } from '../../../storage/rows/damage.ts'
-import { liveVersions } from '../../../storage/versions/attempts.ts'
+import { liveVersions } from '../../../storage/versions/repeated-writes.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/frames.ts'
 import { keyOf } from '../../replica/object-key.ts'

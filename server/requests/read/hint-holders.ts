@@ -1,6 +1,6 @@
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { mayReplace } from '../fallbacks.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
+import { mayReplace } from '../sloppy-quorum.ts'
 
 /**
  * Maps each replica of a partition to the nodes that may hold hints for it. Returns null if there are none. Reads and

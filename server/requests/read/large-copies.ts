@@ -1,6 +1,6 @@
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import type { ReadAnswer, VersionsAnswer } from './read-tally.ts'
+import type { ReadAnswer, VersionsAnswer } from './read-quorum-tally.ts'
 import type { NodeAnswer, NodeRead, ReplicaReader } from './replica-reader.ts'
 
 const overloaded: ReadAnswer = { kind: 'overloaded' }

@@ -2,9 +2,9 @@ import type { Ring } from '../../../ring/ring.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { Fallbacks } from '../fallbacks.ts'
 import { isMetBy, type Quorum, resolveQuorum, shortfall } from '../quorum.ts'
 import { quorumUnavailable } from '../quorum-errors.ts'
+import { Fallbacks } from '../sloppy-quorum.ts'
 import { hintHoldersOf } from './hint-holders.ts'
 
 /** Decides which nodes one read asks, and in which order. */

@@ -11,7 +11,7 @@ import type { Outcome } from '../../peers/peer-link.ts'
 import { reservedVersions, unreservedBytes } from '../../replica/replica-service.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { failureOf } from '../peer-outcome.ts'
-import type { ReadAnswer, VersionsAnswer } from './read-tally.ts'
+import type { ReadAnswer, VersionsAnswer } from './read-quorum-tally.ts'
 
 /** A read of one node's row or, with `fallback`, of the hints that it holds for the key. */
 export interface NodeRead {

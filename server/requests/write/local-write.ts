@@ -10,11 +10,18 @@ import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kin
 import { objectBytesOf } from '../../config/object-bytes.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { type FallbackPlan, Fallbacks, planFallbacks } from '../fallbacks.ts'
 import { isMetBy, resolveQuorum } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
-import { mayCoordinate } from './forwarding.ts'
+import { type FallbackPlan, Fallbacks, planFallbacks } from '../sloppy-quorum.ts'
+import { mayCoordinate } from './forwarding-protocol.ts'
+import {
+  WriteOperation,
+  type WriteOptions,
+  type WritePlan,
+  type WriteResult
+} from './replicate-and-hint.ts'
+import { WriteRoom } from './wait-for-memory.ts'
 import {
   cannotCoordinate,
   notStored,
@@ -22,13 +29,6 @@ import {
   startedTooLate,
   timedOutBeforeStart
 } from './write-errors.ts'
-import {
-  WriteOperation,
-  type WriteOptions,
-  type WritePlan,
-  type WriteResult
-} from './write-operation.ts'
-import { WriteRoom } from './write-room.ts'
 
 /** This node's part in a write. */
 export interface Role {

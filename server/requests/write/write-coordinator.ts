@@ -6,9 +6,9 @@ import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { ForwardedWrite } from './forwarded-write.ts'
-import { acceptForwarded, toResponse } from './forwarding.ts'
+import { acceptForwarded, toResponse } from './forwarding-protocol.ts'
 import { isFit, LocalWrite, type Role } from './local-write.ts'
-import type { WriteOptions, WriteResult } from './write-operation.ts'
+import type { WriteOptions, WriteResult } from './replicate-and-hint.ts'
 
 /**
  * Routes a write to its coordinator. A replica of the key coordinates it itself: `LocalWrite` stages it, and

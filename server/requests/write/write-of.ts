@@ -2,7 +2,7 @@
 import type { Write } from '../../../storage/versions/apply-write.ts'
 import { contextOf, latestTimeOf, type Versions } from '../../../storage/versions/version.ts'
 import { emptyVector } from '../../../storage/versions/version-vector.ts'
-import type { ClientContext } from '../context-codec.ts'
+import type { ClientContext } from '../signed-context.ts'
 
 type Content = Pick<Write, 'value' | 'contentType' | 'meta'>
 

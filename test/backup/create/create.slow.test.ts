@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import type { PutRequest } from '../../../server/requests/data-service.ts'
+import type { PutRequest } from '../../../server/requests/get-put-delete.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
   contentOf,

@@ -1,5 +1,5 @@
 import { hash128 } from '../../../core/hash.ts'
-import { rowBytes } from '../../../repair/anti-entropy/columns.ts'
+import { rowBytes } from '../../../repair/anti-entropy/column-codec.ts'
 import type {
   LeafListing,
   PartitionSnapshot,

@@ -7,7 +7,7 @@ import {
   decodeRanges,
   decodeRows,
   split
-} from '../../../repair/anti-entropy/columns.ts'
+} from '../../../repair/anti-entropy/column-codec.ts'
 import type { Request, Response } from '../../../repair/anti-entropy/messages.ts'
 import { decodeHeaders, type VersionHeader } from '../../../repair/anti-entropy/row-headers.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'

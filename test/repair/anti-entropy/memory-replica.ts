@@ -1,6 +1,6 @@
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { createHasher } from '../../../core/hash.ts'
-import { rowBytes } from '../../../repair/anti-entropy/columns.ts'
+import { rowBytes } from '../../../repair/anti-entropy/column-codec.ts'
 import type {
   AbsenceRule,
   FactKind,

@@ -8,7 +8,7 @@ import {
   encodeDotLists,
   encodeRanges,
   encodeRows
-} from '../../../repair/anti-entropy/columns.ts'
+} from '../../../repair/anti-entropy/column-codec.ts'
 import {
   decodeRequest,
   decodeResponse,

@@ -7,8 +7,8 @@ import {
   valueRowKey
 } from '../../../storage/rows/keys.ts'
 import { decodeRow, decodeSealed } from '../../../storage/rows/row-codec.ts'
-import { withoutTwins } from '../../../storage/versions/attempts.ts'
 import { isLargeValue } from '../../../storage/versions/object-codec.ts'
+import { withoutTwins } from '../../../storage/versions/repeated-writes.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import { bucket, idOf } from '../workload/written-values.ts'
 import type { SimDisk } from '../world/sim-disk.ts'

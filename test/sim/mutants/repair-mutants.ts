@@ -16,7 +16,7 @@ import {
 import type { Mutant } from './mutant.ts'
 
 const ingestRule = 'repair/ingest/resurrection-rule.ts'
-const collection = 'repair/tombstones/collection.ts'
+const collection = 'repair/tombstones/expire-and-collect.ts'
 const ingest = 'repair/ingest/ingest.ts'
 const hashTrees = 'storage/trees/hash-trees.ts'
 const responder = 'repair/anti-entropy/responder/responder-session.ts'

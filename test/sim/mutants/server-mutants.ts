@@ -12,8 +12,8 @@ import {
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
-const writeOperation = 'server/requests/write/write-operation.ts'
-const readTally = 'server/requests/read/read-tally.ts'
+const writeOperation = 'server/requests/write/replicate-and-hint.ts'
+const readTally = 'server/requests/read/read-quorum-tally.ts'
 
 /** Mutants of coordinators, causal contexts and peer links. */
 export const serverMutants: readonly Mutant[] = [
@@ -55,7 +55,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: everyRequest,
     edits: [
       {
-        file: 'server/requests/context-codec.ts',
+        file: 'server/requests/signed-context.ts',
         find: 'return hasher(head, key.bucket, key.key, content)',
         replace: 'return hasher(content)'
       }
@@ -112,7 +112,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: exactClocks,
     edits: [
       {
-        file: 'server/requests/data-service.ts',
+        file: 'server/requests/get-put-delete.ts',
         find: 'await this.#readForDelete(bucket, key, request)',
         replace:
           'await this.#readForDelete(bucket, key, { ...request, timeoutMs: 250 }).catch(() => [])'
@@ -260,7 +260,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: skewedClocks,
     edits: [
       {
-        file: 'server/requests/context-codec.ts',
+        file: 'server/requests/signed-context.ts',
         find: 'encodeTimestamp(writer, timeMs)',
         replace: 'encodeTimestamp(writer, 0 * timeMs)'
       }
@@ -313,7 +313,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: shortOutages,
     edits: [
       {
-        file: 'server/requests/data-service.ts',
+        file: 'server/requests/get-put-delete.ts',
         find: 'const found = await this.#readBeforeWrite(bucket, key, request)',
         replace: 'const found = await this.#readBeforeWrite(bucket, key, { ...request, r: 1 })'
       }

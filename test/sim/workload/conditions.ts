@@ -1,4 +1,4 @@
-import type { KeyView } from '../../../server/requests/data-service.ts'
+import type { KeyView } from '../../../server/requests/get-put-delete.ts'
 import type { KeyHistory, WriteId } from '../checks/key-history.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 

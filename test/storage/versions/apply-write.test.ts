@@ -4,13 +4,13 @@ import { AnnealError } from '../../../core/errors.ts'
 import { contextEntriesMax } from '../../../core/limits.ts'
 import type { Store } from '../../../storage/rows/store.ts'
 import { applyWrite } from '../../../storage/versions/apply-write.ts'
-import { contextOfShown } from '../../../storage/versions/causal-context.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import {
   decodeForeignObject,
   decodeObject,
   encodeObject
 } from '../../../storage/versions/object-codec.ts'
+import { contextOfShown } from '../../../storage/versions/shortened-context.ts'
 import {
   contextOf,
   hashContent,

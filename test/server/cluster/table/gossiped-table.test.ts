@@ -9,7 +9,7 @@ import { GossipedTable } from '../../../../server/cluster/table/gossiped-table.t
 import type { EncodedRecord } from '../../../../server/cluster/table/records.ts'
 import { openTable } from '../../../../server/cluster/table/table-rows.ts'
 import { tableRowKey } from '../../../../storage/rows/keys.ts'
-import { needsBarrier } from '../../../../storage/rows/write-order.ts'
+import { needsBarrier } from '../../../../storage/rows/write-barriers.ts'
 import { bucketRecords } from '../../../ring/arbitraries.ts'
 import { memoryDatabase, openStore } from '../../../storage/open-store.ts'
 import { memoryTable } from './memory-table.ts'

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
-import type { KeyView } from '../../../../server/requests/data-service.ts'
+import type { KeyView } from '../../../../server/requests/get-put-delete.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../../sim/world/sim-disk.ts'
 

@@ -4,8 +4,8 @@ import { hash64 } from '../../core/hash.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
-import { liveVersions } from '../../storage/versions/attempts.ts'
-import { contextOfShown } from '../../storage/versions/causal-context.ts'
+import { liveVersions } from '../../storage/versions/repeated-writes.ts'
+import { contextOfShown } from '../../storage/versions/shortened-context.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import {
   isLive,
@@ -17,13 +17,13 @@ import {
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { keyOf } from '../replica/object-key.ts'
-import { type ClientContext, decodeContext, encodeContext } from './context-codec.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 import type { ReplicaCounts } from './quorum.ts'
 import type { ReadCoordinator } from './read/read-coordinator.ts'
 import type { ReadResult } from './read/read-operation.ts'
-import { checkContentType, checkSiblings, checkValueSize } from './write/content-checks.ts'
-import { bytesOf } from './write/forwarding.ts'
+import { type ClientContext, decodeContext, encodeContext } from './signed-context.ts'
+import { bytesOf } from './write/forwarding-protocol.ts'
+import type { WriteResult } from './write/replicate-and-hint.ts'
 import {
   type GivenSibling,
   type IfPresent,
@@ -31,10 +31,10 @@ import {
   siblingsToWrite,
   survivorsOf
 } from './write/set-siblings.ts'
+import { checkContentType, checkSiblings, checkValueSize } from './write/value-limits.ts'
 import type { WriteCoordinator } from './write/write-coordinator.ts'
 import { isStartedTooLate, notStored, timedOutBeforeStart } from './write/write-errors.ts'
 import { superseding, tombstone, writeOf } from './write/write-of.ts'
-import type { WriteResult } from './write/write-operation.ts'
 
 /** The options of any data request. They default to the bucket's settings, then to the node's. */
 export interface RequestOptions {

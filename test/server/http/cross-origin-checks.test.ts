@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import type { IncomingMessage } from 'node:http'
 import { test } from 'node:test'
-import { checkOrigin, hostCheck } from '../../../server/http/web-pages.ts'
+import { checkOrigin, hostCheck } from '../../../server/http/cross-origin-checks.ts'
 import type { Node } from '../../../server/node/node.ts'
 
 const refused = { code: 'forbidden', message: /http\.allowedHosts/ }

@@ -14,7 +14,6 @@ import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
-import { type FallbackPlan, Fallbacks } from '../fallbacks.ts'
 import { reasonOf } from '../peer-outcome.ts'
 import {
   isMetBy,
@@ -25,8 +24,9 @@ import {
   shortfall
 } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
+import { type FallbackPlan, Fallbacks } from '../sloppy-quorum.ts'
 import { unknownOutcome } from './write-errors.ts'
-import { type WriteDecision, WriteTally } from './write-tally.ts'
+import { type WriteDecision, WriteTally } from './write-quorum-tally.ts'
 
 export interface WriteOptions {
   readonly w: QuorumSpec

@@ -1,7 +1,12 @@
 import { setImmediate, setTimeout } from 'node:timers/promises'
 import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import { checkAllBuckets, checkGrant, type Grant, type Role } from '../../cluster/access/grant.ts'
+import {
+  checkAllBuckets,
+  checkGrant,
+  type Grant,
+  type Role
+} from '../../cluster/access/permissions.ts'
 import { type Hold, openGroup, type Party, strangers } from '../../process/fair-share.ts'
 import type { AuditedCaller } from './audit-log.ts'
 import { isRejection, type Rejection } from './authenticator.ts'

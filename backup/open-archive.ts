@@ -1,4 +1,4 @@
-import { Envelope } from './format/envelope.ts'
+import { Envelope } from './format/encryption.ts'
 import type { Archive } from './format/pack.ts'
 import { openTarget } from './target/open-target.ts'
 import type { S3Access } from './target/s3-access.ts'

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { deriveKeys } from '../../../core/secrets.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
-import { decodeContext, encodeContext } from '../../../server/requests/context-codec.ts'
-import { contextOfShown } from '../../../storage/versions/causal-context.ts'
+import { decodeContext, encodeContext } from '../../../server/requests/signed-context.ts'
+import { contextOfShown } from '../../../storage/versions/shortened-context.ts'
 import { sampleObjects } from '../../fuzz/samples.ts'
 
 const key = keyOf(Buffer.from('bucket'), Buffer.from('key'))

@@ -5,7 +5,7 @@ import type { Versions } from '../../../storage/versions/version.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import { outOfMemory } from '../../process/request-memory.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { bytesOf } from './forwarding.ts'
+import { bytesOf } from './forwarding-protocol.ts'
 
 /** A write waits for at most this share of its timeout. It needs the rest, because a timeout has an unknown outcome. */
 const waitShare = 0.75

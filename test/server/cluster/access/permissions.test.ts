@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { hasBucket } from '../../../../server/cluster/access/grant.ts'
+import { hasBucket } from '../../../../server/cluster/access/permissions.ts'
 
 const matches = (pattern: string, bucket: string) =>
   hasBucket({ name: 't', role: 'read', buckets: [pattern], expiresAtMs: 0 }, bucket)

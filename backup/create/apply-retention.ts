@@ -5,7 +5,7 @@ import { partialSuffix } from '../target/directory.ts'
 import type { TargetLock } from '../target/lock.ts'
 import { pinDays, readPins } from '../target/pins.ts'
 import type { FilePath, Target } from '../target/target.ts'
-import { notKept } from './keep-rule.ts'
+import { notKept } from './retention-rule.ts'
 
 export interface CleanUp {
   readonly archive: Archive

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { createDecipheriv, hkdfSync } from 'node:crypto'
 import { test } from 'node:test'
-import { Envelope, KeyMismatch } from '../../../backup/format/envelope.ts'
+import { Envelope, KeyMismatch } from '../../../backup/format/encryption.ts'
 import { ByteWriter } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 

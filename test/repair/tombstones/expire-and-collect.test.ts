@@ -1,6 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { Collection, type CollectionOptions } from '../../../repair/tombstones/collection.ts'
+import {
+  Collection,
+  type CollectionOptions
+} from '../../../repair/tombstones/expire-and-collect.ts'
 import { parseDueRowKey } from '../../../storage/rows/keys.ts'
 import { DamagedRowError, type Store } from '../../../storage/rows/store.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'

@@ -1,4 +1,4 @@
-import type { Role } from '../../cluster/access/grant.ts'
+import type { Role } from '../../cluster/access/permissions.ts'
 import type { Operation } from '../../requests/gateway/operations.ts'
 
 /** The role and the buckets that a route requires of an access token. */

@@ -20,8 +20,8 @@ import { isQuorumSpec } from '../../cluster/buckets/bucket-record.ts'
 import type { Coordinated, CoordinateRequest } from '../../peers/codec/frames.ts'
 import type { Cancellation, Outcome } from '../../peers/peer-link.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
+import type { WriteOptions, WriteResult } from './replicate-and-hint.ts'
 import { cannotCoordinate, startedTooLate } from './write-errors.ts'
-import type { WriteOptions, WriteResult } from './write-operation.ts'
 
 /** After a process pause, a node refuses forwarded writes that are older than this. */
 const ageAfterPauseMsMax = 1000

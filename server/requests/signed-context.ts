@@ -5,7 +5,7 @@ import { checksum64, digestBytes, type Hasher } from '../../core/hash.ts'
 import { contextCharactersMax, contextEntriesMax } from '../../core/limits.ts'
 import { acceptedKeys, type ClusterKeys, equalDigests } from '../../core/secrets.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { CausalContext } from '../../storage/versions/causal-context.ts'
+import type { CausalContext } from '../../storage/versions/shortened-context.ts'
 import { decodeTimestamp, encodeTimestamp } from '../../storage/versions/timestamp.ts'
 import { decodeVector, encodeVector } from '../../storage/versions/version-vector.ts'
 

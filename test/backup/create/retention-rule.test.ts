@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { checkKeepRule, notKept } from '../../../backup/create/keep-rule.ts'
+import { checkKeepRule, notKept } from '../../../backup/create/retention-rule.ts'
 
 function kept(times: readonly string[], rule: string): string[] {
   const backups = times.map((time) => ({ time, startedMs: Date.parse(`2027-${time}:00Z`) }))
