@@ -6,7 +6,6 @@ import * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { mergeLayouts, mergeStaged, nothingStaged, type Staged } from '../../ring/layout.ts'
 import { decodeLayouts, decodeStaged, encodeLayout, encodeStaged } from '../../ring/layout-codec.ts'
 import { compareMembers, type Member, validateMember } from '../../ring/member.ts'
-import { mergeRecords } from '../../ring/merge-records.ts'
 import type { MembershipState } from '../../ring/ring.ts'
 import { metadataKindName, type RecordKind } from './table/records.ts'
 
@@ -122,4 +121,21 @@ export function validateClusterId(id: string): void {
 
 function checkSize(what: string, size: number, max: number): void {
   if (size > max) throw new DecodeError(`the metadata has ${size} ${what}, more than ${max}`)
+}
+
+/**
+ * Keeps the greater record under each name; returns `ours` itself if `theirs` adds nothing. Adds a new name only if
+ * `hasRoom` allows it.
+ */
+function mergeRecords<Value>(
+  ours: ReadonlyMap<string, Value>,
+  theirs: ReadonlyMap<string, Value>,
+  compare: (a: Value, b: Value) => number,
+  hasRoom: () => boolean
+): ReadonlyMap<string, Value> {
+  const updates = [...theirs].filter(([name, record]) => {
+    const known = ours.get(name)
+    return known === undefined ? hasRoom() : compare(record, known) > 0
+  })
+  return updates.length === 0 ? ours : new Map([...ours, ...updates])
 }

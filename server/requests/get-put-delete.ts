@@ -8,12 +8,14 @@ import { liveVersions } from '../../storage/versions/repeated-writes.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import {
+  contextOf,
   isLive,
   latestTimeOf,
   type Meta,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
+import { emptyVector } from '../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { keyOf } from '../replica/object-key.ts'
@@ -34,7 +36,6 @@ import {
 import { checkContentType, checkSiblings, checkValueSize } from './write/value-limits.ts'
 import type { WriteCoordinator } from './write/write-coordinator.ts'
 import { isStartedTooLate, notStored, timedOutBeforeStart } from './write/write-errors.ts'
-import { superseding, tombstone, writeOf } from './write/write-of.ts'
 
 /** The options of any data request. They default to the bucket's settings, then to the node's. */
 export interface RequestOptions {
@@ -381,4 +382,27 @@ function etagOfAll(siblings: Versions): string {
   if (first === undefined) return ''
   if (siblings.length === 1) return etagOf(first)
   return toHex(hash64(...siblings.map((version) => version.contentHash)))
+}
+
+type Content = Pick<Write, 'value' | 'contentType' | 'meta'>
+
+const tombstone: Content = { value: null, contentType: '', meta: [] }
+
+function writeOf({ value, contentType, meta }: Content, ttlMs: number, seen: ClientContext | null) {
+  return {
+    value,
+    contentType,
+    meta,
+    ttlMs,
+    context: seen?.context ?? emptyVector,
+    headsOnly: seen?.headsOnly ?? false,
+    contextTimeMs: seen?.timeMs ?? 0,
+    coversAllHeld: value === null && seen === null
+  }
+}
+
+/** Gives the write the full causal context of `versions`, which may be too large for a header. */
+function superseding(write: Write, versions: Versions): Write {
+  if (versions.length === 0) return write
+  return { ...write, context: contextOf(versions), contextTimeMs: latestTimeOf(versions) }
 }

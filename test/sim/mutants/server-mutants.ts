@@ -299,7 +299,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: everyRequest,
     edits: [
       {
-        file: 'server/requests/write/write-of.ts',
+        file: 'server/requests/get-put-delete.ts',
         find: 'context: contextOf(versions), contextTimeMs:',
         replace:
           'context: write.value === null ? contextOf(versions) : write.context, contextTimeMs:'
