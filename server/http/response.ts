@@ -1,4 +1,4 @@
-import type { IncomingMessage } from 'node:http'
+import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox'
 import type { Node } from '../node/node.ts'
 import type { Gateway } from '../requests/gateway/gateway.ts'
@@ -22,10 +22,13 @@ export type FlatHeaders = string[]
 export interface HttpResponse {
   readonly status: number
   readonly headers: FlatHeaders
-  readonly body: Buffer | null
+  /** A list is sent part by part, which saves a copy. */
+  readonly body: Buffer | readonly Buffer[] | null
 }
 
 const smallBodyBytesMax = 8 * 1024
+/** How many bytes a body may keep in memory beside its own. */
+const sharedBytesMax = 16 * 1024
 
 /**
  * Sends a response without Fastify, and ends its call. A route must call `reply.hijack()`.
@@ -36,11 +39,27 @@ export function send(http: HttpContext, call: Call, { status, headers, body }: H
   const { response } = call
   headers.push('request-id', call.id)
   if (!http.server.listening) headers.push('connection', 'close')
-  if (body !== null) headers.push('content-length', String(body.length))
+  if (body !== null) headers.push('content-length', String(lengthOf(body)))
   response.writeHead(status, headers)
   call.finish(status)
   if (body === null) response.end()
-  else if (body.length > smallBodyBytesMax) response.end(body)
+  else if (!Buffer.isBuffer(body)) sendParts(response, body)
+  else if (body.length > smallBodyBytesMax) response.end(unshared(body))
   // Node.js joins a string with the headers into one write. A buffer takes a slower writev.
   else response.end(body.toString('latin1'), 'latin1')
+}
+
+/** Copies a body that is a part of a larger buffer, such as a range. A slow client would keep all of that buffer in memory. */
+function unshared(body: Buffer): Buffer {
+  return body.buffer.byteLength > body.length + sharedBytesMax ? Buffer.from(body) : body
+}
+
+function lengthOf(body: Buffer | readonly Buffer[]): number {
+  return Buffer.isBuffer(body) ? body.length : body.reduce((sum, { length }) => sum + length, 0)
+}
+
+function sendParts(response: ServerResponse, parts: readonly Buffer[]): void {
+  response.cork()
+  for (const part of parts) response.write(part)
+  response.end()
 }

@@ -14,8 +14,11 @@ export function valueBytes({ value }: Version): Buffer {
 }
 
 export function valueAsJson(version: Version) {
+  return { value: valueBytes(version).toString('base64'), ...attributesAsJson(version) }
+}
+
+function attributesAsJson(version: Version) {
   return {
-    value: valueBytes(version).toString('base64'),
     contentType: version.contentType,
     lastModified: new Date(version.timeMs).toISOString(),
     expires: expiryAsJson(version.expiresAtMs),
@@ -34,13 +37,29 @@ function decodeHeader(header: string): string {
   return isUtf8(bytes) ? bytes.toString() : header
 }
 
-export function siblingsAsJson(siblings: readonly Version[]): Buffer {
-  return Buffer.from(
-    JSON.stringify({ detail: siblingsAdvice, siblings: siblings.map(valueAsJson) })
-  )
+/** Returns the body in parts. One string for all values would take their size three times over in the heap. */
+export function siblingsAsJson(siblings: readonly Version[]): Buffer[] {
+  const parts = siblings.flatMap((version, i) => [
+    Buffer.from(i === 0 ? '{"value":"' : ',{"value":"'),
+    ...base64Parts(valueBytes(version)),
+    Buffer.from(`",${JSON.stringify(attributesAsJson(version)).slice(1)}`)
+  ])
+  const head = `{"detail":${JSON.stringify(siblingsAdvice)},"siblings":[`
+  return [Buffer.from(head), ...parts, Buffer.from(']}')]
 }
 
-export function siblingsAsMultipart(siblings: readonly Version[], boundary: string): Buffer {
+/** A multiple of 3, so that only the last part has padding. */
+const base64PartBytes = 3 * 32 * 1024
+
+function base64Parts(value: Buffer): Buffer[] {
+  const parts: Buffer[] = []
+  for (let at = 0; at < value.length; at += base64PartBytes) {
+    parts.push(Buffer.from(value.toString('base64', at, at + base64PartBytes), 'latin1'))
+  }
+  return parts
+}
+
+export function siblingsAsMultipart(siblings: readonly Version[], boundary: string): Buffer[] {
   const parts = siblings.flatMap((version) => {
     const head = [
       `\r\n--${boundary}`,
@@ -54,11 +73,7 @@ export function siblingsAsMultipart(siblings: readonly Version[], boundary: stri
     return [Buffer.from(`${head.join('\r\n')}\r\n\r\n`, 'latin1'), valueBytes(version)]
   })
   // Parsers skip the text before the first part.
-  return Buffer.concat([
-    Buffer.from(siblingsAdvice),
-    ...parts,
-    Buffer.from(`\r\n--${boundary}--\r\n`)
-  ])
+  return [Buffer.from(siblingsAdvice), ...parts, Buffer.from(`\r\n--${boundary}--\r\n`)]
 }
 
 const dayMs = 86_400_000
