@@ -7,6 +7,7 @@ import type {
   BatchOperation,
   BatchOptions,
   BatchResult,
+  ByteRange,
   Conditions,
   DeleteOptions,
   GetResult,
@@ -15,6 +16,8 @@ import type {
   ListResult,
   MissingResult,
   PutOptions,
+  RangeOptions,
+  RangeResult,
   ReadOptions,
   WriteResult
 } from './types.ts'
@@ -71,6 +74,27 @@ export class DataClient {
     const context = contextOf(answer)
     if (answer.status === 300) return { kind: 'siblings', siblings: siblingsOf(answer), context }
     return { kind: 'value', value: answer.body, context, ...valueInfo(answer.headers) }
+  }
+
+  /**
+   * Reads a part of a value. A key with siblings returns them whole, unless `options.sibling` selects one.
+   * Throws AnnealClientError with the code `range_not_satisfiable` if the range starts after the end of the value.
+   */
+  async getRange(
+    bucket: string,
+    key: string,
+    range: ByteRange,
+    options: RangeOptions = {}
+  ): Promise<RangeResult> {
+    const answer = await this.#read('GET', bucket, key, options, rangeHeader(range))
+    if (answer.status === 404) return missing(answer)
+    const context = contextOf(answer)
+    if (answer.status === 300) return { kind: 'siblings', siblings: siblingsOf(answer), context }
+    const { body: value, headers } = answer
+    const [, start = 0, size = value.length] =
+      /^bytes (\d+)-\d+\/(\d+)$/.exec(headers.get('content-range') ?? '') ?? []
+    const position = { start: Number(start), size: Number(size) }
+    return { kind: 'value', value, context, ...position, ...valueInfo(headers) }
   }
 
   async head(bucket: string, key: string, options: ReadOptions = {}): Promise<HeadResult> {
@@ -150,14 +174,32 @@ export class DataClient {
     method: 'GET' | 'HEAD',
     bucket: string,
     key: string,
-    options: ReadOptions
+    options: RangeOptions,
+    range?: string
   ): Promise<Answer> {
     const headers = dataHeaders(options)
-    const path = dataPath(bucket, key, { ...callQuery(options), r: options.r })
+    if (range !== undefined) setHeader(headers, 'range', range)
+    if (options.ifRange !== undefined) setHeader(headers, 'if-range', `"${options.ifRange}"`)
+    const path = dataPath(bucket, key, {
+      ...callQuery(options),
+      r: options.r,
+      sibling: options.sibling
+    })
     const isAccepted = (answer: Answer): boolean =>
       answer.status === 300 || (answer.status === 404 && isMissing(method, answer))
     return this.caller.call({ method, path, headers, isAccepted, ...callLimits(options) })
   }
+}
+
+function rangeHeader(range: ByteRange): string {
+  const isCount = (count: number, least: number) => Number.isSafeInteger(count) && count >= least
+  if ('last' in range) {
+    if (isCount(range.last, 1)) return `bytes=-${range.last}`
+  } else if (isCount(range.start, 0)) {
+    if (range.end === undefined) return `bytes=${range.start}-`
+    if (isCount(range.end, range.start + 1)) return `bytes=${range.start}-${range.end - 1}`
+  }
+  throw AnnealClientError.misused(`${JSON.stringify(range)} is not a range of at least one byte`)
 }
 
 function dataHeaders(options: ReadOptions & Conditions): Map<string, string> {

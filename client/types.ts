@@ -172,3 +172,20 @@ export interface ListResult {
   /** Pass this to get the next page; null after the last page. */
   readonly cursor: string | null
 }
+
+/** The bytes from `start` up to but not including `end`, or the final `last` bytes. A range may reach past the end. */
+export type ByteRange =
+  | { readonly start: number; readonly end?: number }
+  | { readonly last: number }
+
+export interface RangeOptions extends ReadOptions {
+  /** The ETag of the sibling to read. */
+  readonly sibling?: string | undefined
+  /** The ETag of the parts that were read earlier. If the value has changed, the result is the whole new value. */
+  readonly ifRange?: string | undefined
+}
+
+/** As `GetResult`. A `value` is the part at offset `start` of a value of `size` bytes. */
+export type RangeResult =
+  | (Extract<GetResult, { kind: 'value' }> & { readonly start: number; readonly size: number })
+  | Exclude<GetResult, { kind: 'value' }>

@@ -19,6 +19,7 @@ export const errorStatus = {
   token_exists: 409,
   precondition_failed: 412,
   value_too_large: 413,
+  range_not_satisfiable: 416,
   expectation_failed: 417,
   backup_failed: 424,
   headers_too_large: 431,

@@ -3,7 +3,12 @@ import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
-import { AnnealClient, AnnealClientError } from '../../client/index.ts'
+import {
+  AnnealClient,
+  AnnealClientError,
+  type ByteRange,
+  type RangeOptions
+} from '../../client/index.ts'
 import { codeBlocks } from '../docs/code-blocks.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
 
@@ -29,6 +34,26 @@ test('a write with the context of a read replaces the value that was read', asyn
     assert.ok(read.kind === 'value')
     assert.equal(Buffer.from(read.value).toString(), text)
   }
+})
+
+test('getRange returns a part of a value, and where that part lies', async () => {
+  const client = clientOf(0)
+  const { etag } = await client.put('ranges', 'k', '0123456789')
+  const read = async (range: ByteRange, options: RangeOptions = {}) => {
+    const part = await client.getRange('ranges', 'k', range, options)
+    return part.kind === 'value'
+      ? [Buffer.from(part.value).toString(), part.start, part.size]
+      : part.kind
+  }
+  assert.deepEqual(await read({ start: 2, end: 5 }, { ifRange: etag }), ['234', 2, 10])
+  assert.deepEqual(await read({ start: 7 }), ['789', 7, 10])
+  assert.deepEqual(await read({ last: 2 }), ['89', 8, 10])
+  assert.deepEqual(await read({ last: 2 }, { ifRange: 'other' }), ['0123456789', 0, 10])
+  await assert.rejects(read({ start: 10 }), { code: 'range_not_satisfiable' })
+  await assert.rejects(read({ start: 3, end: 3 }), /not a range/)
+  await client.put('ranges', 'k', 'sibling')
+  assert.equal(await read({ last: 2 }), 'siblings')
+  assert.deepEqual(await read({ last: 2 }, { sibling: etag }), ['89', 8, 10])
 })
 
 test('non-ASCII metadata round-trips, with one value and with siblings', async () => {

@@ -7,7 +7,7 @@ import { prefersOverJson } from '../content-negotiation.ts'
 import { type Failure, problemResponse } from '../problem.ts'
 import type { FlatHeaders, HttpContext, HttpResponse } from '../response.ts'
 import { addMetaHeaders } from './meta-headers.ts'
-import { listsEtag } from './preconditions.ts'
+import { listsEtag, rangeOf } from './preconditions.ts'
 import { httpDate, siblingsAsJson, siblingsAsMultipart, valueBytes } from './value-formats.ts'
 
 /** The response to a read. `sibling` selects one sibling by its ETag. Errors: `overloaded`. */
@@ -77,10 +77,22 @@ function viewResponse(
   }
   addCacheHeaders(headers, view)
   if (view.siblings.length > 1) return siblingsResponse(call, view.siblings, headers)
-  call.holdResponse(version.size)
+  const { size } = version
+  const range = rangeOf(call.request, size, view.etag)
+  headers.push('accept-ranges', 'bytes')
+  if (range === 'unsatisfiable') {
+    headers.push('content-range', `bytes */${size}`)
+    const message = `the range selects none of the ${size} bytes of the value; ask for a range within them`
+    return problemResponse(http, { code: 'range_not_satisfiable', message }, headers)
+  }
+  const value = valueBytes(version)
+  const body = range === 'whole' ? value : value.subarray(range.start, range.end)
+  call.holdResponse(body.length)
   headers.push('last-modified', httpDate(version.timeMs), 'content-type', version.contentType)
   addMetaHeaders(headers, version.meta)
-  return { status: 200, headers, body: valueBytes(version) }
+  if (range === 'whole') return { status: 200, headers, body }
+  headers.push('content-range', `bytes ${range.start}-${range.end - 1}/${size}`)
+  return { status: 206, headers, body }
 }
 
 function siblingsResponse(

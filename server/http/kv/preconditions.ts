@@ -1,4 +1,4 @@
-import type { IncomingHttpHeaders } from 'node:http'
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
 import { AnnealError } from '../../../core/errors.ts'
 import type { KeyView, WriteRequest } from '../../requests/get-put-delete.ts'
 
@@ -37,4 +37,39 @@ export function preconditionOf(
 function failed(header: string, { state, etag }: KeyView): AnnealError {
   const found = state === 'found' ? `the ETag "${etag}"` : 'no value'
   return new AnnealError('precondition_failed', `${header} does not hold: the key has ${found}`)
+}
+
+/** The bytes of a value from `start` up to but not including `end`. */
+export interface ByteRange {
+  readonly start: number
+  readonly end: number
+}
+
+const oneRange = /^bytes=[ \t,]*(\d*)-(\d*)[ \t,]*$/i
+
+/**
+ * Returns the part of a value that `Range` and `If-Range` select (RFC 9110, section 14). The RFC allows a server to
+ * ignore a range, which this function does for another unit, a malformed range and a list of ranges.
+ */
+export function rangeOf(
+  { method, headers }: Pick<IncomingMessage, 'method' | 'headers'>,
+  size: number,
+  etag: string
+): ByteRange | 'whole' | 'unsatisfiable' {
+  const { range, 'if-range': ifRange } = headers
+  if (range === undefined || method !== 'GET') return 'whole'
+  // A date never matches, because a key can be written twice within one second.
+  if (ifRange !== undefined && ifRange !== `"${etag}"`) return 'whole'
+  const [, first = '', last = ''] = oneRange.exec(range) ?? []
+  if (first === '') return last === '' ? 'whole' : suffixOf(size, Number(last))
+  const start = Number(first)
+  if (last !== '' && Number(last) < start) return 'whole'
+  if (start >= size) return 'unsatisfiable'
+  return { start, end: last === '' ? size : Math.min(Number(last) + 1, size) }
+}
+
+function suffixOf(size: number, bytes: number): ByteRange | 'whole' | 'unsatisfiable' {
+  if (bytes === 0) return 'unsatisfiable'
+  // `Content-Range` cannot describe a part of an empty value.
+  return size === 0 ? 'whole' : { start: Math.max(0, size - bytes), end: size }
 }

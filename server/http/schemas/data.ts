@@ -79,6 +79,7 @@ const oneValue = {
     ...keyHeaders,
     ...expires,
     'Last-Modified': text('When the value was written'),
+    'Accept-Ranges': text('bytes'),
     'X-Meta-*': text('The metadata that was written with the value')
   },
   content: { '*/*': { schema: bytes } }
@@ -108,10 +109,19 @@ const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full'] as const
 
 const getResponses = {
   200: oneValue,
+  206: {
+    ...oneValue,
+    description: 'The part of the value that Range selects',
+    headers: { ...oneValue.headers, 'Content-Range': text('bytes FIRST-LAST/SIZE') }
+  },
   300: siblings,
   304: empty('Not modified', { ...keyHeaders, ...expires }),
   404: { ...problems('not_found')[404], headers: { ...quorumHeaders, ...deletedHeader } },
-  412: { ...problems('precondition_failed')[412], headers: quorumHeaders }
+  412: { ...problems('precondition_failed')[412], headers: quorumHeaders },
+  416: {
+    ...problems('range_not_satisfiable')[416],
+    headers: { ...keyHeaders, ...expires, 'Content-Range': text('bytes */SIZE') }
+  }
 }
 
 export const getSchema = {
@@ -121,6 +131,8 @@ export const getSchema = {
   headers: optionalFields({
     ...requestHeaders,
     'If-None-Match': text('304 if the key still has this ETag'),
+    Range: text('One range of a GET: bytes=FIRST-LAST, bytes=FIRST- or bytes=-COUNT'),
+    'If-Range': text('Range applies only if the value still has this ETag'),
     Accept: text('multipart/mixed: one part per sibling')
   })
 }
