@@ -1,7 +1,7 @@
 import { toHex } from '../../../core/bytes.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { parseObjectKey } from '../../../storage/rows/keys.ts'
+import { isMalformed, parseDueRowKey, parseObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Version, Versions } from '../../../storage/versions/version.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
@@ -154,8 +154,10 @@ export class HealingCheck {
     const graceMs = Math.max(...cluster.present.map(({ node }) => graceOf(node)))
     for (const { id, node, disk } of cluster.present) {
       if (node === null) return `${id} is down`
-      for (const rowId of disk.rowsOf('t')) {
-        const key = `o${rowId.slice(1)}`
+      for (const rowId of [...disk.rowsOf('t'), ...disk.rowsOf('x')]) {
+        const entry = Buffer.from(rowId, 'latin1')
+        if (isMalformed(entry)) continue
+        const key = parseDueRowKey(entry).key.id
         // Collection does not sync, and a sole replica with `durability: os` may never do so.
         for (const version of versionsInUse(disk, key)) {
           const diedMs = diesAtMs(version)
