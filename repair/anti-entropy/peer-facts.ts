@@ -55,8 +55,14 @@ export class PeerFacts {
     }
   }
 
-  absenceIn(partition: number): AbsenceRule {
-    return { watermark: this.#watermarkOf.get(partition) ?? null, ...this.#age }
+  /**
+   * Returns the rule for rows that are read `elapsedMs` after the opening. Collection goes on during a session, so a
+   * rule with the clocks of the opening would ship the versions that one side has collected since.
+   */
+  absenceIn(partition: number, elapsedMs = 0): AbsenceRule {
+    const { nowMs, graceMs } = this.#age
+    const watermark = this.#watermarkOf.get(partition) ?? null
+    return { watermark, nowMs: nowMs + elapsedMs, graceMs }
   }
 
   /** Whether the dot may be at or below the peer's watermark, or the one that it had before it found damage. */

@@ -158,9 +158,13 @@ async function compareLeaves(
   leaves: readonly number[],
   wide: boolean
 ): Promise<LeafDifference[]> {
-  const { replica, facts, worker } = context
+  const { replica, facts, worker, clock } = context
   const listings = await worker.list(leaves)
-  const contents = listings.map((each) => contentOf(replica, each, facts.absenceIn(each.partition)))
+  const sinceOpeningMs = () => Math.ceil(clock.monotonic() - context.openedAtMs)
+  const contentsAfter = (elapsedMs: number) =>
+    listings.map((each) => contentOf(replica, each, facts.absenceIn(each.partition, elapsedMs)))
+  const elapsedMs = sinceOpeningMs()
+  const contents = contentsAfter(elapsedMs)
   const entries = contents.flatMap(({ rows }) => rows)
   const value = {
     leafDeltas: encodeDeltas(leaves),
@@ -168,17 +172,21 @@ async function compareLeaves(
     entryDigests: Buffer.concat(
       entries.map((row) => row.entryDigest.subarray(0, entryBytes(wide)))
     ),
-    wide
+    wide,
+    elapsedMs
   }
   const response = await context.request({ case: 'compare', value }, leaves.map(partitionOfLeaf))
   if (response === null) return []
   const headers = decodeHeaders(response.value)
-  const unmatched = new Set(decodeDeltas(response.value.unmatchedDeltas).map((i) => entries[i]))
+  const positions = decodeDeltas(response.value.unmatchedDeltas)
+  const unmatched = new Set(positions.map((i) => entries[i]?.key))
   check(!unmatched.has(undefined), 'an unmatched entry does not exist')
+  // The peer may have collected further versions while the request was on its way.
+  const contentsNow = contentsAfter(sinceOpeningMs())
   return leaves.map((leaf, i) => {
-    const [content, theirs] = [contents[i], headers[i]]
+    const [content, theirs] = [contentsNow[i], headers[i]]
     check(content !== undefined && theirs !== undefined, 'the response omits a leaf')
-    const ours = content.rows.filter((row) => unmatched.has(row))
+    const ours = content.rows.filter(({ key }) => unmatched.has(key))
     return { leaf, ours, theirs, collectable: content.collectable }
   })
 }

@@ -35,6 +35,7 @@ export async function openPartitions(
   const { replica, spec } = context
   const offers = replica.offers(partitions, spec.peer)
   const nowMs = context.clock.now()
+  context.openedAtMs = context.clock.monotonic()
   const trees = new Map<number, PartitionSnapshot>()
   for (const tree of await context.worker.snapshots(partitions)) {
     if (tree !== null) trees.set(tree.partition, tree)

@@ -78,6 +78,8 @@ export class SessionContext {
   readonly recomputed: number[] = []
   /** Versions that this node has quarantined and not yet reported to the peer. */
   readonly quarantined: { readonly key: ObjectKey; readonly dots: readonly Dot[] }[] = []
+  /** The monotonic time at which the latest OpenRequest was made. */
+  openedAtMs = 0
   readonly #options: InitiatorOptions
   #requests = 0
 

@@ -58,7 +58,8 @@ export class ResponderLeaves {
   }
 
   /** Returns the fields of the CompareResponse. Errors: DecodeError. */
-  async compare({ leafDeltas, rowCounts, entryDigests, wide }: CompareRequest, trees: Trees) {
+  async compare(request: CompareRequest, trees: Trees) {
+    const { leafDeltas, rowCounts, entryDigests, wide, elapsedMs } = request
     const { worker } = this.#session
     const width = entryBytes(wide)
     check(!leafDeltas.includes(0, 1), 'a leaf is repeated')
@@ -70,7 +71,7 @@ export class ResponderLeaves {
     const headers: DescribedRow[][] = []
     let position = 0
     for (const [i, listing] of (await worker.list(decodeLeaves(leafDeltas, trees))).entries()) {
-      const { rows, collectable } = this.#contentOf(listing)
+      const { rows, collectable } = this.#contentOf(listing, elapsedMs)
       const ours = new Map(rows.map((row) => [nameOf(row.entryDigest), row]))
       // A row also matches as it is stored, because the two clocks may disagree about what has expired.
       const stored = new Set(listing.entries.map((row) => nameOf(row.entryDigest)))
@@ -120,15 +121,12 @@ export class ResponderLeaves {
 
   async #listAgain(leaf: number): Promise<DescribedRow[]> {
     const listings = await this.#session.worker.list([leaf])
-    return listings.flatMap((listing) => this.#describe(listing, this.#contentOf(listing).rows))
+    return listings.flatMap((listing) => this.#describe(listing, this.#contentOf(listing, 0).rows))
   }
 
-  #contentOf(listing: LeafListing) {
-    return contentOf(
-      this.#session.replica,
-      listing,
-      this.#session.facts.absenceIn(listing.partition)
-    )
+  #contentOf(listing: LeafListing, elapsedMs: number) {
+    const { replica, facts } = this.#session
+    return contentOf(replica, listing, facts.absenceIn(listing.partition, elapsedMs))
   }
 
   #describe({ partition, leaf }: LeafListing, rows: readonly ListedRow[]): DescribedRow[] {

@@ -25,6 +25,7 @@ import { merge } from '../../../storage/versions/merge.ts'
 import { decodeForeignObject, encodeObject } from '../../../storage/versions/object-codec.ts'
 import {
   type ConflictMode,
+  deadForMs,
   hashContent,
   hashObject,
   type Version,
@@ -245,9 +246,9 @@ export class MemoryReplica implements SessionReplica {
     this.durablyPrepared = [...this.prepared]
   }
 
-  collectable(_: number, { tombstone, dot, ...rest }: Version, rule: AbsenceRule): boolean {
+  collectable(_: number, version: Version, rule: AbsenceRule): boolean {
     const isKnown = this.watermark !== null || rule.watermark !== null
-    return isKnown && tombstone && this.covered({ tombstone, dot, ...rest })
+    return isKnown && deadForMs(version, rule.nowMs) >= rule.graceMs && this.covered(version)
   }
 
   isReported(_: FactName, __: number, dot: Dot): boolean {

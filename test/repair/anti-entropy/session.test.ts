@@ -214,6 +214,27 @@ describe('tombstones that both sides may have collected', () => {
     })
   }
 
+  for (const collector of ['initiator', 'responder'] as const) {
+    test(`are not shipped if the ${collector} collects them during the session`, async () => {
+      const { ours, theirs, pair, key, tombstone } = collected()
+      const expiring = version('n2', [], { expiresAtMs: pair.time.now() + 500 })
+      const [collecting, keeping] = collector === 'initiator' ? [ours, theirs] : [theirs, ours]
+      keeping.put(key, [tombstone, expiring])
+      collecting.put(key, [expiring])
+      // The collector lists the leaf after this step has been sent.
+      const lastStep = collector === 'initiator' ? 'descend' : 'compare'
+      pair.onRequest = (request) => {
+        if (stepOf(request) !== lastStep) return
+        pair.time.work(1000)
+        collecting.set(key, [])
+      }
+      const { counters, partitions } = await pair.run({ partitions: all(16) })
+      assert.deepEqual(collecting.get(key), [])
+      assert.equal(counters.rowsSent + counters.rowsReceived + counters.differences, 0)
+      assert.ok([...partitions.values()].every(({ verdict }) => verdict === 'equal'))
+    })
+  }
+
   for (const keptHere of [true, false]) {
     for (const mode of ['siblings', 'lww'] as const) {
       const where = keptHere ? 'here' : 'there'
