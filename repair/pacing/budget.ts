@@ -15,8 +15,8 @@ interface BudgetOwner {
   readonly onTake: () => void
 }
 
-/** The most work that repair does before it yields to the event loop. */
-export const tickMsMax = 2
+/** The work that repair does before it yields to an event loop with short ticks. */
+const tickMsMin = 2
 /** Under heavy load, repair gets a fifth of the time. */
 const sleepPerWorkDefault = 4
 /** At this request rate, repair sleeps as long as it works. The sleep grows in proportion. */
@@ -24,6 +24,7 @@ const requestsAtEqualSleep = 50
 const busyRequestsMin = 10
 /** The longest sleep. The cap keeps one slow disk read from starving a session. */
 const sleepMsMax = 100
+const tickMsMax = sleepMsMax / sleepPerWorkDefault
 
 /**
  * The bytes and processor time that all repair on a node shares. Time counts as well as bytes,
@@ -36,6 +37,8 @@ export class Budget {
   readonly #acrossRegions: TokenBucket
   #rateFraction = 1
   #sleepUntilMs = 0
+  /** How much later than planned the last sleep ended. */
+  #lateMs = 0
 
   constructor(options: BudgetOptions, owner: BudgetOwner) {
     this.#options = options
@@ -58,6 +61,15 @@ export class Budget {
   /** Whether there are enough client requests for repair to sleep. */
   get isBusy(): boolean {
     return this.#owner.requestsPerSecond() >= busyRequestsMin
+  }
+
+  /**
+   * The work after which repair yields to the event loop. It grows with the ticks, so that repair keeps its share of the
+   * time. Batch requests can fill ticks of 100 ms, and with 2 ms in each of them no session would end.
+   */
+  get tickMs(): number {
+    if (!this.isBusy) return tickMsMin
+    return Math.min(Math.max(tickMsMin, this.#lateMs / sleepPerWorkDefault), tickMsMax)
   }
 
   get takenBytes() {
@@ -83,17 +95,22 @@ export class Budget {
   /** Resolves in a later tick, after the sleep that is due. */
   sleep(): Promise<void> {
     const { clock, timers } = this.#options
-    const sleepMs = this.#sleepUntilMs - clock.monotonic()
+    const nowMs = clock.monotonic()
+    const untilMs = Math.max(nowMs, this.#sleepUntilMs)
     return new Promise((resolve) => {
-      if (sleepMs >= 1) timers.set(resolve, sleepMs)
-      else timers.atEndOfTick(resolve)
+      const wake = () => {
+        this.#lateMs = clock.monotonic() - untilMs
+        resolve()
+      }
+      if (untilMs >= nowMs + 1) timers.set(wake, untilMs - nowMs)
+      else timers.atEndOfTick(wake)
     })
   }
 
   /** Charges the work and sleeps if it has filled a tick. Returns the next `sinceMs`. */
   async giveWay(sinceMs: number, sleepPerWorkMax?: number): Promise<number> {
     const { clock } = this.#options
-    if (clock.monotonic() < sinceMs + tickMsMax) return sinceMs
+    if (clock.monotonic() < sinceMs + this.tickMs) return sinceMs
     this.worked(sinceMs, sleepPerWorkMax)
     await this.sleep()
     return clock.monotonic()

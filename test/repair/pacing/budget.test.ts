@@ -76,6 +76,21 @@ describe('the time budget of repair', () => {
     assert.ok(part > 0.28 && part < 0.34, `${part}`)
   })
 
+  it('lets repair work longer in each tick when the ticks of clients are long', async () => {
+    const time = new VirtualTime()
+    let lateMs = 0
+    const clock = { now: () => 0, monotonic: () => time.nowMs + lateMs }
+    const budget = timeBudget({ clock, timers: time.timers }, () => 200)
+    const granted: number[] = []
+    for (const clientsMs of [1, 40, 5000, 1]) {
+      void budget.sleep()
+      lateMs += clientsMs
+      await time.run(time.nowMs + 1)
+      granted.push(Math.round(budget.tickMs))
+    }
+    assert.deepEqual(granted, [2, 10, 25, 2])
+  })
+
   it('limits a sleep to 100 ms', async () => {
     const { longestSleepMs } = await workFor(20_000, { tickMs: 2000, requests: 200 })
     assert.ok(longestSleepMs <= 101, `${longestSleepMs}`)
