@@ -2,7 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
-import { type Budget, tickMsMax } from '../pacing/budget.ts'
+import type { Budget } from '../pacing/budget.ts'
 import type { PartitionLocks } from './partition-locks.ts'
 import type {
   RowOutcome,
@@ -24,6 +24,8 @@ export interface SessionPorts {
 
 /** The number of rows or partitions that are processed between two looks at the clock. */
 const batchSize = 8
+/** An estimate of the processor time for listing the differing leaves of one partition. */
+const listingMs = 2
 
 /**
  * Paces and cancels the work of one session. A session awaits only this class, which charges the time between two calls
@@ -83,7 +85,7 @@ export class SessionWorker {
 
   /** Yields to the event loop if the session has used up its tick. */
   async giveWay(): Promise<void> {
-    if (this.#ports.clock.monotonic() < this.#busySinceMs + tickMsMax) return
+    if (this.#ports.clock.monotonic() < this.#busySinceMs + this.#ports.budget.tickMs) return
     this.suspend()
     await this.resume()
   }
@@ -138,8 +140,12 @@ export class SessionWorker {
       const indexes = group.map((leaf) => leaf % leavesPerPartition)
       return this.#ports.replica.list(partition, indexes)
     }
-    const groups = Map.groupBy(leaves, partitionOfLeaf)
-    return this.run(() => this.#listing.inside(() => this.#paced(groups, list)))
+    // Partitions are read together, because each read takes several ticks, however few rows it finds.
+    const { isBusy, tickMs } = this.#ports.budget
+    const atOnce = isBusy ? Math.ceil(tickMs / listingMs) : batchSize
+    const groups = batches(Map.groupBy(leaves, partitionOfLeaf), atOnce)
+    const listAll = async (some: [number, number[]][]) => (await Promise.all(some.map(list))).flat()
+    return this.run(() => this.#listing.inside(() => this.#paced(groups, listAll)))
   }
 
   async read(wanted: readonly WantedRow[]) {

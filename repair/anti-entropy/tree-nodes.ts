@@ -1,3 +1,4 @@
+import { equalBytes } from '../../core/bytes.ts'
 import { leavesPerNode, leavesPerPartition, treeFanOut } from '../../core/limits.ts'
 import { check } from './messages.ts'
 import type { PartitionSnapshot } from './session-replica.ts'
@@ -57,4 +58,32 @@ export async function differingChildren(parents: TreeLevel, theirs: Uint8Array, 
     await pacing.giveWay()
   }
   return found
+}
+
+/**
+ * Returns the leaves that have changed here since the snapshot, and now match the peer's `childDigests`. A write that
+ * falls between the snapshots of the two sides has this effect. Listing its leaf would find nothing, at a cost that
+ * grows with the number of rows.
+ */
+export function settledLeaves(
+  { trees, nodes }: TreeLevel & { readonly level: 2 },
+  theirs: Uint8Array,
+  current: readonly (PartitionSnapshot | null)[]
+): Set<number> {
+  const latest = new Map(current.map((tree) => [tree?.partition, tree]))
+  const settled = new Set<number>()
+  for (const [i, node] of nodes.entries()) {
+    const partition = partitionOfLeaf(node * leavesPerNode)
+    const [before, now] = [trees.get(partition), latest.get(partition)]
+    if (!before || !now) continue
+    for (let child = 0; child < leavesPerNode; child++) {
+      const leaf = node * leavesPerNode + child
+      const digest = now.node(3, leaf % leavesPerPartition)
+      if (equalBytes(digest, before.node(3, leaf % leavesPerPartition))) continue
+      const at = (i * leavesPerNode + child) * digestBytes
+      const peers = theirs.subarray(at, at + digestBytes)
+      if (equalBytes(digest.subarray(0, digestBytes), peers)) settled.add(leaf)
+    }
+  }
+  return settled
 }

@@ -35,6 +35,8 @@ const calmMs = 20_000
 const recountedEveryMs = 60_000
 /** Keeps a node with few partitions from writing checkpoints all the time. */
 const journalCostMin = 65_536
+/** Scattered leaves are read together, so that their waits for the disk overlap. */
+const scansAtOnce = 16
 
 /** Keeps the hash trees consistent with the rows across restarts, crashes and damage. */
 export class TreeKeeper {
@@ -83,13 +85,15 @@ export class TreeKeeper {
     while (!this.isReady(partition)) await this.ready(partition)
     const listings: LeafListing[] = []
     const rowsInLeaf = this.#trees.keysIn(partition) / leavesPerPartition
-    for (const group of groupNearbyLeaves(leaves, rowsInLeaf)) {
-      for (const listing of await listLeaves(this.#store, this.#trees, partition, group)) {
-        listings.push(listing)
-        const { leaf, agrees } = listing
-        if (agrees || this.#trees.of(partition).distrusted.has(leaf)) continue
-        await recountLeaves(this.#context, { partition, first: leaf, end: leaf + 1 })
-      }
+    const groups = groupNearbyLeaves(leaves, rowsInLeaf)
+    const list = (group: number[]) => listLeaves(this.#store, this.#trees, partition, group)
+    for (let first = 0; first < groups.length; first += scansAtOnce) {
+      const found = await Promise.all(groups.slice(first, first + scansAtOnce).map(list))
+      listings.push(...found.flat())
+    }
+    for (const { leaf, agrees } of listings) {
+      if (agrees || this.#trees.of(partition).distrusted.has(leaf)) continue
+      await recountLeaves(this.#context, { partition, first: leaf, end: leaf + 1 })
     }
     return listings
   }

@@ -9,7 +9,13 @@ import { encodeOffers, filterOffers } from '../peer-facts.ts'
 import { peerIsUnfilled } from '../session-outcome.ts'
 import type { PartitionSnapshot } from '../session-replica.ts'
 import { batches } from '../session-worker.ts'
-import { childDigests, differingChildren, type Trees } from '../tree-nodes.ts'
+import {
+  childDigests,
+  differingChildren,
+  partitionOfLeaf,
+  settledLeaves,
+  type Trees
+} from '../tree-nodes.ts'
 import type { PartitionProgress } from './partition-progress.ts'
 import { inLanes, type SessionContext } from './session-context.ts'
 
@@ -175,7 +181,11 @@ async function descend(context: SessionContext, trees: Trees, digests: Uint8Arra
     const below = { trees, level: 2, nodes: decodeDeltas(response.value.nodeDeltas) } as const
     const parents = new Set(below.nodes.map(parentOf))
     check([...parents].join() === nodes.join(), 'the response is about other tree nodes')
-    leaves.push(await differingChildren(below, response.value.childDigests, worker))
+    const theirs = response.value.childDigests
+    const differing = await differingChildren(below, theirs, worker)
+    const current = await worker.snapshots([...new Set(differing.map(partitionOfLeaf))])
+    const settled = settledLeaves(below, theirs, current)
+    leaves.push(differing.filter((leaf) => !settled.has(leaf)))
   })
   return leaves.flat().sort((a, b) => a - b)
 }

@@ -103,6 +103,29 @@ describe('a version that arrives after its leaf was listed', () => {
   })
 })
 
+describe('a write between the snapshots of the two sides', () => {
+  it('makes the session list no leaf, but hides no lasting difference', async () => {
+    for (const lasting of [0, 1]) {
+      const [ours, theirs] = [new MemoryReplica(1), new MemoryReplica(1)]
+      const writeBoth = (name: string) => {
+        const same = [version('n1')]
+        for (let i = 0; i < 100; i++) {
+          for (const side of [ours, theirs]) side.set(keyOf('b', `${name} ${i}`), same)
+        }
+      }
+      writeBoth('earlier')
+      if (lasting > 0) theirs.set(keyOf('b', 'missed'), [version('n2')])
+      const pair = new Pair(ours, theirs)
+      pair.onRequest = (frame) => {
+        if (stepOf(frame) === 'open') writeBoth('meanwhile')
+      }
+      const { counters, partitions } = await pair.run({ partitions: [0] })
+      assert.deepEqual([counters.leavesCompared, counters.rowsReceived], [lasting, lasting])
+      assert.equal(partitions.get(0)?.verdict, 'equal')
+    }
+  })
+})
+
 describe('a difference that stays young', () => {
   /** The initiator writes the key each time it lists the leaf. */
   async function compareWhileWritten(isReported: boolean) {
