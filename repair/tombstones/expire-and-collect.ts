@@ -9,7 +9,7 @@ import {
   parseDueRowKey
 } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
-import { rowOnly } from '../../storage/rows/row-loader.ts'
+import type { Needs } from '../../storage/rows/row-loader.ts'
 import type { NewRow, Store } from '../../storage/rows/store.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import {
@@ -55,10 +55,9 @@ interface Visit {
   readonly partitions: ReadonlySet<number> | null
 }
 
-/** Index entries are small, so this many take about as long to read as a slice of objects. */
-const entriesAtOnceMax = 8192
-/** A client's read of a row that is not cached may queue behind this many reads. */
-const rowsAtOnce = 128
+/** The rows of this many entries are read at once. Reads are served in order, so a client's read may wait for them. */
+const entriesAtOnceMax = 4096
+const dueRow: Needs = { row: true, skipsCache: true }
 
 /**
  * Turns expired values into tombstones, and deletes the tombstones that are past their grace period and covered by the
@@ -171,17 +170,13 @@ export class Collection {
   /** Resolves with the number of entries that it has read, and at least 1. */
   async #visitSlice(visit: Visit, limit: number): Promise<number> {
     const { store } = this.#options
-    if (!store.hasRoom) await store.written()
     const { rows, next } = await store.scanReadableSystemRows(visit, limit)
     visit.from = next ?? visit.to
     const entries = rows
       .map(({ key }) => parseDueRowKey(key))
       .filter((entry) => visit.partitions?.has(this.#partitionOf(entry)) ?? true)
-    const outcomes: PromiseSettledResult<void>[] = []
-    for (let first = 0; first < entries.length; first += rowsAtOnce) {
-      const some = entries.slice(first, first + rowsAtOnce)
-      outcomes.push(...(await Promise.allSettled(some.map((entry) => this.#visit(entry)))))
-    }
+    const outcomes = await Promise.allSettled(entries.map((entry) => this.#visit(entry)))
+    if (!store.hasRoom) await store.written()
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
     return Math.max(1, rows.length)
   }
@@ -190,7 +185,7 @@ export class Collection {
     const { store } = this.#options
     try {
       if (this.#dueAt(entry) === null) return this.#postpone(entry)
-      if (await store.withRows(entry.key, rowOnly, () => this.#collectRow(entry))) return
+      if (await store.withRows(entry.key, dueRow, () => this.#collectRow(entry))) return
       const systemRows = () => [{ key: dueRowKey(entry), bytes: 0 }]
       await store.withRows(entry.key, { row: true, systemRows }, () => this.#dropIfStale(entry))
     } catch (thrown) {
@@ -225,7 +220,7 @@ export class Collection {
     this.counters.visited++
     this.#isChangingRow = true
     try {
-      const { row, result } = store.mutate(entry.key, (current) => {
+      const { row, result } = store.shrink(entry.key, (current) => {
         if (current === null || !belongsTo(entry, current)) return { next: null, result: false }
         return { next: this.#reduce(entry, current, nowMs, wait), result: true }
       })

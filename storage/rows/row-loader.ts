@@ -23,6 +23,8 @@ export interface Needs {
   readonly systemRows?: () => readonly WantedRow[]
   /** The memory that the operation occupies while it waits, if no other limit covers it. */
   readonly heldBytes?: number
+  /** Keeps the fetched rows out of the row cache. Background work would otherwise evict the rows of clients. */
+  readonly skipsCache?: boolean
 }
 
 export const rowOnly: Needs = { row: true }
@@ -186,7 +188,7 @@ export class RowLoader {
     queue.isRunning = true
     for (let next = operations[0]; next !== undefined; next = operations[0]) {
       this.#pinned = null
-      for (const wanted of this.#missing(key, next.needs)) this.#fetch(queue, wanted)
+      for (const wanted of this.#missing(key, next.needs)) this.#fetch(queue, wanted, next.needs)
       if (queue.fetchesInFlight > 0) break
       operations.shift()
       this.#waitingBytes -= next.bytes
@@ -199,7 +201,7 @@ export class RowLoader {
     for (const id of queue.rowIds) this.#fetches.delete(id)
   }
 
-  #fetch(queue: KeyQueue, { key, bytes }: WantedRow): void {
+  #fetch(queue: KeyQueue, { key, bytes }: WantedRow, { skipsCache }: Needs): void {
     const id = key === queue.key.row ? queue.key.id : key.toString('latin1')
     if (this.#fetches.get(id)?.queue === queue) return
     const fetch: Fetch = { queue, loaded: null }
@@ -209,7 +211,7 @@ export class RowLoader {
     const done = (result: ReadResult) => {
       if (this.#fetches.get(id) === fetch) {
         fetch.loaded = { id, result, row: null, value: null }
-        if (result instanceof Buffer) this.#options.database.remember?.(key, result)
+        if (result instanceof Buffer && !skipsCache) this.#options.database.remember?.(key, result)
       }
       if (--queue.fetchesInFlight === 0) this.#advance(queue)
     }

@@ -64,7 +64,7 @@ export class RowScrub {
     for (const { key, dot } of values) {
       // The version may have been superseded since the slice.
       const select = (row: Row | null) => row?.versions.filter((one) => sameDot(one.dot, dot)) ?? []
-      await this.#store.withRows(key, { row: true, values: select }, () =>
+      await this.#store.withRows(key, { row: true, values: select, skipsCache: true }, () =>
         unlessDamaged(() => this.#store.withValues(key, select(this.#store.read(key))))
       )
       if (this.#clock.monotonic() < beganMs + tickMsMax) continue

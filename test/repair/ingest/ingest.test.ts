@@ -345,9 +345,9 @@ describe('collection', () => {
       await replica.ingest.receive(keyOf(name), await writtenElsewhere(null), null)
     }
     replica.clock.nowMs += 1000
-    const mutate = mock.method(replica.store, 'mutate')
+    const shrink = mock.method(replica.store, 'shrink')
     const overloaded = new AnnealError('overloaded', 'the disk is slower than the writes')
-    mutate.mock.mockImplementationOnce(() => {
+    shrink.mock.mockImplementationOnce(() => {
       throw overloaded
     }, 1)
     await assert.rejects(collection.collectSome(10), overloaded)

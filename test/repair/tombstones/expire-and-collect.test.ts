@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { setImmediate as nextTick } from 'node:timers/promises'
 import {
   Collection,
   type CollectionOptions
@@ -71,6 +72,21 @@ test('tombstones that wait for a proof are not read again, and delay no others',
   proven.add(other.dotGenerator.incarnation)
   await collection.collectSome(Infinity)
   assert.deepEqual(collection.counts, { held: 0, notProven: 0, waitingForGrace: 0, collected: 510 })
+})
+
+test('collection continues while the writes of clients are refused', async () => {
+  const opened = await openStore(await memoryDatabase(), { pendingBytesMax: 4096 })
+  const { store, settle } = opened
+  const collection = collectionOf(store, { watermarks: proving(() => true) })
+  put(store, keyOf('dead'), writeOf(null))
+  const write = () => put(store, keyOf('large'), writeOf('v'.repeat(5000)))
+  write()
+  assert.throws(write, { code: 'overloaded' })
+  const collecting = collection.collectSome(Infinity)
+  await nextTick()
+  await settle()
+  await collecting
+  assert.equal(collection.counters.collected, 1)
 })
 
 test('an old tombstone that arrives late is collected', async () => {

@@ -207,3 +207,14 @@ test('reads leave a quarter of the thread pool to commits', () => {
   const sizes = [undefined, '16', '2', '1', 'many', '0', '99999']
   assert.deepEqual(sizes.map(readsInFlightMaxOf), [3, 12, 1, 1, 1, 1, 768])
 })
+
+test('a row that background work fetches does not enter the cache', async () => {
+  const { store, answerAll } = await openCold({ a: ['one'], b: ['two'] })
+  const reads = [
+    store.withRows(a, { row: true, skipsCache: true }, () => valuesOf(store, a)),
+    store.withRows(b, rowOnly, () => valuesOf(store, b))
+  ]
+  await answerAll()
+  assert.deepEqual(await Promise.all(reads), [['one'], ['two']])
+  assert.deepEqual([store.isLoaded(a), store.isLoaded(b)], [false, true])
+})
