@@ -9,6 +9,7 @@ import { quorumOption, timeToLive } from '../common/options.ts'
 import { isStyled, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { BadLine, type LineSibling, parseLine } from './line-format.ts'
+import { firstCall } from './retry.ts'
 import { splitLines } from './split-lines.ts'
 
 type Import = Invocation<{
@@ -120,7 +121,7 @@ async function importKeys(invocation: Import, file?: string): Promise<void> {
     throw new CliExit(exitCodes.usage, 'no input: name a file, or pipe NDJSON to the command')
   }
   // Writes are retried for a while, but a wrong address or quorum should fail at once.
-  await client.batch([], { w: options.w })
+  await firstCall(() => client.batch([], { w: options.w }))
   const tally = new Tally(terminal)
   const hasProgress = isStyled(terminal) && !options.json
   try {

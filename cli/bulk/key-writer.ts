@@ -156,7 +156,8 @@ export class KeyWriter {
         const answer = answers[index] ?? { status: 0 }
         if (answer.status === 200 || lineStatuses.includes(answer.status))
           results.set(operation, answer)
-        else failure ??= answer
+        // While some keys are refused as overloaded, the timeouts of others are no reason to give up.
+        else if (failure === null || answer.code === 'overloaded') failure = answer
       }
       if (failure !== null) throw errorOf(failure, this.#client)
     })

@@ -11,18 +11,27 @@ const retryForMs = 30_000
 const firstPauseMs = 200
 const longestPauseMs = 2000
 
-/** Repeats a call that is safe to repeat, while it fails with a transient error. */
-export async function withRetries<T>(call: () => Promise<T>): Promise<T> {
-  const deadlineMs = performance.now() + retryForMs
+/**
+ * Repeats a call that is safe to repeat, while it fails with a transient error. An overloaded node is alive, so it is
+ * waited for without a limit. Other errors end the retries after `patienceMs`.
+ */
+export async function withRetries<T>(call: () => Promise<T>, patienceMs = retryForMs): Promise<T> {
+  let deadlineMs = performance.now() + patienceMs
   for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, longestPauseMs)) {
     try {
       return await call()
     } catch (thrown) {
-      const isTransient = thrown instanceof AnnealClientError && thrown.isTransient
-      if (!isTransient || performance.now() > deadlineMs) throw thrown
+      if (!(thrown instanceof AnnealClientError && thrown.isTransient)) throw thrown
+      if (thrown.code === 'overloaded') deadlineMs = performance.now() + patienceMs
+      else if (performance.now() >= deadlineMs) throw thrown
     }
     await sleep(pauseMs)
   }
+}
+
+/** Makes the first call of a command. It fails at once, as after a mistyped address, unless the node is overloaded. */
+export function firstCall<T>(call: () => Promise<T>): Promise<T> {
+  return withRetries(call, 0)
 }
 
 /** Converts the failure of one operation of a batch. */
@@ -30,13 +39,13 @@ export function errorOf(result: BatchResult, client: AnnealClient): AnnealClient
   return AnnealClientError.fromAnswer(client.nodes[0] ?? '', result.status, JSON.stringify(result))
 }
 
-/** Yields the keys of a bucket, a page at a time. Only the first page fails at once, as after a mistyped address. */
+/** Yields the keys of a bucket, a page at a time. */
 export async function* pagesOfKeys(
   client: AnnealClient,
   bucket: string,
   options: ListOptions
 ): AsyncGenerator<readonly string[]> {
-  let page = await client.list(bucket, options)
+  let page = await firstCall(() => client.list(bucket, options))
   for (;;) {
     yield page.keys
     const { cursor } = page
