@@ -1,6 +1,7 @@
 import { compareBytes, equalBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
+import { sumOf } from '../../core/sum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { LeafSums } from '../../storage/trees/leaf-sums.ts'
 import { decodeObject, encodeObject } from '../../storage/versions/object-codec.ts'
@@ -35,6 +36,8 @@ class Gap extends Error {
 }
 
 const rowsPerRequest = 512
+/** New trees cost about as much as 100 rows, so they are asked for at most once in this many. */
+const rowsPerViewMin = 4 * rowsPerRequest
 const leavesMergedAtOnce = 8
 /** How long a partition is retried. This outlasts the restart of a replica. */
 const retryForMs = 20_000
@@ -69,13 +72,14 @@ export class PartitionCopy {
             `replica ${node} did not always answer; a write with a lower w than usual may be only there`
           )
         }
-        await this.#copyAgreed(view)
-        await this.#mergeRest(view)
+        if ((await this.#copyAgreed(view)) === 'done') await this.#mergeRest(view)
       } catch (thrown) {
         const mayPass = thrown instanceof AnnealError && thrown.code !== 'backup_failed'
         if (!mayPass && !(thrown instanceof DecodeError || thrown instanceof Gap)) throw thrown
         const nowMs = performance.now()
-        if (failing.open !== this.#open.size) failing = { sinceMs: nowMs, open: this.#open.size }
+        const isOverloaded = thrown instanceof AnnealError && thrown.code === 'overloaded'
+        if (isOverloaded || failing.open !== this.#open.size)
+          failing = { sinceMs: nowMs, open: this.#open.size }
         job.reason = `cannot read partition ${this.#partition}: ${thrown.message}`
         if (nowMs - failing.sinceMs <= retryForMs) await job.sleep(retryEveryMs)
         else if (!(thrown instanceof Gap)) throw backupFailed(job.reason)
@@ -99,7 +103,11 @@ export class PartitionCopy {
     for (const node of nodes) missingNodes.add(node)
   }
 
-  async #copyAgreed(view: PartitionView): Promise<void> {
+  /**
+   * Copies the leaves on which the replicas agree. It stops early if clients have made the view outdated. A large
+   * partition takes minutes, and with its first trees most leaves would have to be read again from all replicas.
+   */
+  async #copyAgreed(view: PartitionView): Promise<'done' | 'outdated'> {
     const { stored, packs } = this.#parts
     const [node, tree] = this.#chooseReplica(view)
     const trees = [...view.trees.values()]
@@ -110,6 +118,8 @@ export class PartitionCopy {
       if (stored.choose(this.#partition, leaf, tree, leaf)) this.#open.delete(leaf)
       else wanted.push(leaf)
     }
+    // A new view lists the hints again, so many hints make it worth less.
+    let rowsUntilNewView = rowsPerViewMin + sumOf([...view.hinted.values()], (keys) => keys.length)
     while (wanted.length > 0) {
       const block = await view.fetch(node, firstLeaves(wanted, tree))
       wanted.splice(0, block.leaves.length)
@@ -118,8 +128,12 @@ export class PartitionCopy {
       const isProven = (leaf: number, position: number) => tree.isEqual(leaf, sums, position)
       if (block.leaves.every(isProven)) await packs.add(this.#partition, block)
       else await this.#store((await leavesIn(block)).filter(({ leaf }, i) => isProven(leaf, i)))
-      for (const leaf of block.leaves.filter(isProven)) this.#open.delete(leaf)
+      const proven = block.leaves.filter(isProven)
+      for (const leaf of proven) this.#open.delete(leaf)
+      rowsUntilNewView -= sumOf(proven, (leaf) => tree.count(leaf))
+      if (proven.length < block.leaves.length && rowsUntilNewView <= 0) return 'outdated'
     }
+    return 'done'
   }
 
   async #store(leaves: readonly Leaf[]): Promise<void> {
@@ -167,6 +181,10 @@ export class PartitionCopy {
     if (copies.size === 0)
       throw new AnnealError('not_ready', `leaf ${leaf} is damaged on all replicas that answer`)
     if (copies.size < view.trees.size) this.#checkCoverage(view, [...copies.keys()])
+    // Usually a write has only reached the replicas after the comparison. The rows then need no decoding.
+    const [one, ...others] = copies.values()
+    const isSame = one !== undefined && others.every(({ sum }) => sum.equals(one.sum))
+    if (isSame && !view.hinted.has(leaf)) return one
     const r = view.readQuorum([...copies.keys()])
     const rows: PackedRow[] = []
     const sums = new LeafSums(1)

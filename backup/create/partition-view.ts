@@ -135,7 +135,9 @@ export class PartitionView {
       if (response.kind !== 'hintsListed') throw malformed(holder)
       for (const key of response.keys.map(parseObjectKey)) {
         const leaf = leafOf(key.ringPosition, this.#ring.partitions, leavesPerPartition)
-        this.hinted.set(leaf, [...(this.hinted.get(leaf) ?? []), key])
+        const keys = this.hinted.get(leaf) ?? []
+        keys.push(key)
+        this.hinted.set(leaf, keys)
       }
       this.#job.signal.throwIfAborted()
       from = response.next

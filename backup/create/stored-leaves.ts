@@ -10,13 +10,15 @@ import {
   packNamePattern,
   readIndex
 } from '../format/pack.ts'
-import type { Job } from '../job.ts'
+import { forEachAtOnce, type Job } from '../job.ts'
 
 /** The share of current rows below which a pack is not used again, so that retention can free it. */
 const liveShareMin = 0.5
 /** Beyond this many runs that each added little, the leaves in their packs are stored again. */
 const smallRunsMax = 32
 const smallRunBytes = 2 * 1024 * 1024
+/** An index takes two requests to the target, and 100 GB of rows have 6,000 indexes. */
+const indexesAtOnce = 8
 
 /** For each leaf, the latest copy in the target, and whether it belongs to the backup that is being written. */
 export class StoredLeaves {
@@ -57,12 +59,13 @@ export class StoredLeaves {
     }
     const packs = previous?.packs ?? []
     const dropped = fragmentsAmong(packs)
-    for (const [position, pack] of packs.entries()) {
+    // Each leaf is live in one pack, so the order does not matter.
+    await forEachAtOnce(packs.entries(), indexesAtOnce, async ([position, pack]) => {
       const index = dropped.has(pack) ? null : await read(pack)
       const isLive = (leaf: number) => previous?.packOfLeaf[leaf] === position + 1
       if (index !== null && liveShare(index, isLive) >= liveShareMin)
         this.#learn(pack, index, isLive)
-    }
+    })
     for (const [name, bytes] of files) {
       if (!packNamePattern.test(name) || numberOf(name) !== number) continue
       const index = await read({ name, bytes })

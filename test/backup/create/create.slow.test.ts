@@ -246,3 +246,35 @@ test('one node runs each scheduled backup, and every node knows its age', async 
   assert.deepEqual(runs(), ['n3 done'])
   assert.ok((cluster.node('n2').backup.schedule.ageMs ?? 1e9) < dayMs / 2)
 })
+
+test('a long copy compares the replicas again, and reads leaves that changed meanwhile from only one', async (t) => {
+  const cluster = await OperatedCluster.start({ keys: 0, partitions: 8, settings: withoutRepair })
+  const target = temporaryTarget(t)
+  const { data, trees } = cluster.node('n1')
+  const placeOf = (key: string) => trees.leafOf(data.checkKey('b', key))
+  const keys = Array.from({ length: 32_000 }, (_, i) => `k${i}`).filter(
+    (key) => placeOf(key).partition === 0
+  )
+  const write = (key: string) =>
+    data.put('b', key, { value: Buffer.from(key), contentType: 'text/plain', meta: [], w: 'all' })
+  for (let from = 0; from < keys.length; from += 250)
+    await cluster.sim.settle(Promise.all(keys.slice(from, from + 250).map(write)))
+  const late = keys.filter((key) => placeOf(key).leaf >= 1000)
+  const readers = new Set<string>()
+  let writing: Promise<unknown> | undefined
+  for (const { backup, id } of cluster.running) {
+    const answer = backup.leaves.answer.bind(backup.leaves)
+    backup.leaves.answer = async (request, asking) => {
+      if (request.kind === 'readLeaves') {
+        readers.add(id)
+        writing ??= Promise.all(late.map(write))
+        await writing
+      }
+      return answer(request, asking)
+    }
+  }
+  assert.equal((await create(cluster, { target })).rowsSent, keys.length)
+  assert.equal(readers.size, 1)
+  const content = await contentOf(target)
+  for (const key of keys) assert.equal(content.get(key)?.length, late.includes(key) ? 2 : 1, key)
+})
