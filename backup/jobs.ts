@@ -117,7 +117,7 @@ export class Jobs {
   }
 
   restore(request: ReadRequest & RestoreRequest): Job {
-    const { courtesy, destination } = this.#options
+    const { courtesy, destination, source } = this.#options
     if (request.into !== undefined && request.bucket === undefined) {
       throw new AnnealError('bad_parameter', 'into needs bucket, the one bucket to restore')
     }
@@ -126,7 +126,7 @@ export class Jobs {
       // Two restores at once could each give a key its siblings.
       job.reason = 'an earlier restore is still running on this node'
       while (earlier.some(({ state }) => state === 'running')) await job.sleep(100)
-      await new Restore({ archive, job, courtesy }, destination, request).run()
+      await new Restore({ archive, job, courtesy }, destination, source, request).run()
     })
   }
 

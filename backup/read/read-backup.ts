@@ -19,6 +19,8 @@ export interface BackedUpKey {
 
 /** How a job leaves room for the node's clients. */
 export interface Courtesy {
+  /** Whether the node is serving clients. */
+  isBusy(): boolean
   /** Lets other work on the event loop go first. See `Budget.giveWay`. */
   giveWay(sinceMs: number): Promise<number>
   /** Resolves when clients leave room for this many bytes, or soon after the signal aborts. */
@@ -26,7 +28,11 @@ export interface Courtesy {
 }
 
 /** For a process that serves no clients. */
-export const noCourtesy: Courtesy = { giveWay: async (sinceMs) => sinceMs, take: async () => {} }
+export const noCourtesy: Courtesy = {
+  isBusy: () => false,
+  giveWay: async (sinceMs) => sinceMs,
+  take: async () => {}
+}
 
 export interface ReadOptions {
   readonly archive: Archive

@@ -2,20 +2,21 @@ import { isDeepStrictEqual } from 'node:util'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { withoutTwins } from '../../storage/versions/repeated-writes.ts'
-import { isLive, type Versions } from '../../storage/versions/version.ts'
+import { isLive } from '../../storage/versions/version.ts'
+import type { ClusterSource } from '../create/cluster-source.ts'
 import { describeGap, isGood, readCatalog } from '../format/catalog.ts'
 import type { Manifest, SavedProperties } from '../format/manifest.ts'
-import { forEachAtOnce } from '../job.ts'
 import { type Pin, readPins, removePins, writePin } from '../target/pins.ts'
 import { backupFailed } from '../target/target.ts'
+import { EmptyLeaves } from './empty-leaves.ts'
 import {
   type BackedUpKey,
   BackupReader,
   findBackups,
   openBackup,
-  pace,
   type ReadOptions
 } from './read-backup.ts'
+import { WriteWindow } from './write-window.ts'
 
 export interface RestoreRequest {
   /** An id or a number. Default: the newest. */
@@ -50,7 +51,13 @@ export interface Destination {
   setProperties(bucket: string, properties: SavedProperties | null): Promise<void>
   has(key: BackedUpKey): Promise<boolean>
   /** Writes all siblings at once, and returns whether it wrote. May be repeated after any error. */
-  set(key: BackedUpKey, ifAbsent: boolean, r?: 'all'): Promise<boolean>
+  set(key: BackedUpKey, options: SetOptions): Promise<boolean>
+}
+
+export interface SetOptions {
+  readonly ifAbsent: boolean
+  /** The replicas that are asked for the key's versions before the write. A repeated call must not use `none`. */
+  readonly read: 'none' | 'quorum' | 'all'
 }
 
 /** Picks the requested keys, gives them their new bucket and only the wanted values, and counts the expired values. */
@@ -65,17 +72,12 @@ const defaultProperties: SavedProperties = {
   r: null,
   w: null
 }
-const keysAtOnce = 128
-/** With large values, fewer keys are written at once. */
-const bytesAtOnce = 4 * 1024 * 1024
+/** Comparing the trees of a partition costs about as much as reading this many keys. */
+const keysPerComparison = 32
+/** How long a failing write is retried. This outlasts the restart of a replica. */
 const retryForMs = 30_000
 const retryEveryMs = 250
-const passingCodes: readonly ErrorCode[] = [
-  'overloaded',
-  'timeout',
-  'quorum_unavailable',
-  'not_ready'
-]
+const passingCodes: readonly ErrorCode[] = ['timeout', 'quorum_unavailable', 'not_ready']
 /** The key or its value exceeds a limit of this cluster. Other keys can still be restored. */
 const keyCodes: readonly ErrorCode[] = [
   'bad_key',
@@ -88,15 +90,22 @@ const keyCodes: readonly ErrorCode[] = [
 export class Restore {
   readonly #options: ReadOptions
   readonly #destination: Destination
+  readonly #source: ClusterSource
   readonly #request: RestoreRequest
   /** Whether an earlier restore into this cluster is unfinished. */
   #isRepeat = false
   /** Values that have expired by this time are left out or revived. Both passes over the backup use it. */
   readonly #startedMs: number
 
-  constructor(options: ReadOptions, destination: Destination, request: RestoreRequest) {
+  constructor(
+    options: ReadOptions,
+    destination: Destination,
+    source: ClusterSource,
+    request: RestoreRequest
+  ) {
     this.#options = options
     this.#destination = destination
+    this.#source = source
     this.#request = request
     this.#startedMs = destination.nowMs()
   }
@@ -121,10 +130,7 @@ export class Restore {
     }
     for (const [name, saved] of buckets) await this.#restoreProperties(name, saved)
     if (dryRun && !ifAbsent) job.counts.restored = job.counts.keys
-    else {
-      const write = (keys: readonly BackedUpKey[]) => this.#restoreKeys(select(keys).keys)
-      reader = await new BackupReader(this.#options, manifest).read(write)
-    }
+    else reader = await this.#restoreKeys(manifest, select)
     this.#checkIntact(manifest, reader)
     if (job.counts.failed > 0) throw backupFailed(`this cluster refused ${job.counts.failed} keys`)
     const isOver = (other: Pin) => other.backup === pin.backup && this.#isOwn(other)
@@ -265,37 +271,43 @@ export class Restore {
     if (!dryRun) await this.#retry(() => this.#destination.setProperties(into, wanted))
   }
 
-  async #restoreKeys(keys: readonly BackedUpKey[]): Promise<void> {
+  async #restoreKeys(manifest: Manifest, select: Selector): Promise<BackupReader> {
     const { job } = this.#options
-    const { dryRun = false, ifAbsent = false } = this.#request
-    const destination = this.#destination
-    const largest = keys.reduce((most, { versions }) => Math.max(most, sizeOf(versions)), 1)
-    await forEachAtOnce(
-      keys,
-      Math.min(keysAtOnce, Math.ceil(bytesAtOnce / largest)),
-      async (key) => {
-        await pace(this.#options, key.key.length + sizeOf(key.versions))
-        try {
-          const isNew = await this.#retry(async () =>
-            dryRun ? !(await destination.has(key)) : this.#set(key, ifAbsent)
-          )
-          job.counts[isNew ? 'restored' : 'skipped']++
-        } catch (thrown) {
-          if (!(thrown instanceof AnnealError && keyCodes.includes(thrown.code))) throw thrown
-          job.counts.failed++
-          job.problem(`${JSON.stringify(key.bucket)} ${JSON.stringify(key.key)}: ${thrown.message}`)
-        }
-      }
-    )
+    const { partitions } = this.#source.ring()
+    // With `ifAbsent`, each key is read, because a client may write it after the comparison.
+    const compares = !this.#request.ifAbsent && job.counts.keys >= keysPerComparison * partitions
+    const emptyLeaves = compares ? new EmptyLeaves(this.#source, job) : null
+    const window = new WriteWindow(this.#options, (key) => this.#restoreKey(key, emptyLeaves))
+    return await new BackupReader(this.#options, manifest)
+      .read((rows) => window.add(select(rows).keys))
+      .finally(() => window.drain())
+  }
+
+  async #restoreKey(key: BackedUpKey, emptyLeaves: EmptyLeaves | null): Promise<void> {
+    const { job } = this.#options
+    const wasEmpty = emptyLeaves !== null && (await emptyLeaves.has(key))
+    try {
+      // A failed attempt may have left a version on some replicas, which the next one must find and supersede.
+      const isNew = await this.#retry((isFirst) => this.#attempt(key, wasEmpty && isFirst))
+      job.counts[isNew ? 'restored' : 'skipped']++
+    } catch (thrown) {
+      if (!(thrown instanceof AnnealError && keyCodes.includes(thrown.code))) throw thrown
+      job.counts.failed++
+      job.problem(`${JSON.stringify(key.bucket)} ${JSON.stringify(key.key)}: ${thrown.message}`)
+    }
   }
 
   /**
-   * Writes one key. When a restore is repeated, it reads from all replicas: a node that was killed may be the only one
-   * with a version from the earlier run, which would otherwise become a sibling.
+   * Writes one key, and returns whether it was written. When a restore is repeated, it reads from all replicas: a node
+   * that was killed may be the only one with a version from the earlier run, which would otherwise become a sibling.
    */
-  #set(key: BackedUpKey, ifAbsent: boolean): Promise<boolean> {
-    const set = (r?: 'all') => this.#destination.set(this.#revived(key), ifAbsent, r)
-    return this.#isRepeat ? set('all').catch(() => set()) : set()
+  #attempt(key: BackedUpKey, isKnownAbsent: boolean): Promise<boolean> {
+    const { dryRun = false, ifAbsent = false } = this.#request
+    if (dryRun) return this.#destination.has(key).then((has) => !has)
+    const set = (read: SetOptions['read']) =>
+      this.#destination.set(this.#revived(key), { ifAbsent, read })
+    if (isKnownAbsent) return set('none')
+    return this.#isRepeat ? set('all').catch(() => set('quorum')) : set('quorum')
   }
 
   #revived(key: BackedUpKey): BackedUpKey {
@@ -307,21 +319,22 @@ export class Restore {
     return { ...key, versions }
   }
 
-  async #retry<T>(work: () => Promise<T>): Promise<T> {
+  /** Repeats work that fails for a transient reason. An overloaded node is alive, so it is waited for without a limit. */
+  async #retry<T>(work: (isFirst: boolean) => Promise<T>): Promise<T> {
     const { job } = this.#options
-    const untilMs = performance.now() + retryForMs
-    for (;;) {
+    let untilMs = performance.now() + retryForMs
+    for (let isFirst = true; ; isFirst = false) {
       try {
-        return await work()
+        const result = await work(isFirst)
+        if (!isFirst) job.reason = null
+        return result
       } catch (thrown) {
-        const mayPass = thrown instanceof AnnealError && passingCodes.includes(thrown.code)
-        if (!mayPass || performance.now() > untilMs) throw thrown
+        if (!(thrown instanceof AnnealError)) throw thrown
+        if (thrown.code === 'overloaded') untilMs = performance.now() + retryForMs
+        else if (!passingCodes.includes(thrown.code) || performance.now() > untilMs) throw thrown
+        job.reason = `retrying a write: ${thrown.message}`
         await job.sleep(retryEveryMs)
       }
     }
   }
-}
-
-function sizeOf(versions: Versions): number {
-  return versions.reduce((sum, { size }) => sum + size, 0)
 }

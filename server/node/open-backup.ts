@@ -49,6 +49,7 @@ export function openBackup(node: Parts): NodeBackup {
     source: sourceOf(node, leaves),
     destination: destinationOf(node),
     courtesy: {
+      isBusy: () => budget.isBusy,
       giveWay: (sinceMs) => budget.giveWay(sinceMs),
       take: (bytes, signal) => budget.take(bytes, node.selfId, () => !signal.aborted)
     },
@@ -231,12 +232,14 @@ function destinationOf(node: Parts): Destination {
       await changeBucket(node, bucket, properties)
     },
     has: async ({ bucket, key }) => (await data.get(bucket, key, {})).state === 'found',
-    async set({ bucket, key, versions }, ifAbsent, r) {
+    async set({ bucket, key, versions }, { ifAbsent, read }) {
       const siblings = versions.map(({ value, contentType, meta, expiresAtMs, timeMs }) => {
         return { value: value ?? noBytes, contentType, meta, expiresAtMs, timeMs }
       })
       const ifPresent = ifAbsent ? 'keep' : 'replace'
-      return (await data.set(bucket, key, { siblings, ifPresent, r })).outcome === 'written'
+      const r = read === 'all' ? read : undefined
+      const request = { siblings, ifPresent, r, isKnownAbsent: read === 'none' } as const
+      return (await data.set(bucket, key, request)).outcome === 'written'
     }
   }
 }

@@ -80,6 +80,8 @@ export interface SetRequest
   readonly siblings: readonly GivenSibling[]
   readonly ifPresent: IfPresent
   readonly copies?: number | undefined
+  /** Skips the read. The caller has seen that no replica holds the key, and has not tried to write it since. */
+  readonly isKnownAbsent?: boolean | undefined
 }
 
 /** A key as a client sees it. */
@@ -161,7 +163,9 @@ export class DataService {
     if (given.length === 0) return { outcome: 'expired', written: 0 }
     checkSiblings(given, config.limits)
     const startedMs = clock.monotonic()
-    const { versions } = await this.#readBeforeWrite(bucket, key, request)
+    const versions = request.isKnownAbsent
+      ? []
+      : (await this.#readBeforeWrite(bucket, key, request)).versions
     const nowMs = clock.now()
     const held = liveVersions(versions, nowMs)
     const { ttlSeconds } = cluster.propertiesOf(bucket)
