@@ -111,7 +111,7 @@ async function assemble(core: NodeCore, database: Database): Promise<Node> {
 function openReclaim(core: NodeCore, database: Database, { budget }: Governor): SpaceReclaim {
   const { store, space, throttle, disk, clock, timers, log } = core
   return new SpaceReclaim({
-    database,
+    levels: database.levels,
     store,
     counters: space,
     throttle,

@@ -126,7 +126,7 @@ function watchDisk(ports: StoragePorts, pendingBytes: () => number) {
     timers,
     log,
     minFreeBytes: config.limits.minFreeDiskBytes,
-    workingBytes: ports.database.workingBytes ?? 0,
+    workingBytes: ports.database.levels?.workingBytes ?? 0,
     nodeId: config.node.id,
     pendingBytes
   })

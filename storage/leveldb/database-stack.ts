@@ -44,7 +44,7 @@ export function withRowCache(database: Database, cacheBytes: number): Database {
   }
   return {
     ...database,
-    cached: (key) => (isObjectRowKey(key) ? cache.get(key) : undefined) ?? database.cached?.(key),
+    cached: (key) => (isObjectRowKey(key) ? cache.get(key) : undefined) ?? database.cached(key),
     remember: (key, bytes) => {
       if (isObjectRowKey(key)) cache.set(key, bytes)
     },

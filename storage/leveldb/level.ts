@@ -79,12 +79,14 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
   let compacting = Promise.resolve(true)
   return {
     ...withSyncBarrier(database, () => syncLogs(level.location)),
-    stats,
-    workingBytes: levelZeroTablesMax * writeBufferBytes,
-    sizeOf: ({ from, to }) => level.approximateSize(from, to),
-    compact: (range, freeBytes) => {
-      compacting = compact(range, freeBytes)
-      return compacting
+    levels: {
+      workingBytes: levelZeroTablesMax * writeBufferBytes,
+      stats,
+      sizeOf: ({ from, to }) => level.approximateSize(from, to),
+      compact: (range, freeBytes) => {
+        compacting = compact(range, freeBytes)
+        return compacting
+      }
     },
     // The library would close the database during a compaction.
     close: () => compacting.catch(() => false).then(() => database.close())
@@ -164,6 +166,11 @@ export async function openFiles(directory: string, options: LevelOptions): Promi
 /** Adapts an abstract-level database with buffer encodings. */
 export function adaptLevel(level: AnyLevel): Database {
   return {
+    cached: () => undefined,
+    remember() {},
+    forgetCached() {},
+    levels: null,
+    throttle: null,
     getMany: (keys) => level.getMany(keys),
     async batch(operations, { sync }) {
       // The abstract types do not know `sync`.

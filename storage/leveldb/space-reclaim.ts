@@ -2,14 +2,15 @@ import { assert } from '../../core/assert.ts'
 import { messageOf } from '../../core/errors.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
 import { sum } from '../../core/sum.ts'
-import type { Database, Throttle } from '../rows/database.ts'
+import type { Levels, Throttle } from '../rows/database.ts'
 import { type RowRange, spaceRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import { createSleeper, type Sleeper } from './sleeper.ts'
 import { areas, type SpaceCounters } from './space-counters.ts'
 
 export interface ReclaimOptions {
-  readonly database: Pick<Database, 'compact' | 'sizeOf' | 'stats'>
+  /** Null if the database has no tables. The reclaim then never runs. */
+  readonly levels: Levels | null
   readonly store: Pick<Store, 'written' | 'changeSystemRows' | 'scanReadableSystemRows'>
   readonly counters: SpaceCounters
   readonly throttle: Pick<Throttle, 'isSlowing'>
@@ -50,7 +51,7 @@ const whileFullBytes = 64 * 1024
 /** From this share on, the disk would fill up if compaction waited for the clients' load to end. */
 const urgentShare = 1 / 2
 /** A step flushes the write buffer, so it waits while level 0 has this many tables. */
-const levelZeroTablesMax = 8
+const levelZeroTablesBehind = 8
 const stepBytesMin = 16 * mebi
 const lacksSpace =
   'the disk has too little free space for a compaction; free or add disk space, and try again'
@@ -87,9 +88,8 @@ export class SpaceReclaim {
     this.#sleeper.wake()
   }
 
-  /** Does nothing for a database that cannot compact. */
   start(): void {
-    if (this.#options.database.compact !== undefined) this.#running = this.#run()
+    if (this.#options.levels !== null) this.#running = this.#run()
   }
 
   /** Waits for the current step, and saves the counters. */
@@ -146,14 +146,20 @@ export class SpaceReclaim {
     return deadBytes >= bytes && this.#deadShare >= share ? 'dead' : null
   }
 
+  get #levels(): Levels {
+    const { levels } = this.#options
+    assert(levels !== null, 'only a database with tables is compacted')
+    return levels
+  }
+
   get #isDiskFull(): boolean {
     return (this.#options.disk?.full ?? null) !== null
   }
 
   get #deadShare(): number {
-    const { counters, database } = this.#options
+    const { counters } = this.#options
     const { deadBytes, liveBytes } = counters
-    const tableBytes = sum(database.stats?.().levelBytes ?? [])
+    const tableBytes = sum(this.#levels.stats().levelBytes)
     return deadBytes / Math.max(1, tableBytes, liveBytes + deadBytes)
   }
 
@@ -194,7 +200,7 @@ export class SpaceReclaim {
 
   /** Finds the most areas from `first` on that hold two write buffers, and at least one. */
   async #planStep(first: number): Promise<{ end: number; bytes: number }> {
-    const writeBufferBytes = this.#options.database.stats?.().writeBufferBytes ?? 0
+    const { writeBufferBytes } = this.#levels.stats()
     const bytesMax = Math.max(2 * writeBufferBytes, stepBytesMin)
     let end = first + 1
     for (let endMax = areas.length; end < endMax; ) {
@@ -207,7 +213,7 @@ export class SpaceReclaim {
 
   /** Sleeps in proportion to the previous step, and while LevelDB or the clients need the compaction thread. */
   async #awaitTurn(round: Round, isUrgent: boolean, stepMs: number): Promise<void> {
-    const { clock, throttle, database, budget } = this.#options
+    const { clock, throttle, budget } = this.#options
     const sinceMs = clock.monotonic()
     const sleepPerWork = () => {
       if (round === 'requested' || this.#isDiskFull) return 0
@@ -215,7 +221,7 @@ export class SpaceReclaim {
       return (budget.isBusy ? 4 : 1) / budget.rateFraction
     }
     while (this.#isWanted(round)) {
-      const isBehind = (database.stats?.().levelZeroTables ?? 0) >= levelZeroTablesMax
+      const isBehind = this.#levels.stats().levelZeroTables >= levelZeroTablesBehind
       // The first step has no previous one, but must wait too while the governor pauses.
       const leftMs = Math.max(stepMs, 1) * sleepPerWork() - (clock.monotonic() - sinceMs)
       if (leftMs <= 0 && !isBehind && !throttle.isSlowing) return
@@ -226,12 +232,12 @@ export class SpaceReclaim {
 
   /** Returns false if the disk has too little room. */
   async #compact(first: number, end: number): Promise<boolean> {
-    const { counters, store, database } = this.#options
+    const { counters, store } = this.#options
     const clear = counters.prepareClear(first, end)
     // The counters include staged changes.
     await store.written()
     const freeBytes = await this.#spareBytes()
-    if ((await database.compact?.(rangeOf(first, end), freeBytes)) !== true) return false
+    if (!(await this.#levels.compact(rangeOf(first, end), freeBytes))) return false
     clear()
     this.#mayHaveObsoleteTables = true
     return true
@@ -241,15 +247,15 @@ export class SpaceReclaim {
   async #deleteObsoleteTables(): Promise<void> {
     const { from } = spaceRange
     this.#mayHaveObsoleteTables = false
-    await this.#options.database.compact?.({ from, to: from }, await this.#spareBytes())
+    await this.#levels.compact({ from, to: from }, await this.#spareBytes())
   }
 
   async #spareBytes(): Promise<number> {
     return (await this.#options.disk?.spareBytes()) ?? Number.POSITIVE_INFINITY
   }
 
-  async #sizeOf(first: number, end: number): Promise<number> {
-    return (await this.#options.database.sizeOf?.(rangeOf(first, end))) ?? 0
+  #sizeOf(first: number, end: number): Promise<number> {
+    return this.#levels.sizeOf(rangeOf(first, end))
   }
 }
 

@@ -37,7 +37,7 @@ export class WriteThrottle implements Throttle {
   writtenBytes = 0
   /** The total time for which batches were held back. */
   delayedMs = 0
-  readonly #disk: Pick<Database, 'batch' | 'stats'>
+  readonly #disk: Pick<Database, 'batch' | 'levels'>
   readonly #clock: Clock
   #stats: LevelStats | null = null
   #sampledMs = Number.NEGATIVE_INFINITY
@@ -52,8 +52,8 @@ export class WriteThrottle implements Throttle {
   /** Ends all delays, so that a stopping node can write its last batches. */
   readonly close: () => void
 
-  /** A disk without `stats` is never throttled. */
-  constructor(disk: Pick<Database, 'batch' | 'stats'>, clock: Clock, timers: Timers) {
+  /** A disk without `levels` is never throttled. */
+  constructor(disk: Pick<Database, 'batch' | 'levels'>, clock: Clock, timers: Timers) {
     this.#disk = disk
     this.#clock = clock
     const { sleep, close } = createSleeper(timers)
@@ -67,7 +67,7 @@ export class WriteThrottle implements Throttle {
   }
 
   get pendingBytesMax(): number {
-    if (this.#disk.stats === undefined) return Number.POSITIVE_INFINITY
+    if (this.#disk.levels === null) return Number.POSITIVE_INFINITY
     const nowMs = this.#sample()
     const isStalled = nowMs - (this.#writingSinceMs ?? nowMs) >= stalledMs
     return isStalled ? 0 : this.#bytesPerMs * waitMsMax
@@ -85,7 +85,7 @@ export class WriteThrottle implements Throttle {
 
   /** Writes a batch once the rate allows it. Calls must not overlap. */
   batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void> {
-    if (this.#disk.stats === undefined) return this.#disk.batch(operations, options)
+    if (this.#disk.levels === null) return this.#disk.batch(operations, options)
     const bytes = sumOf(operations, operationBytes)
     this.writtenBytes += bytes
     const delayMs = this.#delayFor(bytes)
@@ -118,7 +118,7 @@ export class WriteThrottle implements Throttle {
     const nowMs = this.#clock.monotonic()
     if (nowMs - this.#sampledMs < sampleEveryMs) return nowMs
     this.#sampledMs = nowMs
-    const stats = this.#disk.stats?.() ?? null
+    const stats = this.#disk.levels?.stats() ?? null
     this.#stats = stats
     if (stats === null) return nowMs
     this.#measureSpeed(stats)

@@ -5,9 +5,9 @@ export interface Database {
   /** Reads rows on one thread of the pool. A missing row is undefined. Rejects if any of them is unreadable. */
   getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]>
   /** Returns a row from memory: null if it is known to be missing, and undefined if only the disk can tell. */
-  cached?(key: Buffer): Buffer | null | undefined
+  cached(key: Buffer): Buffer | null | undefined
   /** Offers a row to the cache. No write of that row may have been staged since it was read. */
-  remember?(key: Buffer, bytes: Buffer): void
+  remember(key: Buffer, bytes: Buffer): void
   /** All or nothing. With `sync` it is a write barrier: earlier batches reach the disk first, and it resolves once it is on disk. */
   batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void>
   /**
@@ -16,23 +16,29 @@ export interface Database {
    */
   slice(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]>
   /** A slow `slice` that skips unreadable blocks. A row whose newest copy is lost has no bytes. */
-  sliceReadable?(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]>
-  /** The state of the levels, from counters in memory. */
-  stats?(): LevelStats
-  /** Present if batches may be held back for compactions. */
-  readonly throttle?: Throttle
+  sliceReadable(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]>
+  /** Drops cached rows after damage was found. */
+  forgetCached(): void
+  /** Null if the database has no tables to compact, because it lies in memory. */
+  readonly levels: Levels | null
+  /** Null if batches are never held back. */
+  readonly throttle: Throttle | null
+  close(): Promise<void>
+}
+
+/** The tables of a log-structured database, and their compaction. */
+export interface Levels {
   /** The free disk space that compactions may need at once, in bytes. */
-  readonly workingBytes?: number
-  /** The bytes that the tables have in a range, from their indexes. */
-  sizeOf?(range: RowRange): Promise<number>
+  readonly workingBytes: number
+  /** Returns the state of the levels, from counters in memory. */
+  stats(): LevelStats
+  /** Returns the bytes that the tables have in a range, from their indexes. */
+  sizeOf(range: RowRange): Promise<number>
   /**
    * Frees the space of deleted rows. Returns false if that might need more than `freeBytes`. An empty range only flushes
    * the write buffer and deletes obsolete tables.
    */
-  compact?(range: RowRange, freeBytes: number): Promise<boolean>
-  /** Drops cached rows after damage was found. */
-  forgetCached?(): void
-  close(): Promise<void>
+  compact(range: RowRange, freeBytes: number): Promise<boolean>
 }
 
 /** Sizes are in bytes, rounded to MiB. The totals count from the opening of the database. */

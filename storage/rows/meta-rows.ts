@@ -26,7 +26,7 @@ export class MetaRows {
       const start: Buffer = from
       const rows = await database.slice(start, to, sliceRowsMax).catch((error: unknown) => {
         throwIfTransient(error)
-        if (!isDamage(error) || database.sliceReadable === undefined) throw error
+        if (!isDamage(error)) throw error
         log.error({ error }, 'some records of this node may be unreadable, and count as missing')
         return database.sliceReadable(start, to, sliceRowsMax)
       })

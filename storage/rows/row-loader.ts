@@ -121,7 +121,7 @@ export class RowLoader {
     if (this.#pinned?.id === id) return this.#pinned
     const fetched = this.#fetches.size === 0 ? undefined : this.#fetches.get(id)?.loaded
     if (fetched) return fetched
-    const result = this.#options.database.cached?.(rowKey)
+    const result = this.#options.database.cached(rowKey)
     return result === undefined ? undefined : { id, result, row: null, value: null }
   }
 
@@ -147,7 +147,7 @@ export class RowLoader {
 
   /** Drops all rows that were read before damage was found, except those of the running operation. */
   forget(): void {
-    this.#options.database.forgetCached?.()
+    this.#options.database.forgetCached()
     for (const [id, { queue }] of this.#fetches) if (!queue.isRunning) this.#fetches.delete(id)
   }
 
@@ -211,7 +211,7 @@ export class RowLoader {
     const done = (result: ReadResult) => {
       if (this.#fetches.get(id) === fetch) {
         fetch.loaded = { id, result, row: null, value: null }
-        if (result instanceof Buffer && !skipsCache) this.#options.database.remember?.(key, result)
+        if (result instanceof Buffer && !skipsCache) this.#options.database.remember(key, result)
       }
       if (--queue.fetchesInFlight === 0) this.#advance(queue)
     }

@@ -117,7 +117,7 @@ export class StagedRows {
     try {
       return await database.slice(range.from, range.to, limit)
     } catch (thrown) {
-      if (!isDamage(thrown) || !onUnreadable || !database.sliceReadable) throw thrown
+      if (!isDamage(thrown) || !onUnreadable) throw thrown
       const readable = await database.sliceReadable(range.from, range.to, limit)
       onUnreadable(range, messageOf(thrown))
       return readable

@@ -27,7 +27,7 @@ export interface StoreOptions {
 export interface StoreEvents {
   onBatch(report: BatchReport): void
   /** An object's row was staged. Null stands for a missing or damaged row. */
-  onReplace?(key: ObjectKey, before: Row | null, after: Row | null): void
+  onReplace(key: ObjectKey, before: Row | null, after: Row | null): void
   /** The row counts as missing until a copy from another replica heals it. */
   onDamage(key: ObjectKey, reason: string): void
   /** Some blocks in the range are unreadable. Reported once per slice position. */

@@ -330,7 +330,7 @@ export class Store {
 
   /** Null if the database never holds batches back. */
   get throttle(): Throttle | null {
-    return this.#database.throttle ?? null
+    return this.#database.throttle
   }
 
   /** Whether a write of this size should wait for `written`. Large writes wait for the disk instead of being refused. */
@@ -437,7 +437,7 @@ export class Store {
     const durable = this.#addToBatch(operations, changes, keepsLargeValue(before, row))
     this.#staged.add(key.id, { rowKey: key.row, row, content: null })
     this.#damage.healed(key.id)
-    this.#options.events.onReplace?.(key, before, row)
+    this.#options.events.onReplace(key, before, row)
     return durable
   }
 

@@ -255,6 +255,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
       onSystemRowDamage() {},
       onBatch() {},
       onDamage() {},
+      onReplace() {},
       onIncarnation() {},
       onFailure(error) {
         throw error

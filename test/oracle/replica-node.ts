@@ -284,6 +284,7 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
       onSystemRowDamage() {},
       onBatch() {},
       onDamage() {},
+      onReplace() {},
       onIncarnation() {},
       onFailure(error) {
         throw error

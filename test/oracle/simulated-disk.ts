@@ -2,6 +2,7 @@ import { MemoryLevel } from 'memory-level'
 import { asBuffer } from '../../core/bytes.ts'
 import { adaptLevel } from '../../storage/leveldb/level.ts'
 import type { Database, DatabaseOperation } from '../../storage/rows/database.ts'
+import { ForwardingDatabase } from '../storage/forwarding-database.ts'
 
 /** The rows of a disk, by their keys in Latin-1. */
 export type DiskImage = ReadonlyMap<string, Buffer>
@@ -10,14 +11,13 @@ export type DiskImage = ReadonlyMap<string, Buffer>
  * An in-memory database that tracks syncs. A crash keeps the synced rows and a prefix of the unsynced batches, like a
  * write-ahead log.
  */
-export class SimulatedDisk implements Database {
-  readonly #database: Database
+export class SimulatedDisk extends ForwardingDatabase {
   readonly #synced: Map<string, Buffer>
   #unsynced: (readonly DatabaseOperation[])[] = []
   #losingPower = false
 
   private constructor(database: Database, image: DiskImage) {
-    this.#database = database
+    super(database)
     this.#synced = new Map(image)
   }
 
@@ -31,22 +31,14 @@ export class SimulatedDisk implements Database {
       { ...adaptLevel(level), cached: (key) => level.getSync(key) ?? null },
       image
     )
-    await disk.#database.batch(
+    await disk.inner.batch(
       [...image].map(([key, value]) => ({ type: 'put', key: Buffer.from(key, 'latin1'), value })),
       { sync: true }
     )
     return disk
   }
 
-  getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]> {
-    return this.#database.getMany(keys)
-  }
-
-  cached(key: Buffer): Buffer | null | undefined {
-    return this.#database.cached?.(key)
-  }
-
-  async batch(
+  override async batch(
     operations: DatabaseOperation[],
     { sync }: { readonly sync: boolean }
   ): Promise<void> {
@@ -54,17 +46,9 @@ export class SimulatedDisk implements Database {
       this.#unsynced.push(operations)
       return new Promise(() => {})
     }
-    await this.#database.batch(operations, { sync })
+    await this.inner.batch(operations, { sync })
     this.#unsynced.push(operations)
     if (sync) this.sync()
-  }
-
-  slice(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]> {
-    return this.#database.slice(from, to, limit)
-  }
-
-  close(): Promise<void> {
-    return this.#database.close()
   }
 
   /** A copy of the current contents. */

@@ -28,7 +28,7 @@ export async function damagedLevel(t: TestContext): Promise<DamagedLevel> {
   const objects = new Map(keys.map((key) => [key.id, world.store.read(key)?.versions ?? []]))
   await world.keeper.close()
   // Moves the rows from the log into tables.
-  await database.compact?.({ from: Buffer.of(0), to: Buffer.of(0) }, Number.POSITIVE_INFINITY)
+  await database.levels?.compact({ from: Buffer.of(0), to: Buffer.of(0) }, Number.POSITIVE_INFINITY)
   await world.store.close()
   const tables = (await readdir(directory)).filter((name) => name.endsWith('.ldb'))
   const sizes = await Promise.all(

@@ -1,4 +1,5 @@
-import type { Database, DatabaseOperation } from '../../storage/rows/database.ts'
+import type { DatabaseOperation } from '../../storage/rows/database.ts'
+import { ForwardingDatabase } from './forwarding-database.ts'
 
 /** A batch that waits for the test to release or fail it. */
 export interface HeldBatch {
@@ -9,32 +10,22 @@ export interface HeldBatch {
 }
 
 /** A database whose batches are written when the test says so. */
-export class HeldDatabase implements Database {
-  readonly #database: Database
+export class HeldDatabase extends ForwardingDatabase {
   readonly held: HeldBatch[] = []
   holding = false
   closed = false
 
-  constructor(database: Database) {
-    this.#database = database
-  }
-
-  getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]> {
-    return this.#database.getMany(keys)
-  }
-
-  cached(key: Buffer): Buffer | null | undefined {
-    return this.#database.cached?.(key)
-  }
-
-  batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void> {
-    if (!this.holding) return this.#database.batch(operations, options)
+  override batch(
+    operations: DatabaseOperation[],
+    options: { readonly sync: boolean }
+  ): Promise<void> {
+    if (!this.holding) return this.inner.batch(operations, options)
     return new Promise((resolve, reject) => {
       this.held.push({
         operations: [...operations],
         sync: options.sync,
         release: async () => {
-          await this.#database.batch(operations, options)
+          await this.inner.batch(operations, options)
           resolve()
         },
         fail: reject
@@ -42,13 +33,9 @@ export class HeldDatabase implements Database {
     })
   }
 
-  slice(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]> {
-    return this.#database.slice(from, to, limit)
-  }
-
-  close(): Promise<void> {
+  override close(): Promise<void> {
     this.closed = true
-    return this.#database.close()
+    return this.inner.close()
   }
 
   /** The oldest batch that is still held. */

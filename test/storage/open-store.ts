@@ -46,7 +46,7 @@ export const withoutTrees: Pick<StoreOptions, 'trees' | 'keyOf'> = {
 export async function openStore(
   database: Database,
   options: Partial<StoreOptions> = {},
-  onReplace: NonNullable<StoreOptions['events']['onReplace']> = () => {}
+  onReplace: StoreOptions['events']['onReplace'] = () => {}
 ): Promise<OpenedStore> {
   const told: Told = { batches: [], damage: [], systemRowDamage: [], failures: [], incarnations: 0 }
   const tick: (() => void)[] = []
@@ -100,7 +100,7 @@ export function withFailingReads(
 ): Database {
   return {
     ...database,
-    cached: (key) => (errorOf(key) ? undefined : database.cached?.(key)),
+    cached: (key) => (errorOf(key) ? undefined : database.cached(key)),
     async getMany(keys) {
       const message = keys.map(errorOf).find(Boolean)
       if (message) throw new Error(message)

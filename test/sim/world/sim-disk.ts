@@ -92,16 +92,22 @@ export class SimDisk {
     this.#holed = false
     const rows = new SortedRows(this.#image)
     this.#rows = rows
+    const slice: Database['slice'] = async (from, to, limit) => {
+      const found = rows.slice(from, to, limit)
+      return this.#readMsMax === 0 ? found : this.#read(session, timers, found, 0)
+    }
     return {
+      levels: null,
+      throttle: null,
+      remember() {},
+      forgetCached() {},
       cached: (key) => (isInspecting ? (rows.get(key.toString('latin1')) ?? null) : undefined),
       getMany: (keys) => {
         const found = keys.map((key) => rows.get(key.toString('latin1')))
         return this.#read(session, timers, found, this.readStallMs)
       },
-      slice: async (from, to, limit) => {
-        const found = rows.slice(from, to, limit)
-        return this.#readMsMax === 0 ? found : this.#read(session, timers, found, 0)
-      },
+      slice,
+      sliceReadable: slice,
       batch: (operations, { sync }) => this.#batch(session, rows, timers, operations, sync),
       close: async () => {
         if (session !== this.#session) return

@@ -41,6 +41,7 @@ async function open(
     events: {
       onBatch() {},
       onDamage() {},
+      onReplace() {},
       onIncarnation() {},
       onFailure() {},
       onUnreadable() {},
@@ -465,7 +466,7 @@ describe('hints', () => {
 })
 
 async function spoil(disk: Database, row: Buffer): Promise<void> {
-  const bytes = disk.cached?.(row)
+  const bytes = disk.cached(row)
   assert.ok(bytes)
   const corrupt = Buffer.from(bytes)
   corrupt[corrupt.length - 1] = (corrupt[corrupt.length - 1] ?? 0) ^ 1

@@ -198,9 +198,12 @@ describe('the statistics of the levels', () => {
     const { database } = await temporaryLevel(t, 8 * 1024 * 1024)
     const value = randomBytes(3 * 1024 * 1024)
     await database.batch([{ type: 'put', key: Buffer.from('a'), value }], { sync: false })
-    assert.equal(database.stats?.().writtenBytes, 0)
-    await database.compact?.({ from: Buffer.of(0), to: Buffer.of(0) }, Number.POSITIVE_INFINITY)
-    const { levelBytes = [], writtenBytes = 0 } = database.stats?.() ?? {}
+    assert.equal(database.levels?.stats().writtenBytes, 0)
+    await database.levels?.compact(
+      { from: Buffer.of(0), to: Buffer.of(0) },
+      Number.POSITIVE_INFINITY
+    )
+    const { levelBytes = [], writtenBytes = 0 } = database.levels?.stats() ?? {}
     assert.deepEqual(levelBytes.filter(Boolean), [value.length])
     assert.ok(writtenBytes >= value.length)
   })

@@ -212,10 +212,10 @@ describe('a database with a row cache', () => {
 
 /** Reads a row as the store does: from the cache, or else from the disk into the cache. */
 async function read(database: Database, key: Buffer): Promise<Buffer | undefined> {
-  const cached = database.cached?.(key)
+  const cached = database.cached(key)
   if (cached !== undefined) return cached ?? undefined
   const [bytes] = await database.getMany([key])
-  if (bytes !== undefined) database.remember?.(key, bytes)
+  if (bytes !== undefined) database.remember(key, bytes)
   return bytes
 }
 

@@ -47,7 +47,7 @@ async function setUp(t: TestContext) {
   const clock = { now: Date.now, monotonic: () => performance.now() }
   const start = (own = counters) => {
     const parts = { store, throttle, disk, budget, clock, timers, log }
-    const reclaim = new SpaceReclaim({ ...parts, database, counters: own })
+    const reclaim = new SpaceReclaim({ ...parts, levels: database.levels, counters: own })
     running.push(reclaim)
     reclaim.start()
     return reclaim

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { compactionDebt, WriteThrottle } from '../../../storage/leveldb/write-throttle.ts'
-import type { Database, LevelStats } from '../../../storage/rows/database.ts'
+import type { Database, LevelStats, Levels } from '../../../storage/rows/database.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 import { VirtualTime } from '../../sim/world/virtual-time.ts'
 
@@ -19,6 +19,10 @@ function statsOf(levelZeroTables: number, deeperMib: readonly number[]): LevelSt
   }
 }
 
+function levelsWith(stats: () => LevelStats): Levels {
+  return { workingBytes: 0, stats, sizeOf: async () => 0, compact: async () => true }
+}
+
 test('the debt counts the excess of each level and the tables that it overlaps', () => {
   assert.equal(compactionDebt(statsOf(3, [10, 100, 1000])), 0)
   assert.equal(compactionDebt(statsOf(4, [10, 100, 1000])), 74 * mebi)
@@ -30,19 +34,19 @@ test('a writer at full speed is slowed evenly, and level 0 never fills up', asyn
   // The compactions move 500 MiB from level 2 into 400 MiB of level 3, at 20 MiB a second.
   const seconds = () => time.clock.monotonic() / 1000
   let writtenMib = 0
-  const disk: Pick<Database, 'batch' | 'stats'> = {
+  const disk: Pick<Database, 'batch' | 'levels'> = {
     batch: async () => {
       await new Promise<void>((resolve) => time.timers.set(resolve, 1))
       writtenMib += 1 / 4
     },
-    stats: () => {
+    levels: levelsWith(() => {
       const moved = Math.min(500, seconds() * 10)
       return {
         ...statsOf(Math.floor(writtenMib / 16), [0, 600 - moved, 400 + moved]),
         readBytes: seconds() * 20 * mebi,
         compactionSeconds: Math.floor(seconds())
       }
-    }
+    })
   }
   const throttle = new WriteThrottle(disk, time.clock, time.timers)
   const put = { type: 'put', key: Buffer.of(), value: Buffer.alloc(mebi / 4) } as const
@@ -73,7 +77,7 @@ class IndebtedCluster extends SimCluster {
         const database = await open(timers)
         return {
           ...database,
-          stats: () => this.stats.get(id) ?? statsOf(0, []),
+          levels: levelsWith(() => this.stats.get(id) ?? statsOf(0, [])),
           batch: async (operations, options) => {
             while (this.stalled.has(id)) await new Promise<void>((end) => timers.set(end, 100))
             return database.batch(operations, options)

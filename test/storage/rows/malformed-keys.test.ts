@@ -108,6 +108,7 @@ describe('a key in which bits have flipped', () => {
           told.incarnations++
         },
         onFailure() {},
+        onReplace() {},
         onSystemRowDamage() {},
         onUnreadable: (range) => unreadable.push(range)
       }

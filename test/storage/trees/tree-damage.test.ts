@@ -14,6 +14,7 @@ import {
 } from '../../../storage/rows/keys.ts'
 import { RowScrub } from '../../../storage/trees/row-scrub.ts'
 import type { ScrubStep } from '../../../storage/trees/tree-keeper.ts'
+import { overriding } from '../forwarding-database.ts'
 import {
   memoryDatabase,
   put,
@@ -51,7 +52,7 @@ async function filledWorld(database: Database): Promise<TreeWorld> {
 }
 
 async function flip(database: Database, row: Buffer): Promise<void> {
-  const value = Buffer.from(database.cached?.(row) ?? [])
+  const value = Buffer.from(database.cached(row) ?? [])
   value.writeUInt8(value.readUInt8(10) ^ 1, 10)
   await database.batch([{ type: 'put', key: row, value }], { sync: true })
 }
@@ -87,7 +88,7 @@ describe('a scrub', () => {
   test('finds a reverted row', async () => {
     const database = await memoryDatabase()
     const world = await filledWorld(database)
-    const old = Buffer.from(database.cached?.(key(6).row) ?? [])
+    const old = Buffer.from(database.cached(key(6).row) ?? [])
     put(world.store, key(6), writeOf('new'))
     await untilIdle(world)
     await database.batch([{ type: 'put', key: key(6).row, value: old }], { sync: true })
@@ -382,7 +383,8 @@ describe('damage', () => {
       slice: (from, to, limit) =>
         isBroken && (from[1] ?? 0) >= 0xc0
           ? Promise.reject(new Error('Corruption: bad block contents'))
-          : database.slice(from, to, limit)
+          : database.slice(from, to, limit),
+      sliceReadable: () => Promise.reject(new Error('Corruption: bad block contents'))
     }
     const world = await filledWorld(broken)
     isBroken = true
@@ -417,16 +419,12 @@ describe('checkpoints', () => {
   /** Counts the rows that are read after a start. */
   function counting(database: Database): { database: Database; slices: () => number } {
     let slices = 0
-    const counted: Database = {
-      getMany: (rows) => database.getMany(rows),
-      cached: (row) => database.cached?.(row),
-      batch: (operations, options) => database.batch(operations, options),
+    const counted = overriding(database, {
       slice: (from, to, limit) => {
         if (from[0] === 0x6f) slices++
         return database.slice(from, to, limit)
-      },
-      close: () => database.close()
-    }
+      }
+    })
     return { database: counted, slices: () => slices }
   }
 

@@ -5,6 +5,7 @@ import { makeObjectKey, type ObjectKey, partitionRange } from '../../../storage/
 import type { Store } from '../../../storage/rows/store.ts'
 import { HashTrees } from '../../../storage/trees/hash-trees.ts'
 import { TreeKeeper } from '../../../storage/trees/tree-keeper.ts'
+import { ForwardingDatabase } from '../forwarding-database.ts'
 import { memoryDatabase, type OpenedStore, openStore } from '../open-store.ts'
 
 export const { tree: hasher } = await deriveKeys('trees', 'a secret')
@@ -101,30 +102,26 @@ export async function untilIdle({ keeper, trees, store }: TreeWorld): Promise<vo
 /** Delays slices by a few ticks, as a disk does. */
 export function slowSlices(database: Database): Database {
   return {
-    getMany: (keys) => database.getMany(keys),
-    cached: (key) => database.cached?.(key),
-    batch: (operations, options) => database.batch(operations, options),
+    ...database,
     slice: async (from, to, limit) => {
       await nextTick()
       const rows = await database.slice(from, to, limit)
       await nextTick()
       await nextTick()
       return rows
-    },
-    close: () => database.close()
+    }
   }
 }
 
 /** A database that remembers its batches, so that a power failure can take the last ones away. */
-export class JournaledDatabase implements Database {
-  readonly #database: Database
+export class JournaledDatabase extends ForwardingDatabase {
   readonly #journal: (readonly DatabaseOperation[])[] = []
   /** Indexes of the batches that were synced. */
   readonly #barriers = new Set<number>()
   readonly durability: { synced: number } = { synced: 0 }
 
   private constructor(database: Database, journal: readonly (readonly DatabaseOperation[])[]) {
-    this.#database = database
+    super(database)
     this.#journal.push(...journal)
     this.durability.synced = journal.length
   }
@@ -159,28 +156,23 @@ export class JournaledDatabase implements Database {
     return this.#journal.length
   }
 
-  getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]> {
-    return this.#database.getMany(keys)
-  }
-
-  cached(key: Buffer): Buffer | null | undefined {
-    return this.#database.cached?.(key)
-  }
-
   /** A batch is in the journal from the moment in which it was handed over. */
-  async batch(operations: DatabaseOperation[], { sync }: { sync: boolean }): Promise<void> {
+  override async batch(
+    operations: DatabaseOperation[],
+    { sync }: { sync: boolean }
+  ): Promise<void> {
     if (sync) this.#barriers.add(this.#journal.length)
     this.#journal.push([...operations])
     const length = this.#journal.length
-    await this.#database.batch(operations, { sync })
+    await this.inner.batch(operations, { sync })
     if (sync) this.durability.synced = Math.max(this.durability.synced, length)
   }
 
-  slice(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]> {
-    return slowSlices(this.#database).slice(from, to, limit)
+  override slice(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]> {
+    return slowSlices(this.inner).slice(from, to, limit)
   }
 
-  async close(): Promise<void> {}
+  override async close(): Promise<void> {}
 }
 
 /** Makes the keeper recount a leaf, as a damaged row in it would. */

@@ -19,7 +19,7 @@ const objects = [Buffer.from('o'), Buffer.from('p')] as const
 
 async function readableRows(directory: string): Promise<string[]> {
   const database = await openLevel(directory, levelOptions)
-  const rows = await database.sliceReadable?.(...objects, keys.length)
+  const rows = await database.sliceReadable(...objects, keys.length)
   await database.close()
   assert.ok(rows !== undefined)
   // No bytes: only an older copy can be read.
