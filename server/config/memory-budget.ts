@@ -12,8 +12,10 @@ export interface MemoryBudget {
   readonly requestBytes: number
   /** Writes that wait for the database. */
   readonly stagedBytes: number
-  /** One of LevelDB's two memtables. */
+  /** The size at which LevelDB flushes its memtable. */
   readonly writeBufferBytes: number
+  /** The writes that the next memtable may take while the full one is being flushed. */
+  readonly flushOverlapBytes: number
   readonly rowCacheBytes: number
   /** LevelDB's cache of blocks that it had to copy or decompress. */
   readonly blockCacheBytes: number
@@ -29,7 +31,7 @@ const fixedBytes = 160 * mebi
 const youngHeapBytes = 48 * mebi
 /** V8 ends a thread that reaches the limit, so a small budget does not lower it further. */
 const oldHeapBytesMin = 192 * mebi
-/** A start after a crash replays up to two write buffers. */
+/** A start after a crash replays a write buffer and the overlap. */
 const writeBufferBytesMax = 256 * mebi
 
 /** Divides `storage.memory` among its consumers. Memory is used only when the load needs it. */
@@ -45,7 +47,8 @@ export function memoryBudget(storage: Config['storage']): MemoryBudget {
     oldHeapBytes: Math.max(share(24, 4 * gibi), oldHeapBytesMin),
     requestBytes: share(15, gibi),
     stagedBytes: share(4, 32 * mebi),
-    writeBufferBytes: storage.writeBufferBytes ?? share(15, writeBufferBytesMax),
+    writeBufferBytes: storage.writeBufferBytes ?? share(26, writeBufferBytesMax),
+    flushOverlapBytes: share(4, writeBufferBytesMax),
     rowCacheBytes,
     blockCacheBytes: Math.min(Math.floor(rowCacheBytes / 3), gibi),
     tableIndexBytes: share(11, totalBytes)

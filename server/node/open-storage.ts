@@ -12,7 +12,7 @@ import type { StoreEvents } from '../../storage/rows/store-options.ts'
 import { HashTrees } from '../../storage/trees/hash-trees.ts'
 import { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
-import { memoryBudget } from '../config/memory-budget.ts'
+import { type MemoryBudget, memoryBudget } from '../config/memory-budget.ts'
 import { DiskWatch } from '../process/full-disk.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { checkIdentity } from './fixed-settings.ts'
@@ -47,10 +47,11 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   const { config } = ports
   const { marks } = observers
   const { partitions } = config.cluster
-  const { rowCacheBytes, stagedBytes: pendingBytesMax } = memoryBudget(config.storage)
+  const budget = memoryBudget(config.storage)
+  const { rowCacheBytes, stagedBytes: pendingBytesMax } = budget
   const trees = new HashTrees({ partitions, hasher: ports.keys.tree })
   const space = new SpaceCounters()
-  const throttle = new WriteThrottle(ports.database, ports.clock, ports.timers)
+  const throttle = createThrottle(ports, budget)
   let opened: Store | null = null
   const disk = watchDisk(ports, () => opened?.pendingBytes ?? 0)
   const health = watchStore(ports, observers, disk, space)
@@ -99,6 +100,11 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
       await store.close().catch(() => {})
     }
   }
+}
+
+function createThrottle({ database, clock, timers }: StoragePorts, budget: MemoryBudget) {
+  const memoryBytesMax = budget.writeBufferBytes + budget.flushOverlapBytes + budget.blockCacheBytes
+  return new WriteThrottle({ disk: database, memoryBytesMax, clock, timers })
 }
 
 /** Restores the hash trees. After a salvage, every partition is marked for repair first. */

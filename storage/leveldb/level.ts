@@ -55,11 +55,14 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
   const flush = () => level.compactRange(belowAllKeys, belowAllKeys)
   await putFences(database, flush)
   const { writeBufferBytes, tableBytes } = options
-  let statsText = ''
+  let [statsText, memoryBytes] = ['', 0]
   const stats = () => {
     // Metrics may be read while the node stops, and a closed database throws.
-    if (level.status === 'open') statsText = level.getProperty('leveldb.stats')
-    return parseStats(statsText, writeBufferBytes)
+    if (level.status === 'open') {
+      statsText = level.getProperty('leveldb.stats')
+      memoryBytes = Number(level.getProperty('leveldb.approximate-memory-usage'))
+    }
+    return { ...parseStats(statsText), writeBufferBytes, memoryBytes }
   }
   const compact = async (range: RowRange, freeBytes: number): Promise<boolean> => {
     if (Math.max(writeBufferBytes, compactionBytes(stats(), tableBytes)) > freeBytes) return false
@@ -112,7 +115,7 @@ function compactionBytes({ levelBytes }: LevelStats, tableBytes: number): number
 }
 
 /** Parses `leveldb.stats`. Its columns are level, tables, MiB, seconds, MiB read and MiB written. */
-function parseStats(text: string, writeBufferBytes: number): LevelStats {
+function parseStats(text: string): Omit<LevelStats, 'writeBufferBytes' | 'memoryBytes'> {
   const mebi = 1024 * 1024
   const totals = { levelZeroTables: 0, readBytes: 0, writtenBytes: 0, compactionSeconds: 0 }
   const levelBytes = new Array<number>(levelCount).fill(0)
@@ -125,7 +128,7 @@ function parseStats(text: string, writeBufferBytes: number): LevelStats {
     totals.readBytes += read * mebi
     totals.writtenBytes += written * mebi
   }
-  return { ...totals, levelBytes, writeBufferBytes }
+  return { ...totals, levelBytes }
 }
 
 const levelCount = 7

@@ -20,6 +20,8 @@ const burstMs = 250
 const harmlessMs = 500
 /** A batch that takes this long has met a stalled disk. Further writes would only time out behind it. */
 const stalledMs = 2000
+/** The longest wait of a batch for a flush. A write may wait for the previous batch too. */
+const flushWaitMsMax = waitMsMax / 2
 /** The debt and the speed are estimates. */
 const safetyFactor = 1.5
 /** LevelDB reports whole seconds, so a shorter measurement would be too coarse. */
@@ -27,10 +29,22 @@ const measuredSecondsMin = 5
 /** The speed of compaction until it has been measured, in bytes a millisecond. */
 const assumedSpeed = (100 * mebi) / 1000
 
+export interface ThrottleOptions {
+  /** A disk without `levels` is never throttled. */
+  readonly disk: Pick<Database, 'batch' | 'levels'>
+  /** The memory that the write buffers and the block cache may occupy together. */
+  readonly memoryBytesMax: number
+  readonly clock: Clock
+  readonly timers: Timers
+}
+
 /**
  * Slows all writers evenly before LevelDB stops them. LevelDB accepts writes at any rate until level 0 is full, and
  * then blocks them until its compactions have caught up, which can take minutes. The throttle spreads the room that is
  * left in level 0 over the time that the compaction debt will take (decision 0055).
+ *
+ * It also holds batches back while a flush leaves no memory for them. The budget therefore needs room for only one full
+ * write buffer (decision 0061).
  */
 export class WriteThrottle implements Throttle {
   /** The keys and values of all batches since the start. */
@@ -38,6 +52,7 @@ export class WriteThrottle implements Throttle {
   /** The total time for which batches were held back. */
   delayedMs = 0
   readonly #disk: Pick<Database, 'batch' | 'levels'>
+  readonly #memoryBytesMax: number
   readonly #clock: Clock
   #stats: LevelStats | null = null
   #sampledMs = Number.NEGATIVE_INFINITY
@@ -48,13 +63,15 @@ export class WriteThrottle implements Throttle {
   #usedUntilMs = Number.NEGATIVE_INFINITY
   #slowsUntilMs = Number.NEGATIVE_INFINITY
   #writingSinceMs: number | null = null
+  /** Whether the previous batch was written beyond the limit of the memory. */
+  #lackedMemory = false
   readonly #sleep: Sleeper['sleep']
   /** Ends all delays, so that a stopping node can write its last batches. */
   readonly close: () => void
 
-  /** A disk without `levels` is never throttled. */
-  constructor(disk: Pick<Database, 'batch' | 'levels'>, clock: Clock, timers: Timers) {
+  constructor({ disk, memoryBytesMax, clock, timers }: ThrottleOptions) {
     this.#disk = disk
+    this.#memoryBytesMax = memoryBytesMax
     this.#clock = clock
     const { sleep, close } = createSleeper(timers)
     this.#sleep = sleep
@@ -104,7 +121,22 @@ export class WriteThrottle implements Throttle {
     return this.#bytesPerMs === Number.POSITIVE_INFINITY ? 0 : this.#usedUntilMs - nowMs
   }
 
+  get #lacksMemory(): boolean {
+    return (this.stats?.memoryBytes ?? 0) > this.#memoryBytesMax
+  }
+
+  async #awaitFlush(): Promise<void> {
+    for (let ms = 0; ms < flushWaitMsMax && this.#lacksMemory; ms += sampleEveryMs) {
+      this.delayedMs += sampleEveryMs
+      this.#slowsUntilMs = Math.max(this.#slowsUntilMs, this.#clock.monotonic() + burstMs)
+      await this.#sleep(sampleEveryMs)
+    }
+  }
+
   async #write(operations: DatabaseOperation[], options: { readonly sync: boolean }) {
+    // The first batch beyond the limit must not wait, because only a write makes LevelDB flush an overfilled buffer.
+    if (this.#lackedMemory && this.#lacksMemory) await this.#awaitFlush()
+    this.#lackedMemory = this.#lacksMemory
     this.#writingSinceMs = this.#clock.monotonic()
     try {
       await this.#disk.batch(operations, options)

@@ -41,12 +41,14 @@ export interface Levels {
   compact(range: RowRange, freeBytes: number): Promise<boolean>
 }
 
-/** Sizes are in bytes, rounded to MiB. The totals count from the opening of the database. */
+/** Sizes are in bytes; those of tables are rounded to MiB. The totals count from the opening of the database. */
 export interface LevelStats {
   /** The size of the tables of each level. */
   readonly levelBytes: readonly number[]
   readonly levelZeroTables: number
   readonly writeBufferBytes: number
+  /** The memory that the write buffers and the block cache occupy. */
+  readonly memoryBytes: number
   /** The tables that compactions have read. */
   readonly readBytes: number
   /** The tables that flushes and compactions have written. */

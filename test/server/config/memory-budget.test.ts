@@ -8,10 +8,10 @@ const gibi = 1024 * mebi
 const budgetOf = (memory: number) =>
   memoryBudget({ memory, rowCacheBytes: null, writeBufferBytes: null })
 
-test('the shares of a budget, with both write buffers, leave room for the program', () => {
+test('the shares of a budget leave room for the program', () => {
   for (const memory of [gibi, 3 * gibi, 64 * gibi]) {
     const { totalBytes, ...shares } = budgetOf(memory)
-    const sum = Object.values(shares).reduce((a, b) => a + b, shares.writeBufferBytes)
+    const sum = Object.values(shares).reduce((a, b) => a + b)
     assert.equal(totalBytes, memory)
     assert.ok(sum <= memory - 100 * mebi, `${sum} of ${memory}`)
   }

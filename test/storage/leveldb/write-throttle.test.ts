@@ -13,6 +13,7 @@ function statsOf(levelZeroTables: number, deeperMib: readonly number[]): LevelSt
     levelBytes: levelMib.map((size) => size * mebi),
     levelZeroTables,
     writeBufferBytes: 16 * mebi,
+    memoryBytes: 0,
     readBytes: 0,
     writtenBytes: 0,
     compactionSeconds: 0
@@ -48,7 +49,12 @@ test('a writer at full speed is slowed evenly, and level 0 never fills up', asyn
       }
     })
   }
-  const throttle = new WriteThrottle(disk, time.clock, time.timers)
+  const throttle = new WriteThrottle({
+    disk,
+    memoryBytesMax: 32 * mebi,
+    clock: time.clock,
+    timers: time.timers
+  })
   const put = { type: 'put', key: Buffer.of(), value: Buffer.alloc(mebi / 4) } as const
   const waitsMs: number[] = []
   const write = async () => {
@@ -122,6 +128,25 @@ test('writes are refused while level 0 is full, and accepted again afterwards', 
   cluster.stats.clear()
   await cluster.time.advance(200)
   await cluster.settle(cluster.put('k', 1, 'all'))
+})
+
+test('a write waits for a flush that leaves no memory, but for less than a second', async () => {
+  const cluster = new IndebtedCluster(1)
+  assert.ok(await cluster.start())
+  const { time } = cluster
+  const putMs = async (flushMs: number) => {
+    cluster.stats.set('n1', { ...statsOf(0, []), memoryBytes: Number.MAX_SAFE_INTEGER })
+    await time.advance(1000)
+    await cluster.settle(cluster.put('starts the flush', 1, 'all'))
+    const startedMs = time.clock.monotonic()
+    time.timers.set(() => cluster.stats.clear(), flushMs)
+    await cluster.settle(cluster.put('k', 1, 'all'))
+    return time.clock.monotonic() - startedMs
+  }
+  const untilFlushedMs = await putMs(200)
+  assert.ok(untilFlushedMs >= 200 && untilFlushedMs < 400, `${untilFlushedMs} ms`)
+  const boundedMs = await putMs(60_000)
+  assert.ok(boundedMs >= 500 && boundedMs < 1000, `${boundedMs} ms`)
 })
 
 test('writes are refused while a batch hangs on the disk', async () => {
