@@ -12,12 +12,17 @@ type FoundingParts = Pick<
   'selfId' | 'config' | 'clock' | 'random' | 'log' | 'cluster' | 'peers' | 'store' | 'disk'
 > & { readonly timers: Timers }
 
+/** What has started an init: `anneal init`, or the settings of a node. */
+type Origin = 'operator' | 'automatic'
+
 const clusterIdBytes = 16
 const agreeTimeoutMs = 3000
 const foundTimeoutMs = 10_000
 const retryMs = 100
 /** How long `init` gives nodes that have just started to meet. */
 const patienceMs = 3000
+const lostMetadata =
+  'has data but has lost its cluster metadata: start the other members, or run `anneal init` if there are none'
 
 /**
  * Founds a cluster from the empty nodes that have met. The node with the lowest id asks all others to agree, draws the
@@ -28,8 +33,11 @@ export class Founding {
   /** The nodes that this one has allowed to found a cluster. Each may have done so, and must take part in any other attempt. */
   readonly #agreedWith = new Set<string>()
   #isFounding = false
-  /** The directory has rows, so this node has lost its metadata. Only an operator may give them a new cluster. */
-  #hasRows = false
+  /**
+   * The directory has rows, so this node has lost its metadata. Only an operator may give the rows a new cluster. Null
+   * until `start` has looked.
+   */
+  #hasRows: boolean | null = null
   #lastRefusal: string | null = null
   #timer: TimerHandle | null = null
   #isStopped = false
@@ -57,7 +65,7 @@ export class Founding {
     const deadlineMs = clock.monotonic() + patienceMs
     for (;;) {
       try {
-        return { members: await this.#attempt() }
+        return { members: await this.#attempt('operator') }
       } catch (thrown) {
         const isEarly = AnnealError.from(thrown).code === 'not_ready'
         if (!isEarly || this.#isStopped || clock.monotonic() >= deadlineMs) throw thrown
@@ -67,15 +75,19 @@ export class Founding {
   }
 
   /** Answers a peer that wants to found a cluster of these nodes, or wants this node to found it. */
-  async answer(nodes: readonly string[], sender: string): Promise<Acknowledged> {
+  async answer(
+    { nodes, byOperator }: { readonly nodes: readonly string[]; readonly byOperator: boolean },
+    sender: string
+  ): Promise<Acknowledged> {
     const { selfId } = this.#parts
-    const met = this.#checkedNodes()
+    const origin = byOperator ? 'operator' : 'automatic'
+    const met = this.#checkedNodes(origin)
     if (describe(met).join() !== nodes.join()) {
       throw notYet(
         `node ${selfId} has met other nodes than ${sender} has: ${describe(met).join(', ')}`
       )
     }
-    if (met[0]?.id === selfId) await this.#found(met)
+    if (met[0]?.id === selfId) await this.#found(met, origin)
     else this.#agreedWith.add(sender)
     return { kind: 'acknowledged', quarantined: noBytes }
   }
@@ -84,9 +96,7 @@ export class Founding {
   get waitingReason(): string {
     const [met, expected] = [this.#met.length, this.#expectedNodes]
     const orJoin = 'or add a member of an existing cluster to its seeds'
-    if (this.#hasRows) {
-      return `this node has data but has lost its cluster metadata: start the other members, or run \`anneal init\` if there are none`
-    }
+    if (this.#hasRows) return `this node ${lostMetadata}`
     const state = `this node belongs to no cluster, and ${met} of ${expected} expected nodes have met`
     const obstacle = this.#obstacle ?? (met >= expected ? this.#lastRefusal : null)
     if (expected > 0) return `${state}: ${obstacle ?? `start the others, ${orJoin}`}`
@@ -107,7 +117,7 @@ export class Founding {
     const { cluster, timers } = this.#parts
     const isComplete = this.#met.length >= this.#expectedNodes && this.#obstacle === null
     if (isComplete) {
-      await this.#attempt().catch((thrown: unknown) => {
+      await this.#attempt('automatic').catch((thrown: unknown) => {
         this.#lastRefusal = AnnealError.from(thrown).message
       })
     }
@@ -116,25 +126,25 @@ export class Founding {
   }
 
   /** Resolves with the ids of the initial members. */
-  async #attempt(): Promise<string[]> {
-    const met = this.#checkedNodes()
+  async #attempt(origin: Origin): Promise<string[]> {
+    const met = this.#checkedNodes(origin)
     const ids = met.map(({ id }) => id)
     const [lowest = ''] = ids
-    if (lowest === this.#parts.selfId) await this.#found(met)
-    else await this.#ask(lowest, met, foundTimeoutMs)
+    if (lowest === this.#parts.selfId) await this.#found(met, origin)
+    else await this.#ask(lowest, met, origin, foundTimeoutMs)
     return ids
   }
 
-  async #found(met: readonly Member[]): Promise<void> {
-    const founding = this.#agreeAndCommit(met)
+  async #found(met: readonly Member[], origin: Origin): Promise<void> {
+    const founding = this.#agreeAndCommit(met, origin)
     await (this.#parts.disk?.unlessFull(founding) ?? founding)
   }
 
-  async #agreeAndCommit(met: readonly Member[]): Promise<void> {
+  async #agreeAndCommit(met: readonly Member[], origin: Origin): Promise<void> {
     const { selfId, cluster, clock, random, log } = this.#parts
     this.#isFounding = true
     try {
-      await Promise.all(met.slice(1).map(({ id }) => this.#ask(id, met, agreeTimeoutMs)))
+      await Promise.all(met.slice(1).map(({ id }) => this.#ask(id, met, origin, agreeTimeoutMs)))
       this.#checkEmpty()
       const id = toHex(random.bytes(clusterIdBytes))
       const metadata = {
@@ -153,8 +163,12 @@ export class Founding {
     }
   }
 
-  async #ask(id: string, met: readonly Member[], timeoutMs: number): Promise<void> {
-    const request = { kind: 'init', nodes: describe(met) } as const
+  async #ask(id: string, met: readonly Member[], origin: Origin, timeoutMs: number): Promise<void> {
+    const request = {
+      kind: 'init',
+      nodes: describe(met),
+      byOperator: origin === 'operator'
+    } as const
     const outcome = await this.#parts.peers.ask(id, 'small', request, timeoutMs)
     if (outcome.kind === 'acknowledged') return
     if (outcome.kind !== 'failure' || outcome.code === 'epoch') {
@@ -164,9 +178,13 @@ export class Founding {
   }
 
   /** Returns the nodes that have met, if this node can take part in founding a cluster now. */
-  #checkedNodes(): readonly Member[] {
+  #checkedNodes(origin: Origin): readonly Member[] {
+    const { selfId } = this.#parts
     this.#checkEmpty()
-    if (this.#isFounding) throw notYet(`node ${this.#parts.selfId} is already founding one`)
+    if (origin === 'automatic' && this.#hasRows !== false) {
+      throw notYet(`node ${selfId} ${this.#hasRows ? lostMetadata : 'is still starting'}`)
+    }
+    if (this.#isFounding) throw notYet(`node ${selfId} is already founding one`)
     const obstacle = this.#obstacle
     if (obstacle !== null) throw notYet(obstacle)
     return this.#met

@@ -75,7 +75,7 @@ function handlersOf(node: Node, service: PeerService): Handlers {
       new Promise((respond) => node.repair.service.incoming.handle(request, origin, respond)),
     peerCheck: (request) => replica.vote(request),
     report: (request, { nodeId }) => node.repair.reports.answer(request, nodeId),
-    init: ({ nodes }, { nodeId }) => node.founding.answer(nodes, nodeId),
+    init: (request, { nodeId }) => node.founding.answer(request, nodeId),
     askProgress: ({ wantsSizes }) => node.repair.membership.progress(wantsSizes),
     async compareLeaves({ partition, digests }) {
       if (!node.isReplica(partition)) throw new DecodeError('not a replica of the partition')

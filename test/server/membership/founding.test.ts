@@ -1,5 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { metadataId } from '../../../server/cluster/table/gossiped-table.ts'
+import { tableRowKey } from '../../../storage/rows/keys.ts'
 import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../sim/world/sim-disk.ts'
 
@@ -89,6 +91,31 @@ test('wiped nodes found no second cluster while a seed is unreachable, and rejoi
   const isFilled = () => cluster.nodes.every(({ node }) => atOnce(() => node?.store.read(key)))
   assert.ok(await cluster.time.runUntil(isFilled, 300_000))
 })
+
+for (const survivor of [0, 1]) {
+  test(`only an operator gives a new cluster to n${survivor + 1}, which has rows but no metadata`, async () => {
+    const cluster = new SimCluster({ seed: 1, nodes: 3 })
+    assert.ok(await cluster.start())
+    await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', write))
+    await cluster.settle(Promise.all(cluster.nodes.map((host) => host.stop())))
+    const image = new Map(hostOf(cluster, survivor).disk.copy())
+    assert.ok(image.delete(tableRowKey(metadataId).toString('latin1')))
+    for (const [index, host] of cluster.nodes.entries()) {
+      host.replaceDisk(index === survivor ? image : new Map())
+      void host.start()
+    }
+    await cluster.time.advance(10_000)
+    assert.deepEqual(idsOf(cluster), [null, null, null])
+    for (const { node } of cluster.nodes) {
+      assert.match(
+        node?.unreadiness ?? '',
+        /has data but has lost its cluster metadata.*`anneal init`/
+      )
+    }
+    await cluster.settle(cluster.nodeAt(2).founding.init())
+    await assertOneCluster(cluster)
+  })
+}
 
 for (const [expectedNodes, seeds, founds] of [
   [2, 3, true],

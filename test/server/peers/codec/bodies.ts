@@ -231,7 +231,7 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     },
     plain
   ),
-  fc.record({ kind: kind('init'), nodes: fc.array(text) }, plain),
+  fc.record({ kind: kind('init'), nodes: fc.array(text), byOperator: fc.boolean() }, plain),
   fc.record({ kind: kind('askProgress'), wantsSizes: fc.boolean() }, plain),
   fc.record({ kind: kind('compareLeaves'), partition: uint32, digests: bytes }, plain),
   fc.record({ kind: kind('sumLeaves'), partition: uint32 }, plain),
