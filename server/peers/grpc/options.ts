@@ -10,7 +10,8 @@ export interface GrpcTransportOptions {
   readonly connectTimeoutMs?: number
   /** The most connections that a listener accepts. */
   readonly connectionsMax?: number
-  readonly tls?: TlsEndpoint | null
+  /** Null sends plain text. */
+  readonly tls: TlsEndpoint | null
 }
 
 export const connectTimeoutMsDefault = 5000

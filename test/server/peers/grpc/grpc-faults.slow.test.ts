@@ -67,7 +67,7 @@ async function slowLine(target: string): Promise<{ address: string; close: () =>
 
 describe('gRPC transport: a peer that is gone', () => {
   const journal = new Journal()
-  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs: 60_000 })
+  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs: 60_000, tls: null })
 
   const dial = (address: string, from: Transport = transport): Recorded => {
     const recorder = new Recorder(journal)
@@ -91,7 +91,10 @@ describe('gRPC transport: a peer that is gone', () => {
     const peer = await startPeer()
     const lively = await startPeer(keepaliveMs)
     const patient = dial(peer.address)
-    const watchful = dial(lively.address, createGrpcTransport({ messageBytesMax, keepaliveMs }))
+    const watchful = dial(
+      lively.address,
+      createGrpcTransport({ messageBytesMax, keepaliveMs, tls: null })
+    )
     await journal.until(() => patient.recorder.isOpen && watchful.recorder.isOpen)
     await sleep(6 * keepaliveMs)
     assert.ok(!watchful.recorder.isClosed, 'an idle peer stays connected')
@@ -115,7 +118,7 @@ describe('gRPC transport: a peer that is gone', () => {
       ['acceptor', 'dialer']
     ] as const
     for (const [from, to] of ways) {
-      const slow = createGrpcTransport({ messageBytesMax, keepaliveMs: 100 })
+      const slow = createGrpcTransport({ messageBytesMax, keepaliveMs: 100, tls: null })
       const accepted = new Recorder(journal)
       let acceptedConnection: Connection | undefined
       const listener = await slow.listen('127.0.0.1:0', (connection) => {
@@ -154,6 +157,7 @@ describe('gRPC transport: a peer that is gone', () => {
     assert.ok(typeof address === 'object' && address !== null)
     const hasty = createGrpcTransport({
       messageBytesMax,
+      tls: null,
       keepaliveMs: 60_000,
       connectTimeoutMs: 50
     })
@@ -198,7 +202,7 @@ describe('gRPC transport: a peer that is gone', () => {
 
 describe('gRPC transport: foreign traffic on the port', () => {
   const journal = new Journal()
-  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs: 60_000 })
+  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs: 60_000, tls: null })
   const accepted: Recorded[] = []
   let listener: Listener
 
@@ -299,7 +303,7 @@ describe('gRPC transport: foreign traffic on the port', () => {
     'a connection that opens no stream is dropped after the connect timeout',
     limit,
     async () => {
-      const options = { messageBytesMax, keepaliveMs: 60_000, connectTimeoutMs: 50 }
+      const options = { messageBytesMax, keepaliveMs: 60_000, connectTimeoutMs: 50, tls: null }
       const hasty = await createGrpcTransport(options).listen('127.0.0.1:0', () => assert.fail())
       const socket = connect(Number(hasty.address.split(':').at(-1)), '127.0.0.1')
       await once(socket.resume(), 'close')
@@ -308,7 +312,7 @@ describe('gRPC transport: foreign traffic on the port', () => {
   )
 
   test('closing the listener does not wait for an idle connection', limit, async () => {
-    const options = { messageBytesMax, keepaliveMs: 60_000, connectTimeoutMs: 600_000 }
+    const options = { messageBytesMax, keepaliveMs: 60_000, connectTimeoutMs: 600_000, tls: null }
     const other = await createGrpcTransport(options).listen('127.0.0.1:0', () => assert.fail())
     const session = connectHttp2(`http://${other.address}`)
     await once(session, 'remoteSettings')

@@ -18,7 +18,7 @@ async function unusedPort(): Promise<number> {
 }
 
 transportSuite('gRPC transport', async (journal): Promise<TransportHarness> => {
-  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs: 10_000 })
+  const transport = createGrpcTransport({ messageBytesMax, keepaliveMs: 10_000, tls: null })
   return {
     dialer: transport,
     acceptor: transport,

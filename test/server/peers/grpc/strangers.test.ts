@@ -10,7 +10,7 @@ const large = Buffer.alloc(2 ** 20)
 
 async function listen(connectionsMax: number) {
   const journal = new Journal()
-  const transport = createGrpcTransport({ ...options, connectionsMax })
+  const transport = createGrpcTransport({ ...options, connectionsMax, tls: null })
   const accepted: Recorded[] = []
   const listener = await transport.listen('127.0.0.1:0', (connection) => {
     const recorder = new Recorder(journal)
