@@ -61,12 +61,23 @@ export class QuarantineAdmin {
     const entry = await quarantine.get(id)
     if (entry === null) throw this.#notFound(id)
     const wantedMs = clock.monotonic()
-    const write = writeOf(entry, clock.now())
+    const change = writeOf(entry, clock.now())
     // Without room to drop the entry, the value could be restored twice.
     disk?.checkRoom()
     if (!(await this.#isRestored(entry))) {
-      const options = { w, timeoutMs, wantedMs, sloppy: false, returnObject: false }
-      await writes.write(entry.key, write, options)
+      await writes.write({
+        key: entry.key,
+        change,
+        w,
+        localRegion: undefined,
+        sloppy: false,
+        returnObject: false,
+        timeoutMs,
+        wantedMs,
+        stillWanted: undefined,
+        notAfterMs: null,
+        memory: undefined
+      })
     }
     await this.#drop(id)
   }

@@ -25,7 +25,7 @@ import type { ReadCoordinator } from './read/read-coordinator.ts'
 import type { ReadResult } from './read/read-operation.ts'
 import { type ClientContext, decodeContext, encodeContext } from './signed-context.ts'
 import { bytesOf } from './write/forwarding-protocol.ts'
-import type { WriteResult } from './write/replicate-and-hint.ts'
+import type { WriteResult } from './write/key-write.ts'
 import {
   type GivenSibling,
   type IfPresent,
@@ -248,11 +248,15 @@ export class DataService {
       const leftMs = Math.ceil(timeoutMs - (clock.monotonic() - startedMs))
       if (leftMs <= 0) throw timedOutBeforeStart(timeoutMs)
       try {
-        return await this.#writes.write(key, write, {
+        return await this.#writes.write({
+          key,
+          change: write,
           w: this.#writeQuorum(bucket, request),
+          localRegion: undefined,
           timeoutMs: leftMs,
           wantedMs: await (request.stillWanted?.() ?? startedMs),
           stillWanted: request.stillWanted,
+          notAfterMs: null,
           memory: request.memory,
           sloppy: request.sloppy ?? config.replication.sloppy,
           returnObject: request.returnObject === true

@@ -1,7 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
-import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Write } from '../../../storage/versions/apply-write.ts'
 import { type Attempt, firstAttempt } from '../../../storage/versions/repeated-writes.ts'
 import { addDot, copyOf } from '../../../storage/versions/version-vector.ts'
@@ -14,7 +13,7 @@ import { resolveQuorum } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
 import { fallbackCandidates } from '../sloppy-quorum.ts'
 import { bytesOf, mayCoordinate, sendWrite, toResult } from './forwarding-protocol.ts'
-import type { WriteOptions, WriteResult } from './replicate-and-hint.ts'
+import type { Coordinate, KeyWrite, WriteResult } from './key-write.ts'
 import { notStored, startedTooLate, timedOutBeforeStart, unknownOutcome } from './write-errors.ts'
 
 /** The minimum time that a coordinator gets before the write moves on to another. */
@@ -26,8 +25,6 @@ const triesPerNodeMax = 1 + epochRetriesMax
 /** The errors after which another coordinator may succeed. The first one may still have stored the write. */
 const localErrors: ReadonlySet<string> = new Set(['overloaded', 'quorum_unavailable', 'timeout'])
 
-type CoordinateHere = (write: Write, options: WriteOptions) => Promise<WriteResult>
-
 /**
  * Forwards a write to one coordinator after another. It moves on if a coordinator refuses or is silent for longer than
  * usual (docs/decisions/0042-silent-nodes.md).
@@ -37,10 +34,8 @@ type CoordinateHere = (write: Write, options: WriteOptions) => Promise<WriteResu
  */
 export class ForwardedWrite {
   readonly #context: CoordinatorContext
-  readonly #key: ObjectKey
-  readonly #write: Write
-  readonly #options: WriteOptions
-  readonly #coordinateHere: CoordinateHere
+  readonly #write: KeyWrite
+  readonly #coordinateHere: Coordinate
   readonly #deadlineMs: number
   readonly #result = Promise.withResolvers<WriteResult>()
   readonly #tries = new Map<string, number>()
@@ -60,19 +55,11 @@ export class ForwardedWrite {
   #success: WriteResult | null = null
   #error: AnnealError | null = null
 
-  constructor(
-    context: CoordinatorContext,
-    key: ObjectKey,
-    write: Write,
-    options: WriteOptions,
-    coordinateHere: CoordinateHere
-  ) {
+  constructor(context: CoordinatorContext, write: KeyWrite, coordinateHere: Coordinate) {
     this.#context = context
-    this.#key = key
     this.#write = write
-    this.#options = options
     this.#coordinateHere = coordinateHere
-    this.#deadlineMs = context.clock.monotonic() + options.timeoutMs
+    this.#deadlineMs = context.clock.monotonic() + write.timeoutMs
     this.#attempt = firstAttempt(context.random, context.clock.now())
   }
 
@@ -99,8 +86,8 @@ export class ForwardedWrite {
   #mayStart(): boolean {
     const { peers, selfId } = this.#context
     if (this.#isLast) return false
-    if (this.#leftMs() <= 0) this.#error ??= timedOutBeforeStart(this.#options.timeoutMs)
-    else if (peers.wasPausedSince(this.#options.wantedMs)) this.#error = startedTooLate(selfId)
+    if (this.#leftMs() <= 0) this.#error ??= timedOutBeforeStart(this.#write.timeoutMs)
+    else if (peers.wasPausedSince(this.#write.wantedMs)) this.#error = startedTooLate(selfId)
     else return true
     return false
   }
@@ -112,15 +99,13 @@ export class ForwardedWrite {
   #coordinators(): string[] {
     const context = this.#context
     const { peers, selfId, hints, cluster, slowPeers } = context
-    const kind = kindOfWrite(this.#write)
+    const kind = kindOfWrite(this.#write.change)
     const isHealthy = (id: string) =>
-      id === selfId
-        ? mayCoordinate(context, this.#key, this.#write, this.#options)
-        : peers.accepts(id, kind)
-    let nodes = context.replicasOf(this.#key).filter(isHealthy)
-    if (nodes.length === 0 && this.#options.sloppy && hints !== null && !this.#hasCopies) {
+      id === selfId ? mayCoordinate(context, this.#write) : peers.accepts(id, kind)
+    let nodes = context.replicasOf(this.#write.key).filter(isHealthy)
+    if (nodes.length === 0 && this.#write.sloppy && hints !== null && !this.#hasCopies) {
       const accepts = (id: string) => (id === selfId ? context.accepts(kind) : isHealthy(id))
-      nodes = fallbackCandidates(context, this.#key).filter(accepts)
+      nodes = fallbackCandidates(context, this.#write.key).filter(accepts)
     }
     const triesOf = (id: string) => this.#tries.get(id) ?? 0
     const isSlow = (id: string) => slowPeers.has(id) || (id === selfId && !context.store.hasRoom)
@@ -139,19 +124,20 @@ export class ForwardedWrite {
     const { selfId, timers, clock, slowPeers } = context
     const timeoutMs = this.#leftMs()
     const attempt = this.#attempt
-    const write = { ...this.#write, context: this.#coveringAttempts(this.#write), attempt }
-    const options = { ...this.#options, timeoutMs }
+    const given = this.#write.change
+    const change = { ...given, context: this.#coveringAttempts(given), attempt }
+    const write = { ...this.#write, change, timeoutMs }
     this.#attempt = { actor: attempt.actor, counter: attempt.counter + 1 }
     this.#tries.set(target, (this.#tries.get(target) ?? 0) + 1)
     if (target === selfId) {
       this.#isOver = true
-      this.#coordinateHere(write, options).then(this.#result.resolve, (thrown: unknown) =>
+      this.#coordinateHere(write).then(this.#result.resolve, (thrown: unknown) =>
         this.#fail(thrown)
       )
       return
     }
     // A fallback's copy may reach the replicas after they have collected the tombstone that hides it.
-    const replicas = context.replicasOf(this.#key)
+    const replicas = context.replicasOf(this.#write.key)
     const isBounded = replicas.length > 1 && replicas.includes(target)
     const patienceMs = isBounded ? this.#patienceMs(target, coordinators) : timeoutMs
     const onLate = () => {
@@ -162,11 +148,11 @@ export class ForwardedWrite {
     const sentMs = clock.monotonic()
     this.#patience = patience
     this.#open.add(target)
-    void sendWrite(context, target, this.#key, write, options, patienceMs, this.#cancellation)
+    void sendWrite(context, target, write, patienceMs, this.#cancellation)
       .then(async (outcome) => {
         if (outcome.kind === 'coordinated') {
           slowPeers.forwarding.observe(clock.monotonic() - sentMs)
-          this.#success = toResult(outcome, target, options)
+          this.#success = toResult(outcome, target, write)
         } else await this.#onFailure(target, outcome, isBounded)
         this.#open.delete(target)
         // After a lost link, the coordinator may still start the write until its time is over.
@@ -188,7 +174,7 @@ export class ForwardedWrite {
     const leftMs = this.#leftMs()
     const tries = this.#tries.values().reduce((sum, count) => sum + count)
     const usualMs = Math.max(patienceMsMin, 2 * slowPeers.forwarding.boundMs) * 2 ** (tries - 1)
-    const workMs = Math.min(usualMs + bytesOf(this.#write) / peerBytesPerMsMin, leftMs / 3)
+    const workMs = Math.min(usualMs + bytesOf(this.#write.change) / peerBytesPerMsMin, leftMs / 3)
     // The target's own round trip may be the very thing that is slow.
     const alike = coordinators.filter(
       (id) => id !== selfId && cluster.isFar(id) === cluster.isFar(target)
@@ -206,7 +192,7 @@ export class ForwardedWrite {
     if (reason === 'unreachable' || reason === 'not_ready') {
       return void this.#tries.set(target, triesPerNodeMax)
     }
-    const error = toError(outcome, target, this.#options)
+    const error = toError(outcome, target, this.#write)
     const isRefusal = error.details['stored'] === false
     // A coordinator that got the write too late may succeed with a longer deadline.
     if (!isRefusal || reason !== 'overloaded') this.#tries.set(target, triesPerNodeMax)
@@ -224,7 +210,7 @@ export class ForwardedWrite {
    */
   async #checkStillWanted(): Promise<void> {
     try {
-      if (!this.#isOver) await this.#options.stillWanted?.()
+      if (!this.#isOver) await this.#write.stillWanted?.()
     } catch (thrown) {
       this.#result.reject(thrown)
       this.#fail(thrown)
@@ -266,10 +252,10 @@ export class ForwardedWrite {
 
   #unavailable(): AnnealError {
     const context = this.#context
-    const replicas = context.replicasOf(this.#key)
-    const partition = context.partitionOf(this.#key)
-    const quorum = resolveQuorum(context, 'w', this.#options.w, partition, replicas)
-    const kind = kindOfWrite(this.#write)
+    const replicas = context.replicasOf(this.#write.key)
+    const partition = context.partitionOf(this.#write.key)
+    const quorum = resolveQuorum(context, 'w', this.#write.w, partition, replicas)
+    const kind = kindOfWrite(this.#write.change)
     return notStored(writeUnavailable(context, { kind, replicas, quorum, counts: () => false }))
   }
 
@@ -278,7 +264,7 @@ export class ForwardedWrite {
   }
 }
 
-function toError(outcome: Outcome, target: string, { timeoutMs }: WriteOptions): AnnealError {
+function toError(outcome: Outcome, target: string, { timeoutMs }: KeyWrite): AnnealError {
   if (outcome.kind === 'failure' && outcome.code !== 'epoch') {
     return new AnnealError(outcome.code, outcome.message, decodeDetails(outcome.details))
   }

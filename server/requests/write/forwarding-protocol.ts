@@ -4,7 +4,6 @@ import { ByteReader, ByteWriter, noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
-import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Write } from '../../../storage/versions/apply-write.ts'
 import { encodeDots } from '../../../storage/versions/dots-codec.ts'
 import {
@@ -19,8 +18,10 @@ import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { isQuorumSpec } from '../../cluster/buckets/bucket-record.ts'
 import type { Coordinated, CoordinateRequest } from '../../peers/codec/frames.ts'
 import type { Cancellation, Outcome } from '../../peers/peer-link.ts'
+import type { Hold } from '../../process/fair-share.ts'
+import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import type { WriteOptions, WriteResult } from './replicate-and-hint.ts'
+import type { KeyWrite, WriteResult } from './key-write.ts'
 import { cannotCoordinate, startedTooLate } from './write-errors.ts'
 
 /** After a process pause, a node refuses forwarded writes that are older than this. */
@@ -32,11 +33,9 @@ const ageAfterPauseMsMax = 1000
  */
 export function mayCoordinate(
   { accepts, standings }: CoordinatorContext,
-  key: ObjectKey,
-  write: Write,
-  { returnObject }: WriteOptions
+  { key, change, returnObject }: KeyWrite
 ): boolean {
-  if (!accepts(kindOfWrite(write)) || !standings.may('coordinate', key)) return false
+  if (!accepts(kindOfWrite(change)) || !standings.may('coordinate', key)) return false
   return !returnObject || standings.may('serve', key)
 }
 
@@ -48,9 +47,7 @@ export function bytesOf({ value, siblings = [] }: Write): number {
 export function sendWrite(
   { peers, region, replicasOf }: CoordinatorContext,
   target: string,
-  key: ObjectKey,
-  write: Write,
-  { w, timeoutMs, sloppy, returnObject }: WriteOptions,
+  { key, change, w, timeoutMs, sloppy, returnObject }: KeyWrite,
   startWithinMs: number,
   cancellation: Cancellation
 ): Promise<Outcome> {
@@ -58,16 +55,16 @@ export function sendWrite(
     kind: 'coordinate',
     bucket: key.bucket,
     key: key.key,
-    tombstone: write.value === null,
-    value: write.value ?? noBytes,
-    contentType: write.contentType,
-    meta: write.meta,
-    ttlMs: write.ttlMs,
-    expiresAtMs: write.expiresAtMs ?? 0,
-    siblings: write.siblings ?? [],
-    context: contextToBytes(write),
-    headsOnly: write.headsOnly === true,
-    coversAllHeld: write.coversAllHeld,
+    tombstone: change.value === null,
+    value: change.value ?? noBytes,
+    contentType: change.contentType,
+    meta: change.meta,
+    ttlMs: change.ttlMs,
+    expiresAtMs: change.expiresAtMs ?? 0,
+    siblings: change.siblings ?? [],
+    context: contextToBytes(change),
+    headsOnly: change.headsOnly === true,
+    coversAllHeld: change.coversAllHeld,
     writeQuorum: String(w),
     returnObject,
     strict: !sloppy,
@@ -76,9 +73,9 @@ export function sendWrite(
     timeoutMs,
     notAfterMs: Math.ceil(peers.clockOf(target) + startWithinMs),
     startWithinMs,
-    attempt: write.attempt ? encodeDots([write.attempt]) : noBytes
+    attempt: change.attempt ? encodeDots([change.attempt]) : noBytes
   }
-  const channel = returnObject || bytesOf(write) > smallMessageBytesMax ? 'bulk' : 'small'
+  const channel = returnObject || bytesOf(change) > smallMessageBytesMax ? 'bulk' : 'small'
   const options = channel === 'bulk' ? { cancellation } : undefined
   return new Promise((done) => peers.request(target, channel, request, timeoutMs, done, options))
 }
@@ -86,9 +83,9 @@ export function sendWrite(
 /** Decodes a forwarded write, or throws if this node must not coordinate it. It is never forwarded again. */
 export function acceptForwarded(
   context: CoordinatorContext,
-  key: ObjectKey,
-  request: CoordinateRequest
-) {
+  request: CoordinateRequest,
+  memory: Hold
+): KeyWrite {
   const { selfId, hints, clock, peers } = context
   const { timeoutMs, writeQuorum } = request
   const nowMs = clock.monotonic()
@@ -106,13 +103,18 @@ export function acceptForwarded(
   const value = request.tombstone ? null : request.value
   const attempt =
     request.attempt.length === 0 ? undefined : decodeAttempt(new ByteReader(request.attempt))
-  const write: Write = { ...request, value, attempt, ...contextFromBytes(request.context) }
+  const change: Write = { ...request, value, attempt, ...contextFromBytes(request.context) }
   const w = /^\d+$/.test(writeQuorum) ? Number(writeQuorum) : writeQuorum
   if (!isQuorumSpec(w)) throw new AnnealError('bad_parameter', `"${writeQuorum}" is not a quorum`)
-  const options: WriteOptions = {
+  const key = keyOf(request.bucket, request.key)
+  const write: KeyWrite = {
+    key,
+    change,
     w,
     timeoutMs,
     wantedMs: nowMs,
+    stillWanted: undefined,
+    memory,
     notAfterMs: request.notAfterMs,
     sloppy: !request.strict,
     returnObject: request.returnObject,
@@ -120,7 +122,7 @@ export function acceptForwarded(
   }
   const asFallback = !context.replicasOf(key).includes(selfId)
   const mayStore = !asFallback || (request.asFallback && hints !== null)
-  if (mayStore && mayCoordinate(context, key, write, options)) return { write, options, asFallback }
+  if (mayStore && mayCoordinate(context, write)) return write
   throw cannotCoordinate(selfId)
 }
 
@@ -129,8 +131,8 @@ export function toResponse(result: WriteResult): Coordinated {
   return { ...result, kind: 'coordinated', context: contextToBytes(result), object }
 }
 
-export function toResult(reply: Coordinated, coordinator: string, options: WriteOptions) {
-  const versions = options.returnObject ? decodeForeignObject(reply.object) : null
+export function toResult(reply: Coordinated, coordinator: string, write: KeyWrite) {
+  const versions = write.returnObject ? decodeForeignObject(reply.object) : null
   return { ...reply, ...contextFromBytes(reply.context), coordinator, versions }
 }
 

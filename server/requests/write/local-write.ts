@@ -1,12 +1,11 @@
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
-import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import type { Needs } from '../../../storage/rows/row-loader.ts'
-import { staleContext, type Write, type WriteRules } from '../../../storage/versions/apply-write.ts'
+import { staleContext, type WriteRules } from '../../../storage/versions/apply-write.ts'
 import { addVector, copyOf } from '../../../storage/versions/version-vector.ts'
-import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
+import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -15,12 +14,8 @@ import { writeUnavailable } from '../quorum-errors.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { type FallbackPlan, Fallbacks, planFallbacks } from '../sloppy-quorum.ts'
 import { mayCoordinate } from './forwarding-protocol.ts'
-import {
-  WriteOperation,
-  type WriteOptions,
-  type WritePlan,
-  type WriteResult
-} from './replicate-and-hint.ts'
+import type { Coordinate, KeyWrite, WriteResult, WriteRoute } from './key-write.ts'
+import { ReplicatedWrite } from './replicate-and-hint.ts'
 import { WriteRoom } from './wait-for-memory.ts'
 import {
   cannotCoordinate,
@@ -30,27 +25,13 @@ import {
   timedOutBeforeStart
 } from './write-errors.ts'
 
-/** This node's part in a write. */
-export interface Role {
-  /** The node is not a replica of the key, and keeps the write as hints. */
-  readonly asFallback: boolean
-  /** Takes over if this node has become unfit during a wait. If it is null, the write is refused then. */
-  readonly forward: ((left: WriteOptions) => Promise<WriteResult>) | null
-}
-
 /** The write in progress, or the reason why it has not started. */
 type Start = { readonly writing: Promise<WriteResult> } | 'unfit' | 'lacks room' | 'lacks heads'
 
 /** Whether this node can coordinate the write now, as a fallback or as a replica. */
-export function isFit(
-  context: CoordinatorContext,
-  key: ObjectKey,
-  write: Write,
-  options: WriteOptions,
-  asFallback: boolean
-): boolean {
-  const hasRole = context.replicasOf(key).includes(context.selfId) !== asFallback
-  return hasRole && context.store.hasRoom && mayCoordinate(context, key, write, options)
+export function isFit(context: CoordinatorContext, write: KeyWrite, asFallback: boolean): boolean {
+  const hasRole = context.replicasOf(write.key).includes(context.selfId) !== asFallback
+  return hasRole && context.store.hasRoom && mayCoordinate(context, write)
 }
 
 /**
@@ -61,10 +42,11 @@ export function isFit(
 export class LocalWrite {
   readonly #context: CoordinatorContext
   readonly #reads: ReadCoordinator
-  readonly #key: ObjectKey
-  readonly #options: WriteOptions
-  readonly #role: Role
-  #write: Write
+  /** This node is not a replica of the key, and keeps the write as hints. */
+  readonly #asFallback: boolean
+  /** Takes over if this node has become unfit during a wait. If it is null, the write is refused then. */
+  readonly #forward: Coordinate | null
+  #write: KeyWrite
   #room: WriteRoom
   /** Null until the first wait. Most writes start at once, and do not read the clock for it. */
   #deadlineMs: number | null = null
@@ -74,25 +56,22 @@ export class LocalWrite {
   constructor(
     context: CoordinatorContext,
     reads: ReadCoordinator,
-    key: ObjectKey,
-    write: Write,
-    options: WriteOptions,
-    role: Role
+    write: KeyWrite,
+    forward: Coordinate | null
   ) {
     this.#context = context
     this.#reads = reads
-    this.#key = key
     this.#write = write
-    this.#options = options
-    this.#role = role
-    this.#room = new WriteRoom(context, write, options.memory)
+    this.#asFallback = !context.replicasOf(write.key).includes(context.selfId)
+    this.#forward = forward
+    this.#room = new WriteRoom(context, write.change, write.memory)
   }
 
   /** Errors: those of `WriteCoordinator.write`. */
   async run(): Promise<WriteResult> {
     try {
       for (;;) {
-        const loading = this.#context.store.withRows(this.#key, this.#needs(), () =>
+        const loading = this.#context.store.withRows(this.#write.key, this.#needs(), () =>
           this.#tryToStart()
         )
         const start = loading instanceof Promise ? await this.#waitForRows(loading) : loading
@@ -113,23 +92,22 @@ export class LocalWrite {
   /** Runs while the rows are in memory. A write that has started owns the memory of its room. */
   #tryToStart(): Start {
     const context = this.#context
-    const key = this.#key
-    const write = this.#write
     const room = this.#room
-    const { asFallback } = this.#role
+    const asFallback = this.#asFallback
     this.#stopTimer()
-    const options = this.#left()
+    const write = this.#left()
+    const { key, change } = write
     const hasWaited = this.#deadlineMs !== null
-    if (hasWaited && !isFit(context, key, write, options, asFallback)) return 'unfit'
+    if (hasWaited && !isFit(context, write, asFallback)) return 'unfit'
     if (asFallback) room.valuesToLoad(context.hintStore.heldFor(key))
     if (!room.tryTake()) return 'lacks room'
-    const plan = planWrite(context, key, kindOfWrite(write), options, asFallback)
+    const route = routeWrite(context, write, asFallback)
     try {
-      const staged = stageWrite(context, plan, write)
-      return { writing: new WriteOperation(context, plan, staged, room.memory).run() }
+      const staged = stageWrite(context, write, route)
+      return { writing: new ReplicatedWrite(context, write, route, staged, room.memory).run() }
     } catch (thrown) {
       // A fallback coordinates only if no replica is reachable, so it cannot fetch the heads.
-      const mayFetch = write.headsOnly === true && write.headsFetched !== true && !asFallback
+      const mayFetch = change.headsOnly === true && change.headsFetched !== true && !asFallback
       if (mayFetch && AnnealError.from(thrown).code === 'stale') return 'lacks heads'
       throw thrown
     }
@@ -138,11 +116,11 @@ export class LocalWrite {
   /** A replica reads its row and the hints for the replicas that are down. A fallback reads all hints for the key. */
   #needs(): Needs {
     const { selfId, hints, hintStore, peers, replicasOf } = this.#context
-    const key = this.#key
-    const { asFallback } = this.#role
+    const { key, change } = this.#write
+    const asFallback = this.#asFallback
     const values = (row: Row) => this.#room.valuesToLoad(row.versions)
     if (hints === null) return { row: true, values }
-    const isDown = (id: string) => id !== selfId && !peers.accepts(id, kindOfWrite(this.#write))
+    const isDown = (id: string) => id !== selfId && !peers.accepts(id, kindOfWrite(change))
     const targets = () =>
       asFallback ? [...hintStore.targets, ...replicasOf(key)] : replicasOf(key).filter(isDown)
     const systemRows = () => hintStore.rowsOf(targets(), key)
@@ -156,7 +134,7 @@ export class LocalWrite {
     return new Promise((resolve, reject) => {
       this.#timer = timers.set(() => {
         this.#deadlineMs = Number.NEGATIVE_INFINITY
-        reject(timedOutBeforeStart(this.#options.timeoutMs))
+        reject(timedOutBeforeStart(this.#write.timeoutMs))
       }, this.#leftMs())
       loading.then(resolve, reject)
     })
@@ -169,23 +147,22 @@ export class LocalWrite {
    */
   async #fetchHeads(): Promise<void> {
     mark('a coordinator fetches the heads of a context')
-    const write = this.#write
-    const { timeoutMs, sloppy, memory } = this.#left()
+    const { key, change, timeoutMs, sloppy, memory } = this.#left()
     // The read may need the memory that the write has reserved.
     this.#room.memory.release()
-    this.#room = new WriteRoom(this.#context, write, memory)
+    this.#room = new WriteRoom(this.#context, change, memory)
     // A later timestamp would satisfy a read in an `lww` bucket, but it does not tell what the heads superseded.
-    const atLeast = { context: write.context, headsOnly: true, timeMs: Number.POSITIVE_INFINITY }
+    const atLeast = { context: change.context, headsOnly: true, timeMs: Number.POSITIVE_INFINITY }
     try {
       const read = { r: 'one', timeoutMs, sloppy, atLeast, memory } as const
-      const { versions } = await this.#reads.read(this.#key, read)
+      const { versions } = await this.#reads.read(key, read)
       const received =
-        versions.length === 0 ? null : await this.#context.local.receive(this.#key, versions, null)
+        versions.length === 0 ? null : await this.#context.local.receive(key, versions, null)
       if (received?.kind === 'refused') throw staleContext()
       // The row may still not know a head: it drops a tombstone that it has collected, and with `lww` a loser.
-      const context = copyOf(write.context)
+      const context = copyOf(change.context)
       for (const { causalContext } of versions) addVector(context, causalContext)
-      this.#write = { ...write, context, headsFetched: true }
+      this.#write = { ...this.#write, change: { ...change, context, headsFetched: true } }
     } catch (thrown) {
       throw AnnealError.from(thrown).code === 'stale' ? staleContext() : notStored(thrown)
     }
@@ -195,11 +172,11 @@ export class LocalWrite {
   #giveUp(): Promise<WriteResult> {
     const context = this.#context
     const { selfId } = context
-    const { asFallback, forward } = this.#role
     this.#room.memory.release()
-    if (forward !== null) return forward(this.#left())
-    if (context.replicasOf(this.#key).includes(selfId) === asFallback) throw ringChanged(selfId)
-    if (mayCoordinate(context, this.#key, this.#write, this.#options)) throw startedTooLate(selfId)
+    if (this.#forward !== null) return this.#forward(this.#left())
+    if (context.replicasOf(this.#write.key).includes(selfId) === this.#asFallback)
+      throw ringChanged(selfId)
+    if (mayCoordinate(context, this.#write)) throw startedTooLate(selfId)
     throw cannotCoordinate(selfId)
   }
 
@@ -209,42 +186,41 @@ export class LocalWrite {
   }
 
   #beginWait(): void {
-    this.#deadlineMs ??= this.#context.clock.monotonic() + this.#options.timeoutMs
+    this.#deadlineMs ??= this.#context.clock.monotonic() + this.#write.timeoutMs
   }
 
   #leftMs(): number {
-    if (this.#deadlineMs === null) return this.#options.timeoutMs
+    if (this.#deadlineMs === null) return this.#write.timeoutMs
     return Math.max(0, Math.ceil(this.#deadlineMs - this.#context.clock.monotonic()))
   }
 
-  /** Returns the options with the time that is left. Errors: `timeout` if none is. */
-  #left(): WriteOptions {
-    if (this.#deadlineMs === null) return this.#options
+  /** Returns the write with the time that is left. Errors: `timeout` if none is. */
+  #left(): KeyWrite {
+    if (this.#deadlineMs === null) return this.#write
     const timeoutMs = this.#leftMs()
-    if (timeoutMs === 0) throw timedOutBeforeStart(this.#options.timeoutMs)
-    return { ...this.#options, timeoutMs }
+    if (timeoutMs === 0) throw timedOutBeforeStart(this.#write.timeoutMs)
+    return { ...this.#write, timeoutMs }
   }
 }
 
 /** Chooses the targets of a write. Throws before anything is stored if the quorum is out of reach. */
-function planWrite(
+function routeWrite(
   context: CoordinatorContext,
-  key: ObjectKey,
-  kind: WriteKind,
-  options: WriteOptions,
+  { key, change, w, localRegion, sloppy }: KeyWrite,
   asFallback: boolean
-): WritePlan {
+): WriteRoute {
+  const kind = kindOfWrite(change)
   const { selfId, peers, hints, isUp } = context
   const { ring } = context.cluster
   const partition = context.partitionOf(key)
   const replicas = ring.replicas(partition)
   if (replicas.includes(selfId) === asFallback) throw ringChanged(selfId)
-  const quorum = resolveQuorum(context, 'w', options.w, partition, replicas, options.localRegion)
+  const quorum = resolveQuorum(context, 'w', w, partition, replicas, localRegion)
   const acceptsWrites = (id: string) => id === selfId || peers.accepts(id, kind)
   const allAccept = replicas.every(acceptsWrites)
   let handoff: FallbackPlan | null = null
   if (hints !== null && (asFallback || !allAccept)) {
-    const unused = options.sloppy ? Fallbacks.of(context, key, acceptsWrites) : null
+    const unused = sloppy ? Fallbacks.of(context, key, acceptsWrites) : null
     handoff = planFallbacks(replicas, { acceptsWrites, isUp }, unused, asFallback ? selfId : null)
   }
   const counts = (id: string) =>
@@ -252,14 +228,14 @@ function planWrite(
   if (!isMetBy(quorum, counts)) {
     throw notStored(writeUnavailable(context, { kind, replicas, quorum, counts }))
   }
-  return { key, kind, options, ring, replicas, quorum, acceptsWrites, asFallback, handoff }
+  return { kind, ring, replicas, quorum, acceptsWrites, asFallback, handoff }
 }
 
 /** Creates the new version and stages it, in one batch with the hints that this node keeps. */
 function stageWrite(
   context: CoordinatorContext,
-  { key, options, asFallback, handoff }: WritePlan,
-  write: Write
+  { key, change, notAfterMs, wantedMs }: KeyWrite,
+  { asFallback, handoff }: WriteRoute
 ): StagedWrite {
   const { local, hints, peers, selfId, config, clock, contextEntriesMax, expiryMsOf } = context
   const rules: WriteRules = {
@@ -271,13 +247,13 @@ function stageWrite(
     expiryMs: () => expiryMsOf(key)
   }
   // Check after taking the timestamp: a later pause cannot make the write look newer than it is.
-  const isLate = options.notAfterMs !== undefined && clock.monotonic() > options.notAfterMs
-  if (isLate || peers.wasPausedSince(options.wantedMs)) {
+  const isLate = notAfterMs !== null && clock.monotonic() > notAfterMs
+  if (isLate || peers.wasPausedSince(wantedMs)) {
     mark('a write is not started after a pause')
     throw startedTooLate(selfId)
   }
-  if (hints === null || handoff === null) return local.applyWrite(key, write, rules)
+  if (hints === null || handoff === null) return local.applyWrite(key, change, rules)
   const { own, kept } = handoff
-  if (asFallback) return hints.applyWrite(key, write, rules, own === null ? kept : [own, ...kept])
-  return local.applyWrite(key, write, rules, (versions) => hints.changes(kept, key, versions))
+  if (asFallback) return hints.applyWrite(key, change, rules, own === null ? kept : [own, ...kept])
+  return local.applyWrite(key, change, rules, (versions) => hints.changes(kept, key, versions))
 }

@@ -2,11 +2,6 @@ import { AnnealError } from '../../../core/errors.ts'
 import { smallMessageBytesMax } from '../../../core/limits.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import type { Ring } from '../../../ring/ring.ts'
-import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import type { AppliedWrite } from '../../../storage/versions/apply-write.ts'
-import type { Versions } from '../../../storage/versions/version.ts'
-import type { WriteKind } from '../../../storage/versions/write-kind.ts'
-import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import type { Receiver, ReplicateRequest } from '../../peers/codec/frames.ts'
 import { Cancellation, type Outcome } from '../../peers/peer-link.ts'
@@ -15,60 +10,12 @@ import type { Hold } from '../../process/fair-share.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { reasonOf } from '../peer-outcome.ts'
-import {
-  isMetBy,
-  type Quorum,
-  quorumOf,
-  type ReplicaCounts,
-  type ReplicaFilter,
-  shortfall
-} from '../quorum.ts'
+import { isMetBy, quorumOf, shortfall } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
-import { type FallbackPlan, Fallbacks } from '../sloppy-quorum.ts'
+import { Fallbacks } from '../sloppy-quorum.ts'
+import type { KeyWrite, WriteResult, WriteRoute } from './key-write.ts'
 import { unknownOutcome } from './write-errors.ts'
 import { type WriteDecision, WriteTally } from './write-quorum-tally.ts'
-
-export interface WriteOptions {
-  readonly w: QuorumSpec
-  readonly timeoutMs: number
-  /** The monotonic time at which the caller was last known to be waiting. */
-  readonly wantedMs: number
-  /** Rejects if the client has left. A forwarded write asks before it is repeated after a refusal. */
-  readonly stillWanted?: (() => Promise<number>) | undefined
-  /** For a forwarded write: the monotonic time at which its sender goes on with another coordinator. */
-  readonly notAfterMs?: number
-  /** The memory of the request. Without it, a large object counts as this node's own work. */
-  readonly memory?: Hold | undefined
-  readonly sloppy: boolean
-  readonly returnObject: boolean
-  /** The region that `local_quorum` refers to, if it is not this node's. */
-  readonly localRegion?: string | undefined
-}
-
-type WriterContext = Pick<AppliedWrite, 'context' | 'headsOnly' | 'contextTimeMs'>
-
-export interface WriteResult extends ReplicaCounts, WriterContext {
-  readonly contentHash: Uint8Array
-  readonly expiresAtMs: number
-  readonly coordinator: string
-  /** The merged object, if `returnObject` was set. */
-  readonly versions: Versions | null
-}
-
-/** The targets of a write, chosen before anything is stored. */
-export interface WritePlan {
-  readonly key: ObjectKey
-  readonly kind: WriteKind
-  readonly options: WriteOptions
-  readonly ring: Ring
-  readonly replicas: readonly string[]
-  readonly quorum: Quorum
-  readonly acceptsWrites: ReplicaFilter
-  /** Whether the coordinator is a fallback and not a replica. */
-  readonly asFallback: boolean
-  /** Null if all replicas accept the write, or if hinted handoff is off. */
-  readonly handoff: FallbackPlan | null
-}
 
 /**
  * - `replicating`: the client waits. A fallback may take the place of a replica that fails.
@@ -89,15 +36,16 @@ interface Retries {
 const fallbacksTriedMax = 2
 
 /** Replicates one write that its coordinator has staged, and leaves hints for replicas that miss it. */
-export class WriteOperation {
+export class ReplicatedWrite {
   readonly #context: CoordinatorContext
-  readonly #plan: WritePlan
+  readonly #write: KeyWrite
+  readonly #route: WriteRoute
   readonly #staged: StagedWrite
   /** Covers the object until `#pending` reaches 0. */
   readonly #memory: Hold
   /** Gives up on the slow replicas if memory is short after the answer. They get hints instead. */
   readonly #cancellation: Cancellation | undefined
-  /** The ring whose acknowledgements `#tally` counts. `#restart` replaces both. */
+  /** The ring whose acknowledgements `#tally` counts. `#restartIfOutdated` replaces both. */
   #ring: Ring
   #tally: WriteTally
   readonly #deadlineMs: number
@@ -119,16 +67,23 @@ export class WriteOperation {
   /** Null until a replica fails or is down. */
   #retries: Map<string, Retries> | null = null
 
-  constructor(context: CoordinatorContext, plan: WritePlan, staged: StagedWrite, memory: Hold) {
-    const { bucket, key } = plan.key
+  constructor(
+    context: CoordinatorContext,
+    write: KeyWrite,
+    route: WriteRoute,
+    staged: StagedWrite,
+    memory: Hold
+  ) {
+    const { bucket, key } = write.key
     this.#context = context
-    this.#plan = plan
+    this.#write = write
+    this.#route = route
     this.#staged = staged
     this.#memory = memory
     this.#cancellation = memory.amount > 0 ? new Cancellation() : undefined
-    this.#ring = plan.ring
-    this.#tally = new WriteTally(plan.replicas, plan.quorum)
-    this.#deadlineMs = context.clock.monotonic() + plan.options.timeoutMs
+    this.#ring = route.ring
+    this.#tally = new WriteTally(route.replicas, route.quorum)
+    this.#deadlineMs = context.clock.monotonic() + write.timeoutMs
     this.#replicate = {
       kind: 'replicate',
       bucket,
@@ -137,12 +92,12 @@ export class WriteOperation {
       synced: false,
       sender: ''
     }
-    this.#timer = context.timers.set(() => this.#advance('timeout'), plan.options.timeoutMs)
-    this.#unused = plan.handoff?.unused ?? null
+    this.#timer = context.timers.set(() => this.#advance('timeout'), write.timeoutMs)
+    this.#unused = route.handoff?.unused ?? null
   }
 
   run(): Promise<WriteResult> {
-    const { replicas, handoff } = this.#plan
+    const { replicas, handoff } = this.#route
     const tally = this.#tally
     if (!this.#staged.isAdopted)
       this.#context.remoteHints.beginWrite(this.#staged.result.version.dot)
@@ -164,10 +119,10 @@ export class WriteOperation {
 
   #onLocalWrite(tally: WriteTally, answer: 'acknowledged' | 'failed'): void {
     const { selfId } = this.#context
-    const own = this.#plan.handoff?.own ?? null
+    const own = this.#route.handoff?.own ?? null
     this.#finishStep()
     if (tally !== this.#tally) return
-    if (!this.#plan.asFallback) this.#advance(this.#tally.add(selfId, answer))
+    if (!this.#route.asFallback) this.#advance(this.#tally.add(selfId, answer))
     else if (answer === 'acknowledged') {
       this.#advance(this.#tally.addCoordinatorHints())
       if (own !== null) this.#advance(this.#tally.addFallback(own, selfId))
@@ -204,7 +159,7 @@ export class WriteOperation {
 
   #onReplica(replica: string, outcome: Outcome): void {
     if (outcome.kind === 'acknowledged') {
-      this.#context.local.quarantine(this.#plan.key, outcome.quarantined)
+      this.#context.local.quarantine(this.#write.key, outcome.quarantined)
       return this.#advance(this.#tally.add(replica, 'acknowledged'))
     }
     const retries = this.#retriesOf(replica)
@@ -223,8 +178,8 @@ export class WriteOperation {
   #pendingReplicas(): Receiver[] {
     if (this.#ring.filling === null) return []
     const { partitionOf, peers } = this.#context
-    const pending = this.#ring.pending(partitionOf(this.#plan.key))
-    return pending.filter((id) => peers.accepts(id, this.#plan.kind)).map(replicaReceiver)
+    const pending = this.#ring.pending(partitionOf(this.#write.key))
+    return pending.filter((id) => peers.accepts(id, this.#route.kind)).map(replicaReceiver)
   }
 
   /** After a ring epoch mismatch, either the replica or this node learns of a newer ring. */
@@ -244,12 +199,12 @@ export class WriteOperation {
    */
   #restartIfOutdated(): boolean {
     const { cluster, selfId, local, partitionOf } = this.#context
-    const { key, options } = this.#plan
+    const { key, w, localRegion } = this.#write
     if (cluster.ring === this.#ring) return false
     this.#ring = cluster.ring
     const partition = partitionOf(key)
     const replicas = this.#ring.replicas(partition)
-    const quorum = quorumOf(this.#context, options.w, partition, replicas, options.localRegion)
+    const quorum = quorumOf(this.#context, w, partition, replicas, localRegion)
     const tally = new WriteTally(replicas, quorum)
     this.#tally = tally
     this.#unused = null
@@ -275,14 +230,15 @@ export class WriteOperation {
     if (hints !== null && reason !== 'bad_request') {
       const fallback = this.#nextFallback(replica, reason)
       if (fallback !== null) return this.#sendWithHints([{ node: fallback, hintFor: replica }])
-      hints.keep(replica, this.#plan.key, this.#staged.result.versions)
+      hints.keep(replica, this.#write.key, this.#staged.result.versions)
     }
     this.#advance(this.#tally.add(replica, reason === 'timeout' ? 'timeout' : 'failed'))
   }
 
   #nextFallback(replica: string, reason: string | null): string | null {
-    const { key, options, acceptsWrites } = this.#plan
-    if (this.#state === 'answered' || !options.sloppy || reason === 'timeout') return null
+    const { key, sloppy } = this.#write
+    const { acceptsWrites } = this.#route
+    if (this.#state === 'answered' || !sloppy || reason === 'timeout') return null
     const tried = this.#retriesOf(replica).fallbacks
     // Reads still ask a replica that is only full or overloaded, and would not ask its fallback.
     const servesReads = tried === 0 && (reason === 'disk_full' || reason === 'overloaded')
@@ -328,7 +284,7 @@ export class WriteOperation {
     const mayHaveHint =
       outcome.kind === 'acknowledged' || reasonOf(outcome) === 'timeout' || cluster.isFar(fallback)
     if (mayHaveHint && !this.#staged.isAdopted) {
-      remoteHints.noteHint(fallback, partitionOf(this.#plan.key), this.#staged.result.version.dot)
+      remoteHints.noteHint(fallback, partitionOf(this.#write.key), this.#staged.result.version.dot)
     }
     if (tally !== this.#tally) return
     if (outcome.kind === 'acknowledged') this.#advance(tally.addFallback(target, fallback))
@@ -370,7 +326,7 @@ export class WriteOperation {
       answered: this.#tally.acknowledged,
       asked: this.#tally.replicas.length,
       hinted: this.#tally.hinted,
-      versions: this.#plan.options.returnObject ? versions : null
+      versions: this.#write.returnObject ? versions : null
     }
     // The client's next write may go through a node that has not seen this one. Only a later clock reading lets it win.
     const { clock, timers, modeOf } = this.#context
@@ -379,16 +335,16 @@ export class WriteOperation {
       if (isPresent && this.#leftMs() > 0) timers.set(resolveWhenPast, 1)
       else this.#result.resolve(result)
     }
-    if (modeOf(this.#plan.key) === 'lww') resolveWhenPast()
+    if (modeOf(this.#write.key) === 'lww') resolveWhenPast()
     else this.#result.resolve(result)
   }
 
   #explain(decision: 'failed' | 'timeout'): AnnealError {
-    const { kind, options } = this.#plan
+    const { kind } = this.#route
     const { replicas, quorum } = this.#tally
     const numbers = shortfall(quorum, this.#tally.counts)
     if (decision === 'timeout') {
-      const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the write needs confirmed it within ${options.timeoutMs} ms: ${unknownOutcome}`
+      const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the write needs confirmed it within ${this.#write.timeoutMs} ms: ${unknownOutcome}`
       return new AnnealError('timeout', message, { ...numbers })
     }
     const busy = replicas.filter((id) => reasonOf(this.#retriesOf(id).failure) === 'overloaded')

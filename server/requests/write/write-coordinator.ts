@@ -1,18 +1,15 @@
-import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import type { Write } from '../../../storage/versions/apply-write.ts'
 import type { CoordinateRequest, Response } from '../../peers/codec/frames.ts'
 import type { Hold } from '../../process/fair-share.ts'
-import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { ForwardedWrite } from './forwarded-write.ts'
 import { acceptForwarded, toResponse } from './forwarding-protocol.ts'
-import { isFit, LocalWrite, type Role } from './local-write.ts'
-import type { WriteOptions, WriteResult } from './replicate-and-hint.ts'
+import type { Coordinate, KeyWrite, WriteResult } from './key-write.ts'
+import { isFit, LocalWrite } from './local-write.ts'
 
 /**
  * Routes a write to its coordinator. A replica of the key coordinates it itself: `LocalWrite` stages it, and
- * `WriteOperation` replicates the merged object. Any other node, or a replica whose disk is too slow, forwards it.
+ * `ReplicatedWrite` replicates the merged object. Any other node, or a replica whose disk is too slow, forwards it.
  */
 export class WriteCoordinator {
   readonly #context: CoordinatorContext
@@ -29,23 +26,17 @@ export class WriteCoordinator {
    * Errors: `quorum_unavailable`, `timeout`, `stale`, `too_many_siblings`, `overloaded`,
    * `bad_parameter`, `disk_full`.
    */
-  write(key: ObjectKey, write: Write, options: WriteOptions): Promise<WriteResult> {
-    this.#context.peers.noteClient()
-    const startup = options.returnObject ? this.#context.standings.startupWait(key, null) : null
-    if (startup === null) return this.#route(key, write, options)
-    return startup.then(() => this.#route(key, write, options))
+  write(write: KeyWrite): Promise<WriteResult> {
+    const { peers, standings } = this.#context
+    peers.noteClient()
+    const startup = write.returnObject ? standings.startupWait(write.key, null) : null
+    if (startup === null) return this.#coordinateOrForward(write)
+    return startup.then(() => this.#coordinateOrForward(write))
   }
 
   /** Coordinates a write for a peer. Errors: as `write`; DecodeError. */
   async answerForwarded(request: CoordinateRequest, memory: Hold): Promise<Response> {
-    const key = keyOf(request.bucket, request.key)
-    const { write, options, asFallback } = acceptForwarded(this.#context, key, request)
-    const writing = this.#coordinate(
-      key,
-      write,
-      { ...options, memory },
-      { asFallback, forward: null }
-    )
+    const writing = this.#coordinate(acceptForwarded(this.#context, request, memory))
     this.#forwarded.add(writing)
     try {
       return toResponse(await writing)
@@ -59,20 +50,15 @@ export class WriteCoordinator {
     await Promise.allSettled(this.#forwarded)
   }
 
-  #route(key: ObjectKey, write: Write, options: WriteOptions): Promise<WriteResult> {
-    const context = this.#context
-    const forward = (left: WriteOptions) => {
-      const here = (attempt: Write, rest: WriteOptions) => {
-        const asFallback = !context.replicasOf(key).includes(context.selfId)
-        return this.#coordinate(key, attempt, rest, { asFallback, forward: null })
-      }
-      return new ForwardedWrite(context, key, write, left, here).run()
-    }
-    if (!isFit(context, key, write, options, false)) return forward(options)
-    return this.#coordinate(key, write, options, { asFallback: false, forward })
+  #coordinateOrForward(write: KeyWrite): Promise<WriteResult> {
+    if (!isFit(this.#context, write, false)) return this.#forward(write)
+    return new LocalWrite(this.#context, this.#reads, write, this.#forward).run()
   }
 
-  #coordinate(key: ObjectKey, write: Write, options: WriteOptions, role: Role) {
-    return new LocalWrite(this.#context, this.#reads, key, write, options, role).run()
-  }
+  readonly #forward: Coordinate = (write) =>
+    new ForwardedWrite(this.#context, write, this.#coordinate).run()
+
+  /** Coordinates a write that has been forwarded already, and is refused if this node becomes unfit. */
+  readonly #coordinate: Coordinate = (write) =>
+    new LocalWrite(this.#context, this.#reads, write, null).run()
 }

@@ -1,0 +1,61 @@
+/** The three shapes of a write among the coordinators: the write, its route, and its result. */
+
+import type { Ring } from '../../../ring/ring.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import type { AppliedWrite, Write } from '../../../storage/versions/apply-write.ts'
+import type { Versions } from '../../../storage/versions/version.ts'
+import type { WriteKind } from '../../../storage/versions/write-kind.ts'
+import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
+import type { Hold } from '../../process/fair-share.ts'
+import type { Quorum, ReplicaCounts, ReplicaFilter } from '../quorum.ts'
+import type { FallbackPlan } from '../sloppy-quorum.ts'
+
+/** A write of one key, with all defaults applied. It has this shape from its entry until its replication. */
+export interface KeyWrite {
+  readonly key: ObjectKey
+  /** The new value or tombstone, and the versions that it supersedes. */
+  readonly change: Write
+  readonly w: QuorumSpec
+  /** The region that `local_quorum` refers to, if it is not this node's. */
+  readonly localRegion: string | undefined
+  readonly sloppy: boolean
+  readonly returnObject: boolean
+  /** The time that is left for the write. */
+  readonly timeoutMs: number
+  /** The monotonic time at which the caller was last known to be waiting. */
+  readonly wantedMs: number
+  /** Rejects if the client has left. A forwarded write asks before it is repeated after a refusal. */
+  readonly stillWanted: (() => Promise<number>) | undefined
+  /** The monotonic time at which the sender of a forwarded write goes on with another coordinator. Otherwise null. */
+  readonly notAfterMs: number | null
+  /** The memory of the request. Without it, a large object counts as this node's own work. */
+  readonly memory: Hold | undefined
+}
+
+/** The targets of a write, chosen before anything is stored. */
+export interface WriteRoute {
+  /** Decides which nodes accept the write when their disks are nearly full. */
+  readonly kind: WriteKind
+  readonly ring: Ring
+  readonly replicas: readonly string[]
+  readonly quorum: Quorum
+  readonly acceptsWrites: ReplicaFilter
+  /** Whether the coordinator is a fallback and not a replica. */
+  readonly asFallback: boolean
+  /** Null if all replicas accept the write, or if hinted handoff is off. */
+  readonly handoff: FallbackPlan | null
+}
+
+/** What a coordinator reports of a write that has its quorum. `DataService` encodes it for the client. */
+export interface WriteResult
+  extends ReplicaCounts,
+    Pick<AppliedWrite, 'context' | 'headsOnly' | 'contextTimeMs'> {
+  readonly contentHash: Uint8Array
+  readonly expiresAtMs: number
+  readonly coordinator: string
+  /** The merged object, if `returnObject` was set. */
+  readonly versions: Versions | null
+}
+
+/** Carries out a write, on this node or on another. */
+export type Coordinate = (write: KeyWrite) => Promise<WriteResult>
