@@ -18,7 +18,7 @@ import { governorMetrics, ledgerMetrics, sessionMetrics } from './metrics/repair
 import { storageMetrics } from './metrics/storage-metrics.ts'
 import { tlsMetrics } from './metrics/tls-metrics.ts'
 import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.ts'
-import { type Node, NodeLifecycle } from './node.ts'
+import { Node } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
 import { openBackup } from './open-backup.ts'
 import { type NodeCore, openCore } from './open-core.ts'
@@ -73,8 +73,7 @@ async function assemble(core: NodeCore, database: Database): Promise<Node> {
   const requests = openCoordinators(core, replica, handoff)
   const history = openHistory(core)
   const repair = openRepair(core, { replica, governor, handoff, requests, history })
-  const parts = {
-    ...core,
+  const node = new Node(core, {
     replica,
     handoff,
     requests,
@@ -82,8 +81,6 @@ async function assemble(core: NodeCore, database: Database): Promise<Node> {
     history,
     reclaim: openReclaim(core, database, governor),
     founding: new Founding(core),
-    data: requests.data,
-    membership: repair.membership,
     foreground: governor.foreground,
     quarantine: new QuarantineAdmin({
       selfId: core.selfId,
@@ -95,14 +92,10 @@ async function assemble(core: NodeCore, database: Database): Promise<Node> {
       quarantine: replica.quarantine,
       reads: requests.reads,
       writes: requests.writes
-    })
-  }
-  const running = Object.assign(new NodeLifecycle(parts), parts)
-  const node = Object.assign(running, {
-    overview: openOverview(running),
-    backup: openBackup(running)
+    }),
+    openOverview,
+    openBackup
   })
-  node.services.push(node.overview, node.backup, node.reclaim)
   for (const table of metricTables) core.metrics.expose(table(node))
   await core.peers.listen(new PeerService(node))
   return node

@@ -1,7 +1,6 @@
 import type { NodeBackup } from '../../backup/node-backup.ts'
 import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.ts'
 import type { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
-import { removedNotice } from '../cluster/own-record.ts'
 import type { Founding } from '../membership/founding.ts'
 import type { Requests } from '../requests/open-requests.ts'
 import type { History } from '../status/history/history.ts'
@@ -11,56 +10,146 @@ import type { HintedHandoff } from './open-hints.ts'
 import type { NodeRepair } from './open-repair.ts'
 import type { Replica } from './open-replica.ts'
 import type { QuarantineAdmin } from './quarantine-admin.ts'
+import { Readiness, type ReadinessCheck } from './readiness.ts'
 
-/** One running node. Production and the simulator both build it with `createNode`. */
-export type Node = NodeParts &
-  NodeLifecycle & { readonly overview: OverviewService; readonly backup: NodeBackup }
-
-interface NodeParts extends Readonly<NodeCore> {
+/** The parts that `createNode` builds on the core. */
+interface NodeParts {
   readonly replica: Replica
   readonly handoff: HintedHandoff
   readonly requests: Requests
-  readonly data: Requests['data']
   readonly repair: NodeRepair
-  readonly membership: NodeRepair['membership']
   readonly reclaim: SpaceReclaim
   readonly founding: Founding
   readonly foreground: ForegroundLatency
   readonly quarantine: QuarantineAdmin
   readonly history: History
+  /** The overview and the backups use the rest of the node, so the node opens them last. */
+  readonly openOverview: (node: Omit<Node, 'overview' | 'backup'>) => OverviewService
+  readonly openBackup: (node: Omit<Node, 'overview' | 'backup'>) => NodeBackup
 }
 
-export interface ReadinessCheck {
-  readonly name: string
-  readonly ok: boolean
-  readonly detail: string
-}
-
-/** Starts and stops the parts of a node, and decides whether it is ready. */
-export class NodeLifecycle {
+/**
+ * One running node. It holds the parts that the routes, metrics and peer handlers use, and starts and stops them.
+ * Production and the simulator both build it with `createNode`.
+ */
+export class Node {
   readonly id: string
-  readonly #parts: NodeParts
+  readonly config: NodeCore['config']
+  readonly keys: NodeCore['keys']
+  readonly tls: NodeCore['tls']
+  readonly clock: NodeCore['clock']
+  readonly timers: NodeCore['timers']
+  readonly random: NodeCore['random']
+  readonly log: NodeCore['log']
+  readonly auditLog: NodeCore['auditLog']
+  readonly release: NodeCore['release']
+  readonly usage: NodeCore['usage']
+  readonly environment: NodeCore['environment']
+  readonly eventLoopDelayMs: NodeCore['eventLoopDelayMs']
+  readonly metrics: NodeCore['metrics']
+  readonly marks: NodeCore['marks']
+  readonly disk: NodeCore['disk']
+  readonly space: NodeCore['space']
+  readonly throttle: NodeCore['throttle']
+  readonly store: NodeCore['store']
+  readonly trees: NodeCore['trees']
+  readonly keeper: NodeCore['keeper']
+  readonly cluster: NodeCore['cluster']
+  readonly peers: NodeCore['peers']
+  readonly relays: NodeCore['relays']
+  readonly memory: NodeCore['memory']
+  readonly selfId: NodeCore['selfId']
+  readonly partitions: NodeCore['partitions']
+  readonly ring: NodeCore['ring']
+  readonly isReplica: NodeCore['isReplica']
+  readonly regionOf: NodeCore['regionOf']
+  readonly writesRefused: NodeCore['writesRefused']
+  readonly accepts: NodeCore['accepts']
+  readonly fullDisk: NodeCore['fullDisk']
+  readonly isSalvaged: NodeCore['isSalvaged']
+  readonly mayBeOutdated: NodeCore['mayBeOutdated']
+  readonly replica: Replica
+  readonly handoff: HintedHandoff
+  readonly requests: Requests
+  readonly repair: NodeRepair
+  readonly reclaim: SpaceReclaim
+  readonly founding: Founding
+  readonly foreground: ForegroundLatency
+  readonly quarantine: QuarantineAdmin
+  readonly history: History
+  readonly data: Requests['data']
+  readonly membership: NodeRepair['membership']
+  readonly overview: OverviewService
+  readonly backup: NodeBackup
+  readonly #readiness: Readiness
   readonly #startedMs: number
   #isRepairing = false
   #isStopping = false
-  /** Work that needs the whole node, and starts and stops with it. */
-  readonly services: { start(): void; stop(): Promise<void> | void }[] = []
 
-  constructor(parts: NodeParts) {
-    this.id = parts.selfId
-    this.#parts = parts
-    this.#startedMs = parts.clock.monotonic()
+  constructor(core: NodeCore, parts: NodeParts) {
+    this.id = core.selfId
+    this.config = core.config
+    this.keys = core.keys
+    this.tls = core.tls
+    this.clock = core.clock
+    this.timers = core.timers
+    this.random = core.random
+    this.log = core.log
+    this.auditLog = core.auditLog
+    this.release = core.release
+    this.usage = core.usage
+    this.environment = core.environment
+    this.eventLoopDelayMs = core.eventLoopDelayMs
+    this.metrics = core.metrics
+    this.marks = core.marks
+    this.disk = core.disk
+    this.space = core.space
+    this.throttle = core.throttle
+    this.store = core.store
+    this.trees = core.trees
+    this.keeper = core.keeper
+    this.cluster = core.cluster
+    this.peers = core.peers
+    this.relays = core.relays
+    this.memory = core.memory
+    this.selfId = core.selfId
+    this.partitions = core.partitions
+    this.ring = core.ring
+    this.isReplica = core.isReplica
+    this.regionOf = core.regionOf
+    this.writesRefused = core.writesRefused
+    this.accepts = core.accepts
+    this.fullDisk = core.fullDisk
+    this.isSalvaged = core.isSalvaged
+    this.mayBeOutdated = core.mayBeOutdated
+    this.replica = parts.replica
+    this.handoff = parts.handoff
+    this.requests = parts.requests
+    this.repair = parts.repair
+    this.reclaim = parts.reclaim
+    this.founding = parts.founding
+    this.foreground = parts.foreground
+    this.quarantine = parts.quarantine
+    this.history = parts.history
+    this.data = parts.requests.data
+    this.membership = parts.repair.membership
+    this.#readiness = new Readiness(core, parts.founding)
+    this.#startedMs = core.clock.monotonic()
+    this.overview = parts.openOverview(this)
+    this.backup = parts.openBackup(this)
   }
 
   /** Dials the peers, joins the cluster and starts the background work. */
   async start(): Promise<void> {
-    const { disk, cluster, peers, founding } = this.#parts
+    const { disk, cluster, peers, founding } = this
     await disk?.start()
     cluster.announceSelf()
     peers.start()
     cluster.onChange(() => this.#startRepair())
     this.#startRepair()
-    for (const service of this.services) service.start()
+    this.overview.start()
+    this.backup.start()
+    this.reclaim.start()
     await founding.start()
   }
 
@@ -69,34 +158,34 @@ export class NodeLifecycle {
    * must leave them alone until then.
    */
   #startRepair(): void {
-    if (this.#isRepairing || this.#isStopping || this.#parts.cluster.id === null) return
+    if (this.#isRepairing || this.#isStopping || this.cluster.id === null) return
     this.#isRepairing = true
-    this.#parts.repair.start()
+    this.repair.start()
   }
 
   /** Reports the node as not ready, so that new requests go elsewhere while it drains. */
   beginStop(): void {
     this.#isStopping = true
-    this.#parts.relays.stopBatching()
-    void this.#parts.peers.announceCondition()
+    this.relays.stopBatching()
+    void this.peers.announceCondition()
   }
 
   /** Stops the node and records a clean stop. */
   async stop(): Promise<void> {
-    const { founding, disk, repair, peers, store } = this.#parts
+    const { founding, disk, repair, peers, store } = this
     this.#isStopping = true
     founding.stop()
     // A backup may be waiting for the budget, which ends with repair.
-    const stopped = this.services.map((service) => service.stop())
+    const stopped = [this.overview.stop(), this.backup.stop(), this.reclaim.stop()]
     disk?.close()
-    this.#parts.throttle.close()
+    this.throttle.close()
     await Promise.all([repair.stop(), ...stopped])
     await peers.close()
     await store.close()
   }
 
   get uptimeMs(): number {
-    return this.#parts.clock.monotonic() - this.#startedMs
+    return this.clock.monotonic() - this.#startedMs
   }
 
   get isStopping(): boolean {
@@ -114,71 +203,37 @@ export class NodeLifecycle {
 
   /** Whether all checks of `readiness` but `running` pass. Cheap enough for every request. */
   get servesData(): boolean {
-    const { cluster, failure } = this.#parts
-    const { self } = cluster
-    return (
-      failure() === null &&
-      cluster.id !== null &&
-      self !== undefined &&
-      self.state !== 'removed' &&
-      this.#peerProblem === null
-    )
+    return this.#readiness.servesData
   }
 
   readiness(): readonly ReadinessCheck[] {
-    const { cluster, peers, failure, founding } = this.#parts
-    const { self, others } = cluster
-    const up = others.filter(({ id }) => peers.isUp(id)).length
-    return [
-      { name: 'storage', ok: failure() === null, detail: failure()?.message ?? 'open' },
-      {
-        name: 'members',
-        ok: cluster.id !== null,
-        detail:
-          cluster.id === null ? founding.waitingReason : `${cluster.ring.memberIds.length} known`
-      },
-      {
-        name: 'membership',
-        ok: self !== undefined && self.state !== 'removed',
-        detail: self?.state === 'removed' ? removedNotice : (self?.state ?? 'not announced yet')
-      },
-      {
-        name: 'peers',
-        ok: this.#peerProblem === null,
-        detail: this.#peerProblem ?? `${up} of ${others.length} up`
-      },
-      { name: 'running', ok: !this.#isStopping, detail: this.#isStopping ? 'stopping' : 'running' }
-    ]
+    const detail = this.#isStopping ? 'stopping' : 'running'
+    return [...this.#readiness.checks(), { name: 'running', ok: !this.#isStopping, detail }]
   }
 
   /** Why `servesData` is false; empty if it is true. */
   get unreadiness(): string {
-    const failed = this.readiness().filter(({ ok, name }) => !ok && name !== 'running')
+    const failed = this.#readiness.checks().filter(({ ok }) => !ok)
     return failed.map(({ name, detail }) => `${name}: ${detail}`).join('; ')
   }
 
   /** Why the cluster has too few members for its quorums; null if it has enough. */
   get shortage(): string | null {
-    return this.#parts.requests.shortage()
+    return this.requests.shortage()
   }
 
   /** Why the disk refuses values; null if it has room. */
   get diskRefusal(): string | null {
-    return this.#parts.disk?.refusal('value')?.message ?? null
+    return this.disk?.refusal('value')?.message ?? null
   }
 
   /** Throws `disk_full` if there is no room to store an operator's change. */
   checkDisk(): void {
-    this.#parts.disk?.checkRoom()
+    this.disk?.checkRoom()
   }
 
   /** Waits for a write, but rejects with `disk_full` if the disk fills up first. */
   written<T>(work: Promise<T>): Promise<T> {
-    return this.#parts.disk?.unlessFull(work) ?? work
-  }
-
-  get #peerProblem(): string | null {
-    const { awaited, isolationReason } = this.#parts.peers
-    return awaited.length > 0 ? `waiting for ${awaited.join(', ')}` : isolationReason
+    return this.disk?.unlessFull(work) ?? work
   }
 }

@@ -113,7 +113,8 @@ function openPeers(
   const { name: clusterName, partitions, heartbeatMs } = config.cluster
   const { id: nodeId, peer: peerAddress } = describeSelf(config)
   const self = {
-    ...spokenVersions,
+    protocolVersion: spokenVersions.protocolVersion,
+    latestProtocolVersion: spokenVersions.latestProtocolVersion,
     clusterName,
     partitions,
     nodeId,

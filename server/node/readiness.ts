@@ -1,0 +1,68 @@
+import { removedNotice } from '../cluster/own-record.ts'
+import type { Founding } from '../membership/founding.ts'
+import type { NodeCore } from './open-core.ts'
+
+/** One condition of `/readyz`, and its present state in words. */
+export interface ReadinessCheck {
+  readonly name: string
+  readonly ok: boolean
+  readonly detail: string
+}
+
+type Sources = Pick<NodeCore, 'cluster' | 'peers' | 'failure'>
+
+/** Decides whether a node may serve data, and explains why not. */
+export class Readiness {
+  readonly #sources: Sources
+  readonly #founding: Founding
+
+  constructor(sources: Sources, founding: Founding) {
+    this.#sources = sources
+    this.#founding = founding
+  }
+
+  /** Whether all `checks` pass. It builds no messages, because every request asks. */
+  get servesData(): boolean {
+    const { cluster, failure } = this.#sources
+    const { self } = cluster
+    return (
+      failure() === null &&
+      cluster.id !== null &&
+      self !== undefined &&
+      self.state !== 'removed' &&
+      this.#peerProblem === null
+    )
+  }
+
+  checks(): readonly ReadinessCheck[] {
+    const { cluster, peers, failure } = this.#sources
+    const { self, others } = cluster
+    const up = others.filter(({ id }) => peers.isUp(id)).length
+    return [
+      { name: 'storage', ok: failure() === null, detail: failure()?.message ?? 'open' },
+      {
+        name: 'members',
+        ok: cluster.id !== null,
+        detail:
+          cluster.id === null
+            ? this.#founding.waitingReason
+            : `${cluster.ring.memberIds.length} known`
+      },
+      {
+        name: 'membership',
+        ok: self !== undefined && self.state !== 'removed',
+        detail: self?.state === 'removed' ? removedNotice : (self?.state ?? 'not announced yet')
+      },
+      {
+        name: 'peers',
+        ok: this.#peerProblem === null,
+        detail: this.#peerProblem ?? `${up} of ${others.length} up`
+      }
+    ]
+  }
+
+  get #peerProblem(): string | null {
+    const { awaited, isolationReason } = this.#sources.peers
+    return awaited.length > 0 ? `waiting for ${awaited.join(', ')}` : isolationReason
+  }
+}
