@@ -24,6 +24,11 @@ export interface LevelDb extends Level<Buffer, Buffer> {
   approximateSize(start: Buffer, end: Buffer): Promise<number>
   getProperty(name: string): string
 }
+interface RowIterator {
+  next(): Promise<[Buffer, Buffer] | undefined>
+  nextv(size: number): Promise<[Buffer, Buffer][]>
+  seek(key: Buffer): void
+}
 type AnyLevel = AbstractLevel<string | Buffer | Uint8Array, Buffer, Buffer>
 
 /** Twice LevelDB's default. It halves the index of a table, and the system calls that write one. */
@@ -191,15 +196,7 @@ export function adaptLevel(level: AnyLevel): Database {
       const iterator = level.iterator({ ...bufferEncodings, ...range })
       try {
         const rows = await readAll(iterator, limit)
-        // The iterator holds its last result in native memory until it is collected, which adds up to hundreds of MiB.
-        // A short read releases it.
-        const last = rows.at(-1)
-        const isFull = rows.length === limit || isCutShort(rows)
-        if (last !== undefined && (isFull || bytesOf(rows) > leftBytesMax)) {
-          // Avoid reading to the end, where the iterator reports the blocks that it skipped.
-          iterator.seek(isFull ? belowAllKeys : last[0])
-          await iterator.nextv(1)
-        }
+        await endIteration(iterator, rows, limit)
         return rows
       } finally {
         await iterator.close()
@@ -231,6 +228,31 @@ export function adaptLevel(level: AnyLevel): Database {
 const leftBytesMax = 16 * 1024
 
 /**
+ * Brings an iterator to its end after it has returned `rows`, for two reasons. An iterator reports the unreadable blocks
+ * that it skipped only there. It also holds its last result in native memory until it is collected, which adds up to
+ * hundreds of MiB. The iterator's own limit must be `limit + 1`.
+ *
+ * `seek` runs on the event loop, so a slice of small rows seeks only within the blocks that it has just read.
+ */
+async function endIteration(
+  iterator: RowIterator,
+  rows: readonly [Buffer, Buffer][],
+  limit: number
+): Promise<void> {
+  const last = rows.at(-1)
+  if (last === undefined) return
+  const isFull = rows.length === limit || isCutShort(rows)
+  if (!isFull && bytesOf(rows) <= leftBytesMax) return
+  if (isFull && !isCutShort(rows)) {
+    // Unlike `nextv`, `next` reads ahead. It meets the iterator's limit, unless a large row stops it first.
+    const extra = await iterator.next()
+    if (extra === undefined || bytesOf([extra]) <= leftBytesMax) return
+  }
+  iterator.seek(isFull ? belowAllKeys : last[0])
+  await iterator.nextv(1)
+}
+
+/**
  * Checks a row that an iterator returned, which may be an old copy. Returns null if the newest copy is unreadable, and
  * `otherwise` if a lookup finds none.
  */
@@ -250,10 +272,7 @@ export async function newestOf(
 const belowAllKeys = Buffer.of(0)
 
 /** Only an empty result of `nextv` marks the end of the range. */
-async function readAll(
-  iterator: { nextv(size: number): Promise<[Buffer, Buffer][]> },
-  limit: number
-): Promise<[Buffer, Buffer][]> {
+async function readAll(iterator: RowIterator, limit: number): Promise<[Buffer, Buffer][]> {
   const rows = await iterator.nextv(limit)
   while (rows.length > 0 && rows.length < limit && !isCutShort(rows)) {
     const more = await iterator.nextv(limit - rows.length)

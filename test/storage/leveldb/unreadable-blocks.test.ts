@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, type TestContext, test } from 'node:test'
+import { AbstractIterator } from 'abstract-level'
 import { sliceRowsMax } from '../../../core/limits.ts'
 import { openLevel } from '../../../storage/leveldb/level.ts'
 import { partitionRange } from '../../../storage/rows/keys.ts'
@@ -71,6 +72,15 @@ describe('blocks of a table that cannot be read', () => {
       const bytes = trees.of(partition ?? 0).leaves.toBytes(leaf ?? 0, (leaf ?? 0) + 1)
       assert.equal([0, 4, 8, 12, 16].map((at) => bytes.readUInt32BE(at)).join(' '), sums)
     }
+  })
+
+  test('fail a full slice that skips them, without a seek on the event loop', async (t) => {
+    const { database } = await openDamaged(t)
+    const seek = t.mock.method(AbstractIterator.prototype, 'seek')
+    const { from, to } = partitionRange(0, 1)
+    assert.equal((await database.slice(from, to, 100)).length, 100)
+    await assert.rejects(database.slice(from, to, (keys.length * 2) / 3), /Corruption/)
+    assert.equal(seek.mock.callCount(), 0)
   })
 
   test('do not let an older copy of a row show through', async (t) => {
