@@ -8,6 +8,7 @@ import type { Connection, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { compressMessage } from './codec/compression.ts'
 import { type EncodedFrame, encodeLinkMessage } from './codec/frame-codec.ts'
+import { piecesOf } from './codec/pieces.ts'
 import type { PeerTraffic } from './traffic.ts'
 
 /** What a sender knows about the peer at the other end. */
@@ -19,6 +20,7 @@ export interface Route {
 /** `hold` is released when the frame leaves the queue. */
 type QueuedFrame = EncodedFrame & { readonly hold?: Hold }
 
+/** The most bytes that may wait behind the first frame. That frame may be larger. */
 const waitingBytesMax = 64 * 1024 * 1024
 
 /**
@@ -33,6 +35,8 @@ export class FrameSender {
   readonly #isAwaited: (id: number) => boolean
   #frames: QueuedFrame[] = []
   #bytes = 0
+  /** The unsent pieces of the first frame, once its first piece has left. */
+  #pieces: { readonly frame: QueuedFrame; readonly rest: Iterator<Buffer, void> } | null = null
   #scheduled = false
   #full = false
   /** Some frame must leave in this tick. It takes the lingering ones along. */
@@ -51,7 +55,7 @@ export class FrameSender {
   }
 
   get isOverfull(): boolean {
-    return this.#full && this.#bytes > waitingBytesMax
+    return this.#full && this.#bytes - (this.#frames[0]?.bytes ?? 0) > waitingBytesMax
   }
 
   /** Whether a frame that is sent now joins a message that leaves in this tick anyway. */
@@ -96,12 +100,13 @@ export class FrameSender {
 
   dropUnawaited(): void {
     this.#frames = this.#frames.filter(({ id }) => this.#isAwaited(id))
+    if (this.#pieces?.frame !== this.#frames[0]) this.#pieces = null
     this.#bytes = this.#frames.reduce((sum, { bytes }) => sum + bytes, 0)
   }
 
   close(): void {
     for (const { hold } of this.#frames.splice(0)) hold?.release()
-    this.#bytes = 0
+    this.dropUnawaited()
   }
 
   readonly #endBatch = (): void => {
@@ -113,22 +118,42 @@ export class FrameSender {
     this.#isDue = false
     if (this.#linger !== null) this.#timers.clear(this.#linger)
     this.#linger = null
-    while (this.#frames.length > 0 && !this.#full) {
-      let count = 0
-      let bytes = 0
-      for (const frame of this.#frames) {
-        if (count === batchFramesMax || (count > 0 && bytes + frame.bytes > batchBytesMax)) break
-        bytes += frame.bytes
-        count++
-      }
-      const batch = this.#frames
-      this.#frames = batch.splice(count)
-      this.#bytes -= bytes
-      for (const { hold } of batch) hold?.release()
-      const plain = encodeLinkMessage(batch)
-      const message = this.route?.compresses() ? compressMessage(plain) : plain
-      this.route?.traffic.countMessage(message.length)
-      this.#full = !this.#connection.send(message)
+    for (let first = this.#frames[0]; first !== undefined && !this.#full; first = this.#frames[0]) {
+      if (first.tail.length > 0) this.#sendPiece(first)
+      else this.#sendBatch()
     }
+  }
+
+  #sendBatch(): void {
+    let count = 0
+    let bytes = 0
+    for (const frame of this.#frames) {
+      if (count === batchFramesMax || (count > 0 && bytes + frame.bytes > batchBytesMax)) break
+      bytes += frame.bytes
+      count++
+    }
+    this.#sendMessage(encodeLinkMessage(this.#take(count, bytes)))
+  }
+
+  #sendPiece(frame: QueuedFrame): void {
+    this.#pieces ??= { frame, rest: piecesOf(frame) }
+    const piece = this.#pieces.rest.next()
+    if (!piece.done) return this.#sendMessage(piece.value)
+    this.#pieces = null
+    this.#take(1, frame.bytes)
+  }
+
+  #take(count: number, bytes: number): QueuedFrame[] {
+    const taken = this.#frames
+    this.#frames = taken.splice(count)
+    this.#bytes -= bytes
+    for (const { hold } of taken) hold?.release()
+    return taken
+  }
+
+  #sendMessage(plain: Buffer): void {
+    const message = this.route?.compresses() ? compressMessage(plain) : plain
+    this.route?.traffic.countMessage(message.length)
+    this.#full = !this.#connection.send(message)
   }
 }

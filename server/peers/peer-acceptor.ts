@@ -6,6 +6,7 @@ import type { RequestMemory } from '../process/request-memory.ts'
 import { decodeLinkMessage, encodeFrame } from './codec/frame-codec.ts'
 import { type Frame, isRequest, type Request, type Response } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
+import { PieceJoiner } from './codec/pieces.ts'
 import { FrameSender, type Route } from './frame-sender.ts'
 import {
   AcceptorHandshake,
@@ -59,6 +60,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   readonly connection: ports.Connection
   readonly #handshake: AcceptorHandshake
   readonly #sender: FrameSender
+  readonly #joiner = new PieceJoiner()
   readonly #timer: ports.TimerHandle
   #peer: AcceptedPeer | null = null
   #inFlight = 0
@@ -123,7 +125,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     const unknown: number[] = []
     let frames: Frame[]
     try {
-      frames = decodeLinkMessage(message, (id) => unknown.push(id))
+      frames = decodeLinkMessage(this.#joiner.receive(message), (id) => unknown.push(id))
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
       return this.connection.close(`malformed message: ${thrown.message}`)

@@ -10,6 +10,7 @@ import {
   type Response
 } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
+import { PieceJoiner } from './codec/pieces.ts'
 import { type Cause, requestTable } from './codec/request-table.ts'
 import { FrameSender, type Route } from './frame-sender.ts'
 import {
@@ -224,10 +225,11 @@ export class PeerLink {
   #dial(): void {
     const { transport, address, channel, timers } = this.#options
     const handshake = new DialerHandshake(this.#options.handshake)
+    const joiner = new PieceJoiner()
     const connection = transport.dial(address, channel, {
       onOpen: () => connection.send(handshake.start()),
       onMessage: (message) => {
-        if (this.isReady) this.#receiveFrames(message)
+        if (this.isReady) this.#receiveFrames(joiner, message)
         else this.#shakeHands(handshake, message)
       },
       onRefused: (detail) => this.#refuse('tls', detail, true),
@@ -276,11 +278,15 @@ export class PeerLink {
     this.#options.events.onRefused(code, detail)
   }
 
-  #receiveFrames(message: Uint8Array): void {
+  #receiveFrames(joiner: PieceJoiner, message: Uint8Array): void {
     this.#options.events.onHeard()
     let frames: Frame[]
     try {
-      frames = decodeLinkMessage(message, (id) => this.#complete(id, lost), this.#countResponse)
+      frames = decodeLinkMessage(
+        joiner.receive(message),
+        (id) => this.#complete(id, lost),
+        this.#countResponse
+      )
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
       return this.reconnect(`malformed message: ${thrown.message}`)

@@ -8,6 +8,7 @@ import {
 } from '../../server/peers/codec/frame-codec.ts'
 import type { Frame, Request, Response } from '../../server/peers/codec/frames.ts'
 import { isRequest } from '../../server/peers/codec/frames.ts'
+import { PieceJoiner } from '../../server/peers/codec/pieces.ts'
 import { PeerAcceptor, type RequestHandler } from '../../server/peers/peer-acceptor.ts'
 import { type Outcome, PeerLink } from '../../server/peers/peer-link.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
@@ -133,10 +134,11 @@ export function peerAcceptorTarget(seed: string): FuzzTarget {
     for (const message of hello) acceptor.onMessage(message)
     mustHold(ready, 'a peer with the secret gets through')
     connection.taken()
+    const joiner = new PieceJoiner()
     for (const message of unpackMessages(input)) {
       acceptor.onMessage(message)
       ticks.end()
-      const verdict = checkAnswers(connection, message)
+      const verdict = checkAnswers(connection, joiner, message)
       if (verdict === 'refused') return verdict
     }
     acceptor.onClose()
@@ -148,9 +150,13 @@ export function peerAcceptorTarget(seed: string): FuzzTarget {
 /**
  * A malformed message must close the connection. Every other frame gets one response.
  */
-function checkAnswers(connection: RecordedConnection, message: Buffer): Verdict {
+function checkAnswers(
+  connection: RecordedConnection,
+  joiner: PieceJoiner,
+  message: Buffer
+): Verdict {
   const unknown: number[] = []
-  const decode = () => decodeLinkMessage(message, (id) => unknown.push(id))
+  const decode = () => decodeLinkMessage(joiner.receive(message), (id) => unknown.push(id))
   const frames = attempt(decode, 'decode error')
   const { closedBecause } = connection
   mustHold(frames.ok === (closedBecause === null), 'what cannot be read, and that alone, closes')
@@ -188,9 +194,13 @@ export function peerLinkTarget(seed: string): FuzzTarget {
       link.request({ kind: 'askSchedule' }, 1000, (outcome) => settled.push(outcome))
     }
     let verdict: Verdict = 'accepted'
+    const joiner = new PieceJoiner()
     for (const message of unpackMessages(input)) {
       if (connection.closedBecause !== null) break
-      const { ok } = attempt(() => decodeLinkMessage(message, () => {}), 'decode error')
+      const { ok } = attempt(
+        () => decodeLinkMessage(joiner.receive(message), () => {}),
+        'decode error'
+      )
       events.onMessage(message)
       mustHold(
         ok === (connection.closedBecause === null),

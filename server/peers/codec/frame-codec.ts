@@ -1,6 +1,7 @@
+import { assert } from '../../../core/assert.ts'
 import { ByteWriter, noBytes, varintRoom } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
-import { batchFramesMax } from '../../../core/limits.ts'
+import { batchBytesMax, batchFramesMax } from '../../../core/limits.ts'
 import { FrameSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { inflateMessage } from './compression.ts'
 import type { Frame, Request, Response } from './frames.ts'
@@ -11,7 +12,6 @@ import {
   lengthOfMessage,
   lengthOfUint,
   writeBytes,
-  writeMessage,
   writeMessageHead,
   writeUint
 } from './wire-format.ts'
@@ -37,12 +37,16 @@ export interface EncodedFrame {
   readonly epoch: Uint8Array
   readonly field: number
   readonly body: Uint8Array
+  /** A large value, with which the body ends. It is not copied. Empty in most frames. */
+  readonly tail: Uint8Array
   /** The length of the whole frame. */
   readonly bytes: number
 }
 
 export function encodeFrame({ id, epoch, body }: Frame): EncodedFrame {
-  if (body !== lastBody) {
+  const value = largeFieldOf(body)
+  const tail = value.length > batchBytesMax ? value : noBytes
+  if (tail === noBytes && body !== lastBody) {
     lastBodyBytes = encodeBody(body)
     lastBody = body
   }
@@ -51,11 +55,29 @@ export function encodeFrame({ id, epoch, body }: Frame): EncodedFrame {
     lastEpoch = epoch
   }
   const field = FrameSchema.field[body.kind].number
+  const head = tail === noBytes ? lastBodyBytes : encodeUpToValue(body, tail.length)
   const bytes =
     lengthOfUint(idField, id) +
     lengthOfBytes(epochField, epochBytes) +
-    lengthOfMessage(field, lastBodyBytes.length)
-  return { id, epoch: epochBytes, field, body: lastBodyBytes, bytes }
+    lengthOfMessage(field, head.length + tail.length)
+  return { id, epoch: epochBytes, field, body: head, tail, bytes }
+}
+
+/** The field of a body that may be large. */
+function largeFieldOf(body: Request | Response): Uint8Array {
+  if (body.kind === 'coordinate') return body.value
+  return 'object' in body ? body.object : noBytes
+}
+
+/** Encodes all other fields, then the tag and the length of the large one. Protobuf allows fields in any order. */
+function encodeUpToValue(body: Request | Response, valueBytes: number): Buffer {
+  const name = body.kind === 'coordinate' ? 'value' : 'object'
+  const field = FrameSchema.field[body.kind].message?.field[name]
+  assert(field !== undefined, 'the body has the field of its value')
+  const others = encodeBody({ ...body, [name]: noBytes })
+  const writer = new ByteWriter(others.length + 2 * varintRoom).bytes(others)
+  writeMessageHead(writer, field.number, valueBytes)
+  return writer.finish()
 }
 
 /** Batches frames into one message of the stream. */
@@ -63,13 +85,26 @@ export function encodeLinkMessage(frames: readonly EncodedFrame[]): Buffer {
   let length = 0
   for (const { bytes } of frames) length += lengthOfMessage(framesField, bytes)
   const writer = new ByteWriter(length + varintRoom)
-  for (const { id, epoch, field, body, bytes } of frames) {
-    writeMessageHead(writer, framesField, bytes)
-    writeUint(writer, idField, id)
-    writeBytes(writer, epochField, epoch)
-    writeMessage(writer, field, body)
+  for (const frame of frames) {
+    writeUpToTail(writer, frame)
+    if (frame.tail !== noBytes) writer.bytes(frame.tail)
   }
   return writer.finish()
+}
+
+/** The start of a message that has only this frame. The frame's tail is the rest. */
+export function encodeUpToTail(frame: EncodedFrame): Buffer {
+  const writer = new ByteWriter(frame.bytes - frame.tail.length + 3 * varintRoom)
+  writeUpToTail(writer, frame)
+  return writer.finish()
+}
+
+function writeUpToTail(writer: ByteWriter, { id, epoch, field, body, tail, bytes }: EncodedFrame) {
+  writeMessageHead(writer, framesField, bytes)
+  writeUint(writer, idField, id)
+  writeBytes(writer, epochField, epoch)
+  writeMessageHead(writer, field, body.length + tail.length)
+  writer.bytes(body)
 }
 
 /**

@@ -1,45 +1,85 @@
 import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
 import { test } from 'node:test'
+import { create, toBinary } from '@bufbuild/protobuf'
+import { DecodeError } from '../../../core/errors.ts'
+import { batchBytesMax } from '../../../core/limits.ts'
 import type { Connection, Timers } from '../../../core/ports.ts'
+import { LinkMessageSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { decodeLinkMessage, encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
+import type { Frame } from '../../../server/peers/codec/frames.ts'
+import { PieceJoiner, piecesOf } from '../../../server/peers/codec/pieces.ts'
 import { FrameSender } from '../../../server/peers/frame-sender.ts'
 
 const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTick: (callback) => callback() }
 
-test('expired requests are dropped when the connection drains', () => {
-  const sent: number[] = []
-  const awaited = new Set([1, 2, 3, 4])
+/** A link whose connection is full after every message. */
+function slowLink(awaited: ReadonlySet<number>) {
+  const joiner = new PieceJoiner()
+  const received: Frame[] = []
+  const lengths: number[] = []
   const connection: Connection = {
     channel: 'bulk',
     remote: 'peer',
     send: (message) => {
-      sent.push(...decodeLinkMessage(message).map(({ id }) => id))
+      lengths.push(message.length)
+      received.push(...decodeLinkMessage(joiner.receive(message)))
       return false
     },
     close: () => {}
   }
   const sender = new FrameSender(connection, timers, (id) => awaited.has(id))
-  const object = Buffer.alloc(40 * 1024 * 1024)
-  const body = {
-    kind: 'replicate',
-    bucket: object,
-    key: object,
-    object,
-    synced: false,
-    sender: ''
-  } as const
+  const drain = () => {
+    while (sender.waitingFrames > 0) sender.drained()
+  }
+  return { sender, received, lengths, drain }
+}
+
+function replicate(object: Buffer) {
+  const name = Buffer.from('k')
+  return { kind: 'replicate', bucket: name, key: name, object, synced: true, sender: 'n1' } as const
+}
+
+test('expired requests are dropped when the connection drains, even between two pieces', () => {
+  const awaited = new Set([1, 2, 3, 4, 5])
+  const { sender, received, drain } = slowLink(awaited)
+  const body = replicate(Buffer.alloc(40 * 1024 * 1024))
   const other = { kind: 'askSchedule' } as const
-  for (const id of [1, 2]) sender.send(encodeFrame({ id, epoch: '', body }))
-  for (const id of [3, 4]) sender.send(encodeFrame({ id, epoch: '', body: other }))
-  assert.deepEqual(sent, [1])
+  for (const id of [1, 2, 3]) sender.send(encodeFrame({ id, epoch: '', body }))
+  for (const id of [4, 5]) sender.send(encodeFrame({ id, epoch: '', body: other }))
+  sender.drained()
   assert.ok(sender.isOverfull)
 
-  awaited.delete(2)
-  awaited.delete(3)
-  sender.drained()
-  assert.deepEqual(sent, [1, 4])
-  assert.equal(sender.waitingFrames, 0)
+  for (const id of [1, 3, 4]) awaited.delete(id)
+  drain()
+  assert.deepEqual(
+    received.map(({ id }) => id),
+    [2, 5]
+  )
   assert.ok(!sender.isOverfull)
+})
+
+test('a large value leaves in small messages, and arrives whole', () => {
+  const { sender, received, lengths, drain } = slowLink(new Set([1]))
+  const frame = { id: 1, epoch: 'e', body: replicate(randomBytes(1_000_000)) }
+  sender.send(encodeFrame(frame))
+  drain()
+  assert.deepEqual(received, [frame])
+  assert.ok(lengths.every((length) => length < batchBytesMax + 100))
+})
+
+test('a frame that lacks a piece is dropped, and a piece outside its message is refused', () => {
+  const frame = encodeFrame({ id: 1, epoch: '', body: replicate(randomBytes(1_000_000)) })
+  const joiner = new PieceJoiner()
+  const pieces = [...piecesOf(frame)].toSpliced(2, 1)
+  assert.ok(pieces.every((piece) => joiner.receive(piece).length === 0))
+  for (const piece of [
+    { totalBytes: 2 ** 31 },
+    { totalBytes: 4, offset: 2, data: Buffer.alloc(3) }
+  ]) {
+    const message = toBinary(LinkMessageSchema, create(LinkMessageSchema, { piece }))
+    assert.throws(() => joiner.receive(message), DecodeError)
+  }
 })
 
 test('the frames of a batch leave in one message, before the tick ends', () => {

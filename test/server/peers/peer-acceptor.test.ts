@@ -8,6 +8,7 @@ import {
   encodeLinkMessage
 } from '../../../server/peers/codec/frame-codec.ts'
 import type { Frame, Request, Response } from '../../../server/peers/codec/frames.ts'
+import { PieceJoiner } from '../../../server/peers/codec/pieces.ts'
 import { PeerAcceptor } from '../../../server/peers/peer-acceptor.ts'
 import { acceptorOptions, dialedBy } from '../../fuzz/handshake-targets.ts'
 import { ampleMemory } from '../../support/request-memory.ts'
@@ -31,6 +32,7 @@ class Stalled implements Connection {
   readonly responses: Frame[] = []
   closedBecause: string | null = null
   handled = 0
+  readonly #joiner = new PieceJoiner()
   #takes = true
   #nextId = 1
   readonly #acceptor: PeerAcceptor
@@ -58,7 +60,7 @@ class Stalled implements Connection {
   }
 
   send(message: Uint8Array): boolean {
-    if (this.#nextId > 1) this.responses.push(...decodeLinkMessage(message))
+    if (this.#nextId > 1) this.responses.push(...decodeLinkMessage(this.#joiner.receive(message)))
     return this.#takes
   }
 

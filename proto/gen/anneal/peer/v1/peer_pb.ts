@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSJ2CgtMaW5rTWVzc2FnZRIlCgZmcmFtZXMYASADKAsyFS5hbm5lYWwucGVlci52MS5GcmFtZRIsCgloYW5kc2hha2UYAiABKAsyGS5hbm5lYWwucGVlci52MS5IYW5kc2hha2USEgoKY29tcHJlc3NlZBgyIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIpECCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJIp8RCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIkCgRwaW5nGAMgASgLMhQuYW5uZWFsLnBlZXIudjEuUGluZ0gAEiQKBHJlYWQYBCABKAsyFC5hbm5lYWwucGVlci52MS5SZWFkSAASLgoJcmVwbGljYXRlGAUgASgLMhkuYW5uZWFsLnBlZXIudjEuUmVwbGljYXRlSAASMAoKY29vcmRpbmF0ZRgGIAEoCzIaLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASLwoKc3RvcmVfaGludBgLIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludEgAEjYKCnBlZXJfY2hlY2sYDCABKAsyIC5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXF1ZXN0SAASKAoGcmVwb3J0GA0gASgLMhYuYW5uZWFsLnBlZXIudjEuUmVwb3J0SAASOgoMYW50aV9lbnRyb3B5GBAgASgLMiIuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXF1ZXN0SAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRpbml0GBMgASgLMhQuYW5uZWFsLnBlZXIudjEuSW5pdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASQQoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMiMuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXNwb25zZUgAEiwKCHByb2dyZXNzGCIgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvZ3Jlc3NIABI5Cg9sZWF2ZXNfY29tcGFyZWQYIyABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZEgAEi8KCmFza19zdGF0dXMYZCABKAsyGS5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNIABIxCgtub2RlX3N0YXR1cxhlIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVTdGF0dXNIABIrCghhc2tfbG9hZBhoIAEoCzIXLmFubmVhbC5wZWVyLnYxLkFza0xvYWRIABIkCgRsb2FkGGkgASgLMhQuYW5uZWFsLnBlZXIudjEuTG9hZEgAEjUKDWNvdW50X2J1Y2tldHMYaiABKAsyHC5hbm5lYWwucGVlci52MS5Db3VudEJ1Y2tldHNIABI5Cg9idWNrZXRzX2NvdW50ZWQYayABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzQ291bnRlZEgAEioKB3Jlc2VydmUYPCABKAsyFy5hbm5lYWwucGVlci52MS5SZXNlcnZlSAASJgoFcmVsYXkYMiABKAsyFS5hbm5lYWwucGVlci52MS5SZWxheUgAEioKB3JlbGF5ZWQYMyABKAsyFy5hbm5lYWwucGVlci52MS5SZWxheWVkSAASLwoKc3VtX2xlYXZlcxhQIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN1bUxlYXZlc0gAEjEKC3JlYWRfbGVhdmVzGFEgASgLMhouYW5uZWFsLnBlZXIudjEuUmVhZExlYXZlc0gAEi8KCmxpc3RfaGludHMYUiABKAsyGS5hbm5lYWwucGVlci52MS5MaXN0SGludHNIABIzCgxhc2tfc2NoZWR1bGUYUyABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tTY2hlZHVsZUgAEjUKDWxlYXZlc19zdW1tZWQYVCABKAsyHC5hbm5lYWwucGVlci52MS5MZWF2ZXNTdW1tZWRIABIxCgtsZWF2ZXNfcmVhZBhVIAEoCzIaLmFubmVhbC5wZWVyLnYxLkxlYXZlc1JlYWRIABIzCgxoaW50c19saXN0ZWQYViABKAsyGy5hbm5lYWwucGVlci52MS5IaW50c0xpc3RlZEgAEjcKDnNjaGVkdWxlX3N0YXRlGFcgASgLMh0uYW5uZWFsLnBlZXIudjEuU2NoZWR1bGVTdGF0ZUgAQgYKBGJvZHkivAEKBFBpbmcSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCHN0b3BwaW5nGAUgASgIEhQKDHRhYmxlX2RpZ2VzdBgGIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzaxINCgVhbGVydBgoIAEoCCJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCK/AQoEUG9uZxIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESEAoIc3RvcHBpbmcYBiABKAgSFAoMdGFibGVfZGlnZXN0GAcgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrInMKBFJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtvYmplY3RfaGFzaBgDIAEoDBIQCghmYWxsYmFjaxgEIAEoCBIWCg5yZXNlcnZlZF9ieXRlcxgFIAEoDRIPCgd3YWl0X21zGAYgASgNImUKCVJlYWRSZXBseRIMCgRzYW1lGAEgASgIEg4KBm9iamVjdBgCIAEoDBIWCg53aXRoaGVsZF9ieXRlcxgDIAEoDRIPCgdkYW1hZ2VkGAQgASgIEhEKCXdhdGVybWFyaxgFIAEoDCI/CgdSZXNlcnZlEg0KBWJ5dGVzGAEgASgNEhQKDGlzX2ZvcndhcmRlZBgCIAEoCBIPCgd3YWl0X21zGAMgASgNIlgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSDgoGc2VuZGVyGDIgASgJItsBCgVSZWxheRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSMQoJcmVjZWl2ZXJzGAUgAygLMh4uYW5uZWFsLnBlZXIudjEuUmVsYXkuUmVjZWl2ZXISEgoKdGltZW91dF9tcxgGIAEoDRIPCgdhd2FpdGVkGAcgASgIEhEKCWxpbmdlcl9tcxgIIAEoDRoqCghSZWNlaXZlchIMCgRub2RlGAEgASgJEhAKCGhpbnRfZm9yGAIgASgJIhkKB1JlbGF5ZWQSDgoGc3RvcmVkGAEgASgNIkgKCVN0b3JlSGludBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZ0YXJnZXQYBCABKAkiIwoMQWNrbm93bGVkZ2VkEhMKC3F1YXJhbnRpbmVkGAEgASgMItEDCgpDb29yZGluYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEQoJdG9tYnN0b25lGAMgASgIEg0KBXZhbHVlGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRIiCgRtZXRhGAYgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIOCgZ0dGxfbXMYByABKAQSDwoHY29udGV4dBgIIAEoDBIXCg9jb3ZlcnNfYWxsX2hlbGQYCiABKAgSFAoMd3JpdGVfcXVvcnVtGAsgASgJEhIKCnRpbWVvdXRfbXMYDCABKA0SFQoNcmV0dXJuX29iamVjdBgNIAEoCBIOCgZzdHJpY3QYDiABKAgSEwoLYXNfZmFsbGJhY2sYDyABKAgSFAoMbG9jYWxfcmVnaW9uGBAgASgJEhQKDG5vdF9hZnRlcl9tcxgRIAEoBBISCgpoZWFkc19vbmx5GBIgASgIEg8KB2F0dGVtcHQYEyABKAwSFwoPc3RhcnRfd2l0aGluX21zGBQgASgNEhUKDWV4cGlyZXNfYXRfbXMYWiABKAQSKQoIc2libGluZ3MYWyADKAsyFy5hbm5lYWwucGVlci52MS5TaWJsaW5nImkKB1NpYmxpbmcSDQoFdmFsdWUYASABKAwSFAoMY29udGVudF90eXBlGAIgASgJEiIKBG1ldGEYAyADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEhUKDWV4cGlyZXNfYXRfbXMYBCABKAQiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIqABCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhQKDGNvbnRlbnRfaGFzaBgDIAEoDBIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwSDgoGaGludGVkGAcgASgNEhIKCmhlYWRzX29ubHkYCCABKAgSFQoNZXhwaXJlc19hdF9tcxgJIAEoBCImCgdJbnNwZWN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwiKgoJSW5zcGVjdGVkEg0KBXN0YXRlGAEgASgJEg4KBm9iamVjdBgCIAEoDCJ9CghMaXN0S2V5cxIOCgZidWNrZXQYASABKAwSDgoGcHJlZml4GAIgASgMEhEKCXBhcnRpdGlvbhgDIAEoDRIMCgRmcm9tGAQgASgMEg0KBWxpbWl0GAUgASgNEg4KBm5vd19tcxgGIAEoARIRCgloaW50c19mb3IYByABKAkiQwoKS2V5c0xpc3RlZBInCgRrZXlzGAEgAygLMhkuYW5uZWFsLnBlZXIudjEuTGlzdGVkS2V5EgwKBG5leHQYAiABKAwiSAoJTGlzdGVkS2V5EgsKA2tleRgBIAEoDBITCgtvYmplY3RfaGFzaBgCIAEoDBIMCgRsaXZlGAMgASgIEgsKA3JvdxgEIAEoDCKXAQoPQ2x1c3Rlck1ldGFkYXRhEicKB21lbWJlcnMYASADKAsyFi5hbm5lYWwucGVlci52MS5NZW1iZXISCgoCaWQYAyABKAkSJwoHbGF5b3V0cxgGIAMoCzIWLmFubmVhbC5wZWVyLnYxLkxheW91dBImCgZzdGFnZWQYByABKAsyFi5hbm5lYWwucGVlci52MS5TdGFnZWQifgoGTWVtYmVyEgoKAmlkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDQoFc3RhdGUYAyABKAkSDAoEaHR0cBgEIAEoCRIMCgRwZWVyGAUgASgJEgwKBHpvbmUYBiABKAkSDgoGcmVnaW9uGAcgASgJEg4KBndlaWdodBgIIAEoDSJfCgZCdWNrZXQSDwoHdmVyc2lvbhgCIAEoBBIOCgZ3cml0ZXIYAyABKAkSNAoKcHJvcGVydGllcxgEIAEoCzIgLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFByb3BlcnRpZXMiegoQQnVja2V0UHJvcGVydGllcxIQCghjb25mbGljdBgBIAEoCRIYCgt0dGxfc2Vjb25kcxgCIAEoBEgAiAEBEg4KAXIYAyABKAlIAYgBARIOCgF3GAQgASgJSAKIAQFCDgoMX3R0bF9zZWNvbmRzQgQKAl9yQgQKAl93IjcKC1RhYmxlUmVjb3JkEgwKBGtpbmQYASABKAkSCwoDa2V5GAIgASgJEg0KBXZhbHVlGAMgASgMIoQBCgZHb3NzaXASEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSEgoKd2FudHNfcGFnZRgDIAEoCBIVCg1ncm91cF9kaWdlc3RzGAQgASgMEg0KBWFmdGVyGAUgASgJIn4KCEdvc3NpcGVkEhIKCmNsdXN0ZXJfaWQYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLmFubmVhbC5wZWVyLnYxLlRhYmxlUmVjb3JkEgwKBG5leHQYAyABKAkSDgoGZGlnZXN0GAQgASgMEhIKCmlzX3BhcnRpYWwYBSABKAgirQEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIPCgdidWNrZXRzGAQgAygJEgwKBGhhc2gYBSABKAwSEgoKY3JlYXRlZF9ieRgGIAEoCRIVCg1jcmVhdGVkX2F0X21zGAcgASgEEhUKDWV4cGlyZXNfYXRfbXMYCCABKAQSFQoNcmV2b2tlZF9hdF9tcxgJIAEoBCI9ChBQZWVyQ2hlY2tSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDAoEZG90cxgDIAEoDCIyCg5QZWVyQ2hlY2tSZXBseRINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKjAQoPUmVnaW9uU3RhdGVtZW50Eg8KB3ZlY3RvcnMYASADKAwSNwoHcmVnaW9ucxgCIAMoCzImLmFubmVhbC5wZWVyLnYxLlJlZ2lvblN0YXRlbWVudC5SZWdpb24aRgoGUmVnaW9uEgwKBG5hbWUYASABKAkSFgoOZ2F0aGVyZWRfaW5kZXgYAiABKA0SFgoOY29tcGxldGVfaW5kZXgYAyABKA0iiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKcAQoLTGlua01lc3NhZ2USJQoGZnJhbWVzGAEgAygLMhUuYW5uZWFsLnBlZXIudjEuRnJhbWUSLAoJaGFuZHNoYWtlGAIgASgLMhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlEiQKBXBpZWNlGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUGllY2USEgoKY29tcHJlc3NlZBgyIAEoDCI6CgVQaWVjZRITCgt0b3RhbF9ieXRlcxgBIAEoDRIOCgZvZmZzZXQYAiABKA0SDAoEZGF0YRgDIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIpECCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJIp8RCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIkCgRwaW5nGAMgASgLMhQuYW5uZWFsLnBlZXIudjEuUGluZ0gAEiQKBHJlYWQYBCABKAsyFC5hbm5lYWwucGVlci52MS5SZWFkSAASLgoJcmVwbGljYXRlGAUgASgLMhkuYW5uZWFsLnBlZXIudjEuUmVwbGljYXRlSAASMAoKY29vcmRpbmF0ZRgGIAEoCzIaLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASLwoKc3RvcmVfaGludBgLIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludEgAEjYKCnBlZXJfY2hlY2sYDCABKAsyIC5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXF1ZXN0SAASKAoGcmVwb3J0GA0gASgLMhYuYW5uZWFsLnBlZXIudjEuUmVwb3J0SAASOgoMYW50aV9lbnRyb3B5GBAgASgLMiIuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXF1ZXN0SAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRpbml0GBMgASgLMhQuYW5uZWFsLnBlZXIudjEuSW5pdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASQQoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMiMuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXNwb25zZUgAEiwKCHByb2dyZXNzGCIgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvZ3Jlc3NIABI5Cg9sZWF2ZXNfY29tcGFyZWQYIyABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZEgAEi8KCmFza19zdGF0dXMYZCABKAsyGS5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNIABIxCgtub2RlX3N0YXR1cxhlIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVTdGF0dXNIABIrCghhc2tfbG9hZBhoIAEoCzIXLmFubmVhbC5wZWVyLnYxLkFza0xvYWRIABIkCgRsb2FkGGkgASgLMhQuYW5uZWFsLnBlZXIudjEuTG9hZEgAEjUKDWNvdW50X2J1Y2tldHMYaiABKAsyHC5hbm5lYWwucGVlci52MS5Db3VudEJ1Y2tldHNIABI5Cg9idWNrZXRzX2NvdW50ZWQYayABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzQ291bnRlZEgAEioKB3Jlc2VydmUYPCABKAsyFy5hbm5lYWwucGVlci52MS5SZXNlcnZlSAASJgoFcmVsYXkYMiABKAsyFS5hbm5lYWwucGVlci52MS5SZWxheUgAEioKB3JlbGF5ZWQYMyABKAsyFy5hbm5lYWwucGVlci52MS5SZWxheWVkSAASLwoKc3VtX2xlYXZlcxhQIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN1bUxlYXZlc0gAEjEKC3JlYWRfbGVhdmVzGFEgASgLMhouYW5uZWFsLnBlZXIudjEuUmVhZExlYXZlc0gAEi8KCmxpc3RfaGludHMYUiABKAsyGS5hbm5lYWwucGVlci52MS5MaXN0SGludHNIABIzCgxhc2tfc2NoZWR1bGUYUyABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tTY2hlZHVsZUgAEjUKDWxlYXZlc19zdW1tZWQYVCABKAsyHC5hbm5lYWwucGVlci52MS5MZWF2ZXNTdW1tZWRIABIxCgtsZWF2ZXNfcmVhZBhVIAEoCzIaLmFubmVhbC5wZWVyLnYxLkxlYXZlc1JlYWRIABIzCgxoaW50c19saXN0ZWQYViABKAsyGy5hbm5lYWwucGVlci52MS5IaW50c0xpc3RlZEgAEjcKDnNjaGVkdWxlX3N0YXRlGFcgASgLMh0uYW5uZWFsLnBlZXIudjEuU2NoZWR1bGVTdGF0ZUgAQgYKBGJvZHkivAEKBFBpbmcSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCHN0b3BwaW5nGAUgASgIEhQKDHRhYmxlX2RpZ2VzdBgGIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzaxINCgVhbGVydBgoIAEoCCJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCK/AQoEUG9uZxIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESEAoIc3RvcHBpbmcYBiABKAgSFAoMdGFibGVfZGlnZXN0GAcgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrInMKBFJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtvYmplY3RfaGFzaBgDIAEoDBIQCghmYWxsYmFjaxgEIAEoCBIWCg5yZXNlcnZlZF9ieXRlcxgFIAEoDRIPCgd3YWl0X21zGAYgASgNImUKCVJlYWRSZXBseRIMCgRzYW1lGAEgASgIEg4KBm9iamVjdBgCIAEoDBIWCg53aXRoaGVsZF9ieXRlcxgDIAEoDRIPCgdkYW1hZ2VkGAQgASgIEhEKCXdhdGVybWFyaxgFIAEoDCI/CgdSZXNlcnZlEg0KBWJ5dGVzGAEgASgNEhQKDGlzX2ZvcndhcmRlZBgCIAEoCBIPCgd3YWl0X21zGAMgASgNIlgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSDgoGc2VuZGVyGDIgASgJItsBCgVSZWxheRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSMQoJcmVjZWl2ZXJzGAUgAygLMh4uYW5uZWFsLnBlZXIudjEuUmVsYXkuUmVjZWl2ZXISEgoKdGltZW91dF9tcxgGIAEoDRIPCgdhd2FpdGVkGAcgASgIEhEKCWxpbmdlcl9tcxgIIAEoDRoqCghSZWNlaXZlchIMCgRub2RlGAEgASgJEhAKCGhpbnRfZm9yGAIgASgJIhkKB1JlbGF5ZWQSDgoGc3RvcmVkGAEgASgNIkgKCVN0b3JlSGludBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZ0YXJnZXQYBCABKAkiIwoMQWNrbm93bGVkZ2VkEhMKC3F1YXJhbnRpbmVkGAEgASgMItEDCgpDb29yZGluYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEQoJdG9tYnN0b25lGAMgASgIEg0KBXZhbHVlGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRIiCgRtZXRhGAYgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIOCgZ0dGxfbXMYByABKAQSDwoHY29udGV4dBgIIAEoDBIXCg9jb3ZlcnNfYWxsX2hlbGQYCiABKAgSFAoMd3JpdGVfcXVvcnVtGAsgASgJEhIKCnRpbWVvdXRfbXMYDCABKA0SFQoNcmV0dXJuX29iamVjdBgNIAEoCBIOCgZzdHJpY3QYDiABKAgSEwoLYXNfZmFsbGJhY2sYDyABKAgSFAoMbG9jYWxfcmVnaW9uGBAgASgJEhQKDG5vdF9hZnRlcl9tcxgRIAEoBBISCgpoZWFkc19vbmx5GBIgASgIEg8KB2F0dGVtcHQYEyABKAwSFwoPc3RhcnRfd2l0aGluX21zGBQgASgNEhUKDWV4cGlyZXNfYXRfbXMYWiABKAQSKQoIc2libGluZ3MYWyADKAsyFy5hbm5lYWwucGVlci52MS5TaWJsaW5nImkKB1NpYmxpbmcSDQoFdmFsdWUYASABKAwSFAoMY29udGVudF90eXBlGAIgASgJEiIKBG1ldGEYAyADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEhUKDWV4cGlyZXNfYXRfbXMYBCABKAQiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIqABCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhQKDGNvbnRlbnRfaGFzaBgDIAEoDBIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwSDgoGaGludGVkGAcgASgNEhIKCmhlYWRzX29ubHkYCCABKAgSFQoNZXhwaXJlc19hdF9tcxgJIAEoBCImCgdJbnNwZWN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwiKgoJSW5zcGVjdGVkEg0KBXN0YXRlGAEgASgJEg4KBm9iamVjdBgCIAEoDCJ9CghMaXN0S2V5cxIOCgZidWNrZXQYASABKAwSDgoGcHJlZml4GAIgASgMEhEKCXBhcnRpdGlvbhgDIAEoDRIMCgRmcm9tGAQgASgMEg0KBWxpbWl0GAUgASgNEg4KBm5vd19tcxgGIAEoARIRCgloaW50c19mb3IYByABKAkiQwoKS2V5c0xpc3RlZBInCgRrZXlzGAEgAygLMhkuYW5uZWFsLnBlZXIudjEuTGlzdGVkS2V5EgwKBG5leHQYAiABKAwiSAoJTGlzdGVkS2V5EgsKA2tleRgBIAEoDBITCgtvYmplY3RfaGFzaBgCIAEoDBIMCgRsaXZlGAMgASgIEgsKA3JvdxgEIAEoDCKXAQoPQ2x1c3Rlck1ldGFkYXRhEicKB21lbWJlcnMYASADKAsyFi5hbm5lYWwucGVlci52MS5NZW1iZXISCgoCaWQYAyABKAkSJwoHbGF5b3V0cxgGIAMoCzIWLmFubmVhbC5wZWVyLnYxLkxheW91dBImCgZzdGFnZWQYByABKAsyFi5hbm5lYWwucGVlci52MS5TdGFnZWQifgoGTWVtYmVyEgoKAmlkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDQoFc3RhdGUYAyABKAkSDAoEaHR0cBgEIAEoCRIMCgRwZWVyGAUgASgJEgwKBHpvbmUYBiABKAkSDgoGcmVnaW9uGAcgASgJEg4KBndlaWdodBgIIAEoDSJfCgZCdWNrZXQSDwoHdmVyc2lvbhgCIAEoBBIOCgZ3cml0ZXIYAyABKAkSNAoKcHJvcGVydGllcxgEIAEoCzIgLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFByb3BlcnRpZXMiegoQQnVja2V0UHJvcGVydGllcxIQCghjb25mbGljdBgBIAEoCRIYCgt0dGxfc2Vjb25kcxgCIAEoBEgAiAEBEg4KAXIYAyABKAlIAYgBARIOCgF3GAQgASgJSAKIAQFCDgoMX3R0bF9zZWNvbmRzQgQKAl9yQgQKAl93IjcKC1RhYmxlUmVjb3JkEgwKBGtpbmQYASABKAkSCwoDa2V5GAIgASgJEg0KBXZhbHVlGAMgASgMIoQBCgZHb3NzaXASEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSEgoKd2FudHNfcGFnZRgDIAEoCBIVCg1ncm91cF9kaWdlc3RzGAQgASgMEg0KBWFmdGVyGAUgASgJIn4KCEdvc3NpcGVkEhIKCmNsdXN0ZXJfaWQYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLmFubmVhbC5wZWVyLnYxLlRhYmxlUmVjb3JkEgwKBG5leHQYAyABKAkSDgoGZGlnZXN0GAQgASgMEhIKCmlzX3BhcnRpYWwYBSABKAgirQEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIPCgdidWNrZXRzGAQgAygJEgwKBGhhc2gYBSABKAwSEgoKY3JlYXRlZF9ieRgGIAEoCRIVCg1jcmVhdGVkX2F0X21zGAcgASgEEhUKDWV4cGlyZXNfYXRfbXMYCCABKAQSFQoNcmV2b2tlZF9hdF9tcxgJIAEoBCI9ChBQZWVyQ2hlY2tSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDAoEZG90cxgDIAEoDCIyCg5QZWVyQ2hlY2tSZXBseRINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKjAQoPUmVnaW9uU3RhdGVtZW50Eg8KB3ZlY3RvcnMYASADKAwSNwoHcmVnaW9ucxgCIAMoCzImLmFubmVhbC5wZWVyLnYxLlJlZ2lvblN0YXRlbWVudC5SZWdpb24aRgoGUmVnaW9uEgwKBG5hbWUYASABKAkSFgoOZ2F0aGVyZWRfaW5kZXgYAiABKA0SFgoOY29tcGxldGVfaW5kZXgYAyABKA0iiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
 
 /**
  * @generated from message anneal.peer.v1.LinkMessage
@@ -35,7 +35,12 @@ export type LinkMessage = Message<"anneal.peer.v1.LinkMessage"> & {
   handshake?: Handshake | undefined;
 
   /**
-   * Another LinkMessage of at most 2 MiB, compressed with zstd. It has frames only, and this one has no other field.
+   * @generated from field: anneal.peer.v1.Piece piece = 3;
+   */
+  piece?: Piece | undefined;
+
+  /**
+   * Another LinkMessage of at most 2 MiB, compressed with zstd. It has frames or a piece, and this one has no other field.
    *
    * @generated from field: bytes compressed = 50;
    */
@@ -48,6 +53,38 @@ export type LinkMessage = Message<"anneal.peer.v1.LinkMessage"> & {
  */
 export const LinkMessageSchema: GenMessage<LinkMessage> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 0);
+
+/**
+ * A part of another LinkMessage, whose one frame has a value of more than 256 KiB. The pieces follow each other directly.
+ * Any other message ends the sequence, and the receiver drops what it has.
+ *
+ * @generated from message anneal.peer.v1.Piece
+ */
+export type Piece = Message<"anneal.peer.v1.Piece"> & {
+  /**
+   * The length of the whole message.
+   *
+   * @generated from field: uint32 total_bytes = 1;
+   */
+  totalBytes: number;
+
+  /**
+   * @generated from field: uint32 offset = 2;
+   */
+  offset: number;
+
+  /**
+   * @generated from field: bytes data = 3;
+   */
+  data: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Piece.
+ * Use `create(PieceSchema)` to create a new message.
+ */
+export const PieceSchema: GenMessage<Piece> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 1);
 
 /**
  * The handshake: Hello, Welcome, Proof, Accepted; or Refused at any step, from either side.
@@ -96,7 +133,7 @@ export type Handshake = Message<"anneal.peer.v1.Handshake"> & {
  * Use `create(HandshakeSchema)` to create a new message.
  */
 export const HandshakeSchema: GenMessage<Handshake> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 1);
+  messageDesc(file_anneal_peer_v1_peer, 2);
 
 /**
  * Each side proves that it knows the secret by a hash over both encoded Hellos. New fields must therefore have higher
@@ -197,7 +234,7 @@ export type Hello = Message<"anneal.peer.v1.Hello"> & {
  * Use `create(HelloSchema)` to create a new message.
  */
 export const HelloSchema: GenMessage<Hello> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 2);
+  messageDesc(file_anneal_peer_v1_peer, 3);
 
 /**
  * @generated from message anneal.peer.v1.Welcome
@@ -221,7 +258,7 @@ export type Welcome = Message<"anneal.peer.v1.Welcome"> & {
  * Use `create(WelcomeSchema)` to create a new message.
  */
 export const WelcomeSchema: GenMessage<Welcome> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 3);
+  messageDesc(file_anneal_peer_v1_peer, 4);
 
 /**
  * @generated from message anneal.peer.v1.Proof
@@ -240,7 +277,7 @@ export type Proof = Message<"anneal.peer.v1.Proof"> & {
  * Use `create(ProofSchema)` to create a new message.
  */
 export const ProofSchema: GenMessage<Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 4);
+  messageDesc(file_anneal_peer_v1_peer, 5);
 
 /**
  * @generated from message anneal.peer.v1.Accepted
@@ -259,7 +296,7 @@ export type Accepted = Message<"anneal.peer.v1.Accepted"> & {
  * Use `create(AcceptedSchema)` to create a new message.
  */
 export const AcceptedSchema: GenMessage<Accepted> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 5);
+  messageDesc(file_anneal_peer_v1_peer, 6);
 
 /**
  * @generated from message anneal.peer.v1.Refused
@@ -281,7 +318,7 @@ export type Refused = Message<"anneal.peer.v1.Refused"> & {
  * Use `create(RefusedSchema)` to create a new message.
  */
 export const RefusedSchema: GenMessage<Refused> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 6);
+  messageDesc(file_anneal_peer_v1_peer, 7);
 
 /**
  * @generated from message anneal.peer.v1.Frame
@@ -576,7 +613,7 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
  * Use `create(FrameSchema)` to create a new message.
  */
 export const FrameSchema: GenMessage<Frame> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 7);
+  messageDesc(file_anneal_peer_v1_peer, 8);
 
 /**
  * @generated from message anneal.peer.v1.Ping
@@ -635,7 +672,7 @@ export type Ping = Message<"anneal.peer.v1.Ping"> & {
  * Use `create(PingSchema)` to create a new message.
  */
 export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 8);
+  messageDesc(file_anneal_peer_v1_peer, 9);
 
 /**
  * @generated from message anneal.peer.v1.FullDisk
@@ -666,7 +703,7 @@ export type FullDisk = Message<"anneal.peer.v1.FullDisk"> & {
  * Use `create(FullDiskSchema)` to create a new message.
  */
 export const FullDiskSchema: GenMessage<FullDisk> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 9);
+  messageDesc(file_anneal_peer_v1_peer, 10);
 
 /**
  * @generated from message anneal.peer.v1.HintCount
@@ -695,7 +732,7 @@ export type HintCount = Message<"anneal.peer.v1.HintCount"> & {
  * Use `create(HintCountSchema)` to create a new message.
  */
 export const HintCountSchema: GenMessage<HintCount> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 10);
+  messageDesc(file_anneal_peer_v1_peer, 11);
 
 /**
  * @generated from message anneal.peer.v1.Pong
@@ -746,7 +783,7 @@ export type Pong = Message<"anneal.peer.v1.Pong"> & {
  * Use `create(PongSchema)` to create a new message.
  */
 export const PongSchema: GenMessage<Pong> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 11);
+  messageDesc(file_anneal_peer_v1_peer, 12);
 
 /**
  * @generated from message anneal.peer.v1.Read
@@ -796,7 +833,7 @@ export type Read = Message<"anneal.peer.v1.Read"> & {
  * Use `create(ReadSchema)` to create a new message.
  */
 export const ReadSchema: GenMessage<Read> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 12);
+  messageDesc(file_anneal_peer_v1_peer, 13);
 
 /**
  * @generated from message anneal.peer.v1.ReadReply
@@ -844,7 +881,7 @@ export type ReadReply = Message<"anneal.peer.v1.ReadReply"> & {
  * Use `create(ReadReplySchema)` to create a new message.
  */
 export const ReadReplySchema: GenMessage<ReadReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 13);
+  messageDesc(file_anneal_peer_v1_peer, 14);
 
 /**
  * Asks for memory before a request of more than 256 KiB is sent on the same stream. The response is Acknowledged.
@@ -877,7 +914,7 @@ export type Reserve = Message<"anneal.peer.v1.Reserve"> & {
  * Use `create(ReserveSchema)` to create a new message.
  */
 export const ReserveSchema: GenMessage<Reserve> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 14);
+  messageDesc(file_anneal_peer_v1_peer, 15);
 
 /**
  * @generated from message anneal.peer.v1.Replicate
@@ -920,7 +957,7 @@ export type Replicate = Message<"anneal.peer.v1.Replicate"> & {
  * Use `create(ReplicateSchema)` to create a new message.
  */
 export const ReplicateSchema: GenMessage<Replicate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 15);
+  messageDesc(file_anneal_peer_v1_peer, 16);
 
 /**
  * Carries an object to another region once. The node that gets it passes it on to each receiver, as Replicate or
@@ -985,7 +1022,7 @@ export type Relay = Message<"anneal.peer.v1.Relay"> & {
  * Use `create(RelaySchema)` to create a new message.
  */
 export const RelaySchema: GenMessage<Relay> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 16);
+  messageDesc(file_anneal_peer_v1_peer, 17);
 
 /**
  * @generated from message anneal.peer.v1.Relay.Receiver
@@ -1009,7 +1046,7 @@ export type Relay_Receiver = Message<"anneal.peer.v1.Relay.Receiver"> & {
  * Use `create(Relay_ReceiverSchema)` to create a new message.
  */
 export const Relay_ReceiverSchema: GenMessage<Relay_Receiver> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 16, 0);
+  messageDesc(file_anneal_peer_v1_peer, 17, 0);
 
 /**
  * @generated from message anneal.peer.v1.Relayed
@@ -1028,7 +1065,7 @@ export type Relayed = Message<"anneal.peer.v1.Relayed"> & {
  * Use `create(RelayedSchema)` to create a new message.
  */
 export const RelayedSchema: GenMessage<Relayed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 17);
+  messageDesc(file_anneal_peer_v1_peer, 18);
 
 /**
  * Stores a hint for an unreachable replica.
@@ -1066,7 +1103,7 @@ export type StoreHint = Message<"anneal.peer.v1.StoreHint"> & {
  * Use `create(StoreHintSchema)` to create a new message.
  */
 export const StoreHintSchema: GenMessage<StoreHint> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 18);
+  messageDesc(file_anneal_peer_v1_peer, 19);
 
 /**
  * The receiver has stored the object.
@@ -1087,7 +1124,7 @@ export type Acknowledged = Message<"anneal.peer.v1.Acknowledged"> & {
  * Use `create(AcknowledgedSchema)` to create a new message.
  */
 export const AcknowledgedSchema: GenMessage<Acknowledged> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 19);
+  messageDesc(file_anneal_peer_v1_peer, 20);
 
 /**
  * Forwards a write to its coordinator, which never forwards it again.
@@ -1226,7 +1263,7 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
  * Use `create(CoordinateSchema)` to create a new message.
  */
 export const CoordinateSchema: GenMessage<Coordinate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 20);
+  messageDesc(file_anneal_peer_v1_peer, 21);
 
 /**
  * @generated from message anneal.peer.v1.Sibling
@@ -1260,7 +1297,7 @@ export type Sibling = Message<"anneal.peer.v1.Sibling"> & {
  * Use `create(SiblingSchema)` to create a new message.
  */
 export const SiblingSchema: GenMessage<Sibling> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 21);
+  messageDesc(file_anneal_peer_v1_peer, 22);
 
 /**
  * @generated from message anneal.peer.v1.Meta
@@ -1282,7 +1319,7 @@ export type Meta = Message<"anneal.peer.v1.Meta"> & {
  * Use `create(MetaSchema)` to create a new message.
  */
 export const MetaSchema: GenMessage<Meta> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 22);
+  messageDesc(file_anneal_peer_v1_peer, 23);
 
 /**
  * @generated from message anneal.peer.v1.Coordinated
@@ -1344,7 +1381,7 @@ export type Coordinated = Message<"anneal.peer.v1.Coordinated"> & {
  * Use `create(CoordinatedSchema)` to create a new message.
  */
 export const CoordinatedSchema: GenMessage<Coordinated> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 23);
+  messageDesc(file_anneal_peer_v1_peer, 24);
 
 /**
  * @generated from message anneal.peer.v1.Inspect
@@ -1366,7 +1403,7 @@ export type Inspect = Message<"anneal.peer.v1.Inspect"> & {
  * Use `create(InspectSchema)` to create a new message.
  */
 export const InspectSchema: GenMessage<Inspect> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 24);
+  messageDesc(file_anneal_peer_v1_peer, 25);
 
 /**
  * @generated from message anneal.peer.v1.Inspected
@@ -1390,7 +1427,7 @@ export type Inspected = Message<"anneal.peer.v1.Inspected"> & {
  * Use `create(InspectedSchema)` to create a new message.
  */
 export const InspectedSchema: GenMessage<Inspected> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 25);
+  messageDesc(file_anneal_peer_v1_peer, 26);
 
 /**
  * @generated from message anneal.peer.v1.ListKeys
@@ -1443,7 +1480,7 @@ export type ListKeys = Message<"anneal.peer.v1.ListKeys"> & {
  * Use `create(ListKeysSchema)` to create a new message.
  */
 export const ListKeysSchema: GenMessage<ListKeys> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 26);
+  messageDesc(file_anneal_peer_v1_peer, 27);
 
 /**
  * @generated from message anneal.peer.v1.KeysListed
@@ -1467,7 +1504,7 @@ export type KeysListed = Message<"anneal.peer.v1.KeysListed"> & {
  * Use `create(KeysListedSchema)` to create a new message.
  */
 export const KeysListedSchema: GenMessage<KeysListed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 27);
+  messageDesc(file_anneal_peer_v1_peer, 28);
 
 /**
  * @generated from message anneal.peer.v1.ListedKey
@@ -1501,7 +1538,7 @@ export type ListedKey = Message<"anneal.peer.v1.ListedKey"> & {
  * Use `create(ListedKeySchema)` to create a new message.
  */
 export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 28);
+  messageDesc(file_anneal_peer_v1_peer, 29);
 
 /**
  * The value of the record of the kind "cluster". Its key is empty, and the members are sorted by id.
@@ -1537,7 +1574,7 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
  * Use `create(ClusterMetadataSchema)` to create a new message.
  */
 export const ClusterMetadataSchema: GenMessage<ClusterMetadata> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 29);
+  messageDesc(file_anneal_peer_v1_peer, 30);
 
 /**
  * @generated from message anneal.peer.v1.Member
@@ -1589,7 +1626,7 @@ export type Member = Message<"anneal.peer.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 30);
+  messageDesc(file_anneal_peer_v1_peer, 31);
 
 /**
  * The value of a record of the kind "bucket". Its key is the name of the bucket.
@@ -1620,7 +1657,7 @@ export type Bucket = Message<"anneal.peer.v1.Bucket"> & {
  * Use `create(BucketSchema)` to create a new message.
  */
 export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 31);
+  messageDesc(file_anneal_peer_v1_peer, 32);
 
 /**
  * @generated from message anneal.peer.v1.BucketProperties
@@ -1652,7 +1689,7 @@ export type BucketProperties = Message<"anneal.peer.v1.BucketProperties"> & {
  * Use `create(BucketPropertiesSchema)` to create a new message.
  */
 export const BucketPropertiesSchema: GenMessage<BucketProperties> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 32);
+  messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
  * One record of the gossiped table. The value is a ClusterMetadata, a Bucket, an AccessToken, a HistoryEntry and so on, by the kind.
@@ -1681,7 +1718,7 @@ export type TableRecord = Message<"anneal.peer.v1.TableRecord"> & {
  * Use `create(TableRecordSchema)` to create a new message.
  */
 export const TableRecordSchema: GenMessage<TableRecord> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 33);
+  messageDesc(file_anneal_peer_v1_peer, 34);
 
 /**
  * Sends records of the gossiped table, or asks for a page of it. The response follows once the sent records are durable.
@@ -1727,7 +1764,7 @@ export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
  * Use `create(GossipSchema)` to create a new message.
  */
 export const GossipSchema: GenMessage<Gossip> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 34);
+  messageDesc(file_anneal_peer_v1_peer, 35);
 
 /**
  * @generated from message anneal.peer.v1.Gossiped
@@ -1774,7 +1811,7 @@ export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
  * Use `create(GossipedSchema)` to create a new message.
  */
 export const GossipedSchema: GenMessage<Gossiped> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 35);
+  messageDesc(file_anneal_peer_v1_peer, 36);
 
 /**
  * An access token, without its secret. Of two records with one id, a revoked one wins.
@@ -1845,7 +1882,7 @@ export type AccessToken = Message<"anneal.peer.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
+  messageDesc(file_anneal_peer_v1_peer, 37);
 
 /**
  * Asks a replica to vote on versions that may be resurrected.
@@ -1876,7 +1913,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
  * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
 export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * @generated from message anneal.peer.v1.PeerCheckReply
@@ -1903,7 +1940,7 @@ export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
  * Use `create(PeerCheckReplySchema)` to create a new message.
  */
 export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
@@ -1979,7 +2016,7 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * The receiver's state after merging a Report. Fields of the same name have the same meaning.
@@ -2039,7 +2076,7 @@ export type Reported = Message<"anneal.peer.v1.Reported"> & {
  * Use `create(ReportedSchema)` to create a new message.
  */
 export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * The content of a `regions` fact in an anti-entropy session.
@@ -2065,7 +2102,7 @@ export type RegionStatement = Message<"anneal.peer.v1.RegionStatement"> & {
  * Use `create(RegionStatementSchema)` to create a new message.
  */
 export const RegionStatementSchema: GenMessage<RegionStatement> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41);
+  messageDesc(file_anneal_peer_v1_peer, 42);
 
 /**
  * @generated from message anneal.peer.v1.RegionStatement.Region
@@ -2096,7 +2133,7 @@ export type RegionStatement_Region = Message<"anneal.peer.v1.RegionStatement.Reg
  * Use `create(RegionStatement_RegionSchema)` to create a new message.
  */
 export const RegionStatement_RegionSchema: GenMessage<RegionStatement_Region> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41, 0);
+  messageDesc(file_anneal_peer_v1_peer, 42, 0);
 
 /**
  * The content of a `proofs` fact in an anti-entropy session.
@@ -2122,7 +2159,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42);
+  messageDesc(file_anneal_peer_v1_peer, 43);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -2151,7 +2188,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42, 0);
+  messageDesc(file_anneal_peer_v1_peer, 43, 0);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -2183,7 +2220,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43);
+  messageDesc(file_anneal_peer_v1_peer, 44);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one
