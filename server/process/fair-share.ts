@@ -34,6 +34,10 @@ interface Message {
 const smallShare = 1 / 128
 /** How often the waiters look for holds that have stalled meanwhile. */
 const retryMs = 100
+/** A retry that is this late shows that the event loop was blocked, so the node itself may have stalled the transfers. */
+const blockedMs = 200
+/** Each of these amounts adds the patience once more, because a large transfer is costly to repeat. */
+const amountPerPatience = 8 * 1024 * 1024
 
 interface Waiter {
   readonly hold: Hold
@@ -75,6 +79,9 @@ export class FairShare {
   #used = 0
   #isWakeDue = false
   #retry: TimerHandle | null = null
+  #retryDueMs = 0
+  /** No hold is evicted before this time. */
+  #lenientUntilMs = Number.NEGATIVE_INFINITY
 
   constructor(rules: ShareRules, clock: Clock, timers: Timers) {
     this.rules = rules
@@ -167,7 +174,9 @@ export class FairShare {
 
   #scheduleRetry(): void {
     if (this.#retry !== null || this.waiting === 0) return
+    this.#retryDueMs = this.clock.monotonic() + retryMs
     this.#retry = this.#timers.set(() => {
+      this.#noteBlock(this.clock.monotonic())
       this.#retry = null
       this.#wake()
       for (const { hold, amount, message, end } of this.#waiters) {
@@ -175,6 +184,11 @@ export class FairShare {
       }
       this.#scheduleRetry()
     }, retryMs)
+  }
+
+  #noteBlock(nowMs: number): void {
+    const isLate = this.#retry !== null && nowMs > this.#retryDueMs + blockedMs
+    if (isLate) this.#lenientUntilMs = nowMs + blockedMs
   }
 
   #wake(): void {
@@ -232,9 +246,13 @@ export class FairShare {
   #findStalled(hold: Hold, amount: number): Hold | undefined {
     const { patienceMs, ownPatienceMs } = this.rules
     const nowMs = this.clock.monotonic()
+    this.#noteBlock(nowMs)
+    if (nowMs < this.#lenientUntilMs) return undefined
     const stalledIn = (account: Account | undefined, waitedMs: number) => {
       for (const other of account?.waiting ?? []) {
-        if (other !== hold) return nowMs - other.waitsSinceMs >= waitedMs ? other : undefined
+        if (other === hold) continue
+        const factor = 1 + Math.floor(other.amount / amountPerPatience)
+        return nowMs - other.waitsSinceMs >= waitedMs * factor ? other : undefined
       }
       return undefined
     }

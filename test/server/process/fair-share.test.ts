@@ -69,6 +69,33 @@ test('a trickle is no progress', () => {
   assert.deepEqual([fast?.amount, slow?.amount], [1, 0])
 })
 
+test('a large transfer may stall for longer than a small one', () => {
+  const mebi = 1024 * 1024
+  const { share, time } = shareOf(16 * mebi)
+  const party = { group: 'open', address: 'a' }
+  const large = share.hold(party)
+  assert.ok(large.tryGrow(16 * mebi))
+  large.waitForClient(() => {})
+  time.ms = 299
+  assert.ok(!share.hold(party).tryGrow(mebi))
+  time.ms = 300
+  assert.ok(share.hold(party).tryGrow(mebi))
+})
+
+test('no transfer is evicted right after the node itself was blocked', async () => {
+  const { share, time, fill } = shareOf(2)
+  const [upload] = fill('open', 'a', () => {})
+  const party = { group: 'open', address: 'a' }
+  assert.ok(share.hold(party).tryReserve(1))
+  const waiter = share.hold(party)
+  const waiting = waiter.reserve(1, 60_000)
+  time.ms = 1000
+  assert.ok(!share.hold(party).tryGrow(1))
+  assert.equal(upload?.amount, 1)
+  waiter.release()
+  await waiting
+})
+
 test('requests wait for a turn, and another token passes the queue', async () => {
   const { share } = shareOf(2)
   const holds = ['flood', 'flood', 'flood', 'flood', 'shop'].map((group) =>
