@@ -1,7 +1,5 @@
 import { formatByteSize } from './byte-size.ts'
 import { ConfigError, type ConfigProblem } from './config-error.ts'
-import { memoryBudget } from './memory-budget.ts'
-import { inFlightBytesOf } from './object-bytes.ts'
 import { replicasSetting, replicaTotal } from './replicas-setting.ts'
 import { type Config, configSchema } from './schema.ts'
 import { isDefinition, type SettingTree } from './setting-kinds.ts'
@@ -83,7 +81,11 @@ function findContradictions(config: Config): readonly ConfigProblem[] {
   } else if (cluster.previousSecret !== null && cluster.acceptNoSecret) {
     report('cluster.acceptNoSecret', 'is set with cluster.previousSecret', 'remove one of them')
   }
-  for (const shortage of memoryShortage(config)) report(...shortage)
+  const { maxInFlightBytes, maxValueBytes } = config.limits
+  if (maxInFlightBytes !== null && maxInFlightBytes < maxValueBytes) {
+    const problem = `${formatByteSize(maxInFlightBytes)} is less than limits.maxValueBytes, ${formatByteSize(maxValueBytes)}`
+    report('limits.maxInFlightBytes', problem, 'raise it, or lower the other')
+  }
   if (http.defaultTimeoutMs > http.requestTimeoutMs) {
     const problem = `${http.defaultTimeoutMs} is longer than http.requestTimeoutMs, ${http.requestTimeoutMs}`
     report('http.defaultTimeoutMs', problem, 'lower it, or raise the other')
@@ -93,24 +95,6 @@ function findContradictions(config: Config): readonly ConfigProblem[] {
     report('node.http', `${node.http} is also node.peer`, 'give each its own address')
   }
   return problems
-}
-
-const budgetStep = 64 * 1024 * 1024
-
-/** Reports that the memory of requests cannot hold the largest value. */
-function memoryShortage({ limits, storage }: Config): [string, string, string][] {
-  const fitsIn = (memory: number | null) =>
-    inFlightBytesOf({ limits, storage: { ...storage, memory } }) >= limits.maxValueBytes
-  if (fitsIn(storage.memory)) return []
-  const value = `limits.maxValueBytes, ${formatByteSize(limits.maxValueBytes)}`
-  if (limits.maxInFlightBytes !== null) {
-    const problem = `${formatByteSize(limits.maxInFlightBytes)} is less than ${value}`
-    return [['limits.maxInFlightBytes', problem, 'raise it, or lower the other']]
-  }
-  let needed = budgetStep
-  while (!fitsIn(needed)) needed += budgetStep
-  const problem = `${formatByteSize(memoryBudget(storage).totalBytes)} is too small for ${value}`
-  return [['storage.memory', problem, `raise it to ${formatByteSize(needed)}, or lower the other`]]
 }
 
 /** Whether only this machine can reach a `host:port`. */

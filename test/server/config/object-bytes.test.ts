@@ -15,14 +15,11 @@ test('the siblings of a key fit the in-flight limit, and several large values ar
   assert.equal(bytesOf(valueBytesCeiling, valueBytesCeiling), 3 * valueBytesCeiling)
 })
 
-test('a budget that cannot hold the largest value is refused, with the size that can', () => {
+test('a small budget allows large values, and does not change the size limit of a key', () => {
   const load = (memory: string) => {
     const set = ['limits.maxValueBytes=32MiB', `storage.memory=${memory}`]
     return loadConfig({ flags: { set }, env: {}, readFile: () => '' })
   }
-  assert.throws(
-    () => load('512MiB'),
-    /512 MiB is too small for limits.maxValueBytes, 32 MiB; raise it to 1 GiB/
-  )
+  assert.equal(objectBytesOf(load('256MiB').limits), 96 * mebi)
   assert.equal(objectBytesOf(load('1GiB').limits), 96 * mebi)
 })
