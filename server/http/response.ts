@@ -54,7 +54,7 @@ function unshared(body: Buffer): Buffer {
   return body.buffer.byteLength > body.length + sharedBytesMax ? Buffer.from(body) : body
 }
 
-function lengthOf(body: Buffer | readonly Buffer[]): number {
+export function lengthOf(body: Buffer | readonly Buffer[]): number {
   return Buffer.isBuffer(body) ? body.length : body.reduce((sum, { length }) => sum + length, 0)
 }
 

@@ -8,13 +8,28 @@ export const defaultContentType = 'application/octet-stream'
 const siblingsAdvice =
   'These writes had not seen each other, so none replaced another. To resolve the conflict, write the value to keep with the Causal-Context of this response. Or give the bucket {"conflict":"lww"} to keep only the latest write.'
 
+/** A multiple of 3, so that only the last part of a value has padding. */
+const base64PartBytes = 3 * 32 * 1024
+const comma = Buffer.from(',')
+
 export function valueBytes({ value }: Version): Buffer {
   assert(value !== null, 'the value of a sibling is loaded')
   return Buffer.from(value.buffer, value.byteOffset, value.length)
 }
 
-export function valueAsJson(version: Version) {
-  return { value: valueBytes(version).toString('base64'), ...attributesAsJson(version) }
+/**
+ * Encodes a value, its attributes and further fields as a JSON object. A large value comes in parts, because one string
+ * would take its size three times over in the heap.
+ */
+export function valueAsJson(version: Version, fields: object = {}): Buffer[] {
+  const value = valueBytes(version)
+  const head = `${JSON.stringify({ ...fields, ...attributesAsJson(version) }).slice(0, -1)},"value":"`
+  if (value.length <= base64PartBytes) return [Buffer.from(`${head}${value.toString('base64')}"}`)]
+  const parts = [Buffer.from(head)]
+  for (let at = 0; at < value.length; at += base64PartBytes) {
+    parts.push(Buffer.from(value.toString('base64', at, at + base64PartBytes), 'latin1'))
+  }
+  return [...parts, Buffer.from('"}')]
 }
 
 function attributesAsJson(version: Version) {
@@ -37,26 +52,22 @@ function decodeHeader(header: string): string {
   return isUtf8(bytes) ? bytes.toString() : header
 }
 
-/** Returns the body in parts. One string for all values would take their size three times over in the heap. */
-export function siblingsAsJson(siblings: readonly Version[]): Buffer[] {
-  const parts = siblings.flatMap((version, i) => [
-    Buffer.from(i === 0 ? '{"value":"' : ',{"value":"'),
-    ...base64Parts(valueBytes(version)),
-    Buffer.from(`",${JSON.stringify(attributesAsJson(version)).slice(1)}`)
-  ])
-  const head = `{"detail":${JSON.stringify(siblingsAdvice)},"siblings":[`
-  return [Buffer.from(head), ...parts, Buffer.from(']}')]
+/** Encodes a JSON object with the fields, of which there must be one at least, and the list `siblings`. */
+export function siblingsAsJson(
+  siblings: readonly Version[],
+  fields: object = { detail: siblingsAdvice }
+): Buffer[] {
+  const head = `${JSON.stringify(fields).slice(0, -1)},"siblings":[`
+  return [
+    Buffer.from(head),
+    ...joinJson(siblings.map((one) => valueAsJson(one))),
+    Buffer.from(']}')
+  ]
 }
 
-/** A multiple of 3, so that only the last part has padding. */
-const base64PartBytes = 3 * 32 * 1024
-
-function base64Parts(value: Buffer): Buffer[] {
-  const parts: Buffer[] = []
-  for (let at = 0; at < value.length; at += base64PartBytes) {
-    parts.push(Buffer.from(value.toString('base64', at, at + base64PartBytes), 'latin1'))
-  }
-  return parts
+/** Puts commas between JSON values that come in parts. */
+export function joinJson(values: readonly Buffer[][]): Buffer[] {
+  return values.flatMap((parts, i) => (i === 0 ? parts : [comma, ...parts]))
 }
 
 export function siblingsAsMultipart(siblings: readonly Version[], boundary: string): Buffer[] {

@@ -6,9 +6,15 @@ import type { Call } from '../call.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { notFound } from '../kv/key-response.ts'
 import { optionsOf } from '../kv/request-options.ts'
-import { defaultContentType, expiryAsJson, valueAsJson } from '../kv/value-formats.ts'
+import {
+  defaultContentType,
+  expiryAsJson,
+  joinJson,
+  siblingsAsJson,
+  valueAsJson
+} from '../kv/value-formats.ts'
 import { problemOf } from '../problem.ts'
-import type { App, HttpContext } from '../response.ts'
+import { type App, type HttpContext, lengthOf } from '../response.ts'
 import { type BatchOperation, batchSchema } from '../schemas/data.ts'
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. Not atomic. */
@@ -52,12 +58,12 @@ function resultHolder(call: Call): (bytes: number) => void {
 async function runAll(
   { ticket }: Call,
   operations: readonly BatchOperation[],
-  run: (operation: BatchOperation) => Promise<Buffer>
-): Promise<Buffer[]> {
-  const results: Promise<Buffer>[] = []
-  const lastByKey = new Map<string, Promise<Buffer>>()
+  run: (operation: BatchOperation) => Promise<Buffer[]>
+): Promise<Buffer[][]> {
+  const results: Promise<Buffer[]>[] = []
+  const lastByKey = new Map<string, Promise<Buffer[]>>()
   for (let from = 0; from < operations.length; from += requestsPerTick) {
-    const reads: Promise<Buffer>[] = []
+    const reads: Promise<Buffer[]>[] = []
     for (const operation of operations.slice(from, from + requestsPerTick)) {
       const key = JSON.stringify([operation.bucket, operation.key])
       const result = lastByKey.get(key)?.then(() => run(operation)) ?? run(operation)
@@ -79,7 +85,7 @@ async function runOne(
   operation: BatchOperation,
   shared: WriteRequest,
   hold: (bytes: number) => void
-): Promise<Buffer> {
+): Promise<Buffer[]> {
   const options = { ...shared, context: operation.context || undefined }
   try {
     if (operation.op === 'set') return toJson(await set(node, operation, shared))
@@ -88,8 +94,8 @@ async function runOne(
     hold(0)
     const view = await node.data.get(operation.bucket, operation.key, options)
     hold(0)
-    const result = toJson(readResult(view))
-    hold(result.length)
+    const result = readResult(view)
+    hold(lengthOf(result))
     return result
   } catch (thrown) {
     return toJson(problemOf(AnnealError.from(thrown)))
@@ -124,21 +130,22 @@ async function set(node: Node, operation: BatchOperation, options: WriteRequest)
   return { status: 200, ...(await node.data.set(bucket, key, request)) }
 }
 
-function readResult(view: KeyView): object {
-  const { state, context, etag } = view
-  if (state === 'none') return problemOf(notFound(view))
-  if (state === 'deleted') return { ...problemOf(notFound(view)), deleted: true, context }
-  const siblings = view.siblings.map(valueAsJson)
-  if (siblings.length === 1) return { status: 200, context, ...siblings[0] }
-  return { status: 300, context, etag, siblings }
+function readResult(view: KeyView): Buffer[] {
+  const { state, context, etag, siblings } = view
+  const [first] = siblings
+  if (first === undefined) {
+    const problem = problemOf(notFound(view))
+    return toJson(state === 'deleted' ? { ...problem, deleted: true, context } : problem)
+  }
+  if (siblings.length === 1) return valueAsJson(first, { status: 200, context })
+  return siblingsAsJson(siblings, { status: 300, context, etag })
 }
 
-function toJson(value: object): Buffer {
-  return Buffer.from(JSON.stringify(value))
+function toJson(value: object): Buffer[] {
+  return [Buffer.from(JSON.stringify(value))]
 }
 
-function joinResults(results: readonly Buffer[]): Buffer {
-  const comma = Buffer.from(',')
-  const list = results.flatMap((result, i) => (i === 0 ? [result] : [comma, result]))
-  return Buffer.concat([Buffer.from('{"atomic":false,"results":['), ...list, Buffer.from(']}')])
+function joinResults(results: readonly Buffer[][]): Buffer {
+  const head = Buffer.from('{"atomic":false,"results":[')
+  return Buffer.concat([head, ...joinJson(results), Buffer.from(']}')])
 }
