@@ -1,5 +1,6 @@
 import { batchBytesMax, inlineValueBytesMax } from '../../core/limits.ts'
 import type { TimerHandle, Timers } from '../../core/ports.ts'
+import { bytesOf } from '../../storage/versions/apply-write.ts'
 import type { FairShare, Hold, Party } from '../process/fair-share.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import type { Request, ReserveRequest } from './codec/frames.ts'
@@ -9,8 +10,8 @@ const waitMsMax = 120_000
 
 /** The bytes of values that a request brings. Repair and backup bound their own messages. */
 function carriedBytes(request: Request): number {
-  if (request.kind !== 'coordinate') return 'object' in request ? request.object.length : 0
-  return request.siblings.reduce((sum, { value }) => sum + value.length, request.value.length)
+  if (request.kind === 'coordinate') return bytesOf(request)
+  return 'object' in request ? request.object.length : 0
 }
 
 function isForwarded({ kind }: Request): boolean {
@@ -38,6 +39,8 @@ interface Grant {
   readonly request: ReserveRequest
   readonly hold: Hold
   readonly expiry: TimerHandle
+  /** False while the reservation waits for memory. */
+  isGranted: boolean
 }
 
 /**
@@ -61,9 +64,11 @@ export class LinkMemory {
   async grant(request: ReserveRequest): Promise<boolean> {
     const hold = this.#poolOf(request.isForwarded).hold(this.#party)
     const waitMs = Math.min(request.waitMs, waitMsMax)
-    const grant = { request, hold, expiry: this.#timers.set(() => this.#drop(grant), waitMs) }
+    const expiry = this.#timers.set(() => this.#drop(grant), waitMs)
+    const grant: Grant = { request, hold, expiry, isGranted: false }
     this.#grants.add(grant)
     if (!(await hold.reserve(request.bytes, waitMs))) return false
+    grant.isGranted = true
     hold.waitForClient(() => {})
     return true
   }
@@ -85,7 +90,8 @@ export class LinkMemory {
 
   #takeGrant(bytes: number, isForwarded: boolean): Hold | null {
     for (const grant of this.#grants) {
-      if (grant.request.bytes !== bytes || grant.request.isForwarded !== isForwarded) continue
+      const { request, isGranted } = grant
+      if (!isGranted || request.bytes !== bytes || request.isForwarded !== isForwarded) continue
       this.#drop(grant)
       return grant.hold
     }

@@ -307,3 +307,8 @@ function payloadOf(write: Write, timeMs: number, nowMs: number): Payload {
   const expiresAtMs = write.expiresAtMs || (ttlMs === 0 ? 0 : nowMs + ttlMs)
   return { tombstone: false, contentType, meta, timeMs, expiresAtMs, size: value.length, value }
 }
+
+/** The bytes of the values that a write brings. */
+export function bytesOf({ value, siblings = [] }: Pick<Write, 'value' | 'siblings'>): number {
+  return siblings.reduce((sum, sibling) => sum + sibling.value.length, value?.length ?? 0)
+}

@@ -4,7 +4,7 @@ import { ByteReader, ByteWriter, noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
-import type { Write } from '../../../storage/versions/apply-write.ts'
+import { bytesOf, type Write } from '../../../storage/versions/apply-write.ts'
 import { encodeDots } from '../../../storage/versions/dots-codec.ts'
 import {
   checkForeignContent,
@@ -37,10 +37,6 @@ export function mayCoordinate(
 ): boolean {
   if (!accepts(kindOfWrite(change)) || !standings.may('coordinate', key)) return false
   return !returnObject || standings.may('serve', key)
-}
-
-export function bytesOf({ value, siblings = [] }: Write): number {
-  return siblings.reduce((sum, sibling) => sum + sibling.value.length, value?.length ?? 0)
 }
 
 /** Sends a write to a coordinator, which must start it within `startWithinMs` or not at all. */
