@@ -50,7 +50,7 @@ export class RowReader {
       if (loaded === undefined) return [{ key: key.row, bytes: 0 }]
       row = intactRowOf(key, loaded)
     }
-    if (row === null || !row.versions.some(lacksValue)) return noRows
+    if (row === null || !row.versions.some(isLargeValue)) return noRows
     // A change tries the damaged values again, and keeps the others.
     const versions = damage.get(key.id) === undefined ? needs.values?.(row) : row.versions
     return (versions ?? [])
