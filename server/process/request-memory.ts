@@ -41,6 +41,16 @@ export class RequestMemory {
   }
 }
 
+const transferMsMax = 60_000
+
+/**
+ * What the default timeout of a request allows for the size of its object: a second for each MiB after the first.
+ * Large requests take turns, so this includes the wait for a few others.
+ */
+export function transferMs(bytes: number): number {
+  return Math.min(1000 * Math.max(0, Math.floor(bytes / (1024 * 1024)) - 1), transferMsMax)
+}
+
 /** The error of a request that has waited for memory in vain. */
 export function outOfMemory(bytes: number): AnnealError {
   const message = `a node is overloaded: it had no room for ${bytes} bytes in time; try again in a second, or raise storage.memory`

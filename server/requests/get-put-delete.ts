@@ -3,7 +3,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { Write } from '../../storage/versions/apply-write.ts'
+import { bytesOf, type Write } from '../../storage/versions/apply-write.ts'
 import { liveVersions } from '../../storage/versions/repeated-writes.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
@@ -18,13 +18,13 @@ import {
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { Hold } from '../process/fair-share.ts'
+import { transferMs } from '../process/request-memory.ts'
 import { keyOf } from '../replica/object-key.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 import type { ReplicaCounts } from './quorum.ts'
 import type { ReadCoordinator } from './read/read-coordinator.ts'
 import type { ReadResult } from './read/read-operation.ts'
 import { type ClientContext, decodeContext, encodeContext } from './signed-context.ts'
-import { bytesOf } from './write/forwarding-protocol.ts'
 import type { WriteResult } from './write/key-write.ts'
 import {
   type GivenSibling,
@@ -48,6 +48,8 @@ export interface RequestOptions {
   readonly context?: string | undefined
   /** The memory of the client's request. Without it, large values count as this node's own work. */
   readonly memory?: Hold | undefined
+  /** A read fetches no large value for a caller that has disconnected. */
+  readonly caller?: { readonly isConnected: boolean } | undefined
 }
 
 export interface WriteRequest extends RequestOptions {
@@ -220,7 +222,17 @@ export class DataService {
     const { http, replication } = this.#context.config
     const { timeoutMs = http.defaultTimeoutMs, sloppy = replication.sloppy } = request
     const r = this.readQuorum(bucket, request)
-    return this.#reads.read(key, { r, timeoutMs, sloppy, atLeast, memory: request.memory })
+    const { memory, caller } = request
+    const isDefaultTimeout = request.timeoutMs === undefined
+    return this.#reads.read(key, {
+      r,
+      timeoutMs,
+      isDefaultTimeout,
+      sloppy,
+      atLeast,
+      memory,
+      caller
+    })
   }
 
   async #write(bucket: string, key: ObjectKey, given: Write, request: WriteRequest) {
@@ -243,7 +255,7 @@ export class DataService {
     startedMs: number
   ) {
     const { config, clock } = this.#context
-    const { timeoutMs = config.http.defaultTimeoutMs + transferMs(write) } = request
+    const { timeoutMs = config.http.defaultTimeoutMs + transferMs(bytesOf(write)) } = request
     for (let isRetry = false; ; isRetry = true) {
       const leftMs = Math.ceil(timeoutMs - (clock.monotonic() - startedMs))
       if (leftMs <= 0) throw timedOutBeforeStart(timeoutMs)
@@ -362,11 +374,6 @@ export class DataService {
     const expiryMs = this.#context.expiryMsOf(key)
     return versions.filter((version) => !hasExpired(version) || !isLive(version, expiryMs))
   }
-}
-
-/** What the default timeout of a write allows for its size: a second for each full 4 MiB. */
-function transferMs(write: Write): number {
-  return 1000 * Math.floor(bytesOf(write) / (4 * 1024 * 1024))
 }
 
 function asShownAt(nowMs: number): (version: Version) => Version {

@@ -15,7 +15,8 @@ export interface DataQuery {
 }
 
 /** Reads the options that all data requests share. An empty `Causal-Context` means none. */
-export function optionsOf({ request, ticket }: Call, query: DataQuery): RequestOptions {
+export function optionsOf(call: Call, query: DataQuery): RequestOptions {
+  const { request, ticket } = call
   const { r, w, timeout, sloppy } = query
   if (timeout !== undefined) extendSocketTimeout(request, timeout)
   const context = request.headers['causal-context']?.toString() || undefined
@@ -25,7 +26,8 @@ export function optionsOf({ request, ticket }: Call, query: DataQuery): RequestO
     timeoutMs: timeout,
     sloppy,
     context,
-    memory: ticket.memory
+    memory: ticket.memory,
+    caller: call
   }
 }
 

@@ -1,9 +1,17 @@
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import type { ReadAnswer, VersionsAnswer } from './read-quorum-tally.ts'
+import type { ReadAnswer } from './read-quorum-tally.ts'
 import type { NodeAnswer, NodeRead, ReplicaReader } from './replica-reader.ts'
 
 const overloaded: ReadAnswer = { kind: 'overloaded' }
+
+/** The client of a read. Both fields are absent for this node's own work. */
+export interface ReadClient {
+  /** The memory of the client's request. */
+  readonly memory?: Hold | undefined
+  /** No large copy is fetched for a caller that has disconnected. */
+  readonly caller?: { readonly isConnected: boolean } | undefined
+}
 
 /**
  * Fetches the copies that nodes have withheld from one read because they are large. It reserves memory for each copy
@@ -12,56 +20,86 @@ const overloaded: ReadAnswer = { kind: 'overloaded' }
 export class LargeCopies {
   readonly #context: CoordinatorContext
   readonly #reader: ReplicaReader
+  readonly #client: ReadClient
   readonly #request: Hold
   readonly #holds: Hold[] = []
-  /** The fetch of this node's row. Peers wait for it, because an equal copy need not be sent. */
-  #ownRow: Promise<ReadAnswer> | null = null
-  /** The fetches that wait for memory on this node. */
-  waiting = 0
+  /** The holds that wait for memory on this node. */
+  readonly #waiting = new Set<Hold>()
+  #mayWait = true
+  /** The first fetch of a replica's row. Further peers wait for it, because an equal copy need not be sent. */
+  #first: Promise<ReadAnswer> | null = null
 
-  /** `request` is the memory of the client's request, if there is one. */
-  constructor(context: CoordinatorContext, reader: ReplicaReader, request: Hold | undefined) {
+  constructor(context: CoordinatorContext, reader: ReplicaReader, client: ReadClient) {
     this.#context = context
     this.#reader = reader
-    this.#request = context.memory.partOf(request)
+    this.#client = client
+    this.#request = context.memory.partOf(client.memory)
   }
 
-  /** Repeats a read whose object of `bytes` was withheld. It waits for memory only while `isWanted` holds. */
-  async fetch(read: NodeRead, bytes: number, isWanted: () => boolean): Promise<ReadAnswer> {
-    if (read.node === this.#context.selfId) {
-      const fetching = this.#reserveAndRead(read, bytes, isWanted)
-      if (!read.fallback) this.#ownRow = fetching
-      return fetching
-    }
-    const own = read.own ?? (await this.#ownRow)
-    if (own === read.own || own?.kind !== 'versions')
-      return this.#reserveAndRead(read, bytes, isWanted)
-    return this.#compareFirst({ ...read, own }, isWanted)
+  get waitsForMemory(): boolean {
+    return this.#waiting.size > 0
+  }
+
+  /** Repeats a read whose object of `bytes` was withheld. */
+  fetch(read: NodeRead, bytes: number): Promise<ReadAnswer> {
+    const isPeer = read.node !== this.#context.selfId
+    if (this.#first !== null && isPeer) return this.#fetchIfDifferent(this.#first, read, bytes)
+    const fetching = this.#reserveAndRead(read, bytes)
+    if (!read.fallback) this.#first ??= fetching
+    return fetching
+  }
+
+  /** From now on, a fetch that finds no free memory ends as `overloaded`. */
+  stopWaiting(): void {
+    this.#mayWait = false
+    for (const hold of this.#waiting) hold.release()
   }
 
   release(): void {
     for (const hold of this.#holds.splice(0)) hold.release()
   }
 
-  async #compareFirst(read: NodeRead & { own: VersionsAnswer }, isWanted: () => boolean) {
-    const answer = await this.#read(read)
-    return answer.kind === 'withheld' ? this.#reserveAndRead(read, answer.bytes, isWanted) : answer
+  async #fetchIfDifferent(fetching: Promise<ReadAnswer>, read: NodeRead, bytes: number) {
+    const first = await this.#withinHalfOfTheTime(fetching, read)
+    if (first?.kind !== 'versions' || first === read.own) return this.#reserveAndRead(read, bytes)
+    // The watermark belongs to the node that sent the first copy.
+    const own = {
+      kind: 'versions',
+      versions: first.versions,
+      objectHash: first.objectHash
+    } as const
+    const answer = await this.#read({ ...read, own })
+    if (answer.kind !== 'withheld') return answer
+    return this.#reserveAndRead({ ...read, own }, answer.bytes)
   }
 
-  async #reserveAndRead(read: NodeRead, bytes: number, isWanted: () => boolean) {
+  /** Resolves with null if the fetch takes longer. Its node may have stopped, and the others must still have time to answer. */
+  #withinHalfOfTheTime(fetching: Promise<ReadAnswer>, { deadlineMs }: NodeRead) {
+    const { clock, timers } = this.#context
+    const late = Promise.withResolvers<null>()
+    const timer = timers.set(
+      () => late.resolve(null),
+      Math.max(0, deadlineMs - clock.monotonic()) / 2
+    )
+    return Promise.race([fetching, late.promise]).finally(() => timers.clear(timer))
+  }
+
+  async #reserveAndRead(read: NodeRead, bytes: number): Promise<ReadAnswer> {
     const { clock } = this.#context
     const hold = this.#request.part()
     this.#holds.push(hold)
     // The object may grow between two attempts.
     for (let reservedBytes = bytes; ; ) {
-      const waitMs = isWanted() ? read.deadlineMs - clock.monotonic() : 0
-      this.waiting++
+      const waitMs = this.#mayWait ? read.deadlineMs - clock.monotonic() : 0
+      this.#waiting.add(hold)
       const hasRoom = await hold.reserve(reservedBytes - hold.amount, waitMs)
-      this.waiting--
-      if (!hasRoom) return overloaded
+      this.#waiting.delete(hold)
+      // `stopWaiting` may have released the hold just after its grant.
+      if (!hasRoom || hold.amount === 0 || this.#client.caller?.isConnected === false)
+        return overloaded
       const answer = await this.#read({ ...read, reservedBytes })
       if (answer.kind !== 'withheld') return answer
-      if (answer.bytes <= reservedBytes) return { kind: 'failed' } as const
+      if (answer.bytes <= reservedBytes) return { kind: 'failed' }
       reservedBytes = answer.bytes
     }
   }

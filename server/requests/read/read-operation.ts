@@ -22,28 +22,28 @@ import {
 } from '../../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { Config } from '../../config/schema.ts'
-import type { Hold } from '../../process/fair-share.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReplicaCounts } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable, readOverloaded } from '../quorum-errors.ts'
 import type { ClientContext } from '../signed-context.ts'
 import { awaitHolder, maySkipHolder } from './hint-holders.ts'
-import { LargeCopies } from './large-copies.ts'
+import type { ReadClient } from './large-copies.ts'
+import { NodeReads, ReadDeadline } from './node-reads.ts'
 import { ReadPlan } from './read-plan.ts'
-import { type ReadAnswer, ReadTally, type VersionsAnswer } from './read-quorum-tally.ts'
+import { type ReadAnswer, ReadTally } from './read-quorum-tally.ts'
 import type { ReplicaReader } from './replica-reader.ts'
 import type { ResurrectionCheck, Suspect } from './resurrection-check.ts'
 
-export interface ReadOptions {
+export interface ReadOptions extends ReadClient {
   readonly r: QuorumSpec
   readonly timeoutMs: number
+  /** The client has chosen no timeout, so it grows with the size of the object. */
+  readonly isDefaultTimeout?: boolean
   readonly sloppy: boolean
   /** A causal context that the result must cover. */
   readonly atLeast: ClientContext | null
   /** Counts damaged rows for the quorum, for a caller that wants the repair and not the result. */
   readonly countsDamaged?: boolean
-  /** The memory of the client's request. Without it, large copies count as this node's own work. */
-  readonly memory?: Hold | undefined
 }
 
 export interface ReadResult extends ReplicaCounts {
@@ -71,8 +71,6 @@ export interface ReadParts {
  */
 type ReadState = 'collecting' | 'verifying' | 'repairing' | 'answered' | 'restarted'
 
-/** Below the least delay of a speculation, so that a slow disk here does not make the peers look slow. */
-const ownRowWaitMs = 3
 const memoryRecheckMs = 250
 const otherEpoch: ReadAnswer = { kind: 'epoch' }
 
@@ -82,7 +80,8 @@ export class ReadOperation {
   readonly #parts: ReadParts
   readonly #key: ObjectKey
   readonly #options: ReadOptions
-  readonly #deadlineMs: number
+  readonly #deadline: ReadDeadline
+  readonly #nodes: NodeReads
   readonly #restarts: number
   readonly #mode: ConflictMode
   readonly #plan: ReadPlan
@@ -93,12 +92,6 @@ export class ReadOperation {
   readonly #result = Promise.withResolvers<ReadResult>()
   /** `answered` and `restarted` are final. */
   #state: ReadState = 'collecting'
-  /** This node's row, set at most once. */
-  #own: VersionsAnswer | null = null
-  /** Not null while this node's row is being read from disk: the peers to ask once its hash is known. */
-  #afterOwnRow: string[] | null = null
-  /** Ends that wait if this node's disk is slow. */
-  #ownRowTimer: TimerHandle | null = null
   /** At most one read per hint holder. It resolves with the holder's failure, or with null. */
   #hintReads: Map<string, Promise<ReadAnswer | null>> | null = null
   /**
@@ -116,9 +109,6 @@ export class ReadOperation {
   #afterRepair: (() => void) | null = null
   /** The last object that read repair sent, and its receivers. None receives it twice. */
   #pushed: { readonly hash: Uint8Array; readonly replicas: readonly string[] } | null = null
-  /** Null until a node withholds a large copy. Released in a final state, once no node read is open. */
-  #large: LargeCopies | null = null
-  #openReads = 0
 
   /** Errors: those of `ReadPlan`. */
   constructor(
@@ -134,7 +124,13 @@ export class ReadOperation {
     this.#parts = parts
     this.#key = key
     this.#options = options
-    this.#deadlineMs = before ? before.#deadlineMs : clock.monotonic() + options.timeoutMs
+    const { timeoutMs, isDefaultTimeout = false } = options
+    const deadline = before
+      ? before.#deadline
+      : new ReadDeadline(clock.monotonic(), timeoutMs, isDefaultTimeout)
+    const fail = (thrown: unknown) => this.#fail(thrown)
+    this.#deadline = deadline
+    this.#nodes = new NodeReads(context, parts.reader, { key, deadline, client: options, fail })
     this.#restarts = before ? before.#restarts + 1 : 0
     this.#mode = context.modeOf(key)
     this.#plan = new ReadPlan(context, key, options.r, options.sloppy)
@@ -167,7 +163,7 @@ export class ReadOperation {
     this.#speculation = null
     if (this.#state !== 'collecting') return
     // While this node is short of memory, one more copy would only add to the shortage.
-    if (this.#large?.waiting) {
+    if (this.#nodes.waitsForMemory) {
       this.#speculation = this.#context.timers.set(() => this.#speculate(), memoryRecheckMs)
       return
     }
@@ -240,59 +236,29 @@ export class ReadOperation {
   }
 
   #readReplica(replica: string): void {
-    if (this.#afterOwnRow !== null) return this.#waitForOwnRow(replica)
+    if (this.#nodes.waitsForOwnRow) {
+      return this.#nodes.afterOwnRow(
+        () => this.#state !== 'restarted' && this.#readReplica(replica)
+      )
+    }
     const { selfId, standings } = this.#context
     const node = this.#plan.nodeFor(replica)
     const onAnswer = (answer: ReadAnswer) => this.#onAnswer(replica, answer)
     // A node that has just started first learns from its peers whether its rows are behind.
     const startup = replica === selfId ? standings.startupWait(this.#key, null) : null
-    if (startup === null && replica === selfId) this.#afterOwnRow = []
+    if (startup === null && replica === selfId) this.#nodes.expectOwnRow()
     if (startup === null) return this.#readNode(node, node !== replica, onAnswer)
     this.#startTimer()
     this.#after(startup, () => this.#readNode(node, false, onAnswer))
   }
 
-  #waitForOwnRow(replica: string): void {
-    this.#afterOwnRow?.push(replica)
-    this.#ownRowTimer ??= this.#context.timers.set(() => this.#stopWaitingForOwnRow(), ownRowWaitMs)
-  }
-
-  #stopWaitingForOwnRow(): void {
-    const replicas = this.#afterOwnRow ?? []
-    this.#afterOwnRow = null
-    if (this.#ownRowTimer !== null) this.#context.timers.clear(this.#ownRowTimer)
-    this.#ownRowTimer = null
-    if (this.#state !== 'restarted') for (const replica of replicas) this.#readReplica(replica)
-  }
-
   #readNode(node: string, fallback: boolean, done: (answer: ReadAnswer) => void): void {
-    const { reader } = this.#parts
-    const read = {
-      node,
-      fallback,
-      key: this.#key,
-      deadlineMs: this.#deadlineMs,
-      own: this.#own,
-      reservedBytes: 0
-    }
-    const onAnswer = (given: ReadAnswer) => {
-      this.#openReads--
+    this.#nodes.read(node, fallback, (given) => {
       // Answers from two ring epochs do not form a quorum.
       const answer = this.#context.cluster.ring === this.#plan.ring ? given : otherEpoch
       if (answer.kind === 'epoch' && this.#isUndecided && this.#restarts < epochRetriesMax) {
         this.#restart(node)
       } else if (this.#state !== 'restarted') done(answer)
-      this.#releaseIfOver()
-    }
-    this.#openReads++
-    reader.read(read, (given) => {
-      if (given.kind !== 'withheld') return onAnswer(given)
-      this.#large ??= new LargeCopies(this.#context, reader, this.#options.memory)
-      this.#large
-        .fetch(read, given.bytes, () => this.#isUndecided)
-        .catch((): ReadAnswer => ({ kind: 'failed' }))
-        .then(onAnswer)
-        .catch((thrown: unknown) => this.#fail(thrown))
     })
   }
 
@@ -312,8 +278,7 @@ export class ReadOperation {
   #onAnswer(replica: string, answer: ReadAnswer): void {
     if (this.#state === 'verifying') mark('an answer arrives during the peer check of a read')
     const { selfId, isUp } = this.#context
-    if (replica === selfId && answer.kind === 'versions') this.#own = answer
-    if (replica === selfId) this.#stopWaitingForOwnRow()
+    if (replica === selfId) this.#nodes.noteOwnRow(answer)
     // A fallback is the last resort: any replica that is up knows more.
     const needsFallback =
       answer.kind === 'unreachable' && this.#isUndecided && !this.#tally.spares().some(isUp)
@@ -481,13 +446,13 @@ export class ReadOperation {
   }
 
   #leftMs(): number {
-    return Math.max(0, this.#deadlineMs - this.#context.clock.monotonic())
+    return Math.max(0, this.#deadline.atMs - this.#context.clock.monotonic())
   }
 
   #startTimer(): void {
     if (!this.#isUndecided) return
     this.#timer ??= this.#context.timers.set(() => {
-      const message = `the read did not finish within ${this.#options.timeoutMs} ms: replicas that have just started or that disagree must check with their peers first; retry`
+      const message = `the read did not finish within ${this.#deadline.timeoutMs} ms: replicas that have just started or that disagree must check with their peers first; retry`
       this.#fail(new AnnealError('timeout', message, { ...this.#tally.shortfall }))
     }, this.#leftMs())
   }
@@ -496,7 +461,7 @@ export class ReadOperation {
     const { shortfall, shortfallAtBest } = this.#tally
     if (this.#tally.replicasWith('overloaded').length > 0)
       return this.#fail(readOverloaded(shortfall))
-    if (timedOut) return this.#fail(quorumTimeout('read', shortfall, this.#options.timeoutMs))
+    if (timedOut) return this.#fail(quorumTimeout('read', shortfall, this.#deadline.timeoutMs))
     const { replicas } = this.#plan
     const behind = this.#tally.replicasWith('not_ready')
     this.#fail(quorumUnavailable(this.#context, 'read', replicas, shortfallAtBest, behind))
@@ -512,11 +477,6 @@ export class ReadOperation {
     this.#state = state
     if (this.#speculation !== null) this.#context.timers.clear(this.#speculation)
     if (this.#timer !== null) this.#context.timers.clear(this.#timer)
-    this.#releaseIfOver()
-  }
-
-  #releaseIfOver(): void {
-    const isFinal = this.#state === 'answered' || this.#state === 'restarted'
-    if (isFinal && this.#openReads === 0) this.#large?.release()
+    this.#nodes.close()
   }
 }

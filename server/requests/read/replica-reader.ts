@@ -19,7 +19,7 @@ export interface NodeRead {
   readonly key: ObjectKey
   readonly fallback: boolean
   readonly deadlineMs: number
-  /** The coordinator's own copy. A peer with an equal one answers "same" and sends no object. */
+  /** A copy that the coordinator has. A peer with an equal one answers "same" and sends no object. */
   readonly own: VersionsAnswer | null
   /** The memory that the coordinator has reserved for a large object, or 0. */
   readonly reservedBytes: number
@@ -108,7 +108,9 @@ export class ReplicaReader {
     }
     const leftMs = Math.max(0, read.deadlineMs - clock.monotonic())
     const timer = timers.set(() => finish({ kind: 'timeout' }), leftMs)
-    answer.then(finish, () => finish({ kind: 'failed' }))
+    answer.then(finish, (thrown: unknown) =>
+      finish({ kind: AnnealError.from(thrown).code === 'overloaded' ? 'overloaded' : 'failed' })
+    )
   }
 
   #readLocal({ key, fallback, reservedBytes }: NodeRead): NodeAnswer {

@@ -64,8 +64,7 @@ test('reads of a key that is larger than the limit succeed through every node', 
   const { cluster, nodes } = await start(4)
   for (let i = 0; i < 3; i++) await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', put(i)))
   const reads = nodes.flatMap(({ data }) => times(6, () => data.get('b', 'k', {})))
-  // A node that is no replica fetches up to three copies for one read.
-  const views = await settleWithin(cluster, nodes, 2 * limit + 9 * valueBytes, Promise.all(reads))
+  const views = await settleWithin(cluster, nodes, 2 * limit + 3 * valueBytes, Promise.all(reads))
   for (const { siblings } of views) {
     assert.deepEqual(siblings.map(({ value }) => value?.[0]).sort(), [0, 1, 2])
   }
@@ -73,10 +72,10 @@ test('reads of a key that is larger than the limit succeed through every node', 
 
 test('without memory, large requests are refused as overloaded and small ones are served', async () => {
   const { cluster } = await start(3)
-  const { data, memory } = cluster.nodeAt(0)
+  const { data } = cluster.nodeAt(0)
   await cluster.settle(data.put('b', 'k', put(1)))
   await cluster.time.advance(100)
-  for (const bytes of [limit, limit]) assert.ok(memory.partOf(undefined).tryReserve(bytes))
+  exhaust(cluster.nodeAt(0))
   const codeOf = (work: Promise<unknown>) => work.catch(({ code }: AnnealError) => code)
   const large = Promise.all([codeOf(data.get('b', 'k', {})), codeOf(data.put('b', 'new', put(2)))])
   await cluster.settle(data.put('b', 'small', { ...put(0), value: Buffer.from('x') }), 100)
@@ -107,4 +106,91 @@ test('a read repairs a large value', async () => {
   const { data, replica } = cluster.nodeAt(2)
   const inspect = async () => replica.local.inspect(data.checkKey('b', 'k'))
   assert.equal((await cluster.settle(inspect())).state, 'ok')
+})
+
+/** Takes all memory of a node's clients, and returns a function that gives it back. */
+function exhaust({ memory }: Node): () => void {
+  const { limit: bytes } = memory.clients.rules
+  const holds = times(2, () => memory.partOf(undefined))
+  for (const hold of holds) assert.ok(hold.tryReserve(bytes))
+  return () => {
+    for (const hold of holds) hold.release()
+  }
+}
+
+/** Writes the key `k`, and returns the node that is no replica of it. */
+async function outsiderOfKey(cluster: SimCluster, nodes: Node[]): Promise<Node> {
+  await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', { ...put(1), w: 'all' }))
+  const key = cluster.nodeAt(0).data.checkKey('b', 'k')
+  const rows = await cluster.settle(
+    Promise.all(nodes.map(({ replica }) => replica.local.inspect(key)))
+  )
+  return nodes[rows.findIndex(({ state }) => state === 'missing')] ?? assert.fail()
+}
+
+function countBytesTo(cluster: SimCluster, { id }: Node) {
+  const count = { bytes: 0 }
+  cluster.network.onReceive = (_from, to, message) => {
+    if (to === id) count.bytes += message.length
+  }
+  return count
+}
+
+test('a coordinator that is no replica fetches one of the equal copies', async () => {
+  const { cluster, nodes } = await start(4)
+  const outsider = await outsiderOfKey(cluster, nodes)
+  const received = countBytesTo(cluster, outsider)
+  const view = await cluster.settle(outsider.data.get('b', 'k', { r: 'all' }))
+  assert.deepEqual([view.answered, view.siblings[0]?.value], [3, put(1).value])
+  assert.equal(Math.floor(received.bytes / valueBytes), 1)
+})
+
+test('a read goes on if the replica that sends the first copy stops', async () => {
+  const { cluster, nodes } = await start(4, ['cluster.heartbeatMs=10000'])
+  const outsider = await outsiderOfKey(cluster, nodes)
+  const reading = outsider.data.get('b', 'k', {})
+  const isSending = ({ memory }: Node) => memory.replica.used > 0
+  assert.ok(await cluster.time.runUntil(() => nodes.some(isSending), 1000))
+  cluster.nodes[nodes.findIndex(isSending)]?.pause()
+  assert.equal((await cluster.settle(reading)).state, 'found')
+})
+
+test('a client that disconnects while it waits for memory gets no copy fetched', async () => {
+  const { cluster, nodes } = await start(4)
+  const outsider = await outsiderOfKey(cluster, nodes)
+  const received = countBytesTo(cluster, outsider)
+  const giveBack = exhaust(outsider)
+  const caller = { isConnected: true }
+  const refused = assert.rejects(outsider.data.get('b', 'k', { caller }), { code: 'overloaded' })
+  await cluster.time.advance(100)
+  caller.isConnected = false
+  giveBack()
+  await cluster.settle(refused)
+  assert.ok(received.bytes < valueBytes)
+})
+
+test('the default timeout grows with the size of a value, and a chosen one does not', async () => {
+  const settings = ['replication.n=1', 'limits.maxValueBytes=8MiB', 'storage.memory=256MiB']
+  const cluster = new SimCluster({ seed: 1, nodes: 1, settings })
+  assert.ok(await cluster.start())
+  const { data } = cluster.nodeAt(0)
+  const large = { ...put(0), value: Buffer.alloc(8 * kibi * kibi) }
+  await cluster.settle(data.put('b', 'k', large))
+  await cluster.time.advance(100)
+  const giveBack = exhaust(cluster.nodeAt(0))
+  const refused = assert.rejects(data.get('b', 'k', { timeoutMs: 5000 }), { code: 'overloaded' })
+  const patient = Promise.all([data.get('b', 'k', {}), data.put('b', 'new', large)])
+  await cluster.time.advance(8000)
+  giveBack()
+  await cluster.settle(Promise.all([refused, patient]))
+})
+
+test('a small write counts the large siblings that are not on the disk yet', async () => {
+  const { cluster } = await start(1, ['replication.n=1'])
+  const { data, memory } = cluster.nodeAt(0)
+  const small = { ...put(0), value: Buffer.from('x') }
+  await cluster.settle(data.put('b', 'k', small))
+  const writes = Promise.all([data.put('b', 'k', put(1)), data.put('b', 'k', small)])
+  assert.ok(await cluster.time.runUntil(() => memory.clients.used >= 2 * valueBytes, 1000))
+  await cluster.settle(writes)
 })

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
+import { batchBytesMax } from '../../../core/limits.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
@@ -42,6 +43,18 @@ describe('while the disk answers reads slowly', () => {
     stallReads(cluster, 1)
     const read = await cluster.settle(data.get('b', 'cached', { r: 'quorum', timeoutMs: 100 }))
     assert.equal(read.siblings.length, 1)
+  })
+
+  test('a read that finds the queue of the disk full is refused as overloaded', async () => {
+    const cluster = await started(1)
+    const { data, store } = cluster.nodeAt(0)
+    stallReads(cluster)
+    const needs = { row: true, heldBytes: batchBytesMax }
+    const queued = Array.from({ length: 1000 }, () =>
+      store.withRows(data.checkKey('b', 'cold'), needs, () => {})
+    )
+    void Promise.allSettled(queued)
+    await cluster.settle(assert.rejects(data.get('b', 'cold', {}), { code: 'overloaded' }))
   })
 
   test('a write that times out before its row arrives is never stored', async () => {
