@@ -62,20 +62,27 @@ describe('under client load', () => {
     pair.requestsPerSecond = 1000
     const beganMs = pair.time.now()
     let written = 0
-    // A write each millisecond, on both sides at once.
+    const inTransit: (() => void)[] = []
+    const deliver = () => {
+      for (const write of inTransit.splice(0)) write()
+    }
+    // A write each millisecond. It reaches the initiator only before a listing, or its leaf would not be listed at all.
     const goOn = () => {
       for (; written < pair.time.now() - beganMs; written++) {
         const key = keyOf('b', `key ${written}`)
         const versions = [version('n1', [], { timeMs: pair.time.now() })]
-        for (const side of [ours, theirs]) side.put(key, versions)
+        theirs.put(key, versions)
+        inTransit.push(() => ours.put(key, versions))
       }
     }
     await pair.time.pass(3000)
     goOn()
+    deliver()
     let copyMs = 0
     for (const side of [ours, theirs]) {
       side.onCall = (name) => {
         goOn()
+        if (name === 'list') deliver()
         if (name !== 'snapshots') return
         pair.time.work(1)
         copyMs++
@@ -87,7 +94,9 @@ describe('under client load', () => {
     assert.equal(end, 'done')
     assert.equal(counters.differences, 0)
     assert.ok(counters.leavesCompared > 0, 'some were written to between the copies')
-    assert.ok(counters.leavesCompared <= copyMs, `${counters.leavesCompared} in ${copyMs} ms`)
+    // A leaf whose rows match is compared once more, with whole digests.
+    const leaves = counters.leavesCompared / 2
+    assert.ok(leaves <= copyMs, `${leaves} in ${copyMs} ms`)
   })
 })
 
