@@ -97,16 +97,17 @@ export class HashTrees implements RowWatcher {
   }
 
   change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): void {
-    if (before === after) return
-    if (before !== null && after !== null && equalBytes(before, after)) return
+    if (before === null && after === null) return
     const { partition, leaf } = this.leafOf(key)
+    // A row with an unchanged hash is recorded too. A power cut may keep it and lose the batch that first wrote it.
+    this.journal.note(partition, leaf)
+    if (before !== null && after !== null && equalBytes(before, after)) return
     const removed = before && this.entryDigest(key.row, before)
     const added = after && this.entryDigest(key.row, after)
     this.of(partition).change(leaf, removed, added)
     for (const observer of this.observers) {
       if (contains(observer, partition, leaf)) observer.changed(key, leaf, removed, added)
     }
-    this.journal.note(partition, leaf)
   }
 
   distrust(key: ObjectKey): SystemRowChange[] {

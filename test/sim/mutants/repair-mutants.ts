@@ -136,8 +136,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: hashTrees,
-        find: '    }\n    this.journal.note(partition, leaf)',
-        replace: '    }'
+        find: 'first wrote it.\n    this.journal.note(partition, leaf)',
+        replace: 'first wrote it.'
       }
     ]
   },

@@ -14,6 +14,7 @@ import {
 } from '../../../storage/rows/keys.ts'
 import { RowScrub } from '../../../storage/trees/row-scrub.ts'
 import type { ScrubStep } from '../../../storage/trees/tree-keeper.ts'
+import { withoutExpiredValues } from '../../../storage/versions/version.ts'
 import { overriding } from '../forwarding-database.ts'
 import {
   memoryDatabase,
@@ -491,6 +492,19 @@ describe('checkpoints', () => {
     const last = await openWorld(await crashed.afterCrash(0))
     assert.ok([0, 1, 2, 3].every((p) => last.keeper.isReady(p)))
     await assertExact(last)
+  })
+
+  test('are dropped if a power cut loses a write but keeps the remnant of its value', async () => {
+    const disk = await JournaledDatabase.open()
+    const { store, keeper } = await filledWorld(disk)
+    await keeper.checkpoints.writeAll()
+    const { result, durable } = put(store, keyAtPosition(1, 'brief'), writeOf('v', { ttlMs: 1 }))
+    await durable
+    const versions = withoutExpiredValues(result.versions, Number.POSITIVE_INFINITY)
+    await take(store, keyAtPosition(1, 'brief'), versions).durable
+    for (const journal of [...disk.powerCuts()].slice(-4)) {
+      await assertExact(await openWorld(await JournaledDatabase.open(journal)))
+    }
   })
 
   test('keep the journal short, even while a leaf is unconfirmed', async () => {
