@@ -22,7 +22,7 @@ export interface SessionPorts {
   readonly budget: Budget
 }
 
-/** The number of rows or partitions that are processed between two looks at the clock. */
+/** The number of partitions that are processed between two looks at the clock. */
 const batchSize = 8
 /** An estimate of the processor time for listing the differing leaves of one partition. */
 const listingMs = 2
@@ -131,7 +131,9 @@ export class SessionWorker {
   /** Copies trees without sleeping, because every write between the snapshots of the two sides makes a leaf differ. */
   snapshots(partitions: readonly number[]) {
     const { replica } = this.#ports
-    return this.run(() => this.#paced(batches(partitions), (batch) => replica.snapshots(batch), 0))
+    return this.run(() =>
+      this.#paced(batches(partitions, batchSize), (batch) => replica.snapshots(batch), 0)
+    )
   }
 
   /** Lists ascending leaves for one request at a time, so that each listing is fresh when it is compared. */
@@ -150,9 +152,9 @@ export class SessionWorker {
 
   async read(wanted: readonly WantedRow[]) {
     if (wanted.length === 0) return []
-    return this.run(() =>
-      this.#paced(batches(wanted), (batch) => this.#ports.replica.readRows(batch))
-    )
+    const { replica, budget } = this.#ports
+    const parts = batches(wanted, budget.rowsAtOnce)
+    return this.run(() => this.#paced(parts, (batch) => replica.readRows(batch)))
   }
 
   /** Reads one slice at a time, so that rows are shipped in key order. */
@@ -174,7 +176,8 @@ export class SessionWorker {
       )
       return outcomes.every(isDecided) ? outcomes : this.#ingesting.outside(Promise.all(outcomes))
     }
-    return this.run(() => this.#ingesting.inside(() => this.#paced(batches(rows), ingest)))
+    const parts = batches(rows, this.#ports.budget.rowsAtOnce)
+    return this.run(() => this.#ingesting.inside(() => this.#paced(parts, ingest)))
   }
 
   /** Quarantines the versions `dots[i]` of each row `rows[i]`. */
@@ -209,7 +212,7 @@ function isDecided(outcome: RowOutcome | Promise<RowOutcome>): outcome is RowOut
   return !(outcome instanceof Promise)
 }
 
-export function* batches<T>(items: Iterable<T>, size = batchSize): Generator<T[]> {
+export function* batches<T>(items: Iterable<T>, size: number): Generator<T[]> {
   let batch: T[] = []
   for (const item of items) {
     if (batch.push(item) < size) continue

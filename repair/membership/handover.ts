@@ -5,8 +5,8 @@ import type { Clock } from '../../core/ports.ts'
 import { isMajorityInForce, type Ring } from '../../ring/ring.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { Row } from '../../storage/rows/row-codec.ts'
-import { rowOnly, wholeRow } from '../../storage/rows/row-loader.ts'
+import { lacksValues, type Row } from '../../storage/rows/row-codec.ts'
+import { rowUncached, wholeRowUncached } from '../../storage/rows/row-loader.ts'
 import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
@@ -45,6 +45,7 @@ const leafDigestBytes = 8
 /** The time after which the task returns, so that a stopping node need not wait for it. */
 const runMsMax = 500
 const comparedAtOnce = 16
+const largeRowsAtOnce = 8
 const hintsMax = 16_384
 const pendingBytesMax = 1024 * 1024
 
@@ -157,10 +158,12 @@ export class Handover {
     const { from, to } = trees.rangeOf(partition, 0, leavesPerPartition)
     const { rows, next } = await store.scan({ from: compared.from ?? from, to }, sliceRowsMax)
     let sinceMs = clock.monotonic()
-    for (const batch of batches(rows)) {
+    const isSafe = (key: ObjectKey) => compared.isSafe[trees.leafOf(key).leaf] === true
+    const loadsValues = rows.some(({ key, row }) => !isSafe(key) && lacksValues(row))
+    for (const batch of batches(rows, loadsValues ? largeRowsAtOnce : governor.budget.rowsAtOnce)) {
       if (ring !== this.#options.ring()) return
-      const isSafe = (key: ObjectKey) => compared.isSafe[trees.leafOf(key).leaf] === true
       await Promise.all(batch.map(({ key }) => this.#loadAndDelete(ring, key, isSafe(key))))
+      if (!store.hasRoom) await store.written()
       sinceMs = await governor.budget.giveWay(sinceMs)
     }
     governor.budget.worked(sinceMs)
@@ -178,7 +181,9 @@ export class Handover {
   /** Leaves the row if the ring has changed, because this node may be a replica again. */
   async #loadAndDelete(ring: Ring, key: ObjectKey, isSafe: boolean): Promise<void> {
     const { selfId, store, hints } = this.#options
-    const needs = isSafe ? rowOnly : { ...wholeRow, systemRows: () => hints.rowsOf([selfId], key) }
+    const needs = isSafe
+      ? rowUncached
+      : { ...wholeRowUncached, systemRows: () => hints.rowsOf([selfId], key) }
     await store.withRows(key, needs, () => {
       if (ring === this.#options.ring()) this.#delete(key, isSafe)
     })
@@ -192,7 +197,7 @@ export class Handover {
       result: isSafe || row === null ? null : store.withValues(key, row.versions)
     })
     try {
-      store.mutate(key, remove, ({ result }) => {
+      store.shrink(key, remove, ({ result }) => {
         // The hint replaces a row of the same size, so the size limit of hints does not apply.
         const hint = result && hints.change(selfId, key, result, Number.POSITIVE_INFINITY)
         return hint === null ? [] : [hint]

@@ -24,6 +24,8 @@ const requestsAtEqualSleep = 50
 const busyRequestsMin = 10
 /** The longest sleep. The cap keeps one slow disk read from starving a session. */
 const sleepMsMax = 100
+/** An estimate of how many small rows are merged or deleted in a millisecond. */
+const rowsPerMs = 32
 const tickMsMax = sleepMsMax / sleepPerWorkDefault
 
 /**
@@ -70,6 +72,14 @@ export class Budget {
   get tickMs(): number {
     if (!this.isBusy) return tickMsMin
     return Math.min(Math.max(tickMsMin, this.#lateMs / sleepPerWorkDefault), tickMsMax)
+  }
+
+  /**
+   * The number of rows that fill a tick. They are read together, because a read takes whole ticks however few rows it
+   * has, and that time is charged too.
+   */
+  get rowsAtOnce(): number {
+    return Math.ceil(this.tickMs * rowsPerMs)
   }
 
   get takenBytes() {

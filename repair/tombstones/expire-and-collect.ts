@@ -9,7 +9,7 @@ import {
   parseDueRowKey
 } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
-import type { Needs } from '../../storage/rows/row-loader.ts'
+import { rowUncached } from '../../storage/rows/row-loader.ts'
 import type { NewRow, Store } from '../../storage/rows/store.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import {
@@ -57,7 +57,6 @@ interface Visit {
 
 /** The rows of this many entries are read at once. Reads are served in order, so a client's read may wait for them. */
 const entriesAtOnceMax = 4096
-const dueRow: Needs = { row: true, skipsCache: true }
 
 /**
  * Turns expired values into tombstones, and deletes the tombstones that are past their grace period and covered by the
@@ -185,7 +184,7 @@ export class Collection {
     const { store } = this.#options
     try {
       if (this.#dueAt(entry) === null) return this.#postpone(entry)
-      if (await store.withRows(entry.key, dueRow, () => this.#collectRow(entry))) return
+      if (await store.withRows(entry.key, rowUncached, () => this.#collectRow(entry))) return
       const systemRows = () => [{ key: dueRowKey(entry), bytes: 0 }]
       await store.withRows(entry.key, { row: true, systemRows }, () => this.#dropIfStale(entry))
     } catch (thrown) {

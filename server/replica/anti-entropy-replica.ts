@@ -1,6 +1,8 @@
 import { compareBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { sliceRowsMax } from '../../core/limits.ts'
+import { sumOf } from '../../core/sum.ts'
+import { rowBytes } from '../../repair/anti-entropy/column-codec.ts'
 import { presentVersions } from '../../repair/anti-entropy/leaf-content.ts'
 import type {
   AbsenceRule,
@@ -24,7 +26,7 @@ import type { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import { lacksValues } from '../../storage/rows/row-codec.ts'
-import { rowOnly, wholeRow } from '../../storage/rows/row-loader.ts'
+import { rowUncached, wholeRowUncached } from '../../storage/rows/row-loader.ts'
 import { DamagedRowError, type ScannedRow, type Store } from '../../storage/rows/store.ts'
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
@@ -60,6 +62,8 @@ export interface AntiEntropyReplicaOptions {
 
 /** Above this many unwritten bytes, ingest waits for the disk. */
 const pendingBytesMax = 8 * 1024 * 1024
+/** Each wait takes up to a second. A longer stall ends the session, so that the peer's partitions are unlocked. */
+const waitsForRoomMax = 30
 
 /** Gives an anti-entropy session access to this node's trees, rows and proofs. */
 export class AntiEntropyReplica implements SessionReplica {
@@ -111,7 +115,7 @@ export class AntiEntropyReplica implements SessionReplica {
 
   async readRows(wanted: readonly WantedRow[]): Promise<readonly (ShippedRow | null)[]> {
     const read = async ({ key, dots }: WantedRow) =>
-      this.#options.store.withRows(key, wholeRow, () => this.#readRow(key, dots))
+      this.#options.store.withRows(key, wholeRowUncached, () => this.#readRow(key, dots))
     return Promise.all(wanted.map(read))
   }
 
@@ -159,11 +163,12 @@ export class AntiEntropyReplica implements SessionReplica {
     const { store, writesRefused } = this.#options
     const refusal = writesRefused('value')
     if (refusal !== null && writesRefused('delete') !== null) throw refusal
-    if (store.throttle?.isSlowing) await store.throttle.yieldToClients()
-    if (store.pendingBytes > pendingBytesMax) await this.#unlessFull(store.written())
+    if (store.throttle?.isSlowing || store.pendingBytes > pendingBytesMax)
+      await this.#awaitDisk(rows)
     const outcomes: (RowOutcome | Promise<RowOutcome>)[] = []
     const take = (row: ShippedRow, index: number): void => {
       if (!isWanted()) throw new AnnealError('not_ready', 'the anti-entropy session was ended')
+      if (!store.hasRoom) return
       const fits = refusal === null || this.#isDelete(row) || (catchesUp && this.#fitsReserve(row))
       // Fails the whole request, so that the peer stops sending values until the disk has room.
       if (!fits) throw refusal
@@ -172,13 +177,28 @@ export class AntiEntropyReplica implements SessionReplica {
       if (outcome instanceof Promise) outcome.catch(() => {})
       outcomes[index] = outcome
     }
-    const taken = await Promise.allSettled(
-      rows.map(async (row, index) => store.withRows(row.key, rowOnly, () => take(row, index)))
-    )
-    const failed = taken.find((one) => one.status === 'rejected')
-    if (failed === undefined) return outcomes
-    await Promise.allSettled(outcomes)
-    throw failed.reason
+    const load = async ([index, row]: [number, ShippedRow]) =>
+      store.withRows(row.key, rowUncached, () => take(row, index))
+    // Rows that find no room wait for the disk. A refusal would make the session ship their partition again.
+    for (let left = [...rows.entries()], waits = 0; ; waits++) {
+      const taken = await Promise.allSettled(left.map(load))
+      const failed = taken.find((one) => one.status === 'rejected')
+      if (failed !== undefined) {
+        await Promise.allSettled(outcomes)
+        throw failed.reason
+      }
+      left = left.filter(([index]) => outcomes[index] === undefined)
+      if (left.length === 0) return outcomes
+      if (waits >= waitsForRoomMax) store.checkRoom()
+      await this.#awaitDisk(left.map(([, row]) => row))
+    }
+  }
+
+  async #awaitDisk(rows: readonly ShippedRow[]): Promise<void> {
+    const { store } = this.#options
+    if (store.throttle?.isSlowing) await store.throttle.yieldToClients(sumOf(rows, rowBytes))
+    if (store.pendingBytes > pendingBytesMax || !store.hasRoom)
+      await this.#unlessFull(store.written())
   }
 
   quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
@@ -278,7 +298,7 @@ export class AntiEntropyReplica implements SessionReplica {
   /** Like `#present`, but reads the row again, because a write may delete the large values that the scan saw. */
   async #loadPresent(partition: number, key: ObjectKey, rule: AbsenceRule) {
     const { store } = this.#options
-    return store.withRows(key, wholeRow, () =>
+    return store.withRows(key, wholeRowUncached, () =>
       this.#present(partition, { key, row: orNone(() => store.read(key)) }, rule)
     )
   }

@@ -16,6 +16,8 @@ const sampleEveryMs = 100
 const waitMsMax = 1000
 /** Writers may use the allowance of this much idle time at once. */
 const burstMs = 250
+/** The part of the rate that background writers get while batches are held back. */
+const backgroundShare = 0.2
 /** A stall that LevelDB ends within this time needs no throttle. */
 const harmlessMs = 500
 /** A batch that takes this long has met a stalled disk. Further writes would only time out behind it. */
@@ -94,9 +96,10 @@ export class WriteThrottle implements Throttle {
     return this.pendingBytesMax === 0 || this.#clock.monotonic() < this.#slowsUntilMs
   }
 
-  async yieldToClients(): Promise<void> {
-    for (let waitedMs = 0; waitedMs < waitMsMax && this.isSlowing; waitedMs += sampleEveryMs) {
-      await this.#sleep(sampleEveryMs)
+  async yieldToClients(bytes: number): Promise<void> {
+    const waitMs = waitMsMax * Math.min(1, bytes / (this.pendingBytesMax * backgroundShare))
+    for (let leftMs = waitMs; leftMs > 0 && this.isSlowing; leftMs -= sampleEveryMs) {
+      await this.#sleep(Math.min(leftMs, sampleEveryMs))
     }
   }
 

@@ -62,8 +62,11 @@ export interface Throttle {
   readonly pendingBytesMax: number
   /** Whether batches are being held back. Background writers then give way. */
   readonly isSlowing: boolean
-  /** Resolves when batches are no longer held back, or after a second, so that background work never starves. */
-  yieldToClients(): Promise<void>
+  /**
+   * Limits a background writer to a fifth of the rate. Resolves when it may write `bytes`, which must be positive, and
+   * after a second at the latest.
+   */
+  yieldToClients(bytes: number): Promise<void>
 }
 
 export type DatabaseOperation =

@@ -30,6 +30,14 @@ export interface Needs {
 export const rowOnly: Needs = { row: true }
 /** The row with all its large values. */
 export const wholeRow: Needs = { row: true, values: (row) => row.versions }
+/** Like `rowOnly`, for background work. */
+export const rowUncached: Needs = { row: true, skipsCache: true }
+/** Like `wholeRow`, for background work. */
+export const wholeRowUncached: Needs = {
+  row: true,
+  values: (row) => row.versions,
+  skipsCache: true
+}
 
 /** A row in memory, in its disk format. Its readers share the decoded form. */
 export interface LoadedRow {

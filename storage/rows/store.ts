@@ -195,23 +195,19 @@ export class Store {
   ): Mutation<T> {
     this.#checkOpen()
     this.#commit.checkRoom()
-    return this.#mutate(key, change, alongside)
+    return this.shrink(key, change, alongside)
   }
 
   /**
    * Like `mutate`, for a change that frees space. It is never refused as `overloaded`, or clients that fill the batches
    * would keep dead rows on the disk. The caller waits for `written` between its changes while `hasRoom` is false.
    */
-  shrink<T>(key: ObjectKey, change: (current: Row | null) => Change<T>): Mutation<T> {
-    this.#checkOpen()
-    return this.#mutate(key, change)
-  }
-
-  #mutate<T>(
+  shrink<T>(
     key: ObjectKey,
     change: (current: Row | null) => Change<T>,
     alongside?: (outcome: Omit<Mutation<T>, 'durable'>) => readonly SystemRowChange[]
   ): Mutation<T> {
+    this.#checkOpen()
     const { stored, current, intact } = this.#reader.readForChange(key)
     const { next, result } = change(current)
     if (next === null) {

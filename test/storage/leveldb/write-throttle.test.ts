@@ -75,8 +75,8 @@ class IndebtedCluster extends SimCluster {
   readonly stats = new Map<string, LevelStats>()
   readonly stalled = new Set<string>()
 
-  constructor(nodes: number) {
-    super({ seed: 1, nodes, settings: ['repair.enabled=false', `replication.n=${nodes}`] })
+  constructor(nodes: number, more: readonly string[] = []) {
+    super({ seed: 1, nodes, settings: ['repair.enabled=false', `replication.n=${nodes}`, ...more] })
     for (const { disk, id } of this.nodes) {
       const open = disk.open.bind(disk)
       disk.open = async (timers) => {
@@ -129,6 +129,37 @@ test('writes are refused while level 0 is full, and accepted again afterwards', 
   await cluster.time.advance(200)
   await cluster.settle(cluster.put('k', 1, 'all'))
 })
+
+for (const [condition, levelZeroTables] of [
+  ['is slowed', 11],
+  ['refuses writes for two seconds', 12]
+] as const) {
+  test(`a repair slows down but ships each row once, while its target ${condition}`, async () => {
+    const cluster = new IndebtedCluster(3, ['hints.enabled=false'])
+    assert.ok(await cluster.start())
+    const { time } = cluster
+    const [, , target] = cluster.nodes
+    assert.ok(target)
+    const rows = 400
+    await cluster.settle(target.stop())
+    const puts = Array.from({ length: rows }, (_, i) => cluster.put(`k${i}`, 1000, 'quorum'))
+    await cluster.settle(Promise.all(puts))
+    await time.advance(5000)
+    await cluster.settle(target.start())
+    await time.advance(5000)
+    cluster.stats.set('n3', statsOf(levelZeroTables, deepDebt))
+    time.timers.set(() => cluster.stats.set('n3', statsOf(11, deepDebt)), 2000)
+    await time.advance(200)
+    const { runs } = cluster.nodeAt(2).repair.service
+    const { id } = runs.start({ mode: 'incremental', dryRun: false, partitions: null })
+    await time.runUntil(() => runs.status(id).state !== 'running', 25_000)
+    const { state, reason, counters } = runs.status(id)
+    assert.deepEqual(
+      [state, reason, counters.rowsReceived, counters.refused],
+      ['done', '', rows, 0]
+    )
+  })
+}
 
 test('a write waits for a flush that leaves no memory, but for less than a second', async () => {
   const cluster = new IndebtedCluster(1)
