@@ -17,6 +17,8 @@ export interface MemoryBudget {
   /** The writes that the next memtable may take while the full one is being flushed. */
   readonly flushOverlapBytes: number
   readonly rowCacheBytes: number
+  /** The Bloom filters that spare new keys a lookup. */
+  readonly keyFilterBytes: number
   /** LevelDB's cache of blocks that it had to copy or decompress. */
   readonly blockCacheBytes: number
   /** The index and filter blocks of open tables. */
@@ -40,7 +42,7 @@ export function memoryBudget(storage: Config['storage']): MemoryBudget {
   const divisible = Math.max(totalBytes - fixedBytes, totalBytes / 4)
   const share = (percent: number, bytesMax: number) =>
     Math.min(Math.floor((divisible * percent) / 100), bytesMax)
-  const rowCacheBytes = storage.rowCacheBytes ?? share(12, 2 * gibi)
+  const rowCacheBytes = storage.rowCacheBytes ?? share(9, 2 * gibi)
   return {
     totalBytes,
     youngHeapBytes,
@@ -50,6 +52,7 @@ export function memoryBudget(storage: Config['storage']): MemoryBudget {
     writeBufferBytes: storage.writeBufferBytes ?? share(26, writeBufferBytesMax),
     flushOverlapBytes: share(4, writeBufferBytesMax),
     rowCacheBytes,
+    keyFilterBytes: share(4, totalBytes),
     blockCacheBytes: Math.min(Math.floor(rowCacheBytes / 3), gibi),
     tableIndexBytes: share(11, totalBytes)
   }

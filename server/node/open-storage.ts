@@ -49,7 +49,11 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   const { partitions } = config.cluster
   const budget = memoryBudget(config.storage)
   const { rowCacheBytes, stagedBytes: pendingBytesMax } = budget
-  const trees = new HashTrees({ partitions, hasher: ports.keys.tree })
+  const trees = new HashTrees({
+    partitions,
+    hasher: ports.keys.tree,
+    filterBytes: budget.keyFilterBytes
+  })
   const space = new SpaceCounters()
   const throttle = createThrottle(ports, budget)
   let opened: Store | null = null

@@ -53,6 +53,7 @@ export function respondToDamage(
       store.noteLoss('damaged keys')
     },
     onUnreadable(range: RowRange, reason: string): void {
+      trees.noteUnreadable(range)
       const from = toHex(range.from)
       if (unreadable.has(from) || unreadable.size >= unreadablePlacesMax) return
       unreadable.add(from)

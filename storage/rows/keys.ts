@@ -14,6 +14,7 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *   x | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a value that expires
  *   c | partition 2                                                             the checkpoint of a hash tree
  *   d | partition 2 | leaf 2                                                    a start must recount the leaf
+ *   f | partition 2                                                             a filter of its keys, see key-filters.ts
  *   h | target length 1 | target | position 8 | bucket length 2 | bucket | key     a hint, see hint-row.ts
  *   j | …                                                                       changed leaves, see tree-journal.ts
  *   k | …                                                                       proofs, see watermark-store.ts
@@ -29,6 +30,7 @@ const tombstonePrefix = 0x74
 const expiryPrefix = 0x78
 const checkpointPrefix = 0x63
 const dirtyPrefix = 0x64
+const filterPrefix = 0x66
 export const hintPrefix = 0x68
 const journalPrefix = 0x6a
 export const quarantinePrefix = 0x71
@@ -201,6 +203,10 @@ export function checkpointRowKey(partition: number): Buffer {
   return Buffer.of(checkpointPrefix, partition >>> 8, partition & 0xff)
 }
 
+export function filterRowKey(partition: number): Buffer {
+  return Buffer.of(filterPrefix, partition >>> 8, partition & 0xff)
+}
+
 export function dirtyRowKey(partition: number, leaf: number): Buffer {
   return Buffer.of(dirtyPrefix, partition >>> 8, partition & 0xff, leaf >>> 8, leaf & 0xff)
 }
@@ -264,6 +270,7 @@ export const spaceRange: RowRange = kindRange(spacePrefix)
 export const metaRange: RowRange = kindRange(metaPrefix)
 export const tableRange: RowRange = kindRange(tablePrefix)
 export const checkpointsRange: RowRange = kindRange(checkpointPrefix)
+export const filtersRange: RowRange = kindRange(filterPrefix)
 export const journalRange: RowRange = kindRange(journalPrefix)
 export const journalHeadKey = journalRange.from
 export const dirtyRange: RowRange = kindRange(dirtyPrefix)

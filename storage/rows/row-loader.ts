@@ -54,6 +54,8 @@ export interface RowLoaderOptions {
   readonly reads: DiskReads
   /** Above this many bytes of waiting operations, further ones are refused. */
   readonly waitingBytesMax: number
+  /** Whether a row is known to be missing without a lookup. */
+  readonly isAbsent: (rowKey: Buffer) => boolean
   /** Returns the rows that an operation needs and that are neither staged nor found by `find`. */
   readonly missing: (key: ObjectKey, needs: Needs) => readonly WantedRow[]
 }
@@ -129,7 +131,8 @@ export class RowLoader {
     if (this.#pinned?.id === id) return this.#pinned
     const fetched = this.#fetches.size === 0 ? undefined : this.#fetches.get(id)?.loaded
     if (fetched) return fetched
-    const result = this.#options.database.cached(rowKey)
+    const { isAbsent, database } = this.#options
+    const result = isAbsent(rowKey) ? null : database.cached(rowKey)
     return result === undefined ? undefined : { id, result, row: null, value: null }
   }
 

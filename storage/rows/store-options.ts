@@ -43,6 +43,10 @@ export interface StoreEvents {
 export interface RowWatcher {
   /** Receives the row's object hashes. Null means missing or damaged. */
   change(key: ObjectKey, before: Uint8Array | null, after: Uint8Array | null): void
+  /** Returns false only if the object certainly has no row. */
+  mayHold(rowKey: Buffer): boolean
+  /** A scan has skipped blocks in this range. */
+  noteUnreadable(range: RowRange): void
   /** The row is damaged, so its previous hash is unknown. */
   distrust(key: ObjectKey): SystemRowChange[]
   /** Returns a last change for the batch that is about to be written. That batch holds all changes staged so far. */

@@ -11,6 +11,7 @@ import { DueIndex, tombstoneCountName } from './due-index.ts'
 import { GroupCommit } from './group-commit.ts'
 import {
   fenceRowKeys,
+  isObjectRowKey,
   metaRowKey,
   type ObjectKey,
   parseObjectKey,
@@ -113,6 +114,7 @@ export class Store {
       database,
       reads,
       waitingBytesMax: options.pendingBytesMax,
+      isAbsent: (rowKey) => isObjectRowKey(rowKey) && !options.trees.mayHold(rowKey),
       missing: (key, needs) => this.#missing(key, needs)
     })
     this.#staged = staged

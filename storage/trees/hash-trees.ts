@@ -2,9 +2,17 @@ import { assert } from '../../core/assert.ts'
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import type { Hasher } from '../../core/hash.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
-import { dirtyRowKey, leafRange, type ObjectKey, pieceOf, type RowRange } from '../rows/keys.ts'
+import {
+  dirtyRowKey,
+  leafRange,
+  type ObjectKey,
+  partitionsIn,
+  pieceOf,
+  type RowRange
+} from '../rows/keys.ts'
 import type { RowWatcher } from '../rows/store-options.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
+import { KeyFilters } from './key-filters.ts'
 import { PartitionTree } from './partition-tree.ts'
 import { TreeJournal } from './tree-journal.ts'
 import { TreeSnapshot } from './tree-snapshot.ts'
@@ -28,6 +36,13 @@ export interface LeafObserver extends LeafRange {
   distrusted(key: ObjectKey, leaf: number): void
 }
 
+export interface HashTreesOptions {
+  readonly partitions: number
+  readonly hasher: Hasher
+  /** The memory for the filters of the keys. */
+  readonly filterBytes: number
+}
+
 /**
  * The hash trees of all partitions, in memory. A write subtracts the row's old digest from its leaf and adds the new one.
  * The caller must stage the system row changes that a method returns before it awaits anything.
@@ -39,16 +54,18 @@ export class HashTrees implements RowWatcher {
   readonly entryDigest: Hasher
   readonly observers = new Set<LeafObserver>()
   readonly journal = new TreeJournal((partition) => this.of(partition))
+  readonly filters: KeyFilters
   /** Called when leaves need a recount. Must not access rows synchronously. */
   onDistrust: (partition: number) => void = () => {}
   readonly #trees: readonly PartitionTree[]
   readonly #bits: number
   #lastSnapshot = 0
 
-  constructor({ partitions, hasher }: { readonly partitions: number; readonly hasher: Hasher }) {
+  constructor({ partitions, hasher, filterBytes }: HashTreesOptions) {
     this.partitions = partitions
     this.entryDigest = hasher
     this.#trees = Array.from({ length: partitions }, () => new PartitionTree())
+    this.filters = new KeyFilters(this.#trees, hasher, filterBytes)
     this.#bits = Math.log2(partitions * leavesPerPartition)
     assert(Number.isInteger(this.#bits), 'the partitions are a power of two')
   }
@@ -105,13 +122,23 @@ export class HashTrees implements RowWatcher {
     const removed = before && this.entryDigest(key.row, before)
     const added = after && this.entryDigest(key.row, after)
     this.of(partition).change(leaf, removed, added)
+    if (before === null) this.filters.noteNewKey(partition, key.row)
     for (const observer of this.observers) {
       if (contains(observer, partition, leaf)) observer.changed(key, leaf, removed, added)
     }
   }
 
+  mayHold(row: Buffer): boolean {
+    return this.filters.mayHold(this.leafOf({ row }).partition, row)
+  }
+
+  noteUnreadable(range: RowRange): void {
+    for (const partition of partitionsIn(range, this.partitions)) this.filters.discard(partition)
+  }
+
   distrust(key: ObjectKey): SystemRowChange[] {
     const { partition, leaf } = this.leafOf(key)
+    this.filters.discard(partition)
     this.of(partition).distrusted.set(leaf, true)
     for (const observer of this.observers) {
       if (contains(observer, partition, leaf)) observer.distrusted(key, leaf)

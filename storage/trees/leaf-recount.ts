@@ -35,6 +35,7 @@ export async function recountLeaves(
   const { from, to } = trees.rangeOf(partition, first, range.end)
   const sums = new LeafSums(range.end - first)
   const result: RecountResult = { rows: 0, end: first, faulty: new Set() }
+  const build = trees.filters.buildFrom(partition, first)
   let cursor = from
   const observer: LeafObserver = {
     ...range,
@@ -64,6 +65,7 @@ export async function recountLeaves(
     scrub?.visit(rows)
     cursor = next ?? to
     for (const { key, row } of rows) {
+      if (build !== null) trees.filters.noteScannedKey(build, key.row)
       if (row === null) continue
       sums.change(trees.leafOf(key).leaf - first, null, trees.entryDigest(key.row, row.objectHash))
       result.rows++
@@ -79,5 +81,6 @@ export async function recountLeaves(
   } finally {
     trees.observers.delete(observer)
   }
+  if (build !== null) trees.filters.noteScannedUpTo(build, range.end)
   return result
 }

@@ -3,6 +3,7 @@ import type { Clock, Log, Timers } from '../../core/ports.ts'
 import { type ObjectKey, valuesOfRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import type { HashTrees, LeafRange } from './hash-trees.ts'
+import { KeyFilters } from './key-filters.ts'
 import { groupNearbyLeaves, type LeafListing, listLeaves } from './leaf-listing.ts'
 import { type RecountContext, recountLeaves } from './leaf-recount.ts'
 import { RowScrub } from './row-scrub.ts'
@@ -64,10 +65,12 @@ export class TreeKeeper {
     this.#restorer = new TreeRestorer(this.#context, options)
   }
 
-  /** Loads the checkpoints and starts to recount the leaves that they do not cover. */
+  /** Loads the checkpoints and key filters, and starts to recount the leaves that they do not cover. */
   static async open(options: TreeKeeperOptions): Promise<TreeKeeper> {
     const keeper = new TreeKeeper(options)
+    const filters = await KeyFilters.read(options.store)
     await keeper.checkpoints.load(options.log)
+    options.trees.filters.adopt(options.store, filters)
     return keeper
   }
 
@@ -161,10 +164,11 @@ export class TreeKeeper {
     return this.#restorer.stop()
   }
 
-  /** Stops recounting and writes all checkpoints. The store stays open. */
+  /** Stops recounting and saves all checkpoints and key filters. The store stays open. */
   async close(): Promise<void> {
     await this.#restorer.stop()
     await this.checkpoints.writeAll()
+    await this.#trees.filters.save(this.#store)
   }
 
   async #verify(partition: number): Promise<readonly number[]> {
@@ -185,6 +189,7 @@ export class TreeKeeper {
       { partition, leaves: leaves.slice(0, 16), count: leaves.length },
       'rows do not match the hash tree; fetching them from the other replicas'
     )
+    this.#trees.filters.discard(partition)
     // The lost rows may have held this node's dots.
     this.#store.noteLoss('rows do not match the hash tree')
     for (const leaf of leaves) {

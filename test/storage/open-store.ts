@@ -39,7 +39,13 @@ let lastSeed = 0
 
 /** The options of a store that has no trees, and whose keys have arbitrary ring positions. */
 export const withoutTrees: Pick<StoreOptions, 'trees' | 'keyOf'> = {
-  trees: { change() {}, distrust: () => [], closeBatch: () => null },
+  trees: {
+    change() {},
+    mayHold: () => true,
+    noteUnreadable() {},
+    distrust: () => [],
+    closeBatch: () => null
+  },
   keyOf: (key) => key
 }
 

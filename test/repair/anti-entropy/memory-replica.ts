@@ -111,7 +111,7 @@ export class MemoryReplica implements SessionReplica {
 
   constructor(partitionCount = 16) {
     this.partitionCount = partitionCount
-    this.trees = new HashTrees({ partitions: partitionCount, hasher })
+    this.trees = new HashTrees({ partitions: partitionCount, hasher, filterBytes: 2 ** 20 })
   }
 
   put(key: ObjectKey, arriving: Versions): void {

@@ -3,7 +3,7 @@ import { deriveKeys } from '../../../core/secrets.ts'
 import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
 import { makeObjectKey, type ObjectKey, partitionRange } from '../../../storage/rows/keys.ts'
 import type { Store } from '../../../storage/rows/store.ts'
-import { HashTrees } from '../../../storage/trees/hash-trees.ts'
+import { HashTrees, type HashTreesOptions } from '../../../storage/trees/hash-trees.ts'
 import { TreeKeeper } from '../../../storage/trees/tree-keeper.ts'
 import { ForwardingDatabase } from '../forwarding-database.ts'
 import { memoryDatabase, type OpenedStore, openStore } from '../open-store.ts'
@@ -21,10 +21,9 @@ export interface TreeWorld extends OpenedStore {
 /** A store with hash trees on the real event loop. */
 export async function openWorld(
   database: Database,
-  options: { readonly partitions?: number; readonly hasher?: typeof hasher } = {}
+  options: Partial<HashTreesOptions> = {}
 ): Promise<TreeWorld> {
-  const treeHasher = options.hasher ?? hasher
-  const trees = new HashTrees({ partitions: options.partitions ?? 4, hasher: treeHasher })
+  const trees = new HashTrees({ partitions: 4, hasher, filterBytes: 2 ** 20, ...options })
   const timers = {
     set: (callback: () => void) => ({ timer: setImmediate(callback) }),
     clear() {},

@@ -1,0 +1,231 @@
+import { ByteReader, ByteWriter, equalBytes } from '../../core/bytes.ts'
+import { mark } from '../../core/coverage-marks.ts'
+import type { Hasher } from '../../core/hash.ts'
+import { leavesPerPartition } from '../../core/limits.ts'
+import { sum } from '../../core/sum.ts'
+import { filterRowKey, filtersRange, hashOfRowKey, pieceOf } from '../rows/keys.ts'
+import type { Store } from '../rows/store.ts'
+import { deletionsOf, type SystemRow } from '../rows/system-rows.ts'
+import type { PartitionTree } from './partition-tree.ts'
+
+/** With these two numbers, a full layer mistakes one absent key in 270 for present. */
+const bitsPerKey = 12
+const probes = 6
+const layerKeysMin = 256
+/** A bit is addressed by an unsigned 32-bit number. */
+const layerBytesMax = 2 ** 28
+const stampBytes = 16
+const filtersPerBatch = 8
+
+/**
+ * A Bloom filter of row keys that grows by layers (Almeida et al., "Scalable Bloom Filters", 2007). The ring position
+ * of a key is a hash already, so its two halves generate the probes.
+ */
+class KeyFilter {
+  readonly #layers: Uint8Array[]
+  /** The keys that the last layer can still take. */
+  #room: number
+
+  constructor(layers: Uint8Array[] = [], room = 0) {
+    this.#layers = layers
+    this.#room = room
+  }
+
+  static decode(content: Uint8Array): KeyFilter {
+    const reader = new ByteReader(content)
+    const room = reader.varint()
+    const layers: Uint8Array[] = []
+    while (reader.remaining > 0) layers.push(Uint8Array.from(reader.bytes(reader.varint())))
+    return new KeyFilter(layers, room)
+  }
+
+  get bytes(): number {
+    return sum(this.#layers.map(({ length }) => length))
+  }
+
+  get isFull(): boolean {
+    return this.#room === 0
+  }
+
+  mayHold(rowKey: Buffer): boolean {
+    return this.#layers.some((layer) => probe(layer, rowKey, 'test'))
+  }
+
+  /** Call `grow` first if the filter is full. */
+  add(rowKey: Buffer): void {
+    const layer = this.#layers.at(-1)
+    if (layer !== undefined) probe(layer, rowKey, 'set')
+    this.#room--
+  }
+
+  /**
+   * Makes room for `keys` more keys. If the filter would exceed `bytesMax`, it puts more keys into fewer bits, and
+   * mistakes more absent keys for present.
+   */
+  grow(keys: number, bytesMax: number): void {
+    const bytesFor = (count: number) => Math.ceil((count * bitsPerKey) / 8)
+    this.#room = Math.max(layerKeysMin, Math.ceil(keys))
+    const allowed = Math.min(Math.floor(bytesMax) - this.bytes, layerBytesMax)
+    const bytes = Math.min(bytesFor(this.#room), allowed)
+    if (bytes > this.bytes / 2 || this.#layers.length === 0) {
+      this.#layers.push(new Uint8Array(Math.max(bytes, bytesFor(layerKeysMin))))
+    }
+  }
+
+  encode(writer: ByteWriter): ByteWriter {
+    writer.varint(this.#room)
+    for (const layer of this.#layers) writer.varint(layer.length).bytes(layer)
+    return writer
+  }
+}
+
+/** Tests or sets the bits of a key. Returns false if the test finds a bit that is not set. */
+function probe(layer: Uint8Array, rowKey: Buffer, action: 'test' | 'set'): boolean {
+  const first = hashOfRowKey(rowKey)
+  const step = Math.imul(pieceOf(rowKey, 32), 0x9e3779b1) | 1
+  for (let i = 0; i < probes; i++) {
+    const bit = ((first + Math.imul(i, step)) >>> 0) % (layer.length * 8)
+    const [byte, mask] = [layer[bit >>> 3] ?? 0, 1 << (bit & 7)]
+    if (action === 'set') layer[bit >>> 3] = byte | mask
+    else if ((byte & mask) === 0) return false
+  }
+  return true
+}
+
+/** A filter that is being built by a scan of its partition. */
+export interface FilterBuild {
+  readonly partition: number
+  readonly filter: KeyFilter
+  /** The scan has covered the leaves before this one. */
+  nextLeaf: number
+}
+
+/**
+ * Knows which keys are certainly not on disk, so that a new key needs no lookup (docs/decisions/0064-key-filters.md).
+ *
+ * A filter must contain every key of its partition, or a write would replace a row without merging it. A partition
+ * therefore has a filter only from an undisturbed scan of all its rows, or from a saved one whose stamp matches its tree.
+ *
+ *   f | partition 2   ->   hash of the tree's leaves 16 | room | (length | layer)*
+ */
+export class KeyFilters {
+  readonly #trees: readonly PartitionTree[]
+  readonly #hasher: Hasher
+  readonly #bytesMax: number
+  readonly #filters = new Map<number, KeyFilter>()
+  readonly #builds = new Map<number, FilterBuild>()
+  /** The stamps of the saved filters. */
+  readonly #saved = new Map<number, Uint8Array>()
+
+  /** `bytesMax` is the memory for all filters together. */
+  constructor(trees: readonly PartitionTree[], hasher: Hasher, bytesMax: number) {
+    this.#trees = trees
+    this.#hasher = hasher
+    this.#bytesMax = bytesMax
+  }
+
+  /** Returns false only if the partition has no row with this key. */
+  mayHold(partition: number, rowKey: Buffer): boolean {
+    return this.#filters.get(partition)?.mayHold(rowKey) ?? true
+  }
+
+  /** Records a row that is being staged for a key that had none. */
+  noteNewKey(partition: number, rowKey: Buffer): void {
+    const [filter, build] = [this.#filters.get(partition), this.#builds.get(partition)]
+    if (filter !== undefined) this.#add(partition, filter, rowKey)
+    if (build !== undefined) this.#add(partition, build.filter, rowKey)
+  }
+
+  /** Drops a partition's filter, because its rows are not what the writes have left. */
+  discard(partition: number): void {
+    this.#filters.delete(partition)
+    this.#builds.delete(partition)
+  }
+
+  /** Returns the build that a scan from this leaf starts or continues, or null if there is none. */
+  buildFrom(partition: number, leaf: number): FilterBuild | null {
+    if (leaf === 0) this.#builds.set(partition, { partition, filter: new KeyFilter(), nextLeaf: 0 })
+    const build = this.#builds.get(partition)
+    return build?.nextLeaf === leaf ? build : null
+  }
+
+  noteScannedKey({ partition, filter }: FilterBuild, rowKey: Buffer): void {
+    this.#add(partition, filter, rowKey)
+  }
+
+  /** Records that the scan has covered the leaves before `end`. After the last leaf, the build replaces the filter. */
+  noteScannedUpTo(build: FilterBuild, end: number): void {
+    build.nextLeaf = Math.max(build.nextLeaf, end)
+    // A build that was discarded or replaced has missed the keys that were written since.
+    if (end < leavesPerPartition || this.#builds.get(build.partition) !== build) return
+    this.#builds.delete(build.partition)
+    this.#filters.set(build.partition, build.filter)
+  }
+
+  /** Reads the saved filters for `adopt`. */
+  static async read(store: Store): Promise<SystemRow[]> {
+    const rows: SystemRow[] = []
+    for await (const row of store.systemRowsIn(filtersRange, filtersPerBatch)) rows.push(row)
+    return rows
+  }
+
+  /** Uses the saved filters that match the loaded trees, and deletes the others. */
+  adopt(store: Store, saved: readonly SystemRow[]): void {
+    const stale: Buffer[] = []
+    for (const { key, content } of saved) {
+      const partition = key.length === filterRowKey(0).length ? key.readUInt16BE(1) : -1
+      const stamp = this.#stampOf(partition)
+      if (stamp === null || !content || !equalBytes(stamp, content.subarray(0, stampBytes))) {
+        mark('a saved key filter does not match its tree')
+        stale.push(key)
+        continue
+      }
+      this.#saved.set(partition, stamp)
+      const filter = KeyFilter.decode(content.subarray(stampBytes))
+      // The memory budget may have been lowered.
+      const bytesMax = Math.max(2 * this.#shareOf(partition), layerKeysMin * bitsPerKey)
+      if (filter.bytes <= bytesMax) this.#filters.set(partition, filter)
+    }
+    if (stale.length > 0) void store.changeSystemRows(deletionsOf(stale))
+  }
+
+  /** Saves the filters of the partitions that have changed. */
+  async save(store: Store): Promise<void> {
+    let [durable, count] = [Promise.resolve(), 0]
+    for (const [partition, filter] of this.#filters) {
+      const stamp = this.#stampOf(partition)
+      const saved = this.#saved.get(partition)
+      if (stamp === null || (saved !== undefined && equalBytes(saved, stamp))) continue
+      const content = filter.encode(new ByteWriter().bytes(stamp)).finish()
+      durable = store.changeSystemRows([{ type: 'put', key: filterRowKey(partition), content }])
+      if (++count % filtersPerBatch === 0) await durable
+    }
+    await durable
+  }
+
+  #add(partition: number, filter: KeyFilter, rowKey: Buffer): void {
+    if (filter.isFull) {
+      // The first layer takes the existing keys and a quarter more. Each further layer about triples the capacity.
+      const keys = this.#keysIn(partition) * 1.25
+      filter.grow(Math.max(keys, (2 * 8 * filter.bytes) / bitsPerKey), this.#shareOf(partition))
+    }
+    filter.add(rowKey)
+  }
+
+  #keysIn(partition: number): number {
+    return this.#trees[partition]?.keys ?? 0
+  }
+
+  /** Divides the memory in proportion to the partitions' keys. */
+  #shareOf(partition: number): number {
+    const total = sum(this.#trees.map(({ keys }) => keys))
+    return (this.#bytesMax * this.#keysIn(partition)) / Math.max(1, total)
+  }
+
+  /** Identifies the rows of a partition. Null if a start would have to recount any of them. */
+  #stampOf(partition: number): Uint8Array | null {
+    const tree = this.#trees[partition]
+    if (tree === undefined || !tree.hasCheckpoint || tree.distrusted.size > 0) return null
+    return this.#hasher(tree.leaves.toBytes())
+  }
+}
