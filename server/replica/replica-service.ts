@@ -83,7 +83,8 @@ export class ReplicaService {
   replicate({ bucket, key: name, object, synced }: ReplicateRequest, sender: string) {
     const { local, store, cluster } = this.#parts
     // The sender keeps a refused hint. A membership change waits for hints, so they do not give way then.
-    if (synced && store.throttle?.isSlowing && cluster.ring.phase === 'settled') {
+    const givesWay = synced && cluster.ring.phase === 'settled'
+    if (givesWay && store.throttle?.admitBackground(object.length) === false) {
       throw new AnnealError('overloaded', 'compactions are behind; deliver the hint later')
     }
     const key = keyOf(bucket, name)

@@ -63,6 +63,8 @@ export class WriteThrottle implements Throttle {
   #bytesPerMs = Number.POSITIVE_INFINITY
   /** The time up to which earlier batches have used the allowance. */
   #usedUntilMs = Number.NEGATIVE_INFINITY
+  /** The time up to which background writers have used their share. */
+  #backgroundUntilMs = Number.NEGATIVE_INFINITY
   #slowsUntilMs = Number.NEGATIVE_INFINITY
   #writingSinceMs: number | null = null
   /** Whether the previous batch was written beyond the limit of the memory. */
@@ -96,10 +98,20 @@ export class WriteThrottle implements Throttle {
     return this.pendingBytesMax === 0 || this.#clock.monotonic() < this.#slowsUntilMs
   }
 
+  admitBackground(bytes: number): boolean {
+    if (!this.isSlowing) return true
+    const nowMs = this.#clock.monotonic()
+    if (nowMs < this.#backgroundUntilMs) return false
+    // The holder of a refused hint returns after about a second, and may then use the share of that time.
+    const fromMs = Math.max(this.#backgroundUntilMs, nowMs - waitMsMax)
+    const takesMs = (waitMsMax * bytes) / (this.pendingBytesMax * backgroundShare)
+    this.#backgroundUntilMs = Math.min(fromMs + takesMs, nowMs + waitMsMax)
+    return true
+  }
+
   async yieldToClients(bytes: number): Promise<void> {
-    const waitMs = waitMsMax * Math.min(1, bytes / (this.pendingBytesMax * backgroundShare))
-    for (let leftMs = waitMs; leftMs > 0 && this.isSlowing; leftMs -= sampleEveryMs) {
-      await this.#sleep(Math.min(leftMs, sampleEveryMs))
+    for (let ms = 0; ms < waitMsMax && !this.admitBackground(bytes); ms += sampleEveryMs) {
+      await this.#sleep(sampleEveryMs)
     }
   }
 

@@ -63,9 +63,11 @@ export interface Throttle {
   /** Whether batches are being held back. Background writers then give way. */
   readonly isSlowing: boolean
   /**
-   * Limits a background writer to a fifth of the rate. Resolves when it may write `bytes`, which must be positive, and
-   * after a second at the latest.
+   * Whether a background writer may write `bytes` now, which must be positive. While batches are held back, all such
+   * writers together get a fifth of the rate.
    */
+  admitBackground(bytes: number): boolean
+  /** Waits until `admitBackground` agrees, or for a second. */
   yieldToClients(bytes: number): Promise<void>
 }
 

@@ -191,20 +191,22 @@ test('writes are refused while a batch hangs on the disk', async () => {
   await cluster.settle(first)
 })
 
-test('a hint waits while its target slows the writes of clients', async () => {
+test('hints get a small share of the rate while their target slows the writes of clients', async () => {
   const cluster = new IndebtedCluster(3)
   assert.ok(await cluster.start())
   const hints = () => cluster.nodeAt(0).handoff.store.countFor('n3')
   cluster.stats.set('n3', statsOf(12, deepDebt))
   await cluster.time.advance(200)
-  await cluster.settle(cluster.put('hinted', 1, 'quorum'))
-  assert.ok(await cluster.time.runUntil(() => hints() === 1, 10_000))
+  const hinted = Array.from({ length: 100 }, (_, i) => cluster.put(`hinted ${i}`, 5000, 'quorum'))
+  await cluster.settle(Promise.all(hinted))
+  assert.ok(await cluster.time.runUntil(() => hints() === hinted.length, 10_000))
   cluster.stats.set('n3', statsOf(11, deepDebt))
   await cluster.time.advance(200)
   const untilMs = cluster.time.clock.monotonic() + 15_000
   for (let i = 0; cluster.time.clock.monotonic() < untilMs; i++) {
     await cluster.settle(cluster.put(`k${i}`, 50_000, 'all'))
   }
-  assert.equal(hints(), 1)
+  // The rate is about 100 KB a second, so a fifth of it carries 60 of the hints.
+  assert.ok(hints() >= 30 && hints() <= 80, `${hints()} hints are left`)
   assert.ok(await cluster.time.runUntil(() => hints() === 0, 120_000))
 })
