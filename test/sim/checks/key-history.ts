@@ -10,6 +10,8 @@ export interface WriteRecord {
   readonly kind: 'put' | 'delete'
   /** All writes that the client had seen, directly or transitively. */
   readonly seen: ReadonlySet<WriteId>
+  /** The part of `seen` that the write may fail to supersede. See `KeyHistory.knownOnlyThroughLostWrites`. */
+  readonly mayMiss?: ReadonlySet<WriteId>
   /** A delete without a context supersedes every version on the coordinator. */
   readonly takesAll: boolean
   readonly invokedMs: number
@@ -132,6 +134,17 @@ export class KeyHistory {
   }
 
   /**
+   * Returns the writes in `seen` whose successors there may all have vanished with lost disks. A shortened context names
+   * only those successors, so no node can tell what it stands for (docs/decisions/0026-short-contexts.md).
+   */
+  knownOnlyThroughLostWrites(seen: ReadonlySet<WriteId>, copiesLost: number): Set<WriteId> {
+    const writes = [...seen].flatMap((id) => this.#writes.get(id) ?? [])
+    const pastOf = (some: readonly WriteRecord[]) => new Set(some.flatMap((one) => [...one.seen]))
+    const surviving = writes.filter((write) => mostReplicas(write) > copiesLost)
+    return pastOf(writes).difference(pastOf(surviving))
+  }
+
+  /**
    * Returns the violations in a read. `n` is the replication factor plus the number of nodes that lost acknowledged
    * data.
    */
@@ -224,6 +237,7 @@ export class KeyHistory {
   }
 
   #supersedes(write: WriteRecord | undefined, id: WriteId): boolean {
+    if (write?.mayMiss?.has(id)) return false
     return write?.seen.has(id) === true && !this.repeated.mayOutliveSuccessor(id)
   }
 
