@@ -159,6 +159,11 @@ export class ReadOperation {
     this.#speculation = timers.set(() => this.#speculate(), reader.speculationDelayMs(replicas))
   }
 
+  #askIfInTime(replicas: readonly string[]): void {
+    if (this.#leftMs() > 0) this.#ask(replicas)
+    else this.#failQuorum(true)
+  }
+
   #speculate(): void {
     this.#speculation = null
     if (this.#state !== 'collecting') return
@@ -291,8 +296,7 @@ export class ReadOperation {
       const decision = this.#tally.add(replica, answer, this.#plan.hasFallback(replica))
       if (decision.kind === 'answer') this.#onQuorum(decision.versions)
       else if (decision.kind === 'fail') this.#failQuorum(decision.timedOut)
-      else if (decision.kind === 'ask' && this.#leftMs() > 0) this.#ask(decision.replicas)
-      else if (decision.kind === 'ask') this.#failQuorum(true)
+      else if (decision.kind === 'ask') this.#askIfInTime(decision.replicas)
       this.#repairIfComplete()
     } catch (thrown) {
       // Two answers that are each valid may contradict each other, and then cannot be merged.
@@ -332,7 +336,7 @@ export class ReadOperation {
     if (more !== null) {
       this.#state = 'collecting'
       this.#conclusions = null
-      return this.#ask(more)
+      return this.#askIfInTime(more)
     }
     const missing = missingFrom(contextOf(versions), context)
     const unexplained = missing.filter((dot) => this.#conclusionOf(dot) !== 'quarantine')
