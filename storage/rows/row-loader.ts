@@ -100,9 +100,9 @@ const operationBytes = 1024
 export class RowLoader {
   readonly #options: RowLoaderOptions
   /** By the id of the object's key. */
-  readonly #queues = new Map<string, KeyQueue>()
+  #queues = new Map<string, KeyQueue>()
   /** By row id. */
-  readonly #fetches = new Map<string, Fetch>()
+  #fetches = new Map<string, Fetch>()
   /** The cached row of the running operation. It outlives a cache that is cleared because the operation found damage. */
   #pinned: LoadedRow | null = null
   #waitingBytes = 0
@@ -210,6 +210,10 @@ export class RowLoader {
     if (operations.length > 0) return
     this.#queues.delete(key.id)
     for (const id of queue.rowIds) this.#fetches.delete(id)
+    if (this.#queues.size > 0) return
+    // A long-lived Map rehashes into the old generation, where its former tables keep finished requests alive.
+    this.#queues = new Map()
+    this.#fetches = new Map()
   }
 
   #fetch(queue: KeyQueue, { key, bytes }: WantedRow, { skipsCache }: Needs): void {
