@@ -1,9 +1,10 @@
 import { randomBytes } from 'node:crypto'
-import { mkdtemp, rm } from 'node:fs/promises'
+import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { AnnealClient } from '../../client/index.ts'
 import { prepareBucket, type Watcher, withCluster } from './cluster/cluster.ts'
+import { readCpuMicros } from './cluster/process-cpu.ts'
 import { waitForMembers } from './cluster/wait.ts'
 import { row } from './figures.ts'
 import {
@@ -22,31 +23,47 @@ export interface BackupOptions extends ForegroundOptions {
   readonly phaseSeconds: number
 }
 
-export type BackupReport = Awaited<ReturnType<typeof measure>>
+export type BackupReport = Awaited<ReturnType<typeof runBackupBenchmark>>
 
 const bucket = 'bench-backup'
 const pollMs = 100
 const batchBytes = 256 * 1024
 
-/** Measures a first backup under load, a second one after some changes, and a check. Rejects if one of them fails. */
-export function runBackupBenchmark(
+/**
+ * Measures a first backup under load, a second one after some changes, a check, a full backup without load, and its
+ * restore into a new cluster. Rejects if one of them fails.
+ */
+export async function runBackupBenchmark(
   options: BackupOptions,
   generator: GeneratorPool,
   watcher: Watcher
-): Promise<BackupReport> {
-  return withCluster(options, watcher, async (cluster) => {
-    await waitForMembers(cluster, watcher.signal)
-    const target = resolve(await mkdtemp(join(options.directory, 'anneal-bench-backup-')))
-    const urls = cluster.map(({ url }) => url)
-    const run = { ...watcher, options, generator, urls, target, client: cluster[0].client }
-    return measure(run).finally(() => rm(target, { recursive: true, force: true }))
-  })
+) {
+  await mkdir(options.directory, { recursive: true })
+  const target = resolve(await mkdtemp(join(options.directory, 'anneal-bench-backup-')))
+  const onNewCluster = <T>(work: (run: Run) => Promise<T>) =>
+    withCluster(options, watcher, async (cluster) => {
+      await waitForMembers(cluster, watcher.signal)
+      const urls = cluster.map(({ url }) => url)
+      const pids = cluster.map(({ pid }) => pid)
+      return work({ ...watcher, options, generator, urls, pids, target, client: cluster[0].client })
+    })
+  try {
+    const backups = await onNewCluster(measure)
+    const restore = await onNewCluster((run) => {
+      run.progress('restoring into a new cluster')
+      return runJob(run, 'restore')
+    })
+    return { ...backups, restore }
+  } finally {
+    await rm(target, { recursive: true, force: true })
+  }
 }
 
 interface Run extends Watcher {
   readonly options: BackupOptions
   readonly generator: GeneratorPool
   readonly urls: readonly string[]
+  readonly pids: readonly number[]
   readonly target: string
   readonly client: AnnealClient
 }
@@ -86,12 +103,14 @@ async function measure(run: Run) {
   const second = await runJob(run, 'create')
   progress('verifying')
   const verify = await runJob(run, 'verify')
+  progress('full backup, without load')
+  const full = await runJob(run, 'create', { full: true })
   const latencies = ({ phases }: Pick<typeof written, 'phases'>) => ({
     before: summarizePhase(phases, 'load alone'),
     during: summarizePhase(phases, 'first backup')
   })
   const read = written.result
-  const jobs = { first: read.result, second, verify }
+  const jobs = { first: read.result, second, verify, full }
   return {
     ...jobs,
     writes: latencies(written),
@@ -120,23 +139,31 @@ async function fill({ urls, options, signal }: Run, keys: number): Promise<void>
   await Promise.all([...urls, ...urls].map(write))
 }
 
-async function runJob({ client, target, signal }: Run, action: 'create' | 'verify') {
-  let job = await client.startBackupJob(action, { target })
+async function runJob(
+  { client, target, pids, signal }: Run,
+  action: 'create' | 'verify' | 'restore',
+  request: { readonly full?: boolean } = {}
+) {
+  const cpuBefore = await readCpuMicros(pids)
+  let job = await client.startBackupJob(action, { target, ...request })
   while (job.finishedAt === null) {
     await sleep(pollMs, undefined, { signal })
     job = await client.backupJob(job.id)
   }
   if (job.state !== 'done') throw new Error(`backup ${action} failed: ${job.reason}`)
   const { rows, rowsSent, bytes } = job
+  const cpuAfter = await readCpuMicros(pids)
   return {
     rows,
     rowsSent,
     bytes,
+    cpuSeconds: cpuBefore === null || cpuAfter === null ? null : (cpuAfter - cpuBefore) / 1e6,
     seconds: (Date.parse(job.finishedAt) - Date.parse(job.startedAt)) / 1000
   }
 }
 
-export function formatBackupReport({ first, second, verify, writes, reads, errors }: BackupReport) {
+export function formatBackupReport(report: BackupReport) {
+  const { first, second, verify, full, restore, writes, reads, errors } = report
   return [
     'first backup, under load\n',
     row('  rows, bytes', [first.rows, first.bytes]),
@@ -149,6 +176,9 @@ export function formatBackupReport({ first, second, verify, writes, reads, error
     row('  seconds', [second.seconds], 1),
     row('  per cent of the first', [(100 * second.bytes) / first.bytes], 2),
     row('verify, rows per second', [verify.rows / verify.seconds]),
+    'full backup, restore\n',
+    row('  seconds', [full.seconds, restore.seconds], 1),
+    row('  CPU seconds of all nodes', [full.cpuSeconds ?? '-', restore.cpuSeconds ?? '-'], 1),
     row('errors', [describeErrors(errors)])
   ].join('')
 }

@@ -37,7 +37,7 @@ export function registerBench(program: Command, terminal: Terminal): void {
 
 function registerBackupBench(bench: Command, terminal: Terminal): void {
   const command = addCommand(bench, 'backup', {
-    summary: 'measure a first backup under load, and a second one',
+    summary: 'measure backups under load and without, and a restore',
     examples: ['bench backup', 'bench backup --keys 50000 --load-rate 200 --json']
   })
     .option('--keys <n>', 'keys in the cluster', wholeNumber(1, 1e9), 1_000_000)

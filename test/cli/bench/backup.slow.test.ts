@@ -15,8 +15,8 @@ test('a backup runs under load, and the second one is small', async (t) => {
   const data = ['--data', directory, '--durability', 'os', '--json']
   const { stdout, stderr, code } = await runBench('backup', ...size, ...data)
   assert.equal(code, 0, stderr)
-  const { first, second, verify }: BackupReport = JSON.parse(stdout)
-  assert.deepEqual([first.rows, verify.rows], [2000, 2000])
+  const { first, second, verify, restore }: BackupReport = JSON.parse(stdout)
+  assert.deepEqual([first.rows, verify.rows, restore.rows], [2000, 2000, 2000])
   assert.ok(second.rowsSent >= 5 && second.bytes < first.bytes / 20, JSON.stringify(second))
   assert.deepEqual(await readdir(directory), [])
 })
