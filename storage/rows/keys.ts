@@ -178,13 +178,16 @@ export function dueRowKey({ kind, timeMs, key }: DueEntry): Buffer {
   return row
 }
 
+export function isDueRowKey(rowKey: Uint8Array): boolean {
+  return rowKey[0] === expiryPrefix || rowKey[0] === tombstonePrefix
+}
+
 export function parseDueRowKey(rowKey: Buffer): DueEntry {
-  const [prefix] = rowKey
-  if ((prefix !== expiryPrefix && prefix !== tombstonePrefix) || rowKey.length <= timeLength) {
+  if (!isDueRowKey(rowKey) || rowKey.length <= timeLength) {
     throw new DecodeError('not the key of an index entry')
   }
   const key = parseObjectKey(withPrefix(objectPrefix, rowKey.subarray(timeLength)))
-  const kind = prefix === expiryPrefix ? 'expiry' : 'tombstone'
+  const kind = rowKey[0] === expiryPrefix ? 'expiry' : 'tombstone'
   return { kind, timeMs: rowKey.readUIntBE(1, timeLength), key }
 }
 
@@ -310,7 +313,7 @@ function boundary(prefix: number, positionHigh: number): Buffer {
 export function isMalformed(row: Buffer): boolean {
   const kind = row[0]
   if (kind === objectPrefix) return !endsWithNames(row, positionOffset)
-  if (kind === tombstonePrefix || kind === expiryPrefix) return !endsWithNames(row, 1 + timeLength)
+  if (isDueRowKey(row)) return !endsWithNames(row, 1 + timeLength)
   if (kind === hintPrefix) return row.length < 2 || !endsWithNames(row, 2 + row.readUInt8(1))
   if (kind === checkpointPrefix) return row.length !== checkpointLength
   return kind === dirtyPrefix && row.length !== dirtyLength

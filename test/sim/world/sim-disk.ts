@@ -2,6 +2,7 @@ import type { Timers } from '../../../core/ports.ts'
 import { isHintRowKey } from '../../../storage/hints/hint-row.ts'
 import { survivesSalvage } from '../../../storage/leveldb/salvage/salvaged-rows.ts'
 import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
+import { isDueRowKey, isMalformed, parseDueRowKey } from '../../../storage/rows/keys.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { SortedRows } from './sorted-rows.ts'
 
@@ -22,7 +23,6 @@ const slowReads = 0.05
 const slowReadFactor = 10
 const keptBySalvage = 0.8
 const flipsInKeys = 0.25
-const tombstoneRowKind = 't'.charCodeAt(0)
 
 interface Unsynced {
   readonly operations: readonly DatabaseOperation[]
@@ -328,8 +328,8 @@ export class SimDisk {
 
   #apply(operations: readonly DatabaseOperation[]): void {
     const gone = operations.flatMap(({ type, key }) => {
-      if (type !== 'del' || key[0] !== tombstoneRowKind) return []
-      const rowId = `o${key.toString('latin1', 1)}`
+      if (type !== 'del' || !isDueRowKey(key) || isMalformed(key)) return []
+      const rowId = parseDueRowKey(key).key.id
       const before = this.#image.get(rowId)
       return before === undefined ? [] : [{ rowId, before }]
     })
