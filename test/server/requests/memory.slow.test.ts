@@ -145,14 +145,17 @@ test('a coordinator that is no replica fetches one of the equal copies', async (
   assert.equal(Math.floor(received.bytes / valueBytes), 1)
 })
 
-test('a read goes on if the replica that sends the first copy stops', async () => {
-  const { cluster, nodes } = await start(4, ['cluster.heartbeatMs=10000'])
+test('a read goes on after half of its time if the first copy does not arrive', async () => {
+  const { cluster, nodes } = await start(4)
   const outsider = await outsiderOfKey(cluster, nodes)
-  const reading = outsider.data.get('b', 'k', {})
-  const isSending = ({ memory }: Node) => memory.replica.used > 0
-  assert.ok(await cluster.time.runUntil(() => nodes.some(isSending), 1000))
-  cluster.nodes[nodes.findIndex(isSending)]?.pause()
-  assert.equal((await cluster.settle(reading)).state, 'found')
+  for (const { memory } of nodes) {
+    const holds = times(2, () => memory.replica.hold({ group: outsider.id, address: '' }))
+    for (const hold of holds) assert.ok(hold.tryReserve(valueBytes))
+    const reading = outsider.data.get('b', 'k', { timeoutMs: 4000 })
+    assert.equal((await cluster.settle(reading, 2500)).state, 'found')
+    for (const hold of holds) hold.release()
+    await cluster.time.advance(100)
+  }
 })
 
 test('a client that disconnects while it waits for memory gets no copy fetched', async () => {
