@@ -145,6 +145,8 @@ export class MembershipAdmin {
       cluster.separate()
       return this.#spread()
     }
+    const isRunning = (id: string) => id === selfId || peers.isUp(id)
+    const running = [...cluster.metadata.members.values()].filter(({ id }) => isRunning(id))
     const moved = [...addresses].flatMap(([id, peer]) => {
       const record = cluster.metadata.members.get(id)
       const refuse = (problem: string): never => {
@@ -153,8 +155,10 @@ export class MembershipAdmin {
       if (record === undefined) return refuse('the cluster has no such node; check the id')
       if (record.state === 'removed') return refuse('it was removed, and its id cannot return')
       if (record.peer === peer) return []
-      if (id === selfId || peers.isUp(id))
-        return refuse(`it is running at ${record.peer}; stop it first`)
+      if (isRunning(id)) return refuse(`it is running at ${record.peer}; stop it first`)
+      const occupant = running.find((member) => member.peer === peer)
+      if (occupant !== undefined)
+        return refuse(`node ${occupant.id} is running at ${peer}; check the address`)
       return [{ ...record, peer }]
     })
     for (const record of moved) {

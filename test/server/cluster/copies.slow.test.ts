@@ -93,6 +93,18 @@ for (const directory of ['its own', 'a copied', 'an empty']) {
   })
 }
 
+test('a member cannot move to the address of a running node', async () => {
+  const cluster = await clusterWithData()
+  await cluster.settle(third(cluster).stop())
+  await later(cluster, 8000)
+  for (const { id, address } of cluster.nodes.slice(0, 2)) {
+    const staging = cluster.nodeAt(0).membership.stage({ set: { n3: { peer: address } } })
+    await assert.rejects(cluster.settle(staging), RegExp(`node ${id} is running at ${address}`))
+  }
+  await run(cluster, third(cluster))
+  assertMembers(cluster)
+})
+
 test('a member that was down during a move learns of it from another', async () => {
   const cluster = await clusterWithData()
   const [first, second = assert.fail()] = cluster.nodes
