@@ -63,6 +63,9 @@ function nextSteps(
   { members, staged }: MembershipStatus,
   options: Invocation['options']
 ): string[] {
+  if (members.every(({ waiting }) => waiting)) {
+    return ['These nodes belong to no cluster; `anneal status` shows what they wait for.', '']
+  }
   const named = new Set(staged.flatMap(({ node, by }) => [node, by]))
   const ids = members
     .filter(({ id, waiting, up }) => waiting && up && !named.has(id))

@@ -107,6 +107,12 @@ function membership({ members, change }: ClusterView, { isUp }: Liveness): Findi
   const found: Finding[] = []
   const waiting = members.filter((member) => member.waiting).map(({ id }) => id)
   const [ready, gone] = [waiting.filter(isUp), waiting.filter((id) => !isUp(id))]
+  if (waiting.length === members.length) {
+    const text = `${namesThat(waiting, 'belongs', 'belong')} to no cluster`
+    const advice =
+      'start all seeds; if none of them has a cluster, `anneal init` or `cluster.expectedNodes` founds one'
+    return [finding('info', 'members', text, advice)]
+  }
   if (ready.length > 0) {
     const text = `${namesThat(ready, 'is', 'are')} waiting to join`
     found.push(finding('info', 'members', text, `run \`anneal node join ${ready.join(' ')}\``))

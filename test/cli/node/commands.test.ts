@@ -100,6 +100,14 @@ test('status shows a waiting node with the command that joins it, until that is 
   assert.match(staged.stdout, /\n\nstaged: join n4\nnext: `anneal node plan`\n$/)
 })
 
+test('status does not suggest a join while there is no cluster', async (t) => {
+  const members = membership('waiting').members.filter(({ waiting }) => waiting)
+  const script = { membership: [membership('waiting', { members })] }
+  const { stdout } = await runNode(t, 'status', script)
+  assert.match(stdout, /belong to no cluster/)
+  assert.doesNotMatch(stdout, /node join/)
+})
+
 test('status shows the progress, what the change waits for, and the history', async (t) => {
   const change = { ...filling, waitingFor: [{ node: 'n4', partitions: 9, reason: 'down\u001b' }] }
   const history = [past(1, 'cancelled'), past(2, 'running')]

@@ -249,3 +249,10 @@ test('the advice for unavailable keys fits their cause', () => {
   assert.match(adviceFor([{}, down, down]), /^bring back n2 and n3\. Until then/)
   assert.match(adviceFor([{}, full, down]), /^bring back n3; delete keys.* on n2\. Until then/)
 })
+
+test('nodes without a cluster are told how to found one, and not to join it', () => {
+  const { findings } = describeCluster(fakeView([waiting, waiting])).overview
+  const advice = findings.map((found) => found.advice).join('\n')
+  assert.match(advice, /`anneal init`/)
+  assert.doesNotMatch(advice, /node join/)
+})
