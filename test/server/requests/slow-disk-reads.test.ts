@@ -10,12 +10,15 @@ const body = { value: Buffer.from('x'), contentType: 'text/plain', meta: [], w: 
 const key = keyOf(Buffer.from('b'), Buffer.from('cached'))
 const stallMs = 20_000
 
-/** Starts nodes that all have the key `cached` in their row cache. */
+/** Starts nodes that all have the key `cached` in their row cache, and the key `cold` only on their disk. */
 async function started(nodes: number): Promise<SimCluster> {
   const settings = [`replication.n=${nodes}`, 'repair.enabled=false']
   const cluster = new SimCluster({ seed: 1, nodes, settings })
   assert.ok(await cluster.start())
-  await cluster.settle(cluster.nodeAt(0).data.put('b', 'cached', body))
+  const { data } = cluster.nodeAt(0)
+  await cluster.settle(data.put('b', 'cold', { ...body, value: Buffer.from('old') }))
+  for (const { node } of cluster.nodes) node?.store.renewIncarnation('clears the row cache')
+  await cluster.settle(data.put('b', 'cached', body))
   return cluster
 }
 
@@ -64,9 +67,10 @@ describe('while the disk answers reads slowly', () => {
     const writing = data.put('b', 'cold', { ...body, timeoutMs: 100 })
     await cluster.settle(assert.rejects(writing, { code: 'timeout', details: { stored: false } }))
     await cluster.time.advance(2 * stallMs)
-    assert.equal(
-      atOnce(() => store.read(data.checkKey('b', 'cold'))),
-      null
+    const row = atOnce(() => store.read(data.checkKey('b', 'cold')))
+    assert.deepEqual(
+      row?.versions.map(({ value }) => String(value)),
+      ['old']
     )
   })
 
