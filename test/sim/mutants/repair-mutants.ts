@@ -65,7 +65,7 @@ export const repairMutants: readonly Mutant[] = [
         file: 'repair/hints/hint-delivery.ts',
         find: "if (route.kind === 'wait') {",
         replace: `if (hintAgeMs(hint.storedMs, this.#options.clock.now()) >= this.#options.maxAgeMs)
-      return this.#delete(hint, 'handOver', true)
+      return void this.#delete(hint, { how: 'handOver', reliesOnOwnRow: true, epoch }, queue)
     if (route.kind === 'wait') {`
       }
     ]
