@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { parseAddress } from '../server/config/address.ts'
+import type { ConfigFlags } from '../server/config/flags-environment-yaml.ts'
 import { readSmallFile } from '../server/config/small-file.ts'
-import type { ConfigFlags } from '../server/config/sources.ts'
 import { configOfThread, runNodeThread } from '../server/process/node-thread.ts'
 import { addCommand } from './common/command.ts'
 import { requireFree } from './common/free-ports.ts'

@@ -1,6 +1,7 @@
 import { statfs } from 'node:fs/promises'
 import { flushCompileCache } from 'node:module'
 import { hostname } from 'node:os'
+import { setTimeout } from 'node:timers/promises'
 import type { Metric } from 'prom-client'
 import type { AnnealError } from '../core/errors.ts'
 import { contextEntriesMax, messageBytesMax } from '../core/limits.ts'
@@ -8,14 +9,14 @@ import type { Log } from '../core/ports.ts'
 import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
 import { type LevelOptions, levelOptionsWithin } from '../storage/leveldb/level-options.ts'
-import { runWithDatabase } from '../storage/leveldb/salvage/run-with-database.ts'
+import { runWithDatabase } from '../storage/leveldb/salvage/open-or-salvage.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
 import { parseAddress } from './config/address.ts'
 import { memoryBudget } from './config/memory-budget.ts'
 import type { Config } from './config/schema.ts'
-import { drainAndStop } from './graceful-shutdown.ts'
 import { type ExtraRoutes, type HttpServer, startHttpServer } from './http/http-server.ts'
 import { createNode } from './node/create-node.ts'
+import type { Node } from './node/node.ts'
 import type { NodePorts } from './node/node-ports.ts'
 import { logStartup } from './node/startup-log.ts'
 import { createGrpcTransport } from './peers/grpc/transport.ts'
@@ -255,4 +256,18 @@ function reachable(address: string): string {
 async function readDisk(directory: string) {
   const { bavail, blocks, bsize } = await statfs(directory)
   return { freeBytes: bavail * bsize, totalBytes: blocks * bsize }
+}
+
+/** The share of the drain time in which load balancers can notice that the node is not ready. */
+const noticeShare = 0.1
+
+/** Reports not ready while still serving, then finishes the requests of clients and peers, then stops. */
+async function drainAndStop(node: Node, http: HttpServer, drainMs: number): Promise<void> {
+  node.beginStop()
+  await setTimeout(drainMs * noticeShare)
+  const leftMs = drainMs * (1 - noticeShare)
+  const timeout = setTimeout(leftMs, null, { ref: false })
+  const forwarded = Promise.race([node.requests.writes.drainForwarded(), timeout])
+  await Promise.all([http.close(leftMs), forwarded])
+  await node.stop()
 }

@@ -1,4 +1,4 @@
-import { removeOpeningMark } from '../../storage/leveldb/salvage/run-with-database.ts'
+import { removeOpeningMark } from '../../storage/leveldb/salvage/open-or-salvage.ts'
 import { annealProgram, NodeProcess } from '../bench/cluster/node-process.ts'
 import { waitFor, waitForMembers } from '../bench/cluster/wait.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'

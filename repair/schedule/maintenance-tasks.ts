@@ -4,7 +4,7 @@ import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import type { Governor } from '../pacing/governor.ts'
 import type { Collection } from '../tombstones/expire-and-collect.ts'
 import type { BackgroundTask } from './background-tasks.ts'
-import type { Scrub } from './scrub.ts'
+import type { Scrub } from './periodic-scrub.ts'
 
 interface MaintenanceParts {
   readonly keeper: TreeKeeper

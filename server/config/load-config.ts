@@ -1,8 +1,5 @@
 import { formatByteSize } from './byte-size.ts'
 import { ConfigError, type ConfigProblem } from './config-error.ts'
-import { replicasSetting, replicaTotal } from './replicas-setting.ts'
-import { type Config, configSchema } from './schema.ts'
-import { isDefinition, type SettingTree } from './setting-kinds.ts'
 import {
   type ConfigFlags,
   type Environment,
@@ -10,7 +7,10 @@ import {
   fileLayer,
   flagLayer,
   type ReadFile
-} from './sources.ts'
+} from './flags-environment-yaml.ts'
+import { replicasSetting, replicaTotal } from './replicas-setting.ts'
+import { type Config, configSchema } from './schema.ts'
+import { isDefinition, type SettingTree } from './setting-kinds.ts'
 import { missingTlsSettings } from './tls-settings.ts'
 
 export interface ConfigSources {

@@ -8,7 +8,7 @@ import { describeReplication, replicationOf } from '../config/replicas-setting.t
 import type { Config } from '../config/schema.ts'
 import { Peers } from '../peers/peers.ts'
 import { spokenVersions } from '../peers/protocol-versions.ts'
-import { Relays } from '../peers/regions/relays.ts'
+import { Relays } from '../peers/regions/send-via-relay.ts'
 import { RequestMemory } from '../process/request-memory.ts'
 import type { NodePorts } from './node-ports.ts'
 import type { NodeStorage } from './open-storage.ts'

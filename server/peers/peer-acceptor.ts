@@ -14,7 +14,7 @@ import {
   type AgreedPeer,
   handshakeTimeoutMs,
   type RefusalCode
-} from './handshake.ts'
+} from './handshake-and-refusal.ts'
 import { LinkMemory } from './link-memory.ts'
 
 export interface RequestOrigin {

@@ -19,7 +19,7 @@ import {
   type HandshakeOptions,
   handshakeTimeoutMs,
   type RefusalCode
-} from './handshake.ts'
+} from './handshake-and-refusal.ts'
 import { reservationFor } from './link-memory.ts'
 import type { RequestCounts } from './traffic.ts'
 

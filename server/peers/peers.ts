@@ -15,15 +15,19 @@ import type { ChannelOf } from './codec/request-table.ts'
 import { Discovery, refusedNow, type SeedState } from './discovery.ts'
 import { wrongAddressReason } from './foreign-cluster.ts'
 import type { Route } from './frame-sender.ts'
-import { gossip } from './gossip.ts'
-import type { AcceptorHandshakeOptions, AgreedPeer, SelfDescription } from './handshake.ts'
+import type {
+  AcceptorHandshakeOptions,
+  AgreedPeer,
+  SelfDescription
+} from './handshake-and-refusal.ts'
+import { hasOtherSecret } from './handshake-digests.ts'
 import { Heartbeats } from './heartbeats.ts'
+import { gossip } from './metadata-gossip.ts'
 import { PeerAcceptor, type PeerAcceptorOptions, type RequestHandler } from './peer-acceptor.ts'
 import type { Outcome, SendOptions } from './peer-link.ts'
 import { RefusalLog } from './refusal-log.ts'
 import type { RemoteNode } from './remote-node.ts'
 import type { RoundTrip } from './round-trip.ts'
-import { hasOtherSecret } from './shared-secret.ts'
 import { Traffic } from './traffic.ts'
 
 interface PeersOptions {

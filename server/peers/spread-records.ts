@@ -2,7 +2,7 @@ import { equalBytes } from '../../core/bytes.ts'
 import { majority } from '../../ring/replication.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { EncodedRecord } from '../cluster/table/records.ts'
-import { type GossipPeer, pullRecords, pushRecords } from './gossip.ts'
+import { type GossipPeer, pullRecords, pushRecords } from './metadata-gossip.ts'
 import type { Peers } from './peers.ts'
 
 interface SpreadOptions {

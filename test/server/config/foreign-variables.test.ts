@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ConfigError } from '../../../server/config/config-error.ts'
+import { isForeignVariable } from '../../../server/config/flags-environment-yaml.ts'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import { settings } from '../../../server/config/settings.ts'
-import { isForeignVariable } from '../../../server/config/sources.ts'
 
 const load = (env: Record<string, string>) => loadConfig({ flags: {}, env, readFile: () => '' })
 

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
+import type { ConfigFlags } from '../../../server/config/flags-environment-yaml.ts'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import type { Config } from '../../../server/config/schema.ts'
 import { settings } from '../../../server/config/settings.ts'
-import type { ConfigFlags } from '../../../server/config/sources.ts'
 import { tlsSettingsOf } from '../../../server/config/tls-settings.ts'
 
 interface Given {

@@ -237,7 +237,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: rottingRows,
     edits: [
       {
-        file: 'repair/schedule/scrub.ts',
+        file: 'repair/schedule/periodic-scrub.ts',
         find: 'if (periodMs === 0 ||',
         replace: 'if (periodMs >= 0 ||'
       }

@@ -42,7 +42,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: bucketsThatChange,
     edits: [
       {
-        file: 'server/peers/gossip.ts',
+        file: 'server/peers/metadata-gossip.ts',
         find: '!equalBytes(digest, cluster.table.digest)',
         replace: 'digest.length === 0'
       }

@@ -12,7 +12,7 @@ import {
   partitionRange,
   valueRowKey
 } from '../../../storage/rows/keys.ts'
-import { RowScrub } from '../../../storage/trees/row-scrub.ts'
+import { RowScrub } from '../../../storage/trees/check-values-and-indexes.ts'
 import type { ScrubStep } from '../../../storage/trees/tree-keeper.ts'
 import { withoutExpiredValues } from '../../../storage/versions/version.ts'
 import { overriding } from '../forwarding-database.ts'

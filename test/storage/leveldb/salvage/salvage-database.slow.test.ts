@@ -7,7 +7,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { describe, type TestContext, test } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
-import { DatabaseDirectory } from '../../../../storage/leveldb/salvage/database-directory.ts'
+import { DatabaseDirectory } from '../../../../storage/leveldb/salvage/salvage-database.ts'
 
 const options = {
   cacheBytes: 1024 * 1024,
@@ -18,7 +18,7 @@ const options = {
 const damage = new AnnealError('internal', 'a file is damaged')
 const never = new AbortController().signal
 const databaseProgram = new URL(
-  '../../../../storage/leveldb/salvage/database-directory.ts',
+  '../../../../storage/leveldb/salvage/salvage-database.ts',
   import.meta.url
 ).href
 const silent = { debug() {}, info() {}, warn() {}, error() {} }

@@ -6,7 +6,7 @@ import { areFilesDamaged, hasMetFullDisk } from '../../rows/damage.ts'
 import type { Database } from '../../rows/database.ts'
 import { explainFirstReads } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
-import { DatabaseDirectory } from './database-directory.ts'
+import { DatabaseDirectory } from './salvage-database.ts'
 
 /** The database for one start of the node. */
 export interface OpenedDatabase {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Pace } from '../../../repair/pacing/slow-down-under-load.ts'
-import { Scrub } from '../../../repair/schedule/scrub.ts'
+import { Scrub } from '../../../repair/schedule/periodic-scrub.ts'
 
 const hourMs = 3_600_000
 const leafCount = 16 * 1024

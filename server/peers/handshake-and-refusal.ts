@@ -16,13 +16,13 @@ import {
   type OwnCluster,
   wrongAddressReason
 } from './foreign-cluster.ts'
+import { secretDigests, sharedKeys } from './handshake-digests.ts'
 import {
   agreedVersion,
   describeGap,
   describeVersions,
   type VersionRange
 } from './protocol-versions.ts'
-import { secretDigests, sharedKeys } from './shared-secret.ts'
 
 export const handshakeTimeoutMs = 5000
 const nonceBytes = 16

@@ -9,9 +9,9 @@ import {
   type AcceptorHandshakeOptions,
   DialerHandshake,
   type HandshakeOutcome
-} from '../../../server/peers/handshake.ts'
+} from '../../../server/peers/handshake-and-refusal.ts'
+import { hasOtherSecret } from '../../../server/peers/handshake-digests.ts'
 import { spokenVersions, type VersionRange } from '../../../server/peers/protocol-versions.ts'
-import { hasOtherSecret } from '../../../server/peers/shared-secret.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { withoutData } from '../../fuzz/handshake-targets.ts'
 import { ownCluster } from './own-cluster.ts'
