@@ -132,7 +132,8 @@ export class RowLoader {
     const fetched = this.#fetches.size === 0 ? undefined : this.#fetches.get(id)?.loaded
     if (fetched) return fetched
     const { isAbsent, database } = this.#options
-    const result = isAbsent(rowKey) ? null : database.cached(rowKey)
+    const cached = database.cached(rowKey)
+    const result = cached === undefined && isAbsent(rowKey) ? null : cached
     return result === undefined ? undefined : { id, result, row: null, value: null }
   }
 
