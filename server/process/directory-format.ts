@@ -4,7 +4,7 @@ import { AnnealError, messageOf } from '../../core/errors.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 
 /** Raise this number whenever a stored row or file changes its meaning. Format 1 had no format file. */
-export const directoryFormat = 3
+export const directoryFormat = 4
 
 const formatFile = 'format'
 const formatPattern = /^anneal data format (\d{1,9})\n$/

@@ -14,7 +14,7 @@ import {
   sliceBytesMax
 } from '../rows/database.ts'
 import { readEach } from '../rows/disk-reads.ts'
-import { fenceRowKeys, type RowRange, rowAfter } from '../rows/keys.ts'
+import { fenceRowKeys, objectsRange, type RowRange, rowAfter } from '../rows/keys.ts'
 import { type LevelOptions, levelZeroTablesMax } from './level-options.ts'
 import { syncLogs, withSyncBarrier } from './sync-barrier.ts'
 
@@ -140,16 +140,16 @@ const levelCount = 7
 /** Each level has ten times the tables of the one before. */
 const tablesPerCompaction = 12
 
-/** Fences get their own table. With other rows in it, the table would overlap all objects. */
+/** The fences after the objects get their own table. With any earlier row in it, the table would overlap all objects. */
 async function putFences(database: Database, flush: () => Promise<void>): Promise<void> {
   const found = await readEach(database, fenceRowKeys)
   const missing = fenceRowKeys.filter((_, i) => !Buffer.isBuffer(found[i]))
-  if (missing.length === 0) return
-  await database.batch(
-    missing.map((key) => ({ type: 'put', key, value: key }) as const),
-    { sync: true }
+  const puts = missing.map((key) => ({ type: 'put', key, value: key }) as const)
+  const { early, late } = Object.groupBy(puts, ({ key }) =>
+    key.compare(objectsRange.from) < 0 ? 'early' : 'late'
   )
-  await flush()
+  if (late !== undefined) await database.batch(late, { sync: true }).then(flush)
+  if (early !== undefined) await database.batch(early, { sync: true })
 }
 
 /** Opens LevelDB without any wrapper. */
@@ -191,9 +191,9 @@ export function adaptLevel(level: AnyLevel): Database {
       }
       await batch.write(options)
     },
-    async slice(from, to, limit) {
+    async slice(from, to, limit, reverse = false) {
       const range = { gte: from, lt: to, limit: limit + 1, highWaterMarkBytes: sliceBytesMax }
-      const iterator = level.iterator({ ...bufferEncodings, ...range })
+      const iterator = level.iterator({ ...bufferEncodings, ...range, reverse })
       try {
         const rows = await readAll(iterator, limit)
         await endIteration(iterator, rows, limit)
@@ -202,8 +202,8 @@ export function adaptLevel(level: AnyLevel): Database {
         await iterator.close()
       }
     },
-    async sliceReadable(from, to, limit) {
-      const iterator = level.iterator({ ...bufferEncodings, gte: from, lt: to, limit })
+    async sliceReadable(from, to, limit, reverse = false) {
+      const iterator = level.iterator({ ...bufferEncodings, gte: from, lt: to, limit, reverse })
       const rows: [Buffer, Buffer][] = []
       try {
         // An iterator skips unreadable blocks and fails its last read, so read one row at a time.

@@ -14,8 +14,8 @@ import { largeOnlyIn } from '../rows/row-operations.ts'
 /** The ring is divided into `2 ** pieceBits` equal pieces. */
 const pieceBits = 10
 const pieces = Array.from({ length: 2 ** pieceBits }, (_, i) => partitionRange(i, 2 ** pieceBits))
-/** The prefixes of the system rows that come and go in large numbers: hints, the tree journal and the two indexes. */
-const transientPrefixes = [...Buffer.from('hjtx')]
+/** The prefixes of the system rows that come and go in large numbers: hints, the tree journal and the indexes. */
+const transientPrefixes = [...Buffer.from('hijtx')]
 
 /** The key ranges whose dead bytes are counted, in key order. */
 export const areas: readonly RowRange[] = [

@@ -11,12 +11,17 @@ export interface Database {
   /** All or nothing. With `sync` it is a write barrier: earlier batches reach the disk first, and it resolves once it is on disk. */
   batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void>
   /**
-   * Reads up to `limit` rows of [from, to), and stops early at `sliceBytesMax`. There are no iterators: LevelDB 1.20
-   * may return outdated rows if one stays open across a compaction.
+   * Reads up to `limit` rows of [from, to), with `reverse` from the end, and stops early at `sliceBytesMax`. There are no
+   * iterators: LevelDB 1.20 may return outdated rows if one stays open across a compaction.
    */
-  slice(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]>
+  slice(from: Buffer, to: Buffer, limit: number, reverse?: boolean): Promise<[Buffer, Buffer][]>
   /** A slow `slice` that skips unreadable blocks. A row whose newest copy is lost has no bytes. */
-  sliceReadable(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]>
+  sliceReadable(
+    from: Buffer,
+    to: Buffer,
+    limit: number,
+    reverse?: boolean
+  ): Promise<[Buffer, Buffer][]>
   /** Drops cached rows after damage was found. */
   forgetCached(): void
   /** Null if the database has no tables to compact, because it lies in memory. */

@@ -16,12 +16,13 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *   d | partition 2 | leaf 2                                                    a start must recount the leaf
  *   f | partition 2                                                             a filter of its keys, see key-filters.ts
  *   h | target length 1 | target | position 8 | bucket length 2 | bucket | key     a hint, see hint-row.ts
+ *   i | bucket length 2 | bucket | key                                          the object has a row, see key-index.ts
  *   j | …                                                                       changed leaves, see tree-journal.ts
  *   k | …                                                                       proofs, see watermark-store.ts
  *   m | name                                                                    a record of this node
  *   n                                                                           live and dead bytes, see space-counters.ts
  *   q | id 16                                                                   a quarantined version
- *   p, r, u, w, y                                                                  see `fenceRowKeys`
+ *   i, p, r, u, w, y                                                               see `fenceRowKeys`
  */
 const objectPrefix = 0x6f
 const valuePrefix = 0x76
@@ -32,6 +33,7 @@ const checkpointPrefix = 0x63
 const dirtyPrefix = 0x64
 const filterPrefix = 0x66
 export const hintPrefix = 0x68
+export const indexPrefix = 0x69
 const journalPrefix = 0x6a
 export const quarantinePrefix = 0x71
 const spacePrefix = 0x6e
@@ -45,10 +47,11 @@ const bucketOffset = bucketLengthOffset + 2
 const dotLength = incarnationLength + 6 + 6
 
 /**
- * Permanent rows after the objects, the quarantine, the large values and the indexes. LevelDB skips deleted rows until it finds a live
- * one, so a scan would otherwise read all deleted rows of the following kind.
+ * Permanent rows after the hints, the objects, the quarantine, the large values and the due indexes. LevelDB skips deleted
+ * rows until it finds a live one, so a scan would otherwise read all deleted rows of the following kind.
  */
 export const fenceRowKeys: readonly Buffer[] = [
+  hintPrefix + 1,
   objectPrefix + 1,
   quarantinePrefix + 1,
   tombstonePrefix + 1,
@@ -315,6 +318,7 @@ export function isMalformed(row: Buffer): boolean {
   if (kind === objectPrefix) return !endsWithNames(row, positionOffset)
   if (isDueRowKey(row)) return !endsWithNames(row, 1 + timeLength)
   if (kind === hintPrefix) return row.length < 2 || !endsWithNames(row, 2 + row.readUInt8(1))
+  if (kind === indexPrefix) return row.length < 3 || row.length < 3 + row.readUInt16BE(1)
   if (kind === checkpointPrefix) return row.length !== checkpointLength
   return kind === dirtyPrefix && row.length !== dirtyLength
 }

@@ -6,7 +6,12 @@ import { type DiskReads, readEach } from './disk-reads.ts'
 import { isMalformed, type RowRange, rowAfter } from './keys.ts'
 import type { Row } from './row-codec.ts'
 
-/** One step of a scan. The following slice begins at `next`, which is null at the end. */
+/** The rows that a scan reads, and whether it begins with the last one. */
+export interface ScanRange extends RowRange {
+  readonly reverse?: boolean
+}
+
+/** One step of a scan. `next` is the `from` of the following slice, or its `to` in reverse. It is null at the end. */
 export interface Slice<T> {
   readonly rows: readonly T[]
   readonly next: Buffer | null
@@ -75,7 +80,7 @@ export class StagedRows {
    * With `onUnreadable`, unreadable blocks are reported and skipped; without it, the database's error is thrown.
    */
   async slice<T>(
-    range: RowRange,
+    range: ScanRange,
     limit: number,
     visit: (slice: Slice<FoundRow>) => T,
     onUnreadable?: (range: RowRange, reason: string) => void
@@ -109,16 +114,16 @@ export class StagedRows {
   }
 
   async #readSlice(
-    range: RowRange,
+    range: ScanRange,
     limit: number,
     onUnreadable?: (range: RowRange, reason: string) => void
   ): Promise<StoredEntry[]> {
     const { database } = this.#options
     try {
-      return await database.slice(range.from, range.to, limit)
+      return await database.slice(range.from, range.to, limit, range.reverse)
     } catch (thrown) {
       if (!isDamage(thrown) || !onUnreadable) throw thrown
-      const readable = await database.sliceReadable(range.from, range.to, limit)
+      const readable = await database.sliceReadable(range.from, range.to, limit, range.reverse)
       onUnreadable(range, messageOf(thrown))
       return readable
     }
@@ -152,22 +157,24 @@ type StoredEntry = [key: Buffer, bytes: Buffer]
 function overlay(
   stored: StoredEntry[],
   changed: ReadonlyMap<string, StagedRow>,
-  { from, to }: RowRange,
+  { from, to, reverse = false }: ScanRange,
   limit: number
 ): Slice<FoundRow> {
   // If the database stopped early, changed rows after its last row belong to the next slice.
   const cutAt = isCutShort(stored) ? stored.at(-1) : undefined
-  const covered = { from, to: cutAt === undefined ? to : rowAfter(cutAt[0]) }
+  const beyond = ([key]: FoundRow) => (reverse ? key : rowAfter(key))
+  const cut = cutAt && beyond(cutAt)
+  const covered = reverse ? { from: cut ?? from, to } : { from, to: cut ?? to }
   let rows: FoundRow[] = stored
   if (changed.size > 0) {
     rows = stored.filter(([key]) => !changed.has(key.toString('latin1')))
     for (const staged of changed.values()) {
       if (contains(covered, staged.rowKey)) rows.push([staged.rowKey, staged])
     }
-    rows = rows.sort(([a], [b]) => compareBytes(a, b)).slice(0, limit)
+    rows = rows.sort(([a], [b]) => (reverse ? -1 : 1) * compareBytes(a, b)).slice(0, limit)
   }
   const last = rows.length >= limit ? rows.at(-1) : cutAt
-  return { rows, next: last === undefined ? null : rowAfter(last[0]) }
+  return { rows, next: last === undefined ? null : beyond(last) }
 }
 
 function contains({ from, to }: RowRange, key: Buffer): boolean {

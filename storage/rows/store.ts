@@ -9,6 +9,7 @@ import type { Database, DatabaseOperation, Throttle } from './database.ts'
 import { DiskReads } from './disk-reads.ts'
 import { DueIndex, tombstoneCountName } from './due-index.ts'
 import { GroupCommit } from './group-commit.ts'
+import { indexAddition, indexRemoval } from './key-index.ts'
 import {
   fenceRowKeys,
   isObjectRowKey,
@@ -31,7 +32,7 @@ import {
   withIntact
 } from './row-operations.ts'
 import { RowReader, type ScannedRow } from './row-reader.ts'
-import { type FoundRow, type Slice, StagedRows } from './staged-rows.ts'
+import { type FoundRow, type ScanRange, type Slice, StagedRows } from './staged-rows.ts'
 import type { Change, Mutation, StoreOptions } from './store-options.ts'
 import {
   deletionsOf,
@@ -272,7 +273,7 @@ export class Store {
   }
 
   /** Like `scanSystemRows`, but skips unreadable blocks. For rows that can be rebuilt. */
-  scanReadableSystemRows(range: RowRange, limit: number): Promise<Slice<SystemRow>> {
+  scanReadableSystemRows(range: ScanRange, limit: number): Promise<Slice<SystemRow>> {
     return this.#slice(range, limit, (found) => this.#systemRows.decodeSlice(found))
   }
 
@@ -405,7 +406,7 @@ export class Store {
   }
 
   async #slice<T>(
-    range: RowRange,
+    range: ScanRange,
     limit: number,
     visit: (found: Slice<FoundRow>) => T,
     skipsUnreadable = true
@@ -430,6 +431,9 @@ export class Store {
     // A row with a damaged value counts as missing.
     const known = this.#damage.get(key.id) === undefined ? stored : 'damaged'
     const changes = [...this.dueIndex.change(key, known, row), ...alongside]
+    // An overwrite leaves the entry alone. A removal also deletes an entry whose row was lost.
+    if (row === null) changes.push(indexRemoval(key))
+    else if (stored === null || stored === 'damaged') changes.push(indexAddition(key))
     const before = known === 'damaged' ? null : known
     this.#options.trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null)
     const durable = this.#addToBatch(operations, changes, keepsLargeValue(before, row))

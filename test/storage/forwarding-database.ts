@@ -30,12 +30,17 @@ export class ForwardingDatabase implements Database {
     return this.inner.batch(operations, options)
   }
 
-  slice(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]> {
-    return this.inner.slice(from, to, limit)
+  slice(from: Buffer, to: Buffer, limit: number, reverse?: boolean): Promise<[Buffer, Buffer][]> {
+    return this.inner.slice(from, to, limit, reverse)
   }
 
-  sliceReadable(from: Buffer, to: Buffer, limit: number): Promise<[Buffer, Buffer][]> {
-    return this.inner.sliceReadable(from, to, limit)
+  sliceReadable(
+    from: Buffer,
+    to: Buffer,
+    limit: number,
+    reverse?: boolean
+  ): Promise<[Buffer, Buffer][]> {
+    return this.inner.sliceReadable(from, to, limit, reverse)
   }
 
   close(): Promise<void> {

@@ -92,8 +92,8 @@ export class SimDisk {
     this.#holed = false
     const rows = new SortedRows(this.#image)
     this.#rows = rows
-    const slice: Database['slice'] = async (from, to, limit) => {
-      const found = rows.slice(from, to, limit)
+    const slice: Database['slice'] = async (from, to, limit, reverse = false) => {
+      const found = rows.slice(from, to, limit, reverse)
       return this.#readMsMax === 0 ? found : this.#read(session, timers, found, 0)
     }
     return {

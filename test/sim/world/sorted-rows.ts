@@ -32,12 +32,15 @@ export class SortedRows {
   }
 
   /** Behaves like `Database.slice`. */
-  slice(from: Buffer, to: Buffer, limit: number): [Buffer, Buffer][] {
+  slice(from: Buffer, to: Buffer, limit: number, reverse: boolean): [Buffer, Buffer][] {
     const start = this.#indexOf(from.toString('latin1'))
-    const end = Math.min(this.#indexOf(to.toString('latin1')), start + limit)
+    const end = this.#indexOf(to.toString('latin1'))
+    const ids = reverse
+      ? this.#ids.slice(Math.max(start, end - limit), end).reverse()
+      : this.#ids.slice(start, Math.min(end, start + limit))
     const rows: [Buffer, Buffer][] = []
     let bytes = 0
-    for (const id of this.#ids.slice(start, end)) {
+    for (const id of ids) {
       const value = this.#values.get(id)
       if (value === undefined || bytes >= sliceBytesMax) break
       rows.push([Buffer.from(id, 'latin1'), value])
