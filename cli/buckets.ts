@@ -7,8 +7,8 @@ import type { Terminal } from './common/terminal.ts'
 
 type BucketOptions = Partial<BucketProperties> & { readonly reset?: boolean }
 
-const defaults: BucketProperties = { conflict: 'siblings', ttl: null, r: null, w: null }
-const head = ['bucket', 'conflict', 'values expire', 'r', 'w']
+const defaults: BucketProperties = { type: 'siblings', ttl: null, r: null, w: null }
+const head = ['bucket', 'type', 'values expire', 'r', 'w']
 
 export function registerBuckets(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'buckets', {
@@ -45,14 +45,14 @@ async function list({ client, terminal, print }: Invocation): Promise<void> {
 }
 
 export function registerBucket(program: Command, terminal: Terminal): void {
-  const conflict = new Option('--conflict <mode>', 'keep all concurrent writes, or only the last')
+  const type = new Option('--type <mode>', 'keep all concurrent writes, or only the last')
   const command = addCommand(program, 'bucket', {
     summary: 'show or change the properties of a bucket',
     details: 'Properties that are not given keep their values. Buckets need not be created.',
-    examples: ['bucket sessions', 'bucket sessions --conflict lww --ttl 1h']
+    examples: ['bucket sessions', 'bucket sessions --type lww --ttl 1h']
   })
     .argument('<bucket>', 'the bucket name')
-    .addOption(conflict.choices(['siblings', 'lww']))
+    .addOption(type.choices(['siblings', 'lww']))
     .option('--ttl <time>', 'time to live, such as 90s or 1h; 0 for never', timeToLive)
     .addOption(quorumOption('r', 'the read quorum'))
     .addOption(quorumOption('w', 'the write quorum'))
@@ -61,8 +61,8 @@ export function registerBucket(program: Command, terminal: Terminal): void {
 }
 
 async function showOrChange({ client, options, print }: Invocation<BucketOptions>, bucket: string) {
-  const { conflict, ttl, r, w, reset } = options
-  const given = Object.entries({ conflict, ttl, r, w }).filter(([, value]) => value !== undefined)
+  const { type, ttl, r, w, reset } = options
+  const given = Object.entries({ type, ttl, r, w }).filter(([, value]) => value !== undefined)
   let properties = reset ? null : await client.bucket(bucket)
   if (properties === null || given.length > 0) {
     properties = await client.setBucket(bucket, { ...properties, ...Object.fromEntries(given) })
@@ -71,7 +71,7 @@ async function showOrChange({ client, options, print }: Invocation<BucketOptions
   await print(named, () => table(head, [rowOf(named)]))
 }
 
-function rowOf({ bucket, conflict, ttl, r, w }: NamedBucket): string[] {
+function rowOf({ bucket, type, ttl, r, w }: NamedBucket): string[] {
   const expiry = ttl === null ? 'never' : `after ${showDuration(ttl)}`
-  return [printable(bucket), conflict, expiry, String(r ?? 'default'), String(w ?? 'default')]
+  return [printable(bucket), type, expiry, String(r ?? 'default'), String(w ?? 'default')]
 }

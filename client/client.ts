@@ -259,8 +259,8 @@ export class AnnealClient extends DataClient {
 
   async #bucket(request: Call): Promise<BucketProperties> {
     const answer = await this.caller.call(request)
-    const { conflict, ttl, r, w } = answer.json<BucketProperties>('conflict', 'ttl', 'r', 'w')
-    return { conflict, ttl, r, w }
+    const { type, ttl, r, w } = answer.json<BucketProperties>('type', 'ttl', 'r', 'w')
+    return { type, ttl, r, w }
   }
 }
 

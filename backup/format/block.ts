@@ -3,6 +3,7 @@ import { DecodeError } from '../../core/errors.ts'
 import { messageBytesMax } from '../../core/limits.ts'
 import { ringPositionOf } from '../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
+import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
 import { leafBytes } from '../../storage/trees/leaf-sums.ts'
 import { compress, decompress } from './compression.ts'
 
@@ -79,5 +80,5 @@ export function rowCountOf({ leaves, sums }: Pick<Block, 'leaves' | 'sums'>): nu
 }
 
 export function keyOfRow({ bucket, key }: PackedRow): ObjectKey {
-  return makeObjectKey(ringPositionOf(bucket, key), bucket, key)
+  return makeObjectKey(ringPositionOf(nameBytesOf(bucket), key), bucket, key)
 }

@@ -6,6 +6,7 @@ import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { hasTooManyValues } from '../../core/json.ts'
 import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
+import { bucketTypes } from '../../storage/rows/stored-bucket.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
 import { compress, decompress } from './compression.ts'
 import { KeyMismatch } from './encryption.ts'
@@ -31,7 +32,7 @@ const closed = { additionalProperties: false }
 
 const propertiesSchema = Type.Object(
   {
-    conflict: Type.Enum(['siblings', 'lww']),
+    type: Type.Enum(bucketTypes),
     ttlSeconds: Type.Union([Type.Integer(), Type.Null()]),
     r: quorum,
     w: quorum

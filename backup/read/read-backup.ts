@@ -2,6 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import { ByteReader } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
+import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { type PackedRow, rowCountAt } from '../format/block.ts'
@@ -152,7 +153,7 @@ export class BackupReader {
       const reader = new CountingReader(row.object)
       // This also checks each value against the hash that it got when it was written.
       keys.push({
-        bucket: nameOf(row.bucket),
+        bucket: nameOf(nameBytesOf(row.bucket)),
         key: nameOf(row.key),
         versions: decodeForeignObject(reader)
       })

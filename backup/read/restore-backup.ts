@@ -1,6 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
-import { merge } from '../../storage/versions/merge.ts'
 import { withoutTwins } from '../../storage/versions/repeated-writes.ts'
 import { isLive } from '../../storage/versions/version.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
@@ -67,7 +66,7 @@ type Selector = (rows: readonly BackedUpKey[]) => {
 }
 
 const defaultProperties: SavedProperties = {
-  conflict: 'siblings',
+  type: 'siblings',
   ttlSeconds: null,
   r: null,
   w: null
@@ -118,7 +117,7 @@ export class Restore {
     const manifest = await this.#choose()
     job.backup = manifest.id
     await this.#checkComplete(manifest)
-    const select = this.#selector(manifest)
+    const select = this.#selector()
     const { buckets, checked } = await this.#survey(manifest, select)
     let reader = checked
     const pin = { backup: manifest.id, clusterId: this.#destination.clusterId() }
@@ -226,17 +225,13 @@ export class Restore {
     )
   }
 
-  #selector({ buckets }: Manifest): Selector {
+  #selector(): Selector {
     const { bucket: only, prefix = '', into, reviveSeconds } = this.#request
-    const modes = new Map(buckets.map(({ name, properties }) => [name, properties.conflict]))
     return (rows) => {
       let expired = 0
       const keys = rows.flatMap(({ bucket, key, versions }) => {
         if ((only ?? bucket) !== bucket || !key.startsWith(prefix)) return []
-        // The merge drops siblings from before the bucket became `lww`, as a read does.
-        const values = withoutTwins(merge(versions, [], modes.get(bucket) ?? 'siblings')).filter(
-          ({ tombstone }) => !tombstone
-        )
+        const values = withoutTwins(versions).filter(({ tombstone }) => !tombstone)
         const live = values.filter((version) => isLive(version, this.#startedMs))
         expired += values.length - live.length
         const wanted = reviveSeconds === undefined ? live : values
@@ -261,7 +256,7 @@ export class Restore {
     if (isDeepStrictEqual({ ...(held ?? defaultProperties) }, wanted ?? defaultProperties)) return
     const shown = wanted === null ? 'the default properties' : JSON.stringify(wanted)
     if (!isAskedFor && (await this.#retry(() => this.#destination.isInUse(into, job.signal)))) {
-      const losesSiblings = held?.conflict === 'lww' && wanted?.conflict !== 'lww'
+      const losesSiblings = held?.type === 'lww' && wanted?.type !== 'lww'
       const effect = losesSiblings ? ', so a key gets only its latest sibling' : ''
       return job.note(
         `${bucket} keeps its properties${effect}; --properties gives it those of the backup: ${shown}`

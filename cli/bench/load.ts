@@ -36,8 +36,8 @@ export interface LoadOptions {
 }
 
 /** Blind writes would pile up as siblings, so their bucket keeps only the last write. */
-const lwwBucket = { bucket: 'bench-put', conflict: 'lww', fillWith: 'put' } as const
-const updateBucket = { bucket: 'bench-update', conflict: 'siblings', fillWith: 'create' } as const
+const lwwBucket = { bucket: 'bench-put', type: 'lww', fillWith: 'put' } as const
+const updateBucket = { bucket: 'bench-update', type: 'siblings', fillWith: 'create' } as const
 const buckets = { put: lwwBucket, get: lwwBucket, update: updateBucket }
 
 /** Measures throughput, latency and CPU time. Rejects if the setup fails; errors under load go into the reports. */
@@ -74,9 +74,9 @@ async function measure(
   const { workloads, keys, connections, valueBytes } = options
   const access = { tls: tlsFromEnvironment() }
   // Filling first lets reads find a value and keeps the database from growing between runs.
-  for (const { bucket, conflict, fillWith } of new Set(workloads.map((name) => buckets[name]))) {
+  for (const { bucket, type, fillWith } of new Set(workloads.map((name) => buckets[name]))) {
     progress(`writing ${keys} keys to bucket ${bucket}`)
-    await prepareBucket(urls, bucket, conflict, signal)
+    await prepareBucket(urls, bucket, type, signal)
     await generator.fill(
       { urls, access, bucket, operation: fillWith, connections, valueBytes },
       keys

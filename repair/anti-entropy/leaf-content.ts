@@ -1,6 +1,7 @@
 import { asBuffer } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import { hashObject, type Version, type Versions } from '../../storage/versions/version.ts'
 import type { AbsenceRule, LeafListing, ListedRow, SessionReplica } from './session-replica.ts'
@@ -21,14 +22,14 @@ export interface LeafContent {
 
 /** Returns the versions that are not collectable, as the same array if that is all of them. */
 export function presentVersions(
-  replica: Pick<SessionReplica, 'modeOf' | 'collectable'>,
+  replica: Pick<SessionReplica, 'collectable'>,
   partition: number,
   { key, versions }: Pick<ListedRow, 'key' | 'versions'>,
   rule: AbsenceRule
 ): Versions {
   const isAbsent = (version: Version) =>
     (version.tombstone || version.expiresAtMs > 0) && replica.collectable(partition, version, rule)
-  return withoutCollectable(versions, replica.modeOf(key), isAbsent)
+  return withoutCollectable(versions, modeOf(key), isAbsent)
 }
 
 export function contentOf(

@@ -1,5 +1,5 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { ConflictMode, Version, Versions } from '../../storage/versions/version.ts'
+import type { Version, Versions } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { Standing } from '../partition-standing.ts'
 
@@ -129,7 +129,6 @@ export interface SessionReplica {
   readRows(wanted: readonly WantedRow[]): Promise<readonly (ShippedRow | null)[]>
   /** Reads rows in key order, without collectable versions. */
   slice(request: SliceRequest): Promise<RowSlice>
-  modeOf(key: ObjectKey): ConflictMode
   /** Records the peer's wall clock. */
   heardClock(peer: string, nowMs: number): void
 

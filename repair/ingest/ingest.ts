@@ -12,15 +12,11 @@ import {
   type Mutation,
   type Store
 } from '../../storage/rows/store.ts'
+import { bucketNameOf, modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
-import {
-  type ConflictMode,
-  hasDot,
-  sameVersions,
-  type Versions
-} from '../../storage/versions/version.ts'
+import { hasDot, sameVersions, type Versions } from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
 import type { Standings } from '../partition-standing.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
@@ -56,7 +52,6 @@ interface IngestOptions {
   readonly watermarks: Watermarks
   readonly quarantine: QuarantineStore
   readonly peerCheck: PeerCheck
-  readonly modeOf: (key: ObjectKey) => ConflictMode
   /**
    * Verifies the key's leaf against the Merkle tree; a mismatch voids the partition's watermark.
    * Resolves with false if the tree may itself have missed rows in a crash.
@@ -150,7 +145,7 @@ export class Ingest {
   }
 
   #votesNow(key: ObjectKey, dots: readonly Dot[]): Votes {
-    const { store, watermarks, standings, modeOf } = this.#options
+    const { store, watermarks, standings } = this.#options
     const partition = this.#partitionOf(key)
     const floor = watermarks.floor(partition)
     if (!standings.may('witness', partition)) return { floor, votes: dots.map(() => 'unfilled') }
@@ -258,7 +253,7 @@ export class Ingest {
     conclusions: Conclusions = noConclusions,
     sender: string | null = null
   ): Mutation<Judged> {
-    const { store, modeOf, quarantine, nowMsOf, graceMs } = this.#options
+    const { store, quarantine, nowMsOf, graceMs } = this.#options
     const mode = modeOf(key)
     // Computing the time is costly, and only dead versions need it.
     const mayBeDead = arriving.versions.some((one) => one.tombstone || one.expiresAtMs > 0)
@@ -302,7 +297,7 @@ export class Ingest {
     this.counters.resurrections += changes.length
     const dots = versions.map(({ dot }) => formatDot(dot))
     log.warn(
-      { bucket: String(key.bucket), key: String(key.key), from, dots },
+      { bucket: bucketNameOf(key.bucket), key: String(key.key), from, dots },
       'quarantined a resurrected version, possibly from an old disk; see `anneal quarantine`'
     )
     return changes

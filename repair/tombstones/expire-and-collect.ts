@@ -5,15 +5,14 @@ import {
   type DueKind,
   dueRange,
   dueRowKey,
-  type ObjectKey,
   parseDueRowKey
 } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { rowUncached } from '../../storage/rows/row-loader.ts'
 import type { NewRow, Store } from '../../storage/rows/store.ts'
+import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import {
-  type ConflictMode,
   deadSinceMs,
   isLive,
   type Version,
@@ -26,7 +25,6 @@ import type { Watermarks } from './watermarks.ts'
 export interface CollectionOptions {
   readonly store: Store
   readonly watermarks: Pick<Watermarks, 'collectable' | 'atOrBelow' | 'flush' | 'reports'>
-  readonly modeOf: (key: ObjectKey) => ConflictMode
   /** The earliest clock among the partition's replicas; 0 until all of them are known. */
   readonly nowMsOf: (partition: number) => number
   readonly partitions: number
@@ -248,7 +246,7 @@ export class Collection {
   #reduce(entry: DueEntry, row: Row, nowMs: number, wait: Wait): NewRow | null {
     const held = row.versions
     const mayGo = (version: Version) => this.#mayGo(this.#partitionOf(entry), version, nowMs, wait)
-    const staying = withoutCollectable(held, this.#options.modeOf(entry.key), mayGo)
+    const staying = withoutCollectable(held, modeOf(entry.key), mayGo)
     const versions = withoutExpiredValues(staying, nowMs)
     if (versions === held) return null
     const values = (some: readonly Version[]) => some.filter(({ tombstone }) => !tombstone).length

@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { asBuffer, equalBytes, toHex } from '../../core/bytes.ts'
+import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
 import { bucketRecordsMax, bucketsMax } from '../../core/limits.ts'
@@ -7,9 +7,16 @@ import type { Log } from '../../core/ports.ts'
 import type { Layout } from '../../ring/layout.ts'
 import { hasFixedAddress, nextVersion } from '../../ring/member.ts'
 import { memberIn, type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
-import type { ConflictMode } from '../../storage/versions/version.ts'
+import { firstGeneration, type Generation, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { accessTokenKind, type TokenRecord } from './access/token-record.ts'
 import { bucketKind } from './buckets/bucket-kind.ts'
+import {
+  changedRecord,
+  defaultProperties,
+  generationIn,
+  isDefault,
+  recordOf
+} from './buckets/bucket-record.ts'
 import {
   type BucketProperties,
   type BucketRecord,
@@ -35,13 +42,6 @@ interface Sender {
   readonly clusterId: string
 }
 
-export const defaultProperties: BucketProperties = {
-  conflict: 'siblings',
-  ttlSeconds: null,
-  r: null,
-  w: null
-}
-
 /** This node's copy of the gossiped table, and the members and the ring that follow from it. */
 export class ClusterState {
   readonly table: GossipedTable
@@ -56,16 +56,11 @@ export class ClusterState {
   #members: ReadonlyMap<string, Member>
   readonly #ownRecord: OwnRecord
   readonly #epochListeners: ((next: Ring, layouts: readonly Layout[]) => void)[] = []
-  #lastBucket = new Uint8Array()
-  #lastMode: ConflictMode | null = null
 
   constructor(options: ClusterStateOptions, table: GossipedTable) {
     this.table = table
     this.buckets = table.register(bucketKind)
     this.tokens = table.register(accessTokenKind)
-    this.buckets.onChange(() => {
-      this.#lastMode = null
-    })
     this.#options = options
     this.#records = table.register(metadataKind)
     this.#metadata = this.#records.get('') ?? emptyMetadata
@@ -177,13 +172,13 @@ export class ClusterState {
     return this.buckets.get(bucket)?.properties ?? defaultProperties
   }
 
-  /** Returns the bucket's conflict mode. Caches the last result, because every write asks. */
-  conflictModeOf(bucket: Uint8Array): ConflictMode {
-    if (this.#lastMode === null || !equalBytes(bucket, this.#lastBucket)) {
-      this.#lastBucket = Uint8Array.from(bucket)
-      this.#lastMode = this.propertiesOf(asBuffer(bucket).toString()).conflict
-    }
-    return this.#lastMode
+  generationOf(bucket: string): Generation {
+    return generationIn(this.buckets.get(bucket))
+  }
+
+  /** Returns the `bucket` of the object keys in the bucket's current generation. */
+  storedBucketOf(bucket: string): Buffer {
+    return storedBucket(bucket, this.generationOf(bucket))
   }
 
   /** Whether this node belongs to a cluster, and the id is that of another. An empty node sends the empty string. */
@@ -250,12 +245,16 @@ export class ClusterState {
     if (record !== null) this.putMember(record)
   }
 
-  /** Null resets the properties. Errors: `bad_parameter` if there are too many buckets. */
-  setBucket(bucket: string, properties: BucketProperties | null): BucketRecord {
+  /**
+   * Sets the named properties on this node. Another type starts the next generation, which drops the bucket's keys.
+   *
+   * Errors: `bad_parameter` if there are too many buckets.
+   */
+  setBucket(bucket: string, change: Partial<BucketProperties>): BucketRecord {
     const known = this.buckets.get(bucket)
-    if (properties !== null && (known?.properties ?? null) === null) this.#checkRoom(known)
-    const version = nextVersion(known?.version ?? 0)
-    const record: BucketRecord = { version, writer: this.#options.self.id, properties }
+    const record = changedRecord(known ?? recordOf(firstGeneration), change, this.#options.self.id)
+    if (!isDefault(record.properties) && isDefault(this.propertiesOf(bucket)))
+      this.#checkRoom(known)
     this.buckets.put(bucket, record)
     return record
   }
@@ -264,7 +263,7 @@ export class ClusterState {
   #checkRoom(known: BucketRecord | undefined): void {
     const { size } = this.buckets
     if (size < bucketsMax) return
-    const configured = this.buckets.all.filter(({ properties }) => properties !== null).length
+    const configured = this.buckets.all.filter(({ properties }) => !isDefault(properties)).length
     if (configured >= bucketsMax) {
       const problem = `${configured} buckets have properties of their own, which is the limit: reset some to the defaults first`
       throw new AnnealError('bad_parameter', problem)

@@ -84,7 +84,6 @@ async function assemble(core: NodeCore, database: Database): Promise<Node> {
     foreground: governor.foreground,
     quarantine: new QuarantineAdmin({
       selfId: core.selfId,
-      modeOf: core.modeOf,
       disk: core.disk,
       clock: core.clock,
       config: core.config,
@@ -131,7 +130,6 @@ function openCoordinators(core: NodeCore, replica: Replica, handoff: HintedHando
     isUp: (node) => node === selfId || peers.isUp(node),
     relays: core.relays,
     memory: core.memory,
-    modeOf: core.modeOf,
     store: core.store,
     trees: core.trees,
     accepts: core.accepts,

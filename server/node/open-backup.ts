@@ -10,7 +10,12 @@ import { noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { backupTimeKind } from '../cluster/backup-time.ts'
-import { isQuorumSpec, validateBucketRecord } from '../cluster/buckets/bucket-record.ts'
+import {
+  defaultProperties,
+  isDefault,
+  isQuorumSpec,
+  validateBucketRecord
+} from '../cluster/buckets/bucket-record.ts'
 import { readSmallFile } from '../config/small-file.ts'
 import type { SourceRequest, SourceResponse } from '../peers/codec/frames.ts'
 import { spread } from '../peers/spread-records.ts'
@@ -162,13 +167,13 @@ function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
       release,
       cluster: clusterOf(node),
       buckets: [...cluster.buckets].flatMap(([name, { properties }]) =>
-        properties === null ? [] : [{ name, properties }]
+        isDefault(properties) ? [] : [{ name, properties }]
       )
     }),
     smallestWriteQuorum() {
       const specs = [
         node.config.replication.w,
-        ...[...cluster.buckets].map(([, { properties }]) => properties?.w)
+        ...[...cluster.buckets].map(([, { properties }]) => properties.w)
       ]
       const countOf = (w: unknown) =>
         w === 'one' ? 1 : typeof w === 'number' ? w : Number.POSITIVE_INFINITY
@@ -209,10 +214,11 @@ function destinationOf(node: Parts): Destination {
     clusterId: () => clusterOf(node).id,
     nowMs: () => node.clock.now(),
     replicaCount: () => replicaCount(cluster.ring.replication),
-    propertiesOf: (bucket) => cluster.buckets.get(bucket)?.properties ?? null,
+    propertiesOf: (bucket) =>
+      isDefault(cluster.propertiesOf(bucket)) ? null : cluster.propertiesOf(bucket),
     async isInUse(bucket, signal) {
       if (cluster.buckets.get(bucket) !== undefined) return true
-      const listing = { bucket: data.checkName('bucket', bucket), prefix: noBytes, limit: 1 }
+      const listing = { bucket: data.checkBucket(bucket), prefix: noBytes, limit: 1 }
       const options = { r: data.readQuorum(bucket, {}), sloppy: false, timeoutMs: readTimeoutMs }
       for (let cursor = { partition: 0, from: noBytes }; ; ) {
         signal.throwIfAborted()
@@ -226,8 +232,10 @@ function destinationOf(node: Parts): Destination {
         if (value === null || isQuorumSpec(value)) return value
         throw new DecodeError(`the backup gives bucket ${JSON.stringify(bucket)} an invalid quorum`)
       }
-      const properties = saved && { ...saved, r: quorumOf(saved.r), w: quorumOf(saved.w) }
-      validateBucketRecord(bucket, { version: 0, writer: node.selfId, properties })
+      const properties = saved
+        ? { ...saved, r: quorumOf(saved.r), w: quorumOf(saved.w) }
+        : defaultProperties
+      validateBucketRecord(bucket, { generation: 0, properties, stamps: {} })
       data.checkName('bucket', bucket)
       await changeBucket(node, bucket, properties)
     },

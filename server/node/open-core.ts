@@ -1,5 +1,4 @@
 import { regionIn } from '../../ring/ring.ts'
-import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/copied-directory.ts'
@@ -68,8 +67,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     ring: () => cluster.ring,
     isReplica: (partition: number) => cluster.ring.holds(partition, config.node.id),
     regionOf: (id: string) => regionIn(cluster.ring, id),
-    changesIn: (partition: number) => storage.trees.of(partition).changes,
-    modeOf: ({ bucket }: ObjectKey) => cluster.conflictModeOf(bucket)
+    changesIn: (partition: number) => storage.trees.of(partition).changes
   }
 }
 

@@ -9,6 +9,7 @@ import { partitionOf } from '../../ring/ring-position.ts'
 import { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { DamagedRowError } from '../../storage/rows/store.ts'
+import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
 import { sameVersions, type Versions } from '../../storage/versions/version.ts'
@@ -31,7 +32,6 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     onRangeMissed: (partition: number, target: string) => core.marks.missed(partition, target)
   }
   const hints = await HintStore.open({
-    modeOf: core.modeOf,
     store: core.store,
     clock: core.clock,
     log: core.log,
@@ -132,7 +132,7 @@ function classify(outcome: Outcome): DeliveryOutcome {
  * Whether the local row is in memory and contains the versions. The row may still be staged, but it reaches
  * the disk before the deletion of the hint does.
  */
-function isHeldHere({ store, modeOf }: NodeCore, key: ObjectKey, versions: Versions): boolean {
+function isHeldHere({ store }: NodeCore, key: ObjectKey, versions: Versions): boolean {
   if (!store.isLoaded(key)) return false
   try {
     const held = store.read(key)?.versions ?? []

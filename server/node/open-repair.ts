@@ -174,7 +174,6 @@ function openSessions(core: NodeCore, { replica, governor }: RepairParts) {
   const { config, clock, timers, peers } = core
   const requestFailures = new Map<string, number>()
   const local = new AntiEntropyReplica({
-    modeOf: core.modeOf,
     disk: core.disk,
     store: core.store,
     trees: core.trees,
@@ -285,7 +284,6 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
   const collection = new Collection({
     partitions: core.partitions,
     isReplica: core.isReplica,
-    modeOf: core.modeOf,
     store: core.store,
     watermarks: replica.watermarks,
     nowMsOf: replica.nowMsOf,

@@ -54,7 +54,6 @@ export async function openReplica(core: NodeCore) {
   const ingest = new Ingest({
     selfId: core.selfId,
     partitions: core.partitions,
-    modeOf: core.modeOf,
     store: core.store,
     clock: core.clock,
     log: core.log,
@@ -67,7 +66,7 @@ export async function openReplica(core: NodeCore) {
     checkRows: (key) => core.keeper.check(key)
   })
   const facts = new WatermarkFacts(watermarks, standings)
-  const local = new LocalReplica({ modeOf: core.modeOf, store: core.store, ingest })
+  const local = new LocalReplica({ store: core.store, ingest })
   return {
     watermarks,
     startupGate,

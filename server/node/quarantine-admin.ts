@@ -1,6 +1,7 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
+import { bucketNameOf, modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
 import { liveVersions } from '../../storage/versions/repeated-writes.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
@@ -11,7 +12,7 @@ import type { Requests } from '../requests/open-requests.ts'
 import type { NodeCore } from './open-core.ts'
 import type { Replica } from './open-replica.ts'
 
-type QuarantineParts = Pick<NodeCore, 'selfId' | 'clock' | 'config' | 'disk' | 'modeOf'> &
+type QuarantineParts = Pick<NodeCore, 'selfId' | 'clock' | 'config' | 'disk'> &
   Pick<Replica, 'quarantine' | 'expiryMsOf'> &
   Pick<Requests, 'reads' | 'writes'>
 
@@ -33,7 +34,7 @@ export class QuarantineAdmin {
     after = '',
     isVisible = (_bucket: string) => true
   ): Promise<readonly QuarantineEntry[]> {
-    const isWanted = ({ key }: Quarantined) => isVisible(Buffer.from(key.bucket).toString())
+    const isWanted = ({ key }: Quarantined) => isVisible(bucketNameOf(key.bucket))
     const entries = await this.#options.quarantine.list(limit, after, isWanted)
     const { selfId, clock } = this.#options
     return entries.map((entry) => describe(entry, selfId, clock.now()))
@@ -87,7 +88,7 @@ export class QuarantineAdmin {
    * each would create identical siblings.
    */
   async #isRestored({ id, key, version }: Quarantined): Promise<boolean> {
-    const { reads, modeOf, expiryMsOf, config } = this.#options
+    const { reads, expiryMsOf, config } = this.#options
     const timeoutMs = config.http.defaultTimeoutMs
     const read = { r: 'quorum', timeoutMs, sloppy: false, atLeast: null } as const
     const { versions } = await reads.read(key, read)
@@ -154,7 +155,7 @@ function describe(
 ) {
   return {
     id,
-    bucket: Buffer.from(key.bucket).toString(),
+    bucket: bucketNameOf(key.bucket),
     key: Buffer.from(key.key).toString(),
     node,
     from,

@@ -31,12 +31,7 @@ import { DamagedRowError, type ScannedRow, type Store } from '../../storage/rows
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import { encodeObject, isPlainObject } from '../../storage/versions/object-codec.ts'
-import {
-  type ConflictMode,
-  hasDot,
-  type Version,
-  type Versions
-} from '../../storage/versions/version.ts'
+import { hasDot, type Version, type Versions } from '../../storage/versions/version.ts'
 import { compareDots, type Dot } from '../../storage/versions/version-vector.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { DiskWatch } from '../process/full-disk.ts'
@@ -55,7 +50,6 @@ export interface AntiEntropyReplicaOptions {
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
   /** Null if disk space is not monitored. */
   readonly disk: Pick<DiskWatch, 'unlessFull'> | null
-  readonly modeOf: (key: ObjectKey) => ConflictMode
   /** See `SessionReplica`. */
   readonly graceMs: number
 }
@@ -148,10 +142,6 @@ export class AntiEntropyReplica implements SessionReplica {
       limit = bytesEach > 0 ? Math.ceil((bytesMax - bytes) / bytesEach) + 1 : sliceRowsMax
     }
     return { rows, next: null }
-  }
-
-  modeOf(key: ObjectKey): ConflictMode {
-    return this.#options.modeOf(key)
   }
 
   async receive(

@@ -6,6 +6,7 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { type Needs, rowOnly } from '../../storage/rows/row-loader.ts'
 import { type Change, DamagedRowError, type Store } from '../../storage/rows/store.ts'
+import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import {
   adoptWrite,
@@ -16,7 +17,7 @@ import {
 } from '../../storage/versions/apply-write.ts'
 import { decodeDots } from '../../storage/versions/dots-codec.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
-import type { ConflictMode, Versions } from '../../storage/versions/version.ts'
+import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfIngest, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Inspected } from '../peers/codec/frames.ts'
 import { RecentCopies } from './recent-copies.ts'
@@ -27,7 +28,6 @@ export interface LocalStore {
 
 interface LocalReplicaOptions extends LocalStore {
   readonly ingest: Ingest
-  readonly modeOf: (key: ObjectKey) => ConflictMode
 }
 
 /** A client's write that its coordinator has applied and queued for the disk. */
@@ -120,7 +120,7 @@ export class LocalReplica {
   kindOfIngest(key: ObjectKey, object: Uint8Array): WriteKind {
     const row = this.#row(key)
     const held = typeof row === 'string' ? [] : row.versions
-    return kindOfIngest(held, decodeForeignObject(object), this.#options.modeOf(key))
+    return kindOfIngest(held, decodeForeignObject(object), modeOf(key))
   }
 
   inspect(key: ObjectKey): Inspected | Promise<Inspected> {

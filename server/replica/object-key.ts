@@ -1,7 +1,8 @@
 import { ringPositionOf } from '../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
+import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
 
-/** Hashes a bucket and key to their position on the ring and in the store. */
+/** Hashes a stored bucket and a key to their position on the ring, which does not depend on the generation. */
 export function keyOf(bucket: Uint8Array, key: Uint8Array): ObjectKey {
-  return makeObjectKey(ringPositionOf(bucket, key), bucket, key)
+  return makeObjectKey(ringPositionOf(nameBytesOf(bucket), key), bucket, key)
 }

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { BucketProperties, BucketRecord } from '../cluster/buckets/bucket-record.ts'
@@ -26,7 +27,7 @@ interface Coordinator {
 export async function changeBucket(
   node: Coordinator,
   bucket: string,
-  properties: BucketProperties | null
+  properties: Partial<BucketProperties>
 ): Promise<BucketRecord> {
   // A member with a new disk knows no other members yet, and would be a majority by itself.
   if (!node.servesData) {
@@ -45,7 +46,7 @@ export async function changeBucket(
   }
   const startedMs = clock.monotonic()
   const record = await write()
-  if (cluster.buckets.get(bucket) === record) return record
+  if (isDeepStrictEqual(cluster.buckets.get(bucket), record)) return record
   // During a pause the client may have given up and made the other change itself.
   if (!peers.wasPausedSince(startedMs)) return write()
   throw new AnnealError(
@@ -66,7 +67,7 @@ export async function resetBucket(node: Coordinator, bucket: string): Promise<vo
     const { unreached } = await spread(node, [], { until: 'all', timeoutMs })
     if (unreached.length === 0 && isUnknown()) return
   }
-  await changeBucket(node, bucket, null)
+  await changeBucket(node, bucket, { ttlSeconds: null, r: null, w: null })
 }
 
 async function replicate(node: Coordinator, bucket: string, record: BucketRecord): Promise<void> {

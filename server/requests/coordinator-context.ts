@@ -8,7 +8,6 @@ import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
-import type { ConflictMode } from '../../storage/versions/version.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
@@ -48,7 +47,6 @@ export interface CoordinatorContext {
     readonly staleReplicas: { inc(count: number): void }
     readonly readRepairs: { inc(labels: { outcome: string }): void }
   }
-  readonly modeOf: (key: ObjectKey) => ConflictMode
   /** Whether this node accepts writes of this kind now. */
   readonly accepts: (kind: WriteKind) => boolean
   /** Null while this node's disk has room for values. */

@@ -3,6 +3,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { firstGeneration, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { bytesOf, type Write } from '../../storage/versions/apply-write.ts'
 import { liveVersions } from '../../storage/versions/repeated-writes.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
@@ -161,7 +162,7 @@ export class DataService {
   async set(bucket: string, name: string, request: SetRequest): Promise<SetReceipt> {
     const { config, cluster, clock } = this.#context
     const key = this.checkKey(bucket, name)
-    const given = survivorsOf(request.siblings, this.#context.modeOf(key), clock.now())
+    const given = survivorsOf(request.siblings, modeOf(key), clock.now())
     if (given.length === 0) return { outcome: 'expired', written: 0 }
     checkSiblings(given, config.limits)
     const startedMs = clock.monotonic()
@@ -198,7 +199,14 @@ export class DataService {
 
   /** Validates a bucket and a key, and returns their object key. Errors: as `checkName`. */
   checkKey(bucket: string, name: string): ObjectKey {
-    return keyOf(this.checkName('bucket', bucket), this.checkName('key', name))
+    return keyOf(this.checkBucket(bucket), this.checkName('key', name))
+  }
+
+  /** Validates a bucket's name, and returns the stored bucket of its current generation. Errors: as `checkName`. */
+  checkBucket(bucket: string): Buffer {
+    const name = this.checkName('bucket', bucket)
+    const generation = this.#context.cluster.generationOf(bucket)
+    return generation === firstGeneration ? name : storedBucket(bucket, generation)
   }
 
   /** Validates a name and returns its bytes. Errors: `bad_key` if it is empty, too long, or not well-formed Unicode. */
@@ -306,7 +314,7 @@ export class DataService {
     const r = this.#deleteReadQuorum(bucket, request)
     const found = await this.#readBeforeWrite(bucket, key, { ...request, r })
     const { versions, isSloppy, answered, hinted, asked } = found
-    if (versions.length > 0 || !isSloppy || this.#context.modeOf(key) === 'lww') return versions
+    if (versions.length > 0 || !isSloppy || modeOf(key) === 'lww') return versions
     const message =
       'the reachable nodes do not know this key, but the replicas that are down may: nothing was deleted; retry when they are back'
     const details = { answered: answered - hinted, asked, stored: false }
@@ -358,7 +366,7 @@ export class DataService {
    * clients.
    */
   #encodeContext(key: ObjectKey, seen: ClientContext): string {
-    const { keys, modeOf } = this.#context
+    const { keys } = this.#context
     const dropsHistory = seen.headsOnly && modeOf(key) === 'lww'
     return encodeContext(keys, key, dropsHistory ? { ...seen, headsOnly: false } : seen)
   }

@@ -7,9 +7,10 @@ import type { ObjectKey, RowRange } from '../rows/keys.ts'
 import type { Needs, WantedRow } from '../rows/row-loader.ts'
 import type { Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
+import { bucketNameOf, modeOf } from '../rows/stored-bucket.ts'
 import type { SystemRow, SystemRowChange } from '../rows/system-rows.ts'
 import { merge } from '../versions/merge.ts'
-import { type ConflictMode, hashObject, type Versions } from '../versions/version.ts'
+import { hashObject, type Versions } from '../versions/version.ts'
 import type { Incarnation } from '../versions/version-vector.ts'
 import { type HintBacklog, HintIndex, type IndexedHint } from './hint-index.ts'
 import { groupOf, HintPlaces } from './hint-places.ts'
@@ -37,7 +38,6 @@ export interface HintStoreOptions {
   readonly log: Log
   /** Includes the row keys. */
   readonly bytesPerTargetMax: number
-  readonly modeOf: (key: ObjectKey) => ConflictMode
   readonly partitionOf: (key: ObjectKey) => number
   /** A hint was dropped, so the target needs anti-entropy for the partition soon. */
   readonly onRangeMissed: (partition: number, target: string) => void
@@ -164,7 +164,7 @@ export class HintStore {
     versions: Versions,
     bytesPerTargetMax = this.#options.bytesPerTargetMax
   ): SystemRowChange | null {
-    const { clock, modeOf, partitionOf } = this.#options
+    const { clock, partitionOf } = this.#options
     const held = this.get(target, key)
     const merged = merge(held?.versions ?? [], versions, modeOf(key))
     const storedMs = held?.storedMs ?? toStoredMs(clock.now())
@@ -194,7 +194,7 @@ export class HintStore {
     let merged: Versions = []
     for (const target of this.targets) {
       const hint = this.get(target, key)
-      if (hint !== null) merged = merge(merged, hint.versions, this.#options.modeOf(key))
+      if (hint !== null) merged = merge(merged, hint.versions, modeOf(key))
     }
     return merged
   }
@@ -328,7 +328,7 @@ export class HintStore {
     const { target, key } = parseHintRowKey(row)
     this.counters.damaged++
     log.error(
-      { target, bucket: String(key.bucket), key: String(key.key), reason },
+      { target, bucket: bucketNameOf(key.bucket), key: String(key.key), reason },
       'a hint is damaged and was dropped; its partition is repaired soon'
     )
     onRangeMissed(partitionOf(key), target)

@@ -2,6 +2,7 @@ import { toHex } from '../../core/bytes.ts'
 import type { DamageList } from './damage.ts'
 import type { ObjectKey, RowRange } from './keys.ts'
 import type { StoreOptions } from './store-options.ts'
+import { bucketNameOf } from './stored-bucket.ts'
 import { deletionsOf, type SystemRowChange } from './system-rows.ts'
 
 const unreadablePlacesMax = 4096
@@ -36,7 +37,10 @@ export function respondToDamage(
       distrust(key)
     },
     onReadable(key: ObjectKey): void {
-      log.warn({ bucket: String(key.bucket), key: String(key.key) }, 'a row is readable again')
+      log.warn(
+        { bucket: bucketNameOf(key.bucket), key: String(key.key) },
+        'a row is readable again'
+      )
       distrust(key)
     },
     onSystemRowDamage(rowKey: Buffer, reason: string): void {

@@ -60,6 +60,7 @@ export const fenceRowKeys: readonly Buffer[] = [
 ].map((prefix) => Buffer.of(prefix))
 
 export interface ObjectKey {
+  /** The name and the generation: see stored-bucket.ts. */
   readonly bucket: Uint8Array
   readonly key: Uint8Array
   /** 8 bytes, the position on the ring. */

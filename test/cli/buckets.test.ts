@@ -3,8 +3,8 @@ import { test } from 'node:test'
 import { sendJson, startFakeNode } from './fake-node.ts'
 import { run } from './fake-terminal.ts'
 
-const carts = { bucket: 'carts', conflict: 'siblings', ttl: null, r: null, w: 'all' }
-const sessions = { bucket: 'sess\u001b[2Jions', conflict: 'lww', ttl: 5400, r: 1, w: null }
+const carts = { bucket: 'carts', type: 'siblings', ttl: null, r: null, w: 'all' }
+const sessions = { bucket: 'sess\u001b[2Jions', type: 'lww', ttl: 5400, r: 1, w: null }
 
 test('buckets lists the buckets that have keys or properties, as text and as JSON', async (t) => {
   const counts = [
@@ -22,7 +22,7 @@ test('buckets lists the buckets that have keys or properties, as text and as JSO
   assert.equal(exitCode, 0)
   assert.match(
     stdout,
-    /^bucket +keys +conflict +values expire +r +w\ncarts +1200 +siblings +never +default +all\nplain +3 +siblings /
+    /^bucket +keys +type +values expire +r +w\ncarts +1200 +siblings +never +default +all\nplain +3 +siblings /
   )
   assert.match(stdout, /ions +0 +lww +after 1h 30m +1 +default\n$/)
   assert.ok(!stdout.includes('\u001b'), 'a name cannot steer the terminal')
@@ -55,13 +55,13 @@ test('bucket shows the properties and changes only the given ones', async (t) =>
   const { bucket: _, ...known } = carts
   assert.equal(await asked(), 'GET')
   assert.deepEqual(await asked('--ttl', '1h'), { ...known, ttl: 3600 })
-  assert.deepEqual(await asked('--conflict', 'lww', '--r', '2'), {
+  assert.deepEqual(await asked('--type', 'lww', '--r', '2'), {
     ...known,
-    conflict: 'lww',
+    type: 'lww',
     r: 2
   })
   assert.deepEqual(await asked('--reset'), {})
   assert.deepEqual(await asked('--reset', '--w', 'one'), { w: 'one' })
-  const wrong = await run(['bucket', 'carts', '--conflict', 'last'])
+  const wrong = await run(['bucket', 'carts', '--type', 'last'])
   assert.equal(wrong.exitCode, 2)
 })

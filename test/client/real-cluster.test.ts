@@ -120,10 +120,10 @@ test('a batch returns values and siblings', async () => {
 })
 
 test('setBucket sets lww and resets omitted properties', async () => {
-  const defaults = { conflict: 'siblings', ttl: null, r: null, w: null }
+  const defaults = { type: 'siblings', ttl: null, r: null, w: null }
   assert.deepEqual(await clientOf(0).bucket('last'), defaults)
-  const lww = { ...defaults, conflict: 'lww', w: 'all' } as const
-  assert.deepEqual(await clientOf(0).setBucket('last', { conflict: 'lww', w: 'all' }), lww)
+  const lww = { ...defaults, type: 'lww', w: 'all' } as const
+  assert.deepEqual(await clientOf(0).setBucket('last', { type: 'lww', w: 'all' }), lww)
   assert.deepEqual(await clientOf(0).bucket('last'), lww)
   for (const text of ['a', 'b']) await clientOf(0).put('last', 'k', text)
   assert.equal((await clientOf(0).get('last', 'k')).kind, 'value')

@@ -167,7 +167,7 @@ async function makeLwwBucket(node: LaunchedProcess): Promise<void> {
   const answer = await fetch(`${node.url}/buckets/${lwwBucket}`, {
     method: 'PUT',
     headers: { 'Content-Type': 'application/json' },
-    body: JSON.stringify({ conflict: 'lww' })
+    body: JSON.stringify({ type: 'lww' })
   })
   if (!answer.ok) throw new Error(`the bucket was refused: ${answer.status} ${await answer.text()}`)
   await answer.body?.cancel()

@@ -6,9 +6,10 @@ import { type HintedDots, RemoteHints } from '../../repair/tombstones/remote-hin
 import { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import { encodeWatermark, noWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
-import { makeObjectKey } from '../../storage/rows/keys.ts'
+import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
 import { type Quarantined, QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { Store } from '../../storage/rows/store.ts'
+import { storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
 import { type AppliedWrite, applyWrite, type Write } from '../../storage/versions/apply-write.ts'
 import { decodeDots } from '../../storage/versions/dots-codec.ts'
@@ -66,7 +67,10 @@ export interface ProvingLife {
 }
 
 /** A life has one key in one partition. */
-export const key = makeObjectKey(Buffer.alloc(8, 7), Buffer.from('bucket'), Buffer.from('key'))
+function keyIn({ mode }: ProvingLife): ObjectKey {
+  const bucket = storedBucket('bucket', { number: 0, type: mode })
+  return makeObjectKey(Buffer.alloc(8, 7), bucket, Buffer.from('key'))
+}
 export const partition = 0
 
 const silent = { debug() {}, info() {}, warn() {}, error() {} }
@@ -120,8 +124,8 @@ export class ProvingNode {
 
   held(): Versions {
     const { store } = this.#session
-    const row = store.read(key)
-    return row === null ? [] : store.withValues(key, row.versions)
+    const row = store.read(keyIn(this.#life))
+    return row === null ? [] : store.withValues(keyIn(this.#life), row.versions)
   }
 
   coordinate(write: Write): AppliedWrite {
@@ -134,8 +138,8 @@ export class ProvingNode {
       nowMs: this.#life.nowMs(),
       expiryMs: () => this.#life.nowMs()
     }
-    return store.mutate(key, (row) => {
-      const made = applyWrite(key, row, write, store.dotGenerator, rules)
+    return store.mutate(keyIn(this.#life), (row) => {
+      const made = applyWrite(keyIn(this.#life), row, write, store.dotGenerator, rules)
       return { next: made, result: made }
     }).result
   }
@@ -144,13 +148,13 @@ export class ProvingNode {
     const { store, ingest } = this.#session
     if (store.dotGenerator.hasForgotten(arriving)) store.renewIncarnation('an unknown counter')
     const before = this.held()
-    const outcome = await ingest.receive(key, arriving, sender?.id ?? null)
+    const outcome = await ingest.receive(keyIn(this.#life), arriving, sender?.id ?? null)
     if (outcome.kind !== 'refused') {
       const dots = outcome.kind === 'quarantined' ? outcome.dots : []
       this.#life.onReceived(this, [...before, ...arriving], dots)
     }
     if (outcome.kind === 'quarantined' && sender?.isReplica === true) {
-      await sender.#session.ingest.quarantine(key, outcome.dots)
+      await sender.#session.ingest.quarantine(keyIn(this.#life), outcome.dots)
     }
     if (outcome.kind === 'refused' && !this.#life.rules.rowsWholeOrNotAtAll) {
       await this.#receiveParts(arriving, sender)
@@ -181,7 +185,7 @@ export class ProvingNode {
   async crashLoop(): Promise<void> {
     const { store } = this.#session
     for (let left = this.#life.random.below(80); left > 0; left--) {
-      store.dotGenerator.generateDot(key, newRow)
+      store.dotGenerator.generateDot(keyIn(this.#life), newRow)
       store.renewIncarnation('a restart')
       if (this.up && left % 16 === 0) await this.gossip.refresh()
     }
@@ -199,12 +203,12 @@ export class ProvingNode {
 
   deleteRow(): void {
     const gone = { versions: [], localActor: null }
-    this.#session.store.mutate(key, () => ({ next: gone, result: null }))
+    this.#session.store.mutate(keyIn(this.#life), () => ({ next: gone, result: null }))
   }
 
   async forget(): Promise<void> {
     await this.settle()
-    await this.#session.disk.tamper(key.row, () => null)
+    await this.#session.disk.tamper(keyIn(this.#life).row, () => null)
   }
 
   async crash(): Promise<void> {
@@ -271,7 +275,6 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
     partitions: 1,
     graceMs: life.graceMs,
     nowMsOf: life.nowMs,
-    modeOf: () => life.mode,
     replicasOf: () => life.replicaIds
   }
   const watermarks = await openWatermarks({
@@ -355,7 +358,7 @@ function peerCheckOf(id: string, life: ProvingLife, { reports }: Watermarks): Pe
     reports,
     request: async (peer, { dots }) => {
       if (!life.nodeOf(peer).up) return null
-      const { votes, floor } = await life.nodeOf(peer).ingest.votes(key, decodeDots(dots))
+      const { votes, floor } = await life.nodeOf(peer).ingest.votes(keyIn(life), decodeDots(dots))
       const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote))
       return { votes: codes, watermark: encodeWatermark(floor) }
     }

@@ -106,7 +106,6 @@ export async function openReplica(
     standings: standingsOf(watermarks),
     quarantine,
     peerCheck,
-    modeOf: () => 'siblings',
     checkRows: () => checkRows(watermarks)
   })
   const settle = () => store.drained()

@@ -9,12 +9,14 @@ import {
 } from '../../ring/layout.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
 import { type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
+import { changedRecord, recordOf } from '../../server/cluster/buckets/bucket-record.ts'
 import type {
   BucketRecord,
   ClusterMetadata,
   Member,
   QuorumSpec
 } from '../../server/cluster/cluster-metadata.ts'
+import { firstGeneration } from '../../storage/rows/stored-bucket.ts'
 
 /** A member with defaults for the fields that a test leaves out. */
 export function memberOf(id: string, fields: Partial<Member> = {}): Member {
@@ -72,24 +74,24 @@ const memberRecords: fc.Arbitrary<Member> = fc
 
 const quorums = fc.constantFrom<QuorumSpec | null>(null, 1, 2, 'one', 'quorum', 'each_quorum')
 
-export const bucketRecords: fc.Arbitrary<BucketRecord> = fc.record(
+const bucketChanges = fc.record(
   {
-    version: fc.integer({ min: 0, max: 2 }),
-    writer: fc.constantFrom('a', 'b'),
-    properties: fc.option(
-      fc.record(
-        {
-          conflict: fc.constantFrom('siblings', 'lww'),
-          ttlSeconds: fc.constantFrom(null, 1, 60),
-          r: quorums,
-          w: quorums
-        },
-        plain
-      )
-    )
+    type: fc.constantFrom('siblings', 'lww'),
+    ttlSeconds: fc.constantFrom(null, 1, 60),
+    r: quorums,
+    w: quorums
   },
-  plain
+  { ...plain, requiredKeys: [] }
 )
+
+export const bucketRecords: fc.Arbitrary<BucketRecord> = fc
+  .array(fc.tuple(bucketChanges, fc.constantFrom('a', 'b')), { maxLength: 3 })
+  .map((changes) =>
+    changes.reduce(
+      (record, [change, writer]) => changedRecord(record, change, writer),
+      recordOf(firstGeneration)
+    )
+  )
 
 export const clusterId = '0123456789abcdef'.repeat(2)
 

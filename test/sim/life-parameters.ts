@@ -1,4 +1,3 @@
-import type { ConflictMode } from '../../storage/versions/version.ts'
 import { ReplicaPlacement } from './workload/replica-placement.ts'
 import { SeededRandom } from './world/seeded-random.ts'
 import type { SimClusterOptions } from './world/sim-cluster.ts'
@@ -63,8 +62,6 @@ export interface LifeParameters {
   /** The mean pause between a client's operations. */
   readonly pauseMs: number
   readonly mode: 'siblings' | 'lww'
-  /** The rate at which the bucket switches its conflict mode. */
-  readonly modeChangesPerMinute: number
   readonly durability: 'fsync' | 'os'
   /** Whether keys may be deleted. Keys without deletes are checked more strictly. */
   readonly deletes: boolean
@@ -149,7 +146,6 @@ export function drawParameters(seed: number): LifeParameters {
     hotKeys: 1 + random.int(4),
     coldKeys: 8 + random.int(32),
     mode: random.chance(0.2) ? 'lww' : 'siblings',
-    modeChangesPerMinute: drawModeChanges(new SeededRandom(seed).fork('modes')),
     durability: random.chance(0.1) ? 'os' : 'fsync',
     deletes: random.chance(0.5),
     largeValues: random.chance(0.2),
@@ -260,10 +256,6 @@ function drawMeetings(random: SeededRandom): number {
   return random.chance(0.08) ? random.between(1, 6) : 0
 }
 
-function drawModeChanges(random: SeededRandom): number {
-  return random.chance(0.1) ? random.between(0.5, 3) : 0
-}
-
 /** Scales with the cluster size, because sessions between pairs dominate the cost of a life. */
 function drawHealing(random: SeededRandom, nodes: number): HealingParameters {
   return {
@@ -299,11 +291,6 @@ export function withCalm(parameters: LifeParameters): LifeParameters {
 /** Whether hints can expire within the life. */
 export function hintsExpire({ healing }: LifeParameters): boolean {
   return healing.hintAgeMs < lastingHintAgeMs
-}
-
-/** Returns `lww` if the bucket may be in that mode at any time. */
-export function loosestMode({ mode, modeChangesPerMinute }: LifeParameters): ConflictMode {
-  return modeChangesPerMinute > 0 ? 'lww' : mode
 }
 
 export function clusterOptionsOf(parameters: LifeParameters): SimClusterOptions {

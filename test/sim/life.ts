@@ -4,6 +4,7 @@ import { partitionOf } from '../../ring/ring-position.ts'
 import type { Node } from '../../server/node/node.ts'
 import { parseHintRowKey } from '../../storage/hints/hint-row.ts'
 import { parseObjectKey } from '../../storage/rows/keys.ts'
+import { bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import { changeThatNeverEnds } from './checks/change-ends.ts'
 import { CollectedTombstones } from './checks/collected-tombstones.ts'
@@ -33,7 +34,6 @@ import {
   drawParameters,
   hintsExpire,
   type LifeParameters,
-  loosestMode,
   withCalm
 } from './life-parameters.ts'
 import { BucketChanges } from './workload/bucket-changes.ts'
@@ -130,7 +130,7 @@ class Life {
       faults: this.#faults,
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
-    this.#collected = new CollectedTombstones(loosestMode(parameters))
+    this.#collected = new CollectedTombstones(parameters.mode)
     this.#workload = new Workload({
       collected: this.#collected,
       cluster: this.#cluster,
@@ -243,10 +243,10 @@ class Life {
 
   async #setMode(): Promise<void> {
     if (this.#parameters.mode === 'siblings') return
-    const properties = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
+    const properties = { type: 'lww', ttlSeconds: null, r: null, w: null } as const
     this.#nodes[0]?.cluster.setBucket(bucket, properties)
     const known = () =>
-      this.#nodes.every(({ cluster }) => cluster.propertiesOf(bucket).conflict === 'lww')
+      this.#nodes.every(({ cluster }) => cluster.propertiesOf(bucket).type === 'lww')
     if (!(await this.#cluster.time.runUntil(known, readyLimitMs))) {
       this.#violate('buckets', 'the properties of a bucket did not reach every node')
     }
@@ -351,11 +351,11 @@ class Life {
   #watchIngest({ node }: SimNode): void {
     if (node === null) return
     watchIngest(node, {
-      mode: loosestMode(this.#parameters),
+      mode: this.#parameters.mode,
       tampered: () => this.#faults.tampered,
       violation: (key, detail) => {
-        // The last checks write to other buckets, which may have another conflict mode.
-        if (Buffer.from(key.bucket).toString() !== bucket) return
+        // Other buckets may have another type.
+        if (bucketNameOf(key.bucket) !== bucket) return
         const name = Buffer.from(key.key).toString()
         this.#violate('whole', detail, this.#workload.histories.get(name))
       }
@@ -443,7 +443,7 @@ class Life {
     const names = [...this.#workload.histories.keys()]
     const cursor = { partition: 0, from: noBytes }
     const how = { limit: names.length + 1, r: 1, sloppy: false, timeoutMs: operationLimitMs }
-    const request = { bucket: Buffer.from(bucket), prefix: noBytes, cursor, ...how }
+    const request = { bucket: requests.data.checkBucket(bucket), prefix: noBytes, cursor, ...how }
     const listing = requests.keyScan.page(request).catch(() => ({ keys: [] }))
     const { keys } = await this.#cluster.settle(listing, operationLimitMs)
     if (keys.toSorted().join() === names.toSorted().join()) return
@@ -471,7 +471,7 @@ class Life {
 
   /** Checks that acknowledged writes would survive a power failure on enough disks. */
   #checkCopies(history: KeyHistory): void {
-    const key = keyNamed(history.name)
+    const key = keyNamed(history.name, this.#parameters.mode)
     for (const { disk } of this.#living) history.repeated.note(forwardedOnDisk(disk, key), false)
     if (this.#parameters.durability === 'os') return
     const rows = this.#living.map(({ disk }) => writesOnDisk(disk, key))
@@ -487,7 +487,7 @@ class Life {
   /** Checks that a deleted hint is safe elsewhere, unless a disk has lost data. */
   #checkHintGone(id: string, row: Buffer, bytes: Buffer): void {
     if (this.#faults.lostSynced) return
-    const mode = loosestMode(this.#parameters)
+    const mode = this.#parameters.mode
     for (const detail of lostWithHint(
       this.#cluster.nodes,
       { row, bytes },
@@ -518,10 +518,10 @@ class Life {
   #checkWatermarks(): void {
     if (this.#faults.lostSynced) return
     for (const history of this.#workload.histories.values()) {
-      const key = keyNamed(history.name)
+      const key = keyNamed(history.name, this.#parameters.mode)
       const isSuperseded = (version: Version) =>
         this.#collected.mayHaveSuperseded(history.name, version)
-      const mode = loosestMode(this.#parameters)
+      const mode = this.#parameters.mode
       const layouts = this.#layouts
       for (const detail of falseWatermarks(this.#living, key, { mode, isSuperseded, layouts })) {
         this.#violate('watermarks', detail, history)

@@ -49,7 +49,6 @@ export const everyRequest: Situation = ({ healing }) => ({
   rowCacheBytes: 0,
   contextEntriesMax: 36,
   loseProbability: 0,
-  modeChangesPerMinute: 0,
   meetingsPerMinute: 0,
   operatorsPerMinute: 0,
   incarnationsPerMinute: 0,
@@ -243,7 +242,6 @@ export const forgottenRows: Situation = ({ faults, healing }) => ({
   clients: 5,
   pauseMs: 300,
   mode: 'siblings',
-  modeChangesPerMinute: 0,
   deletes: false,
   expiring: 0,
   durability: 'fsync',
@@ -298,7 +296,6 @@ export const laggingReplicas: Situation = (drawn) => {
     ...life,
     durationMs: 60_000,
     mode: 'siblings',
-    modeChangesPerMinute: 0,
     faults: { ...life.faults, cut: 10 },
     healing: { ...life.healing, intervalMs: 30_000 }
   }
@@ -469,7 +466,6 @@ export const comingAndGoing: Situation = ({ faults }) => ({
   victimDies: false,
   meetingsPerMinute: 0,
   mode: 'siblings',
-  modeChangesPerMinute: 0,
   durability: 'fsync',
   deletes: false,
   expiring: 0,

@@ -117,14 +117,14 @@ function environmentOf(size: number, options: ClusterOptions): NodeJS.ProcessEnv
 export async function prepareBucket(
   urls: readonly string[],
   bucket: string,
-  conflict: BucketProperties['conflict'],
+  type: BucketProperties['type'],
   signal: AbortSignal,
   access: Access = {}
 ): Promise<void> {
-  await new AnnealClient({ nodes: urls, ...access }).setBucket(bucket, { conflict })
+  await new AnnealClient({ nodes: urls, ...access }).setBucket(bucket, { type })
   for (const url of urls) {
     const client = new AnnealClient({ nodes: [url], ...access })
-    const isKnown = async () => (await client.bucket(bucket)).conflict === conflict
-    await waitFor(`${url} to learn that bucket ${bucket} is ${conflict}`, signal, isKnown)
+    const isKnown = async () => (await client.bucket(bucket)).type === type
+    await waitFor(`${url} to learn that bucket ${bucket} is ${type}`, signal, isKnown)
   }
 }

@@ -1,3 +1,4 @@
+import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
 import { estimateBytes, keyDigestOf, replicationMs, youngMsOf } from '../leaf-content.ts'
 import { differenceOf, includesDot, superseding } from '../row-difference.ts'
@@ -64,7 +65,7 @@ function planRow(
   const ours = row?.versions ?? []
   const all = stored?.versions ?? []
   const theirs = header?.versions ?? []
-  const mode = stored ? replica.modeOf(stored.key) : 'siblings'
+  const mode = stored ? modeOf(stored.key) : 'siblings'
   const collectable = all.filter((version) => !ours.includes(version))
   const ship = [...differenceOf(ours, theirs, mode).ship, ...superseding(collectable, theirs, mode)]
   const missing = differenceOf(all, theirs, mode).fetch

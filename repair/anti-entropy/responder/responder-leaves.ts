@@ -6,6 +6,7 @@ import type {
   TransferRequest
 } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
@@ -113,7 +114,7 @@ export class ResponderLeaves {
     return shipped.flatMap(({ key, object }) => {
       const stored = this.#collectable.get(key.id)?.[0]
       if (stored === undefined) return []
-      const mode = this.#session.replica.modeOf(key)
+      const mode = modeOf(key)
       const dots = superseding(stored.versions, decodeForeignObject(object), mode)
       return dots.length > 0 ? { key, dots } : []
     })
@@ -130,13 +131,13 @@ export class ResponderLeaves {
   }
 
   #describe({ partition, leaf }: LeafListing, rows: readonly ListedRow[]): DescribedRow[] {
-    const { id, replica, clock } = this.#session
+    const { id, clock } = this.#session
     const described = rows.map(({ key, versions }) => ({
       key,
       keyDigest: keyDigestOf(id, key),
       youngMs: Math.ceil(youngMsOf(versions, clock.now())),
       versions: versions.map(({ dot, causalContext, size, timeMs }) => {
-        return { dot, causalContext, size, timeMs: replica.modeOf(key) === 'lww' ? timeMs : null }
+        return { dot, causalContext, size, timeMs: modeOf(key) === 'lww' ? timeMs : null }
       })
     }))
     this.#described.set(partition * leavesPerPartition + leaf, described)

@@ -1,13 +1,17 @@
 import { DecodeError } from '../../../core/errors.ts'
 import { keyBytesCeiling, membersMax } from '../../../core/limits.ts'
-import { isMemberId } from '../../../ring/member.ts'
+import { isMemberId, nextVersion } from '../../../ring/member.ts'
 import { type QuorumSpec, quorumNames } from '../../../ring/replication.ts'
-
-const conflictModes = ['siblings', 'lww'] as const
+import {
+  type BucketType,
+  bucketTypes,
+  compareGenerations,
+  firstGeneration,
+  type Generation
+} from '../../../storage/rows/stored-bucket.ts'
 
 export interface BucketProperties {
-  /** Whether concurrent writes are all kept, or the last one wins. */
-  readonly conflict: (typeof conflictModes)[number]
+  readonly type: BucketType
   /** Null if values never expire. */
   readonly ttlSeconds: number | null
   /** Null for the cluster's default. */
@@ -15,16 +19,96 @@ export interface BucketProperties {
   readonly w: QuorumSpec | null
 }
 
-export interface BucketRecord {
+/** The properties that can change within a generation. */
+export const settingNames = ['ttlSeconds', 'r', 'w'] as const
+
+type SettingName = (typeof settingNames)[number]
+
+/** Orders the changes of one property. */
+export interface Stamp {
   readonly version: number
-  /** The member that wrote this version. */
+  /** The member that made the change. */
   readonly writer: string
-  /** Null after a reset. The record stays, so that an older one cannot return. */
-  readonly properties: BucketProperties | null
+}
+
+/** The record stays after a drop, because it is all that marks the rows of earlier generations as dropped. */
+export interface BucketRecord {
+  /** The number of the generation. Its type is among the properties. */
+  readonly generation: number
+  readonly properties: BucketProperties
+  /** A property that was never set in this generation has no stamp. */
+  readonly stamps: { readonly [Name in SettingName]?: Stamp }
+}
+
+export const defaultProperties: BucketProperties = {
+  type: 'siblings',
+  ttlSeconds: null,
+  r: null,
+  w: null
 }
 
 /** 100 years, which keeps every expiry time in milliseconds a safe integer. */
 export const ttlSecondsMax = 100 * 366 * 86_400
+
+export function isDefault({ type, ttlSeconds, r, w }: BucketProperties): boolean {
+  return type === 'siblings' && ttlSeconds === null && r === null && w === null
+}
+
+const noStamps = {}
+
+/** Returns the record of a generation whose properties were never set. */
+export function recordOf({ number, type }: Generation): BucketRecord {
+  const properties = type === 'siblings' ? defaultProperties : { ...defaultProperties, type }
+  return { generation: number, properties, stamps: noStamps }
+}
+
+export function generationIn(record: BucketRecord | undefined): Generation {
+  return record ? { number: record.generation, type: record.properties.type } : firstGeneration
+}
+
+/** Returns the record after `writer` has set the named properties. Another type starts the next generation. */
+export function changedRecord(
+  known: BucketRecord,
+  change: Partial<BucketProperties>,
+  writer: string
+): BucketRecord {
+  const versions = Object.values(known.stamps).map(({ version }) => version)
+  const stamp = { version: nextVersion(Math.max(0, ...versions)), writer }
+  const stamps = { ...known.stamps }
+  for (const name of settingNames) if (change[name] !== undefined) stamps[name] = stamp
+  const properties = { ...known.properties, ...change }
+  const isNew = properties.type !== known.properties.type
+  const generation = isNew ? nextVersion(known.generation) : known.generation
+  return { generation, properties, stamps }
+}
+
+/**
+ * The greater generation wins with all its properties, so a concurrent change of a property cannot undo a drop. Within a
+ * generation each property merges by itself, so concurrent changes of different properties all take effect.
+ */
+export function mergeBucketRecords(a: BucketRecord, b: BucketRecord): BucketRecord {
+  const order = compareGenerations(generationIn(a), generationIn(b))
+  if (order !== 0) return order > 0 ? a : b
+  let merged = a
+  for (const name of settingNames) {
+    if (!hasLaterChange(b, a, name)) continue
+    merged = {
+      generation: a.generation,
+      properties: { ...merged.properties, [name]: b.properties[name] },
+      stamps: { ...merged.stamps, [name]: b.stamps[name] }
+    }
+  }
+  return merged
+}
+
+function hasLaterChange(a: BucketRecord, b: BucketRecord, name: SettingName): boolean {
+  const [ours, theirs] = [a.stamps[name], b.stamps[name]]
+  if (ours === undefined || theirs === undefined) return ours !== undefined
+  if (ours.version !== theirs.version) return ours.version > theirs.version
+  if (ours.writer !== theirs.writer) return ours.writer > theirs.writer
+  // A member that has lost its disk may use a version twice.
+  return String(a.properties[name]) > String(b.properties[name])
+}
 
 /** Checks a record from a peer or a disk. Errors: DecodeError. */
 export function validateBucketRecord(name: string, record: BucketRecord): void {
@@ -32,19 +116,17 @@ export function validateBucketRecord(name: string, record: BucketRecord): void {
   if (nameBytes === 0 || nameBytes > keyBytesCeiling || !name.isWellFormed()) {
     throw new DecodeError(`a bucket name is not well-formed text of 1 to ${keyBytesCeiling} bytes`)
   }
-  const { version, writer, properties } = record
+  const { generation, stamps, properties } = record
   const refuse = (problem: string): never => {
     throw new DecodeError(`bucket ${JSON.stringify(name)}: ${problem}`)
   }
-  if (!Number.isSafeInteger(version) || version < 0) {
-    refuse(`its version, ${version}, is not a whole number`)
+  if (!Number.isSafeInteger(generation)) refuse(`its generation, ${generation}, is too large`)
+  for (const { version, writer } of Object.values(stamps)) {
+    if (!Number.isSafeInteger(version)) refuse(`its version, ${version}, is too large`)
+    if (!isMemberId(writer)) refuse(`its writer, ${JSON.stringify(writer)}, is not a member id`)
   }
-  if (typeof writer !== 'string' || !isMemberId(writer)) {
-    refuse(`its writer, ${JSON.stringify(writer)}, is not a member id`)
-  }
-  if (properties === null) return
-  const { conflict, ttlSeconds, r, w } = properties
-  if (!conflictModes.includes(conflict)) refuse(`there is no mode ${JSON.stringify(conflict)}`)
+  const { type, ttlSeconds, r, w } = properties
+  if (!bucketTypes.includes(type)) refuse(`there is no type ${JSON.stringify(type)}`)
   if (ttlSeconds !== null && !isWithin(ttlSeconds, ttlSecondsMax)) {
     refuse(`its time to live, ${ttlSeconds}, is not a whole number from 1 to ${ttlSecondsMax}`)
   }

@@ -1,4 +1,3 @@
-import { isDeepStrictEqual } from 'node:util'
 import { Type } from 'typebox'
 import {
   empty,
@@ -8,9 +7,13 @@ import {
   optionalFields,
   text
 } from '../../../core/schema-parts.ts'
+import { bucketTypes } from '../../../storage/rows/stored-bucket.ts'
 import { hasBucket } from '../../cluster/access/permissions.ts'
-import { type BucketProperties, ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
-import { defaultProperties } from '../../cluster/cluster-state.ts'
+import {
+  type BucketProperties,
+  isDefault,
+  ttlSecondsMax
+} from '../../cluster/buckets/bucket-record.ts'
 import type { Node } from '../../node/node.ts'
 import { changeBucket, resetBucket } from '../../requests/change-bucket.ts'
 import { quorumOf } from '../kv/request-options.ts'
@@ -21,7 +24,7 @@ const asNumber = Type.Integer({ ...quorumMark, minimum: 1 })
 const quorum = Type.Union([asNumber, Type.String(quorumMark), Type.Null()], quorumMark)
 const fields = {
   bucket: text('Ignored in a request, so that a response can be sent back unchanged'),
-  conflict: Type.Enum(['siblings', 'lww']),
+  type: Type.Enum(bucketTypes),
   ttl: nullable(Type.Integer({ minimum: 0, maximum: ttlSecondsMax }), {
     description: 'Seconds until a value without its own ttl expires; null or 0: never'
   }),
@@ -39,7 +42,7 @@ const bucketSchemas = {
   get: operation('buckets', 'Read the properties of a bucket', one, 'bad_key'),
   put: operation('buckets', 'Set the properties of a bucket', one, ...putErrors),
   reset: operation('buckets', 'Restore the defaults', { 204: empty('Restored') }, ...errors),
-  body: optionalFields({ ...fields, conflict: nullable(fields.conflict) })
+  body: optionalFields({ ...fields, type: nullable(fields.type) })
 }
 
 /** `/buckets`: bucket properties, which every node holds. */
@@ -51,7 +54,9 @@ export function registerBucketRoutes(app: App, node: Node): void {
     buckets: [...cluster.buckets]
       .filter(([bucket]) => hasBucket(grant, bucket))
       .sort(([a], [b]) => (a < b ? -1 : 1))
-      .flatMap(([bucket, { properties }]) => (properties ? describe(bucket, properties) : []))
+      .flatMap(([bucket, { properties }]) =>
+        isDefault(properties) ? [] : describe(bucket, properties)
+      )
   }))
 
   app.get('/buckets/:bucket', { schema: { ...get, params } }, (request) => {
@@ -63,17 +68,16 @@ export function registerBucketRoutes(app: App, node: Node): void {
   app.put('/buckets/:bucket', { schema: { ...put, params, body } }, async (request) => {
     const { bucket } = request.params
     node.data.checkName('bucket', bucket)
-    const { conflict, ttl, r, w } = request.body
+    const { type, ttl, r, w } = request.body
     const properties = {
-      conflict: conflict ?? 'siblings',
+      type: type ?? cluster.propertiesOf(bucket).type,
       ttlSeconds: ttl || null,
       r: quorumOf(r) ?? null,
       w: quorumOf(w) ?? null
     }
     Object.assign(request.audited, { subject: properties })
     await request.call.ticket.checkStillWanted()
-    const isDefault = isDeepStrictEqual(properties, defaultProperties)
-    await changeBucket(node, bucket, isDefault ? null : properties)
+    await changeBucket(node, bucket, properties)
     return describe(bucket, properties)
   })
 
@@ -86,6 +90,6 @@ export function registerBucketRoutes(app: App, node: Node): void {
   })
 }
 
-function describe(bucket: string, { conflict, ttlSeconds, r, w }: BucketProperties) {
-  return { bucket, conflict, ttl: ttlSeconds, r, w }
+function describe(bucket: string, { type, ttlSeconds, r, w }: BucketProperties) {
+  return { bucket, type, ttl: ttlSeconds, r, w }
 }

@@ -34,7 +34,7 @@ async function listKeys(node: Node, bucket: string, query: ListQuery, reply: Fas
   const { raw, call } = reply.request
   const options = optionsOf(call, query)
   const listing = {
-    bucket: node.data.checkName('bucket', bucket),
+    bucket: node.data.checkBucket(bucket),
     prefix: Buffer.from(query.prefix ?? '')
   }
   const { keys, next } = await node.requests.keyScan.page({

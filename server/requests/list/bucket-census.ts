@@ -1,5 +1,6 @@
 import { sliceRowsMax } from '../../../core/limits.ts'
 import { partitionRange } from '../../../storage/rows/keys.ts'
+import { bucketNameOf } from '../../../storage/rows/stored-bucket.ts'
 import { liveVersions } from '../../../storage/versions/repeated-writes.ts'
 import type { BucketsCounted } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -60,7 +61,7 @@ export async function countBuckets(
       const live = slice.rows.filter(
         ({ row }) => liveVersions(row?.versions ?? [], clock.now()).length > 0
       )
-      found.push(...live.map(({ key }) => Buffer.from(key.bucket).toString()))
+      found.push(...live.map(({ key }) => bucketNameOf(key.bucket)))
       read += Math.max(1, slice.rows.length)
       from = slice.next
     }

@@ -2,6 +2,7 @@ import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { sliceRowsMax } from '../../../core/limits.ts'
 import { partitionRange, type RowRange } from '../../../storage/rows/keys.ts'
+import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { liveVersions } from '../../../storage/versions/repeated-writes.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/frames.ts'
@@ -22,7 +23,7 @@ export async function scanLocal(
   { bucket, prefix, partition, from, limit, nowMs, hintsFor }: ListKeysRequest,
   peer: string | null
 ): Promise<KeysListed> {
-  const { cluster, standings, modeOf } = context
+  const { cluster, standings } = context
   const { partitions } = cluster.ring
   if (partition >= partitions) throw new DecodeError(`partition ${partition} of ${partitions}`)
   if (hintsFor === '' && !(await standings.mayServeAfterStartup(partition, peer)))
@@ -36,7 +37,6 @@ export async function scanLocal(
       if (!equalBytes(key.bucket, bucket)) continue
       if (!equalBytes(key.key.subarray(0, prefix.length), prefix)) continue
       if (keys.length >= limit) return { kind: 'keysListed', keys, next: key.row }
-      // The merge drops siblings from before the bucket became `lww`, as a read does.
       const visible = merge(row?.versions ?? [], [], modeOf(key))
       const live = liveVersions(visible, nowMs).length > 0
       keys.push({ key: key.key, objectHash: row?.objectHash ?? noBytes, live, row: key.row })

@@ -5,7 +5,7 @@ import type { TimerHandle } from '../../../core/ports.ts'
 import type { Conclusions } from '../../../repair/ingest/resurrection-rule.ts'
 import type { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import { merge } from '../../../storage/versions/merge.ts'
+import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import {
   type ConflictMode,
   contextOf,
@@ -132,7 +132,7 @@ export class ReadOperation {
     this.#deadline = deadline
     this.#nodes = new NodeReads(context, parts.reader, { key, deadline, client: options, fail })
     this.#restarts = before ? before.#restarts + 1 : 0
-    this.#mode = context.modeOf(key)
+    this.#mode = modeOf(key)
     this.#plan = new ReadPlan(context, key, options.r, options.sloppy)
     const { replicas, quorum } = this.#plan
     this.#tally = new ReadTally(replicas, quorum, this.#mode, options.countsDamaged)
@@ -354,8 +354,7 @@ export class ReadOperation {
     const { resurrections } = this.#parts
     const copies = this.#tally.differing().map(({ replica, answer, isHint }) => {
       const own = replica === selfId ? ingest.watermarkName(this.#key) : noBytes
-      // The merge drops siblings from before the bucket became `lww`, which no client sees.
-      const versions = merge(answer.versions, [], this.#mode)
+      const { versions } = answer
       return { replica, versions, watermark: isHint ? noBytes : (answer.watermark ?? own) }
     })
     return resurrections.find(copies, this.#mode)
@@ -370,7 +369,7 @@ export class ReadOperation {
     const affected =
       this.#mode === 'siblings'
         ? suspects.map(({ version }) => version)
-        : this.#tally.differing().flatMap(({ answer }) => merge(answer.versions, [], 'lww'))
+        : this.#tally.differing().flatMap(({ answer }) => answer.versions)
     return affected.some((version) => isLive(version, this.#context.clock.now()))
   }
 

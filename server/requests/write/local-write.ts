@@ -3,6 +3,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import type { Needs } from '../../../storage/rows/row-loader.ts'
+import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { staleContext, type WriteRules } from '../../../storage/versions/apply-write.ts'
 import { addVector, copyOf } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
@@ -239,7 +240,7 @@ function stageWrite(
 ): StagedWrite {
   const { local, hints, peers, selfId, config, clock, contextEntriesMax, expiryMsOf } = context
   const rules: WriteRules = {
-    mode: context.modeOf(key),
+    mode: modeOf(key),
     siblingsMax: config.limits.maxSiblings,
     contextEntriesMax,
     objectBytesMax: objectBytesOf(config.limits),

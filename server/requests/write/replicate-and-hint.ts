@@ -2,6 +2,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { smallMessageBytesMax } from '../../../core/limits.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import type { Ring } from '../../../ring/ring.ts'
+import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import type { Receiver, ReplicateRequest } from '../../peers/codec/frames.ts'
 import { Cancellation, type Outcome } from '../../peers/peer-link.ts'
@@ -329,7 +330,7 @@ export class ReplicatedWrite {
       versions: this.#write.returnObject ? versions : null
     }
     // The client's next write may go through a node that has not seen this one. Only a later clock reading lets it win.
-    const { clock, timers, modeOf } = this.#context
+    const { clock, timers } = this.#context
     const resolveWhenPast = () => {
       const isPresent = clock.now() === Math.floor(version.timeMs)
       if (isPresent && this.#leftMs() > 0) timers.set(resolveWhenPast, 1)

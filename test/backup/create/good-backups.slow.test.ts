@@ -14,7 +14,7 @@ test('an incomplete backup is refused, or counts for nothing', async (t) => {
   const { jobs, schedule } = cluster.node('n1').backup
   await cluster.kill('n3')
   const { backup: complete } = await create(cluster, { target })
-  const hasty = { conflict: 'siblings', ttlSeconds: null, r: null, w: 1 } as const
+  const hasty = { type: 'siblings', ttlSeconds: null, r: null, w: 1 } as const
   await cluster.sim.settle(changeBucket(cluster.node('n1'), 'hasty', hasty))
   await cluster.sim.time.advance(60_000)
   // The wait for the missing node passes quickly.

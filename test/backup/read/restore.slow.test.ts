@@ -23,7 +23,7 @@ import {
 } from '../backed-up-cluster.ts'
 
 const target = mkdtempSync(join(tmpdir(), 'anneal-backup-'))
-const lww = { conflict: 'lww', ttlSeconds: 7200, r: null, w: 3 } as const
+const lww = { type: 'lww', ttlSeconds: 7200, r: null, w: 3 } as const
 const special = ['b/twins', 'b/large', 'b/\ufeffé/ ', 'b/empty', 'timed/own', 'timed/never']
 let source: OperatedCluster
 
@@ -241,7 +241,7 @@ test('a bucket that is in use gets the saved properties only on request', async 
     }
   }
   await succeed(cluster, restore(cluster, { bucket: 'timed', properties: true }))
-  assert.equal(state.propertiesOf('timed').conflict, 'lww')
+  assert.equal(state.propertiesOf('timed').type, 'lww')
 })
 
 test('a node with a key restores a plain backup only if it or the operator knows it to be plain', async (t) => {

@@ -36,8 +36,8 @@ test('a running cluster is filled, loaded and reported as one JSON document', as
     assert.equal(report.serverCpuMicrosPerOp, null)
     assert.deepEqual(report.errors, {})
   }
-  assert.deepEqual(stub.buckets.get('/buckets/bench-put'), { conflict: 'lww' })
-  assert.deepEqual(stub.buckets.get('/buckets/bench-update'), { conflict: 'siblings' })
+  assert.deepEqual(stub.buckets.get('/buckets/bench-put'), { type: 'lww' })
+  assert.deepEqual(stub.buckets.get('/buckets/bench-update'), { type: 'siblings' })
   assert.equal(stub.values.size, 100)
 })
 

@@ -60,7 +60,7 @@ export class StubServer {
     body: Buffer
   ): void {
     if (request.method === 'PUT') this.buckets.set(path, JSON.parse(body.toString()))
-    const defaults = { conflict: 'siblings', ttl: null, r: null, w: null }
+    const defaults = { type: 'siblings', ttl: null, r: null, w: null }
     response.end(JSON.stringify({ ...defaults, ...this.buckets.get(path) }))
   }
 

@@ -226,10 +226,6 @@ export class BulkReplica implements SessionReplica {
     })
   }
 
-  modeOf() {
-    return 'siblings' as const
-  }
-
   heardClock(): void {}
 
   standingOf() {

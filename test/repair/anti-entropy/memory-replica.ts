@@ -20,11 +20,11 @@ import type {
 } from '../../../repair/anti-entropy/session-replica.ts'
 import { ringPositionOf } from '../../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
+import { type BucketType, modeOf, storedBucket } from '../../../storage/rows/stored-bucket.ts'
 import { HashTrees } from '../../../storage/trees/hash-trees.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { decodeForeignObject, encodeObject } from '../../../storage/versions/object-codec.ts'
 import {
-  type ConflictMode,
   deadForMs,
   hashContent,
   hashObject,
@@ -38,9 +38,9 @@ const hasher = await createHasher(16, Buffer.alloc(32, 7))
 export const tableName: FactName = 'aa'.repeat(8)
 export const tableContent = Buffer.from('the table')
 
-export function keyOf(bucket: string, key: string): ObjectKey {
+export function keyOf(bucket: string, key: string, type: BucketType = 'siblings'): ObjectKey {
   const [b, k] = [Buffer.from(bucket), Buffer.from(key)]
-  return makeObjectKey(ringPositionOf(b, k), b, k)
+  return makeObjectKey(ringPositionOf(b, k), storedBucket(bucket, { number: 0, type }), k)
 }
 
 let counter = 0
@@ -99,7 +99,6 @@ export class MemoryReplica implements SessionReplica {
   /** The number of ingested rows. */
   received = 0
   size = 0
-  mode: ConflictMode = 'siblings'
   /** Overrides the outcome of an incoming row. Null merges it. */
   judge: (row: ShippedRow) => RowOutcome | null = () => null
   /** In these tests, both replicas have the same watermark. */
@@ -117,7 +116,7 @@ export class MemoryReplica implements SessionReplica {
   put(key: ObjectKey, arriving: Versions): void {
     const leaf = this.#leafOf(key)
     const held = leaf.get(key.id)
-    const versions = merge(held?.versions ?? [], arriving, this.mode)
+    const versions = merge(held?.versions ?? [], arriving, modeOf(key))
     this.set(key, versions)
   }
 
@@ -204,10 +203,6 @@ export class MemoryReplica implements SessionReplica {
       }
     }
     return { rows, next: null }
-  }
-
-  modeOf(): ConflictMode {
-    return this.mode
   }
 
   heardClock(): void {}

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import type { Versions } from '../../../storage/versions/version.ts'
 import { keyOf, MemoryReplica, version } from './memory-replica.ts'
 import { Pair, stepOf } from './pair.ts'
 
@@ -67,10 +66,8 @@ describe('replicas that differ', () => {
 
   test('ship only the winner in a last-write-wins bucket', async () => {
     const { ours, theirs, pair } = twoSides(300)
-    ours.mode = 'lww'
-    theirs.mode = 'lww'
     for (let i = 0; i < 20; i++) {
-      const key = keyOf('b', `key ${i}`)
+      const key = keyOf('b', `key ${i}`, 'lww')
       ours.set(key, [version('n1', [], { timeMs: 2000 + (i % 2) })])
       theirs.set(key, [version('n2', [], { timeMs: 2001 - (i % 2) })])
     }
@@ -78,33 +75,6 @@ describe('replicas that differ', () => {
     assert.deepEqual(ours.roots(), theirs.roots())
     assert.equal(counters.rowsSent, 10)
     assert.equal(counters.rowsReceived, 10)
-  })
-
-  test('drop old siblings in a bucket that has become last-write-wins', async () => {
-    const { ours, theirs, pair } = twoSides(300)
-    const latest = version('n2', [], { timeMs: 2000 })
-    const held: readonly (readonly [Versions, Versions])[] = [
-      [[version('n1'), latest], [latest]],
-      [[latest], [version('n1'), latest]],
-      [
-        [version('n1'), latest],
-        [version('n3'), latest]
-      ]
-    ]
-    for (const [i, [here, there]] of held.entries()) {
-      ours.set(keyOf('b', `siblings ${i}`), here)
-      theirs.set(keyOf('b', `siblings ${i}`), there)
-    }
-    ours.mode = 'lww'
-    theirs.mode = 'lww'
-    const { partitions, counters } = await pair.run({ partitions: all(16) })
-    for (const { verdict, reason } of partitions.values()) assert.equal(verdict, 'equal', reason)
-    assert.deepEqual(ours.roots(), theirs.roots())
-    for (const i of held.keys()) {
-      assert.deepEqual(ours.get(keyOf('b', `siblings ${i}`)), [latest])
-    }
-    assert.equal(counters.rowsSent, 2)
-    assert.equal(counters.rowsReceived, 2)
   })
 
   test('an empty replica is filled from either side without comparing anything', async () => {
@@ -239,9 +209,8 @@ describe('tombstones that both sides may have collected', () => {
     for (const mode of ['siblings', 'lww'] as const) {
       const where = keptHere ? 'here' : 'there'
       test(`are shipped if they supersede a version of the peer (kept ${where}, ${mode})`, async () => {
-        const { ours, theirs, pair, key } = collected()
-        ours.mode = mode
-        theirs.mode = mode
+        const { ours, theirs, pair } = collected()
+        const key = keyOf('b', 'superseded', mode)
         const superseded = version('n2')
         const overwrites = mode === 'siblings' ? [superseded] : []
         const later = { tombstone: true, timeMs: 1001 }

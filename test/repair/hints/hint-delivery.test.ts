@@ -107,7 +107,6 @@ class Bench {
       clock: time.clock,
       log: silent,
       bytesPerTargetMax: 1e9,
-      modeOf: () => 'siblings',
       partitionOf: () => 7,
       onUnreadable() {},
       onRangeMissed() {},

@@ -272,7 +272,6 @@ describe('collection', () => {
     const collection = new Collection({
       store: replica.store,
       watermarks: replica.watermarks,
-      modeOf: () => 'siblings',
       nowMsOf: () => replica.clock.nowMs,
       partitions: 1,
       graceMs: 100,

@@ -225,7 +225,6 @@ function collectionOf(store: Store, given: Partial<CollectionOptions> = {}): Col
   return new Collection({
     store,
     watermarks: proving(() => false),
-    modeOf: () => 'siblings',
     nowMsOf: () => Date.now(),
     partitions: 1,
     graceMs: 0,

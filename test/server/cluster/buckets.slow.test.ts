@@ -6,8 +6,8 @@ import { changeBucket, resetBucket } from '../../../server/requests/change-bucke
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 const count = 3000
-const lww = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
-const record: BucketRecord = { version: 1, writer: 'n1', properties: lww }
+const lww = { type: 'lww', ttlSeconds: null, r: null, w: null } as const
+const record: BucketRecord = { generation: 1, properties: lww, stamps: {} }
 // 600 KB in total.
 const nameOf = (i: number) => `${i}-`.padEnd(200, 'x')
 const buckets = new Map(Array.from({ length: count }, (_, i) => [nameOf(i), record]))
@@ -40,7 +40,7 @@ it('a node that was down fetches only the groups of buckets that changed', async
   third.crash()
   await cluster.time.advance(5000)
   await cluster.settle(changeBucket(cluster.nodeAt(0), nameOf(7), { ...lww, ttlSeconds: 60 }))
-  await cluster.settle(changeBucket(cluster.nodeAt(1), nameOf(8), null))
+  await cluster.settle(changeBucket(cluster.nodeAt(1), nameOf(8), { type: 'siblings' }))
   let bytes = 0
   cluster.network.onTrace = (line) => {
     bytes += Number(line.slice(line.lastIndexOf(' ')))
@@ -49,7 +49,7 @@ it('a node that was down fetches only the groups of buckets that changed', async
   assert.ok(await cluster.untilReady(60_000))
   assert.ok(await cluster.time.runUntil(() => agree(cluster), 60_000))
   assert.equal(third.node?.cluster.propertiesOf(nameOf(7)).ttlSeconds, 60)
-  assert.equal(third.node?.cluster.propertiesOf(nameOf(8)).conflict, 'siblings')
+  assert.equal(third.node?.cluster.propertiesOf(nameOf(8)).type, 'siblings')
   assert.ok(bytes < 200_000, `${bytes} bytes`)
 })
 
@@ -97,7 +97,7 @@ it('a change is acknowledged once a majority has it on disk, and does not wait f
   assert.ok(tookMs >= 4000 && tookMs < 6000, `${tookMs} ms`)
   diskMs.min = diskMs.max = 1
   cluster.nodes[2]?.crash()
-  await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', null))
+  await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', { ttlSeconds: 1 }))
 })
 
 it('a change and the heartbeats after it do not iterate over all buckets', async (t) => {
@@ -113,7 +113,9 @@ it('a change and the heartbeats after it do not iterate over all buckets', async
 it('a change through a restored node supersedes the changes that the node has forgotten', async () => {
   const cluster = new SimCluster({ seed: 1, nodes: 3 })
   assert.ok(await cluster.start())
-  const forgotten = new Map([['b', { ...record, version: 5 }]])
+  const forgotten = new Map([
+    ['b', { ...record, stamps: { ttlSeconds: { version: 5, writer: 'n2' } } }]
+  ])
   for (const index of [1, 2]) cluster.nodeAt(index).cluster.buckets.merge(forgotten)
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', { ...lww, ttlSeconds: 60 }))
   assert.ok(await cluster.time.runUntil(() => agree(cluster), 60_000))

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { bucketRecordsMax, bucketsMax } from '../../../core/limits.ts'
+import { defaultProperties } from '../../../server/cluster/buckets/bucket-record.ts'
 import type { BucketRecord } from '../../../server/cluster/cluster-metadata.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
@@ -33,12 +34,12 @@ describe('nodes that start together find each other', () => {
     await later()
     const atStart = dialed
     assert.ok(atStart >= 12, 'two links between any two nodes, in both directions')
-    const properties = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
+    const properties = { type: 'lww', ttlSeconds: null, r: null, w: null } as const
     for (const i of cluster.nodes.keys()) {
       cluster.nodeAt(i).cluster.setBucket(`bucket-${i}`, properties)
       await later()
     }
-    assert.equal(cluster.nodeAt(0).cluster.propertiesOf('bucket-2').conflict, 'lww')
+    assert.equal(cluster.nodeAt(0).cluster.propertiesOf('bucket-2').type, 'lww')
     assert.equal(dialed, atStart, 'links dialed since')
   })
 
@@ -85,12 +86,12 @@ describe('a name with several nodes behind it', () => {
 })
 
 describe('nodes that concurrently take the last free bucket record', () => {
-  const properties = { conflict: 'siblings', ttlSeconds: null, r: null, w: null } as const
+  const properties = { ...defaultProperties, type: 'lww' } as const
   const bucketsOf = (count: number, record: Partial<BucketRecord>) =>
     new Map(
       Array.from({ length: count }, (_, i) => [
         `bucket-${i}`,
-        { version: 1, writer: 'n1', properties, ...record }
+        { generation: 1, properties, stamps: {}, ...record }
       ])
     )
   const later = (cluster: SimCluster) => cluster.time.run(cluster.time.nowMs + 5000)
@@ -106,7 +107,7 @@ describe('nodes that concurrently take the last free bucket record', () => {
 
   for (const [what, buckets] of [
     ['configured buckets', bucketsOf(bucketsMax - 1, {})],
-    ['buckets that once were', bucketsOf(bucketRecordsMax - 1, { properties: null })]
+    ['buckets that once were', bucketsOf(bucketRecordsMax - 1, { properties: defaultProperties })]
   ] as const) {
     test(`stay a cluster: ${what}`, async () => {
       const cluster = await clusterWith(buckets)
@@ -133,7 +134,7 @@ describe('nodes that concurrently take the last free bucket record', () => {
     const { cluster: state } = cluster.nodeAt(0)
     assert.throws(() => state.setBucket('one more', properties), { code: 'bad_parameter' })
     state.setBucket('bucket-7', properties)
-    state.setBucket('bucket-7', null)
+    state.setBucket('bucket-7', defaultProperties)
     state.setBucket('one more', properties)
     assert.throws(() => state.setBucket('bucket-7', properties), { code: 'bad_parameter' })
   })

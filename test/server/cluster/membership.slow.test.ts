@@ -44,7 +44,7 @@ test('a joining node does not enter the ring by losing its disk', async () => {
 })
 
 test('a change of a bucket that was confirmed is on the disks of a majority', async () => {
-  const lww = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
+  const lww = { type: 'lww', ttlSeconds: null, r: null, w: null } as const
   const latencyMs = { minMs: 0.1, maxMs: 0.5 }
   for (let seed = 0; seed < 12; seed++) {
     const cluster = new SimCluster({ seed, nodes: 3, latencyMs, diskMs: { min: 1, max: 30 } })
@@ -54,7 +54,7 @@ test('a change of a bucket that was confirmed is on the disks of a majority', as
     const others = cluster.nodes.slice(1)
     for (const node of others) void node.start()
     await cluster.time.run(cluster.time.nowMs + 3000)
-    const modes = others.map(({ node }) => node?.cluster.propertiesOf('b').conflict)
+    const modes = others.map(({ node }) => node?.cluster.propertiesOf('b').type)
     assert.deepEqual(modes, ['lww', 'lww'], `seed ${seed}`)
   }
 })
@@ -97,11 +97,11 @@ test('the later of two successive bucket changes through different nodes wins', 
     const cluster = new SimCluster({ seed, nodes: 3, latencyMs: { minMs: 1, maxMs: 40 } })
     assert.ok(await cluster.start())
     const [first, last] = [cluster.nodeAt(2), cluster.nodeAt(0)]
-    await cluster.settle(changeBucket(first, 'b', { ...properties, conflict: 'siblings' }))
-    await cluster.settle(changeBucket(last, 'b', { ...properties, conflict: 'lww' }))
+    await cluster.settle(changeBucket(first, 'b', { ...properties, type: 'siblings' }))
+    await cluster.settle(changeBucket(last, 'b', { ...properties, type: 'lww' }))
     await cluster.time.run(cluster.time.nowMs + 5000)
     for (const { node } of cluster.nodes) {
-      assert.equal(node?.cluster.propertiesOf('b').conflict, 'lww', `seed ${seed}`)
+      assert.equal(node?.cluster.propertiesOf('b').type, 'lww', `seed ${seed}`)
     }
   }
 })

@@ -148,7 +148,7 @@ test('one of many unknown fields or parameters is named', async () => {
 test('administrative calls refuse unknown parameters', async () => {
   const calls = [
     ['POST', '/admin/repair?dryRun=true'],
-    ['PUT', '/buckets/b?conflict=lww'],
+    ['PUT', '/buckets/b?type=lww'],
     ['GET', '/admin/ring?x=1']
   ] as const
   for (const [method, path] of calls) {

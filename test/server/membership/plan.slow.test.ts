@@ -26,9 +26,7 @@ test('a plan names its dangers, and a commit refuses them without force', async 
   )
   assert.match(await warningsOf(cluster, { replicas: 5 }), /^5 replicas need 5 nodes/)
   assert.match(await warningsOf(cluster, { remove: ['n4'] }), /^n4 is running/)
-  cluster
-    .node('n1')
-    .cluster.setBucket('strict', { conflict: 'siblings', ttlSeconds: null, r: 1, w: 3 })
+  cluster.node('n1').cluster.setBucket('strict', { type: 'siblings', ttlSeconds: null, r: 1, w: 3 })
   assert.match(await warningsOf(cluster, { replicas: 2 }), /^r or w of bucket "strict" is above 2/)
   assert.match(
     await warningsOf(cluster, { replicas: 4 }),

@@ -2,8 +2,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { noBytes } from '../../../core/bytes.ts'
 import { bucketKind } from '../../../server/cluster/buckets/bucket-kind.ts'
+import { defaultProperties } from '../../../server/cluster/buckets/bucket-record.ts'
 import { emptyMetadata } from '../../../server/cluster/cluster-metadata.ts'
-import { ClusterState, defaultProperties } from '../../../server/cluster/cluster-state.ts'
+import { ClusterState } from '../../../server/cluster/cluster-state.ts'
 import type { Body } from '../../../server/peers/codec/frames.ts'
 import { answerGossip, pullRecords, pushRecords } from '../../../server/peers/metadata-gossip.ts'
 import { layoutOf, memberOf } from '../../ring/arbitraries.ts'
@@ -12,7 +13,7 @@ import { memoryTable } from '../cluster/table/memory-table.ts'
 
 const clusterId = 'a'.repeat(32)
 const otherId = 'b'.repeat(32)
-const value = bucketKind.encode({ version: 1, writer: 'n2', properties: defaultProperties })
+const value = bucketKind.encode({ generation: 1, properties: defaultProperties, stamps: {} })
 const records = [{ kind: 'bucket', key: 'b', value }]
 
 /** A node of a cluster from which n3 was removed, or an empty node if `id` is null. */
@@ -87,7 +88,7 @@ for (const disk of ['its own', 'an empty']) {
     const late = cluster.nodes[2] ?? assert.fail()
     await cluster.settle(late.stop())
     if (disk === 'an empty') late.replaceDisk(new Map())
-    cluster.nodeAt(0).cluster.setBucket('b', { ...defaultProperties, conflict: 'lww' })
+    cluster.nodeAt(0).cluster.setBucket('b', { ...defaultProperties, type: 'lww' })
     assert.ok(await cluster.time.runUntil(() => cluster.nodeAt(1).cluster.buckets.size > 0, 10_000))
     for (const index of [0, 1]) {
       t.mock.method(cluster.nodeAt(index).cluster.table, 'page', () => {
@@ -99,6 +100,6 @@ for (const disk of ['its own', 'an empty']) {
     assert.equal(await cluster.time.runUntil(isReady, 45_000), false)
     t.mock.restoreAll()
     assert.ok(await cluster.time.runUntil(isReady, 45_000))
-    assert.equal(late.node?.cluster.propertiesOf('b').conflict, 'lww')
+    assert.equal(late.node?.cluster.propertiesOf('b').type, 'lww')
   })
 }

@@ -99,7 +99,7 @@ describe('a transient read error loses nothing', () => {
     const cluster = new FloodedCluster(1, kind)
     cluster.floodsScans = true
     assert.ok(await cluster.start())
-    const lww = { conflict: 'lww', ttlSeconds: 60, r: null, w: null } as const
+    const lww = { type: 'lww', ttlSeconds: 60, r: null, w: null } as const
     await cluster.settle(changeBucket(cluster.nodeAt(0), 'bucket', lww))
     await cluster.put('key', 'value')
     const [node = assert.fail()] = cluster.nodes

@@ -22,7 +22,6 @@ const notAsked = () => {
 async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
   const replica = await openReplica(await memoryDatabase())
   const { store, ingest } = replica
-  const modeOf = () => 'siblings' as const
   const side = new AntiEntropyReplica({
     clocks: new PeerClocks({ now: () => 0, monotonic: () => 0 }),
     store,
@@ -30,15 +29,13 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
     keeper: { isReady: notAsked, verify: notAsked, listAll: notAsked },
     local: new LocalReplica({
       store,
-      ingest,
-      modeOf
+      ingest
     }),
     ingest,
     facts: new WatermarkFacts(replica.watermarks, standingsOf(replica.watermarks)),
     standings: standingsOf(replica.watermarks),
     writesRefused: () => null,
     disk: null,
-    modeOf,
     graceMs: 0,
     ...more
   })

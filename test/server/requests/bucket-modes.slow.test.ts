@@ -20,9 +20,9 @@ class BucketCluster extends SimCluster {
     super({ seed: 1, nodes: 3, settings })
   }
 
-  async begin(conflict: BucketProperties['conflict'] = 'siblings'): Promise<void> {
+  async begin(type: BucketProperties['type'] = 'siblings'): Promise<void> {
     assert.ok(await this.start())
-    await this.change(conflict)
+    await this.change(type)
   }
 
   /** Starts with a value on all replicas that expires in a month. */
@@ -41,8 +41,8 @@ class BucketCluster extends SimCluster {
     await this.time.advance(60_000)
   }
 
-  change(conflict: BucketProperties['conflict']): Promise<unknown> {
-    const properties = { conflict, ttlSeconds: null, r: null, w: null }
+  change(type: BucketProperties['type']): Promise<unknown> {
+    const properties = { type, ttlSeconds: null, r: null, w: null }
     return this.settle(changeBucket(this.nodeAt(0), 'b', properties))
   }
 
@@ -57,24 +57,6 @@ class BucketCluster extends SimCluster {
 }
 
 describe('an lww bucket', () => {
-  it('does not resurrect deleted values when it changes to siblings', async () => {
-    const cluster = new BucketCluster()
-    await cluster.begin('lww')
-    const { data } = cluster.nodeAt(0)
-    await cluster.settle(data.put('b', 'k', { ...text('first'), w: 'all' }))
-    const [, , third] = cluster.nodes
-    third?.crash()
-    await cluster.time.advance(5000)
-    await cluster.settle(data.put('b', 'k', text('second')))
-    const { context } = await cluster.settle(data.get('b', 'k', {}))
-    await cluster.settle(data.delete('b', 'k', { context: context ?? undefined }))
-    await cluster.change('siblings')
-    void third?.start()
-    assert.ok(await cluster.untilReady(60_000))
-    await cluster.time.advance(60_000)
-    assert.deepEqual(await cluster.values(), [])
-  })
-
   it('loses no write to a tombstone with a future timestamp', async () => {
     const cluster = new BucketCluster()
     await cluster.begin('lww')
@@ -142,68 +124,6 @@ describe('an lww bucket', () => {
     await cluster.settle(quarantine.restore(entry?.id ?? ''))
     assert.deepEqual(await cluster.values(), ['old'])
   })
-
-  it('does not resurrect a former sibling that lost to a delete', async () => {
-    const cluster = new BucketCluster()
-    await cluster.begin()
-    const { data } = cluster.nodeAt(0)
-    const { context } = await cluster.settle(data.put('b', 'k', text('first')))
-    await cluster.settle(data.put('b', 'k', text('second')))
-    await cluster.settle(data.delete('b', 'k', { context }))
-    await cluster.change('lww')
-    await cluster.time.advance(60_000)
-    assert.deepEqual(await cluster.values(), [])
-  })
-
-  it('stays readable and hides that sibling while replicas collect one by one', async () => {
-    const cluster = new BucketCluster()
-    await cluster.begin()
-    const { data } = cluster.nodeAt(0)
-    const { context } = await cluster.settle(data.put('b', 'k', { ...text('first'), w: 'all' }))
-    await cluster.settle(data.put('b', 'k', { ...text('second'), w: 'all' }))
-    await cluster.settle(data.delete('b', 'k', { context, w: 'all' }))
-    await cluster.change('lww')
-    const sweeps = cluster.nodes.map(({ node }) => {
-      const { collection } = (node as Node).repair
-      const collectSome = collection.collectSome.bind(collection)
-      collection.collectSome = async () => true
-      return async () => {
-        collection.collectSome = collectSome
-        // The first call finishes the sweep in progress.
-        for (let call = 0; call < 2; call++) await cluster.settle(collectSome(Infinity))
-        collection.collectSome = async () => true
-      }
-    })
-    await cluster.time.advance(60_000)
-    for (const sweep of sweeps) {
-      await sweep()
-      await cluster.time.advance(20_000)
-      for (const { node } of cluster.nodes) {
-        for (const r of [1, 2]) {
-          const { siblings } = await cluster.settle((node as Node).data.get('b', 'k', { r }))
-          assert.deepEqual(siblings, [])
-        }
-      }
-    }
-    assert.deepEqual(cluster.collected, [1, 1, 1])
-  })
-})
-
-it('a bucket changed to lww keeps no tombstone beside the winning value', async () => {
-  const cluster = new BucketCluster()
-  await cluster.begin()
-  const { data } = cluster.nodeAt(0)
-  const { context } = await cluster.settle(data.put('b', 'k', { ...text('first'), w: 'all' }))
-  cluster.nodes[0]?.jumpClock(1000)
-  const atOnce = [
-    data.put('b', 'k', { ...text('second'), w: 'all' }),
-    cluster.nodeAt(1).data.delete('b', 'k', { context, w: 'all' })
-  ]
-  await cluster.settle(Promise.all(atOnce))
-  await cluster.change('lww')
-  await cluster.time.advance(60_000)
-  assert.deepEqual(await cluster.values(), ['second'])
-  for (const { disk } of cluster.nodes) assert.equal(disk.rowsWritten('t').length, 0)
 })
 
 describe('a value with a time to live', () => {

@@ -50,8 +50,8 @@ async function untilGone(path: string): Promise<number> {
 
 test('properties set on one node are seen on all, listed, and reset', async () => {
   for (const name of ['plain', 'with/slash and space', '__proto__', 'constructor', '🦕']) {
-    const properties = { conflict: 'lww', ttl: 60, r: 'all', w: 3 }
-    const shown = { bucket: name, conflict: 'lww', ttl: 60, r: 'all', w: 3 }
+    const properties = { type: 'lww', ttl: 60, r: 'all', w: 3 }
+    const shown = { bucket: name, type: 'lww', ttl: 60, r: 'all', w: 3 }
     const answer = await setBucket(n1, name, properties)
     assert.deepEqual(jsonOf(answer), shown)
     for (const url of urls) {
@@ -65,7 +65,7 @@ test('properties set on one node are seen on all, listed, and reset', async () =
         (await send(node.url, 'GET', '/buckets')).text === '{"buckets":[]}'
       await node.until('has no properties left', isReset)
       const reset = jsonOf(await send(node.url, 'GET', path))
-      assert.deepEqual(reset, { bucket: name, conflict: 'siblings', ttl: null, r: null, w: null })
+      assert.deepEqual(reset, { bucket: name, type: 'siblings', ttl: null, r: null, w: null })
     }
   }
   const never = await send(n3, 'DELETE', '/buckets/never-set')
@@ -73,21 +73,21 @@ test('properties set on one node are seen on all, listed, and reset', async () =
 })
 
 test('a PUT of properties replaces all of them', async () => {
-  await setBucket(n1, 'whole', { conflict: 'lww', ttl: 60 })
+  await setBucket(n1, 'whole', { type: 'lww', ttl: 60 })
   const second = await setBucket(n2, 'whole', { r: 1 })
-  const expected = { bucket: 'whole', conflict: 'siblings', ttl: null, r: 1, w: null }
+  const expected = { bucket: 'whole', type: 'siblings', ttl: null, r: 1, w: null }
   assert.deepEqual(jsonOf(second), expected)
   await send(n1, 'DELETE', '/buckets/whole')
 })
 
 test('a bucket that a PUT leaves without properties is not listed any more', async () => {
-  await setBucket(n1, 'emptied', { conflict: 'lww' })
-  await setBucket(n2, 'emptied', { conflict: null, ttl: null })
+  await setBucket(n1, 'emptied', { type: 'lww' })
+  await setBucket(n2, 'emptied', { type: null, ttl: null })
   assert.equal((await send(n2, 'GET', '/buckets')).text, '{"buckets":[]}')
 })
 
 test('the response to a bucket GET is a valid PUT body', async () => {
-  for (const properties of [{ conflict: 'lww' }, { ttl: 60, r: 'all', w: 1 }]) {
+  for (const properties of [{ type: 'lww' }, { ttl: 60, r: 'all', w: 1 }]) {
     const shown = jsonOf<object>(await setBucket(n1, 'kept', properties))
     assert.deepEqual(jsonOf(await setBucket(n2, 'kept', shown)), shown)
   }
@@ -96,8 +96,8 @@ test('the response to a bucket GET is a valid PUT body', async () => {
 
 test('invalid properties are refused with the field, its value and the allowed values', async () => {
   const cases: readonly (readonly [body: unknown, field: string, words: RegExp])[] = [
-    [{ conflict: 'last' }, 'conflict', /conflict is "last".*siblings or lww/],
-    [{ conflict: true }, 'conflict', /conflict is true/],
+    [{ type: 'last' }, 'type', /type is "last".*siblings or lww/],
+    [{ type: true }, 'type', /type is true/],
     [{ ttl: '60' }, 'ttl', /ttl is "60".*whole number/],
     [{ ttl: true }, 'ttl', /ttl is true/],
     [{ ttl: -1 }, 'ttl', /ttl is -1.*from 0/],
@@ -108,7 +108,7 @@ test('invalid properties are refused with the field, its value and the allowed v
     [{ w: '4' }, 'w', /w is "4".*3 replicas/],
     [{ w: 'most' }, 'w', /w is "most".*quorum/],
     [{ w: ['all'] }, 'w', /w is a list/],
-    [{ lww: true }, 'lww', /lww is not a field.*conflict, ttl, r, w/],
+    [{ lww: true }, 'lww', /lww is not a field.*type, ttl, r, w/],
     [{ '': 1 }, '', /^"" is not a field/],
     [[], 'the body', /a list/],
     ['lww', 'the body', /"lww"/],
@@ -120,12 +120,12 @@ test('invalid properties are refused with the field, its value and the allowed v
     assert.match(String(problem['detail']), words)
   }
   const json = { 'Content-Type': 'application/json' }
-  for (const body of ['{"conflict":', '{conflict: "lww"}', 'x', '{"__proto__":{}}', '\u0000']) {
+  for (const body of ['{"type":', '{type: "lww"}', 'x', '{"__proto__":{}}', '\u0000']) {
     const refused = await send(n1, 'PUT', '/buckets/bad', { headers: json, body })
     expectProblem(refused, 400, 'bad_body')
   }
   for (const type of ['text/plain', 'application/x-www-form-urlencoded', 'garbage']) {
-    const body = '{"conflict":"lww"}'
+    const body = '{"type":"lww"}'
     // A cross-site page can send this without a preflight. The browser adds its Origin.
     const foreign = { 'Content-Type': type, Origin: 'http://elsewhere.example' }
     const refused = await send(n1, 'PUT', '/buckets/bad', { headers: foreign, body })
@@ -145,7 +145,7 @@ test('invalid properties are refused with the field, its value and the allowed v
 })
 
 test('in an lww bucket the last write stays, blind or not, and a context never goes stale for good', async () => {
-  await setBucket(n1, 'last', { conflict: 'lww' })
+  await setBucket(n1, 'last', { type: 'lww' })
   const path = '/kv/last/key'
   const answers: Received[] = []
   for (let i = 0; i < 9; i++) {
@@ -170,7 +170,7 @@ test('a bucket that becomes lww resolves its siblings', async () => {
   await send(n1, 'PUT', path, { body: 'earlier' })
   await send(n2, 'PUT', path, { body: 'later' })
   assert.equal((await send(n3, 'GET', path)).status, 300)
-  await setBucket(n3, 'turning', { conflict: 'lww' })
+  await setBucket(n3, 'turning', { type: 'lww' })
   for (const url of urls) assert.equal((await send(url, 'GET', `${path}?r=all`)).text, 'later')
 })
 
@@ -219,7 +219,7 @@ test('a TTL of 0 means never, for a bucket and for a write that overrides the de
       assert.deepEqual([read.status, read.headers['x-expires']], [200, undefined], key)
     }
   }
-  const shown = { bucket: 'brief', conflict: 'siblings', ttl: null, r: null, w: null }
+  const shown = { bucket: 'brief', type: 'siblings', ttl: null, r: null, w: null }
   assert.deepEqual(jsonOf(await setBucket(n2, 'brief', { ttl: 0 })), shown)
 })
 

@@ -180,9 +180,9 @@ test('an abandoned batch or bucket change does not overwrite a later one', async
   const victim = cluster.node(2)
   const [other] = cluster.others(victim)
   assert.ok(other)
-  const change = (url: string, conflict: string, signal: AbortSignal | null = null) => {
+  const change = (url: string, type: string, signal: AbortSignal | null = null) => {
     const headers = { 'content-type': 'application/json' }
-    const body = JSON.stringify({ conflict })
+    const body = JSON.stringify({ type })
     return fetch(`${url}/buckets/given-up-rest`, { method: 'PUT', headers, body, signal })
   }
   assert.equal((await change(other.url, 'lww')).status, 200)
@@ -210,7 +210,7 @@ test('an abandoned batch or bucket change does not overwrite a later one', async
   await cluster.settled()
   assert.deepEqual(valuesOf(await get(other.url, `${path}?r=all`)), ['newer'])
   const properties = await (await fetch(`${other.url}/buckets/given-up-rest`)).text()
-  assert.match(properties, /"conflict":"lww"/)
+  assert.match(properties, /"type":"lww"/)
 })
 
 /** Stops the node gracefully, checks its exit, and starts it again. */

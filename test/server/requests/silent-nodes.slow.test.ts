@@ -43,13 +43,14 @@ describe('no request through the other nodes fails while one node', () => {
 describe('a write whose first coordinator stores it and cannot say so', () => {
   async function writeTwice(
     settings: readonly string[] = [],
-    conflict: 'siblings' | 'lww' = 'siblings'
+    type: 'siblings' | 'lww' = 'siblings'
   ) {
     const nodes = await fiveNodes(settings)
-    const { cluster, first, others, outsider, key } = nodes
-    const properties = { conflict, ttlSeconds: null, r: null, w: null }
+    const { cluster, first, others, outsider } = nodes
+    const properties = { type, ttlSeconds: null, r: null, w: null }
     await cluster.settle(changeBucket(outsider, 'b', properties))
     await cluster.time.advance(100)
+    const key = outsider.data.checkKey('b', 'k')
     for (const { id } of others) cluster.network.cutOneWay(first.id, id)
     for (const { id } of nodes.replicas.slice(1)) cluster.network.cutOneWay(id, first.id)
     const receipt = await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
@@ -62,19 +63,19 @@ describe('a write whose first coordinator stores it and cannot say so', () => {
       cluster.network.healAll()
       await cluster.time.advance(ms)
     }
-    return { ...nodes, receipt, heal }
+    return { ...nodes, key, receipt, heal }
   }
 
-  for (const conflict of ['siblings', 'lww'] as const) {
-    it(`shows once, with the ETag of its receipt, in a bucket with ${conflict}`, async () => {
-      const { cluster, outsider, receipt, heal } = await writeTwice([], conflict)
+  for (const type of ['siblings', 'lww'] as const) {
+    it(`shows once, with the ETag of its receipt, in a bucket with ${type}`, async () => {
+      const { cluster, outsider, receipt, heal } = await writeTwice([], type)
       await heal()
       const read = { r: 'all', context: receipt.context } as const
       assert.equal((await cluster.settle(outsider.data.get('b', 'k', read))).etag, receipt.etag)
     })
 
-    it(`does not return after it was overwritten, in a bucket with ${conflict}`, async () => {
-      const { cluster, outsider, receipt, heal, values } = await writeTwice([], conflict)
+    it(`does not return after it was overwritten, in a bucket with ${type}`, async () => {
+      const { cluster, outsider, receipt, heal, values } = await writeTwice([], type)
       await cluster.settle(
         outsider.data.put('b', 'k', { ...putOf('two'), context: receipt.context })
       )

@@ -7,9 +7,10 @@ import {
   valueRowKey
 } from '../../../storage/rows/keys.ts'
 import { decodeRow, decodeSealed } from '../../../storage/rows/row-codec.ts'
+import { storedBucket } from '../../../storage/rows/stored-bucket.ts'
 import { isLargeValue } from '../../../storage/versions/object-codec.ts'
 import { withoutTwins } from '../../../storage/versions/repeated-writes.ts'
-import type { Version } from '../../../storage/versions/version.ts'
+import type { ConflictMode, Version } from '../../../storage/versions/version.ts'
 import { bucket, idOf } from '../workload/written-values.ts'
 import type { SimDisk } from '../world/sim-disk.ts'
 import type { SimNode } from '../world/sim-node.ts'
@@ -20,13 +21,15 @@ const writesOfRow = new WeakMap<Buffer, readonly WriteId[]>()
 const versionsOfRow = new WeakMap<Buffer, readonly Version[]>()
 const nothing: readonly WriteId[] = []
 // Stays small because all lives use the same key names.
-const keysByName = new Map<string, ObjectKey>()
+const keysByName = { siblings: new Map<string, ObjectKey>(), lww: new Map<string, ObjectKey>() }
 
-export function keyNamed(name: string): ObjectKey {
-  const known = keysByName.get(name)
+/** A life with `lww` gives its bucket that type once, before the first write. */
+export function keyNamed(name: string, mode: ConflictMode): ObjectKey {
+  const known = keysByName[mode].get(name)
   if (known !== undefined) return known
-  const key = keyOf(Buffer.from(bucket), Buffer.from(name))
-  keysByName.set(name, key)
+  const generation = { number: mode === 'lww' ? 1 : 0, type: mode }
+  const key = keyOf(storedBucket(bucket, generation), Buffer.from(name))
+  keysByName[mode].set(name, key)
   return key
 }
 

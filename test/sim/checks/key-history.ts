@@ -229,8 +229,7 @@ export class KeyHistory {
 
   /** Whether `held` has the write or a successor and no predecessor, or the write lost under last-write-wins. */
   #hasSeen(held: readonly WriteId[], write: WriteRecord): boolean {
-    if (held.some((id) => this.#supersedes(write, id)))
-      return this.#mayHaveLostToLatest(write, held)
+    if (held.some((id) => this.#supersedes(write, id))) return false
     return (
       write.kind === 'delete' || this.#closureOf(held).has(write.id) || this.#mayBeGone(write, held)
     )
@@ -284,21 +283,11 @@ export class KeyHistory {
     const wrong: string[] = []
     for (const write of this.#mustHaveSeen(read, n)) {
       for (const id of read.shown) {
-        if (this.#supersedes(write, id) && !this.#mayHaveLostToLatest(write, read.shown))
+        if (this.#supersedes(write, id))
           wrong.push(`shows ${id}, which ${write.kind} ${write.id} had overwritten`)
       }
     }
     return wrong
-  }
-
-  /**
-   * Under last-write-wins, replicas drop a losing write with its causal context. The bucket may have switched to
-   * siblings since.
-   */
-  #mayHaveLostToLatest(write: WriteRecord, shown: readonly WriteId[]): boolean {
-    if (this.#mode !== 'lww' || shown.length === 1) return false
-    const known = this.closure(shown)
-    return !known.has(write.id) && [...known].some((id) => !write.seen.has(id))
   }
 
   #mustHaveSeen(read: ReadObservation, n: number): WriteRecord[] {

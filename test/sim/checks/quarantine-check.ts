@@ -1,6 +1,5 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { keyOf } from '../../../server/replica/object-key.ts'
 import { bucket, idOf } from '../workload/written-values.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import { atOnce } from '../world/sim-disk.ts'
@@ -23,7 +22,8 @@ const arrivesMs = 5000
  * replica would restore, because `emptyQuarantine` would drop the last copies of the others.
  */
 export async function quarantineKey(cluster: SimCluster, name: string): Promise<void> {
-  const key = keyOf(Buffer.from(bucket), Buffer.from(name))
+  const key = cluster.present[0]?.node?.data.checkKey(bucket, name)
+  if (key === undefined) return
   const holders = cluster.nodes.flatMap(({ node }) => {
     const dots = atOnce(() => node?.store.read(key))?.versions.map(({ dot }) => dot) ?? []
     return node === null || dots.length === 0 ? [] : [{ node, dots }]

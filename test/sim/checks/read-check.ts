@@ -191,13 +191,13 @@ export class ReadCheck {
   }
 
   #wasRolledBack(name: string): boolean {
-    const { row } = keyNamed(name)
+    const { row } = keyNamed(name, this.#options.parameters.mode)
     return this.#options.cluster.nodes.some(({ disk }) => disk.wasRolledBack(row))
   }
 
   /** Returns a probe for whether a replica may have been isolated: it had reached no other replica since its start. */
   #watchAlone({ cluster: { ring } }: Node, name: string): () => boolean {
-    const { ringPosition } = keyNamed(name)
+    const { ringPosition } = keyNamed(name, this.#options.parameters.mode)
     const ids = ring.replicas(partitionOf(ringPosition, ring.partitions))
     const replicas = this.#options.cluster.nodes.filter(({ id }) => ids.includes(id))
     const isAnyAlone = () => replicas.some(({ node }) => node !== null && isAlone(node, ids))
@@ -207,7 +207,7 @@ export class ReadCheck {
   }
 
   #watchHints(node: Node, name: string): () => boolean {
-    const key = keyNamed(name)
+    const key = keyNamed(name, this.#options.parameters.mode)
     const { ring } = node.cluster
     const replicas = ring.replicas(partitionOf(key.ringPosition, ring.partitions))
     const { nodes } = this.#options.cluster

@@ -44,7 +44,7 @@ async function valueThatSurvivesDelete(cluster: SimCluster): Promise<string | nu
 /** Writes one key many times in a millisecond, and then once through a replica that has missed those writes. */
 async function laterWriteThatLoses(cluster: SimCluster): Promise<string | null> {
   const bucket = 'hot writes'
-  const properties = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
+  const properties = { type: 'lww', ttlSeconds: null, r: null, w: null } as const
   await cluster.settle(changeBucket(replicasOf(cluster, bucket).other, bucket, properties))
   await cluster.time.advance(healedAfterMs)
   const { stale, other } = cutOneReplica(cluster, bucket)

@@ -7,7 +7,6 @@ import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { parseHintRowKey } from '../../../storage/hints/hint-row.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import { isLater } from '../../../storage/versions/merge.ts'
 import type { ConflictMode, Version, Versions } from '../../../storage/versions/version.ts'
 import { compareDots, covers, formatDot } from '../../../storage/versions/version-vector.ts'
 import type { SimNode } from '../world/sim-node.ts'
@@ -52,8 +51,6 @@ export function falseWatermarks(
         .filter(({ disk }) => !hasSeen(versionsOnDisk(disk, key.id), version, mode))
         .filter((one) => !layouts.hasChanged || !isSpared(one))
       if (lacking.length === 0 || isSuperseded(version)) continue
-      const row = held.find((holder) => holder.id === id)?.versions ?? []
-      if (mode === 'lww' && losesToCollectable(version, row, watermark)) continue
       const names = lacking.map((other) => other.id).join(', ')
       wrong.push(
         `the watermark of ${node.id} covers ${formatDot(version.dot)}, which ${id} holds, but it is missing on ${names}`
@@ -61,14 +58,6 @@ export function falseWatermarks(
     }
   }
   return wrong
-}
-
-/** A bucket that has switched to last-write-wins keeps its siblings, but a new replica gets none if the winner is dead. */
-function losesToCollectable(version: Version, row: Versions, watermark: WatermarkVector): boolean {
-  return row.some(
-    (other) =>
-      isLater(other, version) && diesAtMs(other) !== null && isAtOrBelow(watermark, other.dot)
-  )
 }
 
 /** A new replica gets neither a collectable version nor what it superseded. Its own watermark keeps both out. */

@@ -138,7 +138,7 @@ export class WriteCheck {
     const up = this.#options.cluster.nodes.find(({ id }) => id === asked)?.node
     if (up === undefined || up === null) return []
     const { ring } = up.cluster
-    const key = keyNamed(history.name)
+    const key = keyNamed(history.name, this.#options.parameters.mode)
     return ring.replicas(partitionOf(key.ringPosition, ring.partitions))
   }
 

@@ -1,6 +1,5 @@
 import { keyOf, newRow } from '../../storage/open-store.ts'
 import { drawSettings, type LifeParameters } from '../life-parameters.ts'
-import { bucket } from '../workload/written-values.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { DiskImage } from '../world/sim-disk.ts'
@@ -53,7 +52,7 @@ export class FaultInjector {
 
   start(): void {
     const { faults, loseProbability } = this.#parameters
-    const { pausesPerMinute, modeChangesPerMinute, scarcePerMinute } = this.#parameters
+    const { pausesPerMinute, scarcePerMinute } = this.#parameters
     this.#cluster.network.faults.lose = loseProbability
     this.#repeat(faults.crash, () => this.#crash(this.#anyNode()))
     this.#repeat(faults.restart, () => this.#restart(this.#anyNode()))
@@ -69,7 +68,6 @@ export class FaultInjector {
     this.#repeat(pausesPerMinute, () => this.#pause(this.#anyNode()))
     if (this.#parameters.replicas.length > 1)
       this.#repeat(this.#parameters.regionCutsPerMinute, () => this.#cutRegion())
-    this.#repeat(modeChangesPerMinute, () => this.#changeMode())
   }
 
   /** Ends all faults and starts every node that is down. */
@@ -217,15 +215,6 @@ export class FaultInjector {
   #latency(factor: number) {
     const maxMs = this.#parameters.latencyMaxMs * factor
     return { minMs: Math.min(0.2, maxMs / 10), maxMs }
-  }
-
-  #changeMode(): void {
-    const { node } = this.#anyNode()
-    if (!node?.isReady) return
-    const properties = node.cluster.propertiesOf(bucket)
-    const conflict = properties.conflict === 'lww' ? 'siblings' : 'lww'
-    this.note(`${node.id} changes the bucket to ${conflict}`)
-    node.cluster.setBucket(bucket, { ...properties, conflict })
   }
 
   #jumpClock(): void {

@@ -1,5 +1,7 @@
-import { compareBucketRecords } from '../../../server/cluster/buckets/bucket-kind.ts'
-import type { BucketRecord } from '../../../server/cluster/buckets/bucket-record.ts'
+import {
+  type BucketRecord,
+  mergeBucketRecords
+} from '../../../server/cluster/buckets/bucket-record.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
@@ -53,7 +55,7 @@ export class BucketChanges {
     const buckets = cluster.present[0]?.node?.cluster.buckets
     for (const [name, acknowledged] of this.#acknowledged) {
       const found = buckets?.get(name)
-      if (found !== undefined && compareBucketRecords(found, acknowledged) >= 0) continue
+      if (found !== undefined && mergeBucketRecords(found, acknowledged) === found) continue
       const [before, now] = [acknowledged, found].map((record) => JSON.stringify(record))
       violation('buckets', `${name} was acknowledged as ${before} and is ${now}`)
     }
@@ -77,12 +79,14 @@ export class BucketChanges {
     const isReset = this.#random.chance(0.3)
     if (node === null || isPaused) return
     const ttlSeconds = ++this.#changes
-    const properties = { conflict: 'siblings', ttlSeconds, r: null, w: null } as const
-    const record = await changeBucket(node, name, isReset ? null : properties).catch(() => null)
+    const properties = { type: 'siblings', ttlSeconds, r: null, w: null } as const
+    const record = await changeBucket(
+      node,
+      name,
+      isReset ? { ttlSeconds: null } : properties
+    ).catch(() => null)
     if (record === null) return
     const known = this.#acknowledged.get(name)
-    if (known === undefined || compareBucketRecords(record, known) > 0) {
-      this.#acknowledged.set(name, record)
-    }
+    this.#acknowledged.set(name, mergeBucketRecords(known ?? record, record))
   }
 }

@@ -55,7 +55,7 @@ export class ClientRequests {
     this.#expiry = options.cluster.random.fork('expiry')
     this.#optionRandom = options.cluster.random.fork('wishes')
     this.#conditions = new Conditions(this.#optionRandom)
-    this.#contexts = new KnownContexts(options, random)
+    this.#contexts = new KnownContexts(random)
     this.#reads = new ReadCheck(options, this.#conditions)
     this.writes = new WriteCheck(options, this.#reads)
     this.#places = new ReplicaPlacement(options.parameters.replicas)
@@ -85,11 +85,7 @@ export class ClientRequests {
         asked.layouts()
       )
       const shown = this.#reads.judge(node, history, view, asked, `read r=${r}`, before?.seen)
-      this.#contexts.remember(
-        history,
-        view.context,
-        this.#contexts.coveredBy(node.id, history, shown)
-      )
+      this.#contexts.remember(history, view.context, history.closure(shown))
       return { ids: shown, context: view.context ?? undefined }
     } catch (thrown) {
       this.#failed(history, thrown, `${node.id}: read r=${r}`)
@@ -219,9 +215,7 @@ export class ClientRequests {
       const shown = this.#reads.judge(node, history, view, asked, `${what} looks, r=${r},`)
       if (!condition.holds(view)) throw new AnnealError('precondition_failed', 'as expected')
       const isBlind = kind === 'put' && !condition.replaces
-      const replaced = isBlind
-        ? new Set<WriteId>()
-        : this.#contexts.coveredBy(node.id, history, shown)
+      const replaced = isBlind ? new Set<WriteId>() : history.closure(shown)
       const seen = known?.seen ?? replaced
       const takesAll = kind === 'delete' && known === null && !condition.replaces
       record = this.writes.begin(node, history, kind, seen, takesAll, undefined, id)
@@ -270,11 +264,7 @@ export class ClientRequests {
       ...record.seen,
       record.id
     ])
-    this.#contexts.remember(
-      history,
-      view.context,
-      this.#contexts.coveredBy(node.id, history, shown)
-    )
+    this.#contexts.remember(history, view.context, history.closure(shown))
   }
 
   #acknowledged(
@@ -287,11 +277,7 @@ export class ClientRequests {
     this.report.acknowledged++
     this.writes.acknowledge(history, record, receipt, w, started)
     this.#options.onAcknowledged(history)
-    this.#contexts.remember(
-      history,
-      receipt.context,
-      this.#contexts.coveredBy(record.node, history, [record.id])
-    )
+    this.#contexts.remember(history, receipt.context, history.closure([record.id]))
   }
 
   #failed(history: KeyHistory, thrown: unknown, what: string): string {

@@ -122,7 +122,7 @@ export class Lister {
     const { random, anyNode, answerOf, watchOthers, violation } = this.#options
     const node = anyNode()
     if (node === null) return null
-    const listing = { bucket: Buffer.from(bucket), prefix: Buffer.from(prefix) }
+    const listing = { bucket: node.data.checkBucket(bucket), prefix: Buffer.from(prefix) }
     const limit = 1 + random.int(random.pick([3, 30]))
     const timeoutMs = random.pick([300, 2000, 5000])
     const request = { ...listing, ...how, cursor, limit, timeoutMs }

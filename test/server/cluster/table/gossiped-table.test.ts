@@ -16,8 +16,12 @@ import { memoryTable } from './memory-table.ts'
 
 type Entries = readonly (readonly [string, BucketRecord])[]
 
-const defaults = { conflict: 'siblings', ttlSeconds: null, r: null, w: null } as const
-const record = (version: number): BucketRecord => ({ version, writer: 'n1', properties: null })
+const defaults = { type: 'siblings', ttlSeconds: null, r: null, w: null } as const
+const record = (version: number, writer = 'n1'): BucketRecord => ({
+  generation: 0,
+  properties: defaults,
+  stamps: { ttlSeconds: { version, writer }, r: { version, writer }, w: { version, writer } }
+})
 const many = (count: number): Entries =>
   Array.from({ length: count }, (_, i) => [`größer/${i}`, record(1)])
 const entries = fc.array(fc.tuple(fc.constantFrom('x', 'y', '__proto__'), bucketRecords))
@@ -87,10 +91,11 @@ describe('two tables', () => {
   })
 })
 
-it('a reset of a bucket wins against an older configuration', () => {
-  const { buckets } = nodeWith([['x', record(2)]])
-  buckets.put('x', { ...record(1), properties: defaults })
-  assert.equal(buckets.get('x')?.properties, null)
+it('a drop wins against any change of the properties before it', () => {
+  const changed = { ...record(9), properties: { ...defaults, ttlSeconds: 60 } }
+  const dropped = { generation: 1, properties: defaults, stamps: {} }
+  assert.deepEqual(bucketKind.merge(changed, dropped), dropped)
+  assert.deepEqual(bucketKind.merge(dropped, changed), dropped)
 })
 
 it('a full kind drops new keys, and still merges known ones', () => {
@@ -110,9 +115,9 @@ it('a malformed record of a peer is refused with all that came with it', () => {
     [{ ...valid, key: 'x'.repeat(20_000) }, /too large/],
     [{ ...valid, value: new Uint8Array(40_000) }, /too large/],
     [{ ...valid, value: Uint8Array.of(255) }, /invalid Bucket/],
-    [buckets.encode('x', { ...record(1), writer: '?' }), /its writer/],
+    [buckets.encode('x', record(1, '?')), /its writer/],
     [buckets.encode('x', record(2 ** 60)), /its version/],
-    [withProperties({ conflict: 'first' }), /no mode "first"/],
+    [withProperties({ type: 'first' }), /no type "first"/],
     [withProperties({ ttlSeconds: 0 }), /time to live, 0/],
     [withProperties({ r: 0 }), /its r, 0/],
     [withProperties({ w: 'most' }), /its w, "most"/]

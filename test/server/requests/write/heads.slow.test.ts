@@ -32,8 +32,9 @@ function running({ node }: SimNode): Node {
 
 function heldBy(node: SimNode): string[] {
   return (
-    atOnce(() => running(node).store.read(objectKey))?.versions.map(({ value }) => String(value)) ??
-    []
+    atOnce(() => running(node).store.read(running(node).data.checkKey('b', 'k')))?.versions.map(
+      ({ value }) => String(value)
+    ) ?? []
   )
 }
 
@@ -138,38 +139,7 @@ describe('a write whose context is shortened to its heads', () => {
 
 describe('a shortened context and a bucket that keeps only the latest write', () => {
   const keepLatest = (node: SimNode) =>
-    running(node).cluster.setBucket('b', { conflict: 'lww', ttlSeconds: null, r: null, w: null })
-
-  it('supersedes what its heads did, although the coordinator takes the bucket for lww', async (t) => {
-    expectMarks(t, 'a coordinator fetches the heads of a context')
-    const { cluster, replicas } = await oldCluster(3, quiet)
-    const [first, second, late] = replicas
-    assert.ok(first && second && late)
-    const old = await cluster.settle(running(first).data.put('b', 'k', { ...put('old'), w: 1 }))
-    await cluster.time.advance(1000)
-    late.crash()
-    await cluster.time.advance(20_000)
-    const between = await cluster.settle(
-      running(first).data.put('b', 'k', put('between', old.context))
-    )
-    second.crash()
-    await cluster.time.advance(20_000)
-    // Another incarnation writes the head, so that its dot does not cover `between`.
-    await cluster.settle(first.stop())
-    await cluster.settle(first.start())
-    await cluster.time.advance(60_000)
-    const head = { ...put('head', between.context), w: 1 }
-    const { context } = await cluster.settle(running(first).data.put('b', 'k', head))
-    for (const node of [second, late]) void node.start()
-    assert.ok(await cluster.untilReady(60_000))
-    assert.deepEqual(replicas.map(heldBy), [['head'], ['between'], ['old']])
-
-    const { cluster: metadata, data } = running(late)
-    const properties = { ...metadata.propertiesOf('b'), conflict: 'lww' }
-    t.mock.method(metadata, 'propertiesOf', () => properties)
-    await cluster.settle(data.put('b', 'k', { ...put('last', context), w: 'all' }))
-    assert.deepEqual(replicas.map(heldBy), [['last'], ['last'], ['last']])
-  })
+    running(node).cluster.setBucket('b', { type: 'lww', ttlSeconds: null, r: null, w: null })
 
   it('is accepted by a replica that is alone and lacks the heads, if it comes from an lww bucket', async () => {
     const { cluster, replicas } = await oldCluster(3, quiet)

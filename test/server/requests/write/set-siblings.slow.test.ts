@@ -87,7 +87,7 @@ test('expired siblings are left out, and replace nothing', async () => {
 })
 
 test("an lww bucket gets the latest sibling, and the bucket's ttl is only a default", async () => {
-  const properties = { conflict: 'lww', ttlSeconds: 60, r: null, w: null } as const
+  const properties = { type: 'lww', ttlSeconds: 60, r: null, w: null } as const
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'lww', properties))
   await set('lww/k', [
     sibling('a', { timeMs: 1 }),

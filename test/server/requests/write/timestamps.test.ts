@@ -9,7 +9,7 @@ async function lwwCluster(options: Partial<SimClusterOptions> = {}): Promise<Sim
   const settings = ['hints.enabled=false', 'repair.enabled=false']
   const cluster = new SimCluster({ seed: 1, nodes: 3, settings, ...options })
   assert.ok(await cluster.start())
-  const properties = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
+  const properties = { type: 'lww', ttlSeconds: null, r: null, w: null } as const
   await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', properties))
   await cluster.time.advance(3000)
   return cluster

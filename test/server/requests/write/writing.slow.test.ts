@@ -142,7 +142,7 @@ describe('a write whose node is paused after checking that the client waits', ()
   ] as const) {
     it(`is refused, ${where}, and supersedes nothing`, async () => {
       const { cluster, replicas, first } = await clusterWithDisks()
-      const properties = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
+      const properties = { type: 'lww', ttlSeconds: null, r: null, w: null } as const
       await cluster.settle(changeBucket(first, 'b', properties))
       await cluster.time.advance(5000)
       const mayStop = (node: SimNode) => replicas.includes(node) === isReplica
@@ -203,7 +203,7 @@ async function pauseDelete(timeoutMs: number, pauseMs: number, code: string): Pr
   assert.ok(await cluster.start(60_000))
   const [first] = cluster.nodes
   const [here, elsewhere] = [cluster.nodeAt(0), cluster.nodeAt(1).data]
-  const properties = { conflict: 'lww', ttlSeconds: null, r: null, w: null } as const
+  const properties = { type: 'lww', ttlSeconds: null, r: null, w: null } as const
   await cluster.settle(changeBucket(here, 'b', properties))
   await cluster.settle(here.data.put('b', 'k', { ...request, w: 'all' }))
   const givenUp = assert.rejects(here.data.delete('b', 'k', { timeoutMs }), { code })

@@ -1,0 +1,81 @@
+import { asBuffer, ByteReader, ByteWriter, varintRoom } from '../../core/bytes.ts'
+import { DecodeError } from '../../core/errors.ts'
+import type { ConflictMode } from '../versions/version.ts'
+
+/**
+ * A *stored bucket* is the name of a bucket together with its generation. It is the `bucket` of every row, peer message,
+ * hint and backup, so two nodes never merge one row by different rules.
+ *
+ *   name                              the first generation
+ *   0xf8 + type | number | name       any other; the number is a varint
+ *
+ * A name is UTF-8, which has no byte from 0xf8 on. See docs/decisions/0065-generations.md.
+ */
+
+/** The order is part of the disk format, and decides between two generations with the same number. */
+export const bucketTypes = ['siblings', 'lww', 'crdt'] as const
+
+export type BucketType = (typeof bucketTypes)[number]
+
+/** One life of a bucket. A drop, or a change of the type, starts the next one. */
+export interface Generation {
+  readonly number: number
+  readonly type: BucketType
+}
+
+/** The generation of a bucket that was never dropped or given a type. */
+export const firstGeneration: Generation = { number: 0, type: 'siblings' }
+
+const firstMark = 0xf8
+
+/** The most bytes that the generation adds to a name. */
+export const generationBytesMax = 1 + varintRoom
+
+/** A total order. The greater generation replaces the lesser one. */
+export function compareGenerations(a: Generation, b: Generation): number {
+  return a.number - b.number || bucketTypes.indexOf(a.type) - bucketTypes.indexOf(b.type)
+}
+
+/** Returns the `bucket` of the object keys of one generation. */
+export function storedBucket(name: string, generation: Generation): Buffer {
+  if (compareGenerations(generation, firstGeneration) === 0) return Buffer.from(name)
+  const writer = new ByteWriter(generationBytesMax + Buffer.byteLength(name))
+  writer.uint8(firstMark + bucketTypes.indexOf(generation.type)).varint(generation.number)
+  return writer.bytes(Buffer.from(name)).finish()
+}
+
+/** The inverse of `storedBucket`. Errors: DecodeError. */
+export function parseStoredBucket(bucket: Uint8Array): { name: string; generation: Generation } {
+  const name = bucketNameOf(bucket)
+  if (!isMarked(bucket)) return { name, generation: firstGeneration }
+  const type = bucketTypes[(bucket[0] ?? 0) - firstMark]
+  if (type === undefined)
+    throw new DecodeError(`bucket ${JSON.stringify(name)} has an unknown type`)
+  return { name, generation: { number: new ByteReader(bucket, 1).varint(), type } }
+}
+
+/** Returns the name in a stored bucket. It accepts any bytes, so that a damaged key can be logged. */
+export function bucketNameOf(bucket: Uint8Array): string {
+  return asBuffer(nameBytesOf(bucket)).toString()
+}
+
+/** Returns the UTF-8 of the name in a stored bucket, without a copy. */
+export function nameBytesOf(bucket: Uint8Array): Uint8Array {
+  if (!isMarked(bucket)) return bucket
+  let last = 1
+  while ((bucket[last] ?? 0) > 0x7f) last++
+  return bucket.subarray(last + 1)
+}
+
+export function typeOf({ bucket }: { readonly bucket: Uint8Array }): BucketType {
+  return isMarked(bucket) ? (bucketTypes[(bucket[0] ?? 0) - firstMark] ?? 'siblings') : 'siblings'
+}
+
+/** Returns how the versions of a key merge. The states of a `crdt` document are siblings. */
+export function modeOf(key: { readonly bucket: Uint8Array }): ConflictMode {
+  return typeOf(key) === 'lww' ? 'lww' : 'siblings'
+}
+
+function isMarked(bucket: Uint8Array): boolean {
+  return (bucket[0] ?? 0) >= firstMark
+}
