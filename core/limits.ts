@@ -90,6 +90,9 @@ export const storedMetaBytesMax = 2 * metaBytesMax
 /** The most operations in one batch request. */
 export const batchOperationsMax = 1000
 
+/** The most keys in one page of a listing. */
+export const listLimitMax = 10_000
+
 /** The most entries of a version vector. A longer one is damaged or forged. */
 export const vectorEntriesMax = 65536
 

@@ -125,7 +125,7 @@ async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   const { node } = http
   await registerOpenApi(app, node)
   describeKeyRoutes(app)
-  registerListRoutes(app, node)
+  registerListRoutes(app, http)
   registerBatchRoute(app, http)
   registerBucketRoutes(app, node)
   registerAdminRoutes(app, node)

@@ -218,14 +218,9 @@ function destinationOf(node: Parts): Destination {
       isDefault(cluster.propertiesOf(bucket)) ? null : cluster.propertiesOf(bucket),
     async isInUse(bucket, signal) {
       if (cluster.buckets.get(bucket) !== undefined) return true
-      const listing = { bucket: data.checkBucket(bucket), prefix: noBytes, limit: 1 }
+      signal.throwIfAborted()
       const options = { r: data.readQuorum(bucket, {}), sloppy: false, timeoutMs: readTimeoutMs }
-      for (let cursor = { partition: 0, from: noBytes }; ; ) {
-        signal.throwIfAborted()
-        const { keys, next } = await node.requests.keyScan.page({ ...listing, ...options, cursor })
-        if (keys.length > 0 || next === null) return keys.length > 0
-        cursor = next
-      }
+      return node.requests.listings.hasLiveKey(data.checkBucket(bucket), options)
     },
     async setProperties(bucket, saved) {
       const quorumOf = (value: unknown) => {

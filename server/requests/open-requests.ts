@@ -3,7 +3,7 @@ import type { CoordinatorContext } from './coordinator-context.ts'
 import { DataService } from './get-put-delete.ts'
 import { inspectKey } from './key-inspection.ts'
 import { countBuckets, type IsLacking, takeCensus } from './list/bucket-census.ts'
-import { KeyScan } from './list/key-scan.ts'
+import { Listings } from './list/listings.ts'
 import { quorumOf } from './quorum.ts'
 import { memberShortage } from './quorum-errors.ts'
 import { hintHoldersOf } from './read/hint-holders.ts'
@@ -21,7 +21,7 @@ export function openRequests(context: CoordinatorContext) {
     reads,
     writes,
     data: new DataService(context, reads, writes),
-    keyScan: new KeyScan(context, reads),
+    listings: new Listings(context, reads),
     census: (isLacking: IsLacking) => takeCensus(context, isLacking),
     countBuckets: (partitions: readonly number[]) => countBuckets(context, partitions),
     inspectKey: (key: ObjectKey, localOnly: boolean) => inspectKey(context, key, localOnly),

@@ -17,7 +17,15 @@ export class Fallbacks {
   }
 
   static of(context: CoordinatorContext, key: ObjectKey, isHealthy: ReplicaFilter): Fallbacks {
-    const nodes = fallbackCandidates(context, key).filter(isHealthy)
+    return Fallbacks.ofPartition(context, context.partitionOf(key), isHealthy)
+  }
+
+  static ofPartition(
+    context: CoordinatorContext,
+    partition: number,
+    isHealthy: ReplicaFilter
+  ): Fallbacks {
+    const nodes = candidatesIn(context, partition).filter(isHealthy)
     return new Fallbacks(nodes, (node, replica) => mayReplace(context, node, replica))
   }
 
@@ -39,8 +47,11 @@ export class Fallbacks {
 
 /** The key's preference list without its replicas. */
 export function fallbackCandidates(context: CoordinatorContext, key: ObjectKey): string[] {
-  const preferenceList = context.cluster.ring.preferenceList(context.partitionOf(key))
-  return preferenceList.slice(context.replicasOf(key).length)
+  return candidatesIn(context, context.partitionOf(key))
+}
+
+function candidatesIn({ cluster: { ring } }: CoordinatorContext, partition: number): string[] {
+  return ring.preferenceList(partition).slice(ring.replicas(partition).length)
 }
 
 /**

@@ -123,18 +123,6 @@ export function parseObjectKey(row: Uint8Array): ObjectKey {
   return new RowKey(bucket, key, asBuffer(row), null)
 }
 
-/** Whether a position among the objects is at a row of the bucket. */
-export function namesBucket(row: Buffer, bucket: Uint8Array): boolean {
-  if (row.length < bucketOffset) return false
-  const end = bucketOffset + row.readUInt16BE(bucketLengthOffset)
-  return row.subarray(bucketOffset, end).equals(bucket)
-}
-
-/** The row key just before all objects with the same ring position. */
-export function withoutNames(row: Buffer): Buffer {
-  return row.subarray(0, bucketLengthOffset)
-}
-
 export function valueRowKey(key: ObjectKey, dot: Dot): Buffer {
   const length = key.row.length
   const row = Buffer.allocUnsafe(length + dotLength)

@@ -63,14 +63,13 @@ export function tokenContentTarget(seed: string): FuzzTarget {
   return { name: 'token-content', corpus, donors: corpus, mutate: mutateBytes, run }
 }
 
-/** Listing cursors. The key scan checks separately that a cursor lies in its partition. */
+/** Listing cursors. */
 export function cursorTarget(seed: string): FuzzTarget {
   const random = new SeededRandom(seed)
-  const listing = { bucket: random.bytes(5), prefix: random.bytes(2) }
-  const corpus = Array.from({ length: 60 }, (_, index) => {
-    const from = index % 3 === 0 ? Buffer.alloc(0) : keyOf(random.bytes(3), random.bytes(9)).row
-    return Buffer.from(encodeCursor(keys, { partition: random.int(256), from }, listing))
-  })
+  const listing = { bucket: random.bytes(5), prefix: random.bytes(2), reverse: false }
+  const corpus = Array.from({ length: 60 }, (_, index) =>
+    Buffer.from(encodeCursor(keys, random.bytes(1 + index), listing))
+  )
   const run = (input: Buffer): Verdict => {
     const text = input.toString()
     const cursor = attempt(() => decodeCursor(keys, text, listing), 'bad_parameter')

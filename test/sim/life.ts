@@ -1,4 +1,3 @@
-import { noBytes } from '../../core/bytes.ts'
 import type { Log } from '../../core/ports.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import type { Node } from '../../server/node/node.ts'
@@ -6,6 +5,7 @@ import { parseHintRowKey } from '../../storage/hints/hint-row.ts'
 import { parseObjectKey } from '../../storage/rows/keys.ts'
 import { bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import type { Version } from '../../storage/versions/version.ts'
+import { listPage } from '../support/list-page.ts'
 import { changeThatNeverEnds } from './checks/change-ends.ts'
 import { CollectedTombstones } from './checks/collected-tombstones.ts'
 import { dotsWithTwoPayloads, orphanedValues } from './checks/disk-check.ts'
@@ -439,15 +439,13 @@ class Life {
   }
 
   /** Checks that a listing has all keys, which all have a value by now. */
-  async #listAll({ id, requests }: Node): Promise<void> {
+  async #listAll(node: Node): Promise<void> {
     const names = [...this.#workload.histories.keys()]
-    const cursor = { partition: 0, from: noBytes }
     const how = { limit: names.length + 1, r: 1, sloppy: false, timeoutMs: operationLimitMs }
-    const request = { bucket: requests.data.checkBucket(bucket), prefix: noBytes, cursor, ...how }
-    const listing = requests.keyScan.page(request).catch(() => ({ keys: [] }))
+    const listing = listPage(node, bucket, how).catch(() => ({ keys: [] }))
     const { keys } = await this.#cluster.settle(listing, operationLimitMs)
-    if (keys.toSorted().join() === names.toSorted().join()) return
-    this.#violate('listing', `${id} lists ${keys.join(' ') || 'nothing'} at the end`)
+    if (keys.join() === names.toSorted().join()) return
+    this.#violate('listing', `${node.id} lists ${keys.join(' ') || 'nothing'} at the end`)
   }
 
   // With `durability: os`, any node can lose acknowledged writes. Otherwise only the victim can.

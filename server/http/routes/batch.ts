@@ -130,15 +130,16 @@ async function set(node: Node, operation: BatchOperation, options: WriteRequest)
   return { status: 200, ...(await node.data.set(bucket, key, request)) }
 }
 
-function readResult(view: KeyView): Buffer[] {
+/** Encodes the result of a get. `fields` are added to the result of a key that has a value. */
+export function readResult(view: KeyView, fields: object = {}): Buffer[] {
   const { state, context, etag, siblings } = view
   const [first] = siblings
   if (first === undefined) {
     const problem = problemOf(notFound(view))
     return toJson(state === 'deleted' ? { ...problem, deleted: true, context } : problem)
   }
-  if (siblings.length === 1) return valueAsJson(first, { status: 200, context })
-  return siblingsAsJson(siblings, { status: 300, context, etag })
+  if (siblings.length === 1) return valueAsJson(first, { ...fields, status: 200, context })
+  return siblingsAsJson(siblings, { ...fields, status: 300, context, etag })
 }
 
 function toJson(value: object): Buffer[] {

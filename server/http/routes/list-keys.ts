@@ -1,58 +1,162 @@
 import type { FastifyReply } from 'fastify'
 import type { Static } from 'typebox'
-import { noBytes } from '../../../core/bytes.ts'
+import { AnnealError } from '../../../core/errors.ts'
 import { answerHeadBytesMax } from '../../../core/limits.ts'
-import type { Node } from '../../node/node.ts'
-import { decodeCursor, encodeCursor, withoutForeignKey } from '../../requests/list/cursor.ts'
+import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
+import type { RequestOptions } from '../../requests/get-put-delete.ts'
+import { decodeCursor, encodeCursor } from '../../requests/list/cursor.ts'
+import type { KeyPage } from '../../requests/list/listings.ts'
+import { isInRange } from '../../requests/list/local-scan.ts'
+import type { Call } from '../call.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import { optionsOf } from '../kv/request-options.ts'
-import type { App } from '../response.ts'
+import { joinJson } from '../kv/value-formats.ts'
+import { type App, type HttpContext, lengthOf } from '../response.ts'
 import { bucketParams, listLimitDefault, listSchema } from '../schemas/data.ts'
+import { readResult } from './batch.ts'
 
 type ListQuery = Static<typeof listSchema.querystring>
+
+interface ShownPage {
+  readonly keys: readonly string[]
+  /** One JSON object for each key, in parts. Null without `values=true`. */
+  readonly items: readonly Buffer[][] | null
+  readonly last: Buffer | null
+}
 
 /**
  * The longest cursor that is also sent as a header. A cursor contains a key, and a longer one is sent only in the body.
  */
 const cursorHeaderMax = answerHeadBytesMax - 1024
 const ndjson = 'application/x-ndjson'
+/** A page ends before the key whose values would take it beyond this size. Its first key may be larger. */
+const pageValueBytesMax = 8 * 1024 * 1024
+const readsAtOnce = 32
+const newline = Buffer.from('\n')
 
 /** `GET /kv/{bucket}`: one page of the keys of a bucket. */
-export function registerListRoutes(app: App, node: Node): void {
+export function registerListRoutes(app: App, context: HttpContext): void {
   const schema = { ...listSchema, params: bucketParams }
   app.get('/kv/:bucket', { schema }, ({ params, query }, reply) =>
-    listKeys(node, params.bucket, query, reply)
+    listKeys(context, params.bucket, query, reply)
   )
   // In OpenAPI, the path of `POST /kv/batch` shadows the route above.
   const summary = 'List the keys of the bucket named "batch"'
   app.get('/kv/batch', { schema: { ...listSchema, summary } }, ({ query }, reply) =>
-    listKeys(node, 'batch', query, reply)
+    listKeys(context, 'batch', query, reply)
   )
 }
 
-async function listKeys(node: Node, bucket: string, query: ListQuery, reply: FastifyReply) {
+async function listKeys(
+  context: HttpContext,
+  bucket: string,
+  query: ListQuery,
+  reply: FastifyReply
+) {
+  const { node } = context
   const { raw, call } = reply.request
   const options = optionsOf(call, query)
-  const listing = {
-    bucket: node.data.checkBucket(bucket),
-    prefix: Buffer.from(query.prefix ?? '')
-  }
-  const { keys, next } = await node.requests.keyScan.page({
-    ...listing,
+  const prefix = Buffer.from(query.prefix ?? '')
+  const listing = { bucket: Buffer.from(bucket), prefix, reverse: query.reverse === true }
+  const whole = rangeOf(keysWithPrefix(node.data.checkBucket(bucket), prefix), query)
+  const after = query.cursor ? decodeCursor(node.keys, query.cursor, listing) : null
+  const page = await node.requests.listings.page({
+    range: after === null ? whole : restOf(whole, after),
     limit: query.limit ?? listLimitDefault,
-    cursor: query.cursor
-      ? decodeCursor(node.keys, query.cursor, listing)
-      : { partition: 0, from: noBytes },
+    withDead: false,
     r: node.data.readQuorum(bucket, options),
     sloppy: options.sloppy ?? node.config.replication.sloppy,
     timeoutMs: options.timeoutMs ?? node.config.http.defaultTimeoutMs
   })
-  call.holdResponse(keys.reduce((sum, key) => sum + key.length, 0))
-  const cursor =
-    next === null ? null : encodeCursor(node.keys, withoutForeignKey(next, listing), listing)
+  const shown = query.values
+    ? await readValues(context, call, bucket, page, options)
+    : { keys: page.entries.map(({ key }) => key.toString()), items: null, last: page.last }
+  if (shown.items === null) call.holdResponse(shown.keys.reduce((sum, key) => sum + key.length, 0))
+  const cursor = shown.last === null ? null : encodeCursor(node.keys, shown.last, listing)
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
-  if (!prefersOverJson(raw.headers.accept, ndjson)) return reply.send({ keys, cursor })
-  const lines = keys.map((key) => `${JSON.stringify({ key })}\n`)
-  if (cursor !== null) lines.push(`${JSON.stringify({ cursor })}\n`)
-  return reply.type(ndjson).send(lines.join(''))
+  if (prefersOverJson(raw.headers.accept, ndjson))
+    return reply.type(ndjson).send(asLines(shown, cursor))
+  return reply.type('application/json; charset=utf-8').send(asJson(shown, cursor))
+}
+
+/** Narrows the keys of a prefix to `start` and `end`. An empty `end` counts as absent. */
+function rangeOf(keys: KeyRange, query: ListQuery): KeyRange {
+  const [start, end] = [Buffer.from(query.start ?? ''), Buffer.from(query.end ?? '')]
+  const endsEarlier = end.length > 0 && (keys.end === null || end.compare(keys.end) < 0)
+  return {
+    bucket: keys.bucket,
+    start: start.compare(keys.start) > 0 ? start : keys.start,
+    end: endsEarlier ? end : keys.end,
+    reverse: query.reverse === true
+  }
+}
+
+/** The part of a range after the key of a cursor. That key is outside the range if the client has changed a bound. */
+function restOf(range: KeyRange, last: Buffer): KeyRange {
+  const isBeforeRange = !isInRange(range, last) && last.compare(range.start) < 0 !== range.reverse
+  return isBeforeRange ? range : keysAfter(range, last)
+}
+
+/**
+ * Reads the keys of a page, and leaves out those that were deleted meanwhile. The page ends early if its values are
+ * large, if memory is short, or if a read fails. Errors: those of its first key.
+ */
+async function readValues(
+  { node, gateway }: HttpContext,
+  call: Call,
+  bucket: string,
+  page: KeyPage,
+  options: RequestOptions
+): Promise<ShownPage> {
+  let valueBytes = 0
+  const entries = page.entries.filter(({ bytes }, i) => {
+    valueBytes += bytes
+    return i === 0 || valueBytes <= pageValueBytesMax
+  })
+  const read = async (key: string) => {
+    // If the reads shared the memory of the request, all of them could overdraw the limit at once.
+    const memory = gateway.memory.hold(call.ticket.party)
+    const view = await node.data.get(bucket, key, { ...options, memory, context: undefined })
+    if (view.state !== 'found') return null
+    const item = readResult(view, { key })
+    call.growResponse(key.length + lengthOf(item))
+    return { key, item }
+  }
+  const endMs =
+    node.clock.monotonic() + (options.timeoutMs ?? node.config.http.defaultTimeoutMs) / 2
+  const [keys, items]: [string[], Buffer[][]] = [[], []]
+  let done = 0
+  const upToDone = () => ({ keys, items, last: entries[done - 1]?.key ?? null })
+  while (done < entries.length) {
+    if (done > 0 && node.clock.monotonic() > endMs) return upToDone()
+    const some = entries.slice(done, done + readsAtOnce).map(({ key }) => read(key.toString()))
+    for (const result of await Promise.allSettled(some)) {
+      if (result.status === 'rejected') {
+        if (done === 0) throw AnnealError.from(result.reason)
+        return upToDone()
+      }
+      done++
+      if (result.value === null) continue
+      keys.push(result.value.key)
+      items.push(result.value.item)
+    }
+  }
+  return done < page.entries.length ? upToDone() : { keys, items, last: page.last }
+}
+
+function asJson({ keys, items }: ShownPage, cursor: string | null): string | Buffer {
+  const head = JSON.stringify({ keys, cursor })
+  if (items === null) return head
+  const parts = [
+    Buffer.from(`${head.slice(0, -1)},"items":[`),
+    ...joinJson(items),
+    Buffer.from(']}')
+  ]
+  return Buffer.concat(parts)
+}
+
+function asLines({ keys, items }: ShownPage, cursor: string | null): string | Buffer {
+  const end = cursor === null ? '' : `${JSON.stringify({ cursor })}\n`
+  if (items === null) return keys.map((key) => `${JSON.stringify({ key })}\n`).join('') + end
+  return Buffer.concat([...items.flatMap((item) => [...item, newline]), Buffer.from(end)])
 }

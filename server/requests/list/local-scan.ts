@@ -1,53 +1,157 @@
-import { equalBytes, noBytes } from '../../../core/bytes.ts'
-import { DecodeError } from '../../../core/errors.ts'
-import { sliceRowsMax } from '../../../core/limits.ts'
-import { partitionRange, type RowRange } from '../../../storage/rows/keys.ts'
-import { modeOf } from '../../../storage/rows/stored-bucket.ts'
-import { merge } from '../../../storage/versions/merge.ts'
+import { compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
+import { listLimitMax, sliceRowsMax } from '../../../core/limits.ts'
+import { unlessDamaged } from '../../../storage/rows/damage.ts'
+import { type KeyRange, scanIndex } from '../../../storage/rows/key-index.ts'
+import { type ObjectKey, objectsRange } from '../../../storage/rows/keys.ts'
+import { rowOnly, rowUncached } from '../../../storage/rows/row-loader.ts'
+import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import { liveVersions } from '../../../storage/versions/repeated-writes.ts'
+import type { Versions } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/frames.ts'
-import { behindError } from '../../replica/local-replica.ts'
+import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
-const slicesPerRequestMax = 64
+/** A page, or a node's answer, ends once its keys and headers have this many bytes. */
+export const listBytesMax = 4 * 1024 * 1024
+/** An answer ends after this many entries that do not count towards its limit, such as tombstones. */
+const uncountedMax = 4096
+/** The rows of a longer listing stay out of the row cache, so that an export does not evict the rows in use. */
+const cachedRowsMax = 128
 
 /**
- * Lists this node's rows of a bucket in one partition, in row order and including tombstones. With
- * `hintsFor` it lists the hints for that replica. Hints and damaged rows are listed without a hash,
- * which makes the coordinator read the key.
+ * Answers one round of a listing with this node's rows, tombstones included, or with its hints. A damaged row and a
+ * hint have no hash, which makes the coordinator read the key.
  *
- * Errors: `not_ready` if this node is behind in the partition; DecodeError.
+ * Errors: those of the store.
  */
 export async function scanLocal(
   context: CoordinatorContext,
-  { bucket, prefix, partition, from, limit, nowMs, hintsFor }: ListKeysRequest,
+  request: ListKeysRequest,
   peer: string | null
 ): Promise<KeysListed> {
-  const { cluster, standings } = context
-  const { partitions } = cluster.ring
-  if (partition >= partitions) throw new DecodeError(`partition ${partition} of ${partitions}`)
-  if (hintsFor === '' && !(await standings.mayServeAfterStartup(partition, peer)))
-    throw behindError()
-  const range = partitionRange(partition, partitions)
-  const keys: ListedKey[] = []
-  let next: Buffer | null = from.length === 0 ? range.from : Buffer.from(from)
-  for (let slices = 0; next !== null && slices < slicesPerRequestMax; slices++) {
-    const slice = await readSlice(context, hintsFor, { from: next, to: range.to })
-    for (const { key, row } of slice.rows) {
-      if (!equalBytes(key.bucket, bucket)) continue
-      if (!equalBytes(key.key.subarray(0, prefix.length), prefix)) continue
-      if (keys.length >= limit) return { kind: 'keysListed', keys, next: key.row }
-      const visible = merge(row?.versions ?? [], [], modeOf(key))
-      const live = liveVersions(visible, nowMs).length > 0
-      keys.push({ key: key.key, objectHash: row?.objectHash ?? noBytes, live, row: key.row })
-    }
-    next = slice.next
-  }
-  return { kind: 'keysListed', keys, next: next ?? noBytes }
+  const { bucket, start, end, reverse } = request
+  const range = { bucket, start, end: end.length === 0 ? null : end, reverse }
+  const limit = Math.max(1, Math.min(request.limit, listLimitMax))
+  if (request.hintsFor.length > 0) return listHints(context, request.hintsFor, range, limit)
+  const { standings, cluster } = context
+  const all = Array.from({ length: cluster.ring.partitions }, (_, partition) => partition)
+  await Promise.all(all.flatMap((partition) => standings.startupWait(partition, peer) ?? []))
+  const served = Uint8Array.from(all, (partition) =>
+    Number(standings.may('serve', partition, peer))
+  )
+  const { keys, last } = await listRows(context, request, range, limit, served)
+  // A partition may have been found to be behind during the scan.
+  for (const partition of all) if (!standings.may('serve', partition, peer)) served[partition] = 0
+  return { kind: 'keysListed', keys, last, served }
 }
 
-async function readSlice(context: CoordinatorContext, hintsFor: string, range: RowRange) {
-  if (hintsFor === '') return context.store.scan(range, sliceRowsMax)
-  const { keys, next } = await context.hintStore.scanKeys(hintsFor, range, sliceRowsMax)
-  return { rows: keys.map((key) => ({ key, row: null })), next }
+/** Orders keys in the direction of a range. */
+export function orderOf({ reverse }: KeyRange): (a: Uint8Array, b: Uint8Array) => number {
+  return reverse ? (a, b) => compareBytes(b, a) : compareBytes
+}
+
+export function isInRange({ start, end }: KeyRange, key: Uint8Array): boolean {
+  return compareBytes(key, start) >= 0 && (end === null || compareBytes(key, end) < 0)
+}
+
+async function listRows(
+  context: CoordinatorContext,
+  request: ListKeysRequest,
+  range: KeyRange,
+  limit: number,
+  served: Uint8Array
+): Promise<Pick<KeysListed, 'keys' | 'last'>> {
+  const { store, partitionOf } = context
+  const needs = limit <= cachedRowsMax ? rowOnly : rowUncached
+  const load = (name: Buffer) => {
+    const key = keyOf(range.bucket, name)
+    if (served[partitionOf(key)] !== 1) return null
+    return store.withRows(key, needs, () => describeRow(context, request, key))
+  }
+  const keys: ListedKey[] = []
+  let [counted, uncounted, bytes] = [0, 0, 0]
+  let last: Uint8Array = noBytes
+  for (let rest: KeyRange | null = range; rest !== null; ) {
+    // One more entry shows whether the range goes on. After many tombstones, more are likely.
+    const slice = await scanIndex(
+      store,
+      rest,
+      Math.min(sliceRowsMax, limit - counted + 1 + uncounted)
+    )
+    const rows = await Promise.all(slice.keys.map(async (name) => load(name)))
+    for (const [i, name] of slice.keys.entries()) {
+      if (counted === limit || uncounted === uncountedMax || bytes >= listBytesMax)
+        return { keys, last }
+      const row = rows[i]
+      last = name
+      if (row?.live || (row && request.withDead)) counted++
+      else uncounted++
+      if (!row) continue
+      keys.push(row)
+      bytes += name.length + row.headers.length
+    }
+    rest = slice.rest
+  }
+  return { keys, last: noBytes }
+}
+
+/** Describes a loaded row. Returns null if the row has gone since the index was read. */
+function describeRow(
+  { store }: CoordinatorContext,
+  { nowMs, withDead }: ListKeysRequest,
+  key: ObjectKey
+): ListedKey | null {
+  const found = unlessDamaged(() => ({ row: store.read(key) }))
+  if (found === null) return undecided(key.key)
+  const { row } = found
+  if (row === null) return null
+  const live = liveVersions(row.versions, nowMs)
+  return {
+    key: key.key,
+    objectHash: row.objectHash,
+    live: live.length > 0,
+    valueBytes: valueBytesOf(live),
+    headers: withDead ? encodeObject(headersOf(row.versions), 'row') : noBytes
+  }
+}
+
+/** Returns the versions with empty values and without metadata. */
+export function headersOf(versions: Versions): Versions {
+  return versions.map((version) => {
+    const value = version.tombstone ? null : noBytes
+    return { ...version, contentType: '', meta: [], size: 0, value }
+  })
+}
+
+function undecided(key: Uint8Array): ListedKey {
+  return { key, objectHash: noBytes, live: false, valueBytes: 0, headers: noBytes }
+}
+
+/** Lists the first hinted keys of a range. Hints are ordered by ring position, so this reads all hints of the targets. */
+async function listHints(
+  { hintStore }: CoordinatorContext,
+  targets: readonly string[],
+  range: KeyRange,
+  limit: number
+): Promise<KeysListed> {
+  const order = orderOf(range)
+  let names: Uint8Array[] = []
+  const keepFirst = () => {
+    const sorted = names.sort(order)
+    names = sorted.filter((name, i) => !equalBytes(name, sorted[i - 1] ?? noBytes))
+    names.length = Math.min(names.length, limit + 1)
+  }
+  for (const target of hintStore.targets.filter((id) => targets.includes(id))) {
+    for (let from: Buffer | null = objectsRange.from; from !== null; ) {
+      const slice = await hintStore.scanKeys(target, { from, to: objectsRange.to }, sliceRowsMax)
+      for (const { bucket, key } of slice.keys) {
+        if (equalBytes(bucket, range.bucket) && isInRange(range, key)) names.push(key)
+      }
+      if (names.length > 2 * limit + sliceRowsMax) keepFirst()
+      from = slice.next
+    }
+  }
+  keepFirst()
+  const last = names.length > limit ? (names[limit - 1] ?? noBytes) : noBytes
+  return { kind: 'keysListed', keys: names.slice(0, limit).map(undecided), last, served: noBytes }
 }

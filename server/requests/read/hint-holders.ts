@@ -39,18 +39,29 @@ export function maySkipHolder(failure: ReadFailure | 'damaged'): boolean {
 const holderPatienceMs = 200
 const slowHolderPatienceMs = 10
 
+/** How long a request with `leftMs` left waits for a holder before it asks other nodes. */
+export function patienceMsFor(
+  { slowPeers, peers }: CoordinatorContext,
+  holder: string,
+  leftMs: number
+): number {
+  const usualMs = holderPatienceMs + peers.roundTripTo(holder).boundMs
+  return Math.min(slowPeers.has(holder) ? slowHolderPatienceMs : usualMs, leftMs / 4)
+}
+
 /**
  * Waits for the answer of a hint holder, and resolves with whether the request may go on. If the answer is late or a
  * failure, `askOthers` asks all replicas and all other holders instead. A write that has a second copy is on one of
  * them.
  */
 export function awaitHolder(
-  { timers, slowPeers, peers }: CoordinatorContext,
+  context: CoordinatorContext,
   holder: string,
   leftMs: number,
   hasAnswered: Promise<boolean>,
   askOthers: () => Promise<boolean>
 ): Promise<boolean> {
+  const { timers, slowPeers } = context
   const { promise, resolve, reject } = Promise.withResolvers<boolean>()
   let others: Promise<boolean> | null = null
   const onLate = () => {
@@ -58,9 +69,7 @@ export function awaitHolder(
     others = askOthers()
     others.then((haveAnswered) => haveAnswered && resolve(true), reject)
   }
-  const usualMs = holderPatienceMs + peers.roundTripTo(holder).boundMs
-  const patienceMs = slowPeers.has(holder) ? slowHolderPatienceMs : usualMs
-  const timer = timers.set(onLate, Math.min(patienceMs, leftMs / 4))
+  const timer = timers.set(onLate, patienceMsFor(context, holder, leftMs))
   hasAnswered
     .finally(() => timers.clear(timer))
     .then((isGood) => isGood || (others ?? askOthers()))

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { toHex } from '../../../core/bytes.ts'
 import type { Node } from '../../../server/node/node.ts'
-import type { Outcome } from '../../../server/peers/peer-link.ts'
 import { quarantineKey } from '../../sim/checks/quarantine-check.ts'
 import { bucket } from '../../sim/workload/written-values.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { listPage } from '../../support/list-page.ts'
 
 const settings = (graceMs = 1000) => [
   'hints.enabled=false',
@@ -172,34 +172,24 @@ describe('tombstones in a simulated cluster', () => {
     third.replaceDisk(before)
     void third.start()
     assert.equal(await cluster.time.runUntil(() => third.node !== null, 60_000), true)
-    const range = { bucket: Buffer.from('bucket'), prefix: Buffer.alloc(0), limit: 10 }
-    const cursor = { partition: 0, from: Buffer.alloc(0) }
+    const range = {
+      bucket: Buffer.from('bucket'),
+      start: Buffer.of(),
+      end: Buffer.of(),
+      reverse: false
+    }
     const listed = new Set<string>()
     let lastStatus = ''
     for (let i = 0; i < 100; i++) {
-      const page = cluster
-        .nodeAt(2)
-        .requests.keyScan.page({ ...range, cursor, r: 1, sloppy: true, timeoutMs: 2000 })
+      const page = listPage(cluster.nodeAt(2), 'bucket', { r: 1, timeoutMs: 2000 })
       const [answer] = await cluster.settle(Promise.allSettled([page]))
       lastStatus = answer.status
       if (answer.status === 'fulfilled') for (const key of answer.value.keys) listed.add(key)
-      for (let partition = 0; partition < cluster.partitions; partition++) {
-        const nowMs = cluster.nodeAt(0).clock.now()
-        const ask = {
-          kind: 'listKeys',
-          ...range,
-          partition,
-          from: cursor.from,
-          nowMs,
-          hintsFor: ''
-        } as const
-        const outcome = await cluster.settle(
-          new Promise<Outcome>((done) => {
-            cluster.nodeAt(0).peers.request('n3', 'bulk', ask, 2000, done)
-          })
-        )
-        if (outcome.kind !== 'keysListed') continue
-        for (const { key, live } of outcome.keys) if (live) listed.add(`${key} to a peer`)
+      const how = { limit: 10, nowMs: cluster.nodeAt(0).clock.now(), hintsFor: [], withDead: false }
+      const ask = { kind: 'listKeys', ...range, ...how } as const
+      const outcome = await cluster.settle(cluster.nodeAt(0).peers.ask('n3', 'bulk', ask, 2000))
+      for (const { key, live } of outcome.kind === 'keysListed' ? outcome.keys : []) {
+        if (live) listed.add(`${key} to a peer`)
       }
       await cluster.time.advance(20)
     }

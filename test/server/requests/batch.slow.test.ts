@@ -243,6 +243,29 @@ test('an NDJSON listing has one key per line and the cursor last', async () => {
   assert.equal(new Set(keys.map(({ key }) => key)).size, keys.length)
 })
 
+test('a listing has ranges, both directions and values', async () => {
+  // In UTF-16, the last two keys would change places.
+  const keys = ['a', 'b', 'b/1', 'b/2', 'c', '\uff21', '\u{1f600}']
+  for (const key of keys)
+    await send(n1, 'PUT', `/kv/ordered/${encodeURIComponent(key)}`, { body: key })
+  type Page = { keys: string[]; cursor: string | null; items: Record<string, string>[] }
+  const list = async (query: string) => jsonOf<Page>(await send(n2, 'GET', `/kv/ordered?${query}`))
+  assert.deepEqual(await list(''), { keys, cursor: null })
+  assert.deepEqual((await list('start=b&end=c')).keys, ['b', 'b/1', 'b/2'])
+  assert.deepEqual((await list('start=c&end=b')).keys, [])
+  const query = 'prefix=b&start=a&reverse=true&limit=2&values=true'
+  const first = await list(query)
+  const shown = first.items.map(({ key, status, value = '' }) => [key, status, atob(value)])
+  assert.deepEqual(shown, [
+    ['b/2', 200, 'b/2'],
+    ['b/1', 200, 'b/1']
+  ])
+  const second = await list(`${query}&cursor=${first.cursor}`)
+  assert.deepEqual([second.keys, second.cursor], [['b'], null])
+  const turned = await send(n2, 'GET', `/kv/ordered?prefix=b&cursor=${first.cursor}`)
+  expectProblem(turned, 400, 'bad_parameter')
+})
+
 test('invalid cursors and limits are refused', async () => {
   const encode = (...bytes: number[]) => Buffer.from(bytes).toString('base64url')
   const cursors = [

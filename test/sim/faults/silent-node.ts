@@ -1,5 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { listPage } from '../../support/list-page.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { SimNode } from '../world/sim-node.ts'
 
@@ -63,11 +64,8 @@ async function writeAndDelete(node: Node, name: string, sloppy: boolean): Promis
   await expectValues(node, name, sloppy, 1)
   await node.data.put(bucket, name, { ...put, context, precondition: () => {} })
   await expectValues(node, name, sloppy, 1)
-  const listing = { bucket: Buffer.from(bucket), prefix: Buffer.from(name), limit: 10, sloppy }
-  const cursor = { partition: 0, from: Buffer.of() }
-  const scan = { ...listing, cursor, r: 'quorum', timeoutMs: 5000 } as const
-  const { keys, next } = await node.requests.keyScan.page(scan)
-  if (next === null && !keys.includes(name)) throw new Error(`a listing lacks ${name}`)
+  const { keys, last } = await listPage(node, bucket, { prefix: name, limit: 10, sloppy })
+  if (last === null && !keys.includes(name)) throw new Error(`a listing lacks ${name}`)
   await node.data.delete(bucket, name, { sloppy })
   await expectValues(node, name, sloppy, 0)
 }

@@ -273,9 +273,9 @@ export const serverMutants: readonly Mutant[] = [
     situation: deletedKeys,
     edits: [
       {
-        file: 'server/requests/list/key-scan.ts',
-        find: 'slice.value.keys[room]?.row',
-        replace: 'slice.value.keys[room + 1]?.row'
+        file: 'server/requests/list/listings.ts',
+        find: 'last = some.at(-1)?.key ?? last',
+        replace: 'last = candidates[next]?.key ?? last'
       }
     ]
   },
@@ -286,9 +286,9 @@ export const serverMutants: readonly Mutant[] = [
     situation: deletedKeys,
     edits: [
       {
-        file: 'server/requests/list/key-scan.ts',
-        find: 'isAgreed ? first.live :',
-        replace: 'isAgreed ||'
+        file: 'server/requests/list/listings.ts',
+        find: '(first.live || withDead)',
+        replace: 'true'
       }
     ]
   },

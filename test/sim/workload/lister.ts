@@ -1,8 +1,8 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { type Cursor, decodeCursor, encodeCursor } from '../../../server/requests/list/cursor.ts'
-import type { KeyPage } from '../../../server/requests/list/key-scan.ts'
+import { decodeCursor, encodeCursor } from '../../../server/requests/list/cursor.ts'
+import { type ListedPage, listPage } from '../../support/list-page.ts'
 import type { KeyHistory } from '../checks/key-history.ts'
 import type { LayoutHistory, RequestLayouts } from '../checks/layout-history.ts'
 import type { ReadQuorum } from '../checks/quorum-overlap.ts'
@@ -34,11 +34,15 @@ export interface ListerOptions {
 
 interface Request {
   readonly prefix: string
+  readonly start: string
+  /** Empty if the range has no end. */
+  readonly end: string
+  readonly reverse: boolean
   readonly r: QuorumSpec
   readonly sloppy: boolean
 }
 
-interface Page extends KeyPage {
+interface Page extends ListedPage {
   readonly reachesAll: boolean
   readonly layouts: RequestLayouts
 }
@@ -59,30 +63,30 @@ export class Lister {
     const { random, histories, nowMs, places, copiesLost, violation } = this.#options
     const anywhere = [1, 'quorum', 'quorum', 'all'] as const
     const r = random.pick<QuorumSpec>(places.hasRegions ? places.quorums : anywhere)
-    const request = { prefix: random.pick(prefixes), r, sloppy: random.chance(0.5) }
+    const bound = () => (random.chance(0.3) ? random.pick(['', ...histories.keys()]) : '')
+    const range = { prefix: random.pick(prefixes), start: bound(), end: bound() }
+    const request = { ...range, reverse: random.chance(0.5), r, sloppy: random.chance(0.5) }
     const startedMs = nowMs()
     /** For each listed key, when its page was requested. */
     const named = new Map<string, number>()
-    let cursor: Cursor | null = { partition: 0, from: Buffer.alloc(0) }
     let failures = 0
+    let previous: string | null = null
     const pages: Page[] = []
-    while (cursor !== null && failures < triesMax) {
+    while (pages.at(-1)?.last !== null && failures < triesMax) {
       const invokedMs = nowMs()
-      const page = await this.#page(request, cursor)
-      if (page === null) {
-        failures++
-        continue
-      }
-      failures = 0
+      const page = await this.#page(request, pages.at(-1)?.last ?? null)
+      failures = page === null ? failures + 1 : 0
+      if (page === null) continue
       pages.push(page)
       for (const key of page.keys) {
         const history = histories.get(key)
-        if (named.has(key)) violation('listing', `names ${key} twice`, history)
-        if (history === undefined || !key.startsWith(request.prefix))
-          violation('listing', `of "${request.prefix}" names ${key}`, history)
+        if (previous !== null && !precedes(request, previous, key))
+          violation('listing', `names ${key} after ${previous}`, history)
+        if (history === undefined || !includes(request, key))
+          violation('listing', `of ${JSON.stringify(range)} names ${key}`, history)
         named.set(key, invokedMs)
+        previous = key
       }
-      cursor = page.next
     }
     const last = pages.at(-1)
     if (last === undefined) return
@@ -90,7 +94,9 @@ export class Lister {
     const n = last.layouts.places.total + copiesLost()
     for (const [name, history] of histories) {
       const namedMs = named.get(name)
-      const isCovered = cursor === null && name.startsWith(request.prefix)
+      const isCovered =
+        includes(request, name) &&
+        (last.last === null || !precedes(request, String(last.last), name))
       if (namedMs === undefined && !isCovered) continue
       const observed = { ...heard, invokedMs: namedMs ?? startedMs }
       for (const detail of history.judgeListing(namedMs !== undefined, observed, n)) {
@@ -118,25 +124,27 @@ export class Lister {
   }
 
   /** Returns null on failure. */
-  async #page({ prefix, ...how }: Request, cursor: Cursor): Promise<Page | null> {
+  async #page(request: Request, after: Buffer | null): Promise<Page | null> {
     const { random, anyNode, answerOf, watchOthers, violation } = this.#options
     const node = anyNode()
     if (node === null) return null
-    const listing = { bucket: node.data.checkBucket(bucket), prefix: Buffer.from(prefix) }
+    const { prefix, reverse } = request
+    const listing = { bucket: Buffer.from(bucket), prefix: Buffer.from(prefix), reverse }
     const limit = 1 + random.int(random.pick([3, 30]))
     const timeoutMs = random.pick([300, 2000, 5000])
-    const request = { ...listing, ...how, cursor, limit, timeoutMs }
     const hasReachedAll = watchOthers(node)
     const layouts = this.#options.layouts.watch(node)
     try {
-      const { keys, next } = await answerOf(node, node.requests.keyScan.page(request), timeoutMs)
+      const asked = listPage(node, bucket, { ...request, after, limit, timeoutMs })
+      const { keys, last } = await answerOf(node, asked, timeoutMs)
       if (keys.length > limit) violation('listing', `${node.id} lists more than ${limit} keys`)
-      const page = { keys, next, reachesAll: hasReachedAll(), layouts: layouts() }
-      if (next === null) return page
-      if (!isBehind(next, cursor)) violation('listing', `the cursor of ${node.id} does not advance`)
+      const page = { keys, last, reachesAll: hasReachedAll(), layouts: layouts() }
+      if (last === null) return page
+      if (after !== null && !precedes(request, String(after), String(last)))
+        violation('listing', `the cursor of ${node.id} does not advance`)
       return {
         ...page,
-        next: decodeCursor(node.keys, encodeCursor(node.keys, next, listing), listing)
+        last: decodeCursor(node.keys, encodeCursor(node.keys, last, listing), listing)
       }
     } catch (thrown) {
       const { code, message } = AnnealError.from(thrown)
@@ -146,7 +154,11 @@ export class Lister {
   }
 }
 
-function isBehind(next: Cursor, cursor: Cursor): boolean {
-  if (next.partition !== cursor.partition) return next.partition > cursor.partition
-  return Buffer.compare(next.from, cursor.from) > 0
+function includes({ prefix, start, end }: Request, key: string): boolean {
+  return key.startsWith(prefix) && key >= start && (end === '' || key < end)
+}
+
+/** The keys are ASCII, so strings compare like bytes. */
+function precedes({ reverse }: Request, a: string, b: string): boolean {
+  return reverse ? a > b : a < b
 }

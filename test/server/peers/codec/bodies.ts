@@ -182,22 +182,30 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     {
       kind: kind('listKeys'),
       bucket: bytes,
-      prefix: bytes,
-      partition: uint32,
-      from: bytes,
+      start: bytes,
+      end: bytes,
+      reverse: bool,
       limit: uint32,
       nowMs: fc.double({ min: 0, max: 1e15 }),
-      hintsFor: text
+      hintsFor: fc.array(text, { maxLength: 3 }),
+      withDead: bool
     },
     plain
   ),
   fc.record(
     {
       kind: kind('keysListed'),
-      keys: fc.array(fc.record({ key: bytes, objectHash: bytes, live: bool, row: bytes }, plain), {
-        maxLength: 5
-      }),
-      next: bytes
+      keys: fc.array(
+        fc.record(
+          { key: bytes, objectHash: bytes, live: bool, valueBytes: uint32, headers: bytes },
+          plain
+        ),
+        {
+          maxLength: 5
+        }
+      ),
+      last: bytes,
+      served: bytes
     },
     plain
   ),

@@ -1,23 +1,14 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { keyOf } from '../../../../server/replica/object-key.ts'
-import type { ScanRequest } from '../../../../server/requests/list/key-scan.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../../sim/world/sim-disk.ts'
+import { put as putRow, writeOf } from '../../../storage/open-store.ts'
+import { type ListedPage, listPage, type PageQuery } from '../../../support/list-page.ts'
 
 const settings = ['hints.enabled=false', 'repair.enabled=false', 'readRepair.mode=off']
 const bucket = Buffer.from('bucket')
 const nothing = { versions: [], localActor: null }
-const start = { partition: 0, from: Buffer.alloc(0) }
-const everything: ScanRequest = {
-  bucket,
-  prefix: Buffer.alloc(0),
-  limit: 1000,
-  cursor: start,
-  r: 'quorum',
-  sloppy: true,
-  timeoutMs: 5000
-}
 
 async function stop(cluster: SimCluster): Promise<void> {
   for (const node of cluster.nodes) await cluster.settle(node.stop())
@@ -71,7 +62,7 @@ describe('a listing in a simulated cluster', () => {
     assert.equal(await cluster.start(), true)
     await write(cluster, ['a', 'b'])
     isFlooded = true
-    const { keys } = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(everything))
+    const { keys } = await cluster.settle(listPage(cluster.nodeAt(0), 'bucket'))
     assert.deepEqual(keys.toSorted(), ['a', 'b'])
     isFlooded = false
     await stop(cluster)
@@ -86,10 +77,8 @@ describe('a listing in a simulated cluster', () => {
       const bytes = Buffer.from(image.get(row) ?? [])
       image.set(row, bytes.fill(0xff, bytes.length - 1))
     })
-    const page = await cluster.settle(
-      cluster.nodeAt(0).requests.keyScan.page({ ...everything, r: 1 })
-    )
-    assert.deepEqual(page.keys.toSorted(), ['a', 'b'])
+    const page = await cluster.settle(listPage(cluster.nodeAt(0), 'bucket', { r: 1 }))
+    assert.deepEqual(page.keys, ['a', 'b'])
     await stop(cluster)
   })
 
@@ -104,8 +93,8 @@ describe('a listing in a simulated cluster', () => {
       image.set(flipped.toString('latin1'), image.get(id) ?? Buffer.alloc(0))
       image.delete(id)
     })
-    const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(everything))
-    assert.deepEqual(page.keys.toSorted(), ['a', 'b'])
+    const page = await cluster.settle(listPage(cluster.nodeAt(0), 'bucket'))
+    assert.deepEqual(page.keys, ['a', 'b'])
     await stop(cluster)
   })
 
@@ -117,10 +106,10 @@ describe('a listing in a simulated cluster', () => {
     void cluster.nodes[0]?.start()
     // The node has not heard the watermarks of the other replicas yet.
     await cluster.time.advance(latencyMs.minMs)
-    const { requests, data, clock } = cluster.nodeAt(0)
+    const { data, clock } = cluster.nodeAt(0)
     const startedMs = clock.monotonic()
     const timeoutMs = 50
-    const listing = requests.keyScan.page({ ...everything, r: 1, timeoutMs })
+    const listing = listPage(cluster.nodeAt(0), 'bucket', { r: 1, timeoutMs })
     const reading = data.get('bucket', 'a', { r: 1, timeoutMs })
     const answers = await cluster.settle(Promise.allSettled([listing, reading]))
     for (const answer of answers)
@@ -133,14 +122,14 @@ describe('a listing in a simulated cluster', () => {
     const latencyMs = { minMs: 150, maxMs: 150 }
     const cluster = new SimCluster({ seed: 8, nodes: 3, partitions: 8, settings, latencyMs })
     assert.equal(await cluster.start(), true)
-    const { requests, membership, cluster: metadata, peers } = cluster.nodeAt(0)
+    const { membership, cluster: metadata, peers } = cluster.nodeAt(0)
     await cluster.settle(membership.stage({ replicas: 2 }))
     const { digest } = await cluster.settle(membership.plan())
     const committing = membership.commit({ digest, force: true })
     const { mock } = t.mock.method(peers, 'ask')
     // One of these listings is waiting when the change comes into force.
     while (metadata.ring.phase !== 'handover') {
-      const listing = requests.keyScan.page({ ...everything, r: 'all', timeoutMs: 100 })
+      const listing = listPage(cluster.nodeAt(0), 'bucket', { r: 'all', timeoutMs: 100 })
       await assert.rejects(cluster.settle(listing), { code: 'timeout' })
     }
     const scans = mock.calls.filter(({ arguments: [, , body] }) => body.kind === 'listKeys')
@@ -160,15 +149,15 @@ describe('a listing in a simulated cluster', () => {
     await lose(cluster, 1, everySecond(1))
     for (const limit of [1, 4, 10]) {
       const found: string[] = []
-      let cursor: ScanRequest['cursor'] | null = start
-      while (cursor !== null) {
-        const request: ScanRequest = { ...everything, limit, cursor }
-        const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(request))
+      let after: ListedPage['last'] | undefined
+      while (after !== null) {
+        const request: PageQuery = { limit, after }
+        const page = await cluster.settle(listPage(cluster.nodeAt(0), 'bucket', request))
         assert.ok(page.keys.length <= limit, `${page.keys.length} keys for limit ${limit}`)
         found.push(...page.keys)
-        cursor = page.next
+        after = page.last
       }
-      assert.deepEqual(found.sort(), keys.toSorted())
+      assert.deepEqual(found, keys.toSorted())
     }
     await stop(cluster)
   })
@@ -176,65 +165,75 @@ describe('a listing in a simulated cluster', () => {
   it('ends a slow page early with a cursor, and resumes there', async () => {
     const cluster = new SimCluster({ seed: 2, nodes: 3, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
-    const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`)
+    const keys = Array.from({ length: 150 }, (_, i) => `key ${i}`)
     await write(cluster, keys)
+    // Every key must now be read, which takes a round trip for each group of keys.
+    await lose(cluster, 0, keys)
     for (const other of ['n2', 'n3']) {
       cluster.network.setLatency('n1', other, { minMs: 100, maxMs: 100 })
     }
     const found: string[] = []
-    let cursor: ScanRequest['cursor'] | null = start
+    let after: ListedPage['last'] | undefined
     let pages = 0
-    for (; cursor !== null; pages++) {
-      const request: ScanRequest = { ...everything, timeoutMs: 1000, cursor }
+    for (; after !== null; pages++) {
+      const request: PageQuery = { timeoutMs: 1000, after }
       const beganMs = cluster.time.nowMs
-      const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(request))
+      const page = await cluster.settle(listPage(cluster.nodeAt(0), 'bucket', request))
       assert.ok(cluster.time.nowMs - beganMs <= 1000, 'a page keeps to its time')
       found.push(...page.keys)
-      cursor = page.next
+      after = page.last
     }
-    assert.deepEqual(found.sort(), keys.toSorted())
+    assert.deepEqual(found, keys.toSorted())
     assert.ok(pages > 1 && pages < 8, `${pages} pages`)
     await stop(cluster)
   })
 
-  it('advances with each page even on a slow disk', async () => {
+  it('fills its page behind more tombstones than one answer holds', async () => {
     const cluster = new SimCluster({ seed: 2, nodes: 1, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
-    const { store, requests, data } = cluster.nodeAt(0)
-    const put = { contentType: 'text/plain', meta: [], w: 1, value: Buffer.from('v') } as const
-    const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`)
-    for (const key of keys) await cluster.settle(data.put('bucket', key, put))
-    const read = store.scan.bind(store)
-    let last = Promise.resolve()
-    store.scan = (range, limit) => {
-      last = last.then(() => new Promise((done) => void cluster.time.schedule(done, 400)))
-      return last.then(() => read(range, limit))
+    const node = cluster.nodeAt(0)
+    const dead = Array.from({ length: 4200 }, (_, i) => keyOf(bucket, Buffer.from(`dead ${i}`)))
+    for (const key of dead)
+      atOnce(() => putRow(node.store, key, writeOf(null), 64, node.clock.now()))
+    const value = { contentType: 'text/plain', meta: [], w: 1, value: Buffer.from('v') } as const
+    for (const key of ['a', 'z']) await cluster.settle(node.data.put('bucket', key, value))
+    for (const reverse of [false, true]) {
+      const page = await cluster.settle(listPage(node, 'bucket', { r: 1, limit: 2, reverse }))
+      assert.deepEqual(page, { keys: reverse ? ['z', 'a'] : ['a', 'z'], last: null })
     }
-    const found: string[] = []
-    let cursor: ScanRequest['cursor'] | null = start
-    while (cursor !== null) {
-      const request: ScanRequest = { ...everything, r: 1, timeoutMs: 1000, cursor }
-      const page = await cluster.settle(requests.keyScan.page(request))
-      found.push(...page.keys)
-      cursor = page.next
-    }
-    assert.deepEqual(found.sort(), keys.toSorted())
     await stop(cluster)
   })
 
-  it('scans sparse partitions in parallel', async () => {
-    const cluster = new SimCluster({ seed: 6, nodes: 3, partitions: 256, settings })
+  it('asks each node once, and loads no row beyond its page', async (t) => {
+    const cluster = new SimCluster({ seed: 6, nodes: 5, partitions: 256, settings })
     assert.equal(await cluster.start(), true)
-    const keys = Array.from({ length: 100 }, (_, i) => `key ${i}`)
-    await write(cluster, keys)
-    for (const other of ['n2', 'n3']) {
-      cluster.network.setLatency('n1', other, { minMs: 10, maxMs: 10 })
-    }
-    const beganMs = cluster.time.nowMs
-    const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(everything))
-    assert.deepEqual(page.keys.toSorted(), keys.toSorted())
-    assert.equal(page.next, null)
-    assert.ok(cluster.time.nowMs - beganMs < 500, 'fewer than 25 round trips')
+    const keys = Array.from({ length: 100 }, (_, i) => `key ${100 + i}`)
+    await write(cluster, [...keys, 'other'])
+    const asked = t.mock.method(cluster.nodeAt(0).peers, 'request').mock
+    const loaded = t.mock.method(cluster.nodeAt(1).store, 'withRows').mock
+    const query = { prefix: 'key', end: 'key 190', reverse: true, limit: 5 }
+    const page = await cluster.settle(listPage(cluster.nodeAt(0), 'bucket', query))
+    assert.deepEqual(page.keys, keys.slice(85, 90).reverse())
+    const requests = asked.calls.filter(({ arguments: [, , { kind }] }) =>
+      /^(listKeys|read)$/.test(kind)
+    )
+    assert.deepEqual(requests.map(({ arguments: [id] }) => id).sort(), ['n2', 'n3', 'n4', 'n5'])
+    assert.ok(loaded.callCount() <= query.limit + 1)
+    await stop(cluster)
+  })
+
+  it('counts fallbacks for replicas that are down, as a read does', async () => {
+    const cluster = new SimCluster({ seed: 6, nodes: 5, partitions: 8 })
+    assert.equal(await cluster.start(), true)
+    await write(cluster, ['before'])
+    for (const down of [3, 4]) cluster.nodes[down]?.crash()
+    const node = cluster.nodeAt(0)
+    await cluster.time.runUntil(() => !node.peers.isUp('n4') && !node.peers.isUp('n5'), 60_000)
+    await write(cluster, ['during'])
+    assert.deepEqual((await cluster.settle(listPage(node, 'bucket'))).keys, ['before', 'during'])
+    const strict = listPage(node, 'bucket', { sloppy: false })
+    const [answer] = await cluster.settle(Promise.allSettled([strict]))
+    assert.equal(answer?.status === 'rejected' && answer.reason.code, 'quorum_unavailable')
     await stop(cluster)
   })
 
@@ -244,11 +243,11 @@ describe('a listing in a simulated cluster', () => {
     const keys = Array.from({ length: 30 }, (_, i) => `key ${i}`)
     await write(cluster, keys)
     cluster.nodes[1]?.pause()
-    const page = await cluster.settle(cluster.nodeAt(0).requests.keyScan.page(everything))
-    assert.ok(page.keys.length > 0)
+    const page = await cluster.settle(listPage(cluster.nodeAt(0), 'bucket'))
+    assert.deepEqual(page.keys, keys.toSorted())
     for (const hanging of [2, 3]) cluster.nodes[hanging]?.pause()
     const beganMs = cluster.time.nowMs
-    const refused = cluster.nodeAt(0).requests.keyScan.page({ ...everything, timeoutMs: 400 })
+    const refused = listPage(cluster.nodeAt(0), 'bucket', { timeoutMs: 400 })
     const [answer] = await cluster.settle(Promise.allSettled([refused]))
     assert.equal(answer?.status === 'rejected' && answer.reason.code, 'timeout')
     assert.ok(cluster.time.nowMs - beganMs < 500, 'the time is that of the whole call')
@@ -266,7 +265,7 @@ describe('a listing in a simulated cluster', () => {
     const first = cluster.nodeAt(0)
     await cluster.time.runUntil(() => !first.peers.isUp('n2'), 60_000)
     for (const r of ['local_quorum', 'each_quorum'] as const) {
-      const refused = first.requests.keyScan.page({ ...everything, r })
+      const refused = listPage(first, 'bucket', { r })
       const [answer] = await cluster.settle(Promise.allSettled([refused]))
       assert.ok(answer?.status === 'rejected', `${r} is not met`)
       assert.equal(answer.reason.code, 'quorum_unavailable')
@@ -274,7 +273,7 @@ describe('a listing in a simulated cluster', () => {
       assert.deepEqual([needed, answered, asked], [2, 1, 2], 'of the region that fell short')
       assert.deepEqual(down, ['n2'])
     }
-    const elsewhere = cluster.nodeAt(2).requests.keyScan.page({ ...everything, r: 'local_quorum' })
+    const elsewhere = listPage(cluster.nodeAt(2), 'bucket', { r: 'local_quorum' })
     assert.deepEqual((await cluster.settle(elsewhere)).keys, ['key'])
     await stop(cluster)
   })
@@ -282,7 +281,7 @@ describe('a listing in a simulated cluster', () => {
   it('decides expiry by the clock of the coordinator, as reads do', async () => {
     const cluster = new SimCluster({ seed: 9, nodes: 5, partitions: 8, settings })
     assert.equal(await cluster.start(), true)
-    const { data, requests } = cluster.nodeAt(0)
+    const { data } = cluster.nodeAt(0)
     const put = { contentType: 'text/plain', meta: [], w: 'all', value: Buffer.from('v') } as const
     const keys = Array.from({ length: 20 }, (_, i) => `key ${i}`)
     for (const key of keys) {
@@ -292,7 +291,7 @@ describe('a listing in a simulated cluster', () => {
     for (const key of keys) {
       assert.equal((await cluster.settle(data.get('bucket', key, {}))).state, 'found')
     }
-    const { keys: listed } = await cluster.settle(requests.keyScan.page(everything))
+    const { keys: listed } = await cluster.settle(listPage(cluster.nodeAt(0), 'bucket'))
     assert.deepEqual(listed.toSorted(), keys.toSorted())
     await stop(cluster)
   })

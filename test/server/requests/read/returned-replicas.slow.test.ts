@@ -9,6 +9,7 @@ import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../../sim/world/sim-node.ts'
 import { expectMarks } from '../../../support/expect-marks.ts'
+import { listPage } from '../../../support/list-page.ts'
 
 const put = { contentType: 'text/plain', meta: [], value: Buffer.from('new') }
 const objectKey = keyOf(Buffer.from('b'), Buffer.from('k'))
@@ -224,12 +225,5 @@ describe('replicas that come back', () => {
 })
 
 async function listed({ cluster }: Outage, at: SimNode | undefined): Promise<readonly string[]> {
-  const cursor = { partition: 0, from: Buffer.alloc(0) }
-  const how = { cursor, limit: 100, r: 'quorum', sloppy: true, timeoutMs: 5000 } as const
-  const page = up(at).requests.keyScan.page({
-    bucket: Buffer.from('b'),
-    prefix: Buffer.alloc(0),
-    ...how
-  })
-  return (await cluster.settle(page)).keys
+  return (await cluster.settle(listPage(up(at), 'b'))).keys
 }

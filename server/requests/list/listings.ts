@@ -1,0 +1,222 @@
+import { asBuffer, equalBytes } from '../../../core/bytes.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
+import { decodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
+import { liveVersions } from '../../../storage/versions/repeated-writes.ts'
+import type { Versions } from '../../../storage/versions/version.ts'
+import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
+import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/frames.ts'
+import { keyOf } from '../../replica/object-key.ts'
+import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
+import type { ReadCoordinator } from '../read/read-coordinator.ts'
+import { ListingRound, type RoundRequest, type RoundResult } from './listing-round.ts'
+import { headersOf, isInRange, listBytesMax, orderOf, scanLocal } from './local-scan.ts'
+
+export interface ListOptions {
+  readonly r: QuorumSpec
+  /** Whether fallbacks may count for unreachable replicas. */
+  readonly sloppy: boolean
+  /** The time limit of one page. */
+  readonly timeoutMs: number
+}
+
+export interface PageRequest extends ListOptions {
+  readonly range: KeyRange
+  /** From 1 to `listLimitMax`. */
+  readonly limit: number
+  /** Includes the keys that have only tombstones or expired values, and fills in the `versions` of all keys. */
+  readonly withDead: boolean
+}
+
+export interface PageEntry {
+  readonly key: Buffer
+  readonly isLive: boolean
+  /** The bytes of the live values. */
+  readonly bytes: number
+  /** The merged versions with empty values and without metadata. Empty without `withDead`. */
+  readonly versions: Versions
+}
+
+export interface KeyPage {
+  /** In the order of the range. */
+  readonly entries: readonly PageEntry[]
+  /** The next page lists `keysAfter(range, last)`. Null after the last page. */
+  readonly last: Buffer | null
+}
+
+/** A key of a round. `agreed` is its row if all replicas of the quorum have the same one, and there is no hint. */
+interface Candidate {
+  readonly key: Buffer
+  readonly agreed: ListedKey | null
+}
+
+type Paging = PageRequest & { readonly deadlineMs: number }
+
+/** The most keys that are read at once because their replicas differ. */
+const readsAtOnce = 32
+
+/**
+ * Lists keys in the order of their bytes (decision 0066). A round merges the index ranges of the nodes. A key on which
+ * they differ is read like any other, so the rules for siblings and resurrected versions exist only once.
+ */
+export class Listings {
+  readonly #context: CoordinatorContext
+  readonly #reads: ReadCoordinator
+
+  constructor(context: CoordinatorContext, reads: ReadCoordinator) {
+    this.#context = context
+    this.#reads = reads
+  }
+
+  /**
+   * Returns one page. It takes one round, unless tombstones fill the nodes' answers. A slow or large page ends before
+   * its limit and may be empty, but it always advances.
+   *
+   * Errors: `bad_parameter`, `quorum_unavailable`, `timeout`, `not_ready`, `overloaded`.
+   */
+  async page(request: PageRequest): Promise<KeyPage> {
+    const { clock, peers } = this.#context
+    const { start, end } = request.range
+    if (end !== null && Buffer.compare(start, end) >= 0) return { entries: [], last: null }
+    peers.noteClient()
+    const paging = { ...request, deadlineMs: clock.monotonic() + request.timeoutMs }
+    const entries: PageEntry[] = []
+    let last: Buffer | null = null
+    let bytes = 0
+    try {
+      do {
+        const range: KeyRange = last === null ? request.range : keysAfter(request.range, last)
+        const round = await this.#round({ ...paging, range, limit: request.limit - entries.length })
+        const { candidates, bound } = this.#merge(range, round, request.withDead)
+        for (let next = 0; next < candidates.length; ) {
+          const some = nextCandidates(candidates, next, request.limit - entries.length)
+          const found = await Promise.all(some.map((one) => this.#decide(paging, one)))
+          for (const entry of found) if (entry !== null) entries.push(entry)
+          for (const { key } of some) bytes += key.length
+          next += some.length
+          last = some.at(-1)?.key ?? last
+          const isFull = entries.length === request.limit || bytes >= listBytesMax
+          if (next < candidates.length && (isFull || this.#isLate(paging))) return { entries, last }
+        }
+        if (bound === null) return { entries, last: null }
+        last = bound
+      } while (entries.length < request.limit && bytes < listBytesMax && !this.#isLate(paging))
+    } catch (thrown) {
+      if (last === null || AnnealError.from(thrown).code !== 'timeout') throw thrown
+    }
+    return { entries, last }
+  }
+
+  /** Whether a stored bucket has a key with a value. Errors: as `page`. */
+  async hasLiveKey(bucket: Uint8Array, { r, sloppy, timeoutMs }: ListOptions): Promise<boolean> {
+    for (let range = keysWithPrefix(bucket); ; ) {
+      const page = await this.page({ range, limit: 1, withDead: false, r, sloppy, timeoutMs })
+      if (page.entries.length > 0 || page.last === null) return page.entries.length > 0
+      range = keysAfter(range, page.last)
+    }
+  }
+
+  /** Answers a peer's round. Errors: as `scanLocal`. */
+  answer(request: ListKeysRequest, peer: string): Promise<KeysListed> {
+    return scanLocal(this.#context, request, peer)
+  }
+
+  #leftMs({ deadlineMs }: Paging): number {
+    return Math.max(0, deadlineMs - this.#context.clock.monotonic())
+  }
+
+  /** Whether half of the page's time is used up. The page then starts no new work. */
+  #isLate(paging: Paging): boolean {
+    return this.#leftMs(paging) < paging.timeoutMs / 2
+  }
+
+  /** Runs a round, and repeats it if the ring has changed meanwhile. Answers from two ring epochs do not form a quorum. */
+  async #round(paging: Paging): Promise<RoundResult> {
+    const { cluster } = this.#context
+    for (let retries = 0; retries <= epochRetriesMax; retries++) {
+      const { ring } = cluster
+      try {
+        const result = await this.#strictOrSloppy(paging, paging.sloppy)
+        if (cluster.ring === ring) return result
+      } catch (thrown) {
+        if (cluster.ring === ring) throw thrown
+      }
+    }
+    throw new AnnealError('not_ready', 'the membership changed during the listing; retry')
+  }
+
+  async #strictOrSloppy(request: RoundRequest, sloppy: boolean): Promise<RoundResult> {
+    const context = this.#context
+    const strict = new ListingRound(context, request, null)
+    try {
+      return await strict.run()
+    } catch (thrown) {
+      const isDown = (id: string) => !context.isUp(id) || strict.unreachable.has(id)
+      const mayHelp =
+        sloppy && context.hints !== null && context.cluster.ring.memberIds.some(isDown)
+      if (!mayHelp || AnnealError.from(thrown).code === 'timeout') throw thrown
+      return new ListingRound(context, request, strict).run()
+    }
+  }
+
+  /** Merges the answers up to `bound`, the first of their last keys. A node may have further keys beyond its own last. */
+  #merge(range: KeyRange, { rows, hints, quorums }: RoundResult, withDead: boolean) {
+    const order = orderOf(range)
+    const answers = [...rows, ...hints]
+    const ends = answers.map(({ last }) => asBuffer(last)).filter((last) => last.length > 0)
+    const [bound = null] = ends.sort(order)
+    const byKey = new Map<string, { key: Buffer; copies: Map<KeysListed, ListedKey> }>()
+    for (const answer of answers) {
+      for (const listed of answer.keys) {
+        const key = asBuffer(listed.key)
+        if (!isInRange(range, key) || (bound !== null && order(key, bound) > 0)) continue
+        const id = key.toString('latin1')
+        const known = byKey.get(id) ?? { key, copies: new Map() }
+        byKey.set(id, known)
+        known.copies.set(answer, listed)
+      }
+    }
+    const candidates: Candidate[] = []
+    for (const { key, copies } of byKey.values()) {
+      const quorum = quorums[this.#context.partitionOf(keyOf(range.bucket, key))] ?? []
+      const [first, ...others] = quorum.map((answer) => copies.get(answer))
+      const isHinted = hints.some((answer) => copies.has(answer))
+      const isAgreed = !isHinted && others.every((other) => isSameRow(first, other))
+      if (!isAgreed || first?.objectHash.length === 0) candidates.push({ key, agreed: null })
+      else if (first !== undefined && (first.live || withDead))
+        candidates.push({ key, agreed: first })
+    }
+    return { candidates: candidates.sort((a, b) => order(a.key, b.key)), bound }
+  }
+
+  /** Returns the entry of a key, or null if the page omits it. */
+  async #decide(paging: Paging, { key, agreed }: Candidate): Promise<PageEntry | null> {
+    const { range, r, sloppy, withDead } = paging
+    if (agreed !== null) {
+      const versions = withDead ? decodeObject(agreed.headers) : []
+      return { key, isLive: agreed.live, bytes: agreed.valueBytes, versions }
+    }
+    const options = { r, sloppy, timeoutMs: this.#leftMs(paging), atLeast: null }
+    const { versions } = await this.#reads.read(keyOf(range.bucket, key), options)
+    const live = liveVersions(versions, this.#context.clock.now())
+    if ((withDead ? versions : live).length === 0) return null
+    const headers = withDead ? headersOf(versions) : []
+    return { key, isLive: live.length > 0, bytes: valueBytesOf(live), versions: headers }
+  }
+}
+
+/** Takes up to `countMax` candidates from `first` on, of which at most `readsAtOnce` need a read. */
+function nextCandidates(candidates: readonly Candidate[], first: number, countMax: number) {
+  const endMax = Math.min(candidates.length, first + countMax)
+  let end = first
+  for (let reads = 0; end < endMax && reads < readsAtOnce; end++) {
+    if (candidates[end]?.agreed === null) reads++
+  }
+  return candidates.slice(first, end)
+}
+
+/** An expired value keeps its hash when a replica removes it, so the replicas must also agree that the key is live. */
+function isSameRow(a: ListedKey | undefined, b: ListedKey | undefined): boolean {
+  if (a === undefined || b === undefined) return a === b
+  return a.live === b.live && equalBytes(a.objectHash, b.objectHash)
+}

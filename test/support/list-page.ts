@@ -1,0 +1,39 @@
+import type { Node } from '../../server/node/node.ts'
+import type { ListOptions } from '../../server/requests/list/listings.ts'
+import { afterPrefix, keysAfter } from '../../storage/rows/key-index.ts'
+
+/** The parameters of `GET /kv/{bucket}`. `after` is the `last` of the previous page. */
+export interface PageQuery extends Partial<ListOptions> {
+  readonly prefix?: string
+  readonly start?: string
+  readonly end?: string
+  readonly reverse?: boolean
+  readonly limit?: number
+  readonly after?: Buffer | null | undefined
+}
+
+export interface ListedPage {
+  readonly keys: readonly string[]
+  readonly last: Buffer | null
+}
+
+/** Lists one page on a node that has no HTTP server. */
+export async function listPage(
+  node: Node,
+  bucket: string,
+  query: PageQuery = {}
+): Promise<ListedPage> {
+  const { prefix = '', start = '', end = '', reverse = false, after } = query
+  const { limit = 1000, r = 'quorum', sloppy = true, timeoutMs = 5000 } = query
+  const ends = [afterPrefix(Buffer.from(prefix)), end === '' ? null : Buffer.from(end)]
+  const whole = {
+    bucket: node.data.checkBucket(bucket),
+    start: Buffer.from([start, prefix].sort()[1] ?? ''),
+    end: ends.filter((one) => one !== null).sort(Buffer.compare)[0] ?? null,
+    reverse
+  }
+  const range = after ? keysAfter(whole, after) : whole
+  const request = { range, limit, withDead: false, r, sloppy, timeoutMs }
+  const { entries, last } = await node.requests.listings.page(request)
+  return { keys: entries.map(({ key }) => key.toString()), last }
+}
