@@ -60,6 +60,8 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
   const flush = () => level.compactRange(belowAllKeys, belowAllKeys)
   await putFences(database, flush)
   const { writeBufferBytes, tableBytes } = options
+  // The start has written the log of the previous run as a table. No batch of this run has caused that.
+  const recoveredBytes = parseStats(level.getProperty('leveldb.stats')).writtenBytes
   let [statsText, memoryBytes] = ['', 0]
   const stats = () => {
     // Metrics may be read while the node stops, and a closed database throws.
@@ -67,7 +69,9 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
       statsText = level.getProperty('leveldb.stats')
       memoryBytes = Number(level.getProperty('leveldb.approximate-memory-usage'))
     }
-    return { ...parseStats(statsText), writeBufferBytes, memoryBytes }
+    const parsed = parseStats(statsText)
+    const writtenBytes = Math.max(0, parsed.writtenBytes - recoveredBytes)
+    return { ...parsed, writtenBytes, writeBufferBytes, memoryBytes }
   }
   const compact = async (range: RowRange, freeBytes: number): Promise<boolean> => {
     if (Math.max(writeBufferBytes, compactionBytes(stats(), tableBytes)) > freeBytes) return false

@@ -207,4 +207,16 @@ describe('the statistics of the levels', () => {
     assert.deepEqual(levelBytes.filter(Boolean), [value.length])
     assert.ok(writtenBytes >= value.length)
   })
+
+  test('leave out the log of the previous run, which a start writes as a table', async (t) => {
+    const { directory, database } = await temporaryLevel(t, 8 * 1024 * 1024)
+    const value = randomBytes(3 * 1024 * 1024)
+    await database.batch([{ type: 'put', key: Buffer.from('a'), value }], { sync: false })
+    await database.close()
+    const reopened = await openLevel(directory, options)
+    const stats = reopened.levels?.stats()
+    await reopened.close()
+    assert.deepEqual(stats?.levelBytes.filter(Boolean), [value.length])
+    assert.equal(stats?.writtenBytes, 0)
+  })
 })
