@@ -188,6 +188,8 @@ export class SpaceReclaim {
           return
         }
         stepMs = clock.monotonic() - startedMs
+        // A round without sleeps can take hours, and a crash would lose the counts of all that time.
+        await this.#save()
       }
       first = end
       if (round === 'requested')

@@ -53,7 +53,7 @@ async function setUp(t: TestContext) {
     return reclaim
   }
   return {
-    ...{ counters, budget, throttle, disk, start },
+    ...{ counters, budget, throttle, disk, start, database },
     async remove(count: number) {
       const next = { versions: [], localActor: null }
       for (const key of keys.slice(0, count)) store.mutate(key, () => ({ next, result: null }))
@@ -151,6 +151,20 @@ test('the counters survive a restart', async (t) => {
     [restored.liveBytes, restored.deadBytes],
     [counters.liveBytes, counters.deadBytes]
   )
+})
+
+test('the counters are saved between the steps of a requested compaction', async (t) => {
+  const { counters, database, start } = await setUp(t)
+  assert.ok(database.levels !== null)
+  // Each area seems large enough for a step of its own.
+  t.mock.method(database.levels, 'sizeOf', async () => 1024 * mebi)
+  const unsavedAtStep: boolean[] = []
+  t.mock.method(database.levels, 'compact', async () => unsavedAtStep.push(counters.isChanged) < 2)
+  t.mock.method(log, 'warn', () => {})
+  const reclaim = start()
+  reclaim.request()
+  await until(() => reclaim.requested.state === 'failed')
+  assert.equal(unsavedAtStep[1], false)
 })
 
 test('a full disk gets back the space of deletes that a crash left uncounted', async (t) => {
