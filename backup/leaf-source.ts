@@ -11,6 +11,7 @@ import { lacksValues } from '../storage/rows/row-codec.ts'
 import { wholeRow } from '../storage/rows/row-loader.ts'
 import type { Slice } from '../storage/rows/staged-rows.ts'
 import type { ScannedRow, Store } from '../storage/rows/store.ts'
+import type { Generations } from '../storage/rows/stored-bucket.ts'
 import type { HashTrees } from '../storage/trees/hash-trees.ts'
 import { LeafSums } from '../storage/trees/leaf-sums.ts'
 import type { LeavesRead, SourceRequest, SourceResponse } from './create/cluster-source.ts'
@@ -25,6 +26,7 @@ export interface LeafSourceOptions {
   readonly trees: HashTrees
   readonly hints: HintStore
   readonly budget: Budget
+  readonly generations: Generations
   /** Resolves when the tree of the partition is counted. Rejects if this node may not serve reads of it. */
   readonly checkReadable: (partition: number, asking: string | null) => Promise<void>
 }
@@ -168,7 +170,8 @@ class ResponseBuilder {
   }
 
   add({ key, row }: ScannedRow): void {
-    const { store, trees } = this.#options
+    const { store, trees, generations } = this.#options
+    if (generations.isDropped(key.bucket)) return
     const { partition, leaf } = trees.leafOf(key)
     const position = this.#positions[leaf] ?? 0
     const before = this.#writer.length

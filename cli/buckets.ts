@@ -1,6 +1,7 @@
 import { type Command, Option } from 'commander'
 import { AnnealClientError, type BucketProperties, type NamedBucket } from '../client/index.ts'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
+import { CliExit, exitCodes } from './common/exit.ts'
 import { printable, showDuration, table } from './common/format.ts'
 import { quorumOption, timeToLive } from './common/options.ts'
 import type { Terminal } from './common/terminal.ts'
@@ -45,28 +46,66 @@ async function list({ client, terminal, print }: Invocation): Promise<void> {
 }
 
 export function registerBucket(program: Command, terminal: Terminal): void {
-  const type = new Option('--type <mode>', 'keep all concurrent writes, or only the last')
+  const type = new Option(
+    '--type <type>',
+    'keep all concurrent writes, keep the last, or merge documents'
+  )
   const command = addCommand(program, 'bucket', {
-    summary: 'show or change the properties of a bucket',
-    details: 'Properties that are not given keep their values. Buckets need not be created.',
+    summary: 'show or change the properties of a bucket, or drop it',
+    details:
+      'Properties that are not given keep their values. Buckets need not be created. Only a bucket without keys can get another type.',
     examples: ['bucket sessions', 'bucket sessions --type lww --ttl 1h']
   })
     .argument('<bucket>', 'the bucket name')
-    .addOption(type.choices(['siblings', 'lww']))
+    .addOption(type.choices(['siblings', 'lww', 'crdt']))
     .option('--ttl <time>', 'time to live, such as 90s or 1h; 0 for never', timeToLive)
     .addOption(quorumOption('r', 'the read quorum'))
     .addOption(quorumOption('w', 'the write quorum'))
-    .option('--reset', 'reset all properties to their defaults first')
+    .option('--reset', 'reset ttl, r and w to their defaults first')
   clusterAction(command, terminal, showOrChange)
+  const drop = addCommand(command, 'drop', {
+    summary: 'delete a bucket with all its keys and properties',
+    details:
+      'The command asks before it drops the bucket. The keys are gone at once, and the nodes free their space in the background. Only a backup can bring them back.',
+    examples: ['bucket drop tenant-17', 'bucket drop tenant-17 --yes']
+  })
+    .argument('<bucket>', 'the bucket name')
+    .option('-y, --yes', 'do not ask')
+  clusterAction(drop, terminal, dropBucket)
+}
+
+async function dropBucket(
+  { client, options, terminal, print }: Invocation<{ readonly yes?: boolean }>,
+  bucket: string
+) {
+  if (!options.yes) await confirmDrop(terminal, printable(bucket))
+  await client.dropBucket(bucket)
+  await print({ bucket, dropped: true }, () => `dropped bucket ${printable(bucket)}\n`)
+}
+
+async function confirmDrop(terminal: Terminal, name: string): Promise<void> {
+  if (!terminal.stdinIsInteractive) {
+    throw new CliExit(
+      exitCodes.usage,
+      `bucket ${name} was not dropped: there is no terminal to ask on, so confirm with --yes`
+    )
+  }
+  terminal.err(`Drop bucket ${name} with all its keys? This cannot be undone. [y/N] `)
+  // A terminal delivers its input line by line.
+  for await (const line of terminal.stdin()) {
+    if (/^y(es)?$/i.test(Buffer.from(line).toString().trim())) return
+    break
+  }
+  throw new CliExit(exitCodes.failed, `bucket ${name} was not dropped`)
 }
 
 async function showOrChange({ client, options, print }: Invocation<BucketOptions>, bucket: string) {
   const { type, ttl, r, w, reset } = options
   const given = Object.entries({ type, ttl, r, w }).filter(([, value]) => value !== undefined)
-  let properties = reset ? null : await client.bucket(bucket)
-  if (properties === null || given.length > 0) {
-    properties = await client.setBucket(bucket, { ...properties, ...Object.fromEntries(given) })
-  }
+  const change = { ...(reset && { ttl: null, r: null, w: null }), ...Object.fromEntries(given) }
+  const properties = await (reset || given.length > 0
+    ? client.setBucket(bucket, change)
+    : client.bucket(bucket))
   const named = { bucket, ...properties }
   await print(named, () => table(head, [rowOf(named)]))
 }

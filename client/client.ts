@@ -48,13 +48,21 @@ export class AnnealClient extends DataClient {
     return this.#bucket(call('GET', `/buckets/${segment('bucket', bucket)}`))
   }
 
-  /** Replaces the properties of a bucket and returns them. Omitted properties revert to their defaults. */
+  /**
+   * Changes the named properties of a bucket, and returns all of them. Null restores a default. Another `type` fails with
+   * `bucket_not_empty` if the bucket has keys.
+   */
   async setBucket(
     bucket: string,
     properties: Partial<BucketProperties>
   ): Promise<BucketProperties> {
     const path = `/buckets/${segment('bucket', bucket)}`
-    return this.#bucket(call('PUT', path, properties))
+    return this.#bucket(call('PATCH', path, properties))
+  }
+
+  /** Deletes all keys and properties of a bucket, in a time that does not depend on its size. Needs the role `admin`. */
+  async dropBucket(bucket: string): Promise<void> {
+    await this.caller.call(call('DELETE', `/buckets/${segment('bucket', bucket)}`))
   }
 
   /** Returns the ids of the node and its cluster, which may be missing from the response of another server. */

@@ -3,7 +3,7 @@ import type { TlsOptions } from './tls.ts'
 import { type HeaderMap, type HttpResponse, type Transport, transportFor } from './transport.ts'
 
 export interface Call {
-  readonly method: 'GET' | 'HEAD' | 'PUT' | 'POST' | 'DELETE'
+  readonly method: 'GET' | 'HEAD' | 'PUT' | 'PATCH' | 'POST' | 'DELETE'
   readonly path: string
   readonly headers?: HeaderMap
   readonly body?: Uint8Array

@@ -17,6 +17,7 @@ export const errorStatus = {
   plan_changed: 409,
   plan_has_warnings: 409,
   token_exists: 409,
+  bucket_not_empty: 409,
   precondition_failed: 412,
   value_too_large: 413,
   range_not_satisfiable: 416,
@@ -27,6 +28,7 @@ export const errorStatus = {
   overloaded: 503,
   quorum_unavailable: 503,
   stale: 503,
+  bucket_dropped: 503,
   not_ready: 503,
   timeout: 504,
   disk_full: 507

@@ -61,8 +61,8 @@ export const layoutsMax = 128
 /** The most buckets that have properties of their own. */
 export const bucketsMax = 16_384
 
-/** The most bucket records, including the records of buckets that were reset to the defaults. */
-export const bucketRecordsMax = 4 * bucketsMax
+/** The most bucket records. A bucket that was ever dropped or had properties keeps its record. */
+export const bucketRecordsMax = 250_000
 
 /** The most access tokens, including revoked and expired ones. */
 export const tokensMax = 16_384
@@ -72,7 +72,7 @@ export const tokensMax = 16_384
  * readable.
  */
 export const metadataMembersMax = 16 * membersMax
-export const metadataBucketsMax = 4 * bucketRecordsMax
+export const metadataBucketsMax = 2 * bucketRecordsMax
 export const metadataTokensMax = 4 * tokensMax
 
 /** The most bytes in the status line and headers of a response. Common proxies answer 502 above this size. */
@@ -100,7 +100,7 @@ export const vectorEntriesMax = 65536
 export const contextEntriesMax = 36
 
 /** The length of a `Causal-Context` with that many entries. */
-export const contextCharactersMax = 1060
+export const contextCharactersMax = 1072
 
 /** The most bytes in all other response headers, given a node id and a request id of 64 characters each. */
 const otherAnswerBytesMax = 700

@@ -108,7 +108,6 @@ function checkTarget(run: Run, { backups, unreadable }: Catalog): void {
 async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
   const { archive, source, job, lock } = run
   const { partitions } = source.ring()
-  const description = source.describe()
   const ids = [...catalog.backups, ...catalog.unreadable].map(({ id }) => numberOf(id))
   const backupNumber = ids.reduce((a, b) => Math.max(a, b), 0) + 1
   if (backupNumber > backupNumberMax) {
@@ -151,7 +150,8 @@ async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
   return {
     format: 1,
     id,
-    ...description,
+    // Described last, or the backup would keep a part of a bucket that was dropped meanwhile.
+    ...source.describe(),
     ...times,
     missingNodes,
     partitions,

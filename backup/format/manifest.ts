@@ -53,8 +53,13 @@ const summarySchema = Type.Object({
   rows: count,
   /** The size of the packs that were written for this backup. */
   addedBytes: count,
+  /** The buckets that were ever dropped or had properties. A row of an earlier generation counts as absent. */
   buckets: Type.Array(
-    Type.Object({ name: Type.String({ maxLength: keyBytesCeiling }), properties: propertiesSchema })
+    Type.Object({
+      name: Type.String({ maxLength: keyBytesCeiling }),
+      generation: count,
+      properties: propertiesSchema
+    })
   ),
   packs: Type.Array(
     Type.Object({

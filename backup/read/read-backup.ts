@@ -2,7 +2,13 @@ import { isUtf8 } from 'node:buffer'
 import { ByteReader } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
-import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
+import {
+  compareGenerations,
+  firstGeneration,
+  type Generation,
+  nameBytesOf,
+  parseStoredBucket
+} from '../../storage/rows/stored-bucket.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { type PackedRow, rowCountAt } from '../format/block.ts'
@@ -16,6 +22,10 @@ export interface BackedUpKey {
   readonly key: string
   /** Includes tombstones and expired values. */
   readonly versions: Versions
+}
+
+interface StoredKey extends BackedUpKey {
+  readonly generation: Generation
 }
 
 /** How a job leaves room for the node's clients. */
@@ -83,6 +93,7 @@ export class BackupReader {
   readonly #manifest: Manifest
   /** The leaves that have not been read. A leaf is removed when it is read, so that it counts once. */
   readonly #unread: Uint32Array
+  readonly #generations: ReadonlyMap<string, Generation>
   /** The latest pack in which damage was found. */
   #damagedPack = ''
 
@@ -90,9 +101,15 @@ export class BackupReader {
     this.#options = options
     this.#manifest = manifest
     this.#unread = manifest.packOfLeaf.slice()
+    this.#generations = new Map(
+      manifest.buckets.map(({ name, generation, properties }) => [
+        name,
+        { number: generation, type: properties.type }
+      ])
+    )
   }
 
-  /** Passes all intact keys to `visit`, a batch at a time. It adds to `intactPacks`, and skips the packs already there. */
+  /** Passes all intact keys, except those of dropped buckets, to `visit`, a batch at a time. It adds to `intactPacks`, and skips the packs already there. */
   async read(visit: Visitor, intactPacks = new Set<string>()): Promise<this> {
     const { id, packs, rows } = this.#manifest
     for (const [position, pack] of packs.entries()) {
@@ -128,7 +145,11 @@ export class BackupReader {
       for (let done = 0; done < rows.length; ) {
         const keys = await this.#unlessDamaged(pack, this.#decodeBatch(rows, done))
         if (keys === null) break
-        await visit(keys, Math.ceil((block.length * keys.length) / rows.length))
+        const present = keys.filter(
+          ({ bucket, generation }) =>
+            compareGenerations(generation, this.#generations.get(bucket) ?? firstGeneration) >= 0
+        )
+        await visit(present, Math.ceil((block.length * keys.length) / rows.length))
         done += keys.length
         this.rows += keys.length
         job.fraction = Math.min(1, this.rows / Math.max(1, this.#manifest.rows))
@@ -143,17 +164,18 @@ export class BackupReader {
     return true
   }
 
-  async #decodeBatch(rows: readonly PackedRow[], from: number): Promise<BackedUpKey[]> {
+  async #decodeBatch(rows: readonly PackedRow[], from: number): Promise<StoredKey[]> {
     const { job, courtesy } = this.#options
     job.signal.throwIfAborted()
     const sinceMs = performance.now()
-    const keys: BackedUpKey[] = []
+    const keys: StoredKey[] = []
     let numbers = 0
     for (let row = rows[from]; row && numbers < batchNumbersMax; row = rows[from + keys.length]) {
       const reader = new CountingReader(row.object)
       // This also checks each value against the hash that it got when it was written.
       keys.push({
         bucket: nameOf(nameBytesOf(row.bucket)),
+        generation: parseStoredBucket(row.bucket).generation,
         key: nameOf(row.key),
         versions: decodeForeignObject(reader)
       })

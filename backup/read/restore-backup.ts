@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
+import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { withoutTwins } from '../../storage/versions/repeated-writes.ts'
 import { isLive } from '../../storage/versions/version.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
@@ -44,9 +45,9 @@ export interface Destination {
   nowMs(): number
   /** Null for the defaults. */
   propertiesOf(bucket: string): SavedProperties | null
-  /** Whether the bucket has a key, or has ever been given properties. */
+  /** Whether the bucket has a key, or properties of its own. */
   isInUse(bucket: string, signal: AbortSignal): Promise<boolean>
-  /** Errors: also DecodeError for properties that no bucket can have. */
+  /** Errors: `bucket_not_empty` for another type if the bucket has a key; DecodeError for properties that no bucket can have. */
   setProperties(bucket: string, properties: SavedProperties | null): Promise<void>
   has(key: BackedUpKey): Promise<boolean>
   /** Writes all siblings at once, and returns whether it wrote. May be repeated after any error. */
@@ -140,7 +141,11 @@ export class Restore {
   async #survey(manifest: Manifest, select: Selector) {
     const { job } = this.#options
     const { bucket, prefix, into, skipDamaged, reviveSeconds, dryRun } = this.#request
-    const saved = new Map(manifest.buckets.map(({ name, properties }) => [name, properties]))
+    const saved = new Map(
+      manifest.buckets.flatMap(({ name, properties }) =>
+        isDeepStrictEqual({ ...properties }, defaultProperties) ? [] : [[name, properties] as const]
+      )
+    )
     // Without a prefix, a request also concerns the buckets that have properties and no keys.
     const buckets = new Map<string, SavedProperties | null>(
       prefix ? [] : [...saved].filter(([name]) => (bucket ?? name) === name)
@@ -242,8 +247,8 @@ export class Restore {
   }
 
   /**
-   * Gives a bucket its saved properties if it is new to the cluster, or on request. Properties affect keys that the
-   * restore does not write: `lww` discards their siblings for good, and a time to live ends their later values.
+   * Gives a bucket its saved properties if it is new to the cluster, or on request. A time to live also ends the later
+   * values of keys that the restore does not write. A bucket with keys always keeps its type.
    */
   async #restoreProperties(name: string, saved: SavedProperties | null): Promise<void> {
     const { job } = this.#options
@@ -255,15 +260,25 @@ export class Restore {
     const bucket = `bucket ${JSON.stringify(into)}`
     if (isDeepStrictEqual({ ...(held ?? defaultProperties) }, wanted ?? defaultProperties)) return
     const shown = wanted === null ? 'the default properties' : JSON.stringify(wanted)
+    const { type } = held ?? defaultProperties
+    const savedType = (saved ?? defaultProperties).type
     if (!isAskedFor && (await this.#retry(() => this.#destination.isInUse(into, job.signal)))) {
-      const losesSiblings = held?.type === 'lww' && wanted?.type !== 'lww'
-      const effect = losesSiblings ? ', so a key gets only its latest sibling' : ''
       return job.note(
-        `${bucket} keeps its properties${effect}; --properties gives it those of the backup: ${shown}`
+        `${bucket} keeps its properties${effectOfType(bucket, type, savedType)}; --properties gives it those of the backup: ${shown}`
       )
     }
     job.note(`${bucket} ${dryRun ? 'would get' : 'gets'} ${shown}`)
-    if (!dryRun) await this.#retry(() => this.#destination.setProperties(into, wanted))
+    if (dryRun) return
+    try {
+      await this.#retry(() => this.#destination.setProperties(into, wanted))
+    } catch (thrown) {
+      if (AnnealError.from(thrown).code !== 'bucket_not_empty') throw thrown
+      job.note(
+        `${bucket} has keys and keeps the type ${type}${effectOfType(bucket, type, savedType)}`
+      )
+      const others = { ...(wanted ?? defaultProperties), type }
+      await this.#retry(() => this.#destination.setProperties(into, others))
+    }
   }
 
   async #restoreKeys(manifest: Manifest, select: Selector): Promise<BackupReader> {
@@ -332,4 +347,14 @@ export class Restore {
       }
     }
   }
+}
+
+/** Says what the keys lose in a bucket of another type. Errors: `backup_failed` if they do not fit it at all. */
+function effectOfType(bucket: string, type: BucketType, saved: BucketType): string {
+  if (type === saved) return ''
+  if (type !== 'crdt' && saved !== 'crdt')
+    return type === 'lww' ? ', so a key gets only its latest sibling' : ''
+  throw backupFailed(
+    `${bucket} has the type ${type} and cannot take keys of the type ${saved}; no key was restored. Drop the bucket first, or choose another one with --into`
+  )
 }

@@ -6,7 +6,7 @@ import { count, printable } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { formatLine } from './line-format.ts'
-import { errorOf, pagesOfKeys, withRetries } from './retry.ts'
+import { errorOf, firstCall, pagesOfKeys, withRetries } from './retry.ts'
 
 const pageKeys = 2000
 /** The sizes of the values are unknown before they are read, so a batch starts small and adapts to this size. */
@@ -36,6 +36,7 @@ async function exportBucket(
   { client, options, terminal }: Invocation<ListOptions>,
   bucket: string
 ) {
+  const { type } = await firstCall(() => client.bucket(bucket))
   // The last key is held back until the scan has ended, because its line marks the end of the export.
   let last: Entry | null = null
   let keys = 0
@@ -43,7 +44,7 @@ async function exportBucket(
     for await (const entries of readBucket(client, bucket, options)) {
       let lines = ''
       for (const entry of entries) {
-        if (last !== null) lines += formatLine(bucket, last, true)
+        if (last !== null) lines += formatLine({ bucket, type }, last, true)
         last = entry
       }
       keys += entries.length
@@ -54,7 +55,7 @@ async function exportBucket(
     const { exitCode, message } = exitFor(thrown)
     throw keys === 0 ? thrown : new CliExit(exitCode, `the export is incomplete: ${message}`)
   }
-  if (!terminal.isOutClosed()) await terminal.out(formatLine(bucket, last, false))
+  if (!terminal.isOutClosed()) await terminal.out(formatLine({ bucket, type }, last, false))
   if (terminal.isOutClosed())
     throw new CliExit(exitCodes.failed, 'the export is incomplete: its output was closed')
   terminal.err(`anneal: exported ${count(keys, 'key')} of ${printable(bucket)}\n`)

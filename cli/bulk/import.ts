@@ -1,7 +1,8 @@
 import { createReadStream } from 'node:fs'
 import type { Command } from 'commander'
-import type { BatchResult, Quorum } from '../../client/index.ts'
+import { AnnealClientError, type BatchResult, type Quorum } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
+import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
 import { count, printable } from '../common/format.ts'
@@ -9,7 +10,7 @@ import { quorumOption, timeToLive } from '../common/options.ts'
 import { isStyled, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { BadLine, type LineSibling, parseLine } from './line-format.ts'
-import { firstCall } from './retry.ts'
+import { firstCall, withRetries } from './retry.ts'
 import { splitLines } from './split-lines.ts'
 
 type Import = Invocation<{
@@ -154,14 +155,19 @@ async function importLines(
     w,
     report: (line, result) => tally.noteResult(line, result)
   })
+  const typed = new Set<string>()
   for await (const bytes of splitLines(chunks, lineMebibytesMax * 1024 * 1024)) {
     const number = ++tally.counts.lines
     try {
       if (bytes === null) throw new BadLine(`it is longer than ${lineMebibytesMax} MiB`)
       const line = parseLine(bytes)
       if (line !== null) tally.noteLine(line.bucket, line.more)
+      const bucket = into ?? line?.bucket
+      if (line?.type !== undefined && bucket !== undefined && !typed.has(bucket)) {
+        typed.add(bucket)
+        await giveType({ client, terminal }, bucket, line.type)
+      }
       if (line === null || line.entry === null) continue
-      const bucket = into ?? line.bucket
       if (bucket === undefined) throw new BadLine('it names no bucket; add one, or use --into')
       const { key, siblings: given } = line.entry
       const siblings = revive === undefined ? given : given.map((one) => revived(one, revive))
@@ -175,6 +181,28 @@ async function importLines(
       await terminal.out(`${clearLine}${tally.counts.written} keys imported\r`)
   }
   await writer.finish()
+}
+
+/** Gives a bucket the type of an export, unless it has keys or a type already. The import never drops a bucket. */
+async function giveType(
+  { client, terminal }: Pick<Import, 'client' | 'terminal'>,
+  bucket: string,
+  type: BucketType
+): Promise<void> {
+  const { type: held } = await withRetries(() => client.bucket(bucket))
+  if (held === type) return
+  let reason = 'it was given that type'
+  try {
+    if (held === 'siblings')
+      return void (await withRetries(() => client.setBucket(bucket, { type })))
+  } catch (thrown) {
+    const code = thrown instanceof AnnealClientError ? thrown.code : null
+    if (code !== 'bucket_not_empty' && code !== 'forbidden') throw thrown
+    reason = code === 'forbidden' ? 'only an admin token may change it' : 'it has keys'
+  }
+  const problem = `the export has the type ${type}, but bucket ${printable(bucket)} keeps the type ${held} because ${reason}`
+  if (held !== 'crdt' && type !== 'crdt') return terminal.err(`anneal: ${problem}\n`)
+  throw new CliExit(exitCodes.failed, `${problem}; choose another bucket with --into`)
 }
 
 /** Gives an expired sibling a new time to live. Returns any other sibling unchanged. */

@@ -1,8 +1,10 @@
 /** The NDJSON form of export and import: one line for each key. docs/how-to/export-and-import.md describes it. */
+
 import type { NewSibling, Sibling } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { hasTooManyValues } from '../../core/json.ts'
 import { metaEntriesMax, siblingsCeiling } from '../../core/limits.ts'
+import { type BucketType, bucketTypes } from '../../storage/rows/stored-bucket.ts'
 
 export interface LineSibling extends NewSibling {
   readonly value: Uint8Array
@@ -11,6 +13,8 @@ export interface LineSibling extends NewSibling {
 
 export interface Line {
   readonly bucket: string | undefined
+  /** The type of the exported bucket. An export omits the default. */
+  readonly type: BucketType | undefined
   /** Null for a line that only ends an export. */
   readonly entry: { readonly key: string; readonly siblings: readonly LineSibling[] } | null
   /** False in the last line of an export, and true in its other lines. */
@@ -23,7 +27,7 @@ export class BadLine extends Error {}
 type Fields = Readonly<Record<string, unknown>>
 
 export function formatLine(
-  bucket: string,
+  { bucket, type }: { readonly bucket: string; readonly type: BucketType },
   entry: { readonly key: string; readonly siblings: readonly Sibling[] } | null,
   more: boolean
 ): string {
@@ -34,7 +38,7 @@ export function formatLine(
     expires,
     lastModified
   }))
-  return `${JSON.stringify({ bucket, key: entry?.key, siblings, more })}\n`
+  return `${JSON.stringify({ bucket, type: type === 'siblings' ? undefined : type, key: entry?.key, siblings, more })}\n`
 }
 
 // A lenient decoder would map different invalid keys to the same text.
@@ -44,10 +48,19 @@ const utf8 = new TextDecoder('utf-8', { fatal: true })
 export function parseLine(bytes: Uint8Array): Line | null {
   const parsed = parseJson(bytes)
   if (parsed === undefined) return null
-  const { bucket, key, siblings, more, found: _, context: __, ...single } = fieldsOf(parsed, 'it')
+  const {
+    bucket,
+    type,
+    key,
+    siblings,
+    more,
+    found: _,
+    context: __,
+    ...single
+  } = fieldsOf(parsed, 'it')
   if (more !== undefined && typeof more !== 'boolean')
     throw new BadLine('more must be true or false')
-  const place = { bucket: optionalText('bucket', bucket), more }
+  const place = { bucket: optionalText('bucket', bucket), type: optionalType(type), more }
   const [stray] = Object.keys(single)
   if (more === false && key === undefined && siblings === undefined && stray === undefined) {
     return { ...place, entry: null }
@@ -122,6 +135,12 @@ function fieldsOf(value: unknown, what: string): Fields {
 function optionalText(field: string, value: unknown): string | undefined {
   if (value === undefined || typeof value === 'string') return value
   throw new BadLine(`${field} must be a string`)
+}
+
+function optionalType(value: unknown): BucketType | undefined {
+  const type = bucketTypes.find((one) => one === value)
+  if (value === type) return type
+  throw new BadLine(`type must be one of ${bucketTypes.join(', ')}`)
 }
 
 function quoted(name: string): string {

@@ -1,7 +1,6 @@
 import { asBuffer } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import { hashObject, type Version, type Versions } from '../../storage/versions/version.ts'
 import type { AbsenceRule, LeafListing, ListedRow, SessionReplica } from './session-replica.ts'
@@ -12,7 +11,7 @@ export const keyPrefixBytes = 3
 /** The time in which a write normally reaches all replicas. A younger difference is compared again before repair. */
 export const replicationMs = 2000
 
-/** A leaf as a session sees it. Collectable versions count as absent, because the peer may have collected them. */
+/** A leaf as a session sees it. Collectable versions and dropped rows count as absent, because the peer may have deleted them. */
 export interface LeafContent {
   /** The rows without their collectable versions. */
   readonly rows: readonly ListedRow[]
@@ -24,12 +23,12 @@ export interface LeafContent {
 export function presentVersions(
   replica: Pick<SessionReplica, 'collectable'>,
   partition: number,
-  { key, versions }: Pick<ListedRow, 'key' | 'versions'>,
+  versions: Versions,
   rule: AbsenceRule
 ): Versions {
   const isAbsent = (version: Version) =>
     (version.tombstone || version.expiresAtMs > 0) && replica.collectable(partition, version, rule)
-  return withoutCollectable(versions, modeOf(key), isAbsent)
+  return withoutCollectable(versions, isAbsent)
 }
 
 export function contentOf(
@@ -41,7 +40,8 @@ export function contentOf(
   const collectable: ListedRow[] = []
   for (const row of listing.entries) {
     const { key } = row
-    const versions = presentVersions(replica, listing.partition, row, rule)
+    if (replica.isDropped(key)) continue
+    const versions = presentVersions(replica, listing.partition, row.versions, rule)
     if (versions === row.versions) {
       rows.push(row)
       continue

@@ -7,7 +7,7 @@ type Headers = readonly VersionHeader[]
 
 /** Returns exactly the versions that two replicas must ship and fetch so that both hold the merge of a row. */
 export function differenceOf(ours: Versions, theirs: Headers, mode: ConflictMode) {
-  if (mode !== 'lww' || theirs.some(({ timeMs }) => timeMs === null)) {
+  if (mode !== 'lww') {
     return { ship: missingFrom(theirs, ours), fetch: missingFrom(ours, theirs) }
   }
   return { ship: winnerMissingFrom(theirs, ours), fetch: winnerMissingFrom(ours, theirs) }
@@ -23,9 +23,7 @@ function winnerMissingFrom(held: Headers, offered: Headers): Dot[] {
   const [current, candidate] = [latest(held), latest(offered)]
   if (candidate === null) return []
   if (current === null) return [candidate.dot]
-  // Siblings from before the bucket became last-write-wins are dropped when the winner is merged again.
-  const isSame = sameDot(current.dot, candidate.dot)
-  return (isSame ? held.length > 1 : isLater(candidate, current)) ? [candidate.dot] : []
+  return !sameDot(current.dot, candidate.dot) && isLater(candidate, current) ? [candidate.dot] : []
 }
 
 function latest(versions: Headers): VersionHeader | null {

@@ -129,6 +129,8 @@ export interface SessionReplica {
   readRows(wanted: readonly WantedRow[]): Promise<readonly (ShippedRow | null)[]>
   /** Reads rows in key order, without collectable versions. */
   slice(request: SliceRequest): Promise<RowSlice>
+  /** Whether the row belongs to an earlier generation of its bucket. It then counts as absent. */
+  isDropped(key: ObjectKey): boolean
   /** Records the peer's wall clock. */
   heardClock(peer: string, nowMs: number): void
 

@@ -4,6 +4,7 @@ import type { Hint } from '../../storage/hints/hint-store.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import type { Needs } from '../../storage/rows/row-loader.ts'
 import type { Store } from '../../storage/rows/store.ts'
+import type { Generations } from '../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Budget } from '../pacing/budget.ts'
@@ -31,6 +32,7 @@ export interface HintDeliveryOptions extends RegionHintsOptions {
   /** See `HintFacts`. */
   readonly isMajority: (key: ObjectKey, ids: readonly string[]) => boolean
   readonly ringEpoch: () => string
+  readonly generations: Generations
   /** Whether this node is outside the ring. Its hints then cannot wait until a full target has room. */
   readonly isLeaving: () => boolean
   /** Sends an object to nodes, possibly this one, and reports on each. An acknowledgement means it is synced there. */
@@ -56,6 +58,8 @@ class TargetQueue {
   from: Buffer | null = null
   /** The ring epoch of the last full pass that left no hint stranded. */
   epoch = ''
+  /** `Generations.drops` at the start of the last full pass. */
+  drops = 0
   nextExpiryCheckMs = 0
   /** Expired hints that the last full pass could not hand over. */
   overdue = 0
@@ -75,7 +79,7 @@ class TargetQueue {
  */
 type Leftovers = Record<'overdue' | 'stranded' | 'refused', number>
 
-type Departure = 'deliver' | 'handOver'
+type Departure = 'deliver' | 'handOver' | 'drop'
 
 interface Deletion {
   readonly how: Departure
@@ -176,7 +180,7 @@ export class HintDelivery {
     return this.#closed || window.isBackingOff(this.#options.clock.monotonic())
   }
 
-  /** Starts a pass if some hint may be deliverable: the target is back, the ring has changed, or a hint has expired. */
+  /** Starts a pass if some hint may be deliverable: the target is back, the ring has changed, a bucket was dropped, or a hint has expired. */
   #startPass(target: string, queue: TargetQueue): void {
     const { selfId, hints, canTake, ringEpoch, maxAgeMs, clock, log } = this.#options
     if (queue.pass !== null || this.#isHalted(queue)) return
@@ -184,7 +188,8 @@ export class HintDelivery {
       clock.monotonic() >= queue.nextExpiryCheckMs && (hints.oldestMs(target) ?? -1) >= maxAgeMs
     // Hints for this node are leftover rows, which go to the replicas even if this disk is full.
     const isBack = target === selfId || canTake(target, 'delete')
-    if (!isBack && queue.epoch === ringEpoch() && !hasExpired()) return
+    const isCurrent = queue.epoch === ringEpoch() && queue.drops === this.#options.generations.drops
+    if (!isBack && isCurrent && !hasExpired()) return
     queue.pass = this.#runPass(target, queue)
       .catch((error: unknown) => log.warn({ target, error }, 'hint delivery failed; will retry'))
       .finally(() => {
@@ -195,6 +200,7 @@ export class HintDelivery {
   async #runPass(target: string, queue: TargetQueue): Promise<void> {
     const { store, hints, ringEpoch, clock, random } = this.#options
     const epoch = ringEpoch()
+    const { drops } = this.#options.generations
     const isFullPass = queue.from === null
     const left: Leftovers = { overdue: 0, stranded: 0, refused: 0 }
     queue.nextExpiryCheckMs = clock.monotonic() + expiryCheckEveryMs
@@ -212,6 +218,7 @@ export class HintDelivery {
     if (left.refused > 0) queue.window.backOff(clock.monotonic(), random)
     if (!isFullPass) return
     queue.overdue = left.overdue
+    queue.drops = drops
     if (left.stranded === 0) queue.epoch = epoch
   }
 
@@ -245,6 +252,9 @@ export class HintDelivery {
     const { selfId, canTake, ringEpoch } = this.#options
     if (this.#regions.isTakenAlong(hint)) return void left.stranded++
     const epoch = ringEpoch()
+    if (this.#options.generations.isDropped(hint.key.bucket)) {
+      return void this.#delete(hint, { how: 'drop', reliesOnOwnRow: false, epoch }, queue)
+    }
     const route = this.#route(hint)
     if (route.kind === 'wait') {
       if (route.overdue) left.overdue++
@@ -348,7 +358,7 @@ export class HintDelivery {
       await hints.withHints([target], key, () => {
         if (epoch !== ringEpoch()) return
         if (hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow) !== 'deleted') return
-        this.#counters[how === 'deliver' ? 'delivered' : 'expired']++
+        if (how !== 'drop') this.#counters[how === 'deliver' ? 'delivered' : 'expired']++
         this.doneByTarget.set(target, (this.doneByTarget.get(target) ?? 0) + 1)
       })
     } catch (error) {

@@ -12,7 +12,7 @@ import {
   type Mutation,
   type Store
 } from '../../storage/rows/store.ts'
-import { bucketNameOf, modeOf } from '../../storage/rows/stored-bucket.ts'
+import { bucketNameOf, type Generations, modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
@@ -52,6 +52,7 @@ interface IngestOptions {
   readonly watermarks: Watermarks
   readonly quarantine: QuarantineStore
   readonly peerCheck: PeerCheck
+  readonly generations: Generations
   /**
    * Verifies the key's leaf against the Merkle tree; a mismatch voids the partition's watermark.
    * Resolves with false if the tree may itself have missed rows in a crash.
@@ -65,6 +66,7 @@ const reason = 'all other replicas have deleted or superseded this version'
 const undecided =
   'cannot tell whether this version was deleted: a replica is unreachable or not yet repaired; retry'
 const notReplica = 'this node is no longer a replica of the key; retry'
+const unknownGeneration = "this node has not heard of the bucket's generation; retry"
 const full =
   'cannot store a resurrected version: the quarantine is full; restore or drop entries with `anneal quarantine`'
 
@@ -107,6 +109,7 @@ export class Ingest {
     bytes: Uint8Array,
     isWanted: () => boolean
   ): ReceiveOutcome | Promise<ReceiveOutcome> {
+    if (this.#options.generations.isUnknown(key.bucket)) return this.#refuse(unknownGeneration)
     const watermark = this.#watermarkOf(key)
     const incoming = { versions: arriving, bytes, isOutsideSession: false }
     const { result } = this.#merge(key, incoming, watermark)
@@ -149,6 +152,9 @@ export class Ingest {
     const partition = this.#partitionOf(key)
     const floor = watermarks.floor(partition)
     if (!standings.may('witness', partition)) return { floor, votes: dots.map(() => 'unfilled') }
+    // A dropped row is missing without having been deleted.
+    if (this.#options.generations.isDropped(key.bucket))
+      return { floor, votes: dots.map(() => 'unknown') }
     const watermark = watermarks.vector(partition)
     try {
       const held = store.read(key)?.versions ?? []
@@ -167,7 +173,8 @@ export class Ingest {
     const isNamed = ({ dot }: { readonly dot: Dot }) =>
       dots.some((other) => compareDots(dot, other) === 0)
     const remove = (current: Row | null): Change<Versions> => {
-      const gone = current?.versions.filter(isNamed) ?? []
+      const isDropped = this.#options.generations.isDropped(key.bucket)
+      const gone = isDropped ? [] : (current?.versions.filter(isNamed) ?? [])
       if (current === null || gone.length === 0 || !quarantine.fits(key, gone)) {
         return { next: null, result: [] }
       }
@@ -260,6 +267,7 @@ export class Ingest {
     const nowMs = mayBeDead ? nowMsOf(this.#partitionOf(key)) : 0
     const rules = { mode, watermark, nowMs, graceMs, inDoubt: this.#isInDoubt(key) }
     const change = (current: Row | null): Change<Judged> => {
+      if (this.#options.generations.isDropped(key.bucket)) return { next: null, result: discarded }
       const held = current?.versions ?? []
       const judged = decideIngest(held, arriving.versions, rules, conclusions)
       if (judged.kind !== 'take') return { next: null, result: judged }
@@ -332,5 +340,8 @@ function bytesOf(versions: Versions, { versions: arriving, bytes }: Incoming): B
 }
 
 type Judged = IngestDecision & { readonly isFull?: boolean }
+
+/** An object of an earlier generation counts as taken, so that its sender does not offer it again. */
+const discarded: Judged = { kind: 'take', versions: [], quarantined: [] }
 
 const isTaken = (): ReceiveOutcome => taken

@@ -8,6 +8,7 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { lacksValues, type Row } from '../../storage/rows/row-codec.ts'
 import { rowUncached, wholeRowUncached } from '../../storage/rows/row-loader.ts'
 import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
+import type { Generations } from '../../storage/rows/stored-bucket.ts'
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import { batches } from '../anti-entropy/session-worker.ts'
@@ -20,6 +21,7 @@ export interface HandoverOptions {
   readonly keeper: Pick<TreeKeeper, 'ready' | 'isReady' | 'verify'>
   readonly hints: Pick<HintStore, 'rowsOf' | 'change' | 'countFor' | 'isReady'>
   readonly governor: Pick<Governor, 'budget' | 'pace'>
+  readonly generations: Generations
   readonly clock: Clock
   readonly pollMs: number
   readonly ring: () => Ring
@@ -158,7 +160,9 @@ export class Handover {
     const { from, to } = trees.rangeOf(partition, 0, leavesPerPartition)
     const { rows, next } = await store.scan({ from: compared.from ?? from, to }, sliceRowsMax)
     let sinceMs = clock.monotonic()
-    const isSafe = (key: ObjectKey) => compared.isSafe[trees.leafOf(key).leaf] === true
+    const isSafe = (key: ObjectKey) =>
+      compared.isSafe[trees.leafOf(key).leaf] === true ||
+      this.#options.generations.isDropped(key.bucket)
     const loadsValues = rows.some(({ key, row }) => !isSafe(key) && lacksValues(row))
     for (const batch of batches(rows, loadsValues ? largeRowsAtOnce : governor.budget.rowsAtOnce)) {
       if (ring !== this.#options.ring()) return

@@ -2,6 +2,7 @@ import { sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import type { Governor } from '../pacing/governor.ts'
+import type { DroppedRows } from '../tombstones/dropped-rows.ts'
 import type { Collection } from '../tombstones/expire-and-collect.ts'
 import type { BackgroundTask } from './background-tasks.ts'
 import type { Scrub } from './periodic-scrub.ts'
@@ -9,6 +10,7 @@ import type { Scrub } from './periodic-scrub.ts'
 interface MaintenanceParts {
   readonly keeper: TreeKeeper
   readonly collection: Collection
+  readonly droppedRows: DroppedRows
   readonly scrub: Scrub
   readonly governor: Governor
   /** Checkpoints can wait, so they leave a nearly full disk to other writes. */
@@ -18,9 +20,10 @@ interface MaintenanceParts {
   readonly pollMs: number
 }
 
-/** The periodic work on a node's own rows: tree checkpoints, the scrub, tombstone collection. */
+/** The periodic work on a node's own rows: tree checkpoints, the scrub, and the collection of tombstones and dropped rows. */
 export function maintenanceTasks(parts: MaintenanceParts): Record<string, BackgroundTask> {
   const { keeper, governor, acceptsWrites, pollMs } = parts
+  const collectTombstones = collectionTask(parts)
   return {
     async checkpoint() {
       if (acceptsWrites()) await keeper.checkpointDue()
@@ -31,14 +34,38 @@ export function maintenanceTasks(parts: MaintenanceParts): Record<string, Backgr
       return pollMs
     },
     scrub: parts.scrub.run,
-    collectTombstones: collectionTask(parts)
+    async collect() {
+      const delayMs = await collectTombstones()
+      if (!parts.droppedRows.isDue) return delayMs
+      await deleteDroppedRows(parts, delayMs)
+      return 0
+    }
   }
+}
+
+/**
+ * Deletes dropped rows within the governor's budget, for at least one step and until the tombstones are due again. A full
+ * disk needs the space more than the clients need the time.
+ */
+async function deleteDroppedRows(parts: MaintenanceParts, forMs: number): Promise<void> {
+  const { droppedRows, governor, acceptsWrites, clock } = parts
+  const { budget } = governor
+  const endMs = clock.monotonic() + Math.min(forMs, droppingMsMax)
+  do {
+    const sinceMs = clock.monotonic()
+    const fraction = acceptsWrites() ? budget.rateFraction : 1
+    await droppedRows.deleteSome(Math.max(collectedAtOnceMin, Math.ceil(sliceRowsMax * fraction)))
+    budget.worked(sinceMs)
+    await budget.sleep()
+  } while (droppedRows.isDue && clock.monotonic() < endMs)
 }
 
 /** A key with a ttl is visited when it expires, when its grace period ends, and after its proof. One more catches up. */
 const visitsPerEntry = 4
 /** Collection slows down while repair is paused, but never stops. */
 const collectedAtOnceMin = 16
+/** A stopping node waits for the running task. */
+const droppingMsMax = 200
 
 /**
  * Collects within the governor's budget, and beyond it as fast as writes add index entries. That part is a cost of the

@@ -10,7 +10,6 @@ import {
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { rowUncached } from '../../storage/rows/row-loader.ts'
 import type { NewRow, Store } from '../../storage/rows/store.ts'
-import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import {
   deadSinceMs,
@@ -246,14 +245,12 @@ export class Collection {
   #reduce(entry: DueEntry, row: Row, nowMs: number, wait: Wait): NewRow | null {
     const held = row.versions
     const mayGo = (version: Version) => this.#mayGo(this.#partitionOf(entry), version, nowMs, wait)
-    const staying = withoutCollectable(held, modeOf(entry.key), mayGo)
+    const staying = withoutCollectable(held, mayGo)
     const versions = withoutExpiredValues(staying, nowMs)
     if (versions === held) return null
     const values = (some: readonly Version[]) => some.filter(({ tombstone }) => !tombstone).length
     this.counters.expired += values(held) - values(versions)
-    // A live value that lost under `lww` goes with the tombstone, but is not counted as one.
-    const isCollected = (version: Version) => !isLive(version, nowMs) && !staying.includes(version)
-    this.counters.collected += held.filter(isCollected).length
+    this.counters.collected += held.length - staying.length
     // After a collection, the next write needs a new actor, or its interval would cover the collected dots.
     return { versions, localActor: staying === held ? row.localActor : null }
   }

@@ -17,6 +17,7 @@ import {
   isDefault,
   recordOf
 } from './buckets/bucket-record.ts'
+import { KnownGenerations } from './buckets/known-generations.ts'
 import {
   type BucketProperties,
   type BucketRecord,
@@ -46,6 +47,7 @@ interface Sender {
 export class ClusterState {
   readonly table: GossipedTable
   readonly buckets: Records<BucketRecord>
+  readonly generations: KnownGenerations
   readonly tokens: Records<TokenRecord>
   readonly #options: ClusterStateOptions
   readonly #records: Records<ClusterMetadata>
@@ -60,6 +62,7 @@ export class ClusterState {
   constructor(options: ClusterStateOptions, table: GossipedTable) {
     this.table = table
     this.buckets = table.register(bucketKind)
+    this.generations = new KnownGenerations(this.buckets)
     this.tokens = table.register(accessTokenKind)
     this.#options = options
     this.#records = table.register(metadataKind)
@@ -251,27 +254,33 @@ export class ClusterState {
    * Errors: `bad_parameter` if there are too many buckets.
    */
   setBucket(bucket: string, change: Partial<BucketProperties>): BucketRecord {
-    const known = this.buckets.get(bucket)
-    const record = changedRecord(known ?? recordOf(firstGeneration), change, this.#options.self.id)
-    if (!isDefault(record.properties) && isDefault(this.propertiesOf(bucket)))
-      this.#checkRoom(known)
-    this.buckets.put(bucket, record)
-    return record
+    const known = this.buckets.get(bucket) ?? recordOf(firstGeneration)
+    return this.#putBucket(bucket, changedRecord(known, change, this.#options.self.id))
   }
 
-  // Limits only local additions; concurrent additions on other nodes are always merged.
-  #checkRoom(known: BucketRecord | undefined): void {
+  /** Starts the bucket's next generation on this node, with the default properties. Errors: as `setBucket`. */
+  dropBucket(bucket: string): BucketRecord {
+    const number = nextVersion(this.generationOf(bucket).number)
+    return this.#putBucket(bucket, recordOf({ number, type: 'siblings' }))
+  }
+
+  /** The limits apply only to local additions. Concurrent additions on other nodes are always merged. */
+  #putBucket(bucket: string, record: BucketRecord): BucketRecord {
     const { size } = this.buckets
-    if (size < bucketsMax) return
-    const configured = this.buckets.all.filter(({ properties }) => !isDefault(properties)).length
-    if (configured >= bucketsMax) {
-      const problem = `${configured} buckets have properties of their own, which is the limit: reset some to the defaults first`
+    if (size >= bucketRecordsMax && this.buckets.get(bucket) === undefined) {
+      const problem = `${size} buckets have been dropped or have had properties, which is the limit: reuse the name of one, or delete the keys of this bucket one by one`
       throw new AnnealError('bad_parameter', problem)
     }
-    if (known === undefined && size >= bucketRecordsMax) {
-      const problem = `${size} buckets have had properties of their own, which is the limit: reuse the name of one`
-      throw new AnnealError('bad_parameter', problem)
+    const isAdded = !isDefault(record.properties) && isDefault(this.propertiesOf(bucket))
+    if (isAdded && size >= bucketsMax) {
+      const configured = this.buckets.values().filter(({ properties }) => !isDefault(properties))
+      if (configured.toArray().length >= bucketsMax) {
+        const problem = `${bucketsMax} buckets have properties of their own, which is the limit: drop some, or give them the defaults`
+        throw new AnnealError('bad_parameter', problem)
+      }
     }
+    this.buckets.put(bucket, record)
+    return record
   }
 
   /** Stores the next version of a member's record. */

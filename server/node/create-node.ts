@@ -83,6 +83,7 @@ async function assemble(core: NodeCore, database: Database): Promise<Node> {
     founding: new Founding(core),
     foreground: governor.foreground,
     quarantine: new QuarantineAdmin({
+      cluster: core.cluster,
       selfId: core.selfId,
       disk: core.disk,
       clock: core.clock,

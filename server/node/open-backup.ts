@@ -40,6 +40,7 @@ export function openBackup(node: Parts): NodeBackup {
     trees: node.trees,
     budget,
     hints: node.handoff.store,
+    generations: node.cluster.generations,
     async checkReadable(partition, asking) {
       if (!(await replica.standings.mayServeAfterStartup(partition, asking))) throw behindError()
       await keeper.ready(partition)
@@ -166,9 +167,11 @@ function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
     describe: () => ({
       release,
       cluster: clusterOf(node),
-      buckets: [...cluster.buckets].flatMap(([name, { properties }]) =>
-        isDefault(properties) ? [] : [{ name, properties }]
-      )
+      buckets: [...cluster.buckets].map(([name, { generation, properties }]) => ({
+        name,
+        generation,
+        properties
+      }))
     }),
     smallestWriteQuorum() {
       const specs = [
@@ -193,7 +196,13 @@ function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
     ask: (id, request) => (id === selfId ? leaves.answer(request, null) : ask(node, id, request)),
     async read(key, r) {
       const options = { r, sloppy: false, atLeast: null, timeoutMs: readTimeoutMs }
-      return (await requests.reads.read(key, options)).versions
+      const isDropped = () => cluster.generations.isDropped(key.bucket)
+      try {
+        return isDropped() ? [] : (await requests.reads.read(key, options)).versions
+      } catch (thrown) {
+        if (isDropped()) return []
+        throw thrown
+      }
     }
   }
 }
@@ -217,10 +226,12 @@ function destinationOf(node: Parts): Destination {
     propertiesOf: (bucket) =>
       isDefault(cluster.propertiesOf(bucket)) ? null : cluster.propertiesOf(bucket),
     async isInUse(bucket, signal) {
-      if (cluster.buckets.get(bucket) !== undefined) return true
+      if (!isDefault(cluster.propertiesOf(bucket))) return true
       signal.throwIfAborted()
       const options = { r: data.readQuorum(bucket, {}), sloppy: false, timeoutMs: readTimeoutMs }
-      return node.requests.listings.hasLiveKey(data.checkBucket(bucket), options)
+      return data.inCurrentGeneration(bucket, () =>
+        node.requests.listings.hasLiveKey(data.checkBucket(bucket), options)
+      )
     },
     async setProperties(bucket, saved) {
       const quorumOf = (value: unknown) => {

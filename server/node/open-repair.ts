@@ -10,6 +10,7 @@ import { BackgroundTasks } from '../../repair/schedule/background-tasks.ts'
 import { maintenanceTasks } from '../../repair/schedule/maintenance-tasks.ts'
 import { Scrub } from '../../repair/schedule/periodic-scrub.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
+import { DroppedRows } from '../../repair/tombstones/dropped-rows.ts'
 import { Collection } from '../../repair/tombstones/expire-and-collect.ts'
 import type { HintedDots } from '../../repair/tombstones/remote-hints.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
@@ -66,7 +67,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
   const { replica, governor, handoff } = parts
   const reports = openReports(core, parts)
   const { service, requestFailures } = openAntiEntropy(core, parts, reports)
-  const { tasks, collection, scrub } = openMaintenance(core, parts)
+  const { tasks, collection, droppedRows, scrub } = openMaintenance(core, parts)
   const handover = openHandover(core, parts)
   const membership = openMembership(core, handoff, handover, service)
   const entropy = openEntropy(core, handoff, service)
@@ -92,6 +93,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     governor,
     reports,
     collection,
+    droppedRows,
     scrub,
     entropy,
     handover,
@@ -181,6 +183,7 @@ function openSessions(core: NodeCore, { replica, governor }: RepairParts) {
     writesRefused: core.writesRefused,
     local: replica.local,
     ingest: replica.ingest,
+    generations: core.cluster.generations,
     facts: replica.facts,
     clocks: replica.clocks,
     standings: replica.standings,
@@ -280,7 +283,13 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
   const { config } = core
   const timeoutMs = config.http.defaultTimeoutMs
   const fromAll = { r: 'all', sloppy: false, atLeast: null, timeoutMs } as const
-  const readFromAll = (key: ObjectKey) => requests.reads.read(key, fromAll)
+  const { store, clock } = core
+  const { generations } = core.cluster
+  const droppedRows = new DroppedRows({ store, quarantine: replica.quarantine, generations, clock })
+  const heal = (key: ObjectKey) =>
+    generations.isDropped(key.bucket)
+      ? droppedRows.deleteRow(key)
+      : requests.reads.read(key, fromAll)
   const collection = new Collection({
     partitions: core.partitions,
     isReplica: core.isReplica,
@@ -308,10 +317,11 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
     scrub,
     governor,
     collection,
+    droppedRows,
     acceptsWrites,
-    healDamage: () => healDamage(core.store, readFromAll)
+    healDamage: () => healDamage(store, heal)
   })
-  return { collection, scrub, tasks }
+  return { collection, droppedRows, scrub, tasks }
 }
 
 function openEntropy({ clock, cluster }: NodeCore, handoff: HintedHandoff, service: RepairService) {
@@ -342,6 +352,7 @@ function openHandover(core: NodeCore, { governor, handoff }: RepairParts): Hando
     clock: core.clock,
     governor,
     hints: handoff.store,
+    generations: cluster.generations,
     isRingKnown: () =>
       cluster.id !== null && peers.awaited.length === 0 && cluster.self?.state !== 'removed',
     async compare(peer, partition, digests) {

@@ -61,6 +61,7 @@ export async function openReplica(core: NodeCore) {
     watermarks,
     quarantine,
     peerCheck,
+    generations: cluster.generations,
     nowMsOf,
     standings,
     checkRows: (key) => core.keeper.check(key)

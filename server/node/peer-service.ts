@@ -1,6 +1,7 @@
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
+import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body, NodeCondition, Request, Response } from '../peers/codec/frames.ts'
 import { type RequestKind, requestTable } from '../peers/codec/request-table.ts'
@@ -24,6 +25,8 @@ type Handler<Kind extends RequestKind> = (
 type Handlers = { readonly [Kind in RequestKind]: Handler<Kind> }
 
 const servedWhileEmpty = new Set<RequestKind>(['ping', 'gossip', 'init', 'askStatus', 'askLoad'])
+const writes = new Set<RequestKind>(['replicate', 'relay', 'coordinate', 'storeHint'])
+const learnTimeoutMs = 2000
 
 /** Maps each request of the request table to the part of the node that answers it. */
 function handlersOf(node: Node, service: PeerService): Handlers {
@@ -121,6 +124,22 @@ export class PeerService implements PeerHandler {
   }
 
   readonly handle = (request: Request, origin: RequestOrigin, respond: Respond): void => {
+    if (!this.#writesUnknownGeneration(request)) return this.#answer(request, origin, respond)
+    this.#node.peers.gossipMetadata(origin.nodeId, learnTimeoutMs, () =>
+      this.#answer(request, origin, respond)
+    )
+  }
+
+  /**
+   * A node stores a row only after the record of its generation. If the only node with that record lost its disk, the row
+   * would be invisible, and would return when a later drop starts the same generation.
+   */
+  #writesUnknownGeneration(request: Request): boolean {
+    const { generations } = this.#node.cluster
+    return 'bucket' in request && generations.isUnknown(request.bucket) && writes.has(request.kind)
+  }
+
+  #answer(request: Request, origin: RequestOrigin, respond: Respond): void {
     try {
       this.#dispatch(request, origin, respond)
     } catch (thrown) {
@@ -137,6 +156,15 @@ export class PeerService implements PeerHandler {
     if (epoch !== 'any') {
       if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
       if (cluster.isRemoved(origin.nodeId)) throw removedError(origin.nodeId)
+    }
+    if ('bucket' in request && cluster.generations.isDropped(request.bucket)) {
+      throw bucketDropped(bucketNameOf(request.bucket))
+    }
+    if (this.#writesUnknownGeneration(request)) {
+      throw new AnnealError(
+        'not_ready',
+        `node ${this.#node.id} has not heard of the bucket's generation`
+      )
     }
     const response = callHandler(this.#handlers, request.kind, request, origin)
     if (!(response instanceof Promise)) return respond(response)

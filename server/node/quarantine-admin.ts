@@ -12,7 +12,7 @@ import type { Requests } from '../requests/open-requests.ts'
 import type { NodeCore } from './open-core.ts'
 import type { Replica } from './open-replica.ts'
 
-type QuarantineParts = Pick<NodeCore, 'selfId' | 'clock' | 'config' | 'disk'> &
+type QuarantineParts = Pick<NodeCore, 'selfId' | 'clock' | 'config' | 'disk' | 'cluster'> &
   Pick<Replica, 'quarantine' | 'expiryMsOf'> &
   Pick<Requests, 'reads' | 'writes'>
 
@@ -34,7 +34,9 @@ export class QuarantineAdmin {
     after = '',
     isVisible = (_bucket: string) => true
   ): Promise<readonly QuarantineEntry[]> {
-    const isWanted = ({ key }: Quarantined) => isVisible(bucketNameOf(key.bucket))
+    const { generations } = this.#options.cluster
+    const isWanted = ({ key }: Quarantined) =>
+      !generations.isDropped(key.bucket) && isVisible(bucketNameOf(key.bucket))
     const entries = await this.#options.quarantine.list(limit, after, isWanted)
     const { selfId, clock } = this.#options
     return entries.map((entry) => describe(entry, selfId, clock.now()))
@@ -60,7 +62,8 @@ export class QuarantineAdmin {
     const { w } = config.replication
     const timeoutMs = config.http.defaultTimeoutMs
     const entry = await quarantine.get(id)
-    if (entry === null) throw this.#notFound(id)
+    if (entry === null || this.#options.cluster.generations.isDropped(entry.key.bucket))
+      throw this.#notFound(id)
     const wantedMs = clock.monotonic()
     const change = writeOf(entry, clock.now())
     // Without room to drop the entry, the value could be restored twice.

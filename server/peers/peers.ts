@@ -194,7 +194,16 @@ export class Peers {
     const isForClients = isPlain || options?.isAwaited || 'n' in cluster.ring.replication
     this.#heartbeats.use(isForClients ? remote : null)
     const extraMs = isPlain ? 0 : this.roundTripTo(id).boundMs
-    remote[channel].request(body, timeoutMs + extraMs, callback, options)
+    const done = 'bucket' in body ? this.#learningOfDrops(id, timeoutMs, callback) : callback
+    remote[channel].request(body, timeoutMs + extraMs, done, options)
+  }
+
+  /** If the peer refuses an earlier generation of a bucket, this node fetches the new one before it reports the refusal. */
+  #learningOfDrops(id: string, timeoutMs: number, callback: (outcome: Outcome) => void) {
+    return (outcome: Outcome) => {
+      if (outcome.kind !== 'failure' || outcome.code !== 'bucket_dropped') return callback(outcome)
+      this.gossipMetadata(id, timeoutMs, () => callback(outcome))
+    }
   }
 
   /** Like `request`, for callers that await the outcome. Never rejects. */
@@ -340,7 +349,7 @@ export class Peers {
    * The members that a starting node waits for: not yet linked in both directions, and not known
    * to be unreachable. Once empty, it stays empty.
    *
-   * A node that lacks the bucket properties would merge writes wrongly. So a node that has just
+   * A node that has missed a drop would serve the dropped keys. So a node that has just
    * entered the cluster waits until it has fetched the table, and any other node waits beyond the
    * time limit while a member is up from which it could fetch it.
    */
@@ -413,7 +422,7 @@ export class Peers {
     return remote?.isReady && remote.detector.isUp(listenedMs) ? remote : undefined
   }
 
-  /** Requires gossip too: without the bucket properties, this node would merge writes wrongly. */
+  /** Requires gossip too: this node may have missed the drop of a bucket. */
   #isFullyLinked(id: string): boolean {
     const incoming = [...this.#accepted].filter(({ peer }) => peer?.nodeId === id)
     const channels = new Set(incoming.map(({ connection }) => connection.channel))

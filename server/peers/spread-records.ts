@@ -1,4 +1,5 @@
 import { equalBytes } from '../../core/bytes.ts'
+import type { TimerHandle, Timers } from '../../core/ports.ts'
 import { majority } from '../../ring/replication.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { EncodedRecord } from '../cluster/table/records.ts'
@@ -9,8 +10,11 @@ interface SpreadOptions {
   /**
    * - `majority`: until a majority of the members has the records on disk.
    * - `all`: until every node has them on disk or has failed to answer. This node then also holds all that they hold.
+   * - a function: like `majority`, and also until it accepts the ids of the nodes that lack the records.
    */
-  readonly until: 'majority' | 'all'
+  readonly until: 'majority' | 'all' | ((unreached: ReadonlySet<string>) => boolean)
+  /** How long to wait for the other nodes once enough have the records. Default: 0. */
+  readonly stragglersMs?: number
   readonly timeoutMs: number
 }
 
@@ -19,47 +23,66 @@ export interface Reach {
   readonly asked: number
   readonly needed: number
   readonly answered: number
-  /** The members that are up, but did not respond in time. */
-  readonly slow: number
+  /** Whether a majority has the records, and the function in `until` is satisfied. */
+  readonly isEnough: boolean
+  /** Whether that would be so with the nodes that are up, but did not respond in time. */
+  readonly mayBeEnough: boolean
   /** The ids of all nodes that have not confirmed the records. */
   readonly unreached: readonly string[]
 }
 
+interface Sender {
+  readonly cluster: ClusterState
+  readonly peers: Peers
+  readonly timers: Timers
+}
+
 /**
  * Sends records of the gossiped table to all other nodes. The caller has merged them on this node. Gossip brings them to
- * the nodes that this misses. Never rejects.
+ * the nodes that this misses. Without records, it fetches what the nodes hold. Never rejects.
  */
 export function spread(
-  { cluster, peers }: { readonly cluster: ClusterState; readonly peers: Peers },
+  { cluster, peers, timers }: Sender,
   records: readonly EncodedRecord[],
-  { until, timeoutMs }: SpreadOptions
+  { until, stragglersMs = 0, timeoutMs }: SpreadOptions
 ): Promise<Reach> {
   const { memberIds } = cluster.ring
   const [asked, needed] = [memberIds.length, majority(memberIds.length)]
   const others = cluster.others.map(({ id }) => id)
   const unreached = new Set(others)
+  const failed = new Set<string>()
   const awaited = new Set(until === 'all' ? others : others.filter((id) => memberIds.includes(id)))
-  let slow = 0
+  const countWithout = (ids: ReadonlySet<string>) => memberIds.filter((id) => !ids.has(id)).length
+  const isEnoughWithout = (ids: ReadonlySet<string>) =>
+    countWithout(ids) >= needed && (typeof until !== 'function' || until(ids))
   const deliver = async (peer: GossipPeer) => {
     const pushed = await pushRecords(cluster, peer, records)
-    if (typeof pushed === 'string' || until === 'majority') return pushed
+    if (typeof pushed === 'string' || (until !== 'all' && records.length > 0)) return pushed
     return equalBytes(pushed.digest, cluster.table.digest) ? pushed : pullRecords(cluster, peer)
   }
-  return new Promise((resolve) => {
-    const resolveIfOver = () => {
-      const answered = memberIds.filter((id) => !unreached.has(id)).length
-      const isOver = awaited.size === 0 || (until === 'majority' && answered >= needed)
-      if (isOver) resolve({ asked, needed, answered, slow, unreached: [...unreached] })
-    }
-    resolveIfOver()
-    for (const id of others) {
-      const peer: GossipPeer = { id, ask: (request) => peers.ask(id, 'small', request, timeoutMs) }
-      void deliver(peer).then((result) => {
-        if (typeof result !== 'string') unreached.delete(id)
-        else if (result === 'silent' && peers.isUp(id) && memberIds.includes(id)) slow++
-        awaited.delete(id)
-        resolveIfOver()
-      })
-    }
-  })
+  const { promise, resolve } = Promise.withResolvers<Reach>()
+  let timer: TimerHandle | null = null
+  const end = () => {
+    if (timer !== null) timers.clear(timer)
+    const [isEnough, mayBeEnough] = [isEnoughWithout(unreached), isEnoughWithout(failed)]
+    const answered = countWithout(unreached)
+    resolve({ asked, needed, answered, isEnough, mayBeEnough, unreached: [...unreached] })
+  }
+  const endIfOver = () => {
+    if (awaited.size === 0) return end()
+    if (until === 'all' || !isEnoughWithout(unreached)) return
+    if (stragglersMs === 0) end()
+    else timer ??= timers.set(end, stragglersMs)
+  }
+  endIfOver()
+  for (const id of others) {
+    const peer: GossipPeer = { id, ask: (request) => peers.ask(id, 'small', request, timeoutMs) }
+    void deliver(peer).then((result) => {
+      if (typeof result !== 'string') unreached.delete(id)
+      else if (result !== 'silent' || !peers.isUp(id)) failed.add(id)
+      awaited.delete(id)
+      endIfOver()
+    })
+  }
+  return promise
 }

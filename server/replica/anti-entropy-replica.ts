@@ -28,6 +28,7 @@ import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import { lacksValues } from '../../storage/rows/row-codec.ts'
 import { rowUncached, wholeRowUncached } from '../../storage/rows/row-loader.ts'
 import { DamagedRowError, type ScannedRow, type Store } from '../../storage/rows/store.ts'
+import type { Generations } from '../../storage/rows/stored-bucket.ts'
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import { encodeObject, isPlainObject } from '../../storage/versions/object-codec.ts'
@@ -43,6 +44,7 @@ export interface AntiEntropyReplicaOptions {
   readonly keeper: Pick<TreeKeeper, 'isReady' | 'verify' | 'listAll'>
   readonly local: Pick<LocalReplica, 'takeBytes' | 'kindOfIngest'>
   readonly ingest: Ingest
+  readonly generations: Generations
   readonly facts: WatermarkFacts
   readonly clocks: PeerClocks
   readonly standings: Pick<Standings, 'standingOf' | 'may'>
@@ -128,6 +130,7 @@ export class AntiEntropyReplica implements SessionReplica {
       const found = await store.scan({ from, to: range.to }, Math.min(limit, sliceRowsMax))
       const before = { rows: rows.length, bytes }
       for (const scanned of found.rows) {
+        if (this.isDropped(scanned.key)) continue
         const row = lacksValues(scanned.row)
           ? await this.#loadPresent(partition, scanned.key, absence)
           : this.#present(partition, scanned, absence)
@@ -142,6 +145,10 @@ export class AntiEntropyReplica implements SessionReplica {
       limit = bytesEach > 0 ? Math.ceil((bytesMax - bytes) / bytesEach) + 1 : sliceRowsMax
     }
     return { rows, next: null }
+  }
+
+  isDropped({ bucket }: ObjectKey): boolean {
+    return this.#options.generations.isDropped(bucket)
   }
 
   async receive(
@@ -276,7 +283,7 @@ export class AntiEntropyReplica implements SessionReplica {
     const { store } = this.#options
     return orNone(() => {
       const row = store.read(key)
-      if (row === null) return null
+      if (row === null || this.isDropped(key)) return null
       // The versions of a hot key may be superseded each time between the listing and this read.
       const isOutdated = dots?.some((dot) => !hasDot(row.versions, dot))
       if (dots === null || isOutdated) return { key, object: store.wholeObject(key, row) }
@@ -297,7 +304,7 @@ export class AntiEntropyReplica implements SessionReplica {
     const { store } = this.#options
     if (row === null) return null
     if (isPlainObject(row.objectBytes)) return { key, object: row.objectBytes }
-    const versions = presentVersions(this, partition, { key, versions: row.versions }, rule)
+    const versions = presentVersions(this, partition, row.versions, rule)
     return orNone(() =>
       versions === row.versions
         ? { key, object: store.wholeObject(key, row) }

@@ -1,85 +1,136 @@
-import { isDeepStrictEqual } from 'node:util'
 import { AnnealError } from '../../core/errors.ts'
-import type { Clock } from '../../core/ports.ts'
+import type { Clock, Timers } from '../../core/ports.ts'
+import { majority } from '../../ring/replication.ts'
+import type { Ring } from '../../ring/ring.ts'
 import type { BucketProperties, BucketRecord } from '../cluster/buckets/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
-import { spread } from '../peers/spread-records.ts'
+import { type Reach, spread } from '../peers/spread-records.ts'
+import type { Requests } from './open-requests.ts'
 
 interface Coordinator {
   readonly cluster: ClusterState
   readonly peers: Peers
   readonly config: Config
   readonly clock: Clock
+  readonly timers: Timers
+  readonly requests: Requests
   readonly servesData: boolean
   checkDisk(): void
   written(work: Promise<void>): Promise<void>
 }
 
+/** A new generation also waits this long for the nodes that it does not need, so that `r=1` on them finds nothing old. */
+const stragglersMs = 1000
+const unchanged = 'the bucket was not changed; retry'
+
 /**
- * Sets the properties of a bucket and resolves with its record once a majority of the members has
- * it on disk. If a member holds a greater record that this node had missed, a second round
- * supersedes that record.
+ * Sets the named properties of a bucket, and resolves with the record that enough nodes now have on disk. Another type
+ * starts a new generation, and is refused if the bucket has a key.
  *
- * Errors: `not_ready`, `quorum_unavailable`, `overloaded`, `disk_full`, `bad_parameter`.
+ * Errors: `bucket_not_empty`, `not_ready`, `quorum_unavailable`, `overloaded`, `timeout`, `disk_full`, `bad_parameter`.
  */
 export async function changeBucket(
   node: Coordinator,
   bucket: string,
-  properties: Partial<BucketProperties>
+  change: Partial<BucketProperties>
 ): Promise<BucketRecord> {
-  // A member with a new disk knows no other members yet, and would be a majority by itself.
-  if (!node.servesData) {
-    throw new AnnealError(
-      'not_ready',
-      'the node is not ready and did not change the bucket; retry, or use another node'
-    )
-  }
-  const { cluster, peers, clock } = node
-  const write = async () => {
-    node.checkDisk()
-    const record = cluster.setBucket(bucket, properties)
-    await node.written(cluster.table.persisted)
-    await replicate(node, bucket, record)
-    return record
-  }
-  const startedMs = clock.monotonic()
-  const record = await write()
-  if (isDeepStrictEqual(cluster.buckets.get(bucket), record)) return record
-  // During a pause the client may have given up and made the other change itself.
-  if (!peers.wasPausedSince(startedMs)) return write()
-  throw new AnnealError(
-    'overloaded',
-    'the node was paused and another change of the bucket took precedence; retry'
-  )
+  const { cluster } = node
+  const startedMs = node.clock.monotonic()
+  const changesType = () => (change.type ?? typeNow()) !== typeNow()
+  const typeNow = () => cluster.propertiesOf(bucket).type
+  await catchUp(node, changesType())
+  // If another client gives the bucket this type meanwhile, its first keys must be neither refused nor dropped.
+  await node.requests.data.inCurrentGeneration(bucket, async () => {
+    if (!changesType() || !(await hasKeys(node, bucket))) return
+    const message = `bucket ${JSON.stringify(bucket)} has keys of the type ${typeNow()}, so it cannot become ${change.type}: drop the bucket first, or use another one`
+    throw new AnnealError('bucket_not_empty', message)
+  })
+  checkMayWrite(node, startedMs)
+  const isNewGeneration = changesType()
+  return replicate(node, bucket, cluster.setBucket(bucket, change), isNewGeneration)
 }
 
 /**
- * Resets a bucket. Stores no record for a bucket that no node knows. This node first fetches the records of all others,
- * because a change through another node is confirmed by a majority and may not have arrived here yet.
+ * Drops the keys and properties of a bucket by starting its next generation. Each node deletes its rows in the background.
+ *
+ * Errors: `not_ready`, `quorum_unavailable`, `overloaded`, `disk_full`, `bad_parameter`.
  */
-export async function resetBucket(node: Coordinator, bucket: string): Promise<void> {
-  const isUnknown = () => node.cluster.buckets.get(bucket) === undefined
-  if (node.servesData && isUnknown()) {
-    // The other half of the timeout is left for the change.
-    const timeoutMs = node.config.http.defaultTimeoutMs / 2
-    const { unreached } = await spread(node, [], { until: 'all', timeoutMs })
-    if (unreached.length === 0 && isUnknown()) return
-  }
-  await changeBucket(node, bucket, { ttlSeconds: null, r: null, w: null })
+export async function dropBucket(node: Coordinator, bucket: string): Promise<BucketRecord> {
+  const startedMs = node.clock.monotonic()
+  await catchUp(node, true)
+  checkMayWrite(node, startedMs)
+  return replicate(node, bucket, node.cluster.dropBucket(bucket), true)
 }
 
-async function replicate(node: Coordinator, bucket: string, record: BucketRecord): Promise<void> {
-  const records = [node.cluster.buckets.encode(bucket, record)]
-  const options = { until: 'majority', timeoutMs: node.config.http.defaultTimeoutMs } as const
-  const { asked, needed, answered, slow } = await spread(node, records, options)
-  if (answered >= needed) return
-  const isLate = answered + slow >= needed || node.peers.wasPaused
-  const message = `the bucket properties reached ${answered} of ${asked} nodes and need ${needed}; they may still spread, retry to be sure`
-  throw new AnnealError(isLate ? 'overloaded' : 'quorum_unavailable', message, {
-    needed,
-    answered,
-    asked
+/**
+ * Fetches the changes that this node has missed. Otherwise a drop could start a generation that already exists, and would
+ * leave its keys. It asks the nodes that the change will need, so a change that cannot succeed is not begun.
+ */
+async function catchUp(node: Coordinator, isNewGeneration: boolean): Promise<void> {
+  // A member with a new disk knows no other members yet, and would be a majority by itself.
+  if (!node.servesData) throw new AnnealError('not_ready', `the node is not ready: ${unchanged}`)
+  const until = isNewGeneration ? meetsEveryMajority(node.cluster.ring) : 'majority'
+  const reach = await spread(node, [], { until, timeoutMs: node.config.http.defaultTimeoutMs })
+  if (!reach.isEnough) throw tooFew(node, reach, isNewGeneration, unchanged)
+}
+
+/** During a pause the client may have given up, repeated the call elsewhere, and written keys that this call would drop. */
+function checkMayWrite(node: Coordinator, startedMs: number): void {
+  node.checkDisk()
+  if (!node.peers.wasPausedSince(startedMs)) return
+  throw new AnnealError('overloaded', `the node was paused: ${unchanged}`)
+}
+
+/** Asks all replicas if it can, because a key that was written with `w=1` may be on one of them only. */
+function hasKeys({ cluster, config, requests }: Coordinator, bucket: string): Promise<boolean> {
+  const timeoutMs = config.http.defaultTimeoutMs
+  const stored = cluster.storedBucketOf(bucket)
+  return requests.listings
+    .hasLiveKey(stored, { r: 'all', sloppy: false, timeoutMs: Math.min(timeoutMs, stragglersMs) })
+    .catch(() => requests.listings.hasLiveKey(stored, { r: 'quorum', sloppy: false, timeoutMs }))
+}
+
+async function replicate(
+  node: Coordinator,
+  bucket: string,
+  record: BucketRecord,
+  isNewGeneration: boolean
+): Promise<BucketRecord> {
+  const { cluster, config } = node
+  await node.written(cluster.table.persisted)
+  const reach = await spread(node, [cluster.buckets.encode(bucket, record)], {
+    until: isNewGeneration ? meetsEveryMajority(cluster.ring) : 'majority',
+    // A second client that asks for the same type must not return before the first one's generation has spread.
+    stragglersMs: isNewGeneration || record.properties.type !== 'siblings' ? stragglersMs : 0,
+    timeoutMs: config.http.defaultTimeoutMs
   })
+  if (reach.isEnough) return cluster.buckets.get(bucket) ?? record
+  throw tooFew(node, reach, isNewGeneration, 'the change may still spread; retry to be sure')
+}
+
+/**
+ * Returns the test for the nodes that have a new generation: the others form no majority of any partition's replicas, not
+ * even within one region. A write with a majority then meets a replica that refuses the old generation.
+ */
+function meetsEveryMajority(ring: Ring): (unreached: ReadonlySet<string>) => boolean {
+  const layouts = [...ring.inForce, ...(ring.filling === null ? [] : [ring.filling])]
+  const groups = layouts.flatMap(({ members, replication, replicas }) => {
+    const regions = new Map(members.map(({ id, region }) => [id, region]))
+    const regionOf = (id: string) => ('n' in replication ? '' : regions.get(id))
+    return replicas.flatMap((ids) => [...Map.groupBy(ids, regionOf).values()])
+  })
+  return (unreached) =>
+    groups.every((ids) => ids.filter((id) => unreached.has(id)).length < majority(ids.length))
+}
+
+function tooFew(node: Coordinator, reach: Reach, isNewGeneration: boolean, outcome: string) {
+  const { asked, needed, answered, unreached, mayBeEnough } = reach
+  const need = isNewGeneration
+    ? "a drop or a new type needs a majority of the nodes and of each partition's replicas"
+    : `a change of a bucket needs ${needed}`
+  const message = `${answered} of ${asked} nodes answered (missing: ${unreached.join(', ')}), and ${need}: ${outcome}`
+  const code = mayBeEnough || node.peers.wasPaused ? 'overloaded' : 'quorum_unavailable'
+  return new AnnealError(code, message, { needed, answered, asked })
 }

@@ -1,6 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import { tokensMax } from '../../core/limits.ts'
-import type { Clock } from '../../core/ports.ts'
+import type { Clock, Timers } from '../../core/ports.ts'
 import { stateOf, type TokenRecord } from '../cluster/access/token-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
@@ -10,6 +10,7 @@ import { spread } from '../peers/spread-records.ts'
 interface Coordinator {
   readonly cluster: ClusterState
   readonly peers: Peers
+  readonly timers: Timers
   readonly config: Config
   readonly clock: Clock
   checkDisk(): void

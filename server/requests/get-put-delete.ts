@@ -3,7 +3,13 @@ import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { firstGeneration, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
+import {
+  bucketDropped,
+  compareGenerations,
+  firstGeneration,
+  modeOf,
+  storedBucket
+} from '../../storage/rows/stored-bucket.ts'
 import { bytesOf, type Write } from '../../storage/versions/apply-write.ts'
 import { liveVersions } from '../../storage/versions/repeated-writes.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
@@ -108,6 +114,8 @@ export interface WriteReceipt extends ReplicaCounts {
   readonly view: KeyView | null
 }
 
+const generationsPerRequestMax = 4
+
 /**
  * The entry point of get, put and delete. Checks limits and preconditions, decodes and encodes
  * causal contexts, applies defaults, and calls the coordinators.
@@ -124,33 +132,41 @@ export class DataService {
   }
 
   /** Reads a key. Errors: `bad_key`, `bad_context`, and the errors of `ReadCoordinator.read`. */
-  async get(bucket: string, name: string, request: RequestOptions): Promise<KeyView> {
-    const key = this.checkKey(bucket, name)
-    const atLeast = this.#decodeContext(key, request)
-    return this.#viewOf(key, await this.#read(bucket, key, request, atLeast))
+  get(bucket: string, name: string, request: RequestOptions): Promise<KeyView> {
+    return this.inCurrentGeneration(bucket, async () => {
+      const key = this.checkKey(bucket, name)
+      const atLeast = this.#decodeContext(key, request)
+      return this.#viewOf(key, await this.#read(bucket, key, request, atLeast))
+    })
   }
 
   /**
    * Writes a value. Errors: `bad_key`, `bad_context`, `value_too_large`, and the errors of `WriteCoordinator.write`.
    */
-  async put(bucket: string, name: string, request: PutRequest): Promise<WriteReceipt> {
+  put(bucket: string, name: string, request: PutRequest): Promise<WriteReceipt> {
+    return this.inCurrentGeneration(bucket, () => this.#put(bucket, name, request))
+  }
+
+  #put(bucket: string, name: string, request: PutRequest): Promise<WriteReceipt> {
     const { config, cluster } = this.#context
     checkValueSize(request, config.limits)
     const key = this.checkKey(bucket, name)
     const seen = this.#decodeContext(key, request)
     checkContentType(request.contentType)
     const ttlSeconds = request.ttlSeconds ?? cluster.propertiesOf(bucket).ttlSeconds ?? 0
-    return await this.#write(bucket, key, writeOf(request, ttlSeconds * 1000, seen), request)
+    return this.#write(bucket, key, writeOf(request, ttlSeconds * 1000, seen), request)
   }
 
   /**
    * Deletes a key. Without a context, it deletes the versions that a read finds or the coordinator holds. Errors: as
    * `put` and `get`.
    */
-  async delete(bucket: string, name: string, request: WriteRequest): Promise<WriteReceipt> {
-    const key = this.checkKey(bucket, name)
-    const write = writeOf(tombstone, 0, this.#decodeContext(key, request))
-    return this.#write(bucket, key, write, request)
+  delete(bucket: string, name: string, request: WriteRequest): Promise<WriteReceipt> {
+    return this.inCurrentGeneration(bucket, () => {
+      const key = this.checkKey(bucket, name)
+      const write = writeOf(tombstone, 0, this.#decodeContext(key, request))
+      return this.#write(bucket, key, write, request)
+    })
   }
 
   /**
@@ -159,7 +175,11 @@ export class DataService {
    *
    * Errors: those of `get`, `put` and `checkSiblings`.
    */
-  async set(bucket: string, name: string, request: SetRequest): Promise<SetReceipt> {
+  set(bucket: string, name: string, request: SetRequest): Promise<SetReceipt> {
+    return this.inCurrentGeneration(bucket, () => this.#set(bucket, name, request))
+  }
+
+  async #set(bucket: string, name: string, request: SetRequest): Promise<SetReceipt> {
     const { config, cluster, clock } = this.#context
     const key = this.checkKey(bucket, name)
     const given = survivorsOf(request.siblings, modeOf(key), clock.now())
@@ -190,6 +210,27 @@ export class DataService {
     }
     await this.#coordinate(bucket, key, superseding(write, seen), request, startedMs)
     return { outcome: 'written', written: 1 + siblings.length }
+  }
+
+  /**
+   * Runs a request, and starts it again if this node learns meanwhile that the bucket has a new generation. What the first
+   * attempt has read or written is dropped, so a write is never applied twice. `attempt` must look up the generation itself.
+   *
+   * Errors: those of `attempt`; `bucket_dropped` if the generation keeps changing.
+   */
+  async inCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
+    const { cluster } = this.#context
+    for (let attempts = 0; attempts < generationsPerRequestMax; attempts++) {
+      const generation = cluster.generationOf(bucket)
+      try {
+        const result = await attempt()
+        if (compareGenerations(generation, cluster.generationOf(bucket)) === 0) return result
+      } catch (thrown) {
+        const isCurrent = compareGenerations(generation, cluster.generationOf(bucket)) === 0
+        if (isCurrent || AnnealError.from(thrown).code === 'timeout') throw thrown
+      }
+    }
+    throw bucketDropped(bucket)
   }
 
   readQuorum(bucket: string, { r }: RequestOptions): QuorumSpec {

@@ -1,13 +1,20 @@
 import { assert } from '../../core/assert.ts'
-import { ByteReader, ByteWriter, equalBytes } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, equalBytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { checksum64, digestBytes, type Hasher } from '../../core/hash.ts'
 import { contextCharactersMax, contextEntriesMax } from '../../core/limits.ts'
 import { acceptedKeys, type ClusterKeys, equalDigests } from '../../core/secrets.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import {
+  compareGenerations,
+  generationBytesMax,
+  generationBytesOf,
+  nameBytesOf,
+  parseStoredBucket
+} from '../../storage/rows/stored-bucket.ts'
 import type { CausalContext } from '../../storage/versions/shortened-context.ts'
 import { decodeTimestamp, encodeTimestamp } from '../../storage/versions/timestamp.ts'
-import { decodeVector, encodeVector } from '../../storage/versions/version-vector.ts'
+import { decodeVector, emptyVector, encodeVector } from '../../storage/versions/version-vector.ts'
 
 /** The versions of a key that a client has seen. */
 export interface ClientContext extends CausalContext {
@@ -19,6 +26,8 @@ const wholeFormat = 1
 const headsFormat = 2
 /** Added to the format of a context that has a MAC for each of two secrets. */
 const twoMacsFlag = 0x80
+/** Added to the format of a context that names its generation. Any other context belongs to the first generation. */
+const generationFlag = 0x40
 const shortMacBytes = 12
 /**
  * The size of a checksum over the MACs. A node may be unable to check one of two MACs, so the checksum shows whether
@@ -28,16 +37,16 @@ const checkBytes = 2
 const twoMacsBytes = 2 * shortMacBytes + checkBytes
 export const givenContextCharactersMax = 32 * 1024
 
-// Format, time, number of entries and MACs; then an actor and its counter for each entry.
-const contextBytesMax = 1 + 10 + 1 + twoMacsBytes + contextEntriesMax * 21
+// Format, generation, time, number of entries and MACs; then an actor and its counter for each entry.
+const contextBytesMax = 1 + 1 + generationBytesMax + 10 + 1 + twoMacsBytes + contextEntriesMax * 21
 assert(
   Math.ceil((contextBytesMax * 4) / 3) <= contextCharactersMax,
   'the longest context fits its header'
 )
 
 /**
- * Encodes the value of a Causal-Context header: base64url of format | time | vector | MAC. The MAC also covers bucket and key,
- * because a forged or misplaced context would delete writes that no client has seen.
+ * Encodes the value of a Causal-Context header: base64url of format | generation | time | vector | MAC. The MAC also covers the
+ * names of bucket and key, because a forged or misplaced context would delete writes that no client has seen.
  *
  * During a change of the secret, the context has a MAC for each secret, so that nodes at every step accept it.
  */
@@ -47,8 +56,11 @@ export function encodeContext(
   { context, headsOnly, timeMs }: ClientContext
 ): string {
   const writer = written.clear()
-  const format = headsOnly ? headsFormat : wholeFormat
+  const generation = generationBytesOf(key.bucket)
+  const format =
+    (headsOnly ? headsFormat : wholeFormat) | (generation.length > 0 ? generationFlag : 0)
   writer.uint8(keys.previous === null ? format : format | twoMacsFlag)
+  if (generation.length > 0) writer.lengthPrefixed(generation)
   encodeTimestamp(writer, timeMs)
   encodeVector(writer, context)
   const content = writer.finish()
@@ -62,7 +74,12 @@ export function encodeContext(
 // Shared between calls, which is safe because each call returns a copy.
 const written = new ByteWriter(1024)
 
-/** Decodes a client's context. Errors: `bad_context` if it is malformed, altered, or belongs to another key. */
+/**
+ * Decodes a client's context. A context from before a drop covers nothing, because all that its client has seen is gone.
+ *
+ * Errors: `bad_context` if it is malformed, altered, or belongs to another key; `stale` if it is from a generation that
+ * this node has not heard of.
+ */
 export function decodeContext(keys: ClusterKeys, key: ObjectKey, text: string): ClientContext {
   if (text.length > givenContextCharactersMax) throw refuse('it is too long')
   const bytes = Buffer.from(text, 'base64url')
@@ -78,8 +95,12 @@ export function decodeContext(keys: ClusterKeys, key: ObjectKey, text: string): 
   }
   try {
     const reader = new ByteReader(content)
-    const format = reader.uint8() & ~twoMacsFlag
+    const flagged = reader.uint8()
+    const format = flagged & ~(twoMacsFlag | generationFlag)
     if (format !== wholeFormat && format !== headsFormat) throw new DecodeError(`format ${format}`)
+    const generation = flagged & generationFlag ? reader.lengthPrefixed() : noBytes
+    if (!equalBytes(generation, generationBytesOf(key.bucket)))
+      return ofOtherGeneration(generation, key)
     const timeMs = decodeTimestamp(reader)
     const context = decodeVector(reader)
     reader.finish()
@@ -88,6 +109,15 @@ export function decodeContext(keys: ClusterKeys, key: ObjectKey, text: string): 
     if (thrown instanceof DecodeError) throw refuse(`its format is unknown (${thrown.message})`)
     throw thrown
   }
+}
+
+function ofOtherGeneration(generation: Uint8Array, { bucket }: ObjectKey): ClientContext {
+  const [given, current] = [parseStoredBucket(generation), parseStoredBucket(bucket)]
+  if (compareGenerations(given.generation, current.generation) < 0) {
+    return { context: emptyVector, headsOnly: false, timeMs: 0 }
+  }
+  const message = `the Causal-Context is from after a drop of bucket ${JSON.stringify(current.name)} that this node has not heard of; retry`
+  throw new AnnealError('stale', message, { stored: false })
 }
 
 function isAuthentic(keys: ClusterKeys, key: ObjectKey, content: Buffer, rest: Buffer): boolean {
@@ -116,9 +146,10 @@ function checksumOf(macs: Uint8Array): Uint8Array {
 const head = Buffer.alloc(8)
 
 function authenticate(hasher: Hasher, key: ObjectKey, content: Uint8Array): Uint8Array {
-  head.writeUInt32BE(key.bucket.length, 0)
+  const bucket = nameBytesOf(key.bucket)
+  head.writeUInt32BE(bucket.length, 0)
   head.writeUInt32BE(key.key.length, 4)
-  return hasher(head, key.bucket, key.key, content)
+  return hasher(head, bucket, key.key, content)
 }
 
 function refuse(why: string): AnnealError {

@@ -1,5 +1,5 @@
-import { asBuffer, ByteReader, ByteWriter, varintRoom } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
+import { asBuffer, ByteReader, ByteWriter, noBytes, varintRoom } from '../../core/bytes.ts'
+import { AnnealError, DecodeError } from '../../core/errors.ts'
 import type { ConflictMode } from '../versions/version.ts'
 
 /**
@@ -25,6 +25,16 @@ export interface Generation {
 
 /** The generation of a bucket that was never dropped or given a type. */
 export const firstGeneration: Generation = { number: 0, type: 'siblings' }
+
+/** What a node knows of the buckets' generations. The methods take a stored bucket, and accept any bytes. */
+export interface Generations {
+  /** Whether a later generation has replaced this one. Its rows then count as absent. */
+  isDropped(bucket: Uint8Array): boolean
+  /** Whether this generation is later than the one that the node knows. */
+  isUnknown(bucket: Uint8Array): boolean
+  /** A number that grows whenever the node learns of a drop. It is 0 if no bucket was ever dropped. */
+  readonly drops: number
+}
 
 const firstMark = 0xf8
 
@@ -65,6 +75,17 @@ export function nameBytesOf(bucket: Uint8Array): Uint8Array {
   let last = 1
   while ((bucket[last] ?? 0) > 0x7f) last++
   return bucket.subarray(last + 1)
+}
+
+/** Returns the bytes before the name. They are empty for the first generation. */
+export function generationBytesOf(bucket: Uint8Array): Uint8Array {
+  return isMarked(bucket) ? bucket.subarray(0, bucket.length - nameBytesOf(bucket).length) : noBytes
+}
+
+/** The error of a request that names an earlier generation. */
+export function bucketDropped(name: string): AnnealError {
+  const message = `bucket ${JSON.stringify(name)} was dropped or given another type during the request; retry`
+  return new AnnealError('bucket_dropped', message)
 }
 
 export function typeOf({ bucket }: { readonly bucket: Uint8Array }): BucketType {

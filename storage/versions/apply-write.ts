@@ -218,7 +218,7 @@ function addVersion(
 
 /**
  * Throws `stale` unless the row knows the heads of the context. Otherwise the versions that they superseded would
- * survive. The check also applies with `lww`, because the other replicas may already keep siblings.
+ * survive.
  */
 function checkHeads(known: VersionVector, write: Write): void {
   const { context, headsOnly, headsFetched } = write

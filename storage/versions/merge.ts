@@ -116,20 +116,20 @@ function sameVersion(a: Version, b: Version): Version {
 }
 
 /**
- * Removes the collectable versions. With `lww`, the versions that lost to them are removed too, or they would reappear.
+ * Removes the collectable versions.
  *
  * A twin that only collectable versions hide is removed with them. Those versions wait until the twin has reached all
  * replicas, as a tombstone waits for the versions that it supersedes.
  */
 export function withoutCollectable(
   versions: Versions,
-  mode: ConflictMode,
   mayGo: (version: Version) => boolean
 ): Versions {
   if (!versions.some(mayGo)) return versions
-  const held = merge(versions, [], mode)
-  const staying = versions.filter((version) => held.includes(version) && !mayGo(version))
-  const exposed = staying.filter((version) => isTwin(version, held) && !isTwin(version, staying))
+  const staying = versions.filter((version) => !mayGo(version))
+  const exposed = staying.filter(
+    (version) => isTwin(version, versions) && !isTwin(version, staying)
+  )
   if (!exposed.every((twin) => mayGo({ ...twin, tombstone: true, expiresAtMs: 0 }))) return versions
   return staying.filter((version) => !exposed.includes(version))
 }

@@ -43,25 +43,40 @@ test('buckets lists the buckets that have keys or properties, as text and as JSO
 
 test('bucket shows the properties and changes only the given ones', async (t) => {
   const node = await startFakeNode(t, ({ method, body }, response) =>
-    sendJson(response, 200, method === 'PUT' ? { ...carts, ...JSON.parse(body) } : carts)
+    sendJson(response, 200, method === 'PATCH' ? { ...carts, ...JSON.parse(body) } : carts)
   )
   const asked = async (...options: readonly string[]) => {
     const { stdout, exitCode } = await run(['bucket', 'carts', ...options, '--node', node.url])
     assert.equal(exitCode, 0)
     assert.match(stdout, /^bucket .*\ncarts /)
     const { method, body } = node.requests.at(-1) ?? assert.fail()
-    return method === 'PUT' ? JSON.parse(body) : method
+    return method === 'PATCH' ? JSON.parse(body) : method
   }
-  const { bucket: _, ...known } = carts
   assert.equal(await asked(), 'GET')
-  assert.deepEqual(await asked('--ttl', '1h'), { ...known, ttl: 3600 })
+  assert.deepEqual(await asked('--ttl', '1h'), { ttl: 3600 })
   assert.deepEqual(await asked('--type', 'lww', '--r', '2'), {
-    ...known,
     type: 'lww',
     r: 2
   })
-  assert.deepEqual(await asked('--reset'), {})
-  assert.deepEqual(await asked('--reset', '--w', 'one'), { w: 'one' })
+  assert.deepEqual(await asked('--reset'), { ttl: null, r: null, w: null })
+  assert.deepEqual(await asked('--reset', '--w', 'one'), { ttl: null, r: null, w: 'one' })
   const wrong = await run(['bucket', 'carts', '--type', 'last'])
   assert.equal(wrong.exitCode, 2)
+})
+
+test('bucket drop asks first, and needs --yes without a terminal', async (t) => {
+  const node = await startFakeNode(t, (_, response) => response.writeHead(204).end())
+  const drop = ['bucket', 'drop', 'carts', '--node', node.url]
+  const drops = () =>
+    node.requests.filter(({ method }) => method === 'DELETE').map(({ url }) => url)
+  const unasked = await run(drop)
+  assert.equal(unasked.exitCode, 2)
+  assert.match(unasked.stderr, /was not dropped.*--yes/)
+  for (const typed of ['n\n', '\n', '']) assert.equal((await run(drop, { typed })).exitCode, 1)
+  assert.deepEqual(drops(), [])
+  const asked = await run(drop, { typed: 'y\n' })
+  assert.match(asked.stderr, /^Drop bucket carts with all its keys\?/)
+  assert.equal(asked.stdout, 'dropped bucket carts\n')
+  assert.equal((await run([...drop, '--yes'])).exitCode, 0)
+  assert.deepEqual(drops(), ['/buckets/carts', '/buckets/carts'])
 })

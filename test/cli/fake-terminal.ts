@@ -10,6 +10,8 @@ export interface Outcome {
 }
 
 export interface Surroundings {
+  /** What the user types on a terminal. */
+  readonly typed?: string
   readonly env?: Record<string, string>
   readonly stdin?: string | null
   readonly isInteractive?: boolean
@@ -22,7 +24,7 @@ export async function run(args: readonly string[], around: Surroundings = {}): P
   const terminal: Terminal = {
     env: around.env ?? {},
     isInteractive: around.isInteractive ?? false,
-    stdinIsInteractive: around.stdin === null,
+    stdinIsInteractive: around.stdin === null || around.typed !== undefined,
     columns: 80,
     out: (data) => {
       out.push(typeof data === 'string' ? data : Buffer.from(data).toString('latin1'))
@@ -30,7 +32,7 @@ export async function run(args: readonly string[], around: Surroundings = {}): P
     },
     err: (text) => err.push(text),
     isOutClosed: () => false,
-    stdin: () => Readable.from([Buffer.from(around.stdin ?? '')])
+    stdin: () => Readable.from([Buffer.from(around.stdin ?? around.typed ?? '')])
   }
   const exitCode = await runCommand(args, terminal)
   return { exitCode, stdout: out.join(''), stderr: err.join('') }

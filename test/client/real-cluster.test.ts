@@ -119,7 +119,7 @@ test('a batch returns values and siblings', async () => {
   assert.ok(siblings.some(({ etag }) => etag === two?.etag))
 })
 
-test('setBucket sets lww and resets omitted properties', async () => {
+test('setBucket changes only the named properties, and dropBucket removes keys and properties', async () => {
   const defaults = { type: 'siblings', ttl: null, r: null, w: null }
   assert.deepEqual(await clientOf(0).bucket('last'), defaults)
   const lww = { ...defaults, type: 'lww', w: 'all' } as const
@@ -127,7 +127,12 @@ test('setBucket sets lww and resets omitted properties', async () => {
   assert.deepEqual(await clientOf(0).bucket('last'), lww)
   for (const text of ['a', 'b']) await clientOf(0).put('last', 'k', text)
   assert.equal((await clientOf(0).get('last', 'k')).kind, 'value')
-  assert.deepEqual(await clientOf(0).setBucket('last', {}), defaults)
+  assert.deepEqual(await clientOf(0).setBucket('last', { ttl: 60 }), { ...lww, ttl: 60 })
+  const retyped = clientOf(0).setBucket('last', { type: 'siblings' })
+  await assert.rejects(retyped, { code: 'bucket_not_empty', status: 409 })
+  await clientOf(0).dropBucket('last')
+  assert.deepEqual(await clientOf(1).setBucket('last', {}), defaults)
+  assert.notEqual((await clientOf(1).get('last', 'k')).kind, 'value')
 })
 
 interface Shop {

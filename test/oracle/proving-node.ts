@@ -26,7 +26,7 @@ import {
   incarnationOf
 } from '../../storage/versions/version-vector.ts'
 import { standingsOf } from '../repair/open-replica.ts'
-import { newRow, withoutTrees } from '../storage/open-store.ts'
+import { newRow, noDrops, withoutTrees } from '../storage/open-store.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type DiskImage, SimulatedDisk } from './simulated-disk.ts'
 
@@ -290,6 +290,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
   const ingest = new Ingest({
+    generations: noDrops,
     ...common,
     watermarks: life.rules.checkWatermarkOnIngest ? watermarks : unwatched(watermarks),
     standings: standingsOf(watermarks),

@@ -11,7 +11,7 @@ import type { Database } from '../../storage/rows/database.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
-import { openStore } from '../storage/open-store.ts'
+import { noDrops, openStore } from '../storage/open-store.ts'
 
 /** Each peer's vote on any version. A peer without an entry is down. */
 type Answers = Map<string, { readonly vote: Vote; readonly floor: WatermarkVector }>
@@ -95,6 +95,7 @@ export async function openReplica(
   const asked: string[] = []
   const peerCheck = scriptedPeerCheck(replicas, answers, asked)
   const ingest = new Ingest({
+    generations: noDrops,
     selfId: 'n1',
     store,
     clock: { now: () => clock.nowMs, monotonic: () => clock.nowMs },

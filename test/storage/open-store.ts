@@ -9,6 +9,7 @@ import type { BatchReport } from '../../storage/rows/group-commit.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
 import { wholeRow } from '../../storage/rows/row-loader.ts'
 import { type Mutation, Store, type StoreOptions } from '../../storage/rows/store.ts'
+import type { Generations } from '../../storage/rows/stored-bucket.ts'
 import { type AppliedWrite, applyWrite, type Write } from '../../storage/versions/apply-write.ts'
 import type { GeneratedOn } from '../../storage/versions/dot-generator.ts'
 import { merge } from '../../storage/versions/merge.ts'
@@ -206,3 +207,6 @@ export function rowsUnder(database: Database, prefix: string): Promise<[Buffer, 
   const from = Buffer.from(prefix)
   return database.slice(from, Buffer.concat([from, Buffer.alloc(4000, 0xff)]), 1000)
 }
+
+/** The generations of a node on which no bucket was ever dropped. */
+export const noDrops: Generations = { isDropped: () => false, isUnknown: () => false, drops: 0 }

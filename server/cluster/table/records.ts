@@ -63,6 +63,11 @@ export class Records<Value> implements Iterable<readonly [string, Value]> {
     return [...this].map(([, value]) => value)
   }
 
+  /** Iterates in no particular order, which saves sorting the keys. */
+  values(): MapIterator<Value> {
+    return this.#values.values()
+  }
+
   get(key: string): Value | undefined {
     return this.#values.get(key)
   }

@@ -58,15 +58,17 @@ async function listKeys(
   const options = optionsOf(call, query)
   const prefix = Buffer.from(query.prefix ?? '')
   const listing = { bucket: Buffer.from(bucket), prefix, reverse: query.reverse === true }
-  const whole = rangeOf(keysWithPrefix(node.data.checkBucket(bucket), prefix), query)
   const after = query.cursor ? decodeCursor(node.keys, query.cursor, listing) : null
-  const page = await node.requests.listings.page({
-    range: after === null ? whole : restOf(whole, after),
-    limit: query.limit ?? listLimitDefault,
-    withDead: false,
-    r: node.data.readQuorum(bucket, options),
-    sloppy: options.sloppy ?? node.config.replication.sloppy,
-    timeoutMs: options.timeoutMs ?? node.config.http.defaultTimeoutMs
+  const page = await node.data.inCurrentGeneration(bucket, () => {
+    const whole = rangeOf(keysWithPrefix(node.data.checkBucket(bucket), prefix), query)
+    return node.requests.listings.page({
+      range: after === null ? whole : restOf(whole, after),
+      limit: query.limit ?? listLimitDefault,
+      withDead: false,
+      r: node.data.readQuorum(bucket, options),
+      sloppy: options.sloppy ?? node.config.replication.sloppy,
+      timeoutMs: options.timeoutMs ?? node.config.http.defaultTimeoutMs
+    })
   })
   const shown = query.values
     ? await readValues(context, call, bucket, page, options)

@@ -104,7 +104,7 @@ const siblings = {
 
 const dataErrors = ['bad_parameter', 'not_ready', 'overloaded'] as const
 const quorumErrors = ['bad_key', ...dataErrors, 'quorum_unavailable', 'timeout'] as const
-const keyErrors = [...quorumErrors, 'bad_context', 'precondition_failed'] as const
+const keyErrors = [...quorumErrors, 'bad_context', 'precondition_failed', 'bucket_dropped'] as const
 const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full'] as const
 
 const getResponses = {

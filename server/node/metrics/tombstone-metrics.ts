@@ -2,7 +2,11 @@ import type { Node } from '../node.ts'
 import { type WatermarkReport, watermarkReport } from '../watermark-report.ts'
 import type { MetricTable } from './node-metrics.ts'
 
-export function tombstoneMetrics({ repair: { collection }, replica }: Node): MetricTable {
+export function tombstoneMetrics({
+  cluster,
+  repair: { collection, droppedRows },
+  replica
+}: Node): MetricTable {
   const { ingest, quarantine } = replica
   return {
     anneal_tombstones: ['Keys that hold a tombstone', () => collection.counts.held],
@@ -19,6 +23,14 @@ export function tombstoneMetrics({ repair: { collection }, replica }: Node): Met
     anneal_collection_rows_read_total: [
       'Rows read by collection',
       () => collection.counters.visited
+    ],
+    anneal_dropped_rows_deleted_total: [
+      'Rows of dropped buckets deleted',
+      () => droppedRows.deleted
+    ],
+    anneal_bucket_records: [
+      'Buckets that were ever dropped or had properties',
+      () => cluster.buckets.size
     ],
     anneal_quarantined_versions: ['Versions in quarantine', () => quarantine.count],
     anneal_quarantined_bytes: ['Size of the versions in quarantine', () => quarantine.bytes],

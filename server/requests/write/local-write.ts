@@ -3,7 +3,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import type { Needs } from '../../../storage/rows/row-loader.ts'
-import { modeOf } from '../../../storage/rows/stored-bucket.ts'
+import { bucketDropped, bucketNameOf, modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { staleContext, type WriteRules } from '../../../storage/versions/apply-write.ts'
 import { addVector, copyOf } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
@@ -98,6 +98,8 @@ export class LocalWrite {
     this.#stopTimer()
     const write = this.#left()
     const { key, change } = write
+    if (context.cluster.generations.isDropped(key.bucket))
+      throw bucketDropped(bucketNameOf(key.bucket))
     const hasWaited = this.#deadlineMs !== null
     if (hasWaited && !isFit(context, write, asFallback)) return 'unfit'
     if (asFallback) room.valuesToLoad(context.hintStore.heldFor(key))

@@ -2,7 +2,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { smallMessageBytesMax } from '../../../core/limits.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import type { Ring } from '../../../ring/ring.ts'
-import { modeOf } from '../../../storage/rows/stored-bucket.ts'
+import { bucketDropped, bucketNameOf, modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import type { Receiver, ReplicateRequest } from '../../peers/codec/frames.ts'
 import { Cancellation, type Outcome } from '../../peers/peer-link.ts'
@@ -67,6 +67,8 @@ export class ReplicatedWrite {
   #unused: Fallbacks | null
   /** Null until a replica fails or is down. */
   #retries: Map<string, Retries> | null = null
+  /** A node has refused the write because it knows a later generation of the bucket. */
+  #isDropped = false
 
   constructor(
     context: CoordinatorContext,
@@ -228,6 +230,11 @@ export class ReplicatedWrite {
   #handOff(replica: string, outcome: Outcome): void {
     const { hints } = this.#context
     const reason = reasonOf(outcome)
+    if (reason === 'bucket_dropped') {
+      // A fallback that has not heard of the drop would confirm a write that is already lost.
+      this.#isDropped = true
+      return this.#advance('failed')
+    }
     if (hints !== null && reason !== 'bad_request') {
       const fallback = this.#nextFallback(replica, reason)
       if (fallback !== null) return this.#sendWithHints([{ node: fallback, hintFor: replica }])
@@ -341,6 +348,7 @@ export class ReplicatedWrite {
   }
 
   #explain(decision: 'failed' | 'timeout'): AnnealError {
+    if (this.#isDropped) return bucketDropped(bucketNameOf(this.#write.key.bucket))
     const { kind } = this.#route
     const { replicas, quorum } = this.#tally
     const numbers = shortfall(quorum, this.#tally.counts)

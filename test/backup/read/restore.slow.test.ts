@@ -10,7 +10,7 @@ import { openArchive } from '../../../backup/open-archive.ts'
 import { openBackup } from '../../../backup/read/read-backup.ts'
 import type { RestoreRequest } from '../../../backup/read/restore-backup.ts'
 import { verifyHere } from '../../../backup/without-node.ts'
-import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { changeBucket, dropBucket } from '../../../server/requests/change-bucket.ts'
 import type { PutRequest } from '../../../server/requests/get-put-delete.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
@@ -241,7 +241,30 @@ test('a bucket that is in use gets the saved properties only on request', async 
     }
   }
   await succeed(cluster, restore(cluster, { bucket: 'timed', properties: true }))
-  assert.equal(state.propertiesOf('timed').type, 'lww')
+  assert.deepEqual(state.propertiesOf('timed'), { ...lww, type: 'siblings' })
+  assert.deepEqual(await textsOf(cluster, 'timed/other'), ['a', 'b'])
+})
+
+test('a backup has no keys of a dropped bucket, and an earlier one restores them with their type', async (t) => {
+  const cluster = await empty()
+  const own = temporaryTarget(t)
+  const node = cluster.node('n1')
+  await cluster.sim.settle(changeBucket(node, 'b', { type: 'lww' }))
+  await put(cluster, 'b/before', 'v', { w: 'all' })
+  await create(cluster, { target: own })
+  // The rows stay, as they do for a while in a large bucket.
+  for (const id of ['n1', 'n2', 'n3'])
+    t.mock.getter(cluster.node(id).repair.droppedRows, 'isDue', () => false)
+  await cluster.sim.settle(dropBucket(node, 'b'))
+  await put(cluster, 'b/after', 'v')
+  await create(cluster, { target: own })
+  await cluster.sim.settle(dropBucket(node, 'b'))
+  assert.equal((await succeed(cluster, restore(cluster, { target: own }))).restored, 1)
+  assert.deepEqual(await textsOf(cluster, 'b/before'), [])
+  await cluster.sim.settle(dropBucket(node, 'b'))
+  await succeed(cluster, restore(cluster, { target: own, backup: '1' }))
+  assert.deepEqual(await textsOf(cluster, 'b/before'), ['v'])
+  assert.equal(node.cluster.propertiesOf('b').type, 'lww')
 })
 
 test('a node with a key restores a plain backup only if it or the operator knows it to be plain', async (t) => {

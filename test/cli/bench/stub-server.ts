@@ -59,7 +59,7 @@ export class StubServer {
     path: string,
     body: Buffer
   ): void {
-    if (request.method === 'PUT') this.buckets.set(path, JSON.parse(body.toString()))
+    if (request.method === 'PATCH') this.buckets.set(path, JSON.parse(body.toString()))
     const defaults = { type: 'siblings', ttl: null, r: null, w: null }
     response.end(JSON.stringify({ ...defaults, ...this.buckets.get(path) }))
   }

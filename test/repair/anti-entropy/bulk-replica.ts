@@ -226,6 +226,10 @@ export class BulkReplica implements SessionReplica {
     })
   }
 
+  isDropped(): boolean {
+    return false
+  }
+
   heardClock(): void {}
 
   standingOf() {

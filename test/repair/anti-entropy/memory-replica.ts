@@ -205,6 +205,10 @@ export class MemoryReplica implements SessionReplica {
     return { rows, next: null }
   }
 
+  isDropped(): boolean {
+    return false
+  }
+
   heardClock(): void {}
 
   standingOf() {

@@ -14,7 +14,14 @@ import type { Versions } from '../../../storage/versions/version.ts'
 import { formatDot } from '../../../storage/versions/version-vector.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
 import { VirtualTime } from '../../sim/world/virtual-time.ts'
-import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../storage/open-store.ts'
+import {
+  keyOf,
+  memoryDatabase,
+  noDrops,
+  openStore,
+  put,
+  writeOf
+} from '../../storage/open-store.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
 
 const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
@@ -67,6 +74,7 @@ class Bench {
       random: seededRandom(1),
       pollMs: 1000,
       log: silent,
+      generations: noDrops,
       maxAgeMs,
       partitionOf: () => 7,
       replicasOf: () => this.replicas,

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
 import type { BucketRecord } from '../../../server/cluster/buckets/bucket-record.ts'
-import { changeBucket, resetBucket } from '../../../server/requests/change-bucket.ts'
+import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 const count = 3000
@@ -91,7 +91,7 @@ it('a change is acknowledged once a majority has it on disk, and does not wait f
   const cluster = await clusterWithBuckets({ diskMs, heartbeatMs: 60_000 })
   diskMs.min = diskMs.max = 2000
   const startedMs = cluster.time.nowMs
-  await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', lww))
+  await cluster.settle(changeBucket(cluster.nodeAt(0), 'b', { ttlSeconds: 60 }))
   const tookMs = cluster.time.nowMs - startedMs
   // One local disk write, then one remote.
   assert.ok(tookMs >= 4000 && tookMs < 6000, `${tookMs} ms`)
@@ -139,26 +139,4 @@ it('a member with a new disk confirms no change before it has found its cluster'
   await cluster.settle(alone.start())
   const change = changeBucket(cluster.nodeAt(0), 'b', lww)
   await assert.rejects(cluster.settle(change), { code: 'not_ready' })
-})
-
-it('a reset of an unknown bucket stores nothing, and an isolated node does not confirm it', async () => {
-  const cluster = new SimCluster({ seed: 1, nodes: 3 })
-  assert.ok(await cluster.start())
-  const node = cluster.nodeAt(0)
-  await cluster.settle(resetBucket(node, 'b'))
-  assert.equal(node.cluster.buckets.size, 0)
-  for (const other of cluster.nodes.slice(1)) other.crash()
-  await cluster.time.advance(5000)
-  await assert.rejects(cluster.settle(resetBucket(node, 'b')), { code: 'quorum_unavailable' })
-})
-
-it('a reset through a node that has not heard of the bucket yet resets it', async () => {
-  const cluster = new SimCluster({ seed: 1, nodes: 3 })
-  assert.ok(await cluster.start())
-  const [first, third] = [cluster.nodeAt(0), cluster.nodeAt(2)]
-  first.cluster.setBucket('b', lww)
-  assert.equal(third.cluster.buckets.get('b'), undefined)
-  await cluster.settle(resetBucket(third, 'b'))
-  await cluster.time.advance(60_000)
-  assert.equal(first.cluster.buckets.get('b')?.properties, null)
 })

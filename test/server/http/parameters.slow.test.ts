@@ -233,7 +233,7 @@ test('an unknown path gets 404, and a wrong method 405 with Allow', async () => 
     ['OPTIONS', '/kv/b/k', 'DELETE, GET, HEAD, PUT'],
     ['PUT', '/kv/b', 'GET, HEAD'],
     ['DELETE', '/kv/batch', 'GET, HEAD, POST'],
-    ['POST', '/buckets/b', 'DELETE, GET, HEAD, PUT'],
+    ['POST', '/buckets/b', 'DELETE, GET, HEAD, PATCH, PUT'],
     ['DELETE', '/buckets', 'GET, HEAD'],
     ['POST', '/admin/status', 'GET, HEAD'],
     ['DELETE', '/livez', 'GET, HEAD'],

@@ -142,6 +142,7 @@ const apiCalls = [
   'get /metrics',
   'get /readyz',
   'head /kv/{bucket}/{key}',
+  'patch /buckets/{bucket}',
   'post /admin/backups',
   'post /admin/backups/list',
   'post /admin/backups/restore',

@@ -13,7 +13,14 @@ import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { MemoryReplica } from '../../repair/anti-entropy/memory-replica.ts'
 import { type OpenedReplica, openReplica, standingsOf } from '../../repair/open-replica.ts'
-import { keyOf, memoryDatabase, openStore, put, writeOf } from '../../storage/open-store.ts'
+import {
+  keyOf,
+  memoryDatabase,
+  noDrops,
+  openStore,
+  put,
+  writeOf
+} from '../../storage/open-store.ts'
 
 const notAsked = () => {
   throw new Error('rows are ingested without it')
@@ -23,6 +30,7 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
   const replica = await openReplica(await memoryDatabase())
   const { store, ingest } = replica
   const side = new AntiEntropyReplica({
+    generations: noDrops,
     clocks: new PeerClocks({ now: () => 0, monotonic: () => 0 }),
     store,
     trees: new MemoryReplica(1).trees,

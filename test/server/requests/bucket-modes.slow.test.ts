@@ -22,7 +22,7 @@ class BucketCluster extends SimCluster {
 
   async begin(type: BucketProperties['type'] = 'siblings'): Promise<void> {
     assert.ok(await this.start())
-    await this.change(type)
+    await this.settle(changeBucket(this.nodeAt(0), 'b', { type }))
   }
 
   /** Starts with a value on all replicas that expires in a month. */
@@ -39,11 +39,6 @@ class BucketCluster extends SimCluster {
     void node.start()
     assert.ok(await this.untilReady(60_000))
     await this.time.advance(60_000)
-  }
-
-  change(type: BucketProperties['type']): Promise<unknown> {
-    const properties = { type, ttlSeconds: null, r: null, w: null }
-    return this.settle(changeBucket(this.nodeAt(0), 'b', properties))
   }
 
   async values(): Promise<string[]> {

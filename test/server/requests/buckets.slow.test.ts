@@ -48,7 +48,7 @@ async function untilGone(path: string): Promise<number> {
   return performance.now() - startedMs
 }
 
-test('properties set on one node are seen on all, listed, and reset', async () => {
+test('properties set on one node are seen on all, listed, and dropped', async () => {
   for (const name of ['plain', 'with/slash and space', '__proto__', 'constructor', '🦕']) {
     const properties = { type: 'lww', ttl: 60, r: 'all', w: 3 }
     const shown = { bucket: name, type: 'lww', ttl: 60, r: 'all', w: 3 }
@@ -72,17 +72,19 @@ test('properties set on one node are seen on all, listed, and reset', async () =
   assert.equal(never.status, 204)
 })
 
-test('a PUT of properties replaces all of them', async () => {
+test('a PUT of properties replaces all of them but the type, and a PATCH only the named ones', async () => {
   await setBucket(n1, 'whole', { type: 'lww', ttl: 60 })
   const second = await setBucket(n2, 'whole', { r: 1 })
-  const expected = { bucket: 'whole', type: 'siblings', ttl: null, r: 1, w: null }
+  const expected = { bucket: 'whole', type: 'lww', ttl: null, r: 1, w: null }
   assert.deepEqual(jsonOf(second), expected)
+  const patched = await sendJson(n3, 'PATCH', '/buckets/whole', { ttl: 5 })
+  assert.deepEqual(jsonOf(patched), { ...expected, ttl: 5 })
   await send(n1, 'DELETE', '/buckets/whole')
 })
 
 test('a bucket that a PUT leaves without properties is not listed any more', async () => {
   await setBucket(n1, 'emptied', { type: 'lww' })
-  await setBucket(n2, 'emptied', { type: null, ttl: null })
+  await setBucket(n2, 'emptied', { type: 'siblings', ttl: null })
   assert.equal((await send(n2, 'GET', '/buckets')).text, '{"buckets":[]}')
 })
 
@@ -96,7 +98,8 @@ test('the response to a bucket GET is a valid PUT body', async () => {
 
 test('invalid properties are refused with the field, its value and the allowed values', async () => {
   const cases: readonly (readonly [body: unknown, field: string, words: RegExp])[] = [
-    [{ type: 'last' }, 'type', /type is "last".*siblings or lww/],
+    [{ type: 'last' }, 'type', /type is "last".*siblings, lww or crdt/],
+    [{ type: 'consistent' }, 'type', /type is "consistent"/],
     [{ type: true }, 'type', /type is true/],
     [{ ttl: '60' }, 'ttl', /ttl is "60".*whole number/],
     [{ ttl: true }, 'ttl', /ttl is true/],
@@ -165,13 +168,16 @@ test('in an lww bucket the last write stays, blind or not, and a context never g
   assert.equal((await send(n1, 'GET', path)).headers['x-deleted'], 'true')
 })
 
-test('a bucket that becomes lww resolves its siblings', async () => {
+test('a bucket with keys gets another type only after a drop', async () => {
   const path = '/kv/turning/key'
   await send(n1, 'PUT', path, { body: 'earlier' })
-  await send(n2, 'PUT', path, { body: 'later' })
-  assert.equal((await send(n3, 'GET', path)).status, 300)
+  for (const method of ['PUT', 'PATCH']) {
+    const refused = await sendJson(n3, method, '/buckets/turning', { type: 'lww' })
+    expectProblem(refused, 409, 'bucket_not_empty')
+  }
+  assert.equal((await send(n2, 'DELETE', '/buckets/turning')).status, 204)
   await setBucket(n3, 'turning', { type: 'lww' })
-  for (const url of urls) assert.equal((await send(url, 'GET', `${path}?r=all`)).text, 'later')
+  for (const url of urls) assert.equal((await send(url, 'GET', `${path}?r=1`)).status, 404)
 })
 
 test('values expire after the TTL of the write or the bucket', async () => {

@@ -180,12 +180,12 @@ test('an abandoned batch or bucket change does not overwrite a later one', async
   const victim = cluster.node(2)
   const [other] = cluster.others(victim)
   assert.ok(other)
-  const change = (url: string, type: string, signal: AbortSignal | null = null) => {
+  const change = (url: string, ttl: number, signal: AbortSignal | null = null) => {
     const headers = { 'content-type': 'application/json' }
-    const body = JSON.stringify({ type })
+    const body = JSON.stringify({ type: 'lww', ttl })
     return fetch(`${url}/buckets/given-up-rest`, { method: 'PUT', headers, body, signal })
   }
-  assert.equal((await change(other.url, 'lww')).status, 200)
+  assert.equal((await change(other.url, 3600)).status, 200)
   const path = '/kv/given-up-rest/k'
   const value = Buffer.from('late').toString('base64')
   const operation = { op: 'put', bucket: 'given-up-rest', key: 'k', value }
@@ -199,10 +199,10 @@ test('an abandoned batch or bucket change does not overwrite a later one', async
   victim.signal('SIGSTOP')
   givenUp.abort()
   await late
-  const lateChange = change(victim.url, 'siblings', AbortSignal.timeout(200))
+  const lateChange = change(victim.url, 7200, AbortSignal.timeout(200))
   await assert.rejects(lateChange, { name: 'TimeoutError' })
   await seenDown(victim, cluster.others(victim))
-  assert.equal((await change(other.url, 'lww')).status, 200)
+  assert.equal((await change(other.url, 3600)).status, 200)
   assert.equal((await put(other.url, path, 'newer')).status, 204)
   victim.signal('SIGCONT')
   // Leaves enough time to write much of the batch.
@@ -210,7 +210,7 @@ test('an abandoned batch or bucket change does not overwrite a later one', async
   await cluster.settled()
   assert.deepEqual(valuesOf(await get(other.url, `${path}?r=all`)), ['newer'])
   const properties = await (await fetch(`${other.url}/buckets/given-up-rest`)).text()
-  assert.match(properties, /"type":"lww"/)
+  assert.match(properties, /"ttl":3600/)
 })
 
 /** Stops the node gracefully, checks its exit, and starts it again. */

@@ -56,7 +56,7 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/signed-context.ts',
-        find: 'return hasher(head, key.bucket, key.key, content)',
+        find: 'return hasher(head, bucket, key.key, content)',
         replace: 'return hasher(content)'
       }
     ]

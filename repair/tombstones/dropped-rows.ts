@@ -1,0 +1,96 @@
+import { sliceRowsMax } from '../../core/limits.ts'
+import type { Clock } from '../../core/ports.ts'
+import { ringPositionOf } from '../../ring/ring-position.ts'
+import {
+  type KeyRange,
+  keysWithPrefix,
+  nextIndexedBucket,
+  scanIndex
+} from '../../storage/rows/key-index.ts'
+import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
+import type { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
+import { rowUncached } from '../../storage/rows/row-loader.ts'
+import type { Store } from '../../storage/rows/store.ts'
+import { type Generations, nameBytesOf } from '../../storage/rows/stored-bucket.ts'
+
+interface DroppedRowsOptions {
+  readonly store: Store
+  readonly quarantine: QuarantineStore
+  readonly generations: Generations
+  readonly clock: Clock
+}
+
+/** A walk is repeated this often, because the scrub may restore the lost index entry of a dropped row. */
+const walkEveryMs = 3_600_000
+const bucketsAtOnce = 16
+const noVersions = { next: { versions: [], localActor: null }, result: null }
+
+/**
+ * Deletes the rows of earlier generations. After a start and after each drop, it walks through the stored buckets in the
+ * key index. It records no progress, because the index holds exactly the rows that are left.
+ */
+export class DroppedRows {
+  /** The rows deleted since the node started. */
+  deleted = 0
+  readonly #options: DroppedRowsOptions
+  /** The latest stored bucket of the running walk, and its keys that are still to be deleted. */
+  #walk: { bucket: Uint8Array | null; rest: KeyRange | null } | null = null
+  #lastWalk = { drops: 0, startedMs: 0 }
+
+  constructor(options: DroppedRowsOptions) {
+    this.#options = options
+  }
+
+  /** Whether this node may still hold dropped rows. */
+  get isDue(): boolean {
+    const { generations, clock } = this.#options
+    const { drops, startedMs } = this.#lastWalk
+    if (this.#walk !== null || generations.drops !== drops) return true
+    return drops > 0 && clock.monotonic() >= startedMs + walkEveryMs
+  }
+
+  /** Takes one step of a walk, and deletes at most `rowsMax` rows. Calls must not overlap. Errors: those of the store. */
+  async deleteSome(rowsMax: number): Promise<void> {
+    const { store, generations, clock } = this.#options
+    if (this.#walk === null) {
+      this.#walk = { bucket: null, rest: null }
+      this.#lastWalk = { drops: generations.drops, startedMs: clock.monotonic() }
+    }
+    const walk = this.#walk
+    for (let visited = 0; walk.rest === null; visited++) {
+      if (visited === bucketsAtOnce) return
+      const bucket = await nextIndexedBucket(store, walk.bucket)
+      if (bucket === null) return this.#endWalk()
+      walk.bucket = bucket
+      if (generations.isDropped(bucket)) walk.rest = keysWithPrefix(bucket)
+    }
+    const { bucket } = walk.rest
+    const name = nameBytesOf(bucket)
+    const { keys, rest } = await scanIndex(store, walk.rest, Math.min(rowsMax, sliceRowsMax))
+    await Promise.all(
+      keys.map((key) => this.deleteRow(makeObjectKey(ringPositionOf(name, key), bucket, key)))
+    )
+    walk.rest = rest
+    if (!store.hasRoom) await store.written()
+  }
+
+  /** Deletes a row of an earlier generation, even a damaged one. */
+  async deleteRow(key: ObjectKey): Promise<void> {
+    const { store } = this.#options
+    await store.withRows(key, rowUncached, () => void store.shrink(key, () => noVersions))
+    this.deleted++
+  }
+
+  /** Versions that were quarantined before the drop go with their bucket. */
+  async #endWalk(): Promise<void> {
+    const { quarantine, generations } = this.#options
+    if (quarantine.count > 0) {
+      const found = await quarantine.list(sliceRowsMax, '', ({ key }) =>
+        generations.isDropped(key.bucket)
+      )
+      await Promise.all(found.map(({ id }) => quarantine.drop(id)))
+      if (found.length === sliceRowsMax) return
+    }
+    this.#walk = null
+  }
+}

@@ -1,0 +1,61 @@
+import { equalBytes, noBytes } from '../../../core/bytes.ts'
+import { DecodeError } from '../../../core/errors.ts'
+import {
+  bucketTypes,
+  compareGenerations,
+  type Generation,
+  type Generations,
+  parseStoredBucket
+} from '../../../storage/rows/stored-bucket.ts'
+import type { Records } from '../table/records.ts'
+import { type BucketRecord, generationIn } from './bucket-record.ts'
+
+/** Compares the generation of a row or a request with the bucket's record on this node. */
+export class KnownGenerations implements Generations {
+  readonly #records: Records<BucketRecord>
+  /** The last comparison, because every request and every row of a session asks. */
+  #last: { readonly bucket: Uint8Array; readonly order: number } = { bucket: noBytes, order: 0 }
+  #drops: number | null = null
+
+  constructor(records: Records<BucketRecord>) {
+    this.#records = records
+    records.beforeWrite(() => {
+      this.#last = { bucket: noBytes, order: 0 }
+      this.#drops = null
+    })
+  }
+
+  isDropped(bucket: Uint8Array): boolean {
+    return this.#compare(bucket) < 0
+  }
+
+  isUnknown(bucket: Uint8Array): boolean {
+    return this.#compare(bucket) > 0
+  }
+
+  get drops(): number {
+    // A generation with the same number and a later type drops its rival, so the type counts too.
+    this.#drops ??= this.#records
+      .values()
+      .reduce((sum, record) => sum + rankOf(generationIn(record)), 0)
+    return this.#drops
+  }
+
+  #compare(bucket: Uint8Array): number {
+    if (equalBytes(bucket, this.#last.bucket)) return this.#last.order
+    try {
+      const { name, generation } = parseStoredBucket(bucket)
+      const order = compareGenerations(generation, generationIn(this.#records.get(name)))
+      this.#last = { bucket: Uint8Array.from(bucket), order }
+      return order
+    } catch (thrown) {
+      // The key of a damaged row may name a generation that cannot exist.
+      if (thrown instanceof DecodeError) return 1
+      throw thrown
+    }
+  }
+}
+
+function rankOf({ number, type }: Generation): number {
+  return number * bucketTypes.length + bucketTypes.indexOf(type)
+}
