@@ -176,3 +176,16 @@ test('an import goes on when its node is killed', async () => {
   )
   assert.deepEqual(counts, Array(3000).fill(2))
 })
+
+test('an import gives an empty bucket the exported type, and drops no bucket for it', async () => {
+  await client.setBucket('typed', { type: 'lww' })
+  await client.put('typed', 'k', 'v')
+  await client.put('occupied', 'own', 'stays')
+  const { stdout: exported } = await anneal('export typed')
+  assert.equal((await anneal('import --into vacant', exported)).stderr, '')
+  assert.equal((await client.bucket('vacant')).type, 'lww')
+  const { exitCode, stderr } = await anneal('import --into occupied', exported)
+  assert.match(stderr, /keeps the type siblings because it has keys/)
+  assert.equal(exitCode, 0)
+  assert.equal((await anneal('ls occupied')).stdout, 'k\nown\n')
+})

@@ -110,7 +110,7 @@ test('a null body is not accepted as an object', async () => {
         : [[method.toUpperCase(), path.replace('{bucket}', 'b')] as const]
     )
   )
-  assert.equal(calls.length, 10)
+  assert.equal(calls.length, 11)
   for (const [method, path] of calls) {
     const answer = await send(url, method, path, { headers, body: 'null' })
     assert.equal(answer.status, 400, describe(answer))
