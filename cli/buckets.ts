@@ -1,5 +1,6 @@
 import { type Command, Option } from 'commander'
-import { AnnealClientError, type BucketProperties, type NamedBucket } from '../client/index.ts'
+import type { BucketProperties, NamedBucket } from '../client/index.ts'
+import { showSize } from '../core/show-size.ts'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable, showDuration, table } from './common/format.ts'
@@ -8,40 +9,27 @@ import type { Terminal } from './common/terminal.ts'
 
 type BucketOptions = Partial<BucketProperties> & { readonly reset?: boolean }
 
-const defaults: BucketProperties = { type: 'siblings', ttl: null, r: null, w: null }
 const head = ['bucket', 'type', 'values expire', 'r', 'w']
 
 export function registerBuckets(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'buckets', {
     summary: 'list the buckets, with their keys and properties',
     details:
-      'Counting needs a scan. With more than 40,000 rows on a node, the counts are estimates and small buckets may be missing.',
+      'The keys and their bytes come from counters, and are exact once the replicas are equal.',
     examples: ['buckets']
   })
   clusterAction(command, terminal, list)
 }
 
-async function list({ client, terminal, print }: Invocation): Promise<void> {
-  const configured = new Map((await client.buckets()).map((each) => [each.bucket, each]))
-  const census = await client.countBuckets().catch((thrown: unknown) => {
-    if (!(thrown instanceof AnnealClientError)) throw thrown
-    const reason = printable(thrown.message)
-    terminal.err(
-      `anneal: only the buckets with properties are listed, because the keys cannot be counted: ${reason}\n`
+async function list({ client, print }: Invocation): Promise<void> {
+  const buckets = await client.buckets()
+  await print({ buckets }, () => {
+    const rows = buckets.map((one) =>
+      rowOf(one).toSpliced(1, 0, String(one.keys), showSize(one.bytes))
     )
-    return null
-  })
-  const counts = new Map(census?.buckets.map(({ bucket, keys }) => [bucket, keys]))
-  const isComplete = census?.isComplete === true
-  const buckets = [...new Set([...configured.keys(), ...counts.keys()])].sort().map((bucket) => ({
-    ...(configured.get(bucket) ?? { bucket, ...defaults }),
-    keys: counts.get(bucket) ?? (isComplete ? 0 : null)
-  }))
-  await print({ buckets, isComplete }, () => {
-    const rows = buckets.map(({ keys, ...named }) =>
-      rowOf(named).toSpliced(1, 0, keys === null ? '-' : `${isComplete ? '' : 'about '}${keys}`)
-    )
-    return rows.length === 0 ? 'no bucket was found\n' : table(head.toSpliced(1, 0, 'keys'), rows)
+    return rows.length === 0
+      ? 'no bucket was found\n'
+      : table(head.toSpliced(1, 0, 'keys', 'size'), rows)
   })
 }
 

@@ -232,8 +232,3 @@ export interface QuarantineEntry {
   readonly bytes: number
   readonly lastModified: string
 }
-
-export interface BucketCounts {
-  readonly buckets: readonly { readonly bucket: string; readonly keys: number }[]
-  readonly isComplete: boolean
-}

@@ -1,6 +1,5 @@
 import type {
   BackgroundRepair,
-  BucketCounts,
   ClusterStatus,
   Compaction,
   HintBacklog,
@@ -25,7 +24,7 @@ import type {
   TokenInfo,
   TokenOptions
 } from './token-types.ts'
-import type { BucketProperties, CallOptions, NamedBucket } from './types.ts'
+import type { BucketProperties, BucketSize, BucketSummary, CallOptions } from './types.ts'
 
 /**
  * A client for one cluster. If a node is unavailable, the client tries the next and keeps using it. It resends a write
@@ -34,14 +33,22 @@ import type { BucketProperties, CallOptions, NamedBucket } from './types.ts'
  * Every method rejects with AnnealClientError.
  */
 export class AnnealClient extends DataClient {
-  /** Returns the buckets with non-default properties, sorted by name. */
-  async buckets(): Promise<readonly NamedBucket[]> {
-    return this.caller.field(call('GET', '/buckets'), 'buckets')
+  /** Returns the buckets that have keys or properties, in the order of their names' bytes. */
+  async buckets(): Promise<readonly BucketSummary[]> {
+    type Page = { readonly buckets: readonly BucketSummary[]; readonly cursor?: string }
+    const pages: Page[] = []
+    do {
+      const path = withQuery('/buckets', { cursor: pages.at(-1)?.cursor })
+      pages.push(await this.caller.json<Page>(call('GET', path), 'buckets'))
+    } while (pages.at(-1)?.cursor)
+    return pages.flatMap(({ buckets }) => buckets)
   }
 
-  /** Counts the keys of each bucket by a scan. Unless `isComplete`, the counts are estimates and small buckets may be missing. */
-  async countBuckets(): Promise<BucketCounts> {
-    return this.caller.json(call('GET', '/admin/buckets'), 'buckets', 'isComplete')
+  /** Returns the size of a bucket from the cluster's counters. It is exact once the replicas are equal. */
+  async bucketSize(bucket: string): Promise<BucketSize> {
+    const request = call('GET', `/buckets/${segment('bucket', bucket)}`)
+    const { keys, bytes } = await this.caller.json<BucketSize>(request, 'keys', 'bytes')
+    return { keys, bytes }
   }
 
   async bucket(bucket: string): Promise<BucketProperties> {

@@ -156,6 +156,15 @@ export interface NamedBucket extends BucketProperties {
   readonly bucket: string
 }
 
+export interface BucketSize {
+  /** The keys that have a value. */
+  readonly keys: number
+  /** The bytes of those values, without the other copies. */
+  readonly bytes: number
+}
+
+export interface BucketSummary extends NamedBucket, BucketSize {}
+
 export interface BatchOptions extends CallOptions {
   readonly r?: Quorum | undefined
   readonly w?: Quorum | undefined

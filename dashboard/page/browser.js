@@ -33,17 +33,15 @@ function remember(place) {
 
 async function listBuckets() {
   try {
-    const census = await call('GET', '/admin/buckets')
-    buckets = census.buckets
-    about = census.isComplete ? '' : 'about '
-    const sampled = census.isComplete
-      ? ''
-      : 'From a sample of the keys, so small buckets may be missing. Enter their names above.'
+    const page = await call('GET', '/buckets?limit=1000')
+    buckets = page.buckets
+    about = page.isEstimate ? 'about ' : ''
+    const more = page.cursor ? 'There are more buckets. Enter their names above.' : ''
     show(
       'buckets-note',
       buckets.length === 0
         ? 'No bucket has a key. Enter a bucket and a key above to write one.'
-        : sampled
+        : more
     )
     showBuckets()
   } catch (thrown) {

@@ -1,5 +1,7 @@
-import { sliceRowsMax } from '../../core/limits.ts'
+import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
+import type { BucketCounts } from '../../storage/counts/bucket-counts.ts'
+import type { IndexCheck } from '../../storage/trees/check-key-index.ts'
 import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import type { Governor } from '../pacing/governor.ts'
 import type { DroppedRows } from '../tombstones/dropped-rows.ts'
@@ -9,6 +11,9 @@ import type { Scrub } from './periodic-scrub.ts'
 
 interface MaintenanceParts {
   readonly keeper: TreeKeeper
+  readonly counts: BucketCounts
+  readonly indexCheck: IndexCheck
+  readonly keysIn: (partition: number) => number
   readonly collection: Collection
   readonly droppedRows: DroppedRows
   readonly scrub: Scrub
@@ -34,6 +39,7 @@ export function maintenanceTasks(parts: MaintenanceParts): Record<string, Backgr
       return pollMs
     },
     scrub: parts.scrub.run,
+    checkIndexAndCounts: indexAndCountsTask(parts),
     async collect() {
       const delayMs = await collectTombstones()
       if (!parts.droppedRows.isDue) return delayMs
@@ -58,6 +64,59 @@ async function deleteDroppedRows(parts: MaintenanceParts, forMs: number): Promis
     budget.worked(sinceMs)
     await budget.sleep()
   } while (droppedRows.isDue && clock.monotonic() < endMs)
+}
+
+/** The sleep after each slice of a routine check. Its rate is four times the least rate of the scrub. */
+const routineStepMs = sliceRowsMax / 4
+const rowsPerRecountStep = 4 * sliceRowsMax
+
+/**
+ * Checks the key index and the counts of the buckets after each pass of the scrub. If either is in doubt, it is corrected
+ * at once, as fast as the governor's budget allows.
+ */
+function indexAndCountsTask(parts: MaintenanceParts): BackgroundTask {
+  const { keeper, counts, indexCheck, scrub, governor, clock, pollMs } = parts
+  let checkedRounds = 0
+  let isUrgent = false
+  let steps: AsyncGenerator<void> | null = null
+  async function* work(isRoutine: boolean): AsyncGenerator<void> {
+    if (isRoutine || indexCheck.isInDoubt) yield* indexCheck.pass()
+    if (isRoutine) await counts.check()
+    for (const partition of [...counts.doubted]) {
+      const leaves = Math.ceil(
+        (leavesPerPartition * rowsPerRecountStep) / (parts.keysIn(partition) + 1)
+      )
+      // The rebuilding of a tree counts its partition too.
+      await keeper.ready(partition)
+      for (
+        let first = 0;
+        first < leavesPerPartition && counts.doubted.has(partition);
+        first += leaves
+      ) {
+        await keeper.reread({ partition, first, end: Math.min(first + leaves, leavesPerPartition) })
+        yield
+      }
+    }
+  }
+  return async () => {
+    isUrgent ||= indexCheck.isInDoubt || counts.doubted.size > 0
+    const isRoutine = checkedRounds < scrub.counters.rounds
+    const isDue = steps !== null || isUrgent || isRoutine
+    if (!isDue || governor.pace.state === 'paused' || !parts.acceptsWrites()) return pollMs
+    if (steps === null) checkedRounds = scrub.counters.rounds
+    steps ??= work(isRoutine)
+    const sinceMs = clock.monotonic()
+    // A generator that has thrown reports that it is done at the next call.
+    if ((await steps.next()).done) {
+      steps = null
+      isUrgent = false
+      return pollMs
+    }
+    if (!isUrgent) return routineStepMs
+    governor.budget.worked(sinceMs)
+    await governor.budget.sleep()
+    return 0
+  }
 }
 
 /** A key with a ttl is visited when it expires, when its grace period ends, and after its proof. One more catches up. */

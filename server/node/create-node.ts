@@ -132,7 +132,7 @@ function openCoordinators(core: NodeCore, replica: Replica, handoff: HintedHando
     relays: core.relays,
     memory: core.memory,
     store: core.store,
-    trees: core.trees,
+    counts: core.counts,
     accepts: core.accepts,
     fullDisk: core.fullDisk,
     metrics: core.metrics,

@@ -53,6 +53,8 @@ export class Node {
   readonly throttle: NodeCore['throttle']
   readonly store: NodeCore['store']
   readonly trees: NodeCore['trees']
+  readonly counts: NodeCore['counts']
+  readonly indexCheck: NodeCore['indexCheck']
   readonly keeper: NodeCore['keeper']
   readonly cluster: NodeCore['cluster']
   readonly peers: NodeCore['peers']
@@ -107,6 +109,8 @@ export class Node {
     this.throttle = core.throttle
     this.store = core.store
     this.trees = core.trees
+    this.counts = core.counts
+    this.indexCheck = core.indexCheck
     this.keeper = core.keeper
     this.cluster = core.cluster
     this.peers = core.peers

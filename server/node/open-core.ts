@@ -46,6 +46,8 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     throttle: storage.throttle,
     store: storage.store,
     trees: storage.trees,
+    counts: storage.counts,
+    indexCheck: storage.indexCheck,
     keeper: storage.keeper,
     pendingBytesMax: storage.pendingBytesMax,
     fail: storage.fail,

@@ -2,13 +2,21 @@ import type { AnnealError } from '../../core/errors.ts'
 import type { Timers } from '../../core/ports.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
+import { BucketCounts } from '../../storage/counts/bucket-counts.ts'
 import { stackDatabase } from '../../storage/leveldb/database-stack.ts'
 import { SpaceCounters } from '../../storage/leveldb/space-counters.ts'
 import { WriteThrottle } from '../../storage/leveldb/write-throttle.ts'
 import { readsInFlightMaxOf } from '../../storage/rows/disk-reads.ts'
-import { objectsRange, partitionsIn, valuesOfRange } from '../../storage/rows/keys.ts'
+import {
+  countsRange,
+  indexPrefix,
+  objectsRange,
+  partitionsIn,
+  valuesOfRange
+} from '../../storage/rows/keys.ts'
 import { Store } from '../../storage/rows/store.ts'
 import type { StoreEvents } from '../../storage/rows/store-options.ts'
+import { IndexCheck } from '../../storage/trees/check-key-index.ts'
 import { HashTrees } from '../../storage/trees/hash-trees.ts'
 import { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
@@ -45,7 +53,6 @@ interface Observers {
 /** Opens the store and its hash trees. Throws `ConfigError` for another node's directory. */
 export async function openNodeStorage(ports: StoragePorts, observers: Observers) {
   const { config } = ports
-  const { marks } = observers
   const { partitions } = config.cluster
   const budget = memoryBudget(config.storage)
   const { rowCacheBytes, stagedBytes: pendingBytesMax } = budget
@@ -58,7 +65,8 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   const throttle = createThrottle(ports, budget)
   let opened: Store | null = null
   const disk = watchDisk(ports, () => opened?.pendingBytes ?? 0)
-  const health = watchStore(ports, observers, disk, space)
+  const counts = new BucketCounts(trees)
+  const health = watchStore(ports, observers, disk, { space, counts })
   const store = await Store.open({
     random: ports.random,
     log: ports.log,
@@ -77,14 +85,16 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     events: health.events
   })
   opened = store
-  await checkIdentity(store, config).catch(async (thrown: unknown) => {
+  const loaded = checkIdentity(store, config).then(() => counts.load(store))
+  await loaded.catch(async (thrown: unknown) => {
     await store.close()
     throw thrown
   })
-  const keeper = await openTreeKeeper(ports, store, trees, marks)
+  const { keeper, indexCheck } = await openTreeKeeper(ports, store, trees, observers.marks)
+  health.onSystemRowDamage((row) => doubtDerivedRows(row, counts, indexCheck))
   return {
     metrics: observers.metrics,
-    marks,
+    marks: observers.marks,
     fail: health.fail,
     failure: health.failure,
     writesRefused: health.writesRefused,
@@ -97,6 +107,8 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     store,
     trees,
     keeper,
+    counts,
+    indexCheck,
     pendingBytesMax,
     /** Closes the storage after a failed start, without hiding the original error. */
     async abandon() {
@@ -106,18 +118,32 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   }
 }
 
+/** Has the key index or the counts checked, if the damaged row is one of theirs. */
+function doubtDerivedRows([kind]: Buffer, counts: BucketCounts, indexCheck: IndexCheck): void {
+  if (kind === indexPrefix) indexCheck.noteDamagedEntry()
+  else if (kind === countsRange.from[0]) counts.doubtAll()
+}
+
 function createThrottle({ database, clock, timers }: StoragePorts, budget: MemoryBudget) {
   const memoryBytesMax = budget.writeBufferBytes + budget.flushOverlapBytes + budget.blockCacheBytes
   return new WriteThrottle({ disk: database, memoryBytesMax, clock, timers })
 }
 
 /** Restores the hash trees. After a salvage, every partition is marked for repair first. */
-function openTreeKeeper(ports: StoragePorts, store: Store, trees: HashTrees, marks: PriorityMarks) {
+async function openTreeKeeper(
+  ports: StoragePorts,
+  store: Store,
+  trees: HashTrees,
+  marks: PriorityMarks
+) {
   if (ports.isSalvaged) {
     for (let partition = 0; partition < trees.partitions; partition++) marks.salvaged(partition)
     store.deleteStrayValues(valuesOfRange(objectsRange))
   }
-  return TreeKeeper.open({
+  // The check must exist before the trees are loaded, because it learns from them that rows may be lost.
+  const ready = (partition: number): Promise<void> => keeper.ready(partition)
+  const indexCheck = new IndexCheck({ store, trees, log: ports.log, keyOf, ready })
+  const keeper = await TreeKeeper.open({
     clock: ports.clock,
     timers: ports.timers,
     log: ports.log,
@@ -125,6 +151,7 @@ function openTreeKeeper(ports: StoragePorts, store: Store, trees: HashTrees, mar
     trees,
     events: { onLeafMismatch: (partition) => marks.damaged(partition) }
   })
+  return { keeper, indexCheck }
 }
 
 /** Watches the free space of the data directory. Returns null if there is no disk to watch. */
@@ -147,7 +174,7 @@ function watchStore(
   ports: StoragePorts,
   { metrics, marks }: Observers,
   disk: DiskWatch | null,
-  space: SpaceCounters
+  { space, counts }: { readonly space: SpaceCounters; readonly counts: BucketCounts }
 ) {
   const { partitions } = ports.config.cluster
   const damageListeners: DamageListener[] = []
@@ -159,7 +186,11 @@ function watchStore(
       metrics.batchBytes.inc(bytes)
       disk?.noteWritten(bytes)
     },
-    onReplace: (key, before, after) => space.noteRow(key, before, after),
+    onReplace(key, before, after) {
+      space.noteRow(key, before, after)
+      counts.noteRow(key, before, after)
+    },
+    onBatchEnd: () => counts.closeBatch(),
     onDamage({ ringPosition, bucket, key }, reason) {
       metrics.damagedRows.inc()
       marks.damaged(partitionOf(ringPosition, partitions))

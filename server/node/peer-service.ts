@@ -73,7 +73,7 @@ function handlersOf(node: Node, service: PeerService): Handlers {
     storeHint: (request) => afterBacklog(node, request, () => replica.storeHint(request)),
     inspect: ({ bucket, key }) => node.replica.local.inspect(keyOf(bucket, key)),
     listKeys: (request, { nodeId }) => node.requests.listings.answer(request, nodeId),
-    countBuckets: ({ partitions }) => node.requests.countBuckets(partitions),
+    countBuckets: (request, { nodeId }) => node.requests.countBuckets(request, nodeId),
     antiEntropy: (request, origin) =>
       new Promise((respond) => node.repair.service.incoming.handle(request, origin, respond)),
     peerCheck: (request) => replica.vote(request),

@@ -5,6 +5,7 @@ import type { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import type { Standings } from '../../repair/partition-standing.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
+import type { BucketCounts } from '../../storage/counts/bucket-counts.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
@@ -31,7 +32,7 @@ export interface CoordinatorContext {
   readonly relays: Relays
   readonly memory: RequestMemory
   readonly store: Store
-  readonly trees: { keysIn(partition: number): number }
+  readonly counts: BucketCounts
   readonly local: LocalReplica
   readonly ingest: Ingest
   readonly standings: Standings

@@ -1,8 +1,10 @@
+import type { NameRange } from '../../storage/counts/bucket-counts.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { CountBucketsRequest } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 import { DataService } from './get-put-delete.ts'
 import { inspectKey } from './key-inspection.ts'
-import { countBuckets, type IsLacking, takeCensus } from './list/bucket-census.ts'
+import { countBuckets, type IsLacking, sumBucketSizes } from './list/bucket-sizes.ts'
 import { Listings } from './list/listings.ts'
 import { quorumOf } from './quorum.ts'
 import { memberShortage } from './quorum-errors.ts'
@@ -22,8 +24,10 @@ export function openRequests(context: CoordinatorContext) {
     writes,
     data: new DataService(context, reads, writes),
     listings: new Listings(context, reads),
-    census: (isLacking: IsLacking) => takeCensus(context, isLacking),
-    countBuckets: (partitions: readonly number[]) => countBuckets(context, partitions),
+    bucketSizes: (names: NameRange, isLacking: IsLacking) =>
+      sumBucketSizes(context, names, isLacking),
+    countBuckets: (request: CountBucketsRequest, peer: string) =>
+      countBuckets(context, request, peer),
     inspectKey: (key: ObjectKey, localOnly: boolean) => inspectKey(context, key, localOnly),
     defaultQuorum(name: 'r' | 'w', partition: number, region: string) {
       const replicas = cluster.ring.replicas(partition)

@@ -2,6 +2,7 @@ import { sumOf } from '../../core/sum.ts'
 import type { DatabaseOperation } from '../rows/database.ts'
 import {
   hintPrefix,
+  indexPrefix,
   type ObjectKey,
   partitionRange,
   pieceOf,
@@ -10,12 +11,13 @@ import {
 } from '../rows/keys.ts'
 import type { Row } from '../rows/row-codec.ts'
 import { largeOnlyIn } from '../rows/row-operations.ts'
+import { IndexDeletions } from './index-deletions.ts'
 
 /** The ring is divided into `2 ** pieceBits` equal pieces. */
 const pieceBits = 10
 const pieces = Array.from({ length: 2 ** pieceBits }, (_, i) => partitionRange(i, 2 ** pieceBits))
-/** The prefixes of the system rows that come and go in large numbers: hints, the tree journal and the indexes. */
-const transientPrefixes = [...Buffer.from('hijtx')]
+/** The prefixes of the system rows that come and go in large numbers: hints, the journals and the indexes. */
+const transientPrefixes = [...Buffer.from('ghijtx')]
 
 /** The key ranges whose dead bytes are counted, in key order. */
 export const areas: readonly RowRange[] = [
@@ -39,6 +41,7 @@ const encodedBytes = 8 + 4 * areas.length
  */
 export class SpaceCounters {
   liveBytes = 0
+  readonly indexDeletions = new IndexDeletions()
   /** Whether the counters have changed since `encode`. */
   isChanged = false
   readonly #dead = new Float64Array(areas.length)
@@ -77,6 +80,7 @@ export class SpaceCounters {
           this.#hintBytes += (operation.value.length - this.#hintBytes) >> 4
         continue
       }
+      if (prefix === indexPrefix) this.indexDeletions.note(operation.key)
       const area = transientAreas.get(prefix)
       const valueBytes = prefix === hintPrefix ? this.#hintBytes : 0
       // The key is stored twice: in the row, and in the marker of its deletion.

@@ -53,6 +53,8 @@ const urgentShare = 1 / 2
 /** A step flushes the write buffer, so it waits while level 0 has this many tables. */
 const levelZeroTablesBehind = 8
 const stepBytesMin = 16 * mebi
+/** A range is cut within this many first bytes of its keys. */
+const bisectedBytes = 128
 const lacksSpace =
   'the disk has too little free space for a compaction; free or add disk space, and try again'
 
@@ -70,6 +72,8 @@ export class SpaceReclaim {
   /** A crash loses the latest counts, so a full disk has all areas compacted once. */
   #hasSwept = false
   #polledDeadBytes = 0
+  /** How long the previous step of the round took. */
+  #stepMs = 0
   #mayHaveObsoleteTables = false
 
   constructor(options: ReclaimOptions) {
@@ -104,6 +108,8 @@ export class SpaceReclaim {
     while (!this.#isStopped) {
       const round = this.#dueRound()
       if (round !== null) await this.#attempt(() => this.#round(round))
+      else if (this.#options.counters.indexDeletions.poll())
+        await this.#attempt(() => this.#compactIndex())
       else if (this.#mayHaveObsoleteTables) await this.#attempt(() => this.#deleteObsoleteTables())
       await this.#attempt(() => this.#save())
       if (this.#requested.state !== 'running') await this.#sleeper.sleep(pollMs)
@@ -170,24 +176,19 @@ export class SpaceReclaim {
   }
 
   async #round(round: Round): Promise<void> {
-    const { counters, clock, log } = this.#options
+    const { counters, log } = this.#options
     const { deadBytes } = counters
     // Skipping the steps with less than half the average leaves less than half of the dead bytes.
     const deadPerByteMin = deadBytes / Math.max(1, await this.#sizeOf(0, areas.length)) / 2
     const isUrgent = this.#deadShare >= urgentShare
-    let stepMs = 0
+    this.#stepMs = 0
     for (let first = 0; first < areas.length; ) {
       const { end, bytes } = await this.#planStep(first)
       const dead = counters.deadIn(first, end)
       if (round !== 'dead' || (dead > 0 && dead >= bytes * deadPerByteMin)) {
-        await this.#awaitTurn(round, isUrgent, stepMs)
-        if (!this.#isWanted(round)) return
-        const startedMs = clock.monotonic()
-        if (!(await this.#compact(first, end))) {
-          if (round === 'requested') throw new Error(lacksSpace)
-          return
-        }
-        stepMs = clock.monotonic() - startedMs
+        const clear = counters.prepareClear(first, end)
+        if (!(await this.#compactInSteps(rangeOf(first, end), round, isUrgent))) return
+        clear()
         // A round without sleeps can take hours, and a crash would lose the counts of all that time.
         await this.#save()
       }
@@ -202,8 +203,7 @@ export class SpaceReclaim {
 
   /** Finds the most areas from `first` on that hold two write buffers, and at least one. */
   async #planStep(first: number): Promise<{ end: number; bytes: number }> {
-    const { writeBufferBytes } = this.#levels.stats()
-    const bytesMax = Math.max(2 * writeBufferBytes, stepBytesMin)
+    const bytesMax = this.#stepBytesMax
     let end = first + 1
     for (let endMax = areas.length; end < endMax; ) {
       const middle = Math.ceil((end + endMax) / 2)
@@ -232,17 +232,53 @@ export class SpaceReclaim {
     }
   }
 
-  /** Returns false if the disk has too little room. */
-  async #compact(first: number, end: number): Promise<boolean> {
-    const { counters, store } = this.#options
-    const clear = counters.prepareClear(first, end)
-    // The counters include staged changes.
-    await store.written()
-    const freeBytes = await this.#spareBytes()
-    if (!(await this.#levels.compact(rangeOf(first, end), freeBytes))) return false
-    clear()
-    this.#mayHaveObsoleteTables = true
+  /** Removes the deleted entries of the key index where they would slow listings down. */
+  async #compactIndex(): Promise<void> {
+    for (const range of await this.#options.counters.indexDeletions.takeDenseRanges(this.#levels)) {
+      if (!(await this.#compactInSteps(range, 'dead', false))) return
+    }
+  }
+
+  /** Returns false if the round is no longer wanted, or the disk has too little room. */
+  async #compactInSteps(range: RowRange, round: Round, isUrgent: boolean): Promise<boolean> {
+    const { store, clock } = this.#options
+    for (let { from } = range; from !== range.to; ) {
+      await this.#awaitTurn(round, isUrgent, this.#stepMs)
+      if (!this.#isWanted(round)) return false
+      const startedMs = clock.monotonic()
+      const to = await this.#endOfStep({ from, to: range.to })
+      // The counters include staged changes.
+      await store.written()
+      if (!(await this.#levels.compact({ from, to }, await this.#spareBytes()))) {
+        if (round === 'requested') throw new Error(lacksSpace)
+        return false
+      }
+      this.#mayHaveObsoleteTables = true
+      this.#stepMs = clock.monotonic() - startedMs
+      from = to
+    }
     return true
+  }
+
+  /** Cuts a range that is too large for one step, such as the key index, by bisecting its keys. */
+  async #endOfStep({ from, to }: RowRange): Promise<Buffer> {
+    const bytesMax = 2 * this.#stepBytesMax
+    if ((await this.#levels.sizeOf({ from, to })) <= bytesMax) return to
+    const numberOf = (key: Buffer) =>
+      BigInt(`0x${Buffer.concat([key], bisectedBytes).toString('hex')}`)
+    for (let [low, high] = [numberOf(from), numberOf(to)]; high - low > 1n; ) {
+      const middle = (low + high) / 2n
+      const end = Buffer.from(middle.toString(16).padStart(2 * bisectedBytes, '0'), 'hex')
+      const bytes = await this.#levels.sizeOf({ from, to: end })
+      if (bytes > bytesMax) high = middle
+      else if (bytes < bytesMax / 4) low = middle
+      else return end
+    }
+    return to
+  }
+
+  get #stepBytesMax(): number {
+    return Math.max(2 * this.#levels.stats().writeBufferBytes, stepBytesMin)
   }
 
   /** If a scan is reading a table when a compaction replaces it, LevelDB keeps the file until the next flush. */

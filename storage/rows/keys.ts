@@ -14,7 +14,9 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *   x | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a value that expires
  *   c | partition 2                                                             the checkpoint of a hash tree
  *   d | partition 2 | leaf 2                                                    a start must recount the leaf
+ *   e | name                                                                    the keys and bytes of a bucket, see bucket-counts.ts
  *   f | partition 2                                                             a filter of its keys, see key-filters.ts
+ *   g | …                                                                       changes of those counts
  *   h | target length 1 | target | position 8 | bucket length 2 | bucket | key     a hint, see hint-row.ts
  *   i | bucket length 2 | bucket | key                                          the object has a row, see key-index.ts
  *   j | …                                                                       changed leaves, see tree-journal.ts
@@ -31,7 +33,9 @@ const tombstonePrefix = 0x74
 const expiryPrefix = 0x78
 const checkpointPrefix = 0x63
 const dirtyPrefix = 0x64
+const countPrefix = 0x65
 const filterPrefix = 0x66
+const countChangesPrefix = 0x67
 export const hintPrefix = 0x68
 export const indexPrefix = 0x69
 const journalPrefix = 0x6a
@@ -207,10 +211,22 @@ export function dirtyRowKey(partition: number, leaf: number): Buffer {
 }
 
 export function journalRowKey(number: number): Buffer {
+  return numberedRowKey(journalPrefix, number)
+}
+
+export function countChangesKey(number: number): Buffer {
+  return numberedRowKey(countChangesPrefix, number)
+}
+
+function numberedRowKey(prefix: number, number: number): Buffer {
   const row = Buffer.allocUnsafe(7)
-  row[0] = journalPrefix
+  row[0] = prefix
   row.writeUIntBE(number, 1, 6)
   return row
+}
+
+export function countRowKey(name: Uint8Array): Buffer {
+  return Buffer.concat([Buffer.of(countPrefix), name])
 }
 
 export function metaRowKey(name: string): Buffer {
@@ -266,6 +282,8 @@ export const metaRange: RowRange = kindRange(metaPrefix)
 export const tableRange: RowRange = kindRange(tablePrefix)
 export const checkpointsRange: RowRange = kindRange(checkpointPrefix)
 export const filtersRange: RowRange = kindRange(filterPrefix)
+export const countsRange: RowRange = kindRange(countPrefix)
+export const countChangesRange: RowRange = kindRange(countChangesPrefix)
 export const journalRange: RowRange = kindRange(journalPrefix)
 export const journalHeadKey = journalRange.from
 export const dirtyRange: RowRange = kindRange(dirtyPrefix)

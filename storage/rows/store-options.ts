@@ -28,6 +28,8 @@ export interface StoreEvents {
   onBatch(report: BatchReport): void
   /** An object's row was staged. Null stands for a missing or damaged row. */
   onReplace(key: ObjectKey, before: Row | null, after: Row | null): void
+  /** Returns the rows that summarize the calls of `onReplace` in the batch that is about to be written. */
+  onBatchEnd(): readonly SystemRowChange[]
   /** The row counts as missing until a copy from another replica heals it. */
   onDamage(key: ObjectKey, reason: string): void
   /** Some blocks in the range are unreadable. Reported once per slice position. */

@@ -463,6 +463,7 @@ export class Store {
   #completed(operations: DatabaseOperation[]): DatabaseOperation[] {
     const record = this.#options.trees.closeBatch(operations.some(needsBarrier))
     const summaries = [record, this.dueIndex.closeBatch()].filter((change) => change !== null)
+    summaries.push(...this.#options.events.onBatchEnd())
     return operations.concat(summaries.map(systemRowOperation))
   }
 

@@ -10,6 +10,8 @@ import {
   pieceOf,
   type RowRange
 } from '../rows/keys.ts'
+import type { ScannedRow } from '../rows/row-reader.ts'
+import type { Slice } from '../rows/staged-rows.ts'
 import type { RowWatcher } from '../rows/store-options.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
 import { KeyFilters } from './key-filters.ts'
@@ -36,6 +38,18 @@ export interface LeafObserver extends LeafRange {
   distrusted(key: ObjectKey, leaf: number): void
 }
 
+/** Keeps something that is derived from the rows, and learns from the trees when it may have become wrong. */
+export interface RowFollower {
+  /** Rows of the partition may have appeared, vanished or changed without a write. */
+  doubt(partition: number): void
+  /** A scan has skipped blocks in this range, which may hold any kind of row. */
+  unreadable?(range: RowRange): void
+  /** A row was staged where there was none (1), or was removed (-1). */
+  cameOrWent?(key: ObjectKey, change: 1 | -1): void
+  /** A recount has read the rows [from, cursor). They are current until this returns. */
+  scanned?(partition: number, from: Buffer, slice: Slice<ScannedRow>, cursor: Buffer): void
+}
+
 export interface HashTreesOptions {
   readonly partitions: number
   readonly hasher: Hasher
@@ -53,6 +67,7 @@ export class HashTrees implements RowWatcher {
   /** Hashes a row key and an object hash to the keyed digest that the row adds to its leaf. */
   readonly entryDigest: Hasher
   readonly observers = new Set<LeafObserver>()
+  readonly followers = new Set<RowFollower>()
   readonly journal = new TreeJournal((partition) => this.of(partition))
   readonly filters: KeyFilters
   /** Called when leaves need a recount. Must not access rows synchronously. */
@@ -123,6 +138,9 @@ export class HashTrees implements RowWatcher {
     const added = after && this.entryDigest(key.row, after)
     this.of(partition).change(leaf, removed, added)
     if (before === null) this.filters.noteNewKey(partition, key.row)
+    if (before === null || after === null) {
+      for (const follower of this.followers) follower.cameOrWent?.(key, after === null ? -1 : 1)
+    }
     for (const observer of this.observers) {
       if (contains(observer, partition, leaf)) observer.changed(key, leaf, removed, added)
     }
@@ -133,11 +151,18 @@ export class HashTrees implements RowWatcher {
   }
 
   noteUnreadable(range: RowRange): void {
+    for (const follower of this.followers) follower.unreadable?.(range)
     for (const partition of partitionsIn(range, this.partitions)) this.filters.discard(partition)
+  }
+
+  /** See `RowFollower.doubt`. */
+  doubt(partition: number): void {
+    for (const follower of this.followers) follower.doubt(partition)
   }
 
   distrust(key: ObjectKey): SystemRowChange[] {
     const { partition, leaf } = this.leafOf(key)
+    this.doubt(partition)
     this.filters.discard(partition)
     this.of(partition).distrusted.set(leaf, true)
     for (const observer of this.observers) {

@@ -61,8 +61,10 @@ export async function recountLeaves(
     if (differing.length > 0) onDiffering(partition, differing)
     if (marks.length > 0) void store.changeSystemRows(marks)
   }
-  const visit = ({ rows, next }: Slice<ScannedRow>): void => {
+  const visit = (slice: Slice<ScannedRow>): void => {
+    const { rows, next } = slice
     scrub?.visit(rows)
+    for (const follower of trees.followers) follower.scanned?.(partition, cursor, slice, next ?? to)
     cursor = next ?? to
     for (const { key, row } of rows) {
       if (build !== null) trees.filters.noteScannedKey(build, key.row)

@@ -130,7 +130,9 @@ export class TreeCheckpoints {
       tree.distrusted.set(leaf, true)
       tree.unconfirmed.set(leaf, !this.#store.isNew)
     }
-    if (tree.distrusted.size > 0) this.#trees.onDistrust(partition)
+    if (tree.distrusted.size === 0) return
+    if (!this.#store.isNew) this.#trees.doubt(partition)
+    this.#trees.onDistrust(partition)
   }
 
   /** Whether the next start may believe every leaf of the partition. */

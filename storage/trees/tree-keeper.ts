@@ -122,6 +122,12 @@ export class TreeKeeper {
     return begun
   }
 
+  /** Rereads the rows of some leaves for the trees' followers, without their large values. */
+  async reread(range: LeafRange): Promise<void> {
+    await this.ready(range.partition)
+    await recountLeaves(this.#context, range)
+  }
+
   /** Scrubs whole leaves with about `rowsMax` rows, and their values. `position` numbers the leaves across partitions. */
   async scrubFrom(position: number, rowsMax: number): Promise<ScrubStep> {
     const step: ScrubStep = { rows: 0, bytes: 0, faultyLeaves: 0, next: position }
@@ -190,6 +196,7 @@ export class TreeKeeper {
       'rows do not match the hash tree; fetching them from the other replicas'
     )
     this.#trees.filters.discard(partition)
+    this.#trees.doubt(partition)
     // The lost rows may have held this node's dots.
     this.#store.noteLoss('rows do not match the hash tree')
     for (const leaf of leaves) {

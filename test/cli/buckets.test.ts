@@ -7,38 +7,25 @@ const carts = { bucket: 'carts', type: 'siblings', ttl: null, r: null, w: 'all' 
 const sessions = { bucket: 'sess\u001b[2Jions', type: 'lww', ttl: 5400, r: 1, w: null }
 
 test('buckets lists the buckets that have keys or properties, as text and as JSON', async (t) => {
-  const counts = [
-    { bucket: 'carts', keys: 1200 },
-    { bucket: 'plain', keys: 3 }
+  const listed = [
+    { ...carts, keys: 1200, bytes: 0 },
+    { ...sessions, keys: 0, bytes: 0 }
   ]
-  let census: [number, object] = [200, { buckets: counts, isComplete: true }]
+  const pages = [{ buckets: listed.slice(0, 1), cursor: 'c' }, { buckets: listed.slice(1) }]
   const node = await startFakeNode(t, ({ url }, response) =>
-    url === '/admin/buckets'
-      ? sendJson(response, ...census)
-      : sendJson(response, 200, { buckets: [carts, sessions] })
+    sendJson(response, 200, pages[Number(url === '/buckets?cursor=c')] ?? {})
   )
   const env = { ANNEAL_NODE: node.url }
   const { stdout, exitCode } = await run(['buckets'], { env })
   assert.equal(exitCode, 0)
   assert.match(
     stdout,
-    /^bucket +keys +type +values expire +r +w\ncarts +1200 +siblings +never +default +all\nplain +3 +siblings /
+    /^bucket +keys +size +type +values expire +r +w\ncarts +1200 +0 \w+ +siblings +never +default +all\n/
   )
-  assert.match(stdout, /ions +0 +lww +after 1h 30m +1 +default\n$/)
+  assert.match(stdout, /ions +0 +0 \w+ +lww +after 1h 30m +1 +default\n$/)
   assert.ok(!stdout.includes('\u001b'), 'a name cannot steer the terminal')
   const { buckets } = JSON.parse((await run(['buckets', '--json'], { env })).stdout)
-  assert.deepEqual(
-    [buckets[0], buckets[2]],
-    [
-      { ...carts, keys: 1200 },
-      { ...sessions, keys: 0 }
-    ]
-  )
-
-  census = [503, { code: 'quorum_unavailable', title: 't', detail: 'n2 is down' }]
-  const uncounted = await run(['buckets'], { env })
-  assert.match(uncounted.stdout, /\ncarts +- +siblings/)
-  assert.match(uncounted.stderr, /only the buckets with properties .*n2 is down/)
+  assert.deepEqual(buckets, listed)
 })
 
 test('bucket shows the properties and changes only the given ones', async (t) => {

@@ -144,8 +144,8 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await cluster.settled()
 
     await untilText(page, '#equal', /n3 differs/)
-    const census = await send(victim.url, 'GET', '/admin/buckets')
-    assert.match(census.text, /"keys":43\b/, 'the keys are counted on the replicas that have them')
+    const sizes = await send(victim.url, 'GET', '/buckets')
+    assert.match(sizes.text, /"keys":43\b/, 'the keys are counted on the replicas that have them')
 
     await send(victim.url, 'POST', '/admin/repair')
     await untilText(page, '#history', /incremental repair on n3.*40 rows shipped.*done/s)

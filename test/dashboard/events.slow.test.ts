@@ -71,12 +71,12 @@ test('any node counts the keys of all buckets, and the requests at all nodes', a
     await send(cluster.node(i + 1).url, 'PUT', `${keyPath(bucket, `k${i}`)}?w=3`, { body: 'x' })
   }
   const node = cluster.node(2)
-  assert.deepEqual(jsonOf(await send(node.url, 'GET', '/admin/buckets')), {
+  const defaults = { type: 'siblings', ttl: null, r: null, w: null }
+  assert.deepEqual(jsonOf(await send(node.url, 'GET', '/buckets')), {
     buckets: [
-      { bucket: 'a', keys: 2 },
-      { bucket: 'ü', keys: 1 }
-    ],
-    isComplete: true
+      { bucket: 'a', ...defaults, keys: 2, bytes: 2 },
+      { bucket: 'ü', ...defaults, keys: 1, bytes: 1 }
+    ]
   })
   await node.until('has booked three writes', async () => {
     const { samples } = jsonOf<ClusterLoad>(await send(node.url, 'GET', '/admin/load?step=10'))

@@ -260,6 +260,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
       onBatch() {},
       onDamage() {},
       onReplace() {},
+      onBatchEnd: () => [],
       onIncarnation() {},
       onFailure(error) {
         throw error

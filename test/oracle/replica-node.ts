@@ -285,6 +285,7 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
       onBatch() {},
       onDamage() {},
       onReplace() {},
+      onBatchEnd: () => [],
       onIncarnation() {},
       onFailure(error) {
         throw error

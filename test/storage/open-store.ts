@@ -74,6 +74,7 @@ export async function openStore(
       onUnreadable() {},
       onBatch: (report) => told.batches.push(report),
       onReplace,
+      onBatchEnd: () => [],
       onDamage: (key, reason) => told.damage.push({ key, reason }),
       onSystemRowDamage: (row) => told.systemRowDamage.push(row),
       onIncarnation: () => told.incarnations++,

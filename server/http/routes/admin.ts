@@ -1,18 +1,16 @@
 import { Type } from 'typebox'
 import { json, operation, optionalFields } from '../../../core/schema-parts.ts'
 import { summarizeHints } from '../../../repair/hints/hints-report.ts'
-import { hasAllBuckets, hasBucket } from '../../cluster/access/permissions.ts'
+import { hasAllBuckets } from '../../cluster/access/permissions.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
 import { statusReport } from '../../node/repair-report.ts'
-import { lackingIn } from '../../status/assess/replicas.ts'
 import { loadKeptSeconds } from '../../status/collect/load-recorder.ts'
-import { sharedResult } from '../../status/collect/shared-result.ts'
 import { limitedView } from '../../status/describe-cluster.ts'
 import { loadSchema } from '../../status/schemas.ts'
 import { describeTls } from '../../tls/node-tls.ts'
 import type { App } from '../response.ts'
-import { censusSchema, inspectionSchema, ringSchema, statusSchema } from '../schemas/admin.ts'
+import { inspectionSchema, ringSchema, statusSchema } from '../schemas/admin.ts'
 import { keyParams } from '../schemas/data.ts'
 
 const status = {
@@ -32,9 +30,6 @@ const load = {
     step: Type.Integer({ minimum: 10, maximum: 3600, description: 'In seconds. Default: 60' })
   })
 }
-const census = operation('admin', 'Count the keys of each bucket, by a scan', {
-  200: json('The buckets that have keys', censusSchema)
-})
 const showRing = operation('admin', 'List the partitions and their replicas', {
   200: json('The ring', ringSchema)
 })
@@ -50,7 +45,7 @@ const repairKey = {
   params: keyParams
 }
 
-/** `/admin/status`, `/admin/load`, `/admin/buckets`, `/admin/ring` and `/admin/keys`. */
+/** `/admin/status`, `/admin/load`, `/admin/ring` and `/admin/keys`. */
 export function registerAdminRoutes(app: App, node: Node): void {
   app.get('/admin/status', { schema: status }, async ({ query, grant }) => {
     const collected = query.local === true ? null : await node.overview.collect()
@@ -66,13 +61,6 @@ export function registerAdminRoutes(app: App, node: Node): void {
   app.get('/admin/load', { schema: load }, ({ query: { seconds = 3600, step = 60 } }) =>
     node.overview.collectLoad(seconds, step)
   )
-
-  const count = async () => node.requests.census(lackingIn((await node.overview.collect()).map))
-  const sharedCount = sharedResult(node.clock, () => 0, count)
-  app.get('/admin/buckets', { schema: census }, async ({ grant }) => {
-    const { buckets, isComplete } = await sharedCount()
-    return { buckets: buckets.filter(({ bucket }) => hasBucket(grant, bucket)), isComplete }
-  })
 
   app.get('/admin/ring', { schema: showRing }, () => {
     const { ring } = node.cluster

@@ -1,6 +1,7 @@
 import type { FastifyRequest } from 'fastify'
 import { type Static, Type } from 'typebox'
 import {
+  count,
   empty,
   json,
   nullable,
@@ -9,7 +10,6 @@ import {
   text
 } from '../../../core/schema-parts.ts'
 import { bucketTypes } from '../../../storage/rows/stored-bucket.ts'
-import { hasBucket } from '../../cluster/access/permissions.ts'
 import {
   type BucketProperties,
   isDefault,
@@ -20,6 +20,7 @@ import { changeBucket, dropBucket } from '../../requests/change-bucket.ts'
 import { quorumOf } from '../kv/request-options.ts'
 import type { App } from '../response.ts'
 import { bucketParams as params, quorumMark } from '../schemas/data.ts'
+import { listBuckets, sizeOfBucket } from './bucket-list.ts'
 
 const asNumber = Type.Integer({ ...quorumMark, minimum: 1 })
 const quorum = Type.Union([asNumber, Type.String(quorumMark), Type.Null()], quorumMark)
@@ -35,9 +36,32 @@ const fields = {
   r: quorum,
   w: quorum
 }
-const bucket = Type.Object(fields)
-const one = { 200: json('The properties', bucket) }
-const all = { 200: json('The buckets', Type.Object({ buckets: Type.Array(bucket) })) }
+const size = {
+  keys: count('The keys that have a value. Ignored in a request'),
+  bytes: count('The bytes of those values, without the other copies. Ignored in a request')
+}
+const bucket = Type.Object({ ...fields, ...size })
+const one = { 200: json('The properties', Type.Object(fields)) }
+const withSize = { 200: json('The properties and the size', bucket) }
+const page = Type.Object({
+  buckets: Type.Array(bucket),
+  cursor: Type.Optional(text('Absent on the last page')),
+  isEstimate: Type.Optional(
+    Type.Boolean({ description: 'Present if a partition is unreachable or is being counted again' })
+  )
+})
+const all = { 200: json('The buckets, in the order of their bytes', page) }
+/** All buckets with properties fit on one page. */
+const pageBucketsMax = 20_000
+const pageQuery = optionalFields({
+  limit: Type.Integer({
+    minimum: 1,
+    maximum: pageBucketsMax,
+    default: pageBucketsMax,
+    description: 'Buckets per page'
+  }),
+  cursor: text('From the previous page; empty for the first page')
+})
 const errors = [
   'bad_key',
   'bad_parameter',
@@ -49,8 +73,8 @@ const errors = [
 const putErrors = [...errors, 'bad_body', 'value_too_large', 'bucket_not_empty', 'timeout'] as const
 
 const bucketSchemas = {
-  list: operation('buckets', 'List the buckets with non-default properties', all),
-  get: operation('buckets', 'Read the properties of a bucket', one, 'bad_key'),
+  list: operation('buckets', 'List the buckets that have keys or properties', all, 'bad_parameter'),
+  get: operation('buckets', 'Read the properties and the size of a bucket', withSize, 'bad_key'),
   put: operation(
     'buckets',
     'Set all properties of a bucket; without `type` it keeps its type',
@@ -64,27 +88,35 @@ const bucketSchemas = {
     { 204: empty('Dropped') },
     ...errors
   ),
-  body: optionalFields({ ...fields, type: nullable(fields.type) })
+  body: optionalFields({ ...fields, ...size, type: nullable(fields.type) })
 }
 
-/** `/buckets`: the properties of the buckets, which every node holds, and drops. */
+/** `/buckets`: the properties of the buckets, which every node holds, their sizes, and drops. */
 export function registerBucketRoutes(app: App, node: Node): void {
   const { cluster } = node
   const { list, get, put, patch, drop, body } = bucketSchemas
 
-  app.get('/buckets', { schema: list }, ({ grant }) => ({
-    buckets: [...cluster.buckets]
-      .filter(([bucket]) => hasBucket(grant, bucket))
-      .sort(([a], [b]) => (a < b ? -1 : 1))
-      .flatMap(([bucket, { properties }]) =>
-        isDefault(properties) ? [] : describe(bucket, properties)
-      )
-  }))
+  app.get('/buckets', { schema: { ...list, querystring: pageQuery } }, async ({ grant, query }) => {
+    const { limit = pageBucketsMax, cursor = '' } = query
+    const configured = [...cluster.buckets].flatMap(([name, { properties }]) =>
+      isDefault(properties) ? [] : name
+    )
+    const found = await listBuckets(node, grant, { configured, limit, cursor })
+    return {
+      buckets: found.buckets.map(([name, size]) => ({
+        ...describe(name, cluster.propertiesOf(name)),
+        ...size
+      })),
+      ...(found.cursor !== null && { cursor: found.cursor }),
+      ...(found.isEstimate && { isEstimate: true })
+    }
+  })
 
-  app.get('/buckets/:bucket', { schema: { ...get, params } }, (request) => {
+  app.get('/buckets/:bucket', { schema: { ...get, params } }, async (request) => {
     const { bucket } = request.params
     node.data.checkName('bucket', bucket)
-    return describe(bucket, cluster.propertiesOf(bucket))
+    const size = await sizeOfBucket(node, bucket)
+    return { ...describe(bucket, cluster.propertiesOf(bucket)), ...size }
   })
 
   const change = async (request: FastifyRequest, bucket: string, given: GivenProperties) => {

@@ -63,11 +63,6 @@ export const statusSchema = Type.Object({
   overview: Type.Optional(overviewSchema)
 })
 
-export const censusSchema = Type.Object({
-  buckets: Type.Array(Type.Object({ bucket: Type.String(), keys: count('Keys with a value') })),
-  isComplete: Type.Boolean({ description: 'False: from a sample, so small buckets may be missing' })
-})
-
 const partition = Type.Object({
   id: Type.Integer(),
   replicas: Type.Array(Type.String(), { description: 'The owner first' }),

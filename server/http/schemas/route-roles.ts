@@ -36,7 +36,6 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
   'GET /buckets': 'read',
   'GET /buckets/{bucket}': 'read',
 
-  'GET /admin/buckets': 'read',
   'GET /admin/events': 'read',
   'GET /admin/hints': 'read',
   'GET /admin/keys/{bucket}/{key}': 'read',
@@ -63,6 +62,7 @@ const operationByRoute: Readonly<Record<string, Operation>> = {
   'GET /kv/{bucket}': 'list',
   'GET /kv/batch': 'list',
   'POST /kv/batch': 'batch',
+  'GET /buckets': 'adminScan',
   'GET /admin/trees': 'adminScan',
   'POST /admin/tokens': 'changeTokens',
   'DELETE /admin/tokens/{name}': 'changeTokens'

@@ -73,6 +73,7 @@ export type PeerCheckRequest = Body<'peerCheck'>
 export type ReportRequest = Body<'report'>
 export type Reported = Body<'reported'>
 export type OverviewRequest = Body<'askStatus'> | Body<'askLoad'>
+export type CountBucketsRequest = Body<'countBuckets'>
 export type BucketsCounted = Body<'bucketsCounted'>
 export type NodeStatusReply = Body<'nodeStatus'>
 export type Progress = Body<'progress'>

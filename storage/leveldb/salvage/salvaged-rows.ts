@@ -1,11 +1,24 @@
 import type { Database } from '../../rows/database.ts'
-import { checkpointsRange, dirtyRange, journalRange } from '../../rows/keys.ts'
+import {
+  checkpointsRange,
+  countChangesRange,
+  countsRange,
+  dirtyRange,
+  journalRange
+} from '../../rows/keys.ts'
 import { watermarkRows } from '../../rows/watermark-store.ts'
 
-const derivedRows = [checkpointsRange, dirtyRange, journalRange, watermarkRows]
+const derivedRows = [
+  checkpointsRange,
+  dirtyRange,
+  journalRange,
+  countsRange,
+  countChangesRange,
+  watermarkRows
+]
 const rowsAtOnce = 1024
 
-/** A salvage drops checkpoints and proofs, because the rows they describe may be lost or old. */
+/** A salvage drops checkpoints, counts and proofs, because the rows they describe may be lost or old. */
 export function survivesSalvage(rowKey: Buffer): boolean {
   return !derivedRows.some(({ from }) => from[0] === rowKey[0])
 }

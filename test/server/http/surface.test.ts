@@ -117,7 +117,6 @@ const apiCalls = [
   'delete /kv/{bucket}/{key}',
   'get /admin/backups',
   'get /admin/backups/{id}',
-  'get /admin/buckets',
   'get /admin/compact',
   'get /admin/events',
   'get /admin/hints',

@@ -56,7 +56,7 @@ test('properties set on one node are seen on all, listed, and dropped', async ()
     assert.deepEqual(jsonOf(answer), shown)
     for (const url of urls) {
       const { buckets } = jsonOf<{ buckets: unknown[] }>(await send(url, 'GET', '/buckets'))
-      assert.deepEqual(buckets, [shown])
+      assert.deepEqual(buckets, [{ ...shown, keys: 0, bytes: 0 }])
     }
     const path = `/buckets/${encodeURIComponent(name)}`
     assert.equal((await send(n2, 'DELETE', path)).status, 204)
@@ -65,7 +65,8 @@ test('properties set on one node are seen on all, listed, and dropped', async ()
         (await send(node.url, 'GET', '/buckets')).text === '{"buckets":[]}'
       await node.until('has no properties left', isReset)
       const reset = jsonOf(await send(node.url, 'GET', path))
-      assert.deepEqual(reset, { bucket: name, type: 'siblings', ttl: null, r: null, w: null })
+      const defaults = { type: 'siblings', ttl: null, r: null, w: null }
+      assert.deepEqual(reset, { bucket: name, ...defaults, keys: 0, bytes: 0 })
     }
   }
   const never = await send(n3, 'DELETE', '/buckets/never-set')
@@ -91,7 +92,8 @@ test('a bucket that a PUT leaves without properties is not listed any more', asy
 test('the response to a bucket GET is a valid PUT body', async () => {
   for (const properties of [{ type: 'lww' }, { ttl: 60, r: 'all', w: 1 }]) {
     const shown = jsonOf<object>(await setBucket(n1, 'kept', properties))
-    assert.deepEqual(jsonOf(await setBucket(n2, 'kept', shown)), shown)
+    const got = jsonOf<object>(await send(n1, 'GET', '/buckets/kept'))
+    assert.deepEqual(jsonOf(await setBucket(n2, 'kept', got)), shown)
   }
   await send(n1, 'DELETE', '/buckets/kept')
 })
@@ -145,6 +147,27 @@ test('invalid properties are refused with the field, its value and the allowed v
   }
   expectProblem(await send(n1, 'PUT', '/buckets/bad'), 400, 'bad_body')
   assert.equal((await send(n1, 'GET', '/buckets')).text, '{"buckets":[]}')
+})
+
+test('the sizes count each live key once, through deletes, expiry and a drop', async () => {
+  const sizesOf = async (query = '') => {
+    type Page = { buckets: { bucket: string; keys: number; bytes: number }[]; cursor?: string }
+    const { buckets, cursor } = jsonOf<Page>(await send(n2, 'GET', `/buckets?${query}`))
+    return { sizes: buckets.map(({ bucket, keys, bytes }) => `${bucket} ${keys} ${bytes}`), cursor }
+  }
+  for (const path of ['one/a', 'one/a', 'one/b', 'one/c', 'two/a'])
+    await send(n1, 'PUT', `/kv/${path}?w=3`, { body: 'value' })
+  await send(n1, 'DELETE', '/kv/one/b?w=3')
+  const first = await sizesOf('limit=1')
+  assert.deepEqual(first.sizes, ['one 2 15'])
+  assert.deepEqual(await sizesOf(`cursor=${first.cursor}`), {
+    sizes: ['two 1 5'],
+    cursor: undefined
+  })
+  assert.match((await send(n3, 'GET', '/buckets/one')).text, /"keys":2,"bytes":15/)
+  await send(n1, 'PUT', '/kv/brief/a?w=3&ttl=1', { body: 'value' })
+  for (const name of ['one', 'two']) await send(n2, 'DELETE', `/buckets/${name}`)
+  await cluster.node(2).until('counts no key', async () => (await sizesOf()).sizes.length === 0)
 })
 
 test('in an lww bucket the last write stays, blind or not, and a context never goes stale for good', async () => {

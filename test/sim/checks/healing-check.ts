@@ -7,6 +7,7 @@ import type { Version, Versions } from '../../../storage/versions/version.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { SimNode } from '../world/sim-node.ts'
 import { diesAtMs, isUnreadable, versionsInUse } from './disk-inspection.ts'
+import { derivedErrors } from './index-and-counts.ts'
 
 const pollMs = 1000
 const healthyAfterMs = 90_000
@@ -31,7 +32,7 @@ interface Ended {
 }
 
 export interface NotHealed {
-  readonly invariant: 'convergence' | 'collection' | 'silence' | 'trees'
+  readonly invariant: 'convergence' | 'collection' | 'silence' | 'trees' | 'index' | 'counts'
   readonly detail: string
 }
 
@@ -63,7 +64,17 @@ export class HealingCheck {
     await cluster.time.advance(responderTimeoutMs)
     const sent = await this.#listen()
     if (sent !== null) return [{ invariant: 'silence', detail: sent }]
-    return this.#treeErrors()
+    // Verifying the trees comes second, because it would correct counts that are in doubt.
+    return [...(await this.#derivedErrors(limitMs)), ...(await this.#treeErrors())]
+  }
+
+  /** Waits until the key index and the counts of every node equal its rows. */
+  async #derivedErrors(limitMs: number): Promise<NotHealed[]> {
+    const { cluster } = this.#options
+    for (const endMs = cluster.time.nowMs + limitMs; ; await cluster.time.advance(pollMs)) {
+      const wrong = (await cluster.settle(Promise.all(cluster.present.map(derivedErrors)))).flat()
+      if (wrong.length === 0 || cluster.time.nowMs >= endMs) return wrong
+    }
   }
 
   /** Polls until no obstacle remains and returns null, or describes the obstacle on timeout. */

@@ -84,6 +84,32 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'entry-outlives-its-row',
+    rule: 'The key index loses an entry in the batch that removes its row, or else when it is checked.',
+    caughtBy: ['index'],
+    situation: deletedKeys,
+    edits: [
+      {
+        file: 'storage/rows/key-index.ts',
+        find: "return { type: 'del', key: indexRowKey(names) }",
+        replace: 'return indexAddition(names)'
+      }
+    ]
+  },
+  {
+    name: 'tombstones-counted',
+    rule: 'The counts of a bucket include only keys that have a value.',
+    caughtBy: ['counts'],
+    situation: deletedKeys,
+    edits: [
+      {
+        file: 'storage/counts/bucket-counts.ts',
+        find: 'live.length === 0 ? noCount :',
+        replace: 'row.versions.length === 0 ? noCount :'
+      }
+    ]
+  },
+  {
     name: 'tombstone-outside-the-tree',
     rule: 'A tombstone is in the hash tree like any other version.',
     caughtBy: ['trees'],

@@ -42,6 +42,7 @@ async function open(
       onBatch() {},
       onDamage() {},
       onReplace() {},
+      onBatchEnd: () => [],
       onIncarnation() {},
       onFailure() {},
       onUnreadable() {},

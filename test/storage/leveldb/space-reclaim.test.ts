@@ -9,7 +9,8 @@ import type { Timers } from '../../../core/ports.ts'
 import type { LevelDb } from '../../../storage/leveldb/level.ts'
 import { SpaceCounters } from '../../../storage/leveldb/space-counters.ts'
 import { SpaceReclaim } from '../../../storage/leveldb/space-reclaim.ts'
-import { makeObjectKey } from '../../../storage/rows/keys.ts'
+import { indexRowKey } from '../../../storage/rows/key-index.ts'
+import { makeObjectKey, type RowRange } from '../../../storage/rows/keys.ts'
 import { openStore, put, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 
@@ -176,4 +177,20 @@ test('a full disk gets back the space of deletes that a crash left uncounted', a
   start(new SpaceCounters())
   await swept.promise
   assert.equal(await rowsOnDisk(), 100)
+})
+
+test('only the dense deletions of the key index are compacted', async () => {
+  const entry = (bucket: string, i: number) =>
+    indexRowKey({ bucket: Buffer.from(bucket), key: Buffer.from(String(1e7 + i)) })
+  const counters = new SpaceCounters()
+  const { indexDeletions } = counters
+  for (let i = 0; i < 10_240; i++) counters.noteBatch([{ type: 'del', key: entry('queue', i) }])
+  for (let i = 0; i < 10_240; i++)
+    counters.noteBatch([{ type: 'del', key: entry('users', 100 * i) }])
+  assert.deepEqual([indexDeletions.poll(), indexDeletions.poll()], [false, true], 'once they pause')
+  const numberOf = (key: Buffer) => Number(key.subarray(-8)) + (key.includes('users') ? 1e7 : 0)
+  const sizeOf = async ({ from, to }: RowRange) => 20 * (numberOf(to) - numberOf(from))
+  const queue = { from: entry('queue', 1023), to: entry('queue', 10_239) }
+  assert.deepEqual(await indexDeletions.takeDenseRanges({ sizeOf }), [queue])
+  assert.deepEqual(await indexDeletions.takeDenseRanges({ sizeOf }), [])
 })

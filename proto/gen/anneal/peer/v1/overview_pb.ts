@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/overview.proto.
  */
 export const file_anneal_peer_v1_overview: GenFile = /*@__PURE__*/
-  fileDesc("Ch1hbm5lYWwvcGVlci92MS9vdmVydmlldy5wcm90bxIOYW5uZWFsLnBlZXIudjEiGgoJQXNrU3RhdHVzEg0KBWtub3duGAEgAygJIvkBCgpOb2RlU3RhdHVzEg8KB2RpZ2VzdHMYASADKAkSKAoFZmFjdHMYAiABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlRmFjdHMSKgoGbGVkZ2VyGAMgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlchImCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuTm9kZUtleXMSLAoHZmlndXJlcxgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzEi4KB3JlcGFpcnMYBiADKAsyHS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyIs8DCglOb2RlRmFjdHMSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRITCgt1bnJlYWRpbmVzcxgDIAEoCRISCgpzdGFydGVkX21zGAQgASgBEg0KBWVwb2NoGAUgASgJEgwKBGRvd24YBiADKAkSFAoMZGlza19yZWZ1c2FsGAcgASgJEhAKCHJlZnVzYWxzGAggAygJEhEKCXN0cmFuZ2VycxgJIAMoCRIOCgZiZWhpbmQYCiADKA0SEAoIdW5maWxsZWQYCyADKA0SEwoLcXVhcmFudGluZWQYDCABKAESEgoKaXNfZGFtYWdlZBgNIAEoCBIUCgxyZXBhaXJfc3RhdGUYDiABKAkSFQoNcmVwYWlyX3JlYXNvbhgPIAEoCRIdChVpc19wYXVzZWRfYnlfb3BlcmF0b3IYECABKAgSGgoScmVwYWlyX2ludGVydmFsX21zGBEgASgBEhIKCnVucmVwb3J0ZWQYEiADKAkSKAoDdGxzGDwgAygLMhsuYW5uZWFsLnBlZXIudjEuTGlzdGVuZXJUbHMSGgoSaXNfY2hhbmdpbmdfc2VjcmV0GD0gASgIEhQKDG5lZWRzX3Rva2VucxhGIAEoCCKQAQoLTGlzdGVuZXJUbHMSEgoKZXhwaXJlc19tcxgBIAEoARIVCg1jYV9leHBpcmVzX21zGAIgASgBEhMKC2FsbG93X3BsYWluGAMgASgIEhYKDnJlbG9hZF9mYWlsdXJlGAQgASgJEhgKEGNlcnRpZmljYXRlX25hbWUYBSABKAkSDwoHY2FfbmFtZRgGIAEoCSKcAQoKTm9kZUxlZGdlchIuCgVwZWVycxgBIAMoCzIfLmFubmVhbC5wZWVyLnYxLk5vZGVMZWRnZXIuUGVlchpeCgRQZWVyEgwKBHBlZXIYASABKAkSEgoKcGFydGl0aW9ucxgCIAMoDRIQCghlcXVhbF9tcxgDIAMoARISCgpkaWZmZXJzX21zGAQgAygBEg4KBnJlYXNvbhgFIAEoCSIaCghOb2RlS2V5cxIOCgZjb3VudHMYASADKA0izgQKC05vZGVGaWd1cmVzEg4KBm5vd19tcxgBIAEoARISCgpkYXRhX2J5dGVzGAIgASgBEhcKD2Rpc2tfZnJlZV9ieXRlcxgDIAEoARISCgpkaXNrX2J5dGVzGAQgASgBEhQKDG1lbW9yeV9ieXRlcxgFIAEoARISCgpvcGVuX2ZpbGVzGAYgASgBEhYKDm9wZW5fZmlsZXNfbWF4GAcgASgBEgsKA2NwdRgIIAEoARIbChNyZXF1ZXN0c19wZXJfc2Vjb25kGAkgASgBEjAKBWhpbnRzGAogAygLMiEuYW5uZWFsLnBlZXIudjEuTm9kZUZpZ3VyZXMuSGludHMSNAoHZW50cm9weRgLIAMoCzIjLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzLkVudHJvcHkSEgoKbGl2ZV9ieXRlcxgMIAEoARISCgpkZWFkX2J5dGVzGA0gASgBEh0KFWNvbXBhY3Rpb25fZGVidF9ieXRlcxgOIAEoARIbChN3cml0ZV9hbXBsaWZpY2F0aW9uGA8gASgBGk0KBUhpbnRzEg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoARINCgVieXRlcxgDIAEoARIWCg5vbGRlc3Rfc2Vjb25kcxgEIAEoARpnCgdFbnRyb3B5Eg4KBnJlZ2lvbhgBIAEoCRIPCgdiYWNrbG9nGAIgASgBEhwKFGRpdmVyZ2luZ19wZXJfc2Vjb25kGAMgASgBEh0KFWNvbnZlcmdpbmdfcGVyX3NlY29uZBgEIAEoASLvAgoNUnVubmluZ1JlcGFpchIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEg0KBXBlZXJzGAMgAygJEhIKCnN0YXJ0ZWRfbXMYBCABKAESFwoPcGFydGl0aW9uc19kb25lGAUgASgBEhgKEHBhcnRpdGlvbnNfdG90YWwYBiABKAESEAoIcHJvZ3Jlc3MYByABKAESEwoLZXRhX3NlY29uZHMYCCABKAESEwoLZGlmZmVyZW5jZXMYCSABKAESDAoEcm93cxgKIAEoARINCgVieXRlcxgLIAEoARIOCgZyZWFzb24YDCABKAkSNwoIc2Vzc2lvbnMYDSADKAsyJS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyLlNlc3Npb24aTAoHU2Vzc2lvbhIMCgRwZWVyGAEgASgJEhEKCWRpZmZlcmluZxgCIAMoDRIOCgZjb3BpZWQYAyADKA0SEAoIcmVjZWl2ZXIYBCABKAkikQEKDEhpc3RvcnlFbnRyeRIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEgwKBG5vZGUYAyABKAkSDwoHc3ViamVjdBgEIAEoCRIPCgdvdXRjb21lGAUgASgJEg4KBmRldGFpbBgGIAEoCRISCgpzdGFydGVkX21zGAcgASgBEhMKC2ZpbmlzaGVkX21zGAggASgBIjAKB0Fza0xvYWQSDwoHZnJvbV9tcxgBIAEoARIUCgxzdGVwX3NlY29uZHMYAiABKA0iMwoETG9hZBIrCgdzYW1wbGVzGAEgAygLMhouYW5uZWFsLnBlZXIudjEuTG9hZFNhbXBsZSKNAQoKTG9hZFNhbXBsZRIQCghzdGFydF9tcxgBIAEoARINCgVyZWFkcxgCIAEoARIOCgZ3cml0ZXMYAyABKAESDgoGZXJyb3JzGAQgASgBEhUKDXJvd3NfcmVwYWlyZWQYBSABKAESFAoMaGludF9zZWNvbmRzGAYgASgBEhEKCWxhdGVuY2llcxgHIAMoDSIiCgxDb3VudEJ1Y2tldHMSEgoKcGFydGl0aW9ucxgBIAMoDSKDAQoOQnVja2V0c0NvdW50ZWQSNQoHYnVja2V0cxgBIAMoCzIkLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNDb3VudGVkLkNvdW50EhMKC2lzX2NvbXBsZXRlGAIgASgIGiUKBUNvdW50Eg4KBmJ1Y2tldBgBIAEoCRIMCgRrZXlzGAIgASgBYgZwcm90bzM");
+  fileDesc("Ch1hbm5lYWwvcGVlci92MS9vdmVydmlldy5wcm90bxIOYW5uZWFsLnBlZXIudjEiGgoJQXNrU3RhdHVzEg0KBWtub3duGAEgAygJIvkBCgpOb2RlU3RhdHVzEg8KB2RpZ2VzdHMYASADKAkSKAoFZmFjdHMYAiABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlRmFjdHMSKgoGbGVkZ2VyGAMgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlchImCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuTm9kZUtleXMSLAoHZmlndXJlcxgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzEi4KB3JlcGFpcnMYBiADKAsyHS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyIs8DCglOb2RlRmFjdHMSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRITCgt1bnJlYWRpbmVzcxgDIAEoCRISCgpzdGFydGVkX21zGAQgASgBEg0KBWVwb2NoGAUgASgJEgwKBGRvd24YBiADKAkSFAoMZGlza19yZWZ1c2FsGAcgASgJEhAKCHJlZnVzYWxzGAggAygJEhEKCXN0cmFuZ2VycxgJIAMoCRIOCgZiZWhpbmQYCiADKA0SEAoIdW5maWxsZWQYCyADKA0SEwoLcXVhcmFudGluZWQYDCABKAESEgoKaXNfZGFtYWdlZBgNIAEoCBIUCgxyZXBhaXJfc3RhdGUYDiABKAkSFQoNcmVwYWlyX3JlYXNvbhgPIAEoCRIdChVpc19wYXVzZWRfYnlfb3BlcmF0b3IYECABKAgSGgoScmVwYWlyX2ludGVydmFsX21zGBEgASgBEhIKCnVucmVwb3J0ZWQYEiADKAkSKAoDdGxzGDwgAygLMhsuYW5uZWFsLnBlZXIudjEuTGlzdGVuZXJUbHMSGgoSaXNfY2hhbmdpbmdfc2VjcmV0GD0gASgIEhQKDG5lZWRzX3Rva2VucxhGIAEoCCKQAQoLTGlzdGVuZXJUbHMSEgoKZXhwaXJlc19tcxgBIAEoARIVCg1jYV9leHBpcmVzX21zGAIgASgBEhMKC2FsbG93X3BsYWluGAMgASgIEhYKDnJlbG9hZF9mYWlsdXJlGAQgASgJEhgKEGNlcnRpZmljYXRlX25hbWUYBSABKAkSDwoHY2FfbmFtZRgGIAEoCSKcAQoKTm9kZUxlZGdlchIuCgVwZWVycxgBIAMoCzIfLmFubmVhbC5wZWVyLnYxLk5vZGVMZWRnZXIuUGVlchpeCgRQZWVyEgwKBHBlZXIYASABKAkSEgoKcGFydGl0aW9ucxgCIAMoDRIQCghlcXVhbF9tcxgDIAMoARISCgpkaWZmZXJzX21zGAQgAygBEg4KBnJlYXNvbhgFIAEoCSIaCghOb2RlS2V5cxIOCgZjb3VudHMYASADKA0izgQKC05vZGVGaWd1cmVzEg4KBm5vd19tcxgBIAEoARISCgpkYXRhX2J5dGVzGAIgASgBEhcKD2Rpc2tfZnJlZV9ieXRlcxgDIAEoARISCgpkaXNrX2J5dGVzGAQgASgBEhQKDG1lbW9yeV9ieXRlcxgFIAEoARISCgpvcGVuX2ZpbGVzGAYgASgBEhYKDm9wZW5fZmlsZXNfbWF4GAcgASgBEgsKA2NwdRgIIAEoARIbChNyZXF1ZXN0c19wZXJfc2Vjb25kGAkgASgBEjAKBWhpbnRzGAogAygLMiEuYW5uZWFsLnBlZXIudjEuTm9kZUZpZ3VyZXMuSGludHMSNAoHZW50cm9weRgLIAMoCzIjLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzLkVudHJvcHkSEgoKbGl2ZV9ieXRlcxgMIAEoARISCgpkZWFkX2J5dGVzGA0gASgBEh0KFWNvbXBhY3Rpb25fZGVidF9ieXRlcxgOIAEoARIbChN3cml0ZV9hbXBsaWZpY2F0aW9uGA8gASgBGk0KBUhpbnRzEg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoARINCgVieXRlcxgDIAEoARIWCg5vbGRlc3Rfc2Vjb25kcxgEIAEoARpnCgdFbnRyb3B5Eg4KBnJlZ2lvbhgBIAEoCRIPCgdiYWNrbG9nGAIgASgBEhwKFGRpdmVyZ2luZ19wZXJfc2Vjb25kGAMgASgBEh0KFWNvbnZlcmdpbmdfcGVyX3NlY29uZBgEIAEoASLvAgoNUnVubmluZ1JlcGFpchIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEg0KBXBlZXJzGAMgAygJEhIKCnN0YXJ0ZWRfbXMYBCABKAESFwoPcGFydGl0aW9uc19kb25lGAUgASgBEhgKEHBhcnRpdGlvbnNfdG90YWwYBiABKAESEAoIcHJvZ3Jlc3MYByABKAESEwoLZXRhX3NlY29uZHMYCCABKAESEwoLZGlmZmVyZW5jZXMYCSABKAESDAoEcm93cxgKIAEoARINCgVieXRlcxgLIAEoARIOCgZyZWFzb24YDCABKAkSNwoIc2Vzc2lvbnMYDSADKAsyJS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyLlNlc3Npb24aTAoHU2Vzc2lvbhIMCgRwZWVyGAEgASgJEhEKCWRpZmZlcmluZxgCIAMoDRIOCgZjb3BpZWQYAyADKA0SEAoIcmVjZWl2ZXIYBCABKAkikQEKDEhpc3RvcnlFbnRyeRIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEgwKBG5vZGUYAyABKAkSDwoHc3ViamVjdBgEIAEoCRIPCgdvdXRjb21lGAUgASgJEg4KBmRldGFpbBgGIAEoCRISCgpzdGFydGVkX21zGAcgASgBEhMKC2ZpbmlzaGVkX21zGAggASgBIjAKB0Fza0xvYWQSDwoHZnJvbV9tcxgBIAEoARIUCgxzdGVwX3NlY29uZHMYAiABKA0iMwoETG9hZBIrCgdzYW1wbGVzGAEgAygLMhouYW5uZWFsLnBlZXIudjEuTG9hZFNhbXBsZSKNAQoKTG9hZFNhbXBsZRIQCghzdGFydF9tcxgBIAEoARINCgVyZWFkcxgCIAEoARIOCgZ3cml0ZXMYAyABKAESDgoGZXJyb3JzGAQgASgBEhUKDXJvd3NfcmVwYWlyZWQYBSABKAESFAoMaGludF9zZWNvbmRzGAYgASgBEhEKCWxhdGVuY2llcxgHIAMoDSJLCgxDb3VudEJ1Y2tldHMSEgoKcGFydGl0aW9ucxgBIAMoDRIMCgRmcm9tGAIgASgMEgoKAnRvGAMgASgMEg0KBWxpbWl0GAQgASgNIrQBCg5CdWNrZXRzQ291bnRlZBI1CgdidWNrZXRzGAEgAygLMiQuYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWQuQ291bnQSDAoEbmV4dBgCIAEoDBISCgpwYXJ0aXRpb25zGAMgAygNEhMKC2lzX2VzdGltYXRlGAQgASgIGjQKBUNvdW50Eg4KBmJ1Y2tldBgBIAEoDBIMCgRrZXlzGAIgASgBEg0KBWJ5dGVzGAMgASgBYgZwcm90bzM");
 
 /**
  * @generated from message anneal.peer.v1.AskStatus
@@ -794,7 +794,7 @@ export const LoadSampleSchema: GenMessage<LoadSample> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_overview, 11);
 
 /**
- * Asks for the number of keys with a value in each bucket. It needs equal ring epochs.
+ * Asks for the counters of the first buckets in a range of names. It needs equal ring epochs.
  *
  * @generated from message anneal.peer.v1.CountBuckets
  */
@@ -803,6 +803,27 @@ export type CountBuckets = Message<"anneal.peer.v1.CountBuckets"> & {
    * @generated from field: repeated uint32 partitions = 1;
    */
   partitions: number[];
+
+  /**
+   * The first name, as UTF-8.
+   *
+   * @generated from field: bytes from = 2;
+   */
+  from: Uint8Array;
+
+  /**
+   * The name after the last one, or empty if the range has no end.
+   *
+   * @generated from field: bytes to = 3;
+   */
+  to: Uint8Array;
+
+  /**
+   * The number of names to read.
+   *
+   * @generated from field: uint32 limit = 4;
+   */
+  limit: number;
 };
 
 /**
@@ -822,11 +843,25 @@ export type BucketsCounted = Message<"anneal.peer.v1.BucketsCounted"> & {
   buckets: BucketsCounted_Count[];
 
   /**
-   * False if the numbers are estimates from a sample.
+   * The name at which to continue, or empty at the end of the range.
    *
-   * @generated from field: bool is_complete = 2;
+   * @generated from field: bytes next = 2;
    */
-  isComplete: boolean;
+  next: Uint8Array;
+
+  /**
+   * The partitions that were counted. The receiver omits those that it may not serve.
+   *
+   * @generated from field: repeated uint32 partitions = 3;
+   */
+  partitions: number[];
+
+  /**
+   * The counters of one of them are in doubt.
+   *
+   * @generated from field: bool is_estimate = 4;
+   */
+  isEstimate: boolean;
 };
 
 /**
@@ -841,14 +876,23 @@ export const BucketsCountedSchema: GenMessage<BucketsCounted> = /*@__PURE__*/
  */
 export type BucketsCounted_Count = Message<"anneal.peer.v1.BucketsCounted.Count"> & {
   /**
-   * @generated from field: string bucket = 1;
+   * The stored bucket.
+   *
+   * @generated from field: bytes bucket = 1;
    */
-  bucket: string;
+  bucket: Uint8Array;
 
   /**
+   * The keys with a value, and the bytes of those values.
+   *
    * @generated from field: double keys = 2;
    */
   keys: number;
+
+  /**
+   * @generated from field: double bytes = 3;
+   */
+  bytes: number;
 };
 
 /**

@@ -1,0 +1,76 @@
+import { compareBytes, noBytes } from '../../../core/bytes.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import type { Count } from '../../../storage/counts/count-table.ts'
+import { rowAfter } from '../../../storage/rows/keys.ts'
+import { type Grant, hasBucket } from '../../cluster/access/permissions.ts'
+import type { Node } from '../../node/node.ts'
+import { lackingIn } from '../../status/assess/replicas.ts'
+
+export interface BucketPage {
+  /** In the order of the names' bytes. */
+  readonly buckets: readonly (readonly [name: string, size: Count])[]
+  /** Null on the last page. */
+  readonly cursor: string | null
+  readonly isEstimate: boolean
+}
+
+export interface BucketQuery {
+  /** The names of the buckets that are listed even without keys. */
+  readonly configured: readonly string[]
+  readonly limit: number
+  readonly cursor: string
+}
+
+/** A page ends once its names have this many bytes. */
+const nameBytesMax = 4 * 1024 * 1024
+const noKeys: Count = { keys: 0, bytes: 0 }
+
+/** Returns the live keys of one bucket and their bytes. */
+export async function sizeOfBucket(node: Node, name: string): Promise<Count> {
+  const from = Buffer.from(name)
+  const isLacking = lackingIn((await node.overview.collect()).map)
+  const { sizes } = await node.requests.bucketSizes({ from, to: rowAfter(from) }, isLacking)
+  return sizes.get(name) ?? noKeys
+}
+
+/**
+ * Returns one page of the buckets that the grant includes. The cursor is the last name of the page, so it reveals no
+ * other bucket. Errors: `bad_parameter`.
+ */
+export async function listBuckets(
+  node: Node,
+  grant: Grant,
+  query: BucketQuery
+): Promise<BucketPage> {
+  const after = Buffer.from(query.cursor, 'base64url')
+  if (after.toString('base64url') !== query.cursor) {
+    const message = 'cursor is not from a list of buckets: omit it to start over'
+    throw new AnnealError('bad_parameter', message, { parameter: 'cursor' })
+  }
+  const isLacking = lackingIn((await node.overview.collect()).map)
+  const configured = query.configured.map((name) => Buffer.from(name))
+  const buckets: [string, Count][] = []
+  let [nameBytes, isEstimate] = [0, false]
+  for (let from: Buffer | null = after.length === 0 ? noBytes : rowAfter(after); from !== null; ) {
+    const first: Buffer = from
+    const slice = await node.requests.bucketSizes({ from, to: null }, isLacking)
+    const { sizes, next } = slice
+    const isInSlice = (name: Buffer) =>
+      name.compare(first) >= 0 && (next === null || name.compare(next) < 0)
+    const names = new Set([...sizes.keys(), ...configured.filter(isInSlice).map(String)])
+    const visible = [...names]
+      .filter((name) => hasBucket(grant, name))
+      .map((name) => Buffer.from(name))
+    isEstimate ||= slice.isEstimate
+    for (const name of visible.sort(compareBytes)) {
+      if (buckets.length === query.limit || nameBytes >= nameBytesMax) {
+        const cursor = Buffer.from(buckets.at(-1)?.[0] ?? '').toString('base64url')
+        return { buckets, cursor, isEstimate }
+      }
+      buckets.push([String(name), sizes.get(String(name)) ?? noKeys])
+      nameBytes += name.length
+    }
+    from = next
+  }
+  return { buckets, cursor: null, isEstimate }
+}

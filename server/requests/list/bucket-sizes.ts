@@ -1,0 +1,126 @@
+import { asBuffer, compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
+import { listLimitMax } from '../../../core/limits.ts'
+import type { NameRange } from '../../../storage/counts/bucket-counts.ts'
+import type { Count } from '../../../storage/counts/count-table.ts'
+import { bucketNameOf, nameBytesOf } from '../../../storage/rows/stored-bucket.ts'
+import type { BucketsCounted, CountBucketsRequest } from '../../peers/codec/frames.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+
+/** Whether a copy is known to lack rows. */
+export type IsLacking = (node: string, partition: number) => boolean
+
+export interface BucketSizes {
+  /** By name, for the current generations that have keys. */
+  readonly sizes: ReadonlyMap<string, Count>
+  /** The name at which to continue; null at the end of the range. */
+  readonly next: Buffer | null
+  /** Some partition has no replica that answered, or one whose counts are in doubt. */
+  readonly isEstimate: boolean
+}
+
+/** The most names that one node reads for one request. */
+const namesPerRequest = 2000
+/** How long a replica may take, beside its round trip, before the next one counts its partitions. */
+const patienceMs = 1000
+
+/** Adds up the counters of one replica of each partition, for the first names of a range. It does not throw. */
+export async function sumBucketSizes(
+  context: CoordinatorContext,
+  names: NameRange,
+  isLacking: IsLacking
+): Promise<BucketSizes> {
+  const { cluster, isUp, slowPeers } = context
+  const { ring } = cluster
+  const failed = new Set<string>()
+  /** For each partition that is not counted yet, the replicas that were not asked. */
+  const spares = new Map<number, string[]>()
+  for (let partition = 0; partition < ring.partitions; partition++) {
+    const costOf = (id: string) => 2 * Number(slowPeers.has(id)) + Number(isLacking(id, partition))
+    const running = ring.replicas(partition).filter(isUp)
+    spares.set(
+      partition,
+      running.sort((a, b) => costOf(a) - costOf(b))
+    )
+  }
+  const takeSpare = (partition: number) => {
+    const [id, ...others] = (spares.get(partition) ?? []).filter((one) => !failed.has(one))
+    spares.set(partition, others)
+    return id
+  }
+  const answers: BucketsCounted[] = []
+  const ask = async ([id, partitions]: [string | undefined, number[]]) => {
+    if (id === undefined) return
+    const answer = await askNode(context, id, names, partitions)
+    if (answer === null) return void failed.add(id)
+    answers.push(answer)
+    for (const partition of answer.partitions) spares.delete(partition)
+  }
+  while (spares.values().some((ids) => ids.length > 0)) {
+    await Promise.all([...Map.groupBy([...spares.keys()], takeSpare)].map(ask))
+  }
+  const isEstimate = spares.size > 0 || answers.some((answer) => answer.isEstimate)
+  return { ...addUp(context, answers), isEstimate }
+}
+
+/** Answers a request from this node's counters. It omits the partitions that this node may not serve. */
+export async function countBuckets(
+  { counts, cluster, standings }: CoordinatorContext,
+  { from, to, limit, partitions: wanted }: CountBucketsRequest,
+  peer: string | null
+): Promise<BucketsCounted> {
+  const known = [...new Set(wanted)].filter((partition) => partition < cluster.ring.partitions)
+  await Promise.all(known.flatMap((partition) => standings.startupWait(partition, peer) ?? []))
+  const partitions = known.filter((partition) => standings.may('serve', partition, peer))
+  const names = { from, to: to.length === 0 ? null : to }
+  const isEstimate = partitions.some((partition) => counts.doubted.has(partition))
+  const slice = await counts.read(
+    names,
+    Math.max(1, Math.min(limit, listLimitMax)),
+    new Set(partitions)
+  )
+  return {
+    kind: 'bucketsCounted',
+    buckets: slice.counts,
+    next: slice.next ?? noBytes,
+    partitions,
+    isEstimate
+  }
+}
+
+/** Returns null if the node fails or is late. */
+async function askNode(
+  context: CoordinatorContext,
+  id: string,
+  { from, to }: NameRange,
+  partitions: readonly number[]
+): Promise<BucketsCounted | null> {
+  const { selfId, peers, slowPeers } = context
+  const request = {
+    kind: 'countBuckets',
+    from,
+    to: to ?? noBytes,
+    limit: namesPerRequest,
+    partitions
+  } as const
+  if (id === selfId) return countBuckets(context, request, null).catch(() => null)
+  const outcome = await peers.ask(id, 'bulk', request, patienceMs + peers.roundTripTo(id).boundMs)
+  if (outcome.kind === 'noResponse') slowPeers.add(id)
+  if (outcome.kind !== 'bucketsCounted') return null
+  return outcome.next.length === 0 || compareBytes(outcome.next, from) > 0 ? outcome : null
+}
+
+/** Sums the names that all answers cover. Rows of a dropped generation are counted until they are deleted, and left out here. */
+function addUp({ cluster }: CoordinatorContext, answers: readonly BucketsCounted[]) {
+  const ends = answers.map(({ next }) => asBuffer(next)).filter((end) => end.length > 0)
+  const [next = null] = ends.sort(compareBytes)
+  const sizes = new Map<string, Count>()
+  for (const { bucket, keys, bytes } of answers.flatMap(({ buckets }) => buckets)) {
+    const name = bucketNameOf(bucket)
+    if (next !== null && compareBytes(nameBytesOf(bucket), next) >= 0) continue
+    // A count that is in doubt can be negative.
+    if (!(keys > 0 && equalBytes(bucket, cluster.storedBucketOf(name)))) continue
+    const sum = sizes.get(name) ?? { keys: 0, bytes: 0 }
+    sizes.set(name, { keys: sum.keys + keys, bytes: sum.bytes + Math.max(0, bytes) })
+  }
+  return { sizes, next }
+}

@@ -1,0 +1,362 @@
+import { compareBytes, noBytes } from '../../core/bytes.ts'
+import { checksum64 } from '../../core/hash.ts'
+import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
+import {
+  countChangesKey,
+  countChangesRange,
+  countRowKey,
+  countsRange,
+  makeObjectKey,
+  type ObjectKey
+} from '../rows/keys.ts'
+import type { Row } from '../rows/row-codec.ts'
+import type { Slice } from '../rows/staged-rows.ts'
+import type { ScannedRow, Store } from '../rows/store.ts'
+import { nameBytesOf } from '../rows/stored-bucket.ts'
+import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
+import type { HashTrees, RowFollower } from '../trees/hash-trees.ts'
+import { liveVersions } from '../versions/repeated-writes.ts'
+import { type Count, CountTable, idOf } from './count-table.ts'
+
+/** The counts of some buckets, summed over some partitions. */
+export interface CountSlice {
+  /** In the order of the names. A name appears once for each generation that has keys. */
+  readonly counts: readonly (Readonly<Count> & { readonly bucket: Buffer })[]
+  /** The name at which to continue; null at the end. */
+  readonly next: Buffer | null
+}
+
+/** The names [from, to) as UTF-8. Without `to`, the range has no end. */
+export interface NameRange {
+  readonly from: Uint8Array
+  readonly to: Uint8Array | null
+}
+
+/** A scan of one partition's rows, which has counted those before `cursor`. */
+interface Recount {
+  cursor: Buffer
+  readonly buckets: Map<string, Count>
+}
+
+/** The changes are folded into the rows beyond any of these limits, which bound the memory and the work of a start. */
+const pendingMax = { buckets: 2048, cells: 65_536, records: 8192 }
+const numberBytes = 6
+const partitionBytes = 5
+const noCount: Readonly<Count> = { keys: 0, bytes: 0 }
+
+/**
+ * Counts the live keys of each bucket and their bytes, by partition (decision 0067). A write must not read a counter,
+ * so each batch records its changes, and the records are folded into one row for each name later.
+ *
+ * If rows may have changed unseen, the partition is *in doubt* until a scan has counted it again. The result gets a new
+ * *stamp*, which voids the partition's former cells in all rows at once.
+ *
+ *   e | name       ->   a CountTable with the generations of that name
+ *   g              ->   the number of the first record 6 | for each partition: stamp 4 | in doubt 1
+ *   g | number 6   ->   a CountTable with the changes of one batch
+ */
+export class BucketCounts implements RowFollower {
+  readonly #trees: HashTrees
+  readonly #stamps: Uint32Array
+  readonly #doubted = new Set<number>()
+  readonly #recounts = new Map<number, Recount>()
+  /** The totals that the last scan of a partition found, with all changes since. */
+  readonly #scanned = new Map<number, Count>()
+  /** The changes of the open batch, and those of the records from `#first` on. */
+  #open = new CountTable()
+  #pending = new CountTable()
+  #first = 0
+  #next = 0
+  #isHeadChanged = false
+  #isFoldQueued = false
+  #stampsDrawn = 0
+  /** Reads and folds take turns, because a fold moves counts from memory to the rows. */
+  #lastTurn: Promise<unknown> = Promise.resolve()
+  #loaded: Store | null = null
+
+  constructor(trees: HashTrees) {
+    this.#trees = trees
+    this.#stamps = new Uint32Array(trees.partitions)
+    trees.followers.add(this)
+  }
+
+  /** Reads the head and the records. Call it before the trees are loaded and any object is written. */
+  async load(store: Store): Promise<void> {
+    this.#loaded = store
+    const head = await store.fetchSystemRow(countChangesRange.from)
+    const hasHead = head?.length === numberBytes + partitionBytes * this.#stamps.length
+    if (hasHead) this.#readHead(head)
+    this.#isHeadChanged = !hasHead
+    let isComplete = hasHead || store.isNew
+    this.#next = this.#first
+    for (let from: Buffer | null = countChangesKey(this.#first); from !== null; ) {
+      const slice = await store.scanReadableSystemRows({ ...countChangesRange, from }, sliceRowsMax)
+      for (const { key, content } of slice.rows) {
+        if (content === null) continue
+        const number = key.readUIntBE(1, numberBytes)
+        isComplete &&= number === this.#next
+        if (!isComplete && this.#next === this.#first) this.#first = number
+        this.#next = number + 1
+        this.#pending.addTable(CountTable.decode(content), this.#stamps)
+      }
+      isComplete &&= slice.rows.every(({ content }) => content !== null)
+      from = slice.next
+    }
+    if (isComplete) return
+    this.doubtAll()
+    // The fold removes the gap, which the next start would otherwise find again.
+    if (this.#next > this.#first) this.#queueFold()
+  }
+
+  /** The partitions whose counts are estimates until their rows are scanned. */
+  get doubted(): ReadonlySet<number> {
+    return this.#doubted
+  }
+
+  doubt(partition: number): void {
+    this.#recounts.delete(partition)
+    this.#scanned.delete(partition)
+    this.#isHeadChanged ||= !this.#doubted.has(partition)
+    this.#doubted.add(partition)
+  }
+
+  doubtAll(): void {
+    for (const partition of this.#stamps.keys()) this.doubt(partition)
+  }
+
+  /** Counts the replacement of a row, in the tick that stages it. Null stands for a missing or damaged row. */
+  noteRow(key: ObjectKey, before: Row | null, after: Row | null): void {
+    const [removed, added] = [countOf(before), countOf(after)]
+    const [keys, bytes] = [added.keys - removed.keys, added.bytes - removed.bytes]
+    if (keys === 0 && bytes === 0) return
+    const { partition } = this.#trees.leafOf(key)
+    const bucket = idOf(key.bucket)
+    const change = { stamp: this.#stamps[partition] ?? 0, keys, bytes }
+    this.#open.add(bucket, partition, change)
+    const scanned = this.#scanned.get(partition)
+    if (scanned !== undefined) addTo(scanned, change)
+    const recount = this.#recounts.get(partition)
+    if (recount !== undefined && compareBytes(key.row, recount.cursor) < 0)
+      addToBucket(recount.buckets, bucket, change)
+  }
+
+  /** Uses any scan that passes over a whole partition, such as the scrub. */
+  scanned(partition: number, from: Buffer, { rows }: Slice<ScannedRow>, cursor: Buffer): void {
+    const whole = this.#trees.rangeOf(partition, 0, leavesPerPartition)
+    if (from.equals(whole.from)) this.#recounts.set(partition, { cursor: from, buckets: new Map() })
+    const recount = this.#recounts.get(partition)
+    if (!recount?.cursor.equals(from)) return
+    for (const { key, row } of rows) addToBucket(recount.buckets, idOf(key.bucket), countOf(row))
+    recount.cursor = cursor
+    if (!cursor.equals(whole.to)) return
+    this.#recounts.delete(partition)
+    const total = { keys: 0, bytes: 0 }
+    for (const count of recount.buckets.values()) addTo(total, count)
+    this.#scanned.set(partition, total)
+    if (this.#doubted.delete(partition)) this.#replace(partition, recount.buckets)
+  }
+
+  /** Returns the rows that complete the batch that is about to be written. */
+  closeBatch(): SystemRowChange[] {
+    if (this.#open.cellCount === 0 && !this.#isHeadChanged) return []
+    // A changed head gets a record too, so that a gap reveals its loss.
+    const content = this.#open.encode()
+    const changes: SystemRowChange[] = [
+      { type: 'put', key: countChangesKey(this.#next++), content }
+    ]
+    if (this.#isHeadChanged) changes.push(this.#head())
+    this.#isHeadChanged = false
+    const { buckets, cellCount } = this.#pending.addTable(this.#open, this.#stamps)
+    this.#open = new CountTable()
+    const isLarge = buckets.size > pendingMax.buckets || cellCount > pendingMax.cells
+    if (isLarge || this.#next - this.#first > pendingMax.records) this.#queueFold()
+    return changes
+  }
+
+  /** Reads the counts of about `limit` names, summed over `partitions`. Errors: those of the store. */
+  read(names: NameRange, limit: number, partitions: ReadonlySet<number>): Promise<CountSlice> {
+    return this.#inTurn(async () => {
+      const sums = new Map<string, Count>()
+      const next = await this.#visit(names, limit, (bucket, partition, count) => {
+        if (partitions.has(partition)) addToBucket(sums, bucket, count)
+      })
+      const counts = [...sums]
+        .filter(([, { keys }]) => keys !== 0)
+        .map(([id, { keys, bytes }]) => ({ bucket: Buffer.from(id, 'latin1'), keys, bytes }))
+        .sort((a, b) => compareBytes(nameBytesOf(a.bucket), nameBytesOf(b.bucket)))
+      return { counts, next }
+    })
+  }
+
+  /** Compares the stored counts of each partition with its last scan, and doubts it if they differ. */
+  check(): Promise<void> {
+    return this.#inTurn(async () => {
+      const totals = Array.from(this.#stamps, () => ({ keys: 0, bytes: 0 }))
+      const stamps = this.#stamps.slice()
+      await this.#visit({ from: noBytes, to: null }, Infinity, (_, partition, count) =>
+        addTo(totals[partition] ?? { keys: 0, bytes: 0 }, count)
+      )
+      for (const [partition, { keys, bytes }] of this.#scanned) {
+        const stored = totals[partition]
+        const isEqual = stored?.keys === keys && stored.bytes === bytes
+        if (!isEqual && stamps[partition] === this.#stamps[partition]) this.doubt(partition)
+      }
+    })
+  }
+
+  get #store(): Store {
+    if (this.#loaded === null) throw new Error('the counts are used before they are loaded')
+    return this.#loaded
+  }
+
+  #inTurn<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#lastTurn.then(work)
+    this.#lastTurn = result.catch(() => {})
+    return result
+  }
+
+  /** Visits the stored cells of up to `limit` names, and then their changes. Returns the name at which to continue. */
+  async #visit(
+    names: NameRange,
+    limit: number,
+    visit: (bucket: string, partition: number, count: Count) => void
+  ): Promise<Buffer | null> {
+    // A recount that ends during the scan must not count its partition twice.
+    const stamps = this.#stamps.slice()
+    const visitTable = (table: CountTable, isWanted: (bucket: string) => boolean) => {
+      for (const [bucket, cells] of table.buckets) {
+        if (!isWanted(bucket)) continue
+        for (const [partition, cell] of cells) {
+          if (cell.stamp === stamps[partition]) visit(bucket, partition, cell)
+        }
+      }
+    }
+    const to = names.to === null ? countsRange.to : countRowKey(names.to)
+    let from: Buffer | null = countRowKey(names.from)
+    for (let left = limit; from !== null && left > 0; left -= sliceRowsMax) {
+      const slice = await this.#store.scanReadableSystemRows(
+        { from, to },
+        Math.min(left, sliceRowsMax)
+      )
+      for (const { content } of slice.rows) visitTable(this.#decode(content), () => true)
+      from = slice.next
+    }
+    const next = from?.subarray(1) ?? null
+    const [first, end] = [idOf(names.from), idOf(next ?? names.to ?? Buffer.of(0xff))]
+    const isInRange = (bucket: string) => nameOf(bucket) >= first && nameOf(bucket) < end
+    for (const table of [this.#pending, this.#open]) visitTable(table, isInRange)
+    return next
+  }
+
+  /** A damaged row counts as empty. `check` then finds the partitions that it had counts for. */
+  #decode(content: Buffer | null): CountTable {
+    return CountTable.decode(content ?? noBytes)
+  }
+
+  #replace(partition: number, buckets: ReadonlyMap<string, Count>): void {
+    // The incarnation is random, so a stamp is new even if the head was lost.
+    const seed = Buffer.from(`${this.#store.dotGenerator.incarnation} ${this.#stampsDrawn++}`)
+    const stamp = Buffer.from(checksum64(seed)).readUInt32BE()
+    this.#stamps[partition] = stamp
+    this.#isHeadChanged = true
+    for (const [bucket, { keys, bytes }] of buckets)
+      this.#open.add(bucket, partition, { stamp, keys, bytes })
+    // Without a batch, the counts of many buckets would pile up in memory.
+    if (this.#open.buckets.size > pendingMax.buckets) void this.#store.changeSystemRows([])
+  }
+
+  #queueFold(): void {
+    if (this.#isFoldQueued) return
+    this.#isFoldQueued = true
+    // After a failure, the next batch tries again.
+    void this.#inTurn(() => this.#fold())
+      .catch(() => {})
+      .then(() => {
+        this.#isFoldQueued = false
+      })
+  }
+
+  /**
+   * Adds the recorded changes to the rows, and deletes their records. The batch is a barrier. Otherwise a power cut could
+   * keep it, and lose objects whose changes it contains.
+   */
+  async #fold(): Promise<void> {
+    const [folded, end] = [this.#pending, this.#next]
+    this.#pending = new CountTable()
+    try {
+      const names = [...Map.groupBy(folded.buckets, ([bucket]) => nameOf(bucket))]
+      const changes: SystemRowChange[] = []
+      for (let at = 0; at < names.length; at += sliceRowsMax) {
+        const rows = names.slice(at, at + sliceRowsMax).map(async ([name, generations]) => {
+          const key = countRowKey(Buffer.from(name, 'latin1'))
+          const table = new CountTable().addTable(await this.#fetch(key), this.#stamps)
+          for (const [bucket, cells] of generations) table.addCells(bucket, cells, this.#stamps)
+          const content = table.encode()
+          changes.push(content.length === 0 ? { type: 'del', key } : { type: 'put', key, content })
+        })
+        await Promise.all(rows)
+      }
+      const records = Array.from({ length: end - this.#first }, (_, i) =>
+        countChangesKey(this.#first + i)
+      )
+      void this.#store.changeSystemRows(changes.concat(deletionsOf(records)), true)
+      this.#first = end
+      this.#isHeadChanged = true
+    } catch (thrown) {
+      this.#pending.addTable(folded, this.#stamps)
+      throw thrown
+    }
+  }
+
+  async #fetch(rowKey: Buffer): Promise<CountTable> {
+    // The loader queues its operations by object. No client can name this one, because its key is empty.
+    const queue = makeObjectKey(Buffer.alloc(8), rowKey, noBytes)
+    const needs = { row: false, systemRows: () => [{ key: rowKey, bytes: 0 }] }
+    return this.#decode(
+      await this.#store.withRows(queue, needs, () => this.#store.readSystemRow(rowKey))
+    )
+  }
+
+  #head(): SystemRowChange {
+    const content = Buffer.alloc(numberBytes + partitionBytes * this.#stamps.length)
+    content.writeUIntBE(this.#first, 0, numberBytes)
+    for (const [partition, stamp] of this.#stamps.entries()) {
+      const end = content.writeUInt32BE(stamp, numberBytes + partition * partitionBytes)
+      content[end] = Number(this.#doubted.has(partition))
+    }
+    return { type: 'put', key: countChangesRange.from, content }
+  }
+
+  #readHead(content: Buffer): void {
+    this.#first = content.readUIntBE(0, numberBytes)
+    for (const partition of this.#stamps.keys()) {
+      const at = numberBytes + partition * partitionBytes
+      this.#stamps[partition] = content.readUInt32BE(at)
+      if (content[at + 4] === 1) this.#doubted.add(partition)
+    }
+  }
+}
+
+/** A value counts until the node has removed it after its expiry, so the count of a row does not depend on the time. */
+function countOf(row: Row | null): Readonly<Count> {
+  if (row === null) return noCount
+  const live = liveVersions(row.versions, 0)
+  let bytes = 0
+  for (const { size } of live) bytes += size
+  return live.length === 0 ? noCount : { keys: 1, bytes }
+}
+
+function nameOf(bucket: string): string {
+  return idOf(nameBytesOf(Buffer.from(bucket, 'latin1')))
+}
+
+function addTo(sum: Count, { keys, bytes }: Count): void {
+  sum.keys += keys
+  sum.bytes += bytes
+}
+
+function addToBucket(sums: Map<string, Count>, bucket: string, { keys, bytes }: Count): void {
+  const sum = sums.get(bucket)
+  if (sum === undefined) sums.set(bucket, { keys, bytes })
+  else addTo(sum, { keys, bytes })
+}

@@ -1,0 +1,92 @@
+import { asBuffer, ByteReader, ByteWriter } from '../../core/bytes.ts'
+
+/** Live keys and the bytes of their values, or a change of both. */
+export interface Count {
+  keys: number
+  bytes: number
+}
+
+/** The count of one stored bucket in one partition. It is void unless `stamp` is the partition's current one. */
+export interface Cell extends Count {
+  readonly stamp: number
+}
+
+/**
+ * Counts by stored bucket and partition. It is the content of a bucket's row, and of a record of changes:
+ *
+ *   (bucket | number of cells | (partition | stamp 4 | keys | bytes)*)*        keys and bytes are zigzag varints
+ */
+export class CountTable {
+  /** By the stored bucket as Latin-1, then by partition. */
+  readonly buckets = new Map<string, Map<number, Cell>>()
+  cellCount = 0
+
+  /** Adds to a cell, or replaces one that has another stamp. */
+  add(bucket: string, partition: number, change: Cell): void {
+    let cells = this.buckets.get(bucket)
+    if (cells === undefined) {
+      cells = new Map()
+      this.buckets.set(bucket, cells)
+    }
+    const cell = cells.get(partition)
+    if (cell === undefined) this.cellCount++
+    if (cell?.stamp !== change.stamp) cells.set(partition, { ...change })
+    else {
+      cell.keys += change.keys
+      cell.bytes += change.bytes
+    }
+  }
+
+  /** Adds the cells that are not void. `stamps` has the current stamp of each partition. */
+  addCells(bucket: string, cells: ReadonlyMap<number, Cell>, stamps: Uint32Array): void {
+    for (const [partition, cell] of cells) {
+      if (cell.stamp === stamps[partition]) this.add(bucket, partition, cell)
+    }
+  }
+
+  addTable(other: CountTable, stamps: Uint32Array): this {
+    for (const [bucket, cells] of other.buckets) this.addCells(bucket, cells, stamps)
+    return this
+  }
+
+  /** Omits the cells that are zero, so a table without counts has no bytes. */
+  encode(): Buffer {
+    const writer = new ByteWriter(64 + 12 * this.cellCount)
+    for (const [bucket, all] of this.buckets) {
+      const cells = [...all].filter(([, { keys, bytes }]) => keys !== 0 || bytes !== 0)
+      if (cells.length === 0) continue
+      writer.varint(bucket.length).latin1(bucket).varint(cells.length)
+      for (const [partition, { stamp, keys, bytes }] of cells) {
+        writer.varint(partition).uint32(stamp).varint(zigzag(keys)).varint(zigzag(bytes))
+      }
+    }
+    return writer.finish()
+  }
+
+  /** Errors: DecodeError. */
+  static decode(content: Uint8Array): CountTable {
+    const table = new CountTable()
+    for (const reader = new ByteReader(content); reader.remaining > 0; ) {
+      const bucket = idOf(reader.bytes(reader.varint()))
+      for (let left = reader.varint(); left > 0; left--) {
+        const [partition, stamp] = [reader.varint(), reader.uint32()]
+        const [keys, bytes] = [unzigzag(reader.varint()), unzigzag(reader.varint())]
+        table.add(bucket, partition, { stamp, keys, bytes })
+      }
+    }
+    return table
+  }
+}
+
+/** Bytes as a Latin-1 string, which sorts like them. */
+export function idOf(bytes: Uint8Array): string {
+  return asBuffer(bytes).toString('latin1')
+}
+
+function zigzag(value: number): number {
+  return value < 0 ? -2 * value - 1 : 2 * value
+}
+
+function unzigzag(value: number): number {
+  return value % 2 === 1 ? -(value + 1) / 2 : value / 2
+}

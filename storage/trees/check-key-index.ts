@@ -1,0 +1,198 @@
+import { compareBytes } from '../../core/bytes.ts'
+import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
+import type { Log } from '../../core/ports.ts'
+import { unlessDamaged } from '../rows/damage.ts'
+import {
+  indexAddition,
+  indexRange,
+  indexRemoval,
+  indexRowKey,
+  parseIndexRowKey
+} from '../rows/key-index.ts'
+import { indexPrefix, type ObjectKey, type RowRange } from '../rows/keys.ts'
+import type { Store } from '../rows/store.ts'
+import type { HashTrees, RowFollower } from './hash-trees.ts'
+
+export interface IndexCheckOptions {
+  readonly store: Store
+  readonly trees: HashTrees
+  readonly log: Log
+  readonly keyOf: (bucket: Uint8Array, key: Uint8Array) => ObjectKey
+  /** Resolves when the tree of a partition matches its rows. */
+  readonly ready: (partition: number) => Promise<void>
+}
+
+/** The entries of each leaf, counted up to `cursor`. Leaves are numbered across partitions. */
+interface Tally {
+  readonly entries: Int32Array
+  cursor: Buffer
+}
+
+const partitionsPerStep = 256
+
+/**
+ * Makes the key index equal to the rows, in both directions. Looking up the entry of every row would cost a random read
+ * for each. The check instead reads the index in order, counts the entries of each leaf, and examines only the leaves
+ * whose tree has another number of rows.
+ */
+export class IndexCheck implements RowFollower {
+  /** The entries that were added or removed since the node started. */
+  corrected = 0
+  readonly #options: IndexCheckOptions
+  #tally: Tally | null = null
+  #isRunning = false
+  #isIndexDamaged = false
+  readonly #doubted = new Set<number>()
+
+  constructor(options: IndexCheckOptions) {
+    this.#options = options
+    options.trees.followers.add(this)
+  }
+
+  /**
+   * Whether entries may have been lost since the last pass began. An empty partition lacks none, which matters because
+   * it has no checkpoint, and every start doubts it.
+   */
+  get isInDoubt(): boolean {
+    const { trees } = this.#options
+    for (const partition of this.#doubted) {
+      if (trees.keysIn(partition) > 0) return true
+      if (trees.isTrusted(partition)) this.#doubted.delete(partition)
+    }
+    return this.#isIndexDamaged
+  }
+
+  doubt(partition: number): void {
+    this.#doubted.add(partition)
+  }
+
+  noteDamagedEntry(): void {
+    this.#isIndexDamaged = true
+  }
+
+  /** The pass meets the same blocks, so it must not start another. */
+  unreadable({ from }: RowRange): void {
+    if (from[0] === indexPrefix && !this.#isRunning) this.#isIndexDamaged = true
+  }
+
+  cameOrWent(key: ObjectKey, change: 1 | -1): void {
+    const tally = this.#tally
+    if (tally !== null && compareBytes(indexRowKey(key), tally.cursor) < 0)
+      this.#count(tally, key, change)
+  }
+
+  /** Runs one pass, and yields after each slice. Errors: those of the store. */
+  async *pass(): AsyncGenerator<void> {
+    const { trees, log, ready } = this.#options
+    const before = this.corrected
+    const entries = new Int32Array(trees.partitions * leavesPerPartition)
+    const tally = { entries, cursor: indexRange.from }
+    const hasStrays = new Set<number>()
+    this.#isIndexDamaged = false
+    this.#doubted.clear()
+    this.#isRunning = true
+    this.#tally = tally
+    try {
+      for await (const { keys, damaged, cursor } of this.#slices()) {
+        for (const key of keys) this.#count(tally, key, 1)
+        tally.cursor = cursor
+        for (const key of damaged) if ((await this.#correct(key)) !== -1) this.#count(tally, key, 1)
+        yield
+      }
+      for (let partition = 0; partition < trees.partitions; partition++) {
+        await ready(partition)
+        const { leaves } = trees.of(partition)
+        for (
+          let leaf = 0, id = partition * leavesPerPartition;
+          leaf < leavesPerPartition;
+          leaf++, id++
+        ) {
+          if (entries[id] === leaves.count(leaf)) continue
+          yield* this.#addMissing(tally, partition, leaf)
+          if (entries[id] !== leaves.count(leaf)) hasStrays.add(id)
+        }
+        if ((partition + 1) % partitionsPerStep === 0) yield
+      }
+      this.#tally = null
+      if (hasStrays.size > 0) yield* this.#removeStrays(hasStrays)
+    } catch (thrown) {
+      this.#isIndexDamaged = true
+      throw thrown
+    } finally {
+      this.#tally = null
+      this.#isRunning = false
+    }
+    if (this.corrected > before)
+      log.warn(
+        { entries: this.corrected - before },
+        'corrected the key index, after a power cut or damage to the disk'
+      )
+  }
+
+  async *#slices() {
+    const { store, keyOf } = this.#options
+    for (let from: Buffer | null = indexRange.from; from !== null; ) {
+      const { rows, next } = await store.scanReadableSystemRows(
+        { ...indexRange, from },
+        sliceRowsMax
+      )
+      const [keys, damaged]: [ObjectKey[], ObjectKey[]] = [[], []]
+      for (const row of rows) {
+        const { bucket, key } = parseIndexRowKey(row.key)
+        const list = row.content === null ? damaged : keys
+        list.push(keyOf(bucket, key))
+      }
+      from = next
+      yield { keys, damaged, cursor: next ?? indexRange.to }
+    }
+  }
+
+  async *#addMissing(tally: Tally, partition: number, leaf: number): AsyncGenerator<void> {
+    const { store, trees } = this.#options
+    const range = trees.rangeOf(partition, leaf, leaf + 1)
+    for (let from: Buffer | null = range.from; from !== null; ) {
+      const { rows, next } = await store.scan({ ...range, from }, sliceRowsMax)
+      // The key of a damaged row may be wrong. The write that heals the row adds its entry.
+      const intact = rows.filter(({ row }) => row !== null)
+      const add = async ({ key }: (typeof rows)[number]) => {
+        if ((await this.#correct(key)) === 1) this.#count(tally, key, 1)
+      }
+      await Promise.all(intact.map(add))
+      from = next
+      yield
+    }
+  }
+
+  async *#removeStrays(leaves: ReadonlySet<number>): AsyncGenerator<void> {
+    for await (const { keys } of this.#slices()) {
+      const suspects = keys.filter((key) => leaves.has(this.#leafOf(key)))
+      await Promise.all(suspects.map((key) => this.#correct(key)))
+      yield
+    }
+  }
+
+  /** Adds the entry of a key that has a row (1), removes that of a key without one (-1), or finds it right (0). */
+  #correct(key: ObjectKey): number | Promise<number> {
+    const { store } = this.#options
+    const rowKey = indexRowKey(key)
+    const needs = { row: true, skipsCache: true, systemRows: () => [{ key: rowKey, bytes: 0 }] }
+    return store.withRows(key, needs, () => {
+      const hasRow = unlessDamaged(() => store.read(key) !== null) ?? true
+      const isIntact = store.readSystemRow(rowKey) !== null
+      if (hasRow && isIntact) return 0
+      if (hasRow || isIntact) this.corrected++
+      void store.changeSystemRows([hasRow ? indexAddition(key) : indexRemoval(key)])
+      return hasRow ? 1 : -1
+    })
+  }
+
+  #count({ entries }: Tally, key: ObjectKey, change: number): void {
+    const id = this.#leafOf(key)
+    entries[id] = (entries[id] ?? 0) + change
+  }
+
+  #leafOf(key: ObjectKey): number {
+    const { partition, leaf } = this.#options.trees.leafOf(key)
+    return partition * leavesPerPartition + leaf
+  }
+}
