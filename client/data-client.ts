@@ -12,13 +12,16 @@ import type {
   DeleteOptions,
   GetResult,
   HeadResult,
+  ListedItem,
   ListOptions,
   ListResult,
   MissingResult,
   PutOptions,
+  RangeOfKeys,
   RangeOptions,
   RangeResult,
   ReadOptions,
+  Sibling,
   WriteResult
 } from './types.ts'
 import { type Merge, type UpdateOptions, type UpdateResult, Updates } from './update.ts'
@@ -32,7 +35,8 @@ import {
   siblingOf,
   siblingsOf,
   toBase64,
-  valueInfo
+  valueInfo,
+  withDecoders
 } from './values.ts'
 
 export interface AnnealClientOptions {
@@ -73,7 +77,12 @@ export class DataClient {
     if (answer.status === 404) return missing(answer)
     const context = contextOf(answer)
     if (answer.status === 300) return { kind: 'siblings', siblings: siblingsOf(answer), context }
-    return { kind: 'value', value: answer.body, context, ...valueInfo(answer.headers) }
+    return withDecoders({
+      kind: 'value',
+      value: answer.body,
+      context,
+      ...valueInfo(answer.headers)
+    })
   }
 
   /**
@@ -94,7 +103,7 @@ export class DataClient {
     const [, start = 0, size = value.length] =
       /^bytes (\d+)-\d+\/(\d+)$/.exec(headers.get('content-range') ?? '') ?? []
     const position = { start: Number(start), size: Number(size) }
-    return { kind: 'value', value, context, ...position, ...valueInfo(headers) }
+    return withDecoders({ kind: 'value', value, context, ...position, ...valueInfo(headers) })
   }
 
   async head(bucket: string, key: string, options: ReadOptions = {}): Promise<HeadResult> {
@@ -161,13 +170,36 @@ export class DataClient {
     return results.map(batchResultOf)
   }
 
-  /** Returns one page of the keys of a bucket. This is expensive: the cluster scans all partitions. */
+  /** Returns one page of the keys of a bucket, in order. A page may be short, or empty, although it has a cursor. */
   async list(bucket: string, options: ListOptions = {}): Promise<ListResult> {
-    const { signal, ...query } = options
+    const { prefix, start, end, reverse, limit, cursor, values, r } = options
+    const query = { prefix, start, end, reverse, limit, cursor, values, r, ...callQuery(options) }
     const path = withQuery(`/kv/${segment('bucket', bucket)}`, query)
-    const answer = await this.caller.call({ method: 'GET', path, signal })
-    const page = answer.json<{ readonly keys: readonly string[]; readonly cursor?: string }>('keys')
-    return { keys: page.keys, cursor: page.cursor ?? null }
+    const answer = await this.caller.call({ method: 'GET', path, ...callLimits(options) })
+    const page = answer.json<PageJson>('keys')
+    const result = { keys: page.keys, cursor: page.cursor ?? null }
+    return page.items === undefined ? result : { ...result, items: page.items.map(itemOf) }
+  }
+
+  /** Yields the keys of a range in order, and fetches the pages as they are needed. */
+  async *keys(bucket: string, range: RangeOfKeys = {}): AsyncGenerator<string, void> {
+    for await (const { keys } of this.#pages(bucket, range, undefined)) yield* keys
+  }
+
+  /** Like `keys`, with the values. */
+  async *items(bucket: string, range: RangeOfKeys = {}): AsyncGenerator<ListedItem, void> {
+    for await (const { items = [] } of this.#pages(bucket, range, true)) yield* items
+  }
+
+  async *#pages(bucket: string, range: RangeOfKeys, values: true | undefined) {
+    let left = range.limit ?? Number.POSITIVE_INFINITY
+    for (let cursor: string | null | undefined; cursor !== null && left > 0; ) {
+      const limit = Math.min(left, keysPerPage)
+      const page: ListResult = await this.list(bucket, { ...range, limit, cursor, values })
+      yield page
+      left -= page.keys.length
+      cursor = page.cursor
+    }
   }
 
   #read(
@@ -188,6 +220,29 @@ export class DataClient {
     const isAccepted = (answer: Answer): boolean =>
       answer.status === 300 || (answer.status === 404 && isMissing(method, answer))
     return this.caller.call({ method, path, headers, isAccepted, ...callLimits(options) })
+  }
+}
+
+const keysPerPage = 1000
+
+type ItemJson = SiblingJson & {
+  readonly key: string
+  readonly context: string
+  readonly siblings?: readonly SiblingJson[]
+}
+
+interface PageJson {
+  readonly keys: readonly string[]
+  readonly cursor?: string | null
+  readonly items?: readonly ItemJson[]
+}
+
+function itemOf(item: ItemJson): ListedItem {
+  const [first = item, ...others] = item.siblings ?? []
+  return {
+    key: item.key,
+    context: item.context,
+    siblings: [siblingOf(first), ...others.map(siblingOf)]
   }
 }
 
@@ -244,7 +299,13 @@ interface BatchResultJson extends Partial<SiblingJson> {
 }
 
 function batchResultOf({ value, meta, siblings, ...result }: BatchResultJson): BatchResult {
-  if (value !== undefined) return { ...result, ...siblingOf({ ...result, value, meta }) }
+  if (value !== undefined) {
+    const fields: BatchResult & Pick<Sibling, 'value'> = {
+      ...result,
+      ...siblingOf({ ...result, value, meta })
+    }
+    return withDecoders(fields)
+  }
   if (typeof siblings === 'object') return { ...result, siblings: siblings.map(siblingOf) }
   return result
 }

@@ -11,16 +11,23 @@ export interface ValueInfo {
   readonly expires: string | null
 }
 
-export interface Sibling extends ValueInfo {
+/** The bytes of a value. The methods are not enumerable, so a copy made with `...` lacks them. */
+export interface Value {
   readonly value: Uint8Array
+  /** Decodes the value as UTF-8. */
+  text(): string
+  /** Parses the value as JSON, without checking that it is a `T`. Throws SyntaxError. */
+  json<T = unknown>(): T
 }
+
+export interface Sibling extends ValueInfo, Value {}
 
 /**
  * The result of a read. Pass `context` to the write that replaces it. Siblings come from concurrent writes; one write
  * with the context resolves them.
  */
 export type GetResult =
-  | ({ readonly kind: 'value'; readonly value: Uint8Array; readonly context: string } & ValueInfo)
+  | ({ readonly kind: 'value'; readonly context: string } & Sibling)
   | { readonly kind: 'siblings'; readonly siblings: readonly Sibling[]; readonly context: string }
   | MissingResult
 
@@ -170,14 +177,36 @@ export interface BatchOptions extends CallOptions {
   readonly w?: Quorum | undefined
 }
 
-export interface ListOptions extends Pick<ReadOptions, 'signal' | 'r'> {
+/** Selects keys of a bucket. They are ordered by their UTF-8 bytes. */
+export interface RangeOfKeys extends Omit<ReadOptions, 'context'> {
   readonly prefix?: string | undefined
+  /** The least key, inclusive, also with `reverse`. */
+  readonly start?: string | undefined
+  /** The key before which the range ends, also with `reverse`. */
+  readonly end?: string | undefined
+  /** Begins with the greatest key. */
+  readonly reverse?: boolean | undefined
+  /** The most keys: of the page for `list`, and in all for `keys` and `items`. */
   readonly limit?: number | undefined
+}
+
+export interface ListOptions extends RangeOfKeys {
   readonly cursor?: string | undefined
+  /** Fills in `items`. */
+  readonly values?: boolean | undefined
+}
+
+/** A listed key with its values. It has more than one after concurrent writes. */
+export interface ListedItem {
+  readonly key: string
+  readonly context: string
+  readonly siblings: readonly [Sibling, ...Sibling[]]
 }
 
 export interface ListResult {
   readonly keys: readonly string[]
+  /** One for each key, with `values`. */
+  readonly items?: readonly ListedItem[]
   /** Pass this to get the next page; null after the last page. */
   readonly cursor: string | null
 }

@@ -1,7 +1,7 @@
 import { AnnealClientError } from './client-error.ts'
 import type { Answer } from './http-caller.ts'
 import type { HeaderMap } from './transport.ts'
-import type { Sibling, ValueInfo } from './types.ts'
+import type { Sibling, Value, ValueInfo } from './types.ts'
 
 /** Encodes text as UTF-8 and returns bytes unchanged. Throws AnnealClientError for other types. */
 export function bytesOf(value: Uint8Array | string): Uint8Array {
@@ -10,6 +10,21 @@ export function bytesOf(value: Uint8Array | string): Uint8Array {
   // JavaScript callers have no type checks.
   const kind = value === null ? 'null' : typeof value
   throw AnnealClientError.misused(`a value is a string or a Uint8Array, not ${kind}`)
+}
+
+const decoders: ThisType<Value> & Omit<Value, 'value'> = {
+  text() {
+    return new TextDecoder().decode(this.value)
+  },
+  json() {
+    return JSON.parse(this.text())
+  }
+}
+
+/** Adds `text` and `json` to a result that has a value. */
+export function withDecoders<const T extends Pick<Value, 'value'>>(result: T): T & Value {
+  const methods = { text: { value: decoders.text }, json: { value: decoders.json } }
+  return Object.defineProperties(result, methods) as T & Value
 }
 
 /** The most arguments that are spread into one call. Many more would overflow the stack. */
@@ -89,14 +104,14 @@ export function siblingsOf(answer: Answer): readonly Sibling[] {
 }
 
 export function siblingOf(sibling: SiblingJson): Sibling {
-  return {
+  return withDecoders({
     value: fromBase64(sibling.value),
     contentType: sibling.contentType ?? 'application/octet-stream',
     meta: new Map(Object.entries(sibling.meta ?? {})),
     etag: unquoted(sibling.etag ?? ''),
     lastModified: isoDate(sibling.lastModified ?? ''),
     expires: isoDate(sibling.expires ?? '') || null
-  }
+  })
 }
 
 function unquoted(etag: string): string {

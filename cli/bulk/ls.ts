@@ -12,24 +12,34 @@ export function registerLs(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'ls', {
     summary: 'list the keys of a bucket',
     details:
-      'The keys come in no particular order. The command scans the whole cluster, so it is slow on a large one.',
-    examples: ['ls users', 'ls users --prefix ada --limit 20']
+      'The keys come in the order of their bytes. --start and --end keep their meaning with --reverse.',
+    examples: [
+      'ls users',
+      'ls orders --prefix ada/ --reverse --limit 20',
+      'ls users --start a --end n'
+    ]
   })
     .argument('<bucket>', 'the bucket name')
     .option('--prefix <text>', 'only keys that start with this')
+    .option('--start <key>', 'only keys from this one on')
+    .option('--end <key>', 'only keys before this one')
+    .option('--reverse', 'begin with the greatest key')
     .option('--limit <count>', 'at most this many keys', wholeNumber(1, 1e9))
     .addOption(quorumOption('r', 'the read quorum'))
   clusterAction(command, terminal, list)
 }
 
 async function list({ client, options, terminal }: Invocation<ListOptions>, bucket: string) {
-  const { prefix, r, limit = Number.POSITIVE_INFINITY } = options
+  const { prefix, start, end, reverse, r, limit = Number.POSITIVE_INFINITY } = options
   // A document is printed only when it is complete.
   const pages: (readonly string[])[] = []
   let found = 0
   // One key beyond the limit shows whether there are more.
   for await (const page of pagesOfKeys(client, bucket, {
     prefix,
+    start,
+    end,
+    reverse,
     r,
     limit: Math.min(limit + 1, pageKeysMax)
   })) {
@@ -42,6 +52,7 @@ async function list({ client, options, terminal }: Invocation<ListOptions>, buck
   const more = found > limit
   if (options.json) return terminal.out(json({ bucket, keys: pages.flat(), more }))
   if (more) terminal.err(`anneal: there are more keys than --limit ${limit}\n`)
-  const which = prefix ? ` that start with ${prefix}` : ''
+  const which =
+    (prefix ? ` that start with ${prefix}` : '') + (start || end ? ' in that range' : '')
   if (found === 0) terminal.err(`anneal: ${printable(`${bucket} has no keys${which}`)}\n`)
 }

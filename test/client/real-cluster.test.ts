@@ -164,3 +164,15 @@ test('the application in the guide does what it says', async (t) => {
     [true, false]
   )
 })
+
+test('the iterators yield a range in order, and values decode as text and JSON', async () => {
+  const client = clientOf(0)
+  for (const n of [1, 2, 3]) await client.put('orders', `ada/${n}`, JSON.stringify({ n }))
+  const found: unknown[] = []
+  for await (const key of client.keys('orders', { start: 'ada/2' })) found.push(key)
+  for await (const { siblings } of client.items('orders', { reverse: true, limit: 2 }))
+    found.push(siblings[0].json())
+  assert.deepEqual(found, ['ada/2', 'ada/3', { n: 3 }, { n: 2 }])
+  const read = await client.get('orders', 'ada/1')
+  assert.equal(read.kind === 'value' && read.text(), '{"n":1}')
+})
