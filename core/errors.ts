@@ -11,6 +11,7 @@ export const errorStatus = {
   no_such_route: 404,
   method_not_allowed: 405,
   request_timeout: 408,
+  wrong_type: 409,
   too_many_siblings: 409,
   cluster_exists: 409,
   impossible_change: 409,

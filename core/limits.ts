@@ -93,6 +93,18 @@ export const batchOperationsMax = 1000
 /** The most keys in one page of a listing. */
 export const listLimitMax = 10_000
 
+/** The most operations in one patch of a document. */
+export const patchOperationsMax = 1000
+
+/** The most levels of a path in a document, and of a value in it. */
+export const documentDepthMax = 32
+
+/** The most bytes of a document's state, unless `limits.maxValueBytes` is lower. Every patch decodes the whole state. */
+export const documentBytesMax = mebi
+
+/** The most bytes that a document adds to a `Causal-Context`. It has no `X-Meta-*` headers, and uses their room. */
+export const observedBytesMax = (metaBytesMax * 3) / 4 - 16
+
 /** The most entries of a version vector. A longer one is damaged or forged. */
 export const vectorEntriesMax = 65536
 

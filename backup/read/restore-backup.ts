@@ -1,5 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
+import { joinForRestore } from '../../storage/documents/document-versions.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { withoutTwins } from '../../storage/versions/repeated-writes.ts'
 import { isLive } from '../../storage/versions/version.ts'
@@ -239,7 +240,7 @@ export class Restore {
         const values = withoutTwins(versions).filter(({ tombstone }) => !tombstone)
         const live = values.filter((version) => isLive(version, this.#startedMs))
         expired += values.length - live.length
-        const wanted = reviveSeconds === undefined ? live : values
+        const wanted = joinForRestore(reviveSeconds === undefined ? live : values, versions)
         return wanted.length === 0 ? [] : [{ bucket: into ?? bucket, key, versions: wanted }]
       })
       return { keys, expired }

@@ -4,6 +4,7 @@ import {
   type ConflictMode,
   deadForMs,
   isLive,
+  keepsState,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
@@ -105,7 +106,7 @@ export function isKnown(held: Versions, version: Version, mode: ConflictMode): b
  *
  * The version is `gone` after the grace period, and a younger tombstone is `kept`. A recently expired value is neither:
  * it may have been deleted, and its holder would offer it until it is quarantined. A twin is `gone`, and a version that
- * hides a twin in the resulting row is `kept`.
+ * hides a twin in the resulting row is `kept`. So is the tombstone of a document beside a concurrent version.
  */
 function classifyDead(
   held: Versions,
@@ -120,6 +121,7 @@ function classifyDead(
   const supersedes =
     mode === 'lww' ? held.length > 0 : held.some(({ dot }) => covers(version.causalContext, dot))
   if (supersedes) return null
+  if (keepsState(version) && held.length + arriving.length > 1) return 'kept'
   if (deadForMs(version, nowMs) >= graceMs) return 'gone'
   return version.tombstone ? 'kept' : null
 }

@@ -5,10 +5,14 @@ import type { HintPeriod } from '../../storage/hints/hint-places.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
-import { applyWrite, type Write, type WriteRules } from '../../storage/versions/apply-write.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
-import { beforeIngest, type LocalStore, type StagedWrite } from './local-replica.ts'
+import {
+  beforeIngest,
+  type CreateVersion,
+  type LocalStore,
+  type StagedWrite
+} from './local-replica.ts'
 
 interface LocalHintsOptions extends LocalStore {
   readonly selfId: string
@@ -72,16 +76,11 @@ export class LocalHints {
    *
    * Errors: `stale`, `too_many_siblings`; `overloaded` if all targets are at their size limit.
    */
-  applyWrite(
-    key: ObjectKey,
-    write: Write,
-    rules: WriteRules,
-    targets: readonly string[]
-  ): StagedWrite {
+  applyWrite(key: ObjectKey, create: CreateVersion, targets: readonly string[]): StagedWrite {
     const { store, hints } = this.#options
     store.checkRoom()
     const held = { versions: hints.heldFor(key), localActor: null }
-    const result = applyWrite(key, held, write, store.dotGenerator, rules)
+    const result = create(held)
     const changes = this.changes(targets, key, result.versions)
     if (changes.length === 0) throw this.#limitReached(targets)
     const durable = this.#announce(targets, key, store.changeSystemRows(changes))

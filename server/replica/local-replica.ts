@@ -9,9 +9,10 @@ import { type Change, DamagedRowError, type Store } from '../../storage/rows/sto
 import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import {
+  type AppliedWrite,
   adoptWrite,
-  applyWrite,
   type CoordinatedWrite,
+  type Held,
   type Write,
   type WriteRules
 } from '../../storage/versions/apply-write.ts'
@@ -40,6 +41,9 @@ export interface StagedWrite {
   readonly durable: Promise<void>
 }
 
+/** Creates the version of a write, and merges it into what the coordinator holds. */
+export type CreateVersion = (held: Held) => AppliedWrite
+
 /** Applies client writes and incoming objects to this node's rows. */
 export class LocalReplica {
   readonly #options: LocalReplicaOptions
@@ -59,6 +63,7 @@ export class LocalReplica {
     key: ObjectKey,
     write: Write,
     rules: WriteRules,
+    create: CreateVersion,
     hintsFor?: (merged: Versions) => readonly SystemRowChange[]
   ): StagedWrite {
     const { store } = this.#options
@@ -75,7 +80,7 @@ export class LocalReplica {
         isAdopted = adopted !== null
         if (adopted !== null) return { next: null, result: adopted }
       }
-      const result = applyWrite(key, held, write, store.dotGenerator, rules)
+      const result = create(held ?? { versions: [], localActor: null })
       return { next: { versions: result.versions, localActor: result.localActor }, result }
     }
     const { result, row, durable } = retryOnDamage(() =>

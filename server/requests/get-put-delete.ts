@@ -1,19 +1,29 @@
-import { toHex } from '../../core/bytes.ts'
+import { noBytes, toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
+import { contextEntriesMax } from '../../core/limits.ts'
 import { replicaCount } from '../../ring/replication.ts'
+import { emptyDocument } from '../../storage/documents/document.ts'
+import { encodeDocument, stateContentType } from '../../storage/documents/document-codec.ts'
+import {
+  copyDocument,
+  observationOf,
+  showDocument
+} from '../../storage/documents/document-versions.ts'
+import { deleteKey, isRemoval, type Operation } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import {
   bucketDropped,
   compareGenerations,
   firstGeneration,
   modeOf,
-  storedBucket
+  storedBucket,
+  typeOf
 } from '../../storage/rows/stored-bucket.ts'
 import { bytesOf, type Write } from '../../storage/versions/apply-write.ts'
 import { liveVersions } from '../../storage/versions/repeated-writes.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
-import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
+import { lastModifiedMs, nextTimestamp } from '../../storage/versions/timestamp.ts'
 import {
   contextOf,
   isLive,
@@ -22,7 +32,12 @@ import {
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
-import { emptyVector } from '../../storage/versions/version-vector.ts'
+import {
+  covers,
+  emptyVector,
+  incarnationOf,
+  makeActor
+} from '../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { transferMs } from '../process/request-memory.ts'
@@ -57,6 +72,8 @@ export interface RequestOptions {
   readonly memory?: Hold | undefined
   /** A read fetches no large value for a caller that has disconnected. */
   readonly caller?: { readonly isConnected: boolean } | undefined
+  /** A read returns a document as its state, which `set` accepts, and not as plain JSON. */
+  readonly asState?: boolean | undefined
 }
 
 export interface WriteRequest extends RequestOptions {
@@ -83,6 +100,12 @@ export interface PutRequest extends WriteRequest {
   readonly ttlSeconds?: number | undefined
 }
 
+export interface PatchRequest extends WriteRequest {
+  readonly operations: readonly Operation[]
+  /** 0 means never. By default a document keeps its expiry, and a new one gets the bucket's TTL. */
+  readonly ttlSeconds?: number | undefined
+}
+
 export interface SetRequest
   extends Omit<RequestOptions, 'context'>,
     Pick<WriteRequest, 'stillWanted'> {
@@ -104,6 +127,8 @@ export interface KeyView extends ReplicaCounts {
   readonly etag: string
 }
 
+type ShownKey = Omit<KeyView, keyof ReplicaCounts>
+
 export interface WriteReceipt extends ReplicaCounts {
   readonly context: string
   readonly etag: string
@@ -124,6 +149,8 @@ export class DataService {
   readonly #context: CoordinatorContext
   readonly #reads: ReadCoordinator
   readonly #writes: WriteCoordinator
+  /** The patches of one group get the same object, which is joined once for all of them. */
+  readonly #shown = new WeakMap<Versions, { readonly atMs: number; readonly shown: ShownKey }>()
 
   constructor(context: CoordinatorContext, reads: ReadCoordinator, writes: WriteCoordinator) {
     this.#context = context
@@ -136,7 +163,7 @@ export class DataService {
     return this.inCurrentGeneration(bucket, async () => {
       const key = this.checkKey(bucket, name)
       const atLeast = this.#decodeContext(key, request)
-      return this.#viewOf(key, await this.#read(bucket, key, request, atLeast))
+      return this.#viewOf(key, await this.#read(bucket, key, request, atLeast), request.asState)
     })
   }
 
@@ -151,6 +178,7 @@ export class DataService {
     const { config, cluster } = this.#context
     checkValueSize(request, config.limits)
     const key = this.checkKey(bucket, name)
+    if (typeOf(key) === 'crdt') throw notADocument(bucket)
     const seen = this.#decodeContext(key, request)
     checkContentType(request.contentType)
     const ttlSeconds = request.ttlSeconds ?? cluster.propertiesOf(bucket).ttlSeconds ?? 0
@@ -164,8 +192,25 @@ export class DataService {
   delete(bucket: string, name: string, request: WriteRequest): Promise<WriteReceipt> {
     return this.inCurrentGeneration(bucket, () => {
       const key = this.checkKey(bucket, name)
+      if (typeOf(key) === 'crdt')
+        return this.#patch(bucket, key, { ...request, operations: [deleteKey] })
       const write = writeOf(tombstone, 0, this.#decodeContext(key, request))
       return this.#write(bucket, key, write, request)
+    })
+  }
+
+  /**
+   * Applies operations to a document, all or none. The receipt has the document. After `timeout`, or any error of a
+   * quorum without `stored: false`, the patch may have been applied.
+   *
+   * Errors: `wrong_type`, `bad_body`, and those of `put`.
+   */
+  patch(bucket: string, name: string, request: PatchRequest): Promise<WriteReceipt> {
+    return this.inCurrentGeneration(bucket, () => {
+      const key = this.checkKey(bucket, name)
+      if (typeOf(key) === 'crdt') return this.#patch(bucket, key, request)
+      const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, and only a crdt bucket has documents: write the key with PUT, or create a bucket with {"type":"crdt"}`
+      throw new AnnealError('wrong_type', message)
     })
   }
 
@@ -192,7 +237,11 @@ export class DataService {
     const nowMs = clock.now()
     const held = liveVersions(versions, nowMs)
     const { ttlSeconds } = cluster.propertiesOf(bucket)
-    const [first, ...siblings] = siblingsToWrite(given, held, request).map((sibling) => ({
+    const isDocument = typeOf(key) === 'crdt'
+    const wanted = isDocument
+      ? documentToWrite(bucket, given, versions, request, nowMs)
+      : siblingsToWrite(given, held, request)
+    const [first, ...siblings] = wanted.map((sibling) => ({
       ...sibling,
       expiresAtMs: sibling.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
     }))
@@ -206,7 +255,7 @@ export class DataService {
       ...writeOf(first, ttlMs, null),
       expiresAtMs,
       siblings,
-      coversAllHeld: isReplacing
+      coversAllHeld: isReplacing && !isDocument
     }
     await this.#coordinate(bucket, key, superseding(write, seen), request, startedMs)
     return { outcome: 'written', written: 1 + siblings.length }
@@ -294,6 +343,74 @@ export class DataService {
       write = { ...superseding(given, found), coversAllHeld: true }
     }
     return this.#receiptOf(key, await this.#coordinate(bucket, key, write, request, startedMs))
+  }
+
+  async #patch(bucket: string, key: ObjectKey, request: PatchRequest): Promise<WriteReceipt> {
+    const { clock, cluster } = this.#context
+    const { operations, ttlSeconds } = request
+    const startedMs = clock.monotonic()
+    const seen = this.#decodeContext(key, request)
+    const found = await this.#readBeforePatch(bucket, key, request, seen)
+    const removes = operations.some(isRemoval)
+    // The state that was read is complete, and the context may have had no room for all of it.
+    const isUnchanged =
+      seen === null ? request.replacesChecked === true : found.length > 0 && sameHeads(seen, found)
+    const observed =
+      removes && isUnchanged
+        ? encodeDocument(showDocument(found, clock.now()).state)
+        : seen && (seen.observed ?? nothingObserved)
+    const patch = {
+      operations,
+      ttlMs: ttlSeconds === undefined ? null : ttlSeconds * 1000,
+      defaultTtlMs: (cluster.propertiesOf(bucket).ttlSeconds ?? 0) * 1000,
+      observed: (removes && observed) || null
+    }
+    const content = { ...tombstone, value: operations.includes(deleteKey) ? null : noBytes }
+    const heads = removes ? headsOf(found) : null
+    const write = {
+      ...writeOf(content, 0, heads),
+      group: { patches: [patch], refusals: new Map() }
+    }
+    const terms = { ...request, returnObject: true }
+    const result = await this.#coordinate(bucket, key, write, terms, startedMs)
+    const { answered, asked, hinted, coordinator, expiresAtMs } = result
+    const view = this.#viewOf(key, { versions: result.versions ?? [], answered, asked, hinted })
+    return {
+      context: view.context ?? '',
+      etag: view.etag || etagOf(result),
+      expiresAtMs,
+      coordinator,
+      answered,
+      asked,
+      hinted,
+      view: content.value === null ? null : view
+    }
+  }
+
+  /**
+   * Reads a document for a precondition, or so that a removal covers all acknowledged writes although its coordinator
+   * may have missed some. Unless the request names `r`, a removal needs no more replicas than its write.
+   */
+  async #readBeforePatch(
+    bucket: string,
+    key: ObjectKey,
+    request: PatchRequest,
+    seen: ClientContext | null
+  ) {
+    const { precondition, operations } = request
+    if (precondition === undefined && !operations.some(isRemoval)) return []
+    const read = (r: QuorumSpec | undefined) => this.#read(bucket, key, { ...request, r }, seen)
+    try {
+      const found = await read(request.r).catch((thrown: unknown) => {
+        const isShort = AnnealError.from(thrown).code === 'quorum_unavailable'
+        if (!isShort || request.r !== undefined || precondition !== undefined) throw thrown
+        return read(this.#writeQuorum(bucket, request))
+      })
+      precondition?.(this.#viewOf(key, found))
+      return found.versions
+    } catch (thrown) {
+      throw AnnealError.from(thrown).code === 'precondition_failed' ? thrown : notStored(thrown)
+    }
   }
 
   async #coordinate(
@@ -388,8 +505,13 @@ export class DataService {
 
   #viewOf(
     key: ObjectKey,
-    { versions, answered, asked, hinted }: Omit<ReadResult, 'isSloppy'>
+    { versions, answered, asked, hinted }: Omit<ReadResult, 'isSloppy'>,
+    asState = false
   ): KeyView {
+    if (typeOf(key) === 'crdt' && versions.length > 0) {
+      const { state, siblings, context, etag } = this.#documentOf(key, versions, asState)
+      return { state, siblings, context, etag, answered, asked, hinted }
+    }
     const { clock, contextEntriesMax } = this.#context
     const nowMs = clock.now()
     const siblings = liveVersions(versions, nowMs).map(asShownAt(nowMs))
@@ -399,6 +521,32 @@ export class DataService {
     const shown = { context: vector, headsOnly, timeMs: latestTimeOf(versions) }
     const context = state === 'none' ? null : this.#encodeContext(key, shown)
     return { state, siblings, context, etag: etagOfAll(siblings), answered, asked, hinted }
+  }
+
+  /** Shows the versions of a document as one value. */
+  #documentOf(key: ObjectKey, versions: Versions, asState: boolean): ShownKey {
+    const { clock, keys } = this.#context
+    const cached = asState ? undefined : this.#shown.get(versions)
+    if (cached?.atMs === clock.now()) return cached.shown
+    const atMs = clock.now()
+    const { version, state } = showDocument(versions, atMs)
+    const siblings = (version === null ? [] : [version]).map(asShownAt(atMs)).map((one) => {
+      if (!asState) return one
+      const value = encodeDocument(state)
+      return { ...one, value, size: value.length, contentType: stateContentType }
+    })
+    const context = encodeContext(keys, key, {
+      ...headsOf(versions),
+      observed: observationOf(state)
+    })
+    const shown = {
+      state: version ? 'found' : 'deleted',
+      siblings,
+      context,
+      etag: etagOfAll(siblings)
+    } as const
+    if (!asState) this.#shown.set(versions, { atMs, shown })
+    return shown
   }
 
   /**
@@ -469,4 +617,40 @@ function writeOf({ value, contentType, meta }: Content, ttlMs: number, seen: Cli
 function superseding(write: Write, versions: Versions): Write {
   if (versions.length === 0) return write
   return { ...write, context: contextOf(versions), contextTimeMs: latestTimeOf(versions) }
+}
+
+/** What a context from another generation of the bucket has seen. */
+const nothingObserved = observationOf(emptyDocument())
+
+/** A context that names only these versions. */
+function headsOf(versions: Versions): ClientContext {
+  const dots = versions.slice(0, contextEntriesMax).map(({ dot }) => dot)
+  const context = new Map(
+    dots.map(({ actor, counter }) => [makeActor(incarnationOf(actor), counter), counter])
+  )
+  return { context, headsOnly: true, timeMs: latestTimeOf(versions) }
+}
+
+function sameHeads({ context }: ClientContext, versions: Versions): boolean {
+  return versions.every(({ dot }) => covers(context, dot))
+}
+
+function notADocument(bucket: string): AnnealError {
+  const message = `bucket ${JSON.stringify(bucket)} has the type crdt, so its keys are documents and take no plain value: change them with PATCH`
+  return new AnnealError('wrong_type', message)
+}
+
+/** The sibling that a `set` writes to a document. Two documents cannot be siblings, so `add` keeps a present one. */
+function documentToWrite(
+  bucket: string,
+  given: readonly GivenSibling[],
+  held: Versions,
+  { ifPresent }: SetRequest,
+  nowMs: number
+): GivenSibling[] {
+  if (given.some(({ contentType }) => contentType !== stateContentType)) throw notADocument(bucket)
+  if (ifPresent !== 'replace' && liveVersions(held, nowMs).length > 0) return []
+  const states = given.map(({ value }) => value)
+  const value = copyDocument(states, held, nowMs, nextTimestamp(nowMs, latestTimeOf(held)))
+  return [{ value, contentType: stateContentType, meta: [], expiresAtMs: given[0]?.expiresAtMs }]
 }

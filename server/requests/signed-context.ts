@@ -20,6 +20,8 @@ import { decodeVector, emptyVector, encodeVector } from '../../storage/versions/
 export interface ClientContext extends CausalContext {
   /** Their latest timestamp. The client's next write gets a later one. */
   readonly timeMs: number
+  /** For a document, the result of `observationOf`. */
+  readonly observed?: Uint8Array | undefined
 }
 
 const wholeFormat = 1
@@ -45,15 +47,15 @@ assert(
 )
 
 /**
- * Encodes the value of a Causal-Context header: base64url of format | generation | time | vector | MAC. The MAC also covers the
- * names of bucket and key, because a forged or misplaced context would delete writes that no client has seen.
+ * Encodes the value of a Causal-Context header: base64url of format | generation | time | vector | [observed] | MAC. The
+ * MAC also covers the names of bucket and key, because a forged or misplaced context would delete writes that no client has seen.
  *
  * During a change of the secret, the context has a MAC for each secret, so that nodes at every step accept it.
  */
 export function encodeContext(
   keys: ClusterKeys,
   key: ObjectKey,
-  { context, headsOnly, timeMs }: ClientContext
+  { context, headsOnly, timeMs, observed }: ClientContext
 ): string {
   const writer = written.clear()
   const generation = generationBytesOf(key.bucket)
@@ -63,6 +65,7 @@ export function encodeContext(
   if (generation.length > 0) writer.lengthPrefixed(generation)
   encodeTimestamp(writer, timeMs)
   encodeVector(writer, context)
+  if (observed !== undefined) writer.lengthPrefixed(observed)
   const content = writer.finish()
   if (keys.previous === null) {
     return writer.bytes(authenticate(keys.context, key, content)).toText('base64url')
@@ -103,8 +106,10 @@ export function decodeContext(keys: ClusterKeys, key: ObjectKey, text: string): 
       return ofOtherGeneration(generation, key)
     const timeMs = decodeTimestamp(reader)
     const context = decodeVector(reader)
+    const seen = { context, headsOnly: format === headsFormat, timeMs }
+    const observed = reader.remaining > 0 ? reader.lengthPrefixed() : null
     reader.finish()
-    return { context, headsOnly: format === headsFormat, timeMs }
+    return observed === null ? seen : { ...seen, observed }
   } catch (thrown) {
     if (thrown instanceof DecodeError) throw refuse(`its format is unknown (${thrown.message})`)
     throw thrown

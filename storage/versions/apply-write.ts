@@ -1,4 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
+import { bytesOfPatch, type PatchGroup } from '../documents/patch.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { DotGenerator } from './dot-generator.ts'
 import { merge } from './merge.ts'
@@ -16,6 +17,7 @@ import {
   contextOf,
   hashContent,
   isLive,
+  keepsState,
   latestTimeOf,
   type Meta,
   type Payload,
@@ -71,6 +73,8 @@ export interface Write {
   readonly coversAllHeld: boolean
   /** Set for a forwarded write. Then `context` covers the earlier attempts that may have left a copy. */
   readonly attempt?: Attempt | undefined
+  /** Set for a document. The coordinator computes the value, and `context` names the heads that it must know. */
+  readonly group?: PatchGroup | undefined
 }
 
 /** The part of a new version that its client is told about. */
@@ -220,7 +224,7 @@ function addVersion(
  * Throws `stale` unless the row knows the heads of the context. Otherwise the versions that they superseded would
  * survive.
  */
-function checkHeads(known: VersionVector, write: Write): void {
+export function checkHeads(known: VersionVector, write: Write): void {
   const { context, headsOnly, headsFetched } = write
   if (headsOnly !== true || headsFetched === true) return
   if (!descends(known, context)) throw staleContext()
@@ -251,7 +255,9 @@ function unseenBy(
   const hasRoom = versions.length < siblingsMax && bytes <= objectBytesMax
   return unseen.filter(
     (version) =>
-      isLive(version, nowMs) || (!version.tombstone && hasRoom && isLive(version, expiryMs()))
+      isLive(version, nowMs) ||
+      keepsState(version) ||
+      (!version.tombstone && hasRoom && isLive(version, expiryMs()))
   )
 }
 
@@ -309,6 +315,11 @@ function payloadOf(write: Write, timeMs: number, nowMs: number): Payload {
 }
 
 /** The bytes of the values that a write brings. */
-export function bytesOf({ value, siblings = [] }: Pick<Write, 'value' | 'siblings'>): number {
+export function bytesOf({
+  value,
+  siblings = [],
+  group
+}: Pick<Write, 'value' | 'siblings' | 'group'>): number {
+  if (group !== undefined) return group.patches.reduce((sum, one) => sum + bytesOfPatch(one), 0)
   return siblings.reduce((sum, sibling) => sum + sibling.value.length, value?.length ?? 0)
 }

@@ -1,7 +1,7 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { isTwin } from './repeated-writes.ts'
-import type { ConflictMode, Version, Versions } from './version.ts'
+import { type ConflictMode, keepsState, type Version, type Versions } from './version.ts'
 import {
   type Actor,
   compareDots,
@@ -127,6 +127,7 @@ export function withoutCollectable(
 ): Versions {
   if (!versions.some(mayGo)) return versions
   const staying = versions.filter((version) => !mayGo(version))
+  if (staying.length > 0 && versions.some(keepsState)) return versions
   const exposed = staying.filter(
     (version) => isTwin(version, versions) && !isTwin(version, staying)
   )

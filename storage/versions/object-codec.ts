@@ -11,6 +11,7 @@ import { logicalPartOf, timestampOf } from './timestamp.ts'
 import {
   hashContent,
   isExpiredRemnant,
+  keepsState,
   lacksValue,
   type Meta,
   type Version,
@@ -43,8 +44,9 @@ const contentTypeFlag = 8
 const metaFlag = 16
 const logicalFlag = 32
 const attemptFlag = 64
-const contentFlags = omittedFlag | contentTypeFlag | metaFlag
-const knownFlags = 127
+/** A tombstone that has a size and a value. */
+const stateFlag = 128
+const contentFlags = contentTypeFlag | metaFlag
 
 export function isLargeValue(version: { readonly size: number }): boolean {
   return version.size > inlineValueBytesMax
@@ -64,7 +66,7 @@ export function valueBytesOf(versions: Versions): number {
 
 /** Whether the object is one inline value without expiry. Both forms are then identical. */
 export function isPlainObject(bytes: Uint8Array): boolean {
-  const flags = bytes[2] ?? knownFlags
+  const flags = bytes[2] ?? tombstoneFlag
   return bytes[1] === 1 && (flags & (tombstoneFlag | omittedFlag | expiryFlag)) === 0
 }
 
@@ -87,6 +89,7 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
     (logical > 0 ? logicalFlag : 0) |
       (version.attempt ? attemptFlag : 0) |
       (version.tombstone ? tombstoneFlag : 0) |
+      (keepsState(version) ? stateFlag : 0) |
       (omitted ? omittedFlag : 0) |
       (version.expiresAtMs > 0 ? expiryFlag : 0) |
       (version.contentType !== '' ? contentTypeFlag : 0) |
@@ -101,7 +104,7 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
   if (version.meta.length > 0) encodeMeta(writer, version.meta)
   if (version.attempt) encodeDot(writer, version.attempt)
   writer.bytes(version.contentHash)
-  if (version.tombstone) return
+  if (version.tombstone && version.size === 0) return
   writer.varint(version.size)
   if (omitted) return
   if (version.value === null) throw new DecodeError('a value was not read before it was encoded')
@@ -172,7 +175,6 @@ export function checkForeignContent({
 
 function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const flags = reader.uint8()
-  if (flags > knownFlags) throw new DecodeError(`unknown version flags ${flags}`)
   const tombstone = (flags & tombstoneFlag) !== 0
   const omitted = (flags & omittedFlag) !== 0
   if (tombstone && (flags & contentFlags) !== 0) throw new DecodeError('a tombstone with content')
@@ -185,9 +187,13 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const attempt = flags & attemptFlag ? decodeAttempt(reader) : undefined
   const contentHash = knownHash ?? reader.bytes(digestBytes)
   if (knownHash !== null) reader.skip(digestBytes)
-  const size = tombstone ? 0 : reader.varint()
+  const hasValue = !tombstone || (flags & stateFlag) !== 0
+  const size = hasValue ? reader.varint() : 0
+  if (flags & stateFlag && (!tombstone || size === 0 || expiresAtMs > 0)) {
+    throw new DecodeError(`invalid version flags ${flags}`)
+  }
   if (omitted && !isLargeValue({ size })) throw new DecodeError('a small value is omitted')
-  const value = tombstone || omitted ? null : reader.bytes(size)
+  const value = !hasValue || omitted ? null : reader.bytes(size)
   const version = {
     dot,
     causalContext,

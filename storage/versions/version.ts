@@ -18,7 +18,7 @@ export type ConflictMode = 'siblings' | 'lww'
 /** The metadata of a value. The names are in lower case, sorted and unique. */
 export type Meta = readonly (readonly [name: string, value: string])[]
 
-/** The content of a write. A tombstone has no content type, meta or value. */
+/** The content of a write. A tombstone has no content type or meta, and a value only if it `keepsState`. */
 export interface Payload {
   readonly tombstone: boolean
   readonly contentType: string
@@ -32,7 +32,7 @@ export interface Payload {
   readonly expiresAtMs: number
   /** Bytes of the value. */
   readonly size: number
-  /** Null for a tombstone, and for a large value that was not read. */
+  /** Null for a plain tombstone, and for a large value that was not read. */
   readonly value: Uint8Array | null
   /** Set if the write was forwarded to its coordinator. See `repeated-writes.ts`. */
   readonly attempt?: Dot | undefined
@@ -152,5 +152,13 @@ export function sameVersions(a: Versions, b: Versions): boolean {
 
 /** Whether the version has a large value that was not read. */
 export function lacksValue(version: Version): boolean {
-  return version.value === null && !version.tombstone
+  return version.value === null && (!version.tombstone || version.size > 0)
+}
+
+/**
+ * Whether the version is the tombstone of a document. Its value says what the delete has seen, and is subtracted from
+ * the concurrent versions. So it stays as long as its row has another version.
+ */
+export function keepsState({ tombstone, size }: Version): boolean {
+  return tombstone && size > 0
 }

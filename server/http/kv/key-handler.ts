@@ -9,8 +9,9 @@ import { badPath, refuse } from '../problem.ts'
 import { admit } from '../request-checks.ts'
 import { validatorOf } from '../request-validator.ts'
 import { type App, type HttpContext, type HttpResponse, send } from '../response.ts'
-import { deleteSchema, getSchema, putSchema } from '../schemas/data.ts'
+import { deleteSchema, getSchema, patchSchema, putSchema } from '../schemas/data.ts'
 import { readResponse, writeResponse } from './key-response.ts'
+import { patchRequestOf } from './patch-request.ts'
 import { preconditionOf } from './preconditions.ts'
 import { putRequestOf } from './put-request.ts'
 import { type DataQuery, optionsOf } from './request-options.ts'
@@ -36,6 +37,7 @@ export function keyHandler(http: HttpContext): (response: ServerResponse) => boo
     ['GET', { operation: 'get', ...reading }],
     ['HEAD', { operation: 'head', ...reading }],
     ['PUT', { operation: 'put', ...writing(putSchema.querystring) }],
+    ['PATCH', { operation: 'patch', ...writing(patchSchema.querystring) }],
     ['DELETE', { operation: 'delete', ...writing(deleteSchema.querystring) }]
   ])
 
@@ -55,7 +57,7 @@ export function keyHandler(http: HttpContext): (response: ServerResponse) => boo
 }
 
 interface Method {
-  readonly operation: 'get' | 'head' | 'put' | 'delete'
+  readonly operation: 'get' | 'head' | 'put' | 'patch' | 'delete'
   readonly role: 'read' | 'write'
   readonly validate: ReturnType<typeof validatorOf>
 }
@@ -90,6 +92,9 @@ async function serve(
         call,
         await data.put(bucket, key, putRequestOf(call, query, body))
       )
+    } else if (how.operation === 'patch') {
+      const receipt = await data.patch(bucket, key, patchRequestOf(call, query, body))
+      response = writeResponse(http, call, receipt)
     } else {
       const receipt = await data.delete(bucket, key, {
         ...optionsOf(call, query),
@@ -132,5 +137,6 @@ export function describeKeyRoutes(app: App): void {
   }
   app.get(path, { schema: getSchema, config: { swagger: { exposeHeadRoute: true } } }, unreachable)
   app.put(path, { schema: putSchema }, unreachable)
+  app.patch(path, { schema: patchSchema }, unreachable)
   app.delete(path, { schema: deleteSchema }, unreachable)
 }

@@ -40,7 +40,8 @@ export function readResponse(
 /** The response to a put or a delete: 204, or the state of the key for `?return=body`. */
 export function writeResponse(http: HttpContext, call: Call, receipt: WriteReceipt): HttpResponse {
   const { view, coordinator } = receipt
-  if (view !== null) {
+  // A document may be deleted by a later patch of the same group.
+  if (view !== null && (view.state === 'found' || call.request.method !== 'PATCH')) {
     try {
       const headers = withValueHeaders(quorumHeaders(view, coordinator))
       return viewResponse(http, call, view, headers)

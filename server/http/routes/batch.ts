@@ -1,4 +1,5 @@
 import { AnnealError } from '../../../core/errors.ts'
+import { parseOperations } from '../../../storage/documents/patch.ts'
 import type { Node } from '../../node/node.ts'
 import { joinBatch, requestsPerTick } from '../../requests/gateway/tick-batching.ts'
 import type { KeyView, WriteRequest } from '../../requests/get-put-delete.ts'
@@ -79,16 +80,17 @@ async function runAll(
   return Promise.all(results)
 }
 
-/** Returns the result as JSON. Only reads call `hold`: an applied write must not be reported as refused. */
+/** Returns the result as JSON. An applied write is never reported as refused, even if `hold` throws. */
 async function runOne(
   node: Node,
   operation: BatchOperation,
   shared: WriteRequest,
   hold: (bytes: number) => void
 ): Promise<Buffer[]> {
-  const options = { ...shared, context: operation.context || undefined }
+  const options = { ...shared, context: operation.context || undefined, asState: operation.state }
   try {
     if (operation.op === 'set') return toJson(await set(node, operation, shared))
+    if (operation.op === 'patch') return await patch(node, operation, options, hold)
     if (operation.op !== 'get') return toJson(await write(node, operation, options))
     // `hold(0)` throws if the response is already full or the client has disconnected.
     hold(0)
@@ -107,6 +109,8 @@ async function write(node: Node, operation: BatchOperation, options: WriteReques
   if ((operation.siblings ?? operation.ifPresent ?? operation.copies) !== undefined) {
     throw new AnnealError('bad_body', `a ${op} takes no siblings, ifPresent or copies: use a set`)
   }
+  if (operation.ops !== undefined)
+    throw new AnnealError('bad_body', `a ${op} takes no ops: use a patch`)
   if (op === 'delete') {
     const { context, etag } = await node.data.delete(bucket, key, options)
     return { status: 204, context, etag }
@@ -116,6 +120,33 @@ async function write(node: Node, operation: BatchOperation, options: WriteReques
   const put = { ...options, value: decodeValue(value, 'a put'), contentType, meta: [], ttlSeconds }
   const { context, etag, expiresAtMs } = await node.data.put(bucket, key, put)
   return { status: 204, context, etag, expires: expiryAsJson(expiresAtMs) }
+}
+
+/** Returns the document like a get, or only the receipt if the response has no room for it. */
+async function patch(
+  node: Node,
+  operation: BatchOperation,
+  options: WriteRequest,
+  hold: (bytes: number) => void
+) {
+  const { op: _, context: __, bucket, key, ops, ttl, ...others } = operation
+  if (Object.keys(others).length > 0) {
+    throw new AnnealError(
+      'bad_body',
+      'a patch takes no field but bucket, key, ops, ttl and context'
+    )
+  }
+  const request = { ...options, operations: parseOperations(ops), ttlSeconds: ttl ?? undefined }
+  const { view, context, etag } = await node.data.patch(bucket, key, request)
+  const receipt = toJson({ status: 204, context, etag })
+  if (view?.state !== 'found') return receipt
+  const result = readResult(view)
+  try {
+    hold(lengthOf(result))
+    return result
+  } catch {
+    return receipt
+  }
 }
 
 async function set(node: Node, operation: BatchOperation, options: WriteRequest) {

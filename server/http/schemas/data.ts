@@ -1,5 +1,10 @@
 import { type Static, Type } from 'typebox'
-import { batchOperationsMax, listLimitMax, siblingsCeiling } from '../../../core/limits.ts'
+import {
+  batchOperationsMax,
+  listLimitMax,
+  patchOperationsMax,
+  siblingsCeiling
+} from '../../../core/limits.ts'
 import {
   count,
   dateTime,
@@ -12,6 +17,7 @@ import {
   text
 } from '../../../core/schema-parts.ts'
 import { quorumNames } from '../../../ring/replication.ts'
+import { operationNames } from '../../../storage/documents/patch.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 
 export const bucketParams = Type.Object({ bucket: text('Percent-encoded UTF-8') })
@@ -145,12 +151,54 @@ const putResponses = {
 const returnBody = Type.Literal('body', { description: 'Respond as to a GET, with 200 or 300' })
 
 export const putSchema = {
-  ...operation('data', 'Write a key', putResponses, ...writeErrors, 'value_too_large'),
+  ...operation(
+    'data',
+    'Write a key',
+    putResponses,
+    ...writeErrors,
+    'value_too_large',
+    'wrong_type'
+  ),
   params: keyParams,
   querystring: optionalFields({ ...dataQuery, ttl, return: returnBody }),
   headers: optionalFields({ ...writeConditions, 'X-Meta-*': text('Stored with the value') }),
   consumes: ['*/*'],
   body: bytes
+}
+
+const documentOperation = Type.Object({
+  op: Type.Enum(operationNames),
+  path: text('The JSON Pointer of a field'),
+  by: Type.Optional(Type.Integer({ description: 'For increment; 1 if it is absent' })),
+  value: Type.Optional(Type.Unknown({ description: 'For add, remove and set: any JSON value' }))
+})
+const patchResponses = {
+  200: {
+    description: 'The document after the patch',
+    headers: { ...keyHeaders, ...expires, 'Last-Modified': text('When it was last patched') },
+    content: { 'application/json': { schema: Type.Record(Type.String(), Type.Unknown()) } }
+  },
+  204: empty('Applied, but the node has no memory left to send the document', keyHeaders)
+}
+
+export const patchSchema = {
+  ...operation(
+    'data',
+    'Apply operations to a document in a crdt bucket',
+    patchResponses,
+    ...writeErrors,
+    'stale',
+    'bad_body',
+    'value_too_large',
+    'wrong_type'
+  ),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, ttl }),
+  headers: optionalFields(writeConditions),
+  body: Type.Object({
+    ops: Type.Array(documentOperation, { minItems: 1, maxItems: patchOperationsMax }),
+    ttl: Type.Optional(ttl)
+  })
 }
 
 const deleted = empty('Deleted, or the key had no value', keyHeaders)
@@ -222,7 +270,7 @@ export type SiblingJson = Static<typeof givenSibling>
 
 const batchOperation = Type.Object(
   {
-    op: Type.Enum(['get', 'put', 'delete', 'set']),
+    op: Type.Enum(['get', 'put', 'patch', 'delete', 'set']),
     bucket: Type.String(),
     key: Type.String(),
     value: Type.Optional(text('base64')),
@@ -230,6 +278,12 @@ const batchOperation = Type.Object(
     contentType: Type.Optional(Type.String()),
     ttl: Type.Optional(nullable(ttl)),
     siblings: Type.Optional(Type.Array(givenSibling, { maxItems: siblingsCeiling })),
+    ops: Type.Optional(Type.Array(Type.Unknown(), { description: 'For a patch: as in PATCH' })),
+    state: Type.Optional(
+      Type.Boolean({
+        description: 'For a get: return a document as its state, which a set accepts'
+      })
+    ),
     ifPresent: Type.Optional(Type.Enum(['replace', 'keep', 'add'])),
     copies: Type.Optional(Type.Integer({ minimum: 1, maximum: siblingsCeiling }))
   },
@@ -242,7 +296,7 @@ const batchResult = Type.Object(
   { status: count('The status that the operation would have as a single request') },
   {
     description:
-      'A get adds the fields of a sibling, or `siblings`; a put adds context, etag and expires; a set adds outcome and written; an error adds the fields of a problem'
+      'A get or a patch adds the fields of a sibling, or `siblings`; a put adds context, etag and expires; a set adds outcome and written; an error adds the fields of a problem'
   }
 )
 

@@ -28,6 +28,7 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
 
   'GET /kv/{bucket}/{key}': 'read',
   'PUT /kv/{bucket}/{key}': 'write',
+  'PATCH /kv/{bucket}/{key}': 'write',
   'DELETE /kv/{bucket}/{key}': 'write',
   'GET /kv/{bucket}': 'read',
   'GET /kv/batch': 'read',

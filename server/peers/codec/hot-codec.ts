@@ -211,6 +211,7 @@ function encodeCoordinate(body: CoordinateRequest): Buffer {
   writeUint(writer, 20, body.startWithinMs)
   writeUint(writer, 90, body.expiresAtMs)
   for (const sibling of body.siblings) writeMessage(writer, 91, encodeSibling(sibling))
+  writeBytes(writer, 92, body.patch)
   return writer.finish()
 }
 
@@ -257,7 +258,8 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     startWithinMs: 0,
     headsOnly: false,
     expiresAtMs: 0,
-    siblings
+    siblings,
+    patch: noBytes
   }
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === 1) body.bucket = fields.bytes()
@@ -281,6 +283,7 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     else if (field === 19) body.attempt = fields.bytes()
     else if (field === 20) body.startWithinMs = fields.uint()
     else if (field === 90) body.expiresAtMs = fields.uint()
+    else if (field === 92) body.patch = fields.bytes()
     else if (field === 91)
       withRoom(siblings, siblingsCeiling, 'siblings').push(decodeSibling(fields.message()))
   }

@@ -12,6 +12,7 @@ const table = {
   get: { isData: true, isRead: true, needsReadyNode: true, turns: null },
   head: { isData: true, isRead: true, needsReadyNode: true, turns: null },
   put: { isData: true, isRead: false, needsReadyNode: true, turns: null },
+  patch: { isData: true, isRead: false, needsReadyNode: true, turns: null },
   delete: { isData: true, isRead: false, needsReadyNode: true, turns: null },
   list: { isData: true, isRead: true, needsReadyNode: true, turns: 'scans' },
   batch: { isData: true, isRead: false, needsReadyNode: true, turns: 'batches' },

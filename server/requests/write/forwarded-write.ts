@@ -125,7 +125,11 @@ export class ForwardedWrite {
     const timeoutMs = this.#leftMs()
     const attempt = this.#attempt
     const given = this.#write.change
-    const change = { ...given, context: this.#coveringAttempts(given), attempt }
+    // Two copies of a patch would both count, so a patch moves on only after a refusal.
+    const isRepeatable = given.group === undefined
+    const change = isRepeatable
+      ? { ...given, context: this.#coveringAttempts(given), attempt }
+      : given
     const write = { ...this.#write, change, timeoutMs }
     this.#attempt = { actor: attempt.actor, counter: attempt.counter + 1 }
     this.#tries.set(target, (this.#tries.get(target) ?? 0) + 1)
@@ -138,7 +142,7 @@ export class ForwardedWrite {
     }
     // A fallback's copy may reach the replicas after they have collected the tombstone that hides it.
     const replicas = context.replicasOf(this.#write.key)
-    const isBounded = replicas.length > 1 && replicas.includes(target)
+    const isBounded = isRepeatable && replicas.length > 1 && replicas.includes(target)
     const patienceMs = isBounded ? this.#patienceMs(target, coordinators) : timeoutMs
     const onLate = () => {
       slowPeers.add(target)

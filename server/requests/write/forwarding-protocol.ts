@@ -4,6 +4,7 @@ import { ByteReader, ByteWriter, noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
+import { decodePatch, encodePatch } from '../../../storage/documents/patch.ts'
 import { bytesOf, type Write } from '../../../storage/versions/apply-write.ts'
 import { encodeDots } from '../../../storage/versions/dots-codec.ts'
 import {
@@ -29,13 +30,15 @@ const ageAfterPauseMsMax = 1000
 
 /**
  * Whether this node may coordinate a forwarded write. A replica that is behind may hold deleted versions, so it must
- * not return its object. A replica that is not filled yet coordinates nothing.
+ * not return its object, or join it for a patch. A fallback joins only its own patches. A replica that is not filled yet coordinates nothing.
  */
 export function mayCoordinate(
-  { accepts, standings }: CoordinatorContext,
+  { accepts, standings, partitionOf }: CoordinatorContext,
   { key, change, returnObject }: KeyWrite
 ): boolean {
   if (!accepts(kindOfWrite(change)) || !standings.may('coordinate', key)) return false
+  if (change.group !== undefined && standings.standingOf(partitionOf(key)) === 'outside')
+    return true
   return !returnObject || standings.may('serve', key)
 }
 
@@ -47,6 +50,7 @@ export function sendWrite(
   startWithinMs: number,
   cancellation: Cancellation
 ): Promise<Outcome> {
+  const [patch] = change.group?.patches ?? []
   const request: CoordinateRequest = {
     kind: 'coordinate',
     bucket: key.bucket,
@@ -69,6 +73,7 @@ export function sendWrite(
     timeoutMs,
     notAfterMs: Math.ceil(peers.clockOf(target) + startWithinMs),
     startWithinMs,
+    patch: patch === undefined ? noBytes : encodePatch(patch),
     attempt: change.attempt ? encodeDots([change.attempt]) : noBytes
   }
   const channel = returnObject || bytesOf(change) > smallMessageBytesMax ? 'bulk' : 'small'
@@ -99,7 +104,11 @@ export function acceptForwarded(
   const value = request.tombstone ? null : request.value
   const attempt =
     request.attempt.length === 0 ? undefined : decodeAttempt(new ByteReader(request.attempt))
-  const change: Write = { ...request, value, attempt, ...contextFromBytes(request.context) }
+  const group =
+    request.patch.length === 0
+      ? undefined
+      : { patches: [decodePatch(request.patch)], refusals: new Map() }
+  const change: Write = { ...request, value, attempt, group, ...contextFromBytes(request.context) }
   const w = /^\d+$/.test(writeQuorum) ? Number(writeQuorum) : writeQuorum
   if (!isQuorumSpec(w)) throw new AnnealError('bad_parameter', `"${writeQuorum}" is not a quorum`)
   const key = keyOf(request.bucket, request.key)

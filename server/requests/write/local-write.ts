@@ -1,14 +1,24 @@
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { documentBytesMax } from '../../../core/limits.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
+import { applyPatches } from '../../../storage/documents/apply-patches.ts'
+import { isRemoval } from '../../../storage/documents/patch.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import type { Needs } from '../../../storage/rows/row-loader.ts'
 import { bucketDropped, bucketNameOf, modeOf } from '../../../storage/rows/stored-bucket.ts'
-import { staleContext, type WriteRules } from '../../../storage/versions/apply-write.ts'
+import {
+  applyWrite,
+  checkHeads,
+  staleContext,
+  type WriteRules
+} from '../../../storage/versions/apply-write.ts'
+import { contextOf } from '../../../storage/versions/version.ts'
+import type { Dot } from '../../../storage/versions/version-vector.ts'
 import { addVector, copyOf } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'
-import type { StagedWrite } from '../../replica/local-replica.ts'
+import type { CreateVersion, StagedWrite } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { isMetBy, resolveQuorum } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
@@ -237,9 +247,10 @@ function routeWrite(
 /** Creates the new version and stages it, in one batch with the hints that this node keeps. */
 function stageWrite(
   context: CoordinatorContext,
-  { key, change, notAfterMs, wantedMs }: KeyWrite,
+  write: KeyWrite,
   { asFallback, handoff }: WriteRoute
 ): StagedWrite {
+  const { key, change, notAfterMs, wantedMs } = write
   const { local, hints, peers, selfId, config, clock, contextEntriesMax, expiryMsOf } = context
   const rules: WriteRules = {
     mode: modeOf(key),
@@ -255,8 +266,32 @@ function stageWrite(
     mark('a write is not started after a pause')
     throw startedTooLate(selfId)
   }
-  if (hints === null || handoff === null) return local.applyWrite(key, change, rules)
+  const create = creatorOf(context, write, rules, asFallback)
+  if (hints === null || handoff === null) return local.applyWrite(key, change, rules, create)
   const { own, kept } = handoff
-  if (asFallback) return hints.applyWrite(key, change, rules, own === null ? kept : [own, ...kept])
-  return local.applyWrite(key, change, rules, (versions) => hints.changes(kept, key, versions))
+  if (asFallback) return hints.applyWrite(key, create, own === null ? kept : [own, ...kept])
+  return local.applyWrite(key, change, rules, create, (versions) =>
+    hints.changes(kept, key, versions)
+  )
+}
+
+function creatorOf(
+  { store, watermarks, partitionOf, config }: CoordinatorContext,
+  { key, change }: KeyWrite,
+  rules: WriteRules,
+  asFallback: boolean
+): CreateVersion {
+  const { group } = change
+  if (group === undefined) return (held) => applyWrite(key, held, change, store.dotGenerator, rules)
+  if (asFallback && group.patches.some(({ operations }) => operations.some(isRemoval))) {
+    const message =
+      'no replica of the document is reachable, and a fallback cannot remove what it does not hold: nothing was written; retry when a replica is back'
+    throw new AnnealError('quorum_unavailable', message, { stored: false })
+  }
+  const isProven = asFallback ? null : (dot: Dot) => watermarks.atOrBelow(partitionOf(key), dot)
+  const stateBytesMax = Math.min(documentBytesMax, config.limits.maxValueBytes)
+  return (held) => {
+    checkHeads(contextOf(held.versions), change)
+    return applyPatches(key, held, group, store.dotGenerator, rules, { isProven, stateBytesMax })
+  }
 }

@@ -343,7 +343,11 @@ export class ReplicatedWrite {
       if (isPresent && this.#leftMs() > 0) timers.set(resolveWhenPast, 1)
       else this.#result.resolve(result)
     }
-    if (modeOf(this.#write.key) === 'lww') resolveWhenPast()
+    const { key, change } = this.#write
+    const setsRegister = change.group?.patches.some(({ operations }) =>
+      operations.some(({ op }) => op === 'set')
+    )
+    if (modeOf(key) === 'lww' || setsRegister) resolveWhenPast()
     else this.#result.resolve(result)
   }
 

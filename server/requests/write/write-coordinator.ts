@@ -1,3 +1,4 @@
+import { AnnealError } from '../../../core/errors.ts'
 import type { CoordinateRequest, Response } from '../../peers/codec/frames.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -6,6 +7,7 @@ import { ForwardedWrite } from './forwarded-write.ts'
 import { acceptForwarded, toResponse } from './forwarding-protocol.ts'
 import type { Coordinate, KeyWrite, WriteResult } from './key-write.ts'
 import { isFit, LocalWrite } from './local-write.ts'
+import { PatchGroups } from './patch-groups.ts'
 
 /**
  * Routes a write to its coordinator. A replica of the key coordinates it itself: `LocalWrite` stages it, and
@@ -14,12 +16,14 @@ import { isFit, LocalWrite } from './local-write.ts'
 export class WriteCoordinator {
   readonly #context: CoordinatorContext
   readonly #reads: ReadCoordinator
+  readonly #groups: PatchGroups
   /** Unfinished writes that peers have forwarded to this node. */
   readonly #forwarded = new Set<Promise<unknown>>()
 
   constructor(context: CoordinatorContext, reads: ReadCoordinator) {
     this.#context = context
     this.#reads = reads
+    this.#groups = new PatchGroups(context, this.#coordinateAlone)
   }
 
   /**
@@ -52,7 +56,16 @@ export class WriteCoordinator {
 
   #coordinateOrForward(write: KeyWrite): Promise<WriteResult> {
     if (!isFit(this.#context, write, false)) return this.#forward(write)
-    return new LocalWrite(this.#context, this.#reads, write, this.#forward).run()
+    if (write.change.group === undefined) {
+      return new LocalWrite(this.#context, this.#reads, write, this.#forward).run()
+    }
+    // A group cannot be forwarded, so each of its patches goes on by itself if this node has become unfit.
+    const deadlineMs = this.#context.clock.monotonic() + write.timeoutMs
+    return this.#groups.write(write).catch((thrown: unknown) => {
+      const isRefusal = AnnealError.from(thrown).details['stored'] === false
+      if (!isRefusal || isFit(this.#context, write, false)) throw thrown
+      return this.#forward({ ...write, timeoutMs: deadlineMs - this.#context.clock.monotonic() })
+    })
   }
 
   readonly #forward: Coordinate = (write) =>
@@ -60,5 +73,8 @@ export class WriteCoordinator {
 
   /** Coordinates a write that has been forwarded already, and is refused if this node becomes unfit. */
   readonly #coordinate: Coordinate = (write) =>
+    write.change.group === undefined ? this.#coordinateAlone(write) : this.#groups.write(write)
+
+  readonly #coordinateAlone: Coordinate = (write) =>
     new LocalWrite(this.#context, this.#reads, write, null).run()
 }

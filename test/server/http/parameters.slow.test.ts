@@ -174,7 +174,7 @@ test('path and method are checked before the body', async () => {
     expectProblem(nowhere, 404, 'no_such_route')
     const refused = await send(n1, 'POST', '/kv/b/k', { headers, body })
     expectProblem(refused, 405, 'method_not_allowed')
-    assert.equal(refused.headers['allow'], 'DELETE, GET, HEAD, PUT')
+    assert.equal(refused.headers['allow'], 'DELETE, GET, HEAD, PATCH, PUT')
   }
 })
 
@@ -228,9 +228,8 @@ test('an unknown path gets 404, and a wrong method 405 with Allow', async () => 
   const long = await send(n1, 'GET', `/${'x'.repeat(20_000)}`)
   expectProblem(long, 404, 'no_such_route')
   const allowed = [
-    ['POST', '/kv/b/k', 'DELETE, GET, HEAD, PUT'],
-    ['PATCH', '/kv/b/k', 'DELETE, GET, HEAD, PUT'],
-    ['OPTIONS', '/kv/b/k', 'DELETE, GET, HEAD, PUT'],
+    ['POST', '/kv/b/k', 'DELETE, GET, HEAD, PATCH, PUT'],
+    ['OPTIONS', '/kv/b/k', 'DELETE, GET, HEAD, PATCH, PUT'],
     ['PUT', '/kv/b', 'GET, HEAD'],
     ['DELETE', '/kv/batch', 'GET, HEAD, POST'],
     ['POST', '/buckets/b', 'DELETE, GET, HEAD, PATCH, PUT'],

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { applyWrite, type Held, type WriteRules } from '../../../storage/versions/apply-write.ts'
 import { atOnce } from '../../sim/world/sim-disk.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
@@ -187,14 +188,14 @@ test('rows on a node that is not their replica are handed over without any chang
     const content = { value: Buffer.from(name), contentType: 'text/plain', meta: [], ttlMs: 0 }
     const write = { ...content, context: new Map(), contextTimeMs: 0, coversAllHeld: false }
     const limits = { siblingsMax: 8, contextEntriesMax: 8, objectBytesMax: 1000 }
-    atOnce(() =>
-      node.replica.local.applyWrite(key, write, {
-        ...limits,
-        mode: 'siblings',
-        nowMs: 1,
-        expiryMs: () => 1
-      })
-    )
+    const rules: WriteRules = {
+      ...limits,
+      mode: 'siblings',
+      nowMs: 1,
+      expiryMs: () => 1
+    }
+    const create = (held: Held) => applyWrite(key, held, write, node.store.dotGenerator, rules)
+    atOnce(() => node.replica.local.applyWrite(key, write, rules, create))
   }
   cluster.keys.push(...names)
   await cluster.assertComplete()

@@ -100,8 +100,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/write/forwarded-write.ts',
-        find: 'const isBounded = replicas.length > 1 &&',
-        replace: 'const isBounded = replicas.length < 0 &&'
+        find: 'const isBounded = isRepeatable && replicas.length > 1 &&',
+        replace: 'const isBounded = isRepeatable && replicas.length < 0 &&'
       }
     ]
   },

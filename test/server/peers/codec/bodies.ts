@@ -105,6 +105,7 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       notAfterMs: uint64,
       attempt: bytes,
       startWithinMs: uint32,
+      patch: bytes,
       headsOnly: bool,
       expiresAtMs: uint64,
       siblings: fc.array(

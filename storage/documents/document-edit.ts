@@ -1,0 +1,147 @@
+import { AnnealError } from '../../core/errors.ts'
+import {
+  type Counter,
+  type Document,
+  emptyField,
+  type Field,
+  facts,
+  hasSeen,
+  isVacant,
+  noTally,
+  type Sight,
+  type Tag,
+  valueOfCounter,
+  withoutSeen
+} from './document.ts'
+import { type FieldType, typeOfField } from './document-json.ts'
+import { formatPointer, type Operation } from './patch.ts'
+
+const counterMax = BigInt(Number.MAX_SAFE_INTEGER)
+
+/** Applies the operations of one patch to a state, in place, and can take them back. */
+export class DocumentEdit {
+  readonly #state: Document
+  readonly #tag: Tag
+  readonly #sight: Sight
+  readonly #undo: (() => void)[] = []
+
+  /** `counter` is that of the new version. `observed` is the state that the client has read, if it named one. */
+  constructor(state: Document, tag: Tag, counter: number, observed: Document | null) {
+    this.#state = state
+    this.#tag = tag
+    const sees = (other: Tag) =>
+      observed === null ||
+      (other.writer === tag.writer && other.timeMs === tag.timeMs) ||
+      hasSeen(observed, other, state)
+    this.#sight = { state: observed ?? state, sees }
+    this.#put(state.writers, tag.writer, { timeMs: tag.timeMs, counter, endedIn: 0 })
+  }
+
+  /** Errors: `wrong_type`; `bad_body` if a counter would leave its range. Call `rollBack` after an error. */
+  apply({ op, path, argument }: Operation): void {
+    if (op === 'delete') return this.#delete(path)
+    if (op === 'remove') return this.#remove(path, facts.element + argument)
+    if (op === 'increment') return this.#increment(path, BigInt(argument))
+    if (op === 'add') {
+      const set = this.#reach(path, 'set')
+      this.#record(set, facts.set)
+      return this.#record(set, facts.element + argument)
+    }
+    const register = this.#reach(path, 'register')
+    for (const fact of [...register.facts.keys()]) this.#put(register.facts, fact, undefined)
+    this.#record(register, facts.register + argument)
+  }
+
+  rollBack(): void {
+    for (const undo of this.#undo.splice(0).reverse()) undo()
+  }
+
+  #increment(path: readonly string[], by: bigint): void {
+    const field = this.#reach(path, 'counter')
+    const before = field.counter
+    const value = valueOfCounter(before) + by
+    if ((by > 0n && value > counterMax) || (by < 0n && value < -counterMax)) {
+      const message = `the counter ${shown(path)} would be ${value} and must stay within ±${counterMax}: nothing was written`
+      throw new AnnealError('bad_body', message)
+    }
+    const { writer, timeMs } = this.#tag
+    const shares = new Map(before?.shares)
+    const { added = noTally, removed = noTally } = shares.get(writer) ?? {}
+    shares.set(writer, { timeMs, added: { count: added.count + 1, sum: added.sum + by }, removed })
+    const counter: Counter = { shares, base: before?.base ?? 0n, clearedMs: before?.clearedMs ?? 0 }
+    field.counter = counter
+    this.#undo.push(() => {
+      field.counter = before
+    })
+    this.#record(field, facts.counter)
+  }
+
+  #remove(path: readonly string[], fact: string): void {
+    const set = this.#find(path)
+    if (set === undefined) return
+    checkType(set, path, 'set')
+    const unseen = set.facts.get(fact)?.filter((tag) => !this.#sight.sees(tag)) ?? []
+    this.#put(set.facts, fact, unseen.length > 0 ? unseen : undefined)
+  }
+
+  #delete(path: readonly string[]): void {
+    const field = this.#find(path)
+    if (field === undefined) return
+    const parent = this.#find(path.slice(0, -1)) ?? field
+    const seenParent = path
+      .slice(0, -1)
+      .reduce<Field | undefined>((at, name) => at?.children.get(name), this.#sight.state.root)
+    for (const name of path.length === 0 ? [...field.children.keys()] : path.slice(-1)) {
+      const child = parent.children.get(name) ?? emptyField()
+      const rest = withoutSeen(child, seenParent?.children.get(name), this.#sight, this.#state)
+      this.#put(parent.children, name, isVacant(rest) ? undefined : rest)
+    }
+  }
+
+  #find(path: readonly string[]): Field | undefined {
+    let field: Field | undefined = this.#state.root
+    for (const [depth, name] of path.entries()) {
+      if (depth > 0) checkType(field, path.slice(0, depth), 'object')
+      field = field?.children.get(name)
+    }
+    return field
+  }
+
+  /** Returns the field, and creates it if needed. The objects above it are tagged, so that they survive a concurrent delete. */
+  #reach(path: readonly string[], type: FieldType): Field {
+    checkType(this.#find(path), path, type)
+    let field = this.#state.root
+    for (const [depth, name] of path.entries()) {
+      if (depth > 0) this.#record(field, facts.object)
+      const child = field.children.get(name) ?? emptyField()
+      this.#put(field.children, name, child)
+      field = child
+    }
+    return field
+  }
+
+  /** Records a fact. The new tag replaces the others, which this patch has seen. */
+  #record(field: Field, fact: string): void {
+    this.#put(field.facts, fact, [this.#tag])
+  }
+
+  #put<Value>(map: Map<string, Value>, key: string, value: Value | undefined): void {
+    const write = (one: Value | undefined) =>
+      one === undefined ? map.delete(key) : map.set(key, one)
+    const before = map.get(key)
+    write(value)
+    this.#undo.push(() => write(before))
+  }
+}
+
+function checkType(field: Field | undefined, path: readonly string[], wanted: FieldType): void {
+  const type = typeOfField(field)
+  if (type === null || type === wanted) return
+  const named = (one: FieldType) => (one === 'object' ? 'an object' : `a ${one}`)
+  const message = `the field ${shown(path)} is ${named(type)}, and the operation needs ${named(wanted)}: nothing was written; delete the field to give it another type`
+  throw new AnnealError('wrong_type', message, { fieldType: type })
+}
+
+function shown(path: readonly string[]): string {
+  return JSON.stringify(formatPointer(path).slice(0, 200))
+}

@@ -1,0 +1,142 @@
+/** The operations on a document: their JSON, their limits, and their form between nodes. */
+import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { documentDepthMax, patchOperationsMax } from '../../core/limits.ts'
+import { canonicalJson } from './document-json.ts'
+
+export const operationNames = ['increment', 'add', 'remove', 'set', 'delete'] as const
+
+export interface Operation {
+  readonly op: (typeof operationNames)[number]
+  /** The names from the root to the field. Only the delete of the whole key has none. */
+  readonly path: readonly string[]
+  /** The canonical JSON of `by` or `value`. Empty for a delete. */
+  readonly argument: string
+}
+
+/** Operations that are applied all or none. */
+export interface Patch {
+  readonly operations: readonly Operation[]
+  /** The new time to live, or 0 for never. Null keeps the expiry. */
+  readonly ttlMs: number | null
+  /** The time to live of a document that the patch creates without naming one. */
+  readonly defaultTtlMs: number
+  /** The encoded state that the client has read, which limits what the patch removes. Null: no limit. */
+  readonly observed: Uint8Array | null
+}
+
+/** The patches that share one version. */
+export interface PatchGroup {
+  readonly patches: readonly Patch[]
+  /** Receives the errors of the patches that were refused. The others are applied without them. */
+  readonly refusals: Map<Patch, AnnealError>
+}
+
+export const deleteKey: Operation = { op: 'delete', path: [], argument: '' }
+
+export function deletesKey({ operations }: Patch): boolean {
+  return operations.some(({ path }) => path.length === 0)
+}
+
+export function isRemoval({ op }: Operation): boolean {
+  return op === 'remove' || op === 'delete'
+}
+
+/** Roughly the bytes of a patch in a message. */
+export function bytesOfPatch({ operations }: Patch): number {
+  return operations.reduce(
+    (sum, { path, argument }) => sum + path.join().length + argument.length,
+    0
+  )
+}
+
+/** Reads the `ops` of a request. Errors: `bad_body`. */
+export function parseOperations(ops: unknown): Operation[] {
+  if (!Array.isArray(ops) || ops.length === 0 || ops.length > patchOperationsMax) {
+    const message = `ops must be a list of 1 to ${patchOperationsMax} operations, such as {"op":"increment","path":"/visits","by":1}`
+    throw new AnnealError('bad_body', message)
+  }
+  return ops.map((one, index) => {
+    try {
+      return parseOperation(one)
+    } catch (thrown) {
+      if (!(thrown instanceof AnnealError)) throw thrown
+      throw new AnnealError('bad_body', `ops[${index}]: ${thrown.message}`, { operation: index })
+    }
+  })
+}
+
+function parseOperation(given: unknown): Operation {
+  const fields = new Map(typeof given === 'object' && given !== null ? Object.entries(given) : [])
+  const op = operationNames.find((name) => name === fields.get('op'))
+  if (op === undefined) throw refuse(`op must be one of ${operationNames.join(', ')}`)
+  const path = parsePointer(fields.get('path'))
+  const known = ['op', 'path', ...(op === 'delete' ? [] : [op === 'increment' ? 'by' : 'value'])]
+  if (fields.keys().some((name) => !known.includes(name))) {
+    throw refuse(`${op} takes only ${known.join(', ')}`)
+  }
+  if (op === 'delete') return { op, path, argument: '' }
+  if (op !== 'increment') {
+    if (!fields.has('value')) throw refuse(`${op} needs a value`)
+    return { op, path, argument: canonicalJson(fields.get('value')) }
+  }
+  const by = fields.has('by') ? fields.get('by') : 1
+  if (Number.isSafeInteger(by)) return { op, path, argument: String(by) }
+  throw refuse(`by must be an integer within ±${Number.MAX_SAFE_INTEGER}`)
+}
+
+/** Parses a JSON Pointer (RFC 6901). */
+function parsePointer(pointer: unknown): string[] {
+  const isText = typeof pointer === 'string' && pointer.isWellFormed()
+  if (!isText || !pointer.startsWith('/') || /~(?![01])/.test(pointer)) {
+    throw refuse(
+      'path must be the JSON Pointer of a field, such as /cart/milk, with ~1 for / and ~0 for ~ in a name'
+    )
+  }
+  const names = pointer.slice(1).split('/', documentDepthMax + 1)
+  if (names.length > documentDepthMax) throw refuse(`path has more than ${documentDepthMax} levels`)
+  return names.map((name) => name.replaceAll('~1', '/').replaceAll('~0', '~'))
+}
+
+export function formatPointer(path: readonly string[]): string {
+  return path.map((name) => `/${name.replaceAll('~', '~0').replaceAll('/', '~1')}`).join('')
+}
+
+function refuse(message: string): AnnealError {
+  return new AnnealError('bad_body', message)
+}
+
+export function encodePatch({ operations, ttlMs, defaultTtlMs, observed }: Patch): Buffer {
+  const out = new ByteWriter()
+  out.varint(ttlMs === null ? 0 : ttlMs + 1).varint(defaultTtlMs)
+  out.lengthPrefixed(observed ?? new Uint8Array()).varint(operations.length)
+  for (const { op, path, argument } of operations) {
+    out.uint8(operationNames.indexOf(op)).string(argument).varint(path.length)
+    for (const name of path) out.string(name)
+  }
+  return out.finish()
+}
+
+/** Errors: DecodeError. */
+export function decodePatch(bytes: Uint8Array): Patch {
+  const reader = new ByteReader(bytes)
+  const ttlMs = reader.varint() - 1
+  const defaultTtlMs = reader.varint()
+  const observed = reader.lengthPrefixed()
+  const count = reader.varint()
+  if (count > patchOperationsMax) throw new DecodeError(`a patch with ${count} operations`)
+  const operations = Array.from({ length: count }, (): Operation => {
+    const op = operationNames[reader.uint8()]
+    const argument = reader.string()
+    const length = reader.varint()
+    if (op === undefined || length > documentDepthMax) throw new DecodeError('an invalid operation')
+    return { op, argument, path: Array.from({ length }, () => reader.string()) }
+  })
+  reader.finish()
+  return {
+    operations,
+    ttlMs: ttlMs < 0 ? null : ttlMs,
+    defaultTtlMs,
+    observed: observed.length === 0 ? null : observed
+  }
+}

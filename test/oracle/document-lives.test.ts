@@ -1,0 +1,244 @@
+/** Runs one document on three replicas and a fallback with the real code, and compares every row with the model. */
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { AnnealError } from '../../core/errors.ts'
+import { keyOf } from '../../server/replica/object-key.ts'
+import { applyPatches } from '../../storage/documents/apply-patches.ts'
+import { type Document, join } from '../../storage/documents/document.ts'
+import { objectJson } from '../../storage/documents/document-json.ts'
+import { observationOf, showDocument, statesOf } from '../../storage/documents/document-versions.ts'
+import { deleteKey, isRemoval, type Operation } from '../../storage/documents/patch.ts'
+import { DotGenerator, RecentDots } from '../../storage/versions/dot-generator.ts'
+import { merge } from '../../storage/versions/merge.ts'
+import { encodeObject } from '../../storage/versions/object-codec.ts'
+import type { Versions } from '../../storage/versions/version.ts'
+import {
+  type Actor,
+  counterMax,
+  type Dot,
+  incarnationOf
+} from '../../storage/versions/version-vector.ts'
+import { SeededRandom } from '../sim/world/seeded-random.ts'
+import { type Event, type History, valueAt } from './document-model.ts'
+
+const key = keyOf(Buffer.from('b'), Buffer.from('k'))
+const paths = [['a'], ['b'], ['o', 'a'], ['o', 'b'], ['o']]
+
+interface Row {
+  readonly versions: Versions
+  readonly history: History
+}
+
+const noRow: Row = { versions: [], history: new Set() }
+
+class Replica {
+  row = noRow
+  localActor: Actor | null = null
+  watermark: ReadonlyMap<string, number> = new Map()
+  readonly dots: DotGenerator
+  readonly offsetMs: number
+
+  constructor(random: SeededRandom, offsetMs: number) {
+    this.dots = new DotGenerator(random, null, new RecentDots(1))
+    this.offsetMs = offsetMs
+  }
+
+  readonly isProven = ({ actor, counter }: Dot) =>
+    (this.watermark.get(incarnationOf(actor)) ?? 0) >= counter
+
+  receive({ versions, history }: Row): void {
+    this.row = {
+      versions: merge(this.row.versions, versions, 'siblings'),
+      history: this.row.history.union(history)
+    }
+  }
+}
+
+class Life {
+  readonly random: SeededRandom
+  readonly replicas: readonly [Replica, Replica, Replica]
+  readonly fallback: Replica
+  /** Messages are lost, repeated and reordered. */
+  #messages: Row[] = []
+  #nowMs = 1_000_000
+
+  constructor(seed: number, skewMs: number) {
+    const random = new SeededRandom(seed)
+    const replica = () => new Replica(random, random.int(skewMs + 1))
+    this.random = random
+    this.replicas = [replica(), replica(), replica()]
+    this.fallback = replica()
+  }
+
+  /** `read` is an earlier row whose context the client sends. */
+  patch(node: Replica, operation: Operation, read: Row | null = null): void {
+    const nowMs = ++this.#nowMs + node.offsetMs
+    const observed = read && observationOf(showDocument(read.versions, 0).state)
+    const patches = [{ operations: [operation], ttlMs: null, defaultTtlMs: 0, observed }]
+    const limits = { siblingsMax: 1000, contextEntriesMax: 36, objectBytesMax: 1e9 }
+    const { versions, version, localActor } = applyPatches(
+      key,
+      { versions: node.row.versions, localActor: node.localActor },
+      { patches, refusals: new Map() },
+      node.dots,
+      { ...limits, mode: 'siblings', nowMs, expiryMs: () => nowMs },
+      { isProven: node === this.fallback ? null : node.isProven, stateBytesMax: 1e9 }
+    )
+    const saw = (read ?? node.row).history
+    const event: Event = { ...operation, saw, timeMs: version.timeMs, writer: version.dot.actor }
+    node.row = { versions, history: new Set(node.row.history).add(event) }
+    node.localActor = node === this.fallback ? null : localActor
+    this.#messages.push(node.row)
+  }
+
+  deliver(to: Replica): void {
+    if (this.#messages.length > 0) to.receive(this.random.pick(this.#messages.slice(-12)))
+  }
+
+  /** Reports all writes so far, lets `meanwhile` write more, and repairs only what lacks a reported write. */
+  prove(meanwhile: () => void): void {
+    this.replicas[0].receive(this.fallback.row)
+    this.fallback.row = noRow
+    const table = new Map<string, number>()
+    for (const { dots } of [...this.replicas, this.fallback]) {
+      for (const ended of dots.ended) table.set(ended, counterMax)
+      table.set(dots.incarnation, dots.counter)
+    }
+    const reported = this.replicas.map(({ row }) => row)
+    // The resurrection rule stops later copies of proven writes.
+    this.#messages = []
+    meanwhile()
+    for (const to of this.replicas) for (const row of reported) to.receive(row)
+    for (const one of this.replicas) if (this.random.chance(0.8)) one.watermark = table
+  }
+
+  /** A field keeps its type here, because the model would have to predict refusals. */
+  anyOperation(): Operation {
+    const { random } = this
+    const path = random.pick(paths)
+    if (random.chance(0.03)) return deleteKey
+    if (path.join() === 'o' || random.chance(0.12)) return { op: 'delete', path, argument: '' }
+    const ops = { a: ['increment'], b: ['add', 'add', 'remove'], 'o,b': ['set'] } as const
+    const op = random.pick<Operation['op']>(new Map(Object.entries(ops)).get(path.join()) ?? ops.a)
+    return { op, path, argument: String(1 + random.int(4)) }
+  }
+}
+
+function shown({ versions }: Row): unknown {
+  return JSON.parse(objectJson(showDocument(versions, 0).state.root))
+}
+
+function checkLaws(states: readonly Document[]): void {
+  const [a, b, c] = states
+  if (a === undefined || b === undefined || c === undefined) return
+  const json = (...some: Document[]) => objectJson(join(some).root)
+  assert.equal(json(a, b), json(b, a), 'commutative')
+  assert.equal(json(join([a, b]), c), json(a, join([b, c])), 'associative')
+  assert.equal(json(a, a), json(a), 'idempotent')
+  assert.equal(json(join([a, b]), b), json(a, b), 'absorbing')
+}
+
+function live(seed: number): number {
+  const life = new Life(seed, seed % 2 === 0 ? 0 : 50)
+  const { random, replicas, fallback } = life
+  const step = () => {
+    const node = random.pick(replicas)
+    const operation = life.anyOperation()
+    const before = node.row
+    if (random.chance(0.45)) life.deliver(node)
+    else if (random.chance(0.2)) random.pick([node, node, fallback]).dots.renew()
+    else if (random.chance(0.15) && !isRemoval(operation)) life.patch(fallback, operation)
+    else if (random.chance(0.3) && isRemoval(operation)) {
+      life.patch(node, life.anyOperation())
+      life.patch(node, operation, before)
+    } else life.patch(node, operation)
+  }
+  for (let i = 0; i < 120; i++) {
+    if (random.chance(0.15)) life.prove(step)
+    else step()
+    for (const { row } of replicas)
+      assert.deepEqual(shown(row), valueAt(row.history), `seed ${seed}, step ${i}`)
+    checkLaws(replicas.map(({ row }) => showDocument(row.versions, 0).state))
+  }
+  return showDocument(replicas[0].row.versions, 0).state.round
+}
+
+const increment: Operation = { op: 'increment', path: ['n'], argument: '1' }
+
+describe('a document', () => {
+  it('equals the model and obeys the laws, under lost messages, restarts, wrong clocks and retirement', () => {
+    const rounds = Array.from({ length: Number(process.env['DOCUMENT_LIVES'] ?? 25) }, (_, seed) =>
+      live(seed)
+    )
+    assert.ok(Math.max(...rounds) > 5, 'writers were retired')
+  })
+
+  it('has a row that does not grow with 1,000 restarts', () => {
+    const life = new Life(1, 0)
+    const sizes = Array.from({ length: 1000 }, (_, i) => {
+      const node = life.replicas[i % 3] ?? life.fallback
+      node.dots.renew()
+      life.patch(node, increment)
+      life.prove(() => {})
+      return encodeObject(node.row.versions, 'whole').length
+    })
+    assert.deepEqual(shown(life.replicas[0].row), { n: 1000 })
+    assert.ok(Math.max(...sizes) < 1500, `the row had ${Math.max(...sizes)} bytes`)
+  })
+
+  it('does not grow with counters that are deleted again', () => {
+    const life = new Life(1, 0)
+    const [node] = life.replicas
+    for (let i = 0; i < 500; i++) {
+      life.patch(node, { ...increment, path: [`n${i}`] })
+      life.patch(node, { op: 'delete', path: [`n${i}`], argument: '' })
+      life.prove(() => {})
+    }
+    assert.ok(encodeObject(node.row.versions, 'whole').length < 3000)
+  })
+
+  it('counts the patch of an old disk once, although the writers on that disk are retired', () => {
+    const life = new Life(1, 0)
+    const [node, restored] = life.replicas
+    let oldDisk = noRow
+    for (let i = 0; i < 30; i++) {
+      node.dots.renew()
+      life.patch(node, increment)
+      life.prove(() => {})
+      if (i === 5) oldDisk = restored.row
+    }
+    restored.row = oldDisk
+    restored.watermark = new Map()
+    life.patch(restored, increment)
+    node.receive(restored.row)
+    assert.deepEqual(shown(node.row), { n: 31 })
+  })
+
+  it('leaves the hints of a fallback as they are', () => {
+    const life = new Life(1, 0)
+    life.patch(life.replicas[0], increment)
+    life.fallback.receive(life.replicas[0].row)
+    for (let i = 0; i < 3; i++) life.patch(life.fallback, increment)
+    const states = statesOf(life.fallback.row.versions, 0)
+    assert.deepEqual(states.map(({ state }) => objectJson(state.root)).sort(), [
+      '{"n":1}',
+      '{"n":3}'
+    ])
+  })
+
+  it('shows one of two concurrent types, and a delete removes both', () => {
+    const life = new Life(1, 0)
+    const [a, b] = life.replicas
+    life.patch(a, increment)
+    life.patch(b, { op: 'add', path: ['n'], argument: '7' })
+    a.receive(b.row)
+    assert.deepEqual(shown(a.row), { n: [7] })
+    assert.throws(
+      () => life.patch(a, increment),
+      (error) => AnnealError.from(error).code === 'wrong_type'
+    )
+    life.patch(a, { op: 'delete', path: ['n'], argument: '' })
+    life.patch(a, increment)
+    assert.deepEqual(shown(a.row), { n: 1 })
+  })
+})

@@ -1,0 +1,147 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { Node } from '../../../server/node/node.ts'
+import type { WriteRequest } from '../../../server/requests/get-put-delete.ts'
+import { parseOperations } from '../../../storage/documents/patch.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
+
+const settings = ['repair.intervalMs=1000', 'tombstones.graceMs=0', 'cluster.heartbeatMs=500']
+const increment = (by = 1) => ({ op: 'increment', path: '/n', by })
+
+async function start(nodes = 3) {
+  const cluster = new SimCluster({ seed: 1, nodes, settings })
+  assert.ok(await cluster.start())
+  cluster.nodeAt(0).cluster.setBucket('d', { type: 'crdt', ttlSeconds: null, r: null, w: null })
+  await cluster.time.advance(5000)
+  return cluster
+}
+
+function patch(node: Node, ops: object[], request: WriteRequest & { ttlSeconds?: number } = {}) {
+  return node.data.patch('d', 'k', { ...request, operations: parseOperations(ops) })
+}
+
+async function read(cluster: SimCluster, index = 0, key = 'k'): Promise<unknown> {
+  const [version] = (await cluster.settle(cluster.nodeAt(index).data.get('d', key, {}))).siblings
+  return version?.value ? JSON.parse(Buffer.from(version.value).toString()) : null
+}
+
+async function rowsOf(cluster: SimCluster) {
+  const node = cluster.nodeAt(0)
+  const inspected = node.requests.inspectKey(node.data.checkKey('d', 'k'), false)
+  return (await cluster.settle(inspected)).replicas.map(({ versions }) => versions)
+}
+
+/** Runs `work` on one node while the other two are down. */
+async function alone(cluster: SimCluster, index: number, work: (node: Node) => Promise<unknown>) {
+  for (const [i, host] of cluster.nodes.entries()) if (i !== index) host.crash()
+  if (cluster.nodes[index]?.node === null) void cluster.nodes[index].start()
+  await cluster.time.advance(10_000)
+  await cluster.settle(work(cluster.nodeAt(index)))
+}
+
+async function startAll(cluster: SimCluster) {
+  for (const host of cluster.nodes) if (host.node === null) void host.start()
+  await cluster.time.advance(30_000)
+}
+
+describe('documents in a cluster', () => {
+  it('adds up concurrent increments through all nodes, which share versions', async () => {
+    const cluster = await start(5)
+    const patches = Array.from({ length: 500 }, (_, i) =>
+      patch(cluster.nodeAt(i % 5), [increment()])
+    )
+    const receipts = await cluster.settle(Promise.all(patches))
+    assert.deepEqual(await read(cluster), { n: 500 })
+    assert.ok(new Set(receipts.map(({ etag }) => etag)).size < 100)
+  })
+
+  it('applies a patch whole or not at all, also within a group', async () => {
+    const cluster = await start()
+    const wrong = [increment(100), { op: 'add', path: '/n', value: 1 }]
+    const all = [[increment()], [increment()], wrong, [increment()]].map((ops) =>
+      patch(cluster.nodeAt(0), ops)
+    )
+    const outcomes = await cluster.settle(Promise.allSettled(all))
+    const codes = outcomes.map((one) => (one.status === 'rejected' ? one.reason.code : null))
+    assert.deepEqual(codes, [null, null, 'wrong_type', null])
+    assert.deepEqual(await read(cluster), { n: 3 })
+  })
+
+  it('deletes only what the context of a client has seen', async () => {
+    const cluster = await start()
+    const node = cluster.nodeAt(0)
+    const add = (value: string) => ({ op: 'add', path: '/s', value })
+    const { context } = await cluster.settle(patch(node, [increment(5), add('old')]))
+    await cluster.settle(patch(node, [increment(3), add('new')]))
+    await cluster.settle(cluster.nodeAt(1).data.delete('d', 'k', { context }))
+    assert.deepEqual(await read(cluster), { n: 3, s: ['new'] })
+    await cluster.settle(node.data.delete('d', 'k', {}))
+    assert.equal(await read(cluster), null)
+    await cluster.time.advance(30_000)
+    assert.deepEqual(await rowsOf(cluster), [[], [], []], 'the tombstone is collected')
+  })
+
+  it('keeps only the increments that a delete has not seen, long after its tombstone is due', async () => {
+    const cluster = await start()
+    await cluster.settle(
+      patch(cluster.nodeAt(0), [increment(5), { op: 'set', path: '/r', value: 'x'.repeat(5000) }], {
+        w: 'all'
+      })
+    )
+    await alone(cluster, 0, (node) => patch(node, [increment(3)], { w: 1 }))
+    await alone(cluster, 1, (node) => node.data.delete('d', 'k', { w: 1 }))
+    await startAll(cluster)
+    for (const index of [0, 1, 2]) assert.deepEqual(await read(cluster, index), { n: 3 })
+    await cluster.settle(patch(cluster.nodeAt(2), [increment()], { w: 'all' }))
+    assert.deepEqual(await read(cluster), { n: 4 })
+    assert.deepEqual(
+      (await rowsOf(cluster)).map(({ length }) => length),
+      [1, 1, 1]
+    )
+  })
+
+  it('keeps the expiry unless a patch names one', async () => {
+    const cluster = await start()
+    const first = await cluster.settle(
+      patch(cluster.nodeAt(0), [increment()], { ttlSeconds: 10, w: 'all' })
+    )
+    const second = await cluster.settle(patch(cluster.nodeAt(1), [increment()]))
+    assert.equal(second.expiresAtMs, first.expiresAtMs)
+    await cluster.time.advance(11_000)
+    assert.equal(await read(cluster), null)
+    assert.equal((await cluster.settle(patch(cluster.nodeAt(1), [increment()]))).expiresAtMs, 0)
+    assert.deepEqual(await read(cluster), { n: 1 })
+  })
+
+  it('copies a document with its types, and counts a repeated import once', async () => {
+    const cluster = await start()
+    const { data } = cluster.nodeAt(0)
+    await cluster.settle(
+      patch(cluster.nodeAt(0), [increment(5), { op: 'add', path: '/o/s', value: 1 }])
+    )
+    const [state] = (await cluster.settle(data.get('d', 'k', { asState: true }))).siblings
+    assert.ok(state?.value)
+    const request = { siblings: [{ ...state, value: state.value }], ifPresent: 'replace' } as const
+    await cluster.settle(
+      Promise.all([0, 1].map((i) => cluster.nodeAt(i).data.set('d', 'copy', request)))
+    )
+    assert.deepEqual(await read(cluster, 0, 'copy'), { n: 5, o: { s: [1] } })
+    await cluster.settle(patch(cluster.nodeAt(0), [increment()]))
+    await cluster.settle(data.set('d', 'k', request))
+    await cluster.settle(patch(cluster.nodeAt(0), [increment(2)]))
+    assert.deepEqual(await read(cluster), { n: 7, o: { s: [1] } })
+  })
+
+  it('retires the writers of restarted nodes', async () => {
+    const cluster = await start()
+    const sizes: number[] = []
+    for (let i = 0; i < 24; i++) {
+      cluster.nodeAt(i % 3).store.renewIncarnation('a test')
+      await cluster.settle(patch(cluster.nodeAt(i % 3), [increment()], { w: 'all' }))
+      sizes.push((await rowsOf(cluster))[0]?.[0]?.bytes ?? 0)
+      await cluster.time.advance(8000)
+    }
+    assert.deepEqual(await read(cluster), { n: 24 })
+    assert.ok((sizes[23] ?? 0) < (sizes[11] ?? 0) + 50, sizes.join())
+  })
+})
