@@ -99,6 +99,8 @@ export interface LifeParameters {
   readonly operatorsPerMinute: number
   /** The rate of changes to bucket properties. */
   readonly bucketChangesPerMinute: number
+  /** The rate of patches of documents. */
+  readonly patchesPerMinute: number
   /** The number of clients that list the bucket repeatedly. */
   readonly listers: number
   /** The fraction of writes with a precondition. */
@@ -167,6 +169,7 @@ export function drawParameters(seed: number): LifeParameters {
     changedSettings: new SeededRandom(seed).fork('settings').pick([0, 0, 0, 0, 0, 0.5]),
     returnReads: new SeededRandom(seed).fork('returns').pick([0, 2, 6]),
     operatorsPerMinute: new SeededRandom(seed).fork('operators').pick([0, 0, 0, 2, 6, 20]),
+    patchesPerMinute: new SeededRandom(seed).fork('documents').pick([0, 0, 60, 200]),
     bucketChangesPerMinute: new SeededRandom(seed).fork('buckets').pick([0, 0, 0, 6, 30]),
     listers: new SeededRandom(seed).fork('listers').pick([0, 0, 1, 2]),
     conditional: new SeededRandom(seed).fork('conditional').pick([0, 0, 0.1, 0.5]),

@@ -37,6 +37,7 @@ import {
   withCalm
 } from './life-parameters.ts'
 import { BucketChanges } from './workload/bucket-changes.ts'
+import { Documents } from './workload/documents.ts'
 import { MemberChanges } from './workload/member-changes.ts'
 import { Operators } from './workload/operators.ts'
 import { ReplicaPlacement } from './workload/replica-placement.ts'
@@ -106,6 +107,7 @@ class Life {
   readonly #faults: FaultInjector
   readonly #operators: Operators
   readonly #buckets: BucketChanges
+  readonly #documents: Documents
   readonly #members: MemberChanges
   readonly #layouts: LayoutHistory
   readonly #workload: Workload
@@ -166,6 +168,11 @@ class Life {
             note: (text) => this.#faults.note(text)
           })
     this.#healing = new HealingCheck({ cluster: this.#cluster, ...parameters.healing })
+    this.#documents = new Documents({
+      cluster: this.#cluster,
+      perMinute: parameters.patchesPerMinute,
+      violation: (invariant, detail) => this.#violate(invariant, detail)
+    })
     this.#watchNodes()
   }
 
@@ -208,6 +215,7 @@ class Life {
     await this.#setMode()
     const unready = (await this.#members.prepare(readyLimitMs)) ?? (await this.#other?.start())
     if (unready) return this.#violate('liveness', unready)
+    await this.#documents.start()
     await this.#workload.start()
     this.#faults.start()
     this.#operators.start()
@@ -219,6 +227,7 @@ class Life {
     if (await time.runUntil(() => this.#hasEnded, faultsEndMs - time.nowMs)) return
     this.#workload.stop()
     this.#buckets.stop()
+    this.#documents.stop()
     this.#members.stop()
     this.#faults.heal()
     this.#other?.heal()
@@ -271,6 +280,7 @@ class Life {
     if (this.#hasEnded) return
     if (this.#violations.length === 0) await this.#checkMembership()
     await this.#buckets.check(this.#copiesGone)
+    await this.#documents.check(this.#copiesGone)
     this.#checkWatermarks()
     if (this.#violations.length === 0) await this.#operate()
     const refused = await this.#cluster.settle(probeWithOldEpoch(this.#cluster))

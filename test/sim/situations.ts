@@ -378,6 +378,17 @@ export const exactClocks: Situation = ({ faults }) => ({
   faults: { ...faults, clockJump: 0, lossy: 0 }
 })
 
+/** Documents are patched through nodes that pause, and whose incarnations end often. */
+export const patchedDocuments: Situation = () => ({
+  durationMs: 40_000,
+  nodes: 5,
+  replicas: [3],
+  pauseMs: 5000,
+  patchesPerMinute: 300,
+  pausesPerMinute: 20,
+  incarnationsPerMinute: 20
+})
+
 /** Frequent bucket changes under network cuts and message loss. */
 export const bucketsThatChange: Situation = ({ faults }) => ({
   durationMs: 30_000,

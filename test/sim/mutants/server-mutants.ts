@@ -6,6 +6,7 @@ import {
   forwardedWrites,
   laggingReplicas,
   manyHints,
+  patchedDocuments,
   returningReplicas,
   shortOutages,
   skewedClocks
@@ -17,6 +18,19 @@ const readTally = 'server/requests/read/read-quorum-tally.ts'
 
 /** Mutants of coordinators, causal contexts and peer links. */
 export const serverMutants: readonly Mutant[] = [
+  {
+    name: 'patch-is-repeated',
+    rule: 'A forwarded patch goes to a second coordinator only after a refusal.',
+    caughtBy: ['documents'],
+    situation: patchedDocuments,
+    edits: [
+      {
+        file: 'server/requests/write/forwarded-write.ts',
+        find: 'const isRepeatable = given.group === undefined',
+        replace: 'const isRepeatable = true'
+      }
+    ]
+  },
   {
     name: 'only-the-new-version',
     rule: 'The other replicas are sent the merged object, not the new version alone.',

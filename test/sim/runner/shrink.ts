@@ -128,6 +128,7 @@ const proposals: readonly Propose[] = [
   to('returnReads', 0),
   to('operatorsPerMinute', 0),
   to('bucketChangesPerMinute', 0),
+  to('patchesPerMinute', 0),
   to('listers', 0),
   to('conditional', 0),
   to('returning', 0),
