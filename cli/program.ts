@@ -15,6 +15,7 @@ const commands: Readonly<Record<string, () => Promise<Register>>> = {
   init: async () => (await import('./init.ts')).registerInit,
   get: async () => (await import('./get.ts')).registerGet,
   put: async () => (await import('./put-delete.ts')).registerPut,
+  patch: async () => (await import('./put-delete.ts')).registerPatch,
   delete: async () => (await import('./put-delete.ts')).registerDelete,
   ls: async () => (await import('./bulk/ls.ts')).registerLs,
   export: async () => (await import('./bulk/export.ts')).registerExport,

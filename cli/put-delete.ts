@@ -1,6 +1,6 @@
 import { buffer } from 'node:stream/consumers'
 import type { Command } from 'commander'
-import type { Quorum, WriteResult } from '../client/index.ts'
+import type { PatchOperation, Quorum, WriteResult } from '../client/index.ts'
 import { addCommand, addKeyArguments, clusterAction, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { count, printable } from './common/format.ts'
@@ -38,6 +38,28 @@ export function registerPut(program: Command, terminal: Terminal): void {
   clusterAction(addWriteOptions(command), terminal, put)
 }
 
+export function registerPatch(program: Command, terminal: Terminal): void {
+  const command = addCommand(program, 'patch', {
+    summary: 'change a document in a crdt bucket',
+    details:
+      'The operations are JSON: one operation, a list of them, or {"ops":[...]}. The command applies all or none and prints the document. It never resends a patch that may have been applied.',
+    examples: [
+      `patch visits home '{"op":"increment","path":"/count","by":1}'`,
+      'patch carts ada - < operations.json'
+    ]
+  })
+  addKeyArguments(command)
+    .argument('[operations]', 'the operations; read from stdin if they are - or omitted')
+    .option(
+      '--ttl <time>',
+      'time to live, such as 90s or 1h; 0 for never (default: unchanged)',
+      timeToLive
+    )
+    .option('--context <context>', 'remove only what the read with this causal context has seen')
+    .addOption(quorumOption('w', 'the write quorum'))
+  clusterAction(command, terminal, patch)
+}
+
 export function registerDelete(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'delete', {
     summary: 'delete a key',
@@ -69,6 +91,27 @@ async function put(write: Write, bucket: string, key: string, given?: string): P
     const expiry = result.expires === null ? '' : `, which expires at ${result.expires}`
     return { result, text: `stored ${count(value.length, 'byte')} as ${bucket}/${key}${expiry}` }
   })
+}
+
+async function patch(write: Write, bucket: string, key: string, given?: string): Promise<void> {
+  const ops = parseOperations(Buffer.from(await readValue(given, write.terminal)).toString())
+  const { context, ttl: ttlSeconds, w } = write.options
+  const result = await write.client.patch(bucket, key, ops, { context, ttlSeconds, w })
+  await write.print(
+    { bucket, key, ...result },
+    () => `${printable(JSON.stringify(result.document))}\n`
+  )
+}
+
+/** The node checks the operations themselves. */
+function parseOperations(text: string): PatchOperation[] {
+  try {
+    const parsed = JSON.parse(text)
+    return [Object.keys(parsed).join() === 'ops' ? parsed.ops : parsed].flat()
+  } catch {
+    const example = '{"op":"increment","path":"/count","by":1}'
+    throw new CliExit(exitCodes.usage, `the operations must be JSON, such as '${example}'`)
+  }
 }
 
 function remove(write: Write, bucket: string, key: string): Promise<void> {

@@ -13,7 +13,6 @@ export interface Problem {
  * - `aborted`: the caller's signal ended the call. A write may have been applied unless `sent` is false.
  * - `unexplained`: an error response without a body, as for HEAD.
  * - `unexpected_answer`: the response did not come from an Anneal node.
- * - `wrong_type`: a counter, set or map was expected, and the key holds something else.
  * - `bad_parameter` or `bad_key` with status 0: an argument is invalid and nothing was sent.
  */
 export class AnnealClientError extends Error {

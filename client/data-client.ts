@@ -16,6 +16,9 @@ import type {
   ListOptions,
   ListResult,
   MissingResult,
+  PatchOperation,
+  PatchOptions,
+  PatchResult,
   PutOptions,
   RangeOfKeys,
   RangeOptions,
@@ -133,6 +136,35 @@ export class DataClient {
     return written(
       await this.caller.call({ method: 'PUT', path, headers, body, ...callLimits(options) })
     )
+  }
+
+  /**
+   * Applies operations to a document in a `crdt` bucket, all or none. The client never resends a patch that may have been
+   * applied: it throws AnnealClientError with `mayBeApplied`.
+   */
+  async patch(
+    bucket: string,
+    key: string,
+    ops: readonly PatchOperation[],
+    options: PatchOptions = {}
+  ): Promise<PatchResult> {
+    const headers = dataHeaders(options).set('content-type', 'application/json')
+    const path = dataPath(bucket, key, {
+      ...callQuery(options),
+      w: options.w,
+      ttl: options.ttlSeconds
+    })
+    const body = bytesOf(JSON.stringify({ ops }))
+    const answer = await this.caller.call({
+      method: 'PATCH',
+      path,
+      headers,
+      body,
+      ...callLimits(options)
+    })
+    const document =
+      answer.status === 204 ? null : answer.json<NonNullable<PatchResult['document']>>()
+    return { ...written(answer), document }
   }
 
   /**

@@ -91,8 +91,49 @@ export interface PutOptions extends DeleteOptions {
   readonly ttlSeconds?: number | undefined
 }
 
+export type Json =
+  | null
+  | boolean
+  | number
+  | string
+  | readonly Json[]
+  | { readonly [field: string]: Json }
+
+/** An operation on a document. `path` is the JSON Pointer of a field, such as `/quantities/milk`. */
+export type PatchOperation =
+  | { readonly op: 'increment'; readonly path: string; readonly by?: number }
+  | { readonly op: 'add' | 'remove' | 'set'; readonly path: string; readonly value: Json }
+  | { readonly op: 'delete'; readonly path: string }
+
+export interface PatchOptions extends CallOptions, Conditions {
+  readonly w?: Quorum | undefined
+  /** The context of an earlier read. The patch then removes only what that read has seen. */
+  readonly context?: string | null | undefined
+  /** Seconds until the document expires; 0 means never. By default it keeps its expiry. */
+  readonly ttlSeconds?: number | undefined
+}
+
+export interface PatchResult extends WriteResult {
+  /** The document after the patch. Null if the node has applied the patch but could not return the document. */
+  readonly document: { readonly [field: string]: Json } | null
+}
+
 export type BatchOperation =
-  | { readonly op: 'get'; readonly bucket: string; readonly key: string }
+  | {
+      readonly op: 'get'
+      readonly bucket: string
+      readonly key: string
+      /** Returns a document as its state, which a `set` operation accepts, and not as plain JSON. */
+      readonly state?: boolean | undefined
+    }
+  | {
+      readonly op: 'patch'
+      readonly bucket: string
+      readonly key: string
+      readonly ops: readonly PatchOperation[]
+      readonly ttl?: number | undefined
+      readonly context?: string | null | undefined
+    }
   | {
       readonly op: 'put'
       readonly bucket: string

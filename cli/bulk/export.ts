@@ -88,7 +88,7 @@ async function readKeys(
   r: Quorum | undefined
 ) {
   const results = await client.batch(
-    keys.map((key) => ({ op: 'get', bucket, key })),
+    keys.map((key) => ({ op: 'get', bucket, key, state: true })),
     { r }
   )
   const entries: Entry[] = []

@@ -93,6 +93,12 @@ test('every command prints with --json the fields that the reference names', asy
   await assertAsDocumented('bucket', 'shop', '--ttl', '1h')
   await assertAsDocumented('buckets')
   await assertAsDocumented('bucket', 'shop', '--reset')
+  await fetch(`${cluster.urls[0]}/buckets/visits`, {
+    method: 'PUT',
+    headers: { 'content-type': 'application/json' },
+    body: '{"type":"crdt"}'
+  })
+  await assertAsDocumented('patch', 'visits', 'home', '{"op":"increment","path":"/n"}')
   await assertAsDocumented('hints')
   await assertAsDocumented('compact')
   // This cluster is founded already, so init.slow.test.ts checks the output of `init`.

@@ -19,6 +19,7 @@ const commands = [
   'init',
   'get',
   'put',
+  'patch',
   'delete',
   'ls',
   'export',

@@ -1,13 +1,16 @@
 import assert from 'node:assert/strict'
 import http from 'node:http'
 import { test } from 'node:test'
-import { AnnealClient, counter, map, set } from '../../client/index.ts'
+import { AnnealClient } from '../../client/index.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
 
 const writers = 12
-const rounds = 8
+const rounds = 24
 
-test('concurrent writers lose and double nothing, although responses are lost and a node is killed', async (t) => {
+const union = (values: readonly { readonly value: Uint8Array }[]): Set<string> =>
+  new Set(values.flatMap(({ value }) => JSON.parse(Buffer.from(value).toString())))
+
+test('concurrent writers lose nothing, although responses are lost and a node is killed', async (t) => {
   const cluster = await ClusterProcess.start({ set: ['limits.maxSiblings=8'] })
   t.after(() => cluster.stop())
   const { request } = http
@@ -29,10 +32,12 @@ test('concurrent writers lose and double nothing, although responses are lost an
     })
     const options = { retryForMs: 60_000 }
     for (let round = 1; round <= rounds; round++) {
-      await client.update('b', 'counter', counter.add(1), options)
-      await client.update('b', 'set', set.add(`${writer} ${round}`), options)
-      await client.update('b', 'set', set.remove(`${writer} ${round - 1}`), options)
-      await client.update('b', 'map', map.set({ [writer]: round }), options)
+      await client.update(
+        'b',
+        'set',
+        (values) => JSON.stringify([...union(values).add(`${writer} ${round}`)]),
+        options
+      )
       if (writer === 0 && round === rounds / 4) await cluster.node(1).end('SIGKILL')
     }
   }
@@ -42,8 +47,7 @@ test('concurrent writers lose and double nothing, although responses are lost an
   cluster.node(1).spawn()
   await cluster.settled()
   const client = new AnnealClient({ nodes: cluster.urls })
-  const read = (key: string) => client.get('b', key, { r: 'all' })
-  assert.equal(counter.read(await read('counter')), writers * rounds)
-  assert.deepEqual(set.read(await read('set')), new Set(all.map((writer) => `${writer} ${rounds}`)))
-  assert.deepEqual(map.read(await read('map')), new Map(all.map((writer) => [`${writer}`, rounds])))
+  const read = await client.get('b', 'set', { r: 'all' })
+  assert.ok(read.kind !== 'missing')
+  assert.equal(union(read.kind === 'value' ? [read] : read.siblings).size, writers * rounds)
 })

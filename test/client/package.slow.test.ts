@@ -16,7 +16,7 @@ let cluster: ClusterProcess
 
 /** An application that is valid both as JavaScript and as strict TypeScript. */
 const source = `
-import { AnnealClient, AnnealClientError, counter, map, set } from 'anneal-client'
+import { AnnealClient, AnnealClientError } from 'anneal-client'
 
 export async function tour(url = '', bucket = '') {
   const client = new AnnealClient({ nodes: [url] })
@@ -30,11 +30,11 @@ export async function tour(url = '', bucket = '') {
   const [batched] = await client.batch([{ op: 'get', bucket, key: 'k' }])
   const refused = await client.put(bucket, 'k', 'x', { ifNoneMatch: '*' }).catch((error) => error)
   await client.delete(bucket, 'k')
+  const documents = bucket + '-documents'
+  await client.setBucket(documents, { type: 'crdt' })
   const writers = [client, new AnnealClient({ nodes: [url] })]
   await Promise.all(writers.map(async (writer, i) => {
-    await writer.update(bucket, 'counter', counter.add(2))
-    await writer.update(bucket, 'set', set.add('ü' + i, 'gone'))
-    await writer.update(bucket, 'map', map.set({ [i]: [i] }))
+    await writer.patch(documents, 'k', [{ op: 'increment', path: '/n', by: 2 }, { op: 'add', path: '/s', value: 'ü' + i }], { w: 'all' })
   }))
   const joined = await client.update(bucket, 'new', (values) => values.length + ' values')
   return [
@@ -44,14 +44,13 @@ export async function tour(url = '', bucket = '') {
     new TextDecoder().decode(batched.value),
     refused instanceof AnnealClientError && refused.code,
     (await client.get(bucket, 'k')).kind,
-    counter.read(await client.get(bucket, 'counter')),
-    [...set.read(await client.update(bucket, 'set', set.remove('gone')))].sort().join(' '),
-    map.read(await client.get(bucket, 'map')).size,
+    JSON.stringify((await client.patch(documents, 'k', [{ op: 'delete', path: '/x' }])).document),
     new TextDecoder().decode(joined.value)
   ].join()
 }
 `
-const expected = 'value,2,Zürich,merged,precondition_failed,missing,4,ü0 ü1,2,0 values'
+const expected =
+  'value,2,Zürich,merged,precondition_failed,missing,{"n":4,"s":["ü0","ü1"]},0 values'
 
 async function run(file: string, args: readonly string[], cwd = application): Promise<string> {
   return (await promisify(execFile)(file, args, { cwd })).stdout.trim()
