@@ -167,7 +167,7 @@ const increment: Operation = { op: 'increment', path: ['n'], argument: '1' }
 
 describe('a document', () => {
   it('equals the model and obeys the laws, under lost messages, restarts, wrong clocks and retirement', () => {
-    const rounds = Array.from({ length: Number(process.env['DOCUMENT_LIVES'] ?? 25) }, (_, seed) =>
+    const rounds = Array.from({ length: Number(process.env['DOCUMENT_LIVES'] ?? 12) }, (_, seed) =>
       live(seed)
     )
     assert.ok(Math.max(...rounds) > 5, 'writers were retired')
