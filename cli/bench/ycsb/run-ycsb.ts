@@ -66,6 +66,7 @@ const bucket = 'bench-ycsb'
 const hotKeys = 1000
 const sampleMemoryMs = 250
 const progressMs = 10_000
+const verifyMsMax = 24 * 3_600_000
 
 const mixes: Record<Workload, Pick<LoadPlan, 'operation' | 'readShare'>> = {
   a: { operation: 'put', readShare: 0.5 },
@@ -184,15 +185,22 @@ class YcsbRun {
     )
   }
 
-  /** The restart also empties the node's caches, which the load has just filled. */
+  /**
+   * The restart also empties the node's caches, which the load has just filled. A crash costs a node its key filters
+   * until the scrub has passed. The benchmark scrubs at once, or the next load would measure that interval.
+   */
   async #killAndRestart(): Promise<number | null> {
     const [node] = this.#nodes
     if (node === undefined) return null
-    this.#watcher.progress(`killing and restarting node ${node.id}`)
+    const { progress, signal } = this.#watcher
+    progress(`killing and restarting node ${node.id}`)
     await node.stop('SIGKILL')
     const startedAt = performance.now()
-    await node.start(this.#watcher.signal)
-    return (performance.now() - startedAt) / 1000
+    await node.start(signal)
+    const seconds = (performance.now() - startedAt) / 1000
+    progress(`verifying the rows of node ${node.id}`)
+    await node.client.trees({ verify: true, signal, timeoutMs: verifyMsMax })
+    return seconds
   }
 
   async #measureWorkload(
