@@ -19,6 +19,7 @@ export const errorStatus = {
   plan_has_warnings: 409,
   token_exists: 409,
   bucket_not_empty: 409,
+  cursor_expired: 410,
   precondition_failed: 412,
   value_too_large: 413,
   range_not_satisfiable: 416,

@@ -66,6 +66,12 @@ export class DueBacklog {
     return count
   }
 
+  /** No entry of the counted partitions has an earlier time. Infinite if there is none. */
+  firstMs(isCounted: (partition: number) => boolean): number {
+    const first = this.#spans.find(({ waits }) => waits.keys().some(isCounted))
+    return first?.firstMs ?? Number.POSITIVE_INFINITY
+  }
+
   get isEmpty(): boolean {
     return this.#spans.length === 0
   }

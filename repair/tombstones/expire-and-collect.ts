@@ -5,6 +5,7 @@ import {
   type DueKind,
   dueRange,
   dueRowKey,
+  type ObjectKey,
   parseDueRowKey
 } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
@@ -30,6 +31,8 @@ export interface CollectionOptions {
   /** The minimum age of a collected tombstone. Safety does not depend on it. */
   readonly graceMs: number
   readonly isReplica: (partition: number) => boolean
+  /** Called for each dead version, before its removal is staged. */
+  readonly onCollect: (key: ObjectKey, partition: number, version: Version) => void
 }
 
 /** The progress in one index. */
@@ -66,6 +69,8 @@ export class Collection {
   readonly #queues: Readonly<Record<DueKind, Queue>>
   /** A round handles the due expiries, and then the due tombstones. */
   #round: { readonly queue: Queue; readonly visits: Visit[] } | null = null
+  /** The value of `expiredBeforeMs` when the round began. */
+  #roundFromMs = 0
   #isChangingRow = false
 
   constructor(options: CollectionOptions) {
@@ -93,12 +98,20 @@ export class Collection {
     }
   }
 
+  /** Every value in this node's partitions that expires before this time has become a tombstone. May be infinite. */
+  get expiredBeforeMs(): number {
+    const { nextMs, backlog } = this.#queues.expiry
+    const waitingMs = Math.min(nextMs, backlog.firstMs(this.#options.isReplica))
+    return this.#round?.queue.kind === 'expiry' ? Math.min(waitingMs, this.#roundFromMs) : waitingMs
+  }
+
   /**
    * Handles up to `entriesMax` due entries, and resolves with whether the round is finished. Calls must not overlap.
    * Errors: `overloaded`, or the store's failure. The next round then visits the omitted entries.
    */
   async collectSome(entriesMax: number): Promise<boolean> {
     for (let left = entriesMax; left > 0; ) {
+      if (this.#round === null) this.#roundFromMs = this.expiredBeforeMs
       this.#round ??= this.#plan(this.#queues.expiry)
       const { queue, visits } = this.#round
       const [visit] = visits
@@ -251,6 +264,10 @@ export class Collection {
     const values = (some: readonly Version[]) => some.filter(({ tombstone }) => !tombstone).length
     this.counters.expired += values(held) - values(versions)
     this.counters.collected += held.length - staying.length
+    for (const version of held) {
+      if (staying.includes(version)) continue
+      this.#options.onCollect(entry.key, this.#partitionOf(entry), version)
+    }
     // After a collection, the next write needs a new actor, or its interval would cover the collected dots.
     return { versions, localActor: staying === held ? row.localActor : null }
   }

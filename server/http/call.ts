@@ -7,6 +7,7 @@ import { type Caller, overloaded, Ticket } from '../requests/gateway/admission-t
 import type { Credential } from '../requests/gateway/credential.ts'
 import type { Gateway } from '../requests/gateway/gateway.ts'
 import type { Operation } from '../requests/gateway/operations.ts'
+import type { WatchClient } from '../requests/watch/watch-client.ts'
 import { type Connection, connectionOf } from './connections/connection.ts'
 import { receiveBody } from './connections/request-body.ts'
 
@@ -21,7 +22,7 @@ const pathCharactersMax = 256
 const longTokenName = /(?<=^\/admin\/tokens\/).{16,}/
 
 /** One HTTP request and its response: the gateway's `Caller`, and the memory that its bodies hold. */
-export class Call implements Caller {
+export class Call implements Caller, WatchClient {
   readonly id: string
   readonly request: IncomingMessage
   readonly response: ServerResponse
@@ -64,6 +65,20 @@ export class Call implements Caller {
   start(bodyBytes: number): Promise<void> {
     this.#connection.waitForNode()
     return this.ticket.start(bodyBytes)
+  }
+
+  /** Lets a new connection displace this one, as if it were idle. Watchers must not lock other clients out. */
+  becomeIdle(): void {
+    this.#connection.waitForClient()
+  }
+
+  checkAccess(): void {
+    this.ticket.checkToken()
+  }
+
+  onGone(listener: () => void): void {
+    if (this.request.socket.destroyed) listener()
+    else this.response.once('close', listener)
   }
 
   /**

@@ -35,6 +35,7 @@ import { registerQuarantineRoutes } from './routes/quarantine.ts'
 import { registerRepairRoutes } from './routes/repair.ts'
 import { registerTokenRoutes } from './routes/tokens.ts'
 import { refuseUnknownRoutes } from './routes/unknown-route.ts'
+import { registerWatchRoute } from './routes/watch.ts'
 
 export interface HttpServer {
   /** The bound address, with the actual port. */
@@ -127,6 +128,7 @@ async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   describeKeyRoutes(app)
   registerListRoutes(app, http)
   registerBatchRoute(app, http)
+  registerWatchRoute(app, http)
   registerBucketRoutes(app, node)
   registerAdminRoutes(app, node)
   registerTokenRoutes(app, node)

@@ -5,14 +5,16 @@ import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
 import type { Database } from '../../storage/rows/database.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { Founding } from '../membership/founding.ts'
+import type { CoordinatorContext } from '../requests/coordinator-context.ts'
 import { openRequests } from '../requests/open-requests.ts'
 import { SlowPeers } from '../requests/slow-peers.ts'
+import { Watches } from '../requests/watch/watches.ts'
 import { backupMetrics } from './metrics/backup-metrics.ts'
 import { clusterMetrics } from './metrics/cluster-metrics.ts'
 import { entropyMetrics } from './metrics/entropy-metrics.ts'
 import { hintMetrics } from './metrics/hint-metrics.ts'
 import { membershipMetrics } from './metrics/membership-metrics.ts'
-import { NodeMetrics } from './metrics/node-metrics.ts'
+import { type MetricTable, NodeMetrics } from './metrics/node-metrics.ts'
 import { peerMetrics, trafficMetrics } from './metrics/peer-metrics.ts'
 import { governorMetrics, ledgerMetrics, sessionMetrics } from './metrics/repair-metrics.ts'
 import { storageMetrics } from './metrics/storage-metrics.ts'
@@ -44,7 +46,8 @@ const metricTables = [
   governorMetrics,
   tombstoneMetrics,
   watermarkMetrics,
-  membershipMetrics
+  membershipMetrics,
+  watchMetrics
 ]
 
 /**
@@ -70,7 +73,8 @@ async function assemble(core: NodeCore, database: Database): Promise<Node> {
   const replica = await openReplica(core)
   const governor = createGovernor(core, replica)
   const handoff = await openHints(core, replica, governor.budget)
-  const requests = openCoordinators(core, replica, handoff)
+  const context = coordinatorContext(core, replica, handoff)
+  const requests = openRequests(context)
   const history = openHistory(core)
   const repair = openRepair(core, { replica, governor, handoff, requests, history })
   const node = new Node(core, {
@@ -79,6 +83,7 @@ async function assemble(core: NodeCore, database: Database): Promise<Node> {
     requests,
     repair,
     history,
+    watches: new Watches(context, requests, () => repair.collection.expiredBeforeMs),
     reclaim: openReclaim(core, database, governor),
     founding: new Founding(core),
     foreground: governor.foreground,
@@ -116,10 +121,14 @@ function openReclaim(core: NodeCore, database: Database, { budget }: Governor): 
   })
 }
 
-function openCoordinators(core: NodeCore, replica: Replica, handoff: HintedHandoff) {
+function coordinatorContext(
+  core: NodeCore,
+  replica: Replica,
+  handoff: HintedHandoff
+): CoordinatorContext {
   const { selfId, cluster, peers } = core
   const partitionOfKey = (key: ObjectKey) => partitionOf(key.ringPosition, core.partitions)
-  return openRequests({
+  return {
     selfId,
     cluster,
     peers,
@@ -146,10 +155,30 @@ function openCoordinators(core: NodeCore, replica: Replica, handoff: HintedHando
     ingest: replica.ingest,
     expiryMsOf: replica.expiryMsOf,
     watermarks: replica.watermarks,
+    collected: replica.collected,
     peerCheck: replica.peerCheck,
     standings: replica.standings,
     hints: handoff.local,
     hintStore: handoff.store,
     remoteHints: handoff.remoteHints
-  })
+  }
+}
+
+function watchMetrics({ watches }: Node): MetricTable {
+  const { notifier } = watches.subscriptions
+  return {
+    anneal_watchers: [
+      'Clients that watch a key or a prefix through this node',
+      () => Object.entries(watches.counts),
+      'kind'
+    ],
+    anneal_watch_subscribers: [
+      'Nodes that follow the changes of this node',
+      () => notifier.subscribers
+    ],
+    anneal_watch_notices_total: [
+      'Notices of changed keys that this node has sent',
+      () => notifier.counters.notices
+    ]
+  }
 }

@@ -3,6 +3,7 @@ import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.t
 import type { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
 import type { Founding } from '../membership/founding.ts'
 import type { Requests } from '../requests/open-requests.ts'
+import type { Watches } from '../requests/watch/watches.ts'
 import type { History } from '../status/history/history.ts'
 import type { OverviewService } from '../status/overview-service.ts'
 import type { NodeCore } from './open-core.ts'
@@ -17,6 +18,7 @@ interface NodeParts {
   readonly replica: Replica
   readonly handoff: HintedHandoff
   readonly requests: Requests
+  readonly watches: Watches
   readonly repair: NodeRepair
   readonly reclaim: SpaceReclaim
   readonly founding: Founding
@@ -73,6 +75,7 @@ export class Node {
   readonly replica: Replica
   readonly handoff: HintedHandoff
   readonly requests: Requests
+  readonly watches: Watches
   readonly repair: NodeRepair
   readonly reclaim: SpaceReclaim
   readonly founding: Founding
@@ -129,6 +132,7 @@ export class Node {
     this.replica = parts.replica
     this.handoff = parts.handoff
     this.requests = parts.requests
+    this.watches = parts.watches
     this.repair = parts.repair
     this.reclaim = parts.reclaim
     this.founding = parts.founding
@@ -170,6 +174,7 @@ export class Node {
   /** Reports the node as not ready, so that new requests go elsewhere while it drains. */
   beginStop(): void {
     this.#isStopping = true
+    this.watches.subscriptions.stop()
     this.relays.stopBatching()
     void this.peers.announceCondition()
   }
@@ -178,6 +183,7 @@ export class Node {
   async stop(): Promise<void> {
     const { founding, disk, repair, peers, store } = this
     this.#isStopping = true
+    this.watches.subscriptions.stop()
     founding.stop()
     // A backup may be waiting for the budget, which ends with repair.
     const stopped = [this.overview.stop(), this.backup.stop(), this.reclaim.stop()]

@@ -296,7 +296,9 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
     store: core.store,
     watermarks: replica.watermarks,
     nowMsOf: replica.nowMsOf,
-    graceMs: config.tombstones.graceMs
+    graceMs: config.tombstones.graceMs,
+    onCollect: ({ bucket }, partition, version) =>
+      replica.collected.note(bucket, version, replica.watermarks.vector(partition))
   })
   const acceptsWrites = () => core.accepts('value')
   const scrub = new Scrub({

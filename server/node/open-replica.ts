@@ -2,6 +2,7 @@ import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import { FilledPartitions } from '../../repair/membership/filled-partitions.ts'
 import { Standings } from '../../repair/partition-standing.ts'
+import { CollectedDeletes, collectedKind } from '../../repair/tombstones/collected-deletes.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
 import { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import { ReportGossip, type ReportGossipOptions } from '../../repair/tombstones/report-gossip.ts'
@@ -81,7 +82,8 @@ export async function openReplica(core: NodeCore) {
     facts,
     clocks,
     expiryMsOf,
-    watermarkAges
+    watermarkAges,
+    collected: new CollectedDeletes(cluster.table.register(collectedKind), clock)
   }
 }
 

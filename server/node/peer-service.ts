@@ -74,6 +74,11 @@ function handlersOf(node: Node, service: PeerService): Handlers {
     inspect: ({ bucket, key }) => node.replica.local.inspect(keyOf(bucket, key)),
     listKeys: (request, { nodeId }) => node.requests.listings.answer(request, nodeId),
     countBuckets: (request, { nodeId }) => node.requests.countBuckets(request, nodeId),
+    subscribe: (request, { nodeId }) => node.watches.subscriptions.notifier.answer(request, nodeId),
+    notify(request) {
+      node.watches.subscriptions.receive(request)
+      return { kind: 'acknowledged', quarantined: noBytes }
+    },
     antiEntropy: (request, origin) =>
       new Promise((respond) => node.repair.service.incoming.handle(request, origin, respond)),
     peerCheck: (request) => replica.vote(request),

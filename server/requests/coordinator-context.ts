@@ -3,6 +3,7 @@ import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import type { Standings } from '../../repair/partition-standing.ts'
+import type { CollectedDeletes } from '../../repair/tombstones/collected-deletes.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import type { BucketCounts } from '../../storage/counts/bucket-counts.ts'
@@ -38,6 +39,7 @@ export interface CoordinatorContext {
   readonly standings: Standings
   readonly peerCheck: PeerCheck
   readonly watermarks: Watermarks
+  readonly collected: CollectedDeletes
   /** Null if hinted handoff is off, which also turns off fallbacks. */
   readonly hints: LocalHints | null
   /** May still hold earlier hints when hinted handoff is off. */

@@ -129,6 +129,11 @@ export interface KeyView extends ReplicaCounts {
 
 type ShownKey = Omit<KeyView, keyof ReplicaCounts>
 
+/** A key as a watch sees it. */
+export interface StableView extends Pick<ReadResult, 'versions' | 'isSloppy'> {
+  readonly view: KeyView
+}
+
 export interface WriteReceipt extends ReplicaCounts {
   readonly context: string
   readonly etag: string
@@ -165,6 +170,14 @@ export class DataService {
       const atLeast = this.#decodeContext(key, request)
       return this.#viewOf(key, await this.#read(bucket, key, request, atLeast), request.asState)
     })
+  }
+
+  /** Reads a key for a watch. Errors: those of `ReadCoordinator.readStable`. */
+  async getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView> {
+    const timeoutMs = this.#context.config.http.defaultTimeoutMs
+    const options = { r, sloppy, timeoutMs, isDefaultTimeout: true, atLeast: null }
+    const result = await this.#reads.readStable(key, options)
+    return { view: this.#viewOf(key, result), versions: result.versions, isSloppy: result.isSloppy }
   }
 
   /**

@@ -67,6 +67,8 @@ export class HintStore {
   readonly #places = new HintPlaces()
   /** Since the node started. */
   readonly counters = { stored: 0, overflowed: 0, damaged: 0 }
+  /** Set only while keys are watched. It is called for each hint that is about to be staged. */
+  onHint: ((key: ObjectKey) => void) | null = null
   /** Rows before the cursor are indexed. Null once all are. */
   #cursor: Buffer | null = null
   /** Rows from the cursor on that changed while the scan was reading, with their new hints. */
@@ -176,6 +178,7 @@ export class HintStore {
       return null
     }
     this.counters.stored++
+    this.onHint?.(key)
     const partition = partitionOf(key)
     this.#places.add(target, partition)
     this.#changed(row, held, { target, partition, bytes, storedMs, versions: merged })

@@ -33,7 +33,7 @@ import {
 } from './row-operations.ts'
 import { RowReader, type ScannedRow } from './row-reader.ts'
 import { type FoundRow, type ScanRange, type Slice, StagedRows } from './staged-rows.ts'
-import type { Change, Mutation, StoreOptions } from './store-options.ts'
+import type { Change, Mutation, StoreEvents, StoreOptions } from './store-options.ts'
 import {
   deletionsOf,
   type SystemRow,
@@ -75,6 +75,8 @@ export class Store {
   readonly #onUnreadable: (range: RowRange, reason: string) => void
   /** The database was empty at the start, so it cannot have lost rows. */
   readonly isNew: boolean
+  /** Set only while keys are watched. It receives the same calls as `StoreEvents.onReplace`. */
+  onRowChange: StoreEvents['onReplace'] | null = null
   #closing = false
   #sweeping: Promise<void> = written
 
@@ -440,6 +442,7 @@ export class Store {
     this.#staged.add(key.id, { rowKey: key.row, row, content: null })
     this.#damage.healed(key.id)
     this.#options.events.onReplace(key, before, row)
+    this.onRowChange?.(key, before, row)
     return durable
   }
 

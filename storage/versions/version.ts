@@ -162,3 +162,8 @@ export function lacksValue(version: Version): boolean {
 export function keepsState({ tombstone, size }: Version): boolean {
   return tombstone && size > 0
 }
+
+/** Returns a version that keeps neither its value nor the buffer of its object in memory. */
+export function withoutValue(version: Version): Version {
+  return { ...version, value: null, meta: [], contentHash: new Uint8Array(version.contentHash) }
+}

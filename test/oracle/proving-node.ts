@@ -309,7 +309,8 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
           atOrBelow: () => true,
           collectable: (_, dead, nowMs) => !isLive(dead, nowMs)
         },
-    isReplica: () => life.replicaIds.includes(id)
+    isReplica: () => life.replicaIds.includes(id),
+    onCollect() {}
   })
   const gossip = gossipOf(id, life, store, watermarks)
   return { disk, store, watermarks, quarantine, ingest, collection, gossip }

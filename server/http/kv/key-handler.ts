@@ -5,14 +5,15 @@ import { AnnealError } from '../../../core/errors.ts'
 import { replicaCount } from '../../../ring/replication.ts'
 import { noBucket } from '../../requests/gateway/admission-ticket.ts'
 import { Call } from '../call.ts'
+import { extendSocketTimeout } from '../connections/socket-timeout.ts'
 import { badPath, refuse } from '../problem.ts'
 import { admit } from '../request-checks.ts'
 import { validatorOf } from '../request-validator.ts'
 import { type App, type HttpContext, type HttpResponse, send } from '../response.ts'
 import { deleteSchema, getSchema, patchSchema, putSchema } from '../schemas/data.ts'
-import { readResponse, writeResponse } from './key-response.ts'
+import { readResponse, unchangedResponse, writeResponse } from './key-response.ts'
 import { patchRequestOf } from './patch-request.ts'
-import { preconditionOf } from './preconditions.ts'
+import { listsEtag, preconditionOf } from './preconditions.ts'
 import { putRequestOf } from './put-request.ts'
 import { type DataQuery, optionsOf } from './request-options.ts'
 
@@ -81,11 +82,15 @@ async function serve(
       how.role === 'write'
         ? await call.readBody(config.limits.maxValueBytes, query.timeout)
         : noBytes
+    const awaited = query.wait === undefined ? undefined : request.headers['if-none-match']
+    if (awaited !== undefined) ticket.expectWait()
     await call.start(body.length)
     let response: HttpResponse
-    if (how.role === 'read') {
+    if (awaited !== undefined) {
+      response = await waitForKey(http, call, { bucket, key, query, ifNoneMatch: awaited })
+    } else if (how.role === 'read') {
       const view = await data.get(bucket, key, optionsOf(call, query))
-      response = readResponse(http, call, view, query.sibling)
+      response = readResponse(http, call, view, query.sibling, request.headers['if-none-match'])
     } else if (how.operation === 'put') {
       response = writeResponse(
         http,
@@ -107,6 +112,34 @@ async function serve(
   } catch (thrown) {
     refuse(http, call, thrown)
   }
+}
+
+interface WaitingGet {
+  readonly bucket: string
+  readonly key: string
+  readonly query: DataQuery
+  readonly ifNoneMatch: string
+}
+
+/** Serves a get with `wait`. It waits until the key has another ETag or no value; with `*`, until it has a value. */
+async function waitForKey(http: HttpContext, call: Call, get: WaitingGet): Promise<HttpResponse> {
+  const { bucket, key, query, ifNoneMatch } = get
+  const options = optionsOf(call, query)
+  const waitMs = (query.wait ?? 0) * 1000
+  const awaitsValue = ifNoneMatch.trim() === '*'
+  extendSocketTimeout(call.request, waitMs + (query.timeout ?? 0))
+  call.becomeIdle()
+  const { view, hasTimedOut } = await http.node.watches.waitForKey({
+    bucket,
+    key,
+    options,
+    waitMs,
+    isAwaited: ({ state, etag }) =>
+      state === 'found' ? awaitsValue || !listsEtag(ifNoneMatch, etag) : !awaitsValue,
+    client: call
+  })
+  if (hasTimedOut) return unchangedResponse(http, view)
+  return readResponse(http, call, view, query.sibling, undefined)
 }
 
 /** Decodes a path segment. Returns null if it is not percent-encoded UTF-8. */

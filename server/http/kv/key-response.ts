@@ -15,7 +15,8 @@ export function readResponse(
   http: HttpContext,
   call: Call,
   view: KeyView,
-  sibling: string | undefined
+  sibling: string | undefined,
+  ifNoneMatch: string | undefined
 ): HttpResponse {
   const headers = withValueHeaders(quorumHeaders(view, http.node.id))
   if (view.state !== 'found') return viewResponse(http, call, view, headers)
@@ -25,7 +26,7 @@ export function readResponse(
     const message = `the key has no sibling with this ETag; it has ${etags}`
     return problemResponse(http, { code: 'not_found', message }, headers)
   }
-  const { 'if-match': ifMatch, 'if-none-match': ifNoneMatch } = call.request.headers
+  const ifMatch = call.request.headers['if-match']
   if (ifMatch !== undefined && !listsEtag(ifMatch, selected.etag)) {
     const message = `If-Match does not hold: the ETag is "${selected.etag}"`
     return problemResponse(http, { code: 'precondition_failed', message }, headers)
@@ -35,6 +36,13 @@ export function readResponse(
     return { status: 304, headers, body: null }
   }
   return viewResponse(http, call, selected, headers)
+}
+
+/** The 304 of a get whose `wait` has run out. It needs no values. */
+export function unchangedResponse(http: HttpContext, view: KeyView): HttpResponse {
+  const headers = withValueHeaders(quorumHeaders(view, http.node.id))
+  if (view.state === 'found') addCacheHeaders(headers, view)
+  return { status: 304, headers, body: null }
 }
 
 /** The response to a put or a delete: 204, or the state of the key for `?return=body`. */

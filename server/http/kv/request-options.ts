@@ -11,6 +11,7 @@ export interface DataQuery {
   readonly sloppy?: boolean
   readonly sibling?: string
   readonly ttl?: number
+  readonly wait?: number
   readonly return?: 'body'
 }
 

@@ -130,10 +130,16 @@ const getResponses = {
   }
 }
 
+const wait = Type.Integer({
+  minimum: 0,
+  maximum: 3600,
+  description: 'With If-None-Match: the seconds to wait for the key to differ, or with *, to exist'
+})
+
 export const getSchema = {
   ...operation('data', 'Read a key', getResponses, ...keyErrors, 'stale'),
   params: keyParams,
-  querystring: optionalFields({ ...dataQuery, sibling: text('The ETag of one sibling') }),
+  querystring: optionalFields({ ...dataQuery, sibling: text('The ETag of one sibling'), wait }),
   headers: optionalFields({
     ...requestHeaders,
     'If-None-Match': text('304 if the key still has this ETag'),

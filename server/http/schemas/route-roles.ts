@@ -32,6 +32,7 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
   'DELETE /kv/{bucket}/{key}': 'write',
   'GET /kv/{bucket}': 'read',
   'GET /kv/batch': 'read',
+  'GET /watch/{bucket}': 'read',
   // Each operation is checked too.
   'POST /kv/batch': 'read',
   'GET /buckets': 'read',
@@ -64,6 +65,7 @@ const operationByRoute: Readonly<Record<string, Operation>> = {
   'GET /kv/batch': 'list',
   'POST /kv/batch': 'batch',
   'GET /buckets': 'adminScan',
+  'GET /watch/{bucket}': 'watch',
   'GET /admin/trees': 'adminScan',
   'POST /admin/tokens': 'changeTokens',
   'DELETE /admin/tokens/{name}': 'changeTokens'

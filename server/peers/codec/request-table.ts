@@ -15,7 +15,7 @@ interface RequestRule {
    *
    * - `throughout`: on arrival, and again when the response is ready.
    * - `onArrival`: only then. The sender must learn what was stored, whatever the epoch has become.
-   * - `any`: never. These requests end a mismatch, or show it to an operator.
+   * - `any`: never. These requests end a mismatch, show it to an operator, or do not depend on the ring.
    */
   readonly epoch: 'throughout' | 'onArrival' | 'any'
   /** The label in the traffic metrics, unless the sender names another. */
@@ -43,6 +43,8 @@ export const requestTable = {
   inspect:         { response: 'inspected',        channel: 'small',  epoch: 'throughout', cause: 'admin' },
   listKeys:        { response: 'keysListed',       channel: 'bulk',   epoch: 'throughout', cause: 'read' },
   countBuckets:    { response: 'bucketsCounted',   channel: 'bulk',   epoch: 'throughout', cause: 'admin' },
+  subscribe:       { response: 'subscribed',       channel: 'small',  epoch: 'any',        cause: 'watch' },
+  notify:          { response: 'acknowledged',     channel: 'small',  epoch: 'any',        cause: 'watch' },
   antiEntropy:     { response: 'antiEntropyReply', channel: 'either', epoch: 'onArrival',  cause: 'anti_entropy' },
   peerCheck:       { response: 'peerCheckReply',   channel: 'small',  epoch: 'throughout', cause: 'peer_check' },
   report:          { response: 'reported',         channel: 'bulk',   epoch: 'throughout', cause: 'watermark' },

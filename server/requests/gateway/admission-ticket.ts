@@ -41,7 +41,7 @@ export class Ticket {
   readonly memory: Hold
   readonly #gateway: Gateway
   readonly #caller: Caller
-  readonly #operation: Operation
+  #operation: Operation
   readonly #arrivedMs: number
   #identity: Grant | Rejection
   #startedMs: number | null = null
@@ -110,10 +110,11 @@ export class Ticket {
   async start(bodyBytes: number): Promise<void> {
     if (this.#running !== null) return
     const gateway = this.#gateway
-    const { isData, turns } = operations[this.#operation]
+    const { isData, isWatch, turns } = operations[this.#operation]
     const requests = isData ? gateway.dataRequests : gateway.adminRequests
     this.#running = requests.hold(this.party)
-    if (!this.#running.tryGrow(1)) throw overloaded(`${requests.used} requests are in progress`)
+    if (!isWatch && !this.#running.tryGrow(1))
+      throw overloaded(`${requests.used} requests are in progress`)
     this.#startedMs = gateway.node.clock.monotonic()
     if (turns !== null) {
       this.#turn = gateway[turns].hold(this.party)
@@ -123,6 +124,16 @@ export class Ticket {
     }
     await joinBatch(this.party, loadOf(bodyBytes))
     // Otherwise a thief could hold a body back, even an empty one, and have the request applied after the revocation.
+    this.checkToken()
+  }
+
+  /** Turns a get into a waiting one. Call it before `start`. */
+  expectWait(): void {
+    this.#operation = 'wait'
+  }
+
+  /** Errors: `unauthenticated` or `not_ready` if the access token is no longer valid. */
+  checkToken(): void {
     const rejection = this.reauthenticate()
     if (rejection !== null) throw new AnnealError(rejection.code, rejection.message)
   }

@@ -2,6 +2,8 @@
 interface Treatment {
   /** It counts towards `limits.maxInFlightRequests`, and its latency is measured. */
   readonly isData: boolean
+  /** It may last for hours, so it holds no admission slot and has no latency. The connection limit bounds it. */
+  readonly isWatch?: true
   readonly isRead: boolean
   readonly needsReadyNode: boolean
   /** An expensive request waits for a turn. Its latency depends on its size, so it does not pace repair. */
@@ -16,6 +18,8 @@ const table = {
   delete: { isData: true, isRead: false, needsReadyNode: true, turns: null },
   list: { isData: true, isRead: true, needsReadyNode: true, turns: 'scans' },
   batch: { isData: true, isRead: false, needsReadyNode: true, turns: 'batches' },
+  wait: { isData: true, isWatch: true, isRead: true, needsReadyNode: true, turns: null },
+  watch: { isData: true, isWatch: true, isRead: true, needsReadyNode: true, turns: null },
   adminScan: { isData: false, isRead: true, needsReadyNode: false, turns: 'scans' },
   // A member with a new disk knows no other members yet, and would be a majority by itself.
   changeTokens: { isData: false, isRead: false, needsReadyNode: true, turns: null },

@@ -45,10 +45,10 @@ export class RequestMetrics {
    */
   record(operation: Operation, status: number, arrivedMs: number, startedMs: number | null): void {
     const { metrics, foreground, overview, clock } = this.#node
-    const { isData, isRead, turns } = operations[operation]
+    const { isData, isWatch, isRead, turns } = operations[operation]
     metrics.countResponse(isData ? operation : 'other', status)
     // A flood of refusals must not distort the latency.
-    if (!isData || status === 401 || status === 403) return
+    if (!isData || isWatch || status === 401 || status === 403) return
     const nowMs = clock.monotonic()
     const durationMs = nowMs - arrivedMs
     if (this.#unrecorded.push({ operation, durationMs }) === unrecordedMax) this.#flush()

@@ -1,3 +1,4 @@
+import { AnnealError } from '../../../core/errors.ts'
 import { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
@@ -45,6 +46,23 @@ export class ReadCoordinator {
     }
   }
 
+  /**
+   * Like `read`, but resolves only once the replicas that answered hold the result. If `r` is a majority, no later read
+   * with a majority returns less. Errors: as `read`.
+   */
+  async readStable(key: ObjectKey, options: ReadOptions): Promise<ReadResult> {
+    const context = this.#context
+    const { reader, resurrections } = this.#parts
+    const policy = { mode: 'sync', probability: 0, waitMs: options.timeoutMs } as const
+    const copies = { missing: 0 }
+    const parts = { reader, resurrections, readRepair: createReadRepair(context, copies), policy }
+    context.peers.noteClient()
+    const result = await new ReadOperation(context, parts, key, options).run()
+    if (copies.missing === 0) return result
+    const message = 'a stale replica did not store the latest version of the key; retry'
+    throw new AnnealError('quorum_unavailable', message)
+  }
+
   /** Reads the key from all reachable replicas and waits for their repair. Errors: as `read`. */
   async repairKey(key: ObjectKey): Promise<void> {
     const context = this.#context
@@ -72,11 +90,13 @@ export class ReadCoordinator {
   }
 }
 
-function createReadRepair(context: CoordinatorContext): ReadRepair {
+/** `copies` counts the pushed copies that their replicas have not confirmed. */
+function createReadRepair(context: CoordinatorContext, copies = { missing: 0 }): ReadRepair {
   const { selfId, local, relays, metrics, memory } = context
   return new ReadRepair({
     onOutcome: (outcome) => metrics.readRepairs.inc({ outcome }),
     push: (replicas, objectKey, versions, report) => {
+      copies.missing += replicas.length
       const hold = memory.partOf(undefined)
       if (!hold.tryKeep(valueBytesOf(versions))) {
         for (const _ of replicas) report(false)
@@ -87,6 +107,7 @@ function createReadRepair(context: CoordinatorContext): ReadRepair {
       let outstanding = replicas.length
       const done = (isStored: boolean) => {
         if (--outstanding === 0) hold.release()
+        if (isStored) copies.missing--
         report(isStored)
       }
       if (replicas.includes(selfId)) void local.tryReceive(objectKey, versions).then(done)

@@ -275,7 +275,8 @@ describe('collection', () => {
       nowMsOf: () => replica.clock.nowMs,
       partitions: 1,
       graceMs: 100,
-      isReplica: () => true
+      isReplica: () => true,
+      onCollect() {}
     })
     return { replica, collection }
   }

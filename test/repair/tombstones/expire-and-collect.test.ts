@@ -229,6 +229,7 @@ function collectionOf(store: Store, given: Partial<CollectionOptions> = {}): Col
     partitions: 1,
     graceMs: 0,
     isReplica: () => true,
+    onCollect() {},
     ...given
   })
 }

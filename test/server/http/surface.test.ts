@@ -140,6 +140,7 @@ const apiCalls = [
   'get /livez',
   'get /metrics',
   'get /readyz',
+  'get /watch/{bucket}',
   'head /kv/{bucket}/{key}',
   'patch /buckets/{bucket}',
   'post /admin/backups',

@@ -260,6 +260,28 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     { kind: kind('hintsListed'), keys: fc.array(bytes, { maxLength: 4 }), next: bytes },
     plain
   ),
+  fc.record(
+    {
+      kind: kind('subscribe'),
+      feed: uint32,
+      isFirst: bool,
+      add: fc.array(bytes, { maxLength: 4 }),
+      remove: fc.array(bytes, { maxLength: 4 }),
+      wantsCheckpoint: bool
+    },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('subscribed'),
+      isKnown: bool,
+      epoch: text,
+      watermark: bytes,
+      expiredBeforeMs: uint32
+    },
+    plain
+  ),
+  fc.record({ kind: kind('notify'), paths: fc.array(bytes, { maxLength: 4 }) }, plain),
   fc.record({ kind: kind('askSchedule') }, plain),
   fc.record({ kind: kind('scheduleState'), hasSchedule: bool, isRunning: bool }, plain),
   fc.record({ kind: kind('leavesCompared'), equal: fc.array(fc.boolean()) }, plain),

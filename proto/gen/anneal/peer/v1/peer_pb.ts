@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKcAQoLTGlua01lc3NhZ2USJQoGZnJhbWVzGAEgAygLMhUuYW5uZWFsLnBlZXIudjEuRnJhbWUSLAoJaGFuZHNoYWtlGAIgASgLMhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlEiQKBXBpZWNlGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUGllY2USEgoKY29tcHJlc3NlZBgyIAEoDCI6CgVQaWVjZRITCgt0b3RhbF9ieXRlcxgBIAEoDRIOCgZvZmZzZXQYAiABKA0SDAoEZGF0YRgDIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIpECCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJIp8RCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIkCgRwaW5nGAMgASgLMhQuYW5uZWFsLnBlZXIudjEuUGluZ0gAEiQKBHJlYWQYBCABKAsyFC5hbm5lYWwucGVlci52MS5SZWFkSAASLgoJcmVwbGljYXRlGAUgASgLMhkuYW5uZWFsLnBlZXIudjEuUmVwbGljYXRlSAASMAoKY29vcmRpbmF0ZRgGIAEoCzIaLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASLwoKc3RvcmVfaGludBgLIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludEgAEjYKCnBlZXJfY2hlY2sYDCABKAsyIC5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXF1ZXN0SAASKAoGcmVwb3J0GA0gASgLMhYuYW5uZWFsLnBlZXIudjEuUmVwb3J0SAASOgoMYW50aV9lbnRyb3B5GBAgASgLMiIuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXF1ZXN0SAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRpbml0GBMgASgLMhQuYW5uZWFsLnBlZXIudjEuSW5pdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASQQoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMiMuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXNwb25zZUgAEiwKCHByb2dyZXNzGCIgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvZ3Jlc3NIABI5Cg9sZWF2ZXNfY29tcGFyZWQYIyABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZEgAEi8KCmFza19zdGF0dXMYZCABKAsyGS5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNIABIxCgtub2RlX3N0YXR1cxhlIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVTdGF0dXNIABIrCghhc2tfbG9hZBhoIAEoCzIXLmFubmVhbC5wZWVyLnYxLkFza0xvYWRIABIkCgRsb2FkGGkgASgLMhQuYW5uZWFsLnBlZXIudjEuTG9hZEgAEjUKDWNvdW50X2J1Y2tldHMYaiABKAsyHC5hbm5lYWwucGVlci52MS5Db3VudEJ1Y2tldHNIABI5Cg9idWNrZXRzX2NvdW50ZWQYayABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzQ291bnRlZEgAEioKB3Jlc2VydmUYPCABKAsyFy5hbm5lYWwucGVlci52MS5SZXNlcnZlSAASJgoFcmVsYXkYMiABKAsyFS5hbm5lYWwucGVlci52MS5SZWxheUgAEioKB3JlbGF5ZWQYMyABKAsyFy5hbm5lYWwucGVlci52MS5SZWxheWVkSAASLwoKc3VtX2xlYXZlcxhQIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN1bUxlYXZlc0gAEjEKC3JlYWRfbGVhdmVzGFEgASgLMhouYW5uZWFsLnBlZXIudjEuUmVhZExlYXZlc0gAEi8KCmxpc3RfaGludHMYUiABKAsyGS5hbm5lYWwucGVlci52MS5MaXN0SGludHNIABIzCgxhc2tfc2NoZWR1bGUYUyABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tTY2hlZHVsZUgAEjUKDWxlYXZlc19zdW1tZWQYVCABKAsyHC5hbm5lYWwucGVlci52MS5MZWF2ZXNTdW1tZWRIABIxCgtsZWF2ZXNfcmVhZBhVIAEoCzIaLmFubmVhbC5wZWVyLnYxLkxlYXZlc1JlYWRIABIzCgxoaW50c19saXN0ZWQYViABKAsyGy5hbm5lYWwucGVlci52MS5IaW50c0xpc3RlZEgAEjcKDnNjaGVkdWxlX3N0YXRlGFcgASgLMh0uYW5uZWFsLnBlZXIudjEuU2NoZWR1bGVTdGF0ZUgAQgYKBGJvZHkivAEKBFBpbmcSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCHN0b3BwaW5nGAUgASgIEhQKDHRhYmxlX2RpZ2VzdBgGIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzaxINCgVhbGVydBgoIAEoCCJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCK/AQoEUG9uZxIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESEAoIc3RvcHBpbmcYBiABKAgSFAoMdGFibGVfZGlnZXN0GAcgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrInMKBFJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtvYmplY3RfaGFzaBgDIAEoDBIQCghmYWxsYmFjaxgEIAEoCBIWCg5yZXNlcnZlZF9ieXRlcxgFIAEoDRIPCgd3YWl0X21zGAYgASgNImUKCVJlYWRSZXBseRIMCgRzYW1lGAEgASgIEg4KBm9iamVjdBgCIAEoDBIWCg53aXRoaGVsZF9ieXRlcxgDIAEoDRIPCgdkYW1hZ2VkGAQgASgIEhEKCXdhdGVybWFyaxgFIAEoDCI/CgdSZXNlcnZlEg0KBWJ5dGVzGAEgASgNEhQKDGlzX2ZvcndhcmRlZBgCIAEoCBIPCgd3YWl0X21zGAMgASgNIlgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSDgoGc2VuZGVyGDIgASgJItsBCgVSZWxheRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSMQoJcmVjZWl2ZXJzGAUgAygLMh4uYW5uZWFsLnBlZXIudjEuUmVsYXkuUmVjZWl2ZXISEgoKdGltZW91dF9tcxgGIAEoDRIPCgdhd2FpdGVkGAcgASgIEhEKCWxpbmdlcl9tcxgIIAEoDRoqCghSZWNlaXZlchIMCgRub2RlGAEgASgJEhAKCGhpbnRfZm9yGAIgASgJIhkKB1JlbGF5ZWQSDgoGc3RvcmVkGAEgASgNIkgKCVN0b3JlSGludBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZ0YXJnZXQYBCABKAkiIwoMQWNrbm93bGVkZ2VkEhMKC3F1YXJhbnRpbmVkGAEgASgMIuADCgpDb29yZGluYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEQoJdG9tYnN0b25lGAMgASgIEg0KBXZhbHVlGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRIiCgRtZXRhGAYgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIOCgZ0dGxfbXMYByABKAQSDwoHY29udGV4dBgIIAEoDBIXCg9jb3ZlcnNfYWxsX2hlbGQYCiABKAgSFAoMd3JpdGVfcXVvcnVtGAsgASgJEhIKCnRpbWVvdXRfbXMYDCABKA0SFQoNcmV0dXJuX29iamVjdBgNIAEoCBIOCgZzdHJpY3QYDiABKAgSEwoLYXNfZmFsbGJhY2sYDyABKAgSFAoMbG9jYWxfcmVnaW9uGBAgASgJEhQKDG5vdF9hZnRlcl9tcxgRIAEoBBISCgpoZWFkc19vbmx5GBIgASgIEg8KB2F0dGVtcHQYEyABKAwSFwoPc3RhcnRfd2l0aGluX21zGBQgASgNEhUKDWV4cGlyZXNfYXRfbXMYWiABKAQSKQoIc2libGluZ3MYWyADKAsyFy5hbm5lYWwucGVlci52MS5TaWJsaW5nEg0KBXBhdGNoGFwgASgMImkKB1NpYmxpbmcSDQoFdmFsdWUYASABKAwSFAoMY29udGVudF90eXBlGAIgASgJEiIKBG1ldGEYAyADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEhUKDWV4cGlyZXNfYXRfbXMYBCABKAQiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIqABCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhQKDGNvbnRlbnRfaGFzaBgDIAEoDBIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwSDgoGaGludGVkGAcgASgNEhIKCmhlYWRzX29ubHkYCCABKAgSFQoNZXhwaXJlc19hdF9tcxgJIAEoBCImCgdJbnNwZWN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwiKgoJSW5zcGVjdGVkEg0KBXN0YXRlGAEgASgJEg4KBm9iamVjdBgCIAEoDCKMAQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg0KBXN0YXJ0GAIgASgMEgsKA2VuZBgDIAEoDBIPCgdyZXZlcnNlGAQgASgIEg0KBWxpbWl0GAUgASgNEg4KBm5vd19tcxgGIAEoARIRCgloaW50c19mb3IYByADKAkSEQoJd2l0aF9kZWFkGAggASgIIlMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRsYXN0GAIgASgMEg4KBnNlcnZlZBgDIAEoDCJhCglMaXN0ZWRLZXkSCwoDa2V5GAEgASgMEhMKC29iamVjdF9oYXNoGAIgASgMEgwKBGxpdmUYAyABKAgSEwoLdmFsdWVfYnl0ZXMYBCABKA0SDwoHaGVhZGVycxgFIAEoDCKXAQoPQ2x1c3Rlck1ldGFkYXRhEicKB21lbWJlcnMYASADKAsyFi5hbm5lYWwucGVlci52MS5NZW1iZXISCgoCaWQYAyABKAkSJwoHbGF5b3V0cxgGIAMoCzIWLmFubmVhbC5wZWVyLnYxLkxheW91dBImCgZzdGFnZWQYByABKAsyFi5hbm5lYWwucGVlci52MS5TdGFnZWQifgoGTWVtYmVyEgoKAmlkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDQoFc3RhdGUYAyABKAkSDAoEaHR0cBgEIAEoCRIMCgRwZWVyGAUgASgJEgwKBHpvbmUYBiABKAkSDgoGcmVnaW9uGAcgASgJEg4KBndlaWdodBgIIAEoDSKyAQoGQnVja2V0EhIKCmdlbmVyYXRpb24YASABKAQSDAoEdHlwZRgCIAEoCRIyCgt0dGxfc2Vjb25kcxgDIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSKAoBchgEIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSKAoBdxgFIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmciPwoNQnVja2V0U2V0dGluZxIPCgd2ZXJzaW9uGAEgASgEEg4KBndyaXRlchgCIAEoCRINCgV2YWx1ZRgDIAEoCSI3CgtUYWJsZVJlY29yZBIMCgRraW5kGAEgASgJEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDCKEAQoGR29zc2lwEhIKCmNsdXN0ZXJfaWQYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLmFubmVhbC5wZWVyLnYxLlRhYmxlUmVjb3JkEhIKCndhbnRzX3BhZ2UYAyABKAgSFQoNZ3JvdXBfZGlnZXN0cxgEIAEoDBINCgVhZnRlchgFIAEoCSJ+CghHb3NzaXBlZBISCgpjbHVzdGVyX2lkGAEgASgJEiwKB3JlY29yZHMYAiADKAsyGy5hbm5lYWwucGVlci52MS5UYWJsZVJlY29yZBIMCgRuZXh0GAMgASgJEg4KBmRpZ2VzdBgEIAEoDBISCgppc19wYXJ0aWFsGAUgASgIIq0BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEgwKBHJvbGUYAyABKAkSDwoHYnVja2V0cxgEIAMoCRIMCgRoYXNoGAUgASgMEhIKCmNyZWF0ZWRfYnkYBiABKAkSFQoNY3JlYXRlZF9hdF9tcxgHIAEoBBIVCg1leHBpcmVzX2F0X21zGAggASgEEhUKDXJldm9rZWRfYXRfbXMYCSABKAQiPQoQUGVlckNoZWNrUmVxdWVzdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEgwKBGRvdHMYAyABKAwiMgoOUGVlckNoZWNrUmVwbHkSDQoFdm90ZXMYASABKAwSEQoJd2F0ZXJtYXJrGAIgASgMIpsBCgZSZXBvcnQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg4KBndhbnRlZBgFIAEoDBINCgVhYm91dBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwinwEKCFJlcG9ydGVkEgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIPCgdjb250ZW50GAUgASgMEg4KBmhpbnRlZBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwiowEKD1JlZ2lvblN0YXRlbWVudBIPCgd2ZWN0b3JzGAEgAygMEjcKB3JlZ2lvbnMYAiADKAsyJi5hbm5lYWwucGVlci52MS5SZWdpb25TdGF0ZW1lbnQuUmVnaW9uGkYKBlJlZ2lvbhIMCgRuYW1lGAEgASgJEhYKDmdhdGhlcmVkX2luZGV4GAIgASgNEhYKDmNvbXBsZXRlX2luZGV4GAMgASgNIogBCg1SZWxheWVkUHJvb2ZzEg4KBnRhYmxlcxgBIAMoDBIzCgZwcm9vZnMYAiADKAsyIy5hbm5lYWwucGVlci52MS5SZWxheWVkUHJvb2ZzLlByb29mGjIKBVByb29mEgkKAWEYASABKAkSCQoBYhgCIAEoCRITCgt0YWJsZV9pbmRleBgDIAEoDSI5CgdGYWlsdXJlEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIPCgdkZXRhaWxzGAMgASgJMlQKCFBlZXJMaW5rEkgKCEV4Y2hhbmdlEhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UaGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZSgBMAFiBnByb3RvMw", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKcAQoLTGlua01lc3NhZ2USJQoGZnJhbWVzGAEgAygLMhUuYW5uZWFsLnBlZXIudjEuRnJhbWUSLAoJaGFuZHNoYWtlGAIgASgLMhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlEiQKBXBpZWNlGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUGllY2USEgoKY29tcHJlc3NlZBgyIAEoDCI6CgVQaWVjZRITCgt0b3RhbF9ieXRlcxgBIAEoDRIOCgZvZmZzZXQYAiABKA0SDAoEZGF0YRgDIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIpECCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJIqsSCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIkCgRwaW5nGAMgASgLMhQuYW5uZWFsLnBlZXIudjEuUGluZ0gAEiQKBHJlYWQYBCABKAsyFC5hbm5lYWwucGVlci52MS5SZWFkSAASLgoJcmVwbGljYXRlGAUgASgLMhkuYW5uZWFsLnBlZXIudjEuUmVwbGljYXRlSAASMAoKY29vcmRpbmF0ZRgGIAEoCzIaLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVIABIqCgdpbnNwZWN0GAcgASgLMhcuYW5uZWFsLnBlZXIudjEuSW5zcGVjdEgAEi0KCWxpc3Rfa2V5cxgIIAEoCzIYLmFubmVhbC5wZWVyLnYxLkxpc3RLZXlzSAASKAoGZ29zc2lwGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuR29zc2lwSAASLwoKc3RvcmVfaGludBgLIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN0b3JlSGludEgAEjYKCnBlZXJfY2hlY2sYDCABKAsyIC5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXF1ZXN0SAASKAoGcmVwb3J0GA0gASgLMhYuYW5uZWFsLnBlZXIudjEuUmVwb3J0SAASOgoMYW50aV9lbnRyb3B5GBAgASgLMiIuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXF1ZXN0SAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRpbml0GBMgASgLMhQuYW5uZWFsLnBlZXIudjEuSW5pdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASQQoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMiMuYW5uZWFsLnBlZXIudjEuQW50aUVudHJvcHlSZXNwb25zZUgAEiwKCHByb2dyZXNzGCIgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvZ3Jlc3NIABI5Cg9sZWF2ZXNfY29tcGFyZWQYIyABKAsyHi5hbm5lYWwucGVlci52MS5MZWF2ZXNDb21wYXJlZEgAEi8KCmFza19zdGF0dXMYZCABKAsyGS5hbm5lYWwucGVlci52MS5Bc2tTdGF0dXNIABIxCgtub2RlX3N0YXR1cxhlIAEoCzIaLmFubmVhbC5wZWVyLnYxLk5vZGVTdGF0dXNIABIrCghhc2tfbG9hZBhoIAEoCzIXLmFubmVhbC5wZWVyLnYxLkFza0xvYWRIABIkCgRsb2FkGGkgASgLMhQuYW5uZWFsLnBlZXIudjEuTG9hZEgAEjUKDWNvdW50X2J1Y2tldHMYaiABKAsyHC5hbm5lYWwucGVlci52MS5Db3VudEJ1Y2tldHNIABI5Cg9idWNrZXRzX2NvdW50ZWQYayABKAsyHi5hbm5lYWwucGVlci52MS5CdWNrZXRzQ291bnRlZEgAEioKB3Jlc2VydmUYPCABKAsyFy5hbm5lYWwucGVlci52MS5SZXNlcnZlSAASJgoFcmVsYXkYMiABKAsyFS5hbm5lYWwucGVlci52MS5SZWxheUgAEioKB3JlbGF5ZWQYMyABKAsyFy5hbm5lYWwucGVlci52MS5SZWxheWVkSAASLwoKc3VtX2xlYXZlcxhQIAEoCzIZLmFubmVhbC5wZWVyLnYxLlN1bUxlYXZlc0gAEjEKC3JlYWRfbGVhdmVzGFEgASgLMhouYW5uZWFsLnBlZXIudjEuUmVhZExlYXZlc0gAEi8KCmxpc3RfaGludHMYUiABKAsyGS5hbm5lYWwucGVlci52MS5MaXN0SGludHNIABIzCgxhc2tfc2NoZWR1bGUYUyABKAsyGy5hbm5lYWwucGVlci52MS5Bc2tTY2hlZHVsZUgAEjUKDWxlYXZlc19zdW1tZWQYVCABKAsyHC5hbm5lYWwucGVlci52MS5MZWF2ZXNTdW1tZWRIABIxCgtsZWF2ZXNfcmVhZBhVIAEoCzIaLmFubmVhbC5wZWVyLnYxLkxlYXZlc1JlYWRIABIzCgxoaW50c19saXN0ZWQYViABKAsyGy5hbm5lYWwucGVlci52MS5IaW50c0xpc3RlZEgAEjcKDnNjaGVkdWxlX3N0YXRlGFcgASgLMh0uYW5uZWFsLnBlZXIudjEuU2NoZWR1bGVTdGF0ZUgAEi4KCXN1YnNjcmliZRh4IAEoCzIZLmFubmVhbC5wZWVyLnYxLlN1YnNjcmliZUgAEjAKCnN1YnNjcmliZWQYeSABKAsyGi5hbm5lYWwucGVlci52MS5TdWJzY3JpYmVkSAASKAoGbm90aWZ5GHogASgLMhYuYW5uZWFsLnBlZXIudjEuTm90aWZ5SABCBgoEYm9keSK8AQoEUGluZxIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIc3RvcHBpbmcYBSABKAgSFAoMdGFibGVfZGlnZXN0GAYgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEg0KBWFsZXJ0GCggASgIImIKCVN1YnNjcmliZRIMCgRmZWVkGAEgASgNEhAKCGlzX2ZpcnN0GAIgASgIEgsKA2FkZBgDIAMoDBIOCgZyZW1vdmUYBCADKAwSGAoQd2FudHNfY2hlY2twb2ludBgFIAEoCCJbCgpTdWJzY3JpYmVkEhAKCGlzX2tub3duGAEgASgIEg0KBWVwb2NoGAIgASgJEhEKCXdhdGVybWFyaxgDIAEoDBIZChFleHBpcmVkX2JlZm9yZV9tcxgEIAEoASIXCgZOb3RpZnkSDQoFcGF0aHMYASADKAwiTwoIRnVsbERpc2sSEgoKZnJlZV9ieXRlcxgBIAEoBBIWCg5taW5fZnJlZV9ieXRlcxgCIAEoBBIXCg9hY2NlcHRzX2RlbGV0ZXMYAyABKAgiOgoJSGludENvdW50Eg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoDRIOCgZwbGFjZXMYAyABKAwivwEKBFBvbmcSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCGNsb2NrX21zGAUgASgBEhAKCHN0b3BwaW5nGAYgASgIEhQKDHRhYmxlX2RpZ2VzdBgHIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzayJzCgRSZWFkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgSFgoOcmVzZXJ2ZWRfYnl0ZXMYBSABKA0SDwoHd2FpdF9tcxgGIAEoDSJlCglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSFgoOd2l0aGhlbGRfYnl0ZXMYAyABKA0SDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwiPwoHUmVzZXJ2ZRINCgVieXRlcxgBIAEoDRIUCgxpc19mb3J3YXJkZWQYAiABKAgSDwoHd2FpdF9tcxgDIAEoDSJYCglSZXBsaWNhdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEg4KBnNlbmRlchgyIAEoCSLbAQoFUmVsYXkSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEjEKCXJlY2VpdmVycxgFIAMoCzIeLmFubmVhbC5wZWVyLnYxLlJlbGF5LlJlY2VpdmVyEhIKCnRpbWVvdXRfbXMYBiABKA0SDwoHYXdhaXRlZBgHIAEoCBIRCglsaW5nZXJfbXMYCCABKA0aKgoIUmVjZWl2ZXISDAoEbm9kZRgBIAEoCRIQCghoaW50X2ZvchgCIAEoCSIZCgdSZWxheWVkEg4KBnN0b3JlZBgBIAEoDSJICglTdG9yZUhpbnQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGdGFyZ2V0GAQgASgJIiMKDEFja25vd2xlZGdlZBITCgtxdWFyYW50aW5lZBgBIAEoDCLgAwoKQ29vcmRpbmF0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY292ZXJzX2FsbF9oZWxkGAogASgIEhQKDHdyaXRlX3F1b3J1bRgLIAEoCRISCgp0aW1lb3V0X21zGAwgASgNEhUKDXJldHVybl9vYmplY3QYDSABKAgSDgoGc3RyaWN0GA4gASgIEhMKC2FzX2ZhbGxiYWNrGA8gASgIEhQKDGxvY2FsX3JlZ2lvbhgQIAEoCRIUCgxub3RfYWZ0ZXJfbXMYESABKAQSEgoKaGVhZHNfb25seRgSIAEoCBIPCgdhdHRlbXB0GBMgASgMEhcKD3N0YXJ0X3dpdGhpbl9tcxgUIAEoDRIVCg1leHBpcmVzX2F0X21zGFogASgEEikKCHNpYmxpbmdzGFsgAygLMhcuYW5uZWFsLnBlZXIudjEuU2libGluZxINCgVwYXRjaBhcIAEoDCJpCgdTaWJsaW5nEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIiCgRtZXRhGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIVCg1leHBpcmVzX2F0X21zGAQgASgEIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSKgAQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwijAEKCExpc3RLZXlzEg4KBmJ1Y2tldBgBIAEoDBINCgVzdGFydBgCIAEoDBILCgNlbmQYAyABKAwSDwoHcmV2ZXJzZRgEIAEoCBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgAygJEhEKCXdpdGhfZGVhZBgIIAEoCCJTCgpLZXlzTGlzdGVkEicKBGtleXMYASADKAsyGS5hbm5lYWwucGVlci52MS5MaXN0ZWRLZXkSDAoEbGFzdBgCIAEoDBIOCgZzZXJ2ZWQYAyABKAwiYQoJTGlzdGVkS2V5EgsKA2tleRgBIAEoDBITCgtvYmplY3RfaGFzaBgCIAEoDBIMCgRsaXZlGAMgASgIEhMKC3ZhbHVlX2J5dGVzGAQgASgNEg8KB2hlYWRlcnMYBSABKAwilwEKD0NsdXN0ZXJNZXRhZGF0YRInCgdtZW1iZXJzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuTWVtYmVyEgoKAmlkGAMgASgJEicKB2xheW91dHMYBiADKAsyFi5hbm5lYWwucGVlci52MS5MYXlvdXQSJgoGc3RhZ2VkGAcgASgLMhYuYW5uZWFsLnBlZXIudjEuU3RhZ2VkIn4KBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA0isgEKBkJ1Y2tldBISCgpnZW5lcmF0aW9uGAEgASgEEgwKBHR5cGUYAiABKAkSMgoLdHRsX3NlY29uZHMYAyABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEigKAXIYBCABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEigKAXcYBSABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nIj8KDUJ1Y2tldFNldHRpbmcSDwoHdmVyc2lvbhgBIAEoBBIOCgZ3cml0ZXIYAiABKAkSDQoFdmFsdWUYAyABKAkiNwoLVGFibGVSZWNvcmQSDAoEa2luZBgBIAEoCRILCgNrZXkYAiABKAkSDQoFdmFsdWUYAyABKAwihAEKBkdvc3NpcBISCgpjbHVzdGVyX2lkGAEgASgJEiwKB3JlY29yZHMYAiADKAsyGy5hbm5lYWwucGVlci52MS5UYWJsZVJlY29yZBISCgp3YW50c19wYWdlGAMgASgIEhUKDWdyb3VwX2RpZ2VzdHMYBCABKAwSDQoFYWZ0ZXIYBSABKAkifgoIR29zc2lwZWQSEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSDAoEbmV4dBgDIAEoCRIOCgZkaWdlc3QYBCABKAwSEgoKaXNfcGFydGlhbBgFIAEoCCKtAQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRIMCgRyb2xlGAMgASgJEg8KB2J1Y2tldHMYBCADKAkSDAoEaGFzaBgFIAEoDBISCgpjcmVhdGVkX2J5GAYgASgJEhUKDWNyZWF0ZWRfYXRfbXMYByABKAQSFQoNZXhwaXJlc19hdF9tcxgIIAEoBBIVCg1yZXZva2VkX2F0X21zGAkgASgEIj0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMIjIKDlBlZXJDaGVja1JlcGx5Eg0KBXZvdGVzGAEgASgMEhEKCXdhdGVybWFyaxgCIAEoDCKbAQoGUmVwb3J0EgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIOCgZ3YW50ZWQYBSABKAwSDQoFYWJvdXQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIp8BCghSZXBvcnRlZBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDwoHY29udGVudBgFIAEoDBIOCgZoaW50ZWQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIqMBCg9SZWdpb25TdGF0ZW1lbnQSDwoHdmVjdG9ycxgBIAMoDBI3CgdyZWdpb25zGAIgAygLMiYuYW5uZWFsLnBlZXIudjEuUmVnaW9uU3RhdGVtZW50LlJlZ2lvbhpGCgZSZWdpb24SDAoEbmFtZRgBIAEoCRIWCg5nYXRoZXJlZF9pbmRleBgCIAEoDRIWCg5jb21wbGV0ZV9pbmRleBgDIAEoDSKIAQoNUmVsYXllZFByb29mcxIOCgZ0YWJsZXMYASADKAwSMwoGcHJvb2ZzGAIgAygLMiMuYW5uZWFsLnBlZXIudjEuUmVsYXllZFByb29mcy5Qcm9vZhoyCgVQcm9vZhIJCgFhGAEgASgJEgkKAWIYAiABKAkSEwoLdGFibGVfaW5kZXgYAyABKA0iOQoHRmFpbHVyZRIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSDwoHZGV0YWlscxgDIAEoCTJUCghQZWVyTGluaxJICghFeGNoYW5nZRIbLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlGhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UoATABYgZwcm90bzM", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
 
 /**
  * @generated from message anneal.peer.v1.LinkMessage
@@ -605,6 +605,24 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: ScheduleState;
     case: "scheduleState";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.Subscribe subscribe = 120;
+     */
+    value: Subscribe;
+    case: "subscribe";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.Subscribed subscribed = 121;
+     */
+    value: Subscribed;
+    case: "subscribed";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.Notify notify = 122;
+     */
+    value: Notify;
+    case: "notify";
   } | { case: undefined; value?: undefined };
 };
 
@@ -675,6 +693,113 @@ export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 9);
 
 /**
+ * Opens, changes or renews the sender's subscription to the changes of the receiver's rows and hints.
+ *
+ *   path  = length of the bucket's name (2 bytes, big-endian), name, key
+ *   topic = "k" and the path of a key, or "p" and the path of a prefix
+ *
+ * @generated from message anneal.peer.v1.Subscribe
+ */
+export type Subscribe = Message<"anneal.peer.v1.Subscribe"> & {
+  /**
+   * Chosen by the sender. A node has one subscription with each peer.
+   *
+   * @generated from field: uint32 feed = 1;
+   */
+  feed: number;
+
+  /**
+   * Opens the subscription, and ends an earlier one.
+   *
+   * @generated from field: bool is_first = 2;
+   */
+  isFirst: boolean;
+
+  /**
+   * @generated from field: repeated bytes add = 3;
+   */
+  add: Uint8Array[];
+
+  /**
+   * @generated from field: repeated bytes remove = 4;
+   */
+  remove: Uint8Array[];
+
+  /**
+   * The response waits until all earlier notices have arrived, and has all its fields.
+   *
+   * @generated from field: bool wants_checkpoint = 5;
+   */
+  wantsCheckpoint: boolean;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Subscribe.
+ * Use `create(SubscribeSchema)` to create a new message.
+ */
+export const SubscribeSchema: GenMessage<Subscribe> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 10);
+
+/**
+ * @generated from message anneal.peer.v1.Subscribed
+ */
+export type Subscribed = Message<"anneal.peer.v1.Subscribed"> & {
+  /**
+   * False if the subscription has ended, so notices may be missing.
+   *
+   * @generated from field: bool is_known = 1;
+   */
+  isKnown: boolean;
+
+  /**
+   * The ring epoch in which the watermark was computed.
+   *
+   * @generated from field: string epoch = 2;
+   */
+  epoch: string;
+
+  /**
+   * The minimum of the watermarks of the sender's partitions.
+   *
+   * @generated from field: bytes watermark = 3;
+   */
+  watermark: Uint8Array;
+
+  /**
+   * The sender has turned all its values that expire before this time into tombstones.
+   *
+   * @generated from field: double expired_before_ms = 4;
+   */
+  expiredBeforeMs: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.Subscribed.
+ * Use `create(SubscribedSchema)` to create a new message.
+ */
+export const SubscribedSchema: GenMessage<Subscribed> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 11);
+
+/**
+ * The paths of keys that have changed. The response is Acknowledged.
+ *
+ * @generated from message anneal.peer.v1.Notify
+ */
+export type Notify = Message<"anneal.peer.v1.Notify"> & {
+  /**
+   * @generated from field: repeated bytes paths = 1;
+   */
+  paths: Uint8Array[];
+};
+
+/**
+ * Describes the message anneal.peer.v1.Notify.
+ * Use `create(NotifySchema)` to create a new message.
+ */
+export const NotifySchema: GenMessage<Notify> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 12);
+
+/**
  * @generated from message anneal.peer.v1.FullDisk
  */
 export type FullDisk = Message<"anneal.peer.v1.FullDisk"> & {
@@ -703,7 +828,7 @@ export type FullDisk = Message<"anneal.peer.v1.FullDisk"> & {
  * Use `create(FullDiskSchema)` to create a new message.
  */
 export const FullDiskSchema: GenMessage<FullDisk> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 10);
+  messageDesc(file_anneal_peer_v1_peer, 13);
 
 /**
  * @generated from message anneal.peer.v1.HintCount
@@ -732,7 +857,7 @@ export type HintCount = Message<"anneal.peer.v1.HintCount"> & {
  * Use `create(HintCountSchema)` to create a new message.
  */
 export const HintCountSchema: GenMessage<HintCount> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 11);
+  messageDesc(file_anneal_peer_v1_peer, 14);
 
 /**
  * @generated from message anneal.peer.v1.Pong
@@ -783,7 +908,7 @@ export type Pong = Message<"anneal.peer.v1.Pong"> & {
  * Use `create(PongSchema)` to create a new message.
  */
 export const PongSchema: GenMessage<Pong> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 12);
+  messageDesc(file_anneal_peer_v1_peer, 15);
 
 /**
  * @generated from message anneal.peer.v1.Read
@@ -833,7 +958,7 @@ export type Read = Message<"anneal.peer.v1.Read"> & {
  * Use `create(ReadSchema)` to create a new message.
  */
 export const ReadSchema: GenMessage<Read> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 13);
+  messageDesc(file_anneal_peer_v1_peer, 16);
 
 /**
  * @generated from message anneal.peer.v1.ReadReply
@@ -881,7 +1006,7 @@ export type ReadReply = Message<"anneal.peer.v1.ReadReply"> & {
  * Use `create(ReadReplySchema)` to create a new message.
  */
 export const ReadReplySchema: GenMessage<ReadReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 14);
+  messageDesc(file_anneal_peer_v1_peer, 17);
 
 /**
  * Asks for memory before a request of more than 256 KiB is sent on the same stream. The response is Acknowledged.
@@ -914,7 +1039,7 @@ export type Reserve = Message<"anneal.peer.v1.Reserve"> & {
  * Use `create(ReserveSchema)` to create a new message.
  */
 export const ReserveSchema: GenMessage<Reserve> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 15);
+  messageDesc(file_anneal_peer_v1_peer, 18);
 
 /**
  * @generated from message anneal.peer.v1.Replicate
@@ -957,7 +1082,7 @@ export type Replicate = Message<"anneal.peer.v1.Replicate"> & {
  * Use `create(ReplicateSchema)` to create a new message.
  */
 export const ReplicateSchema: GenMessage<Replicate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 16);
+  messageDesc(file_anneal_peer_v1_peer, 19);
 
 /**
  * Carries an object to another region once. The node that gets it passes it on to each receiver, as Replicate or
@@ -1022,7 +1147,7 @@ export type Relay = Message<"anneal.peer.v1.Relay"> & {
  * Use `create(RelaySchema)` to create a new message.
  */
 export const RelaySchema: GenMessage<Relay> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 17);
+  messageDesc(file_anneal_peer_v1_peer, 20);
 
 /**
  * @generated from message anneal.peer.v1.Relay.Receiver
@@ -1046,7 +1171,7 @@ export type Relay_Receiver = Message<"anneal.peer.v1.Relay.Receiver"> & {
  * Use `create(Relay_ReceiverSchema)` to create a new message.
  */
 export const Relay_ReceiverSchema: GenMessage<Relay_Receiver> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 17, 0);
+  messageDesc(file_anneal_peer_v1_peer, 20, 0);
 
 /**
  * @generated from message anneal.peer.v1.Relayed
@@ -1065,7 +1190,7 @@ export type Relayed = Message<"anneal.peer.v1.Relayed"> & {
  * Use `create(RelayedSchema)` to create a new message.
  */
 export const RelayedSchema: GenMessage<Relayed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 18);
+  messageDesc(file_anneal_peer_v1_peer, 21);
 
 /**
  * Stores a hint for an unreachable replica.
@@ -1103,7 +1228,7 @@ export type StoreHint = Message<"anneal.peer.v1.StoreHint"> & {
  * Use `create(StoreHintSchema)` to create a new message.
  */
 export const StoreHintSchema: GenMessage<StoreHint> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 19);
+  messageDesc(file_anneal_peer_v1_peer, 22);
 
 /**
  * The receiver has stored the object.
@@ -1124,7 +1249,7 @@ export type Acknowledged = Message<"anneal.peer.v1.Acknowledged"> & {
  * Use `create(AcknowledgedSchema)` to create a new message.
  */
 export const AcknowledgedSchema: GenMessage<Acknowledged> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 20);
+  messageDesc(file_anneal_peer_v1_peer, 23);
 
 /**
  * Forwards a write to its coordinator, which never forwards it again.
@@ -1270,7 +1395,7 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
  * Use `create(CoordinateSchema)` to create a new message.
  */
 export const CoordinateSchema: GenMessage<Coordinate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 21);
+  messageDesc(file_anneal_peer_v1_peer, 24);
 
 /**
  * @generated from message anneal.peer.v1.Sibling
@@ -1304,7 +1429,7 @@ export type Sibling = Message<"anneal.peer.v1.Sibling"> & {
  * Use `create(SiblingSchema)` to create a new message.
  */
 export const SiblingSchema: GenMessage<Sibling> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 22);
+  messageDesc(file_anneal_peer_v1_peer, 25);
 
 /**
  * @generated from message anneal.peer.v1.Meta
@@ -1326,7 +1451,7 @@ export type Meta = Message<"anneal.peer.v1.Meta"> & {
  * Use `create(MetaSchema)` to create a new message.
  */
 export const MetaSchema: GenMessage<Meta> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 23);
+  messageDesc(file_anneal_peer_v1_peer, 26);
 
 /**
  * @generated from message anneal.peer.v1.Coordinated
@@ -1388,7 +1513,7 @@ export type Coordinated = Message<"anneal.peer.v1.Coordinated"> & {
  * Use `create(CoordinatedSchema)` to create a new message.
  */
 export const CoordinatedSchema: GenMessage<Coordinated> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 24);
+  messageDesc(file_anneal_peer_v1_peer, 27);
 
 /**
  * @generated from message anneal.peer.v1.Inspect
@@ -1410,7 +1535,7 @@ export type Inspect = Message<"anneal.peer.v1.Inspect"> & {
  * Use `create(InspectSchema)` to create a new message.
  */
 export const InspectSchema: GenMessage<Inspect> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 25);
+  messageDesc(file_anneal_peer_v1_peer, 28);
 
 /**
  * @generated from message anneal.peer.v1.Inspected
@@ -1434,7 +1559,7 @@ export type Inspected = Message<"anneal.peer.v1.Inspected"> & {
  * Use `create(InspectedSchema)` to create a new message.
  */
 export const InspectedSchema: GenMessage<Inspected> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 26);
+  messageDesc(file_anneal_peer_v1_peer, 29);
 
 /**
  * Asks for the first keys of a range, from all partitions that the receiver may serve.
@@ -1502,7 +1627,7 @@ export type ListKeys = Message<"anneal.peer.v1.ListKeys"> & {
  * Use `create(ListKeysSchema)` to create a new message.
  */
 export const ListKeysSchema: GenMessage<ListKeys> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 27);
+  messageDesc(file_anneal_peer_v1_peer, 30);
 
 /**
  * @generated from message anneal.peer.v1.KeysListed
@@ -1535,7 +1660,7 @@ export type KeysListed = Message<"anneal.peer.v1.KeysListed"> & {
  * Use `create(KeysListedSchema)` to create a new message.
  */
 export const KeysListedSchema: GenMessage<KeysListed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 28);
+  messageDesc(file_anneal_peer_v1_peer, 31);
 
 /**
  * @generated from message anneal.peer.v1.ListedKey
@@ -1578,7 +1703,7 @@ export type ListedKey = Message<"anneal.peer.v1.ListedKey"> & {
  * Use `create(ListedKeySchema)` to create a new message.
  */
 export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 29);
+  messageDesc(file_anneal_peer_v1_peer, 32);
 
 /**
  * The value of the record of the kind "cluster". Its key is empty, and the members are sorted by id.
@@ -1614,7 +1739,7 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
  * Use `create(ClusterMetadataSchema)` to create a new message.
  */
 export const ClusterMetadataSchema: GenMessage<ClusterMetadata> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 30);
+  messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
  * @generated from message anneal.peer.v1.Member
@@ -1666,7 +1791,7 @@ export type Member = Message<"anneal.peer.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 31);
+  messageDesc(file_anneal_peer_v1_peer, 34);
 
 /**
  * The value of a record of the kind "bucket". Its key is the name of the bucket.
@@ -1709,7 +1834,7 @@ export type Bucket = Message<"anneal.peer.v1.Bucket"> & {
  * Use `create(BucketSchema)` to create a new message.
  */
 export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 32);
+  messageDesc(file_anneal_peer_v1_peer, 35);
 
 /**
  * The latest change of one property of a bucket.
@@ -1740,7 +1865,7 @@ export type BucketSetting = Message<"anneal.peer.v1.BucketSetting"> & {
  * Use `create(BucketSettingSchema)` to create a new message.
  */
 export const BucketSettingSchema: GenMessage<BucketSetting> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 33);
+  messageDesc(file_anneal_peer_v1_peer, 36);
 
 /**
  * One record of the gossiped table. The value is a ClusterMetadata, a Bucket, an AccessToken, a HistoryEntry and so on, by the kind.
@@ -1769,7 +1894,7 @@ export type TableRecord = Message<"anneal.peer.v1.TableRecord"> & {
  * Use `create(TableRecordSchema)` to create a new message.
  */
 export const TableRecordSchema: GenMessage<TableRecord> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 34);
+  messageDesc(file_anneal_peer_v1_peer, 37);
 
 /**
  * Sends records of the gossiped table, or asks for a page of it. The response follows once the sent records are durable.
@@ -1815,7 +1940,7 @@ export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
  * Use `create(GossipSchema)` to create a new message.
  */
 export const GossipSchema: GenMessage<Gossip> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 35);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * @generated from message anneal.peer.v1.Gossiped
@@ -1862,7 +1987,7 @@ export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
  * Use `create(GossipedSchema)` to create a new message.
  */
 export const GossipedSchema: GenMessage<Gossiped> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * An access token, without its secret. Of two records with one id, a revoked one wins.
@@ -1933,7 +2058,7 @@ export type AccessToken = Message<"anneal.peer.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * Asks a replica to vote on versions that may be resurrected.
@@ -1964,7 +2089,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
  * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
 export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * @generated from message anneal.peer.v1.PeerCheckReply
@@ -1991,7 +2116,7 @@ export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
  * Use `create(PeerCheckReplySchema)` to create a new message.
  */
 export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 42);
 
 /**
  * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
@@ -2067,7 +2192,7 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 43);
 
 /**
  * The receiver's state after merging a Report. Fields of the same name have the same meaning.
@@ -2127,7 +2252,7 @@ export type Reported = Message<"anneal.peer.v1.Reported"> & {
  * Use `create(ReportedSchema)` to create a new message.
  */
 export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41);
+  messageDesc(file_anneal_peer_v1_peer, 44);
 
 /**
  * The content of a `regions` fact in an anti-entropy session.
@@ -2153,7 +2278,7 @@ export type RegionStatement = Message<"anneal.peer.v1.RegionStatement"> & {
  * Use `create(RegionStatementSchema)` to create a new message.
  */
 export const RegionStatementSchema: GenMessage<RegionStatement> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42);
+  messageDesc(file_anneal_peer_v1_peer, 45);
 
 /**
  * @generated from message anneal.peer.v1.RegionStatement.Region
@@ -2184,7 +2309,7 @@ export type RegionStatement_Region = Message<"anneal.peer.v1.RegionStatement.Reg
  * Use `create(RegionStatement_RegionSchema)` to create a new message.
  */
 export const RegionStatement_RegionSchema: GenMessage<RegionStatement_Region> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42, 0);
+  messageDesc(file_anneal_peer_v1_peer, 45, 0);
 
 /**
  * The content of a `proofs` fact in an anti-entropy session.
@@ -2210,7 +2335,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43);
+  messageDesc(file_anneal_peer_v1_peer, 46);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -2239,7 +2364,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43, 0);
+  messageDesc(file_anneal_peer_v1_peer, 46, 0);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -2271,7 +2396,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 44);
+  messageDesc(file_anneal_peer_v1_peer, 47);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one

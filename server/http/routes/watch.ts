@@ -1,0 +1,161 @@
+import { type Static, Type } from 'typebox'
+import { AnnealError } from '../../../core/errors.ts'
+import { operation, optionalFields, text } from '../../../core/schema-parts.ts'
+import type { Hold } from '../../process/fair-share.ts'
+import { bytesTaken } from '../../process/socket-watch.ts'
+import { overloaded } from '../../requests/gateway/admission-ticket.ts'
+import type { StreamClient, StreamRequest, WatchEvent } from '../../requests/watch/prefix-stream.ts'
+import type { Call } from '../call.ts'
+import { problemOf } from '../problem.ts'
+import type { App, HttpContext } from '../response.ts'
+import { bucketParams } from '../schemas/data.ts'
+import { readResult } from './batch.ts'
+
+const events = {
+  description:
+    'Server-sent events: `put` for each present key, `synced`, then `put` and `delete` as keys change or expire. The id of an event is its cursor. A last event `error` carries a problem.',
+  content: { 'text/event-stream': { schema: text('The data of a put or delete has key and etag') } }
+}
+
+const schema = {
+  ...operation(
+    'data',
+    'Stream the changes of the keys with a prefix',
+    { 200: events },
+    'bad_key',
+    'bad_parameter',
+    'cursor_expired',
+    'not_ready',
+    'quorum_unavailable'
+  ),
+  params: bucketParams,
+  querystring: optionalFields({
+    prefix: text('Only keys with this prefix'),
+    values: Type.Boolean({
+      description: 'true: a put has the fields of the result of a batch get'
+    }),
+    initial: Type.Boolean({ description: 'false: leave out the present keys' }),
+    since: text('Continue after the event with this id, which may come from any node')
+  }),
+  headers: optionalFields({ 'Last-Event-ID': text('As `since`, which it overrides') })
+}
+
+/** A client that takes no data for this long is disconnected. */
+const stalledMsMax = 10_000
+const readerCheckMs = 200
+
+/** `GET /watch/{bucket}`: the changes under a prefix, as server-sent events. */
+export function registerWatchRoute(app: App, http: HttpContext): void {
+  app.get('/watch/:bucket', { schema, exposeHeadRoute: false }, async (request, reply) => {
+    const { params, query, call } = request
+    const client = new EventStream(http, call, query.values === true, () => reply.hijack())
+    const from = startOf(call, query)
+    await http.node.watches
+      .stream({ bucket: params.bucket, prefix: query.prefix ?? '', from, client })
+      .catch((thrown: unknown) => {
+        if (!call.response.headersSent) throw thrown
+        client.end(AnnealError.from(thrown))
+      })
+  })
+}
+
+/** A browser repeats the first URL when it reconnects, so the header is newer than the query. */
+function startOf(call: Call, query: Static<typeof schema.querystring>): StreamRequest['from'] {
+  const cursor = call.request.headers['last-event-id']?.toString() || query.since
+  if (cursor) return { cursor }
+  return query.initial === false ? 'now' : 'present'
+}
+
+/** Writes the events of one stream, and counts the bytes that its client has not taken yet. */
+class EventStream implements StreamClient {
+  readonly #http: HttpContext
+  readonly #call: Call
+  readonly #hasValues: boolean
+  readonly #takeOver: () => void
+  readonly #unread: Hold
+
+  constructor(http: HttpContext, call: Call, hasValues: boolean, takeOver: () => void) {
+    this.#http = http
+    this.#call = call
+    this.#hasValues = hasValues
+    this.#takeOver = takeOver
+    this.#unread = call.ticket.memory.part()
+    call.onGone(() => this.#unread.release())
+  }
+
+  checkAccess(): void {
+    this.#call.checkAccess()
+  }
+
+  onGone(listener: () => void): void {
+    this.#call.onGone(listener)
+  }
+
+  begin(): void {
+    const call = this.#call
+    this.#takeOver()
+    call.finish(200)
+    call.response.writeHead(200, {
+      'content-type': 'text/event-stream',
+      'cache-control': 'no-store',
+      'x-accel-buffering': 'no',
+      'x-coordinator': this.#http.node.id,
+      'request-id': call.id,
+      connection: 'close'
+    })
+    call.response.flushHeaders()
+  }
+
+  send(event: WatchEvent): void {
+    const { response } = this.#call
+    // An id without data moves the cursor of an `EventSource`, and fires no event.
+    if (event.type === 'progress') return void response.write(`: progress\nid: ${event.cursor}\n\n`)
+    const head = Buffer.from(`id: ${event.cursor}\nevent: ${event.type}\ndata: `)
+    const parts = [head, ...this.#dataOf(event), Buffer.from('\n\n')]
+    response.cork()
+    for (const part of parts) response.write(part)
+    response.uncork()
+  }
+
+  async drained(): Promise<void> {
+    const { response, request } = this.#call
+    if (!response.writableNeedDrain) return
+    const { socket } = request
+    const unread = this.#unread
+    if (!unread.tryKeep(response.writableLength)) {
+      socket.destroy()
+      throw overloaded('the client has not read its events')
+    }
+    unread.waitForClient(() => socket.destroy())
+    let [taken, stalledMs] = [bytesTaken(socket), 0]
+    const timer = setInterval(() => {
+      const progress = bytesTaken(socket) - taken
+      taken += progress
+      unread.noteProgress(progress)
+      stalledMs = progress > 0 ? 0 : stalledMs + readerCheckMs
+      if (stalledMs >= stalledMsMax || this.#http.node.isStopping) socket.destroy()
+    }, readerCheckMs)
+    const { promise, resolve } = Promise.withResolvers<void>()
+    response.once('drain', resolve).once('close', resolve)
+    await promise
+    response.off('drain', resolve).off('close', resolve)
+    clearInterval(timer)
+    unread.release()
+  }
+
+  /** Ends the response with an `error` event. It has no id, so the client keeps its cursor. */
+  end(error: AnnealError): void {
+    const { node } = this.#http
+    const call = this.#call
+    if (error.code === 'internal') node.log.error({ ...call.describe(), error }, 'a watch failed')
+    if (!call.isConnected) return
+    node.metrics.countProblem(error.code)
+    call.response.end(`event: error\ndata: ${JSON.stringify(problemOf(error))}\n\n`)
+  }
+
+  #dataOf(event: WatchEvent): Buffer[] {
+    if (event.type === 'put' && this.#hasValues) return readResult(event.view, { key: event.key })
+    const etag = event.type === 'put' ? event.view.etag : null
+    return [Buffer.from(JSON.stringify('key' in event ? { key: event.key, etag } : {}))]
+  }
+}

@@ -1,0 +1,89 @@
+import { ByteReader, ByteWriter, noBytes } from '../../../core/bytes.ts'
+import { AnnealError, DecodeError } from '../../../core/errors.ts'
+import { acceptedKeys, equalDigests, type SecretKeys } from '../../../core/secrets.ts'
+import {
+  decodeWatermark,
+  encodeWatermark,
+  makeWatermark
+} from '../../../repair/tombstones/watermark-vector.ts'
+import { bucketTypes, type Generation } from '../../../storage/rows/stored-bucket.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import type { Checkpoint } from './subscriptions.ts'
+
+/** How far a client has followed a prefix. It has the effect of all changes within the checkpoint. */
+export interface WatchCursor extends Checkpoint {
+  readonly generation: Generation
+  /** The client still lacks the present keys after this one. Null once the first scan is complete. */
+  readonly presentAfter: Buffer | null
+}
+
+/** The stream that a cursor belongs to. In any other, it would skip changes. */
+interface Scope {
+  readonly bucket: string
+  readonly prefix: string
+}
+
+type CursorContext = Pick<CoordinatorContext, 'keys' | 'cluster' | 'watermarks'>
+
+const tagBytes = 12
+/** These two limits keep a cursor under 4 KiB. A cursor that is cut to them repeats more events, but skips none. */
+const entriesMax = 160
+const keyBytesMax = 128
+
+/** Encodes a cursor as base64url: a keyed tag, the generation, the time, the position of the first scan and the watermark. */
+export function encodeCursor(context: CursorContext, scope: Scope, cursor: WatchCursor): string {
+  const { generation, timeMs, presentAfter, watermark } = cursor
+  const position = presentAfter?.subarray(0, keyBytesMax) ?? noBytes
+  const kept =
+    watermark.size <= entriesMax
+      ? watermark
+      : makeWatermark([...watermark].slice(-entriesMax), watermark.archives)
+  const plain = new ByteWriter()
+    .varint(generation.number)
+    .uint8(bucketTypes.indexOf(generation.type))
+    .varint(Math.floor(timeMs))
+    .varint(presentAfter === null ? 0 : position.length + 1)
+    .bytes(position)
+    .bytes(encodeWatermark(kept))
+    .finish()
+  return Buffer.concat([tagOf(context, context.keys, scope, plain), plain]).toString('base64url')
+}
+
+/** Errors: `bad_parameter` unless a stream of this cluster, bucket and prefix has sent the cursor. */
+export function decodeCursor(context: CursorContext, scope: Scope, text: string): WatchCursor {
+  const bytes = Buffer.from(text, 'base64url')
+  const [tag, plain] = [bytes.subarray(0, tagBytes), bytes.subarray(tagBytes)]
+  const isGenuine = (keys: SecretKeys) => equalDigests(tag, tagOf(context, keys, scope, plain))
+  if (bytes.toString('base64url') !== text || !acceptedKeys(context.keys).some(isGenuine)) {
+    throw badCursor()
+  }
+  // A cluster without a secret has public keys, so even a cursor with a valid tag may be forged.
+  try {
+    const reader = new ByteReader(plain)
+    const [number, type] = [reader.varint(), bucketTypes[reader.uint8()]]
+    const [timeMs, length] = [reader.varint(), reader.varint()]
+    if (type === undefined) throw badCursor()
+    const presentAfter = length === 0 ? null : Buffer.from(reader.bytes(length - 1))
+    const { archives } = context.watermarks.reports
+    const watermark = decodeWatermark(reader.bytes(reader.remaining), archives)
+    return { generation: { number, type }, timeMs, presentAfter, watermark }
+  } catch (thrown) {
+    throw thrown instanceof DecodeError ? badCursor() : thrown
+  }
+}
+
+function tagOf({ cluster }: CursorContext, keys: SecretKeys, scope: Scope, plain: Uint8Array) {
+  const names = JSON.stringify(['watch', cluster.id, scope.bucket, scope.prefix])
+  return keys.cursor(Buffer.from(names), plain).subarray(0, tagBytes)
+}
+
+function badCursor(): AnnealError {
+  const message =
+    'the cursor is not the id of an event of this bucket and prefix: omit it to start over'
+  return new AnnealError('bad_parameter', message, { parameter: 'since' })
+}
+
+export function cursorExpired(why: string): AnnealError {
+  const message = `the watch cannot continue, because ${why}: discard its state and start again without a cursor`
+  return new AnnealError('cursor_expired', message)
+}
