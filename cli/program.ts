@@ -18,6 +18,7 @@ const commands: Readonly<Record<string, () => Promise<Register>>> = {
   patch: async () => (await import('./put-delete.ts')).registerPatch,
   delete: async () => (await import('./put-delete.ts')).registerDelete,
   ls: async () => (await import('./bulk/ls.ts')).registerLs,
+  watch: async () => (await import('./watch.ts')).registerWatch,
   export: async () => (await import('./bulk/export.ts')).registerExport,
   import: async () => (await import('./bulk/import.ts')).registerImport,
   status: async () => (await import('./status/status.ts')).registerStatus,

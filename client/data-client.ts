@@ -41,6 +41,7 @@ import {
   valueInfo,
   withDecoders
 } from './values.ts'
+import { type WatchEvent, type WatchOptions, watch } from './watch.ts'
 
 export interface AnnealClientOptions {
   /** Base URLs of one or more nodes of a cluster, such as `http://127.0.0.1:8801`. The first is preferred. */
@@ -76,16 +77,7 @@ export class DataClient {
   }
 
   async get(bucket: string, key: string, options: ReadOptions = {}): Promise<GetResult> {
-    const answer = await this.#read('GET', bucket, key, options)
-    if (answer.status === 404) return missing(answer)
-    const context = contextOf(answer)
-    if (answer.status === 300) return { kind: 'siblings', siblings: siblingsOf(answer), context }
-    return withDecoders({
-      kind: 'value',
-      value: answer.body,
-      context,
-      ...valueInfo(answer.headers)
-    })
+    return getResultOf(await this.#read('GET', bucket, key, options))
   }
 
   /**
@@ -234,6 +226,39 @@ export class DataClient {
     }
   }
 
+  /**
+   * Yields a `put` for each present key, then `synced`, then a `put` or `delete` for each key that changes or expires. An
+   * event may repeat, and intermediate values may be skipped. If its node fails, the watch continues on another one.
+   *
+   * Throws AnnealClientError with the code `cursor_expired` if it may have missed a delete, or the bucket was dropped. The
+   * caller then discards what it has built from the events, and starts a new watch.
+   */
+  watch(bucket: string, options: WatchOptions = {}): AsyncGenerator<WatchEvent, void> {
+    return watch(this.caller, bucket, options)
+  }
+
+  /**
+   * Waits until a key has another ETag or no value, and returns it like `get`. If `etag` is null, it waits until the key
+   * has a value. Resolves with null if that has not happened after `seconds`.
+   */
+  async waitForChange(
+    bucket: string,
+    key: string,
+    etag: string | null,
+    options: Pick<ReadOptions, 'r' | 'signal'> & { readonly seconds?: number } = {}
+  ): Promise<GetResult | null> {
+    const { r, signal, seconds = 30 } = options
+    const answer = await this.caller.call({
+      method: 'GET',
+      path: dataPath(bucket, key, { r, wait: seconds }),
+      headers: dataHeaders({ ifNoneMatch: etag === null ? '*' : `"${etag}"` }),
+      serverTimeoutMs: seconds * 1000,
+      signal,
+      isAccepted: (found) => [300, 304].includes(found.status) || found.code() === 'not_found'
+    })
+    return answer.status === 304 ? null : getResultOf(answer)
+  }
+
   #read(
     method: 'GET' | 'HEAD',
     bucket: string,
@@ -276,6 +301,13 @@ function itemOf(item: ItemJson): ListedItem {
     context: item.context,
     siblings: [siblingOf(first), ...others.map(siblingOf)]
   }
+}
+
+function getResultOf(answer: Answer): GetResult {
+  if (answer.status === 404) return missing(answer)
+  const context = contextOf(answer)
+  if (answer.status === 300) return { kind: 'siblings', siblings: siblingsOf(answer), context }
+  return withDecoders({ kind: 'value', value: answer.body, context, ...valueInfo(answer.headers) })
 }
 
 function rangeHeader(range: ByteRange): string {

@@ -12,6 +12,8 @@ export interface Call {
   readonly signal?: AbortSignal | undefined
   /** Whether the call is always safe to retry. Default: true for GET and HEAD. */
   readonly isRead?: boolean
+  /** Whether the answer has `chunks`. The time limit then ends with the headers. */
+  readonly isStream?: boolean
   /** Accepts responses other than 2xx. */
   readonly isAccepted?: (answer: Answer) => boolean
 }
@@ -23,18 +25,20 @@ const transitMs = 1000
 const serverDefaultMs = 5000
 const clientCodes = new Set(['unexplained', 'unexpected_answer'])
 
-/** A fully received response. */
+/** A response. It is fully received, unless it has `chunks`. */
 export class Answer {
   readonly node: string
   readonly status: number
   readonly headers: HeaderMap
   readonly body: Uint8Array
+  readonly chunks: HttpResponse['chunks']
 
-  constructor(node: string, { status, headers, body }: HttpResponse) {
+  constructor(node: string, { status, headers, body, chunks }: HttpResponse) {
     this.node = node
     this.status = status
     this.headers = headers
     this.body = body
+    this.chunks = chunks
   }
 
   text(): string {
@@ -125,7 +129,7 @@ export class HttpCaller {
         thrown.mayBeApplied = !isRead(call) && !wasNotApplied(thrown)
         if (isUnavailable(thrown) && untried() === undefined) await this.#addNodes()
         // Later calls avoid this node, even if this call cannot be retried.
-        if (isUnavailable(thrown) || wasAborted(thrown)) this.#avoid(asked)
+        if (isUnavailable(thrown) || wasAborted(thrown)) this.avoid(asked)
         if (!isUnavailable(thrown) || thrown.mayBeApplied) throw thrown
         if (thrown.code !== 'unreachable') refusal = thrown
         const next = untried()
@@ -136,7 +140,8 @@ export class HttpCaller {
     }
   }
 
-  #avoid(node: string): void {
+  /** Makes later calls prefer another node. */
+  avoid(node: string): void {
     if (this.#nodes[this.#preferred] !== node) return
     this.#preferred = (this.#preferred + 1) % this.#nodes.length
   }
@@ -167,18 +172,25 @@ export class HttpCaller {
     if (signal?.aborted) throw AnnealClientError.aborted(node, false, signal.reason)
     const headers = new Map(call.headers)
     this.#authorize(headers)
-    const timeout = AbortSignal.timeout(Math.max(1, Math.ceil(timeoutMs)))
+    const limit = AbortSignal.timeout(Math.max(1, Math.ceil(timeoutMs)))
+    const attempt = new AbortController()
+    const giveUp = () => attempt.abort(limit.reason)
+    limit.addEventListener('abort', giveUp)
+    const timeout = attempt.signal
     try {
       const response = await this.#send(`${node}${call.path}`, {
         method: call.method,
         headers,
         body: call.body,
+        isStream: call.isStream,
         signal: signal === undefined ? timeout : AbortSignal.any([signal, timeout])
       })
       return new Answer(node, response)
     } catch (thrown) {
       if (signal?.aborted) throw AnnealClientError.aborted(node, true, signal.reason)
       throw AnnealClientError.unreachable(node, thrown)
+    } finally {
+      limit.removeEventListener('abort', giveUp)
     }
   }
 }

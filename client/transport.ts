@@ -9,12 +9,15 @@ export interface HttpRequest {
   readonly headers?: HeaderMap
   readonly body?: Uint8Array | undefined
   readonly signal?: AbortSignal
+  /** Whether a 200 response returns its `chunks` instead of a `body`. */
+  readonly isStream?: boolean | undefined
 }
 
 export interface HttpResponse {
   readonly status: number
   readonly headers: HeaderMap
   readonly body: Uint8Array
+  readonly chunks?: AsyncIterable<Uint8Array> | undefined
 }
 
 /** Sends a request and reads the whole response. It neither follows redirects nor caches, and rejects like `fetch`. */
@@ -48,8 +51,17 @@ async function sendWithFetch(url: string, request: HttpRequest = {}): Promise<Ht
     // A browser must never answer a read from its cache.
     cache: 'no-store'
   })
-  const bytes = new Uint8Array(await response.arrayBuffer())
-  return { status: response.status, headers: new Map(response.headers), body: bytes }
+  const head = { status: response.status, headers: new Map(response.headers) }
+  if (request.isStream && head.status === 200 && response.body !== null) {
+    return { ...head, body: new Uint8Array(), chunks: chunksOf(response.body) }
+  }
+  return { ...head, body: new Uint8Array(await response.arrayBuffer()) }
+}
+
+/** Not every browser can iterate over a stream. */
+async function* chunksOf(stream: ReadableStream<Uint8Array>): AsyncGenerator<Uint8Array> {
+  const reader = stream.getReader()
+  for (let next = await reader.read(); !next.done; next = await reader.read()) yield next.value
 }
 
 async function sendWithNode(url: string, request: HttpRequest, httpsAgent: object | undefined) {
@@ -64,10 +76,12 @@ async function sendWithNode(url: string, request: HttpRequest, httpsAgent: objec
       .end(body)
   )
   const received = Object.entries(incoming.headersDistinct)
+  const isStream = request.isStream && incoming.statusCode === 200
   return {
     status: incoming.statusCode,
     headers: new Map(received.map(([name, all]) => [name, all.join(', ')])),
-    body: await readAll(incoming)
+    body: isStream ? new Uint8Array() : await readAll(incoming),
+    chunks: isStream ? incoming : undefined
   }
 }
 

@@ -22,6 +22,7 @@ const commands = [
   'patch',
   'delete',
   'ls',
+  'watch',
   'export',
   'import',
   'status',

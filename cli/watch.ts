@@ -1,0 +1,58 @@
+import type { Command } from 'commander'
+import type { WatchEvent, WatchOptions } from '../client/index.ts'
+import { addCommand, clusterAction, type Invocation } from './common/command.ts'
+import { printable } from './common/format.ts'
+import type { Terminal } from './common/terminal.ts'
+
+export function registerWatch(program: Command, terminal: Terminal): void {
+  const command = addCommand(program, 'watch', {
+    summary: 'print the keys of a bucket, then their changes',
+    details:
+      'The command runs until it is interrupted, and continues on another node if its node fails. With --json it prints one object per line, with the cursor for --since.',
+    examples: ['watch users', 'watch orders --prefix ada/ --no-initial --values']
+  })
+    .argument('<bucket>', 'the bucket name')
+    .option('--prefix <text>', 'only keys that start with this')
+    .option('--values', 'print the values too')
+    .option('--no-initial', 'leave out the keys that are present at the start')
+    .option('--since <cursor>', 'continue after the event with this cursor')
+  clusterAction(command, terminal, follow)
+}
+
+async function follow({ client, options, terminal }: Invocation<WatchOptions>, bucket: string) {
+  const { prefix, values, initial, since } = options
+  let hasConnected = false
+  const onRetry = (error: Error) => {
+    // A wrong address must fail like any other command.
+    if (!hasConnected) throw error
+    terminal.err(`anneal: ${printable(error.message)}; reconnecting\n`)
+  }
+  for await (const event of client.watch(bucket, { prefix, values, initial, since, onRetry })) {
+    hasConnected = true
+    await terminal.out(`${options.json ? JSON.stringify(documentOf(event)) : lineOf(event)}\n`)
+    if (terminal.isOutClosed()) break
+  }
+}
+
+function lineOf(event: WatchEvent): string {
+  if (event.type === 'synced') return event.type
+  const values = event.type === 'put' ? event.siblings.map(({ value }) => textOf(value)) : []
+  return [event.type, event.key, ...values].map(printable).join('\t')
+}
+
+function textOf(value: Uint8Array): string {
+  const text = Buffer.from(value).toString()
+  return text.includes('\ufffd') ? '(binary)' : text
+}
+
+function documentOf(event: WatchEvent): object {
+  if (event.type !== 'put') return event
+  const { siblings, context, ...fields } = event
+  if (siblings.length === 0) return fields
+  const values = siblings.map((sibling) => ({
+    ...sibling,
+    value: Buffer.from(sibling.value).toString('base64'),
+    meta: Object.fromEntries(sibling.meta)
+  }))
+  return { ...fields, context, ...(values.length === 1 ? values[0] : { siblings: values }) }
+}

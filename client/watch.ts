@@ -1,0 +1,157 @@
+import { AnnealClientError } from './client-error.ts'
+import type { HttpCaller } from './http-caller.ts'
+import { segment, withQuery } from './requests.ts'
+import type { Sibling } from './types.ts'
+import { type SiblingJson, siblingOf } from './values.ts'
+
+export interface WatchOptions {
+  /** Only keys with this prefix. */
+  readonly prefix?: string | undefined
+  /** Whether a `put` carries the values of its key. */
+  readonly values?: boolean | undefined
+  /** False leaves out the keys that are present at the start. */
+  readonly initial?: boolean | undefined
+  /** The cursor of an event of an earlier watch of the same bucket and prefix. The watch continues after it. */
+  readonly since?: string | undefined
+  /** Ends the iteration, without an error. */
+  readonly signal?: AbortSignal | undefined
+  /** Called when the connection has failed, before the watch tries again. It may throw to end the watch. */
+  readonly onRetry?: ((error: AnnealClientError) => void) | undefined
+}
+
+export interface WatchPut {
+  readonly type: 'put'
+  readonly key: string
+  readonly etag: string
+  /** With `values`: one value, or several after concurrent writes. Otherwise empty. */
+  readonly siblings: readonly Sibling[]
+  /** With `values`: the causal context for a write that replaces them. Otherwise null. */
+  readonly context: string | null
+  readonly cursor: string
+}
+
+/** `synced` says that the watch has caught up. It comes after the present keys, and again after each reconnection. */
+export type WatchEvent =
+  | WatchPut
+  | { readonly type: 'delete'; readonly key: string; readonly cursor: string }
+  | { readonly type: 'synced'; readonly cursor: string }
+
+interface EventJson extends Partial<SiblingJson> {
+  readonly key: string
+  readonly etag: string
+  readonly context?: string
+  readonly siblings?: readonly SiblingJson[]
+}
+
+/** A node sends something every 15 seconds. A connection that is silent for this long is dead. */
+const silenceMsMax = 40_000
+const retryMsMin = 100
+const retryMsMax = 5000
+
+/** Follows a prefix. See `DataClient.watch`. */
+export async function* watch(
+  caller: HttpCaller,
+  bucket: string,
+  options: WatchOptions
+): AsyncGenerator<WatchEvent, void> {
+  const { prefix, values, initial, signal, onRetry } = options
+  const path = `/watch/${segment('bucket', bucket)}`
+  let since = options.since
+  for (let retryMs = 0; !signal?.aborted; ) {
+    try {
+      const query = withQuery(path, { prefix, values, initial, since })
+      for await (const { node, fields } of blocksOf(caller, query, signal)) {
+        const event = eventOf(node, fields)
+        if (event?.type === 'synced') retryMs = 0
+        since = fields.get('id') ?? since
+        if (event !== null) yield event
+        if (signal?.aborted) return
+      }
+    } catch (thrown) {
+      if (signal?.aborted) return
+      if (!(thrown instanceof AnnealClientError) || !mayResume(thrown)) throw thrown
+      caller.avoid(thrown.node)
+      onRetry?.(thrown)
+    }
+    // The jitter keeps the watchers of a failed node from arriving at the next one together.
+    retryMs = Math.min(Math.max(2 * retryMs, retryMsMin), retryMsMax)
+    await sleep(retryMs * (0.5 + Math.random() / 2), signal)
+  }
+}
+
+function mayResume({ code, status }: AnnealClientError): boolean {
+  return code === 'unreachable' || status === 502 || status === 503 || status === 504
+}
+
+/** Opens one stream and yields its server-sent events. It always ends with an error, because a watch has no end. */
+async function* blocksOf(caller: HttpCaller, path: string, given: AbortSignal | undefined) {
+  const connection = new AbortController()
+  const signal = AbortSignal.any([connection.signal, ...(given ? [given] : [])])
+  const answer = await caller.call({ method: 'GET', path, signal, isStream: true })
+  const { node, chunks, headers } = answer
+  const watchSilence = () => setTimeout(() => connection.abort(), silenceMsMax)
+  let timer = watchSilence()
+  try {
+    if (chunks === undefined || !headers.get('content-type')?.startsWith('text/event-stream')) {
+      throw AnnealClientError.unexpected(node, answer.status, 'the response is no event stream')
+    }
+    const parser = new EventParser()
+    for await (const chunk of chunks) {
+      clearTimeout(timer)
+      for (const fields of parser.read(chunk)) yield { node, fields }
+      timer = watchSilence()
+    }
+    throw new Error('the stream has ended')
+  } catch (thrown) {
+    throw thrown instanceof AnnealClientError ? thrown : AnnealClientError.unreachable(node, thrown)
+  } finally {
+    clearTimeout(timer)
+    connection.abort()
+  }
+}
+
+/** Splits a stream into events, each a map of its fields. A node sends each field on one line. */
+class EventParser {
+  readonly #decoder = new TextDecoder()
+  #line = ''
+  #fields = new Map<string, string>();
+
+  *read(chunk: Uint8Array): Generator<ReadonlyMap<string, string>> {
+    const [first = '', ...others] = this.#decoder.decode(chunk, { stream: true }).split('\n')
+    this.#line += first
+    for (const next of others) {
+      const colon = this.#line.indexOf(': ')
+      if (colon > 0) this.#fields.set(this.#line.slice(0, colon), this.#line.slice(colon + 2))
+      if (this.#line === '') {
+        yield this.#fields
+        this.#fields = new Map()
+      }
+      this.#line = next
+    }
+  }
+}
+
+/** Returns null for an event that only moves the cursor. Throws the problem of an `error` event. */
+function eventOf(node: string, fields: ReadonlyMap<string, string>): WatchEvent | null {
+  const [type, cursor = '', data = ''] = ['event', 'id', 'data'].map((name) => fields.get(name))
+  if (type === 'synced') return { type, cursor }
+  if (type === 'error') throw AnnealClientError.fromAnswer(node, JSON.parse(data).status, data)
+  if (type !== 'put' && type !== 'delete') return null
+  const json: EventJson = JSON.parse(data)
+  const { key, etag, value, context = null } = json
+  if (type === 'delete') return { type, key, cursor }
+  const siblings = value === undefined ? (json.siblings ?? []) : [{ ...json, value }]
+  return { type, key, etag, siblings: siblings.map(siblingOf), context, cursor }
+}
+
+function sleep(delayMs: number, signal: AbortSignal | undefined): Promise<void> {
+  return new Promise((resolve) => {
+    const wake = () => {
+      clearTimeout(timer)
+      signal?.removeEventListener('abort', wake)
+      resolve()
+    }
+    const timer = setTimeout(wake, delayMs)
+    signal?.addEventListener('abort', wake)
+  })
+}
