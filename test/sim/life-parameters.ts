@@ -103,6 +103,8 @@ export interface LifeParameters {
   readonly patchesPerMinute: number
   /** The number of clients that list the bucket repeatedly. */
   readonly listers: number
+  /** The number of clients that watch the bucket, and resume on random nodes. */
+  readonly watchers: number
   /** The fraction of writes with a precondition. */
   readonly conditional: number
   /** The fraction of writes that return the resulting object. */
@@ -172,6 +174,7 @@ export function drawParameters(seed: number): LifeParameters {
     patchesPerMinute: new SeededRandom(seed).fork('documents').pick([0, 0, 60, 200]),
     bucketChangesPerMinute: new SeededRandom(seed).fork('buckets').pick([0, 0, 0, 6, 30]),
     listers: new SeededRandom(seed).fork('listers').pick([0, 0, 1, 2]),
+    watchers: new SeededRandom(seed).fork('watchers').pick([0, 0, 1, 3]),
     conditional: new SeededRandom(seed).fork('conditional').pick([0, 0, 0.1, 0.5]),
     returning: new SeededRandom(seed).fork('returning').pick([0, 0, 0.1, 0.5]),
     hasty: new SeededRandom(seed).fork('hasty').pick([0, 0, 0, 0.2]),

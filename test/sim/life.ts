@@ -24,6 +24,7 @@ import { membershipErrors, probeRemovedNode } from './checks/membership-check.ts
 import { emptyQuarantine, quarantineKey } from './checks/quarantine-check.ts'
 import { brokenPromise } from './checks/request-promises.ts'
 import { probeWithOldEpoch, probeWithOldSnapshots } from './checks/stale-peer.ts'
+import { WatchCheck } from './checks/watch-check.ts'
 import { falseWatermarks, lostWithHint } from './checks/watermark-check.ts'
 import { DirectoryCopies } from './faults/directory-copies.ts'
 import { FaultInjector } from './faults/fault-injector.ts'
@@ -112,6 +113,7 @@ class Life {
   readonly #layouts: LayoutHistory
   readonly #workload: Workload
   readonly #healing: HealingCheck
+  readonly #watchers: WatchCheck
   readonly #collected: CollectedTombstones
   readonly #other: OtherCluster | DirectoryCopies | null
   readonly #endsAt: readonly string[] | undefined
@@ -173,7 +175,19 @@ class Life {
       perMinute: parameters.patchesPerMinute,
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
+    this.#watchers = this.#createWatchers()
     this.#watchNodes()
+  }
+
+  #createWatchers(): WatchCheck {
+    const { histories } = this.#workload
+    return new WatchCheck({
+      cluster: this.#cluster,
+      watchers: this.#parameters.watchers,
+      keys: [...histories.keys()],
+      hasLostData: () => this.#faults.forgotten || this.#faults.clocksSet,
+      violation: (detail, key = '') => this.#violate('watch', detail, histories.get(key))
+    })
   }
 
   #watchNodes(): void {
@@ -217,6 +231,7 @@ class Life {
     if (unready) return this.#violate('liveness', unready)
     await this.#documents.start()
     await this.#workload.start()
+    this.#watchers.start()
     this.#faults.start()
     this.#operators.start()
     this.#buckets.start()
@@ -276,8 +291,10 @@ class Life {
     if (this.#workload.active > 0) this.#violate('liveness', 'an operation never ended')
     const running = await this.#members.finish()
     if (running !== null) return this.#violate('membership', running)
+    this.#watchers.pause()
     await this.#heal()
     if (this.#hasEnded) return
+    await this.#watchers.judge()
     if (this.#violations.length === 0) await this.#checkMembership()
     await this.#buckets.check(this.#copiesGone)
     await this.#documents.check(this.#copiesGone)

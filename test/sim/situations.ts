@@ -12,7 +12,8 @@ const longAndBusy = {
   heartbeatMs: 1000,
   replicas: [3],
   changedSettings: 0,
-  changesPerMinute: 0
+  changesPerMinute: 0,
+  watchers: 0
 }
 
 const noFaults = {
@@ -58,6 +59,21 @@ export const everyRequest: Situation = ({ healing }) => ({
   faults: noFaults,
   healing: { ...healing, intervalMs: 5000, bytesPerSecondMax: 16 * mebi, scrubPeriodMs: 600_000 }
 })
+
+/** Like `everyRequest`, with watchers that stay away while their keys are deleted and the tombstones are collected. */
+export const absentWatchers: Situation = (drawn) => {
+  const life = { ...drawn, ...everyRequest(drawn) }
+  return {
+    ...life,
+    durationMs: 40_000,
+    clients: 2,
+    coldKeys: 60,
+    largeValues: false,
+    listers: 0,
+    watchers: 6,
+    healing: { ...life.healing, intervalMs: 1000, graceMs: 0 }
+  }
+}
 
 /** Like `everyRequest`, while messages are lost, links are cut and nodes crash. Only anti-entropy repairs replicas. */
 export const shortOutages: Situation = (drawn) => {

@@ -1,4 +1,5 @@
 import {
+  absentWatchers,
   bucketsThatChange,
   deletedKeys,
   everyRequest,
@@ -330,6 +331,32 @@ export const serverMutants: readonly Mutant[] = [
         file: 'server/requests/get-put-delete.ts',
         find: 'const found = await this.#readBeforeWrite(bucket, key, request)',
         replace: 'const found = await this.#readBeforeWrite(bucket, key, { ...request, r: 1 })'
+      }
+    ]
+  },
+  {
+    name: 'watch-past-collection',
+    rule: 'A watch refuses a cursor from before a collected delete.',
+    caughtBy: ['watch'],
+    situation: absentWatchers,
+    edits: [
+      {
+        file: 'server/requests/watch/prefix-stream.ts',
+        find: 'if (!context.collected.hasAnyAfter(this.#bucket, watermark, timeMs)) return',
+        replace: 'if (context.collected || watermark || timeMs) return'
+      }
+    ]
+  },
+  {
+    name: 'resume-without-deletes',
+    rule: 'A resumed watch sends the deletes above its cursor.',
+    caughtBy: ['watch'],
+    situation: absentWatchers,
+    edits: [
+      {
+        file: 'server/requests/watch/prefix-stream.ts',
+        find: '!isAtOrBelow(watermark, version.dot) ||',
+        replace: '(!version.tombstone && !isAtOrBelow(watermark, version.dot)) ||'
       }
     ]
   }

@@ -130,6 +130,7 @@ const proposals: readonly Propose[] = [
   to('bucketChangesPerMinute', 0),
   to('patchesPerMinute', 0),
   to('listers', 0),
+  to('watchers', 0),
   to('conditional', 0),
   to('returning', 0),
   to('hasty', 0),
