@@ -219,9 +219,11 @@ export class DataService {
    * Errors: `wrong_type`, `bad_body`, and those of `put`.
    */
   patch(bucket: string, name: string, request: PatchRequest): Promise<WriteReceipt> {
-    return this.inCurrentGeneration(bucket, () => {
+    return this.inCurrentGeneration(bucket, async () => {
       const key = this.checkKey(bucket, name)
       if (typeOf(key) === 'crdt') return this.#patch(bucket, key, request)
+      // This node may not have heard of the bucket's type yet. A replica that has refuses the read, and the patch starts again.
+      await Promise.allSettled([this.#read(bucket, key, request, null)])
       const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, and only a crdt bucket has documents: write the key with PUT, or create a bucket with {"type":"crdt"}`
       throw new AnnealError('wrong_type', message)
     })

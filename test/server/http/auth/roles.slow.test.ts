@@ -58,7 +58,11 @@ test('only the probes need no token, and only data calls need write', () => {
   const withRole = (role: string) =>
     operations.flatMap((one) => (one['x-role'] === role ? one.call : [])).sort()
   assert.deepEqual(withRole('none'), ['GET /livez', 'GET /readyz'])
-  assert.deepEqual(withRole('write'), ['DELETE /kv/{bucket}/{key}', 'PUT /kv/{bucket}/{key}'])
+  assert.deepEqual(withRole('write'), [
+    'DELETE /kv/{bucket}/{key}',
+    'PATCH /kv/{bucket}/{key}',
+    'PUT /kv/{bucket}/{key}'
+  ])
   const changing = withRole('read').filter((call) => !/^(GET|HEAD) /.test(call))
   assert.deepEqual(changing, ['POST /kv/batch'])
   assert.equal(ranks.flatMap(withRole).length, operations.length)

@@ -8,8 +8,11 @@ import { SimCluster } from '../../sim/world/sim-cluster.ts'
 const settings = ['repair.intervalMs=1000', 'tombstones.graceMs=0', 'cluster.heartbeatMs=500']
 const increment = (by = 1) => ({ op: 'increment', path: '/n', by })
 
-async function start(nodes = 3) {
-  const cluster = new SimCluster({ seed: 1, nodes, settings })
+async function start(nodes = 3, regions?: readonly string[]) {
+  const placement = regions
+    ? { regions, settings: [...settings, 'replication.regions=eu=2,us=2'] }
+    : { settings }
+  const cluster = new SimCluster({ seed: 1, nodes, ...placement })
   assert.ok(await cluster.start())
   cluster.nodeAt(0).cluster.setBucket('d', { type: 'crdt', ttlSeconds: null, r: null, w: null })
   await cluster.time.advance(5000)
@@ -53,6 +56,36 @@ describe('documents in a cluster', () => {
     const receipts = await cluster.settle(Promise.all(patches))
     assert.deepEqual(await read(cluster), { n: 500 })
     assert.ok(new Set(receipts.map(({ etag }) => etag)).size < 100)
+  })
+
+  it('adds up 10,000 increments from both sides of a cut between regions', async () => {
+    const cluster = await start(4, ['eu', 'eu', 'us', 'us'])
+    const pairs = ['n1', 'n2'].flatMap((eu) => ['n3', 'n4'].map((us) => [eu, us] as const))
+    for (const pair of pairs) cluster.network.cut(...pair)
+    await cluster.time.advance(5000)
+    for (let round = 0; round < 25; round++) {
+      const one = (_: unknown, i: number) =>
+        patch(cluster.nodeAt(i % 4), [increment()], { w: 'local_quorum' })
+      await cluster.settle(Promise.all(Array.from({ length: 400 }, one)))
+    }
+    for (const pair of pairs) cluster.network.heal(...pair)
+    await cluster.time.advance(30_000)
+    for (const index of [0, 3]) assert.deepEqual(await read(cluster, index), { n: 10_000 })
+  })
+
+  it('accepts increments on a fallback while all replicas are down', async () => {
+    const cluster = await start(5)
+    await cluster.settle(patch(cluster.nodeAt(0), [increment(5)], { w: 'all' }))
+    const { requests, data } = cluster.nodeAt(0)
+    const { replicas } = await cluster.settle(requests.inspectKey(data.checkKey('d', 'k'), false))
+    for (const host of cluster.nodes)
+      if (replicas.some(({ node }) => node === host.id)) host.crash()
+    await cluster.time.advance(5000)
+    const fallbacks = cluster.nodes.flatMap(({ node }) => node ?? [])
+    for (const node of [...fallbacks, ...fallbacks])
+      await cluster.settle(patch(node, [increment()]))
+    await startAll(cluster)
+    assert.deepEqual(await read(cluster), { n: 9 })
   })
 
   it('applies a patch whole or not at all, also within a group', async () => {
