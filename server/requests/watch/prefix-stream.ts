@@ -118,7 +118,7 @@ export class PrefixStream implements Watcher {
       this.#send({ type: 'synced', cursor: this.#encodedCursor() })
       for (;;) {
         const dueMs = this.#retries.size > 0 ? this.#retryAtMs : this.#sentAtMs + progressMs
-        await this.#alarm.sleep(Math.max(0, dueMs - context.clock.monotonic()))
+        await this.#alarm.sleep(Math.max(1, dueMs - context.clock.monotonic()))
         await this.#catchUp()
       }
     } finally {
