@@ -143,6 +143,7 @@ const apiCalls = [
   'get /watch/{bucket}',
   'head /kv/{bucket}/{key}',
   'patch /buckets/{bucket}',
+  'patch /kv/{bucket}/{key}',
   'post /admin/backups',
   'post /admin/backups/list',
   'post /admin/backups/restore',
