@@ -101,6 +101,8 @@ export interface LifeParameters {
   readonly bucketChangesPerMinute: number
   /** The rate of patches of documents. */
   readonly patchesPerMinute: number
+  /** The rate at which two further buckets are dropped. Their types change about as often. */
+  readonly dropsPerMinute: number
   /** The number of clients that list the bucket repeatedly. */
   readonly listers: number
   /** The number of clients that watch the bucket, and resume on random nodes. */
@@ -173,6 +175,7 @@ export function drawParameters(seed: number): LifeParameters {
     operatorsPerMinute: new SeededRandom(seed).fork('operators').pick([0, 0, 0, 2, 6, 20]),
     patchesPerMinute: new SeededRandom(seed).fork('documents').pick([0, 0, 60, 200]),
     bucketChangesPerMinute: new SeededRandom(seed).fork('buckets').pick([0, 0, 0, 6, 30]),
+    dropsPerMinute: new SeededRandom(seed).fork('drops').pick([0, 0, 0, 0, 4, 12]),
     listers: new SeededRandom(seed).fork('listers').pick([0, 0, 1, 2]),
     watchers: new SeededRandom(seed).fork('watchers').pick([0, 0, 1, 3]),
     conditional: new SeededRandom(seed).fork('conditional').pick([0, 0, 0.1, 0.5]),

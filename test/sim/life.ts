@@ -38,6 +38,7 @@ import {
   withCalm
 } from './life-parameters.ts'
 import { BucketChanges } from './workload/bucket-changes.ts'
+import { BucketDrops, tenantPrefix } from './workload/bucket-drops.ts'
 import { Documents } from './workload/documents.ts'
 import { MemberChanges } from './workload/member-changes.ts'
 import { Operators } from './workload/operators.ts'
@@ -109,6 +110,7 @@ class Life {
   readonly #operators: Operators
   readonly #buckets: BucketChanges
   readonly #documents: Documents
+  readonly #drops: BucketDrops
   readonly #members: MemberChanges
   readonly #layouts: LayoutHistory
   readonly #workload: Workload
@@ -158,6 +160,7 @@ class Life {
       perMinute: parameters.bucketChangesPerMinute,
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
+    this.#drops = this.#createDrops()
     const Other = parameters.meets === 'copies' ? DirectoryCopies : OtherCluster
     this.#other =
       parameters.meetingsPerMinute === 0
@@ -190,10 +193,20 @@ class Life {
     })
   }
 
+  #createDrops(): BucketDrops {
+    return new BucketDrops({
+      cluster: this.#cluster,
+      perMinute: this.#parameters.dropsPerMinute,
+      hasLostCopies: () => this.#copiesGone > 0 || this.#faults.lostSynced,
+      violation: (invariant, detail) => this.#violate(invariant, detail)
+    })
+  }
+
   #watchNodes(): void {
     this.#cluster.onNodeUp = (node) => {
       this.#layouts.follow(node)
       this.#watchIngest(node)
+      if (node.node !== null) this.#drops.watch(node.node)
       this.#checkAllCopies()
       this.#checkTrees(node)
       this.#operators.checkReturned(node)
@@ -235,6 +248,7 @@ class Life {
     this.#faults.start()
     this.#operators.start()
     this.#buckets.start()
+    this.#drops.start()
     this.#members.start()
     this.#watchBounds()
     this.#watchWatermarks()
@@ -243,6 +257,7 @@ class Life {
     this.#workload.stop()
     this.#buckets.stop()
     this.#documents.stop()
+    this.#drops.stop()
     this.#members.stop()
     this.#faults.heal()
     this.#other?.heal()
@@ -298,6 +313,7 @@ class Life {
     if (this.#violations.length === 0) await this.#checkMembership()
     await this.#buckets.check(this.#copiesGone)
     await this.#documents.check(this.#copiesGone)
+    await this.#drops.check()
     this.#checkWatermarks()
     if (this.#violations.length === 0) await this.#operate()
     const refused = await this.#cluster.settle(probeWithOldEpoch(this.#cluster))
@@ -512,6 +528,8 @@ class Life {
   /** Checks that a deleted hint is safe elsewhere, unless a disk has lost data. */
   #checkHintGone(id: string, row: Buffer, bytes: Buffer): void {
     if (this.#faults.lostSynced) return
+    // The hints of a dropped bucket are discarded.
+    if (bucketNameOf(parseHintRowKey(row).key.bucket).startsWith(tenantPrefix)) return
     const mode = this.#parameters.mode
     for (const detail of lostWithHint(
       this.#cluster.nodes,

@@ -415,6 +415,18 @@ export const bucketsThatChange: Situation = ({ faults }) => ({
   faults: { ...faults, crash: 3, cut: 6 }
 })
 
+/** Buckets are dropped while nodes are down or cut off. */
+export const droppedBuckets: Situation = ({ faults }) => ({
+  durationMs: 30_000,
+  pauseMs: 5000,
+  dropsPerMinute: 40,
+  heartbeatMs: 5000,
+  lossyFault: 'none',
+  durability: 'fsync',
+  victimDies: false,
+  faults: { ...faults, crash: 4, cut: 6, lossy: 0 }
+})
+
 /** Replicas in two regions fail one by one, and many requests go to non-replicas. */
 export const regionsThatFail: Situation = ({ faults, healing }) => ({
   replicas: [1, 1],
