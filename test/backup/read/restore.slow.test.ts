@@ -241,7 +241,7 @@ test('a bucket that is in use gets the saved properties only on request', async 
     }
   }
   await succeed(cluster, restore(cluster, { bucket: 'timed', properties: true }))
-  assert.deepEqual(state.propertiesOf('timed'), { ...lww, type: 'siblings' })
+  assert.deepEqual(state.propertiesOf('timed'), { ...lww, type: 'siblings', w: 'all' })
   assert.deepEqual(await textsOf(cluster, 'timed/other'), ['a', 'b'])
 })
 
@@ -253,7 +253,7 @@ test('a backup has no keys of a dropped bucket, and an earlier one restores them
   await put(cluster, 'b/before', 'v', { w: 'all' })
   await create(cluster, { target: own })
   // The rows stay, as they do for a while in a large bucket.
-  for (const id of ['n1', 'n2', 'n3'])
+  for (const id of ['n1', 'n2'])
     t.mock.getter(cluster.node(id).repair.droppedRows, 'isDue', () => false)
   await cluster.sim.settle(dropBucket(node, 'b'))
   await put(cluster, 'b/after', 'v')

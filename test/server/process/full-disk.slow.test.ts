@@ -64,9 +64,9 @@ describe('a disk that another program has filled completely', () => {
     const node = cluster.nodeAt(2)
     await cluster.settle(node.repair.service.pause())
     assert.equal(node.repair.service.pauseReason, 'paused by an operator')
-    const lww = { type: 'lww', ttlSeconds: null, r: null, w: null } as const
-    await assert.rejects(cluster.settle(changeBucket(node, 'b', lww)), { code: 'disk_full' })
-    assert.equal(node.cluster.propertiesOf('b').type, 'siblings')
+    const ttl = { ttlSeconds: 60 }
+    await assert.rejects(cluster.settle(changeBucket(node, 'b', ttl)), { code: 'disk_full' })
+    assert.equal(node.cluster.propertiesOf('b').ttlSeconds, null)
     const [quarantined] = await cluster.settle(node.quarantine.list(1))
     assert.ok(quarantined)
     await assert.rejects(cluster.settle(node.quarantine.restore(quarantined.id)), {
