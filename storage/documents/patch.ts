@@ -4,7 +4,7 @@ import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { documentDepthMax, patchOperationsMax } from '../../core/limits.ts'
 import { canonicalJson } from './document-json.ts'
 
-export const operationNames = ['increment', 'add', 'remove', 'set', 'delete'] as const
+const operationNames = ['increment', 'add', 'remove', 'set', 'delete'] as const
 
 export interface Operation {
   readonly op: (typeof operationNames)[number]

@@ -1,6 +1,7 @@
 import { type Static, Type } from 'typebox'
 import {
   batchOperationsMax,
+  documentDepthMax,
   listLimitMax,
   patchOperationsMax,
   siblingsCeiling
@@ -17,7 +18,6 @@ import {
   text
 } from '../../../core/schema-parts.ts'
 import { quorumNames } from '../../../ring/replication.ts'
-import { operationNames } from '../../../storage/documents/patch.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 
 export const bucketParams = Type.Object({ bucket: text('Percent-encoded UTF-8') })
@@ -172,12 +172,24 @@ export const putSchema = {
   body: bytes
 }
 
-const documentOperation = Type.Object({
-  op: Type.Enum(operationNames),
-  path: text('The JSON Pointer of a field'),
-  by: Type.Optional(Type.Integer({ description: 'For increment; 1 if it is absent' })),
-  value: Type.Optional(Type.Unknown({ description: 'For add, remove and set: any JSON value' }))
+const path = Type.String({
+  pattern: `^(/([^/~]|~[01])*){1,${documentDepthMax}}$`,
+  description: 'The JSON Pointer of a field'
 })
+const by = Type.Integer({
+  minimum: Number.MIN_SAFE_INTEGER,
+  maximum: Number.MAX_SAFE_INTEGER,
+  description: '1 if it is absent'
+})
+const documentOperation = Type.Union([
+  Type.Object({ op: Type.Enum(['increment']), path, by: Type.Optional(by) }),
+  Type.Object({
+    op: Type.Enum(['add', 'remove', 'set']),
+    path,
+    value: Type.Unknown({ description: 'Any JSON value' })
+  }),
+  Type.Object({ op: Type.Enum(['delete']), path })
+])
 const patchResponses = {
   200: {
     description: 'The document after the patch',

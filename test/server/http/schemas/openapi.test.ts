@@ -61,7 +61,7 @@ after(async () => {
 })
 
 /** Routes that stream forever. */
-const endless = new Set(['/admin/events'])
+const endless = new Set(['/admin/events', '/watch/{bucket}'])
 
 const isBackup = (path: string) => path.includes('/admin/backups')
 
