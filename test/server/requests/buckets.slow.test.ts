@@ -32,7 +32,9 @@ async function setBucket(url: string, bucket: string, properties: object): Promi
   const answer = await sendJson(url, 'PUT', path, properties)
   assert.equal(answer.status, 200, describe(answer))
   for (const node of cluster.nodes) {
-    const isThere = async () => (await send(node.url, 'GET', path)).text === answer.text
+    // A GET adds the size after the properties.
+    const isThere = async () =>
+      (await send(node.url, 'GET', path)).text.startsWith(`${answer.text.slice(0, -1)},"keys":`)
     await node.until(`has the properties ${answer.text}`, isThere)
   }
   return answer
