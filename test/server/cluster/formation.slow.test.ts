@@ -87,11 +87,11 @@ describe('a name with several nodes behind it', () => {
 
 describe('nodes that concurrently take the last free bucket record', () => {
   const properties = { ...defaultProperties, type: 'lww' } as const
-  const bucketsOf = (count: number, record: Partial<BucketRecord>) =>
+  const bucketsOf = (count: number) =>
     new Map(
       Array.from({ length: count }, (_, i) => [
         `bucket-${i}`,
-        { generation: 1, properties, stamps: {}, ...record }
+        { generation: 1, properties, stamps: {} }
       ])
     )
   const later = (cluster: SimCluster) => cluster.time.run(cluster.time.nowMs + 5000)
@@ -105,32 +105,35 @@ describe('nodes that concurrently take the last free bucket record', () => {
     return cluster
   }
 
-  for (const [what, buckets] of [
-    ['configured buckets', bucketsOf(bucketsMax - 1, {})],
-    ['buckets that once were', bucketsOf(bucketRecordsMax - 1, { properties: defaultProperties })]
-  ] as const) {
-    test(`stay a cluster: ${what}`, async () => {
-      const cluster = await clusterWith(buckets)
-      for (const i of [0, 1]) cluster.nodeAt(i).cluster.setBucket(`added-${i}`, properties)
-      await later(cluster)
-      const [first] = cluster.nodes
-      assert.ok(first)
-      await cluster.settle(first.stop())
-      void first.start()
-      await later(cluster)
-      for (const { id, node } of cluster.nodes) {
-        assert.ok(node !== null, `${id} runs`)
-        assert.equal(node.cluster.buckets.size, buckets.size + 2)
-        const others = cluster.nodes.filter((other) => other.id !== id)
-        assert.ok(others.every((other) => node.peers.isUp(other.id)))
-        const add = () => node.cluster.setBucket('one more', properties)
-        assert.throws(add, { code: 'bad_parameter' })
-      }
-    })
-  }
+  test('stay a cluster', async () => {
+    const buckets = bucketsOf(bucketsMax - 1)
+    const cluster = await clusterWith(buckets)
+    for (const i of [0, 1]) cluster.nodeAt(i).cluster.setBucket(`added-${i}`, properties)
+    await later(cluster)
+    const [first] = cluster.nodes
+    assert.ok(first)
+    await cluster.settle(first.stop())
+    void first.start()
+    await later(cluster)
+    for (const { id, node } of cluster.nodes) {
+      assert.ok(node !== null, `${id} runs`)
+      assert.equal(node.cluster.buckets.size, buckets.size + 2)
+      const others = cluster.nodes.filter((other) => other.id !== id)
+      assert.ok(others.every((other) => node.peers.isUp(other.id)))
+      const add = () => node.cluster.setBucket('one more', properties)
+      assert.throws(add, { code: 'bad_parameter' })
+    }
+  })
+
+  test('drop only the buckets that have a record once the records reach their limit', async (t) => {
+    const { cluster: state } = (await clusterWith(bucketsOf(1))).nodeAt(0)
+    t.mock.getter(state.buckets, 'size', () => bucketRecordsMax)
+    assert.throws(() => state.dropBucket('one more'), { code: 'bad_parameter' })
+    assert.equal(state.dropBucket('bucket-0').generation, 2)
+  })
 
   test('have room again after other buckets are reset', async () => {
-    const cluster = await clusterWith(bucketsOf(bucketsMax, {}))
+    const cluster = await clusterWith(bucketsOf(bucketsMax))
     const { cluster: state } = cluster.nodeAt(0)
     assert.throws(() => state.setBucket('one more', properties), { code: 'bad_parameter' })
     state.setBucket('bucket-7', properties)
