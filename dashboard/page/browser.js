@@ -1,132 +1,127 @@
-/** Lists the buckets, and the keys of one of them. */
+/** The view **Data**: lists the buckets, and opens a list of keys or a key. */
 
 import { call, messageOf } from './actions.js'
-import { byId, element, note, show } from './elements.js'
-import { count } from './format.js'
-import { openKey } from './key.js'
+import { byId, show, showChoices } from './elements.js'
+import { plural, size } from './format.js'
+import { closeKey, openKey } from './key.js'
+import { KeyList } from './key-list.js'
 
-const pageSize = 100
+const bucketsRefreshMs = 5000
 const bucketInput = /** @type {HTMLInputElement} */ (byId('inspect-bucket'))
 const keyInput = /** @type {HTMLInputElement} */ (byId('inspect-key'))
 
-/** The listing that is shown. A response for an earlier one is ignored. */
-let listing = { bucket: '', prefix: '', cursor: '', keys: /** @type {string[]} */ ([]) }
-/** @type {{ bucket: string, keys: number }[]} */
+/** @type {KeyList | null} */
+let keyList = null
+let following = new AbortController()
+/** @type {{ name: string, detail: string }[]} */
 let buckets = []
-let about = ''
+let bucketRequests = 0
+
+const isVisible = () => !document.hidden && !byId('data-view').hidden
 
 /** Shows the bucket or key that the URL names, so that links, reloading and the back button work. */
 export function openBrowser() {
   void listBuckets()
-  const { bucket, key } = Object.fromEntries(new URLSearchParams(location.hash.split('?')[1]))
-  if (!bucket) return
+  const place = Object.fromEntries(new URLSearchParams(location.hash.split('?')[1]))
+  const { bucket, prefix = '', key } = place
+  if (!bucket) return followKeys()
   bucketInput.value = bucket
-  if (listing.bucket !== bucket) void listKeys(bucket, '')
+  if (keyList?.selection.bucket === bucket && keyList.selection.prefix === prefix) followKeys()
+  else listKeys(bucket, prefix)
   if (key) void open(bucket, key)
 }
 
-/** @param {Record<string, string>} place */
-function remember(place) {
-  const hash = `#data?${new URLSearchParams(place)}`
-  if (location.hash !== hash) history.pushState(null, '', hash)
+/**
+ * Watches the listed keys only while they are visible. A browser opens at most six connections to a
+ * node, so the watches of hidden tabs would block the requests of this one.
+ */
+export function followKeys() {
+  following.abort()
+  following = new AbortController()
+  if (isVisible()) void keyList?.follow(following.signal)
+}
+
+/** @param {string} [key] */
+function remember(key) {
+  const { bucket = '', prefix } = keyList?.selection ?? {}
+  const place = new URLSearchParams({ bucket, ...(prefix && { prefix }), ...(key && { key }) })
+  if (location.hash !== `#data?${place}`) history.pushState(null, '', `#data?${place}`)
 }
 
 async function listBuckets() {
+  bucketRequests++
   try {
+    /** @type {{ buckets: { bucket: string, type: string, keys: number, bytes: number }[], cursor?: string, isEstimate?: true }} */
     const page = await call('GET', '/buckets?limit=1000')
-    buckets = page.buckets
-    about = page.isEstimate ? 'about ' : ''
+    const about = page.isEstimate ? 'about ' : ''
+    buckets = page.buckets.map(({ bucket, type, keys, bytes }) => ({
+      name: bucket,
+      detail: `${type} · ${about}${plural(keys, 'key')} · ${size(bytes)}`
+    }))
     const more = page.cursor ? 'There are more buckets. Enter their names above.' : ''
-    show(
-      'buckets-note',
-      buckets.length === 0
-        ? 'No bucket has a key. Enter a bucket and a key above to write one.'
-        : more
-    )
+    const none = 'No bucket has a key. Enter a bucket and a key above to write one.'
+    show('buckets-note', buckets.length === 0 ? none : more)
     showBuckets()
   } catch (thrown) {
     show('buckets-note', messageOf(thrown))
   }
-}
-
-/**
- * A button whose name is any text. The name does not pass through the markup.
- * @type {(name: string, figure: string, onClick: () => void) => Element}
- */
-function choice(name, figure, onClick) {
-  const button = element(
-    'button',
-    { type: 'button' },
-    element('span', {}, name),
-    element('small', {}, figure)
-  )
-  button.addEventListener('click', () => {
-    for (const other of button.closest('ul')?.querySelectorAll('button') ?? []) {
-      other.ariaCurrent = other === button ? 'true' : null
-    }
-    onClick()
-  })
-  return element('li', {}, button)
+  bucketRequests--
 }
 
 function showBuckets() {
-  const items = buckets.map(({ bucket, keys }) =>
-    choice(bucket, about + count(keys), () => {
-      bucketInput.value = bucket
-      keyInput.value = ''
-      remember({ bucket })
-      void listKeys(bucket, '')
-    })
-  )
-  byId('buckets').replaceChildren(...items)
+  showChoices('buckets', buckets, keyList?.selection.bucket ?? '', (bucket) => {
+    bucketInput.value = bucket
+    keyInput.value = ''
+    listKeys(bucket, '')
+    remember()
+  })
 }
 
-/** @type {(bucket: string, prefix: string) => Promise<void>} */
+/** @type {(bucket: string, prefix: string) => void} */
 function listKeys(bucket, prefix) {
-  listing = { bucket, prefix, cursor: '', keys: [] }
-  show('keys-title', `Keys of ${bucket}`, prefix && ` that start with ${prefix}`)
-  byId('keys').replaceChildren()
-  return listMore()
-}
-
-async function listMore() {
-  const own = listing
-  const { bucket, prefix, cursor } = own
-  byId('more-keys').hidden = true
-  show('keys-note', note('Scanning…'))
-  try {
-    const query = new URLSearchParams({ prefix, cursor, limit: String(pageSize) })
-    const page = await call('GET', `/kv/${encodeURIComponent(bucket)}?${query}`)
-    if (own !== listing) return
-    /** @type {string[]} */
-    const keys = page.keys.toSorted(new Intl.Collator('en', { numeric: true }).compare)
-    own.keys.push(...keys)
-    own.cursor = page.cursor ?? ''
-    byId('keys').append(...keys.map((key) => choice(key, '', () => void open(bucket, key))))
-    byId('more-keys').hidden = page.cursor === null
-    show('keys-note', own.keys.length === 0 ? note('None found.') : null)
-  } catch (thrown) {
-    if (own === listing) show('keys-note', element('p', { class: 'error' }, messageOf(thrown)))
-  }
+  keyList = new KeyList({
+    bucket,
+    prefix,
+    onOpen: (key) => void open(bucket, key),
+    onReset: () => {
+      closeKey(bucket)
+      void listBuckets()
+    }
+  })
+  followKeys()
+  showBuckets()
 }
 
 /** @type {(bucket: string, key: string) => Promise<void>} */
 function open(bucket, key) {
-  remember({ bucket, key })
+  if (keyList?.selection.bucket !== bucket) listKeys(bucket, '')
+  keyList?.highlight(key)
+  remember(key)
   return openKey({ bucket, key }, () => {
     void listBuckets()
-    if (listing.bucket === bucket) void listKeys(bucket, listing.prefix)
+    void keyList?.list()
   })
 }
 
-byId('more-keys').addEventListener('click', listMore)
+function listEntered() {
+  listKeys(bucketInput.value, keyInput.value)
+  remember()
+}
+
+setInterval(() => {
+  if (isVisible() && bucketRequests === 0) void listBuckets()
+}, bucketsRefreshMs)
+document.addEventListener('visibilitychange', followKeys)
+
+byId('previous-keys').addEventListener('click', () => keyList?.turn('previous'))
+byId('next-keys').addEventListener('click', () => keyList?.turn('next'))
 
 byId('list-keys').addEventListener('click', () => {
-  if (bucketInput.reportValidity()) void listKeys(bucketInput.value, keyInput.value)
+  if (bucketInput.reportValidity()) listEntered()
 })
 
 byId('inspect').addEventListener('submit', (event) => {
   event.preventDefault()
-  const [bucket, key] = [bucketInput.value, keyInput.value]
-  void (key === '' ? listKeys(bucket, '') : open(bucket, key))
+  if (keyInput.value === '') listEntered()
+  else void open(bucketInput.value, keyInput.value)
 })

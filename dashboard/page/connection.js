@@ -20,6 +20,7 @@ export function follow(onSnapshot) {
 
   /** @type {(name: string, data: string) => void} */
   const onEvent = (name, data) => {
+    if (name === '') return
     latest[name] = JSON.parse(data)
     // Every update ends with this event.
     if (name !== 'state') return
@@ -69,12 +70,13 @@ function showStatus(state, text) {
 
 /**
  * Reads the node's server-sent events until the stream ends or fails. `EventSource` cannot send a
- * token. The node writes each event as one line of name and one line of data.
+ * token. The node writes at most one line of data for each event. A message that only has an id
+ * is passed on with an empty name.
  * @param {string} path
  * @param {AbortSignal} signal
  * @param {(name: string, data: string) => void} onEvent
  */
-async function readEvents(path, signal, onEvent) {
+export async function readEvents(path, signal, onEvent) {
   const answer = await authorizedFetch(path, { signal }).catch(() => null)
   if (!answer?.ok || answer.body === null) return
   const reader = answer.body.pipeThrough(new TextDecoderStream()).getReader()
@@ -85,8 +87,9 @@ async function readEvents(path, signal, onEvent) {
     const events = (rest + chunk.value).split('\n\n')
     rest = events.pop() ?? ''
     for (const event of events) {
-      const [, name, data] = /^event: (\w+)\ndata: (.*)$/s.exec(event) ?? []
-      if (name !== undefined && data !== undefined) onEvent(name, data)
+      if (signal.aborted) return
+      const [, name = '', data = ''] = /(?:^|\n)event: (\w+)\ndata: (.*)$/s.exec(event) ?? []
+      onEvent(name, data)
     }
   }
 }

@@ -48,6 +48,31 @@ export function show(id, ...children) {
   if (byId(id).innerHTML !== content.innerHTML) byId(id).replaceChildren(...content.childNodes)
 }
 
+/**
+ * Fills a list with one button for each choice. A button that is already there stays in place, so an
+ * update takes away neither the focus nor a click. The choices must keep their order between calls.
+ * @type {(id: string, choices: { name: string, detail: string }[], current: string, onChoose: (name: string) => void) => void}
+ */
+export function showChoices(id, choices, current, onChoose) {
+  const list = byId(id)
+  const names = new Set(choices.map(({ name }) => name))
+  const nameOf = (/** @type {Element} */ item) => item.querySelector('span')?.textContent ?? ''
+  for (const item of [...list.children]) if (!names.has(nameOf(item))) item.remove()
+  for (const [i, { name, detail }] of choices.entries()) {
+    const present = list.children.item(i)
+    const kept = present !== null && nameOf(present) === name && present.querySelector('button')
+    const button =
+      kept || element('button', { type: 'button' }, element('span', {}, name), element('small'))
+    if (!kept) {
+      button.addEventListener('click', () => onChoose(name))
+      list.insertBefore(element('li', {}, button), present)
+    }
+    button.ariaCurrent = name === current ? 'true' : null
+    const small = button.lastElementChild
+    if (small !== null && small.textContent !== detail) small.textContent = detail
+  }
+}
+
 /** @type {(head: string[], rows: Child[][]) => Element} */
 export function table(head, rows) {
   const headings = element('tr', {}, ...head.map((text) => element('th', { scope: 'col' }, text)))

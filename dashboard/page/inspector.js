@@ -12,12 +12,14 @@ const repairButton = /** @type {HTMLButtonElement} */ (byId('repair-key'))
 
 /** The key that was inspected last. The repair button acts on it. */
 let shown = { bucket: '', key: '' }
+/** The versions of a document merge by themselves, so they are no siblings. */
+let isDocument = false
 
 repairButton.addEventListener('click', () => {
   const name = shown
   confirm({
     title: 'Repair this key?',
-    text: `This copies all versions of ${name.bucket}/${name.key} to every reachable replica. Siblings are kept.`,
+    text: `This copies all versions of ${name.bucket}/${name.key} to every reachable replica. No version is lost.`,
     go: 'Repair',
     run: async () => {
       showInspected(name, await call('POST', `/admin/keys/${pathOf(name)}/repair`))
@@ -38,13 +40,18 @@ export function pathOf({ bucket, key }) {
 /**
  * Shows what each replica holds for the key.
  * @param {{ bucket: string, key: string }} name
+ * @param {Promise<string | null>} bucketType
  */
-export async function showReplicas(name) {
+export async function showReplicas(name, bucketType) {
   shown = name
   show('inspected')
   try {
-    showInspected(name, await call('GET', `/admin/keys/${pathOf(name)}`))
-    if (name === shown) repairButton.disabled = false
+    const inspected = await call('GET', `/admin/keys/${pathOf(name)}`)
+    const type = await bucketType
+    if (name !== shown) return
+    isDocument = type === 'crdt'
+    showInspected(name, inspected)
+    repairButton.disabled = false
   } catch (thrown) {
     if (name !== shown) return
     repairButton.disabled = true
@@ -81,6 +88,7 @@ function stateMark({ state, versions }) {
   if (state === 'unreachable') return mark('idle', 'unreachable')
   if (state !== 'ok') return mark('bad', state)
   const live = versions.filter(({ tombstone }) => !tombstone).length
+  if (live > 1 && isDocument) return mark('good', `${live} versions that merge`)
   if (live > 1) return mark('warn', `${live} siblings`)
   return mark('good', live === 1 ? 'one value' : 'deleted')
 }

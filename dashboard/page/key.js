@@ -1,12 +1,13 @@
 /**
  * Shows one key, and edits, settles and deletes it. Every write carries the causal context of what
- * is shown, so it never replaces a value that the user has not seen.
+ * is shown, so it never replaces a value that the user has not seen. A document is never written,
+ * because a `crdt` bucket takes no PUT.
  * @import { Stored } from './value.js'
  * @typedef {{ bucket: string, key: string }} Name
  */
 
 import { call, confirm, messageOf, send, toast } from './actions.js'
-import { byId, element, mark, note, paragraph, show } from './elements.js'
+import { byId, element, mark, note, paragraph, show, withCode } from './elements.js'
 import { pathOf, showReplicas } from './inspector.js'
 import { bytesOf, textOf, valueView } from './value.js'
 
@@ -40,29 +41,59 @@ export async function openKey(name, onListChange) {
   show('key-title', `${name.bucket}/${name.key}`)
   show('key-state', note('Reading…'))
   byId('values').replaceChildren()
+  const bucketType = typeOf(name.bucket)
   // A read repairs the replicas, so they are inspected first.
-  await showReplicas(name)
+  await showReplicas(name, bucketType)
   try {
     const result = await run({ op: 'get', ...name })
+    const type = await bucketType
     if (own !== shown) return
     own.context = result.context ?? ''
     own.values = result.status === 404 ? [] : (result.siblings ?? [result])
-    showValues(own.values.toSorted((a, b) => b.lastModified.localeCompare(a.lastModified)))
+    showValues(
+      own.values.toSorted((a, b) => b.lastModified.localeCompare(a.lastModified)),
+      type
+    )
   } catch (thrown) {
     if (own === shown) show('key-state', element('p', { class: 'error' }, messageOf(thrown)))
   }
   byId('key-title').scrollIntoView({ block: 'nearest' })
 }
 
-/** @param {Stored[]} values */
-function showValues(values) {
+/**
+ * Hides the shown key if it belongs to this bucket, unless the user is editing it.
+ * @param {string} bucket
+ */
+export function closeKey(bucket) {
+  if (shown.name.bucket === bucket && editor.hidden) byId('key').hidden = true
+}
+
+/**
+ * Resolves with null if the node does not tell the type.
+ * @type {(bucket: string) => Promise<string | null>}
+ */
+function typeOf(bucket) {
+  return call('GET', `/buckets/${encodeURIComponent(bucket)}`).then(
+    ({ type }) => type,
+    () => null
+  )
+}
+
+/** @type {(values: Stored[], bucketType: string | null) => void} */
+function showValues(values, bucketType) {
+  const isWritable = bucketType !== null && bucketType !== 'crdt'
+  const readOnly =
+    bucketType === null
+      ? 'The type of the bucket could not be read. Open the key again to edit it.'
+      : 'This bucket holds documents, which merge by themselves. Change them with `anneal patch`.'
   const conflict = paragraph(
     mark('warn', `${values.length} siblings.`),
     ' These writes had not seen each other; the latest is first. Keep one, or edit one to merge them.'
   )
   show(
     'key-state',
-    values.length === 0 ? note('The key has no value.') : values.length > 1 ? conflict : null
+    values.length === 0 ? note('The key has no value.') : values.length > 1 ? conflict : null,
+    isWritable ? null : element('p', { class: 'quiet' }, ...withCode(readOnly))
   )
   /** @type {(label: string, onClick: () => void) => Element} */
   const button = (label, onClick) => {
@@ -77,11 +108,11 @@ function showValues(values) {
       values.length > 1 ? button('Keep this one…', () => keep(stored)) : null,
       button('Edit', () => edit(stored))
     )
-    return element('div', { class: 'value' }, ...valueView(stored), actions)
+    return element('div', { class: 'value' }, ...valueView(stored), isWritable ? actions : null)
   })
   byId('values').replaceChildren(...cards)
   byId('key-actions').hidden = false
-  byId('write-key').hidden = values.length > 0
+  byId('write-key').hidden = values.length > 0 || !isWritable
   byId('delete-key').hidden = values.length === 0
 }
 

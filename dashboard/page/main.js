@@ -2,7 +2,7 @@
 
 import { connectButtons } from './actions.js'
 import { showActivity } from './activity.js'
-import { openBrowser } from './browser.js'
+import { followKeys, openBrowser } from './browser.js'
 import { assignColours } from './colours.js'
 import { follow } from './connection.js'
 import { byId } from './elements.js'
@@ -27,6 +27,7 @@ function showView() {
   }
   document.body.dataset['view'] = name
   if (name === 'data') openBrowser()
+  else followKeys()
 }
 
 await signIn()

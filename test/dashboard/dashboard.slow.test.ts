@@ -31,10 +31,10 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
       headers: { 'content-type': type, 'x-meta-by': '<b>phone</b>' }
     })
 
-  async function open(key: string): Promise<void> {
+  async function open(key: string, inBucket = bucket): Promise<void> {
     const { page } = watched
     await page.click('#data-tab')
-    await page.fill('#inspect-bucket', bucket)
+    await page.fill('#inspect-bucket', inBucket)
     await page.fill('#inspect-key', key)
     await page.keyboard.press('Enter')
     await page.locator('#key-actions').waitFor()
@@ -193,6 +193,83 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await untilText(page, '#open-pause', /Pause/)
   })
 
+  const request = async (method: string, path: string, json: unknown = {}) => {
+    const content = { body: JSON.stringify(json), headers: { 'content-type': 'application/json' } }
+    const answer = await send(cluster.node(1).url, method, path, method === 'DELETE' ? {} : content)
+    assert.ok(answer.status < 300, answer.text)
+  }
+
+  test('lists keys in order and by page, and follows writes, deletes and a drop', async () => {
+    const { page } = watched
+    const untilKeys = (pattern: RegExp) => untilText(page, '#keys', pattern)
+    const write = (key: string) => request('PUT', keyPath('orders', key))
+    await cluster.settled()
+    await request('PUT', '/buckets/orders', { type: 'lww' })
+    for (let i = 100; i < 202; i++) await write(`o${i}`)
+    await page.click('#data-tab')
+    await untilText(page, '#buckets button', /^orderslww · 102 keys · 204 B$/)
+    await page.locator('#buckets button', { hasText: 'orders' }).click()
+    await untilText(page, '#keys-live', /Live/)
+    await untilKeys(/^o100o101.*o199$/)
+
+    await page.getByRole('button', { name: 'o150' }).focus()
+    await write('a')
+    await untilKeys(/^ao100.*o198$/)
+    await request('DELETE', keyPath('orders', 'o100'))
+    await untilKeys(/^ao101.*o198$/)
+    assert.equal(await page.locator(':focus').textContent(), 'o150')
+
+    await page.click('#next-keys')
+    await untilKeys(/^o199o200o201$/)
+    for (const key of ['b', 'o😀', 'o～']) await write(key)
+    await untilKeys(/^o199o200o201o～o😀$/)
+    await page.click('#previous-keys')
+    await untilKeys(/^abo101.*o198$/)
+
+    await page.fill('#inspect-key', 'o20')
+    await page.click('#list-keys')
+    await untilKeys(/^o200o201$/)
+    await page.getByRole('button', { name: 'o200' }).click()
+    await untilText(page, '#key-title', /orders\/o200/)
+    await untilText(page, '#keys-live', /Live/)
+    await request('DELETE', '/buckets/orders')
+    await untilText(page, '#keys-note', /None found/)
+    await page.locator('#key').waitFor({ state: 'hidden' })
+    await page.locator('#buckets button', { hasText: 'orders' }).waitFor({ state: 'detached' })
+    await write('o20-again')
+    await untilKeys(/^o20-again$/)
+  })
+
+  test('shows a document as JSON, and offers no write', async () => {
+    const { page } = watched
+    await request('PUT', '/buckets/carts', { type: 'crdt' })
+    await request('PATCH', '/kv/carts/ann?w=3', { ops: [{ op: 'increment', path: '/tea', by: 2 }] })
+    // Concurrent patches leave several versions on a replica.
+    await page.route('**/admin/keys/carts/ann', async (route) => {
+      const json = await (await route.fetch()).json()
+      for (const { versions } of json.replicas) versions.push({ ...versions[0], etag: 'other' })
+      await route.fulfill({ json })
+    })
+    const actions = () => page.locator('#key button:visible').allTextContents()
+    await open('ann', 'carts')
+    await untilText(page, '.value pre', /"tea": 2/)
+    await untilText(page, '#inspected', /2 versions that merge/)
+    assert.equal(
+      await page
+        .locator('#key')
+        .getByText(/sibling/)
+        .count(),
+      0
+    )
+    const offered = ['Delete…', 'JSON', 'Text', 'Hex', 'Download', 'Repair this key…']
+    assert.deepEqual(await actions(), offered)
+    await page.click('#delete-key')
+    await page.click('#confirm-go')
+    await untilText(page, '#toast', /is deleted/)
+    assert.deepEqual(await actions(), ['Repair this key…'])
+    await page.click('#overview-tab')
+  })
+
   test('made no request to another origin and logged no error', () => {
     assert.deepEqual(watched.foreign, [])
     assert.deepEqual(watched.errors, [])
@@ -201,12 +278,18 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
   test('reports a lost connection and recovers from it', async () => {
     const { page } = await openDashboard(browser, cluster.node(1).url)
     const node = cluster.node(1)
+    await page.goto(`${node.url}/#data?bucket=later`)
+    await untilText(page, '#keys-live', /Live/)
     await node.end('SIGKILL')
+    await untilText(page, '#keys-live', /Reconnecting/)
+    await send(cluster.node(2).url, 'PUT', keyPath('later', 'missed'), { body: 'x' })
     await untilText(page, '#connection', /Connection lost/, 8000)
     await untilText(page, '#lost', /old data.*Other nodes: n2 n3/)
     assert.match(await page.title(), /^Connection lost/)
     await node.start()
     await page.locator('#connection[data-state=live]').waitFor({ timeout: 60_000 })
+    await untilText(page, '#keys', /^missed$/, 60_000)
+    await page.click('#overview-tab')
     await untilText(page, '#nodes tbody tr:nth-child(2)', /n2.*ready/s)
     await page.close()
   })
