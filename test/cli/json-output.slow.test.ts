@@ -99,6 +99,7 @@ test('every command prints with --json the fields that the reference names', asy
     body: '{"type":"crdt"}'
   })
   await assertAsDocumented('patch', 'visits', 'home', '{"op":"increment","path":"/n"}')
+  await assertAsDocumented('bucket drop', 'visits', '--yes')
   await assertAsDocumented('hints')
   await assertAsDocumented('compact')
   // This cluster is founded already, so init.slow.test.ts checks the output of `init`.
