@@ -160,6 +160,20 @@ test('an import revives expired values on request', async () => {
   assert.equal((await anneal('get revived k')).stdout, 'old')
 })
 
+test('an import gives an empty bucket the exported type, and drops no bucket for it', async () => {
+  await client.setBucket('typed', { type: 'lww' })
+  await client.put('typed', 'k', 'v')
+  await client.put('occupied', 'own', 'stays')
+  const { stdout: exported } = await anneal('export typed')
+  assert.equal((await anneal('import --into vacant', exported)).stderr, '')
+  assert.equal((await client.bucket('vacant')).type, 'lww')
+  const { exitCode, stderr } = await anneal('import --into occupied', exported)
+  assert.match(stderr, /keeps the type siblings because it has keys/)
+  assert.equal(exitCode, 0)
+  assert.equal((await anneal('ls occupied')).stdout, 'k\nown\n')
+})
+
+// This test comes last, because it leaves a node dead.
 test('an import goes on when its node is killed', async () => {
   const lines = numbered('killed', 3000)
   const child = spawnAnneal(['import'], env)
@@ -175,17 +189,4 @@ test('an import goes on when its node is killed', async () => {
     ({ length }) => length
   )
   assert.deepEqual(counts, Array(3000).fill(2))
-})
-
-test('an import gives an empty bucket the exported type, and drops no bucket for it', async () => {
-  await client.setBucket('typed', { type: 'lww' })
-  await client.put('typed', 'k', 'v')
-  await client.put('occupied', 'own', 'stays')
-  const { stdout: exported } = await anneal('export typed')
-  assert.equal((await anneal('import --into vacant', exported)).stderr, '')
-  assert.equal((await client.bucket('vacant')).type, 'lww')
-  const { exitCode, stderr } = await anneal('import --into occupied', exported)
-  assert.match(stderr, /keeps the type siblings because it has keys/)
-  assert.equal(exitCode, 0)
-  assert.equal((await anneal('ls occupied')).stdout, 'k\nown\n')
 })
