@@ -80,8 +80,8 @@ for (const role of ['none', 'read', 'write', 'admin'] as const) {
     const node = cluster.node(1)
     const token = role === 'none' ? null : await createToken(node, `fuzz-${role}`, { role })
     for (const [path, operations] of Object.entries(paths)) {
-      // This response never ends.
-      if (path === '/admin/events' && token !== null) continue
+      // These responses never end.
+      if (['/admin/events', '/watch/{bucket}'].includes(path) && token !== null) continue
       for (const [method, operation] of Object.entries(operations)) {
         const isAllowed = ranks.indexOf(role) >= ranks.indexOf(operation['x-role'])
         const property = fc.asyncProperty(requestsFor(path, operation), async (request) => {
