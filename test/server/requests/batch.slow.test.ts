@@ -154,7 +154,10 @@ test('a malformed batch is refused whole, naming the field', async () => {
   const cases: readonly (readonly [body: unknown, words: RegExp])[] = [
     [{}, /ops is missing/],
     [{ ops: {} }, /ops is a JSON object.*list/],
-    [{ ops: [get, { ...get, op: 'peek' }] }, /ops\[1\]\.op is "peek".*get or put or delete/],
+    [
+      { ops: [get, { ...get, op: 'peek' }] },
+      /ops\[1\]\.op is "peek".*get or put or patch or delete/
+    ],
     [{ ops: [{ op: 'get', bucket: 'b' }] }, /ops\[0\]\.key is missing/],
     [{ ops: [{ ...get, key: 1 }] }, /ops\[0\]\.key is 1/],
     [{ ops: [{ ...get, meta: 1 }] }, /ops\[0\]\.meta is not a field/],
