@@ -8,6 +8,7 @@ import { join } from 'node:path'
 import { describe, type TestContext, test } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
 import { DatabaseDirectory } from '../../../../storage/leveldb/salvage/salvage-database.ts'
+import { fenceRowKeys } from '../../../../storage/rows/keys.ts'
 
 const options = {
   cacheBytes: 1024 * 1024,
@@ -40,9 +41,10 @@ async function markedCorrupt(t: TestContext) {
 
 async function rowsIn(database: DatabaseDirectory): Promise<string[]> {
   const { database: level } = await database.open()
-  const rows = await level.slice(Buffer.of(0), Buffer.from('n'), 10)
+  const rows = await level.slice(Buffer.of(0), Buffer.of(0xff), 20)
   await level.close()
-  return rows.map(([row]) => row.toString())
+  const isFence = (row: Buffer) => fenceRowKeys.some((fence) => fence.equals(row))
+  return rows.flatMap(([row]) => (isFence(row) ? [] : row.toString()))
 }
 
 describe('a database that is marked corrupt', () => {
