@@ -57,12 +57,17 @@ export function siblingsAsJson(
   siblings: readonly Version[],
   fields: object = { detail: siblingsAdvice }
 ): Buffer[] {
-  const head = `${JSON.stringify(fields).slice(0, -1)},"siblings":[`
-  return [
-    Buffer.from(head),
-    ...joinJson(siblings.map((one) => valueAsJson(one))),
-    Buffer.from(']}')
-  ]
+  return jsonWithList(
+    fields,
+    'siblings',
+    siblings.map((one) => valueAsJson(one))
+  )
+}
+
+/** Encodes a JSON object with the fields, of which there must be one at least, and a list of values that come in parts. */
+export function jsonWithList(fields: object, name: string, values: readonly Buffer[][]): Buffer[] {
+  const head = `${JSON.stringify(fields).slice(0, -1)},"${name}":[`
+  return [Buffer.from(head), ...joinJson(values), Buffer.from(']}')]
 }
 
 /** Puts commas between JSON values that come in parts. */

@@ -10,7 +10,7 @@ import { isInRange } from '../../requests/list/local-scan.ts'
 import type { Call } from '../call.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import { optionsOf } from '../kv/request-options.ts'
-import { joinJson } from '../kv/value-formats.ts'
+import { jsonWithList } from '../kv/value-formats.ts'
 import { type App, type HttpContext, lengthOf } from '../response.ts'
 import { bucketParams, listLimitDefault, listSchema } from '../schemas/data.ts'
 import { readResult } from './batch.ts'
@@ -147,14 +147,8 @@ async function readValues(
 }
 
 function asJson({ keys, items }: ShownPage, cursor: string | null): string | Buffer {
-  const head = JSON.stringify({ keys, cursor })
-  if (items === null) return head
-  const parts = [
-    Buffer.from(`${head.slice(0, -1)},"items":[`),
-    ...joinJson(items),
-    Buffer.from(']}')
-  ]
-  return Buffer.concat(parts)
+  if (items === null) return JSON.stringify({ keys, cursor })
+  return Buffer.concat(jsonWithList({ keys, cursor }, 'items', items))
 }
 
 function asLines({ keys, items }: ShownPage, cursor: string | null): string | Buffer {
