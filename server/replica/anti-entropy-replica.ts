@@ -58,7 +58,7 @@ export interface AntiEntropyReplicaOptions {
 
 /** Above this many unwritten bytes, ingest waits for the disk. */
 const pendingBytesMax = 8 * 1024 * 1024
-/** Each wait takes up to a second. A longer stall ends the session, so that the peer's partitions are unlocked. */
+/** Each wait lasts at most a second. A longer stall ends the session, so that the peer's partitions are unlocked. */
 const waitsForRoomMax = 30
 
 /** Gives an anti-entropy session access to this node's trees, rows and proofs. */

@@ -205,7 +205,7 @@ export class Listings {
   }
 }
 
-/** Takes up to `countMax` candidates from `first` on, of which at most `readsAtOnce` need a read. */
+/** Selects at most `countMax` candidates from `first` on, of which at most `readsAtOnce` need a read. */
 function nextCandidates(candidates: readonly Candidate[], first: number, countMax: number) {
   const endMax = Math.min(candidates.length, first + countMax)
   let end = first
