@@ -1,8 +1,7 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { withoutAuthor } from '../../storage/documents/document-versions.ts'
 import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
-import { bucketNameOf, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
+import { bucketNameOf, modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
 import { liveVersions } from '../../storage/versions/repeated-writes.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
@@ -136,10 +135,9 @@ function isEquivalent(live: Version, other: Version): boolean {
   )
 }
 
-function writeOf({ key, version }: Quarantined, nowMs: number): Write {
+function writeOf({ version }: Quarantined, nowMs: number): Write {
   const { contentType, meta, expiresAtMs } = version
-  const held = version.tombstone ? null : version.value
-  const value = held !== null && typeOf(key) === 'crdt' ? withoutAuthor(held) : held
+  const value = version.tombstone ? null : version.value
   if (expiresAtMs !== 0 && expiresAtMs <= nowMs) {
     throw new AnnealError('bad_request', 'the value has expired and cannot be restored; drop it')
   }

@@ -15,7 +15,6 @@ import {
 } from '../versions/version.ts'
 import {
   condensed,
-  counterMax,
   type Dot,
   emptyVector,
   epochOf,
@@ -25,16 +24,19 @@ import {
   type VersionVector,
   without
 } from '../versions/version-vector.ts'
-import { beginRound, type Document, type Field, join, latestMsOf, type Writer } from './document.ts'
+import { type Document, type Field, join, latestMsOf, type Writer } from './document.ts'
 import { decodeDocument, encodeDocument, stateContentType } from './document-codec.ts'
-import { DocumentEdit } from './document-edit.ts'
+import { type Author, DocumentEdit } from './document-edit.ts'
 import { typeOfField } from './document-json.ts'
 import { expiryOf, type StoredState, statesOf } from './document-versions.ts'
 import { bytesOfPatch, deletesKey, isRemoval, type Patch, type PatchGroup } from './patch.ts'
+import { retire } from './retirement.ts'
 
 export interface PatchRules {
   /** Whether the write has reached all replicas. Null on a fallback, which joins only the states of its own patches. */
   readonly isProven: ((dot: Dot) => boolean) | null
+  /** Whether the coordinator reaches all replicas and has no doubt about its rows. Otherwise a new writer is detached. */
+  readonly isConnected: boolean
   readonly stateBytesMax: number
 }
 
@@ -55,7 +57,7 @@ export function applyPatches(
   group: PatchGroup,
   dotGenerator: DotGenerator,
   rules: WriteRules,
-  { isProven, stateBytesMax }: PatchRules
+  { isProven, isConnected, stateBytesMax }: PatchRules
 ): AppliedWrite {
   const known = contextOf(versions)
   if (dotGenerator.isAheadOfMe(known)) dotGenerator.renew()
@@ -66,10 +68,13 @@ export function applyPatches(
   const generated = dotGenerator.generateDot(key, row, unseen)
   const { dot } = generated
   const writer = chooseWriter(state, known, generated)
+  // Before its first round, a state may be a new start beside a lost row or a tombstone that is not collected everywhere.
+  const isDetached = state.writers.get(writer)?.isDetached ?? (!isConnected || state.round === 0)
+  const author = { writer, counter: dot.counter, isDetached }
   const draft = new Draft(state, folded, Math.max(rowTimeMs, latestMsOf(state)), stateBytesMax)
   for (const patch of group.patches) {
     try {
-      draft.apply(patch, writer, dot.counter, rules.nowMs)
+      draft.apply(patch, author, rules.nowMs)
     } catch (thrown) {
       group.refusals.set(patch, AnnealError.from(thrown))
     }
@@ -141,30 +146,6 @@ function deletedShares({ counter, children }: Field, writer: Writer): number {
   return count
 }
 
-/** Begins a round of retirement if one is due, and returns the causal context without the retired incarnations. */
-function retire(
-  state: Document,
-  dot: Dot,
-  past: VersionVector,
-  held: Versions,
-  isProven: (dot: Dot) => boolean
-): VersionVector {
-  if (state.roundDot !== null && !isProven(state.roundDot)) return past
-  const isOver = (actor: string) => isProven({ actor, counter: counterMax })
-  const byIncarnation = Map.groupBy(state.writers.keys(), incarnationOf)
-  const hasSuccessor = (writer: Writer) =>
-    byIncarnation
-      .get(incarnationOf(writer))
-      ?.some((actor) => actor > writer && isProven({ actor, counter: epochOf(actor) })) === true
-  // The writer of an imported document has the epoch 0, and makes only one patch.
-  const hasEnded = (writer: Writer) =>
-    epochOf(writer) === 0 || isOver(writer) || hasSuccessor(writer)
-  if (!beginRound(state, dot, hasEnded) || state.horizonMs === 0) return past
-  const needed = [...state.writers.keys(), ...held.map((version) => version.dot.actor)]
-  const kept = new Set(needed.map(incarnationOf))
-  return new Map([...past].filter(([actor]) => kept.has(incarnationOf(actor)) || !isOver(actor)))
-}
-
 /** The next version of a document, while patches are applied to it. */
 class Draft {
   readonly #state: Document
@@ -184,11 +165,11 @@ class Draft {
   }
 
   /** Applies all operations or none. Errors: `wrong_type`, `bad_body`, `value_too_large`. */
-  apply(patch: Patch, writer: Writer, counter: number, nowMs: number): void {
+  apply(patch: Patch, author: Author, nowMs: number): void {
     const state = this.#state
     const timeMs = nextTimestamp(nowMs, this.#timeMs)
     const observed = patch.observed && decodeDocument(patch.observed)
-    const edit = new DocumentEdit(state, { writer, timeMs }, counter, observed)
+    const edit = new DocumentEdit(state, author, timeMs, observed)
     try {
       for (const operation of patch.operations) edit.apply(operation)
       this.#checkSize(patch)
@@ -197,7 +178,6 @@ class Draft {
       throw thrown
     }
     this.#timeMs = timeMs
-    state.author = writer
     const ttlMs = patch.ttlMs ?? (this.#expiresAtMs === null ? patch.defaultTtlMs : null)
     if (ttlMs !== null) this.#expiresAtMs = ttlMs === 0 ? 0 : nowMs + ttlMs
     if (patch.ttlMs !== null) state.expirySetMs = timeMs

@@ -1,7 +1,7 @@
 /**
  * The encoding of a document's state, which is the value of its versions.
  *
- *   format 1 | round | [round's dot] | horizon | expiry set | writers | author | field
+ *   format 2 | round | [round's dot] | horizon | expiry set | writers | forgotten | remembered writers | field
  *   a field: facts with their tags | [counter] | children with their names
  *
  * A tag refers to a listed writer by its position from 1 on. The position 0 is followed by a retired writer.
@@ -26,7 +26,7 @@ import {
 /** The content type of a version that holds a state. */
 export const stateContentType = 'application/vnd.anneal.document'
 
-const format = 1
+const format = 2
 
 type Positions = ReadonlyMap<Writer, number>
 
@@ -38,11 +38,16 @@ export function encodeDocument(state: Document): Buffer {
   encodeTimestamp(out, state.expirySetMs)
   out.varint(state.writers.size)
   const positions = new Map<Writer, number>()
-  for (const [writer, { timeMs, counter, endedIn }] of state.writers) {
+  for (const [writer, { timeMs, counter, endedIn, isDetached }] of state.writers) {
     positions.set(writer, positions.size + 1)
-    encodeTimestamp(out.latin1(writer).varint(counter).varint(endedIn), timeMs)
+    encodeTimestamp(
+      out.latin1(writer).varint(counter).varint(endedIn).uint8(Number(isDetached)),
+      timeMs
+    )
   }
-  out.varint(positions.get(state.author ?? '') ?? 0)
+  encodeTimestamp(out, state.forgottenMs)
+  out.varint(state.remembered.size)
+  for (const [writer, timeMs] of state.remembered) encodeTimestamp(out.latin1(writer), timeMs)
   encodeField(out, state.root, positions)
   return out.finish()
 }
@@ -85,13 +90,17 @@ export function decodeDocument(bytes: Uint8Array): Document {
     const writer = decodeActor(reader)
     const counter = reader.varint()
     const endedIn = reader.varint()
-    writers.set(writer, { timeMs: decodeTimestamp(reader), counter, endedIn })
+    const isDetached = reader.uint8() !== 0
+    writers.set(writer, { timeMs: decodeTimestamp(reader), counter, endedIn, isDetached })
   }
-  const listed = [...writers.keys()]
-  const author = listed[reader.varint() - 1] ?? null
-  const root = decodeField(reader, listed, 0)
+  const forgottenMs = decodeTimestamp(reader)
+  const remembered = new Map<Writer, number>()
+  for (let left = reader.varint(); left > 0; left--) {
+    remembered.set(decodeActor(reader), decodeTimestamp(reader))
+  }
+  const root = decodeField(reader, [...writers.keys()], 0)
   reader.finish()
-  return { root, writers, author, round, roundDot, horizonMs, expirySetMs }
+  return { root, writers, round, roundDot, horizonMs, remembered, forgottenMs, expirySetMs }
 }
 
 function decodeField(reader: ByteReader, listed: readonly Writer[], depth: number): Field {

@@ -8,6 +8,7 @@ import {
   hasSeen,
   isVacant,
   noTally,
+  type Progress,
   type Sight,
   type Tag,
   valueOfCounter,
@@ -18,6 +19,9 @@ import { formatPointer, type Operation } from './patch.ts'
 
 const counterMax = BigInt(Number.MAX_SAFE_INTEGER)
 
+/** The writer of a patch. `counter` is that of the new version. */
+export type Author = Pick<Tag, 'writer'> & Pick<Progress, 'counter' | 'isDetached'>
+
 /** Applies the operations of one patch to a state, in place, and can take them back. */
 export class DocumentEdit {
   readonly #state: Document
@@ -25,16 +29,17 @@ export class DocumentEdit {
   readonly #sight: Sight
   readonly #undo: (() => void)[] = []
 
-  /** `counter` is that of the new version. `observed` is the state that the client has read, if it named one. */
-  constructor(state: Document, tag: Tag, counter: number, observed: Document | null) {
+  /** `observed` is the state that the client has read, if it named one. */
+  constructor(state: Document, author: Author, timeMs: number, observed: Document | null) {
+    const { writer, counter, isDetached } = author
     this.#state = state
-    this.#tag = tag
+    this.#tag = { writer, timeMs }
     const sees = (other: Tag) =>
       observed === null ||
-      (other.writer === tag.writer && other.timeMs === tag.timeMs) ||
+      (other.writer === writer && other.timeMs === timeMs) ||
       hasSeen(observed, other, state)
     this.#sight = { state: observed ?? state, sees }
-    this.#put(state.writers, tag.writer, { timeMs: tag.timeMs, counter, endedIn: 0 })
+    this.#put(state.writers, writer, { timeMs, counter, endedIn: 0, isDetached })
   }
 
   /** Errors: `wrong_type`; `bad_body` if a counter would leave its range. Call `rollBack` after an error. */

@@ -86,14 +86,20 @@ export function showDocument(versions: Versions, nowMs: number): ShownDocument {
 
 /**
  * Encodes what a reader of the state has seen, for its causal context: the writers, and the shares of the counters. If
- * that is too long, the shares and then the oldest writers are left out, and a delete with the context removes less.
+ * that is too long, the remembered writers, the shares and then the oldest writers are left out, and a delete with the
+ * context removes less.
  */
 export function observationOf(state: Document): Buffer {
-  const whole = encodeDocument({ ...state, root: countersOf(state.root) })
-  if (whole.length <= observedBytesMax) return whole
+  const whole = { ...state, root: countersOf(state.root) }
+  const forgottenMs = Math.max(state.forgottenMs, ...state.remembered.values())
+  const shorter = { ...whole, remembered: new Map(), forgottenMs }
+  for (const candidate of [whole, shorter]) {
+    const bytes = encodeDocument(candidate)
+    if (bytes.length <= observedBytesMax) return bytes
+  }
   const latest = [...state.writers].sort(([, a], [, b]) => b.timeMs - a.timeMs)
   const writers = new Map(latest.slice(0, observedWritersMax))
-  return encodeDocument({ ...state, writers, root: emptyField() })
+  return encodeDocument({ ...shorter, writers, root: emptyField() })
 }
 
 const observedWritersMax = 32
@@ -123,7 +129,7 @@ export function copyDocument(
   const id = hash64(...given, ...held.map(({ contentHash }) => contentHash))
   const writer = makeActor(asBuffer(id).toString('latin1'), 0)
   const state = join(statesOf(held, nowMs).map((one) => one.state))
-  const edit = new DocumentEdit(state, { writer, timeMs }, 0, null)
+  const edit = new DocumentEdit(state, { writer, counter: 0, isDetached: true }, timeMs, null)
   edit.apply(deleteKey)
   try {
     copyFields(join(given.map(decodeDocument)).root, state.root, { writer, timeMs })
@@ -134,7 +140,6 @@ export function copyDocument(
       'the value is not the state of a document: export the document again'
     )
   }
-  state.author = writer
   state.expirySetMs = timeMs
   return encodeDocument(state)
 }
@@ -166,9 +171,4 @@ export function joinForRestore(values: Versions, row: Versions): Versions {
   const states = statesOf([...values, ...row.filter(keepsState)], 0)
   const value = encodeDocument(join(states.map(({ state }) => state)))
   return [{ ...first, value, size: value.length, expiresAtMs: expiryOf(states) ?? 0 }]
-}
-
-/** Returns a quarantined state in the form in which it may rejoin its document. Its last patch is no longer new. */
-export function withoutAuthor(state: Uint8Array): Buffer {
-  return encodeDocument({ ...decodeDocument(state), author: null })
 }

@@ -2,7 +2,7 @@
  * The state of a document in a `crdt` bucket, and the join of concurrent states. docs/internals/documents.md explains
  * the design, and test/oracle/document-model.ts is its specification.
  */
-import { type Actor, compareDots, type Dot, incarnationOf } from '../versions/version-vector.ts'
+import { type Actor, compareDots, type Dot } from '../versions/version-vector.ts'
 
 /** A sequence of patches, each of which has seen the one before. It has the form of an actor. */
 export type Writer = Actor
@@ -56,19 +56,23 @@ export interface Progress {
   readonly counter: number
   /** The round in which the writer was found to have ended, or 0. */
   readonly endedIn: number
+  /** The writer began on a state that may have been outdated, so its timestamps may be below the horizon of others. */
+  readonly isDetached: boolean
 }
 
 export interface Document {
   readonly root: Field
   readonly writers: Map<Writer, Progress>
-  /** The writer of the last patch. */
-  author: Writer | null
   /** Counts the rounds of retirement. */
   round: number
   /** The version that began the round. The next round waits until it has reached all replicas. */
   roundDot: Dot | null
   /** The latest timestamp of all retired writers. */
   horizonMs: number
+  /** The detached writers that are retired, each with its last timestamp. */
+  remembered: ReadonlyMap<Writer, number>
+  /** The latest timestamp of the writers that `remembered` had no room for, or 0. */
+  forgottenMs: number
   /** The timestamp of the last patch that named a TTL, or 0. */
   expirySetMs: number
 }
@@ -77,7 +81,7 @@ export interface Document {
  * A writer is retired this many rounds after the round in which it was found to have ended. A proof does not cover the
  * patches that are made while it runs, so a healthy replica's state can be two rounds behind another.
  */
-const roundsToRetire = 3
+export const roundsToRetire = 3
 
 export const noTally: Tally = { count: 0, sum: 0n }
 
@@ -89,10 +93,11 @@ export function emptyDocument(): Document {
   return {
     root: emptyField(),
     writers: new Map(),
-    author: null,
     round: 0,
     roundDot: null,
     horizonMs: 0,
+    remembered: new Map(),
+    forgottenMs: 0,
     expirySetMs: 0
   }
 }
@@ -110,12 +115,16 @@ function isOutdated(state: Document, other: Document): boolean {
 export function hasSeen(state: Document, { writer, timeMs }: Tag, holder: Document): boolean {
   const listed = state.writers.get(writer)
   if (listed !== undefined) return listed.timeMs >= timeMs
-  if (timeMs > state.horizonMs || isOutdated(state, holder)) return false
   // The state has either retired the writer or never met it.
-  const endedIn = holder.writers.get(writer)?.endedIn
-  if (endedIn === undefined) return true
-  if (!isOutdated(holder, state)) return endedIn > 0 && endedIn < state.round
-  return incarnationOf(writer) !== incarnationOf(holder.author ?? '')
+  if (state.remembered.has(writer)) return true
+  const progress = holder.writers.get(writer)
+  const isDetached = progress?.isDetached ?? holder.remembered.has(writer)
+  const lastMs = progress?.timeMs ?? holder.remembered.get(writer) ?? timeMs
+  if (lastMs > (isDetached ? state.forgottenMs : state.horizonMs)) return false
+  if (isOutdated(state, holder))
+    return progress === undefined && !isDetached && timeMs > holder.forgottenMs
+  if (progress === undefined || (!isDetached && isOutdated(holder, state))) return true
+  return progress.endedIn > 0 && progress.endedIn < state.round
 }
 
 /** Whether `state` has retired a writer that `holder` lists. */
@@ -149,15 +158,13 @@ export function join(states: readonly Document[]): Document {
   const { round, roundDot } = followers.reduce((a, b) => (b.round > a.round ? b : a), leader)
   const expirySetMs = Math.max(...states.map((state) => state.expirySetMs))
   const root = joinFields(leader, sides)
-  return { root, writers, author: null, round, roundDot, horizonMs: leader.horizonMs, expirySetMs }
+  return { ...leader, root, writers, round, roundDot, expirySetMs }
 }
 
 /** Puts the *leader* first: the state that has retired the most. The join takes the bases of counters from it alone. */
 function byRetirement(a: Document, b: Document): number {
   const byDot = a.roundDot && b.roundDot ? compareDots(b.roundDot, a.roundDot) : 0
-  const byAuthor =
-    Number((b.author ?? '') > (a.author ?? '')) - Number((a.author ?? '') > (b.author ?? ''))
-  return b.horizonMs - a.horizonMs || b.round - a.round || byDot || byAuthor
+  return b.horizonMs - a.horizonMs || b.round - a.round || byDot || latestMsOf(b) - latestMsOf(a)
 }
 
 function joinProgress(a: Progress, b: Progress): Progress {
@@ -236,7 +243,7 @@ function cleared(
   return { shares, base, clearedMs: Math.max(clearedMs, counter.clearedMs) }
 }
 
-function orNull(counter: Counter): Counter | null {
+export function orNull(counter: Counter): Counter | null {
   return counter.shares.size === 0 && counter.base === 0n && counter.clearedMs === 0
     ? null
     : counter
@@ -290,43 +297,4 @@ export function withoutSeen(
   const isSeen = (writer: Writer, { timeMs }: Share) => sight.sees({ writer, timeMs })
   rest.counter = cleared({ ...field.counter, shares }, isSeen, hasBase ? seenMs : 0)
   return rest
-}
-
-/**
- * Begins a round with the version `dot`, if a writer has ended. Returns whether it did. The caller must know that the
- * previous round has reached all replicas. `hasEnded` means that the state has the last patch of that writer.
- */
-export function beginRound(
-  state: Document,
-  dot: Dot,
-  hasEnded: (writer: Writer) => boolean
-): boolean {
-  const ended = [...state.writers].filter(
-    ([writer, { endedIn }]) => endedIn > 0 || hasEnded(writer)
-  )
-  if (ended.length === 0) return false
-  const round = ++state.round
-  state.roundDot = dot
-  for (const [writer, progress] of ended) {
-    const endedIn = progress.endedIn || round
-    if (endedIn + roundsToRetire > round) state.writers.set(writer, { ...progress, endedIn })
-    else {
-      state.writers.delete(writer)
-      state.horizonMs = Math.max(state.horizonMs, progress.timeMs)
-    }
-  }
-  addRetiredToBases(state.root, state)
-  return true
-}
-
-function addRetiredToBases(field: Field, state: Document): void {
-  for (const [name, child] of field.children) {
-    addRetiredToBases(child, state)
-    if (isVacant(child)) field.children.delete(name)
-  }
-  if (field.counter === null) return
-  const shares = new Map([...field.counter.shares].filter(([writer]) => state.writers.has(writer)))
-  const base = valueOfCounter(field.counter) - valueOfCounter({ shares, base: 0n, clearedMs: 0 })
-  const clearedMs = field.counter.clearedMs < state.horizonMs ? 0 : field.counter.clearedMs
-  field.counter = orNull({ shares, base, clearedMs })
 }

@@ -1,4 +1,4 @@
-/** Runs one document on three replicas and a fallback with the real code, and compares every row with the model. */
+/** Runs one document on three replicas, a fallback and old disks with the real code, and compares every row with the model. */
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { AnnealError } from '../../core/errors.ts'
@@ -54,10 +54,17 @@ class Replica {
   }
 }
 
+type Disk = Pick<Replica, 'row' | 'watermark'>
+
+const emptyDisk: Disk = { row: noRow, watermark: new Map() }
+const increment: Operation = { op: 'increment', path: ['n'], argument: '1' }
+
 class Life {
   readonly random: SeededRandom
   readonly replicas: readonly [Replica, Replica, Replica]
   readonly fallback: Replica
+  /** A replica that is cut off, and so cannot learn that its disk is empty or an old copy. */
+  readonly restored: Replica
   /** Messages are lost, repeated and reordered. */
   #messages: Row[] = []
   #nowMs = 1_000_000
@@ -68,6 +75,7 @@ class Life {
     this.random = random
     this.replicas = [replica(), replica(), replica()]
     this.fallback = replica()
+    this.restored = new Replica(random, -skewMs)
   }
 
   /** `read` is an earlier row whose context the client sends. */
@@ -82,7 +90,11 @@ class Life {
       { patches, refusals: new Map() },
       node.dots,
       { ...limits, mode: 'siblings', nowMs, expiryMs: () => nowMs },
-      { isProven: node === this.fallback ? null : node.isProven, stateBytesMax: 1e9 }
+      {
+        isProven: node === this.fallback ? null : node.isProven,
+        isConnected: this.replicas.includes(node),
+        stateBytesMax: 1e9
+      }
     )
     const saw = (read ?? node.row).history
     const event: Event = { ...operation, saw, timeMs: version.timeMs, writer: version.dot.actor }
@@ -100,7 +112,7 @@ class Life {
     this.replicas[0].receive(this.fallback.row)
     this.fallback.row = noRow
     const table = new Map<string, number>()
-    for (const { dots } of [...this.replicas, this.fallback]) {
+    for (const { dots } of [...this.replicas, this.fallback, this.restored]) {
       for (const ended of dots.ended) table.set(ended, counterMax)
       table.set(dots.incarnation, dots.counter)
     }
@@ -110,6 +122,26 @@ class Life {
     meanwhile()
     for (const to of this.replicas) for (const row of reported) to.receive(row)
     for (const one of this.replicas) if (this.random.chance(0.8)) one.watermark = table
+  }
+
+  /** Starts a node from the disk, once for each operation, and then lets it reach a replica. */
+  patchOldDisk({ row, watermark }: Disk, operations: readonly Operation[]): void {
+    const { restored } = this
+    Object.assign(restored, { row, watermark })
+    for (const operation of operations) {
+      restored.dots.renew()
+      this.patch(restored, operation)
+    }
+    this.replicas[0].receive(restored.row)
+  }
+
+  /** Restarts the first replica and increments the counter, so that the earlier writers retire. */
+  restart(times: number): void {
+    for (let i = 0; i < times; i++) {
+      this.replicas[0].dots.renew()
+      this.patch(this.replicas[0], increment)
+      this.prove(() => {})
+    }
   }
 
   /** A field keeps its type here, because the model would have to predict refusals. */
@@ -139,7 +171,7 @@ function checkLaws(states: readonly Document[]): void {
 }
 
 function live(seed: number): number {
-  const life = new Life(seed, seed % 2 === 0 ? 0 : 50)
+  const life = new Life(seed, [0, 50, 100_000][seed % 3] ?? 0)
   const { random, replicas, fallback } = life
   const step = () => {
     const node = random.pick(replicas)
@@ -153,9 +185,17 @@ function live(seed: number): number {
       life.patch(node, operation, before)
     } else life.patch(node, operation)
   }
+  const disks = [emptyDisk]
+  const restore = () => {
+    // A delete by an outdated state leaves the bases of counters, which the model does not describe.
+    const some = [life.anyOperation(), life.anyOperation()].filter(({ op }) => op !== 'delete')
+    life.patchOldDisk(random.pick(disks), [...some, increment])
+  }
   for (let i = 0; i < 120; i++) {
     if (random.chance(0.15)) life.prove(step)
+    else if (random.chance(0.05)) restore()
     else step()
+    if (random.chance(0.1)) disks.push({ ...random.pick([...replicas, life.restored]) })
     for (const { row } of replicas)
       assert.deepEqual(shown(row), valueAt(row.history), `seed ${seed}, step ${i}`)
     checkLaws(replicas.map(({ row }) => showDocument(row.versions, 0).state))
@@ -163,10 +203,8 @@ function live(seed: number): number {
   return showDocument(replicas[0].row.versions, 0).state.round
 }
 
-const increment: Operation = { op: 'increment', path: ['n'], argument: '1' }
-
 describe('a document', () => {
-  it('equals the model and obeys the laws, under lost messages, restarts, wrong clocks and retirement', () => {
+  it('equals the model and obeys the laws, under lost messages, restarts, old disks, wrong clocks and retirement', () => {
     const rounds = Array.from({ length: Number(process.env['DOCUMENT_LIVES'] ?? 12) }, (_, seed) =>
       live(seed)
     )
@@ -197,21 +235,53 @@ describe('a document', () => {
     assert.ok(encodeObject(node.row.versions, 'whole').length < 3000)
   })
 
-  it('counts the patch of an old disk once, although the writers on that disk are retired', () => {
+  it('counts each patch of an old disk once, although its clock is behind and its writers are retired', () => {
+    const life = new Life(1, 100_000)
+    const [node] = life.replicas
+    life.restart(10)
+    const disk = { ...node }
+    life.restart(100)
+    life.patchOldDisk(disk, [increment, increment])
+    assert.deepEqual(shown(node.row), { n: 112 })
+    life.restart(100)
+    life.patchOldDisk(life.restored, [increment])
+    assert.deepEqual(shown(node.row), { n: 213 })
+  })
+
+  it('counts nothing twice if a row reverts and then receives the current version', () => {
     const life = new Life(1, 0)
-    const [node, restored] = life.replicas
-    let oldDisk = noRow
-    for (let i = 0; i < 30; i++) {
-      node.dots.renew()
-      life.patch(node, increment)
-      life.prove(() => {})
-      if (i === 5) oldDisk = restored.row
+    const [node] = life.replicas
+    life.restart(10)
+    const reverted = node.row
+    life.restart(20)
+    node.receive(reverted)
+    assert.deepEqual(shown(node.row), { n: 30 })
+  })
+
+  it('removes an element with a context that is many rounds old', () => {
+    const life = new Life(1, 0)
+    const [node] = life.replicas
+    const element = (op: 'add' | 'remove', argument: string) => ({ op, path: ['s'], argument })
+    for (const argument of ['1', '2']) {
+      life.patch(node, element('add', argument))
+      life.restart(10)
     }
-    restored.row = oldDisk
-    restored.watermark = new Map()
-    life.patch(restored, increment)
-    node.receive(restored.row)
-    assert.deepEqual(shown(node.row), { n: 31 })
+    const read = node.row
+    life.patch(node, element('add', '3'))
+    life.restart(10)
+    for (const argument of ['1', '2', '3']) life.patch(node, element('remove', argument), read)
+    assert.deepEqual(shown(node.row), { n: 30, s: [3] })
+  })
+
+  it('stays exact and bounded through 300 starts of a node that is cut off and has a clock that is behind', () => {
+    const life = new Life(1, 100_000)
+    const [node] = life.replicas
+    for (let i = 0; i < 150; i++) {
+      life.patchOldDisk(life.random.pick([node, emptyDisk]), [increment, increment])
+      life.restart(1)
+    }
+    assert.deepEqual(shown(node.row), { n: 450 })
+    assert.ok(encodeObject(node.row.versions, 'whole').length < 3000)
   })
 
   it('leaves the hints of a fallback as they are', () => {

@@ -276,11 +276,12 @@ function stageWrite(
 }
 
 function creatorOf(
-  { store, watermarks, partitionOf, config }: CoordinatorContext,
+  context: CoordinatorContext,
   { key, change }: KeyWrite,
   rules: WriteRules,
   asFallback: boolean
 ): CreateVersion {
+  const { store, watermarks, standings, partitionOf, replicasOf, isUp, config } = context
   const { group } = change
   if (group === undefined) return (held) => applyWrite(key, held, change, store.dotGenerator, rules)
   if (asFallback && group.patches.some(({ operations }) => operations.some(isRemoval))) {
@@ -289,9 +290,11 @@ function creatorOf(
     throw new AnnealError('quorum_unavailable', message, { stored: false })
   }
   const isProven = asFallback ? null : (dot: Dot) => watermarks.atOrBelow(partitionOf(key), dot)
+  const isConnected = standings.may('vouch', key) && replicasOf(key).every(isUp)
   const stateBytesMax = Math.min(documentBytesMax, config.limits.maxValueBytes)
+  const patchRules = { isProven, isConnected, stateBytesMax }
   return (held) => {
     checkHeads(contextOf(held.versions), change)
-    return applyPatches(key, held, group, store.dotGenerator, rules, { isProven, stateBytesMax })
+    return applyPatches(key, held, group, store.dotGenerator, rules, patchRules)
   }
 }

@@ -47,6 +47,19 @@ async function startAll(cluster: SimCluster) {
   await cluster.time.advance(30_000)
 }
 
+/** Kills and starts the nodes in turn, and increments through each. Returns the bytes of the state after each patch. */
+async function restartAndIncrement(cluster: SimCluster, times: number): Promise<number[]> {
+  const sizes: number[] = []
+  for (let i = 0; i < times; i++) {
+    cluster.nodes[i % 3]?.crash()
+    void cluster.nodes[i % 3]?.start()
+    await cluster.time.advance(8000)
+    await cluster.settle(patch(cluster.nodeAt(i % 3), [increment()], { w: 'all' }))
+    sizes.push((await rowsOf(cluster))[0]?.[0]?.bytes ?? 0)
+  }
+  return sizes
+}
+
 describe('documents in a cluster', () => {
   it('adds up concurrent increments through all nodes, which share versions', async () => {
     const cluster = await start(5)
@@ -165,16 +178,34 @@ describe('documents in a cluster', () => {
     assert.deepEqual(await read(cluster), { n: 7, o: { s: [1] } })
   })
 
-  it('retires the writers of restarted nodes', async () => {
+  it('keeps the patches of an old disk that is cut off, restarts, and has a clock that is behind', async () => {
     const cluster = await start()
-    const sizes: number[] = []
-    for (let i = 0; i < 24; i++) {
-      cluster.nodeAt(i % 3).store.renewIncarnation('a test')
-      await cluster.settle(patch(cluster.nodeAt(i % 3), [increment()], { w: 'all' }))
-      sizes.push((await rowsOf(cluster))[0]?.[0]?.bytes ?? 0)
-      await cluster.time.advance(8000)
+    const [host] = cluster.nodes
+    assert.ok(host)
+    await restartAndIncrement(cluster, 6)
+    const oldDisk = host.disk.copy()
+    await restartAndIncrement(cluster, 12)
+    for (const peer of ['n2', 'n3']) cluster.network.cut('n1', peer)
+    host.crash()
+    host.replaceDisk(oldDisk)
+    host.jumpClock(-3_600_000)
+    for (let i = 0; i < 2; i++) {
+      host.crash()
+      await startAll(cluster)
+      await cluster.settle(patch(cluster.nodeAt(0), [increment()], { w: 1 }))
     }
-    assert.deepEqual(await read(cluster), { n: 24 })
-    assert.ok((sizes[23] ?? 0) < (sizes[11] ?? 0) + 50, sizes.join())
+    for (const peer of ['n2', 'n3']) cluster.network.heal('n1', peer)
+    await cluster.time.advance(30_000)
+    assert.deepEqual(await read(cluster), { n: 20 })
+  })
+
+  const restarts = Number(process.env['DOCUMENT_RESTARTS'] ?? 24)
+  it(`does not grow with ${restarts} restarts`, async (t) => {
+    const cluster = await start()
+    const early = Math.max(...(await restartAndIncrement(cluster, 12)))
+    const late = Math.max(...(await restartAndIncrement(cluster, restarts - 12)))
+    t.diagnostic(`at most ${early} bytes in the first 12 restarts, and ${late} afterwards`)
+    assert.deepEqual(await read(cluster), { n: restarts })
+    assert.ok(late < early + 50)
   })
 })
