@@ -29,8 +29,9 @@ import { decodeDocument, encodeDocument, stateContentType } from './document-cod
 import { type Author, DocumentEdit } from './document-edit.ts'
 import { typeOfField } from './document-json.ts'
 import { expiryOf, type StoredState, statesOf } from './document-versions.ts'
-import { bytesOfPatch, deletesKey, isRemoval, type Patch, type PatchGroup } from './patch.ts'
+import { deletesKey, type Patch, type PatchGroup } from './patch.ts'
 import { retire } from './retirement.ts'
+import { StateSize } from './state-size.ts'
 
 export interface PatchRules {
   /** Whether the write has reached all replicas. Null on a fallback, which joins only the states of its own patches. */
@@ -42,8 +43,6 @@ export interface PatchRules {
 
 /** A coordinator continues as a new writer once it has this many deleted shares, so that they can be retired. */
 const deletedSharesMax = 16
-/** More than the bytes that one level of a path adds to a state, apart from its name. */
-const levelBytesMax = 160
 
 /**
  * Joins the row's states, applies the patches, and merges a version with the result into the row. The row must be
@@ -149,22 +148,20 @@ function deletedShares({ counter, children }: Field, writer: Writer): number {
 /** The next version of a document, while patches are applied to it. */
 class Draft {
   readonly #state: Document
-  readonly #bytesMax: number
+  readonly #size: StateSize
   #timeMs: number
   /** Null while the document does not exist. 0 means never. */
   #expiresAtMs: number | null
-  /** The encoded state has at most this many bytes. */
-  #bytesBound: number
 
   constructor(state: Document, folded: readonly StoredState[], timeMs: number, bytesMax: number) {
     this.#state = state
-    this.#bytesMax = bytesMax
     this.#timeMs = timeMs
     this.#expiresAtMs = expiryOf(folded)
-    this.#bytesBound = folded.reduce((sum, { version }) => sum + version.size, 0)
+    const bytes = folded.reduce((sum, { version }) => sum + version.size, 0)
+    this.#size = new StateSize(state, bytes, bytesMax)
   }
 
-  /** Applies all operations or none. Errors: `wrong_type`, `bad_body`, `value_too_large`. */
+  /** Applies all operations or none. Errors: `wrong_type`, `bad_body`, `value_too_large`, `overloaded`. */
   apply(patch: Patch, author: Author, nowMs: number): void {
     const state = this.#state
     const timeMs = nextTimestamp(nowMs, this.#timeMs)
@@ -172,7 +169,7 @@ class Draft {
     const edit = new DocumentEdit(state, author, timeMs, observed)
     try {
       for (const operation of patch.operations) edit.apply(operation)
-      this.#checkSize(patch)
+      this.#size.admit(patch)
     } catch (thrown) {
       edit.rollBack()
       throw thrown
@@ -183,19 +180,6 @@ class Draft {
     if (patch.ttlMs !== null) state.expirySetMs = timeMs
     if (deletesKey(patch) && !state.root.children.values().some(typeOfField))
       this.#expiresAtMs = null
-  }
-
-  /** A patch that only removes is always allowed, because a join may have exceeded the limit. */
-  #checkSize(patch: Patch): void {
-    const levels = patch.operations.reduce((sum, { path }) => sum + path.length + 1, 0)
-    let bytes = this.#bytesBound + 3 * bytesOfPatch(patch) + levels * levelBytesMax
-    const maxValueBytes = this.#bytesMax
-    if (bytes > maxValueBytes) bytes = encodeDocument(this.#state).length
-    if (bytes > maxValueBytes && !patch.operations.every(isRemoval)) {
-      const message = `with this patch the state of the document would have ${bytes} bytes, and it may have ${maxValueBytes}: nothing was written; delete fields, or split the document`
-      throw new AnnealError('value_too_large', message, { maxValueBytes })
-    }
-    this.#bytesBound = bytes
   }
 
   /** A deleted document is a tombstone that keeps the state, which says what the delete has seen. */

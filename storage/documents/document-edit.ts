@@ -18,6 +18,8 @@ import { type FieldType, typeOfField } from './document-json.ts'
 import { formatPointer, type Operation } from './patch.ts'
 
 const counterMax = BigInt(Number.MAX_SAFE_INTEGER)
+/** A delete copies the entries that it leaves. Without a limit, a thousand deletes of one large field exhaust the heap. */
+const copiedEntriesMax = 100_000
 
 /** The writer of a patch. `counter` is that of the new version. */
 export type Author = Pick<Tag, 'writer'> & Pick<Progress, 'counter' | 'isDetached'>
@@ -28,6 +30,7 @@ export class DocumentEdit {
   readonly #tag: Tag
   readonly #sight: Sight
   readonly #undo: (() => void)[] = []
+  #copiedEntries = 0
 
   /** `observed` is the state that the client has read, if it named one. */
   constructor(state: Document, author: Author, timeMs: number, observed: Document | null) {
@@ -42,7 +45,7 @@ export class DocumentEdit {
     this.#put(state.writers, writer, { timeMs, counter, endedIn: 0, isDetached })
   }
 
-  /** Errors: `wrong_type`; `bad_body` if a counter would leave its range. Call `rollBack` after an error. */
+  /** Errors: `wrong_type`; `bad_body` if a counter would leave its range, or the deletes cost too much. Call `rollBack` after an error. */
   apply({ op, path, argument }: Operation): void {
     if (op === 'delete') return this.#delete(path)
     if (op === 'remove') return this.#remove(path, facts.element + argument)
@@ -92,6 +95,10 @@ export class DocumentEdit {
   #delete(path: readonly string[]): void {
     const field = this.#find(path)
     if (field === undefined) return
+    if (this.#copiedEntries > copiedEntriesMax) {
+      const message = `the deletes of this patch go through more than ${copiedEntriesMax} fields and elements: nothing was written; delete each field only once, or split the patch`
+      throw new AnnealError('bad_body', message)
+    }
     const parent = this.#find(path.slice(0, -1)) ?? field
     const seenParent = path
       .slice(0, -1)
@@ -99,6 +106,7 @@ export class DocumentEdit {
     for (const name of path.length === 0 ? [...field.children.keys()] : path.slice(-1)) {
       const child = parent.children.get(name) ?? emptyField()
       const rest = withoutSeen(child, seenParent?.children.get(name), this.#sight, this.#state)
+      this.#copiedEntries += entriesOf(rest)
       this.#put(parent.children, name, isVacant(rest) ? undefined : rest)
     }
   }
@@ -137,6 +145,10 @@ export class DocumentEdit {
     write(value)
     this.#undo.push(() => write(before))
   }
+}
+
+function entriesOf({ facts, children }: Field): number {
+  return children.values().reduce((sum, child) => sum + 1 + entriesOf(child), facts.size)
 }
 
 function checkType(field: Field | undefined, path: readonly string[], wanted: FieldType): void {

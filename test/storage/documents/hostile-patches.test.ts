@@ -1,0 +1,53 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { keyOf } from '../../../server/replica/object-key.ts'
+import { applyPatches } from '../../../storage/documents/apply-patches.ts'
+import { type PatchGroup, parseOperations } from '../../../storage/documents/patch.ts'
+import { DotGenerator } from '../../../storage/versions/dot-generator.ts'
+import { SeededRandom } from '../../sim/world/seeded-random.ts'
+
+/** Applies the patches to a new document as one group, and returns the error code of each, or `ok`. */
+function outcomesOf(...lists: object[][]): string[] {
+  const terms = { ttlMs: null, defaultTtlMs: 0, observed: null }
+  const patches = lists.map((ops) => ({ ...terms, operations: parseOperations(ops) }))
+  const group: PatchGroup = { patches, refusals: new Map() }
+  const limits = { siblingsMax: 10, contextEntriesMax: 36, objectBytesMax: 1e9 }
+  applyPatches(
+    keyOf(Buffer.from('b'), Buffer.from('k')),
+    { versions: [], localActor: null },
+    group,
+    new DotGenerator(new SeededRandom(1), null),
+    { ...limits, mode: 'siblings', nowMs: 1, expiryMs: () => 1 },
+    { isProven: () => false, isConnected: true, stateBytesMax: 2 ** 20 }
+  )
+  return patches.map((patch) => group.refusals.get(patch)?.code ?? 'ok')
+}
+
+const times = <T>(length: number, make: (i: number) => T) =>
+  Array.from({ length }, (_, i) => make(i))
+const counters = (prefix: string, suffix = '') =>
+  times(1000, (i) => ({ op: 'increment', path: `${prefix}/${i}${suffix}` }))
+
+test('a patch cannot copy the same deleted counters again and again', () => {
+  const repeated = times(200, () => ({ op: 'delete', path: '/a' }))
+  const distinct = times(1000, (i) => ({ op: 'delete', path: `/a/${i}` }))
+  assert.deepEqual(outcomesOf(counters('/a'), repeated, distinct), ['ok', 'bad_body', 'ok'])
+})
+
+test('a document has a limited number of fields, however short their names are', () => {
+  const deep = '/'.repeat(25)
+  assert.deepEqual(outcomesOf(counters('/a', deep), counters('/b', deep)), [
+    'ok',
+    'value_too_large'
+  ])
+})
+
+test('a group does not encode a full document once for each of its patches', () => {
+  const set = (path: string, length: number) => [{ op: 'set', path, value: 'x'.repeat(length) }]
+  const tooLarge = times(20, () => set('/b', 1000))
+  const outcomes = outcomesOf(set('/a', 2 ** 20 - 500), ...tooLarge, [{ op: 'delete', path: '/a' }])
+  assert.deepEqual(
+    [0, 1, 20, 21].map((i) => outcomes[i]),
+    ['ok', 'value_too_large', 'overloaded', 'ok']
+  )
+})
