@@ -94,8 +94,8 @@ async function put(write: Write, bucket: string, key: string, given?: string): P
 }
 
 async function patch(write: Write, bucket: string, key: string, given?: string): Promise<void> {
-  const ops = parseOperations(Buffer.from(await readValue(given, write.terminal)).toString())
-  const { context, ttl: ttlSeconds, w } = write.options
+  const { ops, ttl } = parsePatch(Buffer.from(await readValue(given, write.terminal)).toString())
+  const { context, ttl: ttlSeconds = ttl, w } = write.options
   const result = await write.client.patch(bucket, key, ops, { context, ttlSeconds, w })
   await write.print(
     { bucket, key, ...result },
@@ -104,10 +104,11 @@ async function patch(write: Write, bucket: string, key: string, given?: string):
 }
 
 /** The node checks the operations themselves. */
-function parseOperations(text: string): PatchOperation[] {
+function parsePatch(text: string): { ops: PatchOperation[]; ttl?: number } {
   try {
     const parsed = JSON.parse(text)
-    return [Object.keys(parsed).join() === 'ops' ? parsed.ops : parsed].flat()
+    const isBody = Object.keys(parsed).every((name) => name === 'ops' || name === 'ttl')
+    return isBody ? parsed : { ops: [parsed].flat() }
   } catch {
     const example = '{"op":"increment","path":"/count","by":1}'
     throw new CliExit(exitCodes.usage, `the operations must be JSON, such as '${example}'`)

@@ -99,6 +99,12 @@ test('every command prints with --json the fields that the reference names', asy
     body: '{"type":"crdt"}'
   })
   await assertAsDocumented('patch', 'visits', 'home', '{"op":"increment","path":"/n"}')
+  await assertAsDocumented(
+    'patch',
+    'visits',
+    'home',
+    '{"ops":[{"op":"delete","path":"/n"}],"ttl":60}'
+  )
   await assertAsDocumented('bucket drop', 'visits', '--yes')
   await assertAsDocumented('hints')
   await assertAsDocumented('compact')
