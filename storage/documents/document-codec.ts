@@ -77,8 +77,8 @@ function encodeTag(out: ByteWriter, { writer, timeMs }: Tag, positions: Position
   encodeTimestamp(out, timeMs)
 }
 
-/** Errors: DecodeError. */
-export function decodeDocument(bytes: Uint8Array): Document {
+/** Errors: DecodeError, also if the state has more than `fieldsMax` fields. */
+export function decodeDocument(bytes: Uint8Array, fieldsMax = Number.POSITIVE_INFINITY): Document {
   const reader = new ByteReader(bytes)
   reader.expectFormat('document', format)
   const round = reader.varint()
@@ -98,12 +98,17 @@ export function decodeDocument(bytes: Uint8Array): Document {
   for (let left = reader.varint(); left > 0; left--) {
     remembered.set(decodeActor(reader), decodeTimestamp(reader))
   }
-  const root = decodeField(reader, [...writers.keys()], 0)
+  const root = decodeField(reader, [...writers.keys()], 0, { fields: fieldsMax })
   reader.finish()
   return { root, writers, round, roundDot, horizonMs, remembered, forgottenMs, expirySetMs }
 }
 
-function decodeField(reader: ByteReader, listed: readonly Writer[], depth: number): Field {
+function decodeField(
+  reader: ByteReader,
+  listed: readonly Writer[],
+  depth: number,
+  room: { fields: number }
+): Field {
   if (depth > documentDepthMax) throw new DecodeError('a document nests too deeply')
   const field = emptyField()
   for (let factsLeft = reader.varint(); factsLeft > 0; factsLeft--) {
@@ -114,7 +119,8 @@ function decodeField(reader: ByteReader, listed: readonly Writer[], depth: numbe
   }
   field.counter = decodeCounter(reader, listed)
   for (let left = reader.varint(); left > 0; left--) {
-    field.children.set(reader.string(), decodeField(reader, listed, depth + 1))
+    if (--room.fields < 0) throw new DecodeError('a document has too many fields')
+    field.children.set(reader.string(), decodeField(reader, listed, depth + 1, room))
   }
   return field
 }

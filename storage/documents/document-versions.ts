@@ -3,7 +3,7 @@ import { assert } from '../../core/assert.ts'
 import { asBuffer } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
-import { observedBytesMax } from '../../core/limits.ts'
+import { documentBytesMax, documentFieldsMax, observedBytesMax } from '../../core/limits.ts'
 import {
   hashObject,
   isLive,
@@ -28,6 +28,7 @@ import { decodeDocument, encodeDocument, stateContentType } from './document-cod
 import { DocumentEdit } from './document-edit.ts'
 import { canonicalJson, elementsOf, objectJson, registerOf, typeOfField } from './document-json.ts'
 import { deleteKey } from './patch.ts'
+import { fieldsBelow } from './state-size.ts'
 
 export interface StoredState {
   readonly version: Version
@@ -114,11 +115,14 @@ function countersOf(field: Field): Field {
   return kept
 }
 
+/** Concurrent patches can take a document beyond the limits of one patch, and its export must still be accepted. */
+const importMax = { bytes: 4 * documentBytesMax, fields: 2 * documentFieldsMax, counter: 2n ** 64n }
+
 /**
- * Returns a state with the fields of the `given` states, which replaces the `held` ones. Its writer is a hash of both,
+ * Returns a state with the fields of the `given` state, which replaces the `held` ones. Its writer is a hash of both,
  * so two attempts of one import make the same patch, and their counters do not add up.
  *
- * Errors: `bad_body` if a given value is not a state.
+ * Errors: `bad_body` unless exactly one state is given; `value_too_large`.
  */
 export function copyDocument(
   given: readonly Uint8Array[],
@@ -132,16 +136,27 @@ export function copyDocument(
   const edit = new DocumentEdit(state, { writer, counter: 0, isDetached: true }, timeMs, null)
   edit.apply(deleteKey)
   try {
-    copyFields(join(given.map(decodeDocument)).root, state.root, { writer, timeMs })
+    copyFields(decodeImport(given).root, state.root, { writer, timeMs })
   } catch (thrown) {
     if (!(thrown instanceof DecodeError || thrown instanceof SyntaxError)) throw thrown
     throw new AnnealError(
       'bad_body',
-      'the value is not the state of a document: export the document again'
+      `the value is not the state of a document (${thrown.message}): export the document again`
     )
   }
   state.expirySetMs = timeMs
-  return encodeDocument(state)
+  const copy = encodeDocument(state)
+  if (copy.length <= importMax.bytes && fieldsBelow(state.root) <= importMax.fields) return copy
+  const message =
+    'the imported document is too large, together with the counters that it replaces: nothing was written; import it under another key'
+  throw new AnnealError('value_too_large', message, { maxValueBytes: importMax.bytes })
+}
+
+/** An export has one state. The join of several forged states could take quadratic time. */
+function decodeImport([state, ...others]: readonly Uint8Array[]): Document {
+  if (state === undefined || others.length > 0) throw new DecodeError('it has siblings')
+  if (state.length > importMax.bytes) throw new DecodeError('it is too long')
+  return decodeDocument(state, importMax.fields)
 }
 
 function copyFields(from: Field, to: Field, tag: Tag): void {
@@ -157,6 +172,8 @@ function copyFields(from: Field, to: Field, tag: Tag): void {
       for (const json of elementsOf(source)) copy.facts.set(facts.element + checked(json), [tag])
     } else if (type === 'counter') {
       const added = { count: 1, sum: valueOfCounter(source.counter) }
+      if (added.sum > importMax.counter || added.sum < -importMax.counter)
+        throw new DecodeError('a counter is out of range')
       const share = { timeMs: tag.timeMs, added, removed: noTally }
       const shares = new Map(copy.counter?.shares).set(tag.writer, share)
       copy.counter = { shares, base: 0n, clearedMs: copy.counter?.clearedMs ?? 0 }

@@ -51,7 +51,7 @@ export class StateSize {
   }
 }
 
-function fieldsBelow({ children }: Field): number {
+export function fieldsBelow({ children }: Field): number {
   let count = children.size
   for (const child of children.values()) count += fieldsBelow(child)
   return count

@@ -2,6 +2,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { applyPatches } from '../../../storage/documents/apply-patches.ts'
+import { emptyDocument, emptyField, type Field } from '../../../storage/documents/document.ts'
+import { encodeDocument } from '../../../storage/documents/document-codec.ts'
+import { copyDocument } from '../../../storage/documents/document-versions.ts'
 import { type PatchGroup, parseOperations } from '../../../storage/documents/patch.ts'
 import { DotGenerator } from '../../../storage/versions/dot-generator.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
@@ -50,4 +53,25 @@ test('a group does not encode a full document once for each of its patches', () 
     [0, 1, 20, 21].map((i) => outcomes[i]),
     ['ok', 'value_too_large', 'overloaded', 'ok']
   )
+})
+
+test('an import refuses forged states', () => {
+  const stateOf = (fields: Field[]) => {
+    const children = new Map(fields.map((field, i) => [String(i), field]))
+    return encodeDocument({ ...emptyDocument(), root: { ...emptyField(), children } })
+  }
+  const counter = (base: bigint): Field => ({
+    facts: new Map([['c', []]]),
+    children: new Map(),
+    counter: { shares: new Map(), base, clearedMs: 0 }
+  })
+  const copy =
+    (...given: Buffer[]) =>
+    () =>
+      copyDocument(given, [], 1, 1)
+  const valid = stateOf([counter(2n ** 54n)])
+  assert.doesNotThrow(copy(valid))
+  assert.throws(copy(stateOf([counter(10n ** 39n)])), { code: 'bad_body' })
+  assert.throws(copy(valid, valid), { code: 'bad_body' })
+  assert.throws(copy(stateOf(Array(100_001).fill(emptyField()))), { code: 'bad_body' })
 })
