@@ -155,7 +155,7 @@ export class DataService {
   readonly #reads: ReadCoordinator
   readonly #writes: WriteCoordinator
   /** The patches of one group get the same object, which is joined once for all of them. */
-  readonly #shown = new WeakMap<Versions, { readonly atMs: number; readonly shown: ShownKey }>()
+  #lastShown: { readonly id: string; readonly shown: ShownKey } | null = null
 
   constructor(context: CoordinatorContext, reads: ReadCoordinator, writes: WriteCoordinator) {
     this.#context = context
@@ -541,9 +541,9 @@ export class DataService {
   /** Shows the versions of a document as one value. */
   #documentOf(key: ObjectKey, versions: Versions, asState: boolean): ShownKey {
     const { clock, keys } = this.#context
-    const cached = asState ? undefined : this.#shown.get(versions)
-    if (cached?.atMs === clock.now()) return cached.shown
     const atMs = clock.now()
+    const id = `${asState} ${versions.map((one) => etagOf(one) + isLive(one, atMs))} ${key.id}`
+    if (this.#lastShown?.id === id) return this.#lastShown.shown
     const { version, state } = showDocument(versions, atMs)
     const siblings = (version === null ? [] : [version]).map(asShownAt(atMs)).map((one) => {
       if (!asState) return one
@@ -560,7 +560,7 @@ export class DataService {
       context,
       etag: etagOfAll(siblings)
     } as const
-    if (!asState) this.#shown.set(versions, { atMs, shown })
+    this.#lastShown = { id, shown }
     return shown
   }
 

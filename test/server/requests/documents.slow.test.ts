@@ -69,6 +69,7 @@ describe('documents in a cluster', () => {
     const receipts = await cluster.settle(Promise.all(patches))
     assert.deepEqual(await read(cluster), { n: 500 })
     assert.ok(new Set(receipts.map(({ etag }) => etag)).size < 100)
+    assert.ok(new Set(receipts.map(({ view }) => view?.siblings)).size < 100, 'and their joins')
   })
 
   it('adds up 10,000 increments from both sides of a cut between regions', async () => {
