@@ -44,7 +44,7 @@ export function decodeRow(rowKey: Uint8Array, bytes: Buffer): Row {
   return new LazyRow(open(rowKey, bytes)).decoded()
 }
 
-/** Like `decodeRow`, but decodes a plain object lazily. Scans mostly pass it on unchanged. */
+/** Like `decodeRow`, but decodes a plain object lazily. Scans mostly pass it on unchanged, and replicas compare its hash. */
 export function decodeRowLazily(rowKey: Uint8Array, bytes: Buffer): Row {
   const row = new LazyRow(open(rowKey, bytes))
   return isPlainObject(row.objectBytes) ? row : row.decoded()
@@ -87,7 +87,10 @@ class LazyRow implements Row {
 
 /** Prepends a checksum to a large value or a system row. */
 export function encodeSealed(rowKey: Uint8Array, content: Uint8Array): Buffer {
-  return seal(rowKey, Buffer.concat([Buffer.alloc(checksumBytes), content]))
+  const bytes = Buffer.allocUnsafe(checksumBytes + content.length)
+  bytes.set(checksum64(rowKey, content))
+  bytes.set(content, checksumBytes)
+  return bytes
 }
 
 export function decodeSealed(rowKey: Uint8Array, bytes: Buffer): Buffer {

@@ -1,6 +1,11 @@
 import { DecodeError } from '../../core/errors.ts'
 import { merge } from '../versions/merge.ts'
-import { encodeObject, hasLargeValue, isLargeValue } from '../versions/object-codec.ts'
+import {
+  encodeObject,
+  hasLargeValue,
+  isLargeValue,
+  isPlainObject
+} from '../versions/object-codec.ts'
 import { hashObject, type Version, type Versions } from '../versions/version.ts'
 import { type Actor, compareDots, covers } from '../versions/version-vector.ts'
 import type { Damage } from './damage.ts'
@@ -70,8 +75,9 @@ export function rowOperations(
 
 /** The versions of `row` with a large value that `other` lacks. An expired version keeps its dot and loses its value. */
 export function largeOnlyIn(row: Row | null, other: Row | null): Versions {
+  if (row === null || isPlainObject(row.objectBytes)) return []
   const others = other?.versions ?? []
-  return (row?.versions ?? []).filter((one) => isLargeValue(one) && !hasLargeValue(others, one.dot))
+  return row.versions.filter((one) => isLargeValue(one) && !hasLargeValue(others, one.dot))
 }
 
 /** Deletes the large values that are known to be damaged. */

@@ -1,10 +1,10 @@
 import { AnnealError, DecodeError, messageOf } from '../../core/errors.ts'
-import { hasLargeValue, isLargeValue } from '../versions/object-codec.ts'
+import { hasLargeValue, isLargeValue, isPlainObject } from '../versions/object-codec.ts'
 import { lacksValue, type Version, type Versions } from '../versions/version.ts'
 import { sameDot } from '../versions/version-vector.ts'
 import { DamagedRowError, type DamageList, throwIfTransient, unlessDamaged } from './damage.ts'
 import { type ObjectKey, parseObjectKey, valueRowKey } from './keys.ts'
-import { decodeRow, decodeRowLazily, decodeSealed, type Row } from './row-codec.ts'
+import { decodeRowLazily, decodeSealed, type Row } from './row-codec.ts'
 import type { LoadedRow, Needs, RowLoader, WantedRow } from './row-loader.ts'
 import type { IntactVersions, StoredRow } from './row-operations.ts'
 import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
@@ -50,7 +50,8 @@ export class RowReader {
       if (loaded === undefined) return [{ key: key.row, bytes: 0 }]
       row = intactRowOf(key, loaded)
     }
-    if (row === null || !row.versions.some(isLargeValue)) return noRows
+    if (row === null || isPlainObject(row.objectBytes)) return noRows
+    if (!row.versions.some(isLargeValue)) return noRows
     // A change tries the damaged values again, and keeps the others.
     const versions = damage.get(key.id) === undefined ? needs.values?.(row) : row.versions
     return (versions ?? [])
@@ -198,7 +199,7 @@ export class RowReader {
 function rowOf(key: ObjectKey, loaded: LoadedRow): Row | null {
   const { result } = loaded
   if (result instanceof Error) throw result
-  loaded.row ??= result && decodeRow(key.row, result)
+  loaded.row ??= result && decodeRowLazily(key.row, result)
   return loaded.row
 }
 
