@@ -74,18 +74,29 @@ export class Standings {
   }
 
   standingOf(partition: number, asking: string | null = null): Standing {
-    const { roleIn, watermarks, startupGate, isConfirmed } = this.#options
-    const role = roleIn(partition)
-    if (role !== 'filled') return role === 'none' ? 'outside' : 'unfilled'
-    if (watermarks.isBehind(partition)) return 'behind'
-    if (startupGate.isClosed(partition, asking)) return 'starting'
+    const { watermarks, isConfirmed } = this.#options
+    const limited = this.#limitedStanding(partition, asking)
+    if (limited !== null) return limited
     if (watermarks.doubt(partition) !== null) return 'damaged'
     return isConfirmed(partition) ? 'trusted' : 'unconfirmed'
   }
 
+  /** The standing, if it is one that serves no reads. */
+  #limitedStanding(partition: number, asking: string | null): Standing | null {
+    const { roleIn, watermarks, startupGate } = this.#options
+    const role = roleIn(partition)
+    if (role !== 'filled') return role === 'none' ? 'outside' : 'unfilled'
+    if (watermarks.isBehind(partition)) return 'behind'
+    return startupGate.isClosed(partition, asking) ? 'starting' : null
+  }
+
   /** Whether the standing of the partition, or of the key's partition, includes the right. */
   may(right: Right, subject: number | ObjectKey, asking: string | null = null): boolean {
-    return allows(this.standingOf(this.#partitionOf(subject), asking), right)
+    const partition = this.#partitionOf(subject)
+    if (!allows('damaged', right)) return allows(this.standingOf(partition, asking), right)
+    // Every request asks, and damage makes no difference to these rights.
+    const limited = this.#limitedStanding(partition, asking)
+    return limited === null || allows(limited, right)
   }
 
   /** Resolves when the partition is no longer `starting`, or after a second. Null if there is nothing to wait for. */
