@@ -8,6 +8,7 @@ import { Founding } from '../membership/founding.ts'
 import type { CoordinatorContext } from '../requests/coordinator-context.ts'
 import { openRequests } from '../requests/open-requests.ts'
 import { SlowPeers } from '../requests/slow-peers.ts'
+import { SpareReplicas } from '../requests/spare-replicas.ts'
 import { Watches } from '../requests/watch/watches.ts'
 import { backupMetrics } from './metrics/backup-metrics.ts'
 import { clusterMetrics } from './metrics/cluster-metrics.ts'
@@ -134,6 +135,7 @@ function coordinatorContext(
     peers,
     region: core.config.node.region ?? '',
     slowPeers: new SlowPeers(core.clock),
+    spares: new SpareReplicas(peers, cluster, core.clock),
     partitionOf: partitionOfKey,
     replicasOf: (key) => cluster.ring.replicas(partitionOfKey(key)),
     regionOf: cluster.regionOf,

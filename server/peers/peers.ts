@@ -225,6 +225,11 @@ export class Peers {
     return this.#linked.get(id)?.small.hasOpenBatch === true
   }
 
+  /** The number of small requests that wait for the peer's response. */
+  backlogOf(id: string): number {
+    return this.#linked.get(id)?.small.inFlight ?? 0
+  }
+
   /** Gossips with a peer after a ring epoch mismatch. Calls back once, within `timeoutMs`. */
   gossipMetadata(id: string, timeoutMs: number, callback: () => void): void {
     const remote = this.#linked.get(id)

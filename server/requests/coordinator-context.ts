@@ -20,6 +20,7 @@ import type { RequestMemory } from '../process/request-memory.ts'
 import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
 import type { SlowPeers } from './slow-peers.ts'
+import type { SpareReplicas } from './spare-replicas.ts'
 
 /** The parts of a node that all its coordinators share. The functions answer from the current ring. */
 export interface CoordinatorContext {
@@ -59,6 +60,7 @@ export interface CoordinatorContext {
   readonly selfId: string
   readonly region: string
   readonly slowPeers: SlowPeers
+  readonly spares: SpareReplicas
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]
   readonly regionOf: (node: string) => string

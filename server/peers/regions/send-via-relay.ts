@@ -1,6 +1,6 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
-import { peerBytesPerMsMin } from '../../../core/limits.ts'
+import { peerBytesPerMsMin, spareLingerMs } from '../../../core/limits.ts'
 import type { Channel, Clock, Timers } from '../../../core/ports.ts'
 import { counterpart } from '../../../ring/counterpart.ts'
 import type { Ring } from '../../../ring/ring.ts'
@@ -32,6 +32,8 @@ export interface Shipment {
    * `prompt`: at once. `batched`: within `batchMs`, together with other objects.
    */
   readonly pace: 'awaited' | 'prompt' | 'batched'
+  /** A receiver in this region whose copy may wait for others, because the quorum does not need it. */
+  readonly spare?: string | null
   readonly cancellation?: Cancellation | undefined
   /** Called once for each receiver, possibly before `send` returns. */
   readonly onOutcome: (receiver: Receiver, outcome: Outcome) => void
@@ -72,6 +74,7 @@ const ringChanged: Outcome = {
 export class Relays {
   readonly #options: RelaysOptions
   #batchMs: number
+  #spareLingerMs = spareLingerMs
   #lastBatchedMs = Number.NEGATIVE_INFINITY
   /** Until when each relay is avoided, by the monotonic clock. */
   readonly #avoided = new Map<string, number>()
@@ -85,11 +88,12 @@ export class Relays {
   /** A node that is about to stop must not hold objects back. */
   stopBatching(): void {
     this.#batchMs = 0
+    this.#spareLingerMs = 0
   }
 
   send(receivers: readonly Receiver[], shipment: Shipment): void {
     const { peers, cluster } = this.#options
-    const { write, channel, timeoutMs, onOutcome } = shipment
+    const { write, channel, timeoutMs, cause, cancellation, onOutcome } = shipment
     const { ring } = cluster
     let far: Receiver[] | null = null
     for (const receiver of receivers) {
@@ -98,14 +102,9 @@ export class Relays {
         far.push(receiver)
       } else {
         const done = (outcome: Outcome) => onOutcome(receiver, outcome)
-        peers.request(
-          receiver.node,
-          channel,
-          requestFor(receiver, write),
-          timeoutMs,
-          done,
-          shipment
-        )
+        const lingerMs = receiver.node === shipment.spare ? this.#spareLingerMs : 0
+        const options = { cause, cancellation, lingerMs }
+        peers.request(receiver.node, channel, requestFor(receiver, write), timeoutMs, done, options)
       }
     }
     if (far === null) return

@@ -46,6 +46,8 @@ interface QuorumRead {
  * send it. A copy that a node withholds because it is large is fetched once there is memory for it.
  */
 export class NodeReads {
+  /** A replica that is asked only to find out whether it is stale. */
+  spare: string | null = null
   readonly #context: CoordinatorContext
   readonly #reader: ReplicaReader
   readonly #quorumRead: QuorumRead
@@ -83,7 +85,8 @@ export class NodeReads {
       key,
       deadlineMs: deadline.atMs,
       own: this.#own,
-      reservedBytes: 0
+      reservedBytes: 0,
+      isSpare: node === this.spare && !fallback
     }
     const onAnswer = (answer: ReadAnswer) => {
       this.#openReads--

@@ -140,6 +140,7 @@ export class ReadOperation {
   }
 
   run(): Promise<ReadResult> {
+    if (this.#asksAll && this.#parts.policy.mode === 'async') this.#nodes.spare = this.#plan.spare()
     this.#ask(this.#tally.start(this.#asksAll))
     return this.#result.promise
   }

@@ -1,6 +1,7 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { LatencyHistogram } from '../../../core/latency-histogram.ts'
+import { spareLingerMs } from '../../../core/limits.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import { DamagedRowError } from '../../../storage/rows/store.ts'
@@ -23,6 +24,8 @@ export interface NodeRead {
   readonly own: VersionsAnswer | null
   /** The memory that the coordinator has reserved for a large object, or 0. */
   readonly reservedBytes: number
+  /** The quorum does not need the answer, so the request may wait for others. */
+  readonly isSpare: boolean
 }
 
 /** `withheld`: the node's object is large, and exceeds the reservation. */
@@ -33,6 +36,7 @@ const speculationMinMs = 5
 const speculationMaxMs = 1000
 const latencyWindow = 2048
 const percentileEvery = 32
+const lingering = { lingerMs: spareLingerMs }
 const absent: VersionsAnswer = { kind: 'versions', versions: [], objectHash: hashObject([]) }
 
 /** Reads a key from one node, local or remote, and measures how long the peers in this region take. */
@@ -58,7 +62,7 @@ export class ReplicaReader {
   /** Reads from one node and calls `done` once, by the deadline. The call is synchronous if this node has the rows in memory. */
   read(read: NodeRead, done: (answer: NodeAnswer) => void): void {
     const { selfId, peers, cluster, clock } = this.#context
-    const { node, fallback, own, reservedBytes } = read
+    const { node, fallback, own, reservedBytes, isSpare } = read
     if (node === selfId) return this.#loadAndRead(read, done)
     const { bucket, key } = read.key
     const objectHash = own?.objectHash ?? noBytes
@@ -75,12 +79,14 @@ export class ReplicaReader {
       reservedBytes,
       waitMs
     } as const
-    // A large object would block the small channel.
-    peers.request(node, isLarge ? 'bulk' : 'small', request, leftMs, (outcome) => {
-      const isUsual = outcome.kind === 'readReply' && !isLarge && !cluster.isFar(node)
+    const onOutcome = (outcome: Outcome) => {
+      const isUsual = outcome.kind === 'readReply' && !isLarge && !isSpare && !cluster.isFar(node)
       if (isUsual) this.#observe(clock.monotonic() - sentMs)
       done(toAnswer(outcome, own))
-    })
+    }
+    // A large object would block the small channel.
+    const channel = isLarge ? 'bulk' : 'small'
+    peers.request(node, channel, request, leftMs, onOutcome, isSpare ? lingering : undefined)
   }
 
   #observe(durationMs: number): void {

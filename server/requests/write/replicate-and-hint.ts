@@ -143,6 +143,7 @@ export class ReplicatedWrite {
       channel: this.#staged.object.length > smallMessageBytesMax ? 'bulk' : 'small',
       timeoutMs: this.#leftMs(),
       pace: this.#waitsForOtherRegions() ? 'awaited' : 'batched',
+      spare: this.#spareAmong(receivers),
       cancellation: this.#cancellation,
       onOutcome: ({ node, hintFor }, outcome) => {
         if (hintFor !== '') this.#onFallback(tally, hintFor, node, outcome)
@@ -151,6 +152,14 @@ export class ReplicatedWrite {
         this.#finishStep()
       }
     })
+  }
+
+  #spareAmong(receivers: readonly Receiver[]): string | null {
+    const tally = this.#tally
+    return this.#context.spares.among(
+      receivers.map(({ node }) => node),
+      (isPrompt) => isMetBy(tally.quorum, (id) => isPrompt(id) && tally.mayCount(id))
+    )
   }
 
   #waitsForOtherRegions(): boolean {
