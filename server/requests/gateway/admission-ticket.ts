@@ -105,17 +105,24 @@ export class Ticket {
    * Admits the request, and resolves when it may run. A request over a limit fails at once instead of waiting in memory
    * for its timeout. A second call does nothing.
    *
-   * Errors: `overloaded`; `unauthenticated` or `not_ready` if the access token is no longer valid.
+   * Errors: `overloaded`; `unauthenticated` or `not_ready` if the access token is no longer valid; `not_ready` if the
+   * client of a write has disconnected during a process pause.
    */
   async start(bodyBytes: number): Promise<void> {
     if (this.#running !== null) return
     const gateway = this.#gateway
-    const { isData, isWatch, turns } = operations[this.#operation]
+    const { isData, isRead, isWatch, turns } = operations[this.#operation]
     const requests = isData ? gateway.dataRequests : gateway.adminRequests
     this.#running = requests.hold(this.party)
     if (!isWatch && !this.#running.tryGrow(1))
       throw overloaded(`${requests.used} requests are in progress`)
     this.#startedMs = gateway.node.clock.monotonic()
+    const resumed = gateway.resumeGate.opened(this.#startedMs)
+    if (resumed !== null) {
+      await resumed
+      // After this wait, the pause may be too long ago for `checkStillWanted`.
+      if (!isRead && !this.#caller.isConnected) throw abandoned(gateway.node.id)
+    }
     if (turns !== null) {
       this.#turn = gateway[turns].hold(this.party)
       const hasTurn = await this.#turn.reserve(1, gateway.node.config.http.requestTimeoutMs)
@@ -155,7 +162,7 @@ export class Ticket {
       await setImmediate()
     } else if (this.#operation !== 'batch') return wantedMs
     if (this.#caller.isConnected) return wantedMs
-    throw new AnnealError('not_ready', `node ${id} did not apply this: the client disconnected`)
+    throw abandoned(id)
   }
 
   /** Ends the request, and records its outcome as an HTTP status. A second call does nothing. */
@@ -166,6 +173,10 @@ export class Ticket {
     this.#turn?.release()
     this.#gateway.metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs)
   }
+}
+
+function abandoned(node: string): AnnealError {
+  return new AnnealError('not_ready', `node ${node} did not apply this: the client disconnected`)
 }
 
 export function overloaded(why: string): AnnealError {

@@ -4,6 +4,7 @@ import type { RequestMemory } from '../../process/request-memory.ts'
 import { AuditLog } from './audit-log.ts'
 import { Authenticator, type AuthenticatorParts } from './authenticator.ts'
 import { RequestMetrics, type RequestMetricsParts } from './request-metrics.ts'
+import { ResumeGate } from './resume-gate.ts'
 
 /** The parts of a node that the gateway uses. */
 export interface GatewayParts extends AuthenticatorParts, RequestMetricsParts {
@@ -35,6 +36,7 @@ export class Gateway {
   readonly authenticator: Authenticator
   readonly audit: AuditLog
   readonly metrics: RequestMetrics
+  readonly resumeGate: ResumeGate
   readonly dataRequests: FairShare
   /** Separate from the data requests, so that an overloaded node still answers its operator. */
   readonly adminRequests: FairShare
@@ -58,6 +60,7 @@ export class Gateway {
     this.authenticator = new Authenticator(node)
     this.audit = new AuditLog(node.auditLog, clock, timers)
     this.metrics = new RequestMetrics(node)
+    this.resumeGate = new ResumeGate(node)
     this.dataRequests = running(maxInFlightRequests)
     this.adminRequests = running(adminRequestsMax)
     this.memory = node.memory.clients
