@@ -99,7 +99,7 @@ export class PrefixStream implements Watcher {
 
   /**
    * Runs the stream until it fails, which includes a disconnect. Errors: `cursor_expired`; `not_ready` if the node stops;
-   * `overloaded`; those of reads, listings and the client.
+   * `quorum_unavailable` if it is cut off; `overloaded`; those of reads, listings and the client.
    */
   async run(): Promise<never> {
     const { subscriptions, context } = this.#parts
@@ -151,6 +151,10 @@ export class PrefixStream implements Watcher {
     } catch (thrown) {
       this.#alarm.end(thrown)
     }
+  }
+
+  onCutOff(error: AnnealError): void {
+    this.#alarm.end(error)
   }
 
   onStop(): void {

@@ -7,6 +7,7 @@ import {
   noWatermark,
   type WatermarkVector
 } from '../../../repair/tombstones/watermark-vector.ts'
+import { majority } from '../../../ring/replication.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { Body } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -33,6 +34,8 @@ export interface Watcher {
    * the notices for all changes within it.
    */
   onRound(checkpoint: Checkpoint | null): void
+  /** The node has been cut off for some time, so the other nodes may have changes that it cannot see. */
+  onCutOff(error: AnnealError): void
   /** The node is stopping. */
   onStop(): void
 }
@@ -49,6 +52,8 @@ export const watchQuorum = 'local_quorum'
 const roundMs = 1000
 /** How long a round waits for a silent node. */
 const roundPatienceMs = 1000
+/** The watchers are told after the node has been cut off for this many rounds in a row. */
+const cutOffRoundsMax = 10
 const knownNodeSetsMax = 256
 
 /**
@@ -70,6 +75,7 @@ export class Subscriptions {
   #round: Promise<unknown> = Promise.resolve()
   #nextRound: Promise<WatermarkVector> | null = null
   #timer: TimerHandle | null = null
+  #cutOffRounds = 0
   #isStopping = false
 
   constructor(context: CoordinatorContext, expiredBeforeMs: () => number) {
@@ -195,10 +201,27 @@ export class Subscriptions {
   #scheduleRound(): void {
     const scheduleNext = () => {
       this.#timer = null
+      this.#detectCutOff()
       if (this.#watchers.size > 0) this.#scheduleRound()
       else this.#feeds.clear()
     }
     this.#timer ??= this.#context.timers.set(() => void this.round().then(scheduleNext), roundMs)
+  }
+
+  /**
+   * A node that is cut off gets no notices, so no read fails, and its watchers would look healthy for ever. A node that
+   * reaches a majority of its region keeps its watchers, because no other node there would serve them better.
+   */
+  #detectCutOff(): void {
+    const { cluster, selfId, isUp } = this.#context
+    const near = cluster.ring.memberIds.filter((id) => !cluster.isFar(id))
+    const reached = near.filter(isUp).length
+    const isCutOff = this.#watchers.size > 0 && near.length > 0 && reached < majority(near.length)
+    this.#cutOffRounds = isCutOff ? this.#cutOffRounds + 1 : 0
+    if (this.#cutOffRounds < cutOffRoundsMax) return
+    const message = `node ${selfId} reaches only ${reached} of ${near.length} members and may miss changes; continue on another node`
+    const error = new AnnealError('quorum_unavailable', message)
+    for (const watcher of this.#watchers.keys()) watcher.onCutOff(error)
   }
 
   /**

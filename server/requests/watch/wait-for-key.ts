@@ -59,7 +59,7 @@ export class KeyWait implements Watcher {
 
   /**
    * Errors: those of `DataService.get`, if the first or the last read fails; those of `checkAccess`; `not_ready` if the
-   * node stops or the client disconnects.
+   * node stops or the client disconnects; `quorum_unavailable` if the node stays cut off.
    */
   async run(): Promise<WaitResult> {
     const { clock } = this.#context
@@ -71,7 +71,9 @@ export class KeyWait implements Watcher {
       for (let leftMs = deadlineMs - clock.monotonic(); leftMs > 0; ) {
         const dueInMs = this.#dueInMs()
         await this.#alarm.sleep(Math.min(leftMs, dueInMs))
-        const result = this.#mayHaveChanged || dueInMs < leftMs ? await this.#read() : null
+        // The wait ends with a read, because a node that has just been cut off gets no notices.
+        const isDue = dueInMs < leftMs || clock.monotonic() >= deadlineMs
+        const result = this.#mayHaveChanged || isDue ? await this.#read() : null
         if (result !== null) return result
         leftMs = deadlineMs - clock.monotonic()
       }
@@ -102,6 +104,12 @@ export class KeyWait implements Watcher {
     } catch (thrown) {
       this.#alarm.end(thrown)
     }
+  }
+
+  /** The wait goes on while its reads succeed, as they may with `r=1`. */
+  onCutOff(error: AnnealError): void {
+    if (this.#latest instanceof Error) this.#alarm.end(error)
+    else this.onNotice()
   }
 
   onStop(): void {

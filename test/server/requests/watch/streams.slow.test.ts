@@ -142,6 +142,17 @@ describe('a stream', () => {
     await until(() => watcher.state.size === 10, 10_000)
   })
 
+  it('ends when its node is cut off, so that the client continues on another', async () => {
+    const { cluster, until, put, connect } = await start(3)
+    const [cutOff, other] = [await connect(new Watcher('b'), 0), await connect(new Watcher('b'), 1)]
+    for (const id of ['n2', 'n3']) cluster.network.cut('n1', id)
+    await until(() => cutOff.ending?.code === 'quorum_unavailable', 20_000)
+    await put('k')
+    assert.deepEqual(namesOf(await connect(cutOff, 2)), ['put k', 'synced'])
+    await cluster.time.advance(20_000)
+    assert.equal(other.ending, null)
+  })
+
   it('sends a write that only one replica and a fallback hold', async () => {
     const { cluster, until, put, connect } = await start(5)
     const watcher = await connect(new Watcher('b'), 0)
@@ -200,6 +211,16 @@ describe('a waiting get', () => {
     const expired = waitOn(cluster, (view) => view.etag !== etag)
     assert.equal((await cluster.settle(expired, 3100)).view.state, 'deleted')
   })
+
+  for (const cutAfterMs of [1000, 25_000]) {
+    it(`does not call the key unchanged if its node is cut off after ${cutAfterMs} ms`, async () => {
+      const { cluster } = await start(3)
+      const waiting = waitOn(cluster, ({ state }) => state === 'found')
+      await cluster.time.advance(cutAfterMs)
+      for (const id of ['n2', 'n3']) cluster.network.cut('n1', id)
+      await assert.rejects(cluster.settle(waiting, 20_000), { code: 'quorum_unavailable' })
+    })
+  }
 
   it('times out if the key stays as it is', async () => {
     const { cluster, put } = await start(3)
