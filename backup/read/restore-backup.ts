@@ -268,10 +268,10 @@ export class Restore {
         `${bucket} keeps its properties${effectOfType(bucket, type, savedType)}; --properties gives it those of the backup: ${shown}`
       )
     }
-    job.note(`${bucket} ${dryRun ? 'would get' : 'gets'} ${shown}`)
-    if (dryRun) return
+    if (dryRun) return job.note(`${bucket} would get ${shown}`)
     try {
       await this.#retry(() => this.#destination.setProperties(into, wanted))
+      job.note(`${bucket} gets ${shown}`)
     } catch (thrown) {
       if (AnnealError.from(thrown).code !== 'bucket_not_empty') throw thrown
       job.note(
@@ -279,6 +279,7 @@ export class Restore {
       )
       const others = { ...(wanted ?? defaultProperties), type }
       await this.#retry(() => this.#destination.setProperties(into, others))
+      job.note(`${bucket} gets ${JSON.stringify(others)}`)
     }
   }
 

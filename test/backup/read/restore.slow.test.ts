@@ -240,7 +240,8 @@ test('a bucket that is in use gets the saved properties only on request', async 
       assert.deepEqual(await textsOf(cluster, `${bucket}/other`), ['a', 'b'])
     }
   }
-  await succeed(cluster, restore(cluster, { bucket: 'timed', properties: true }))
+  const { notes } = await succeed(cluster, restore(cluster, { bucket: 'timed', properties: true }))
+  assert.doesNotMatch(notes.join(), /gets \{"type":"lww"/)
   assert.deepEqual(state.propertiesOf('timed'), { ...lww, type: 'siblings', w: 'all' })
   assert.deepEqual(await textsOf(cluster, 'timed/other'), ['a', 'b'])
 })
