@@ -204,7 +204,7 @@ export class Handover {
       store.shrink(key, remove, ({ result }) => {
         // The hint replaces a row of the same size, so the size limit of hints does not apply.
         const hint = result && hints.change(selfId, key, result, Number.POSITIVE_INFINITY)
-        return hint === null ? [] : [hint]
+        return hint ?? []
       })
       this.rowsDeleted++
     } catch (thrown) {

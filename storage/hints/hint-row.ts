@@ -1,6 +1,13 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { hintPrefix, makeObjectKey, type ObjectKey, type RowRange } from '../rows/keys.ts'
+import { indexRowKey, type ObjectNames } from '../rows/key-index.ts'
+import {
+  hintEntryPrefix,
+  hintPrefix,
+  makeObjectKey,
+  type ObjectKey,
+  type RowRange
+} from '../rows/keys.ts'
 import { decodeObject, encodeObject } from '../versions/object-codec.ts'
 import { lacksValue, type Versions } from '../versions/version.ts'
 
@@ -8,6 +15,10 @@ import { lacksValue, type Versions } from '../versions/version.ts'
  * Hints sort by target, then by ring position:
  *
  *   h | target length 1 | target | position 8 | bucket length 2 | bucket | key   ->   format 1 | stored 6 | whole object
+ *
+ * Each hint has an entry in the order of the keys, for listings. Every batch that writes or deletes the hint includes it:
+ *
+ *   l | target length 1 | target | bucket length 2 | bucket | key                ->   no content
  */
 
 const format = 1
@@ -28,6 +39,12 @@ export interface HintContent {
 export function hintRowKey(target: string, key: ObjectKey): Buffer {
   const prefix = targetPrefix(target)
   return Buffer.concat([prefix, key.row.subarray(1)])
+}
+
+export function hintEntryKey(target: string, names: ObjectNames): Buffer {
+  const row = Buffer.concat([targetPrefix(target), indexRowKey(names).subarray(1)])
+  row[0] = hintEntryPrefix
+  return row
 }
 
 export function parseHintRowKey(row: Uint8Array): HintKey {

@@ -1,14 +1,15 @@
-import { compareBytes, equalBytes } from '../../core/bytes.ts'
+import { compareBytes, equalBytes, noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { sliceRowsMax } from '../../core/limits.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { areFilesDamaged } from '../rows/damage.ts'
+import { type IndexSlice, type KeyRange, scanEntries } from '../rows/key-index.ts'
 import type { ObjectKey, RowRange } from '../rows/keys.ts'
 import type { Needs, WantedRow } from '../rows/row-loader.ts'
-import type { Slice } from '../rows/staged-rows.ts'
+import type { ScanRange, Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
 import { bucketNameOf, modeOf } from '../rows/stored-bucket.ts'
-import type { SystemRow, SystemRowChange } from '../rows/system-rows.ts'
+import { deletionsOf, type SystemRow, type SystemRowChange } from '../rows/system-rows.ts'
 import { merge } from '../versions/merge.ts'
 import { hashObject, type Versions } from '../versions/version.ts'
 import type { Incarnation } from '../versions/version-vector.ts'
@@ -21,6 +22,7 @@ import {
   encodeHint,
   type HintContent,
   type HintKey,
+  hintEntryKey,
   hintRowKey,
   hintsOf,
   hintsWithin,
@@ -154,18 +156,18 @@ export class HintStore {
   put(target: string, key: ObjectKey, versions: Versions): HintPut {
     const { store } = this.#options
     store.checkRoom()
-    const change = this.change(target, key, versions)
-    if (change === null) return { kind: 'overflow' }
-    return { kind: 'stored', durable: store.changeSystemRows([change]) }
+    const changes = this.change(target, key, versions)
+    if (changes === null) return { kind: 'overflow' }
+    return { kind: 'stored', durable: store.changeSystemRows(changes) }
   }
 
-  /** Like `put`, but the caller stages the change, synchronously. Null if the target is full. */
+  /** Like `put`, but the caller stages the changes, synchronously. Null if the target is full. */
   change(
     target: string,
     key: ObjectKey,
     versions: Versions,
     bytesPerTargetMax = this.#options.bytesPerTargetMax
-  ): SystemRowChange | null {
+  ): SystemRowChange[] | null {
     const { clock, partitionOf } = this.#options
     const held = this.get(target, key)
     const merged = merge(held?.versions ?? [], versions, modeOf(key))
@@ -182,7 +184,10 @@ export class HintStore {
     const partition = partitionOf(key)
     this.#places.add(target, partition)
     this.#changed(row, held, { target, partition, bytes, storedMs, versions: merged })
-    return { type: 'put', key: row, content }
+    return [
+      { type: 'put', key: row, content },
+      { type: 'put', key: hintEntryKey(target, key), content: noBytes }
+    ]
   }
 
   /** Null if the hint is missing or damaged. */
@@ -251,6 +256,15 @@ export class HintStore {
     return { keys, next: nextRow }
   }
 
+  /** Reads one slice of a target's hinted keys within a bucket, in the order of the range. */
+  listKeys(target: string, range: KeyRange, limit: number): Promise<IndexSlice> {
+    return scanEntries(
+      range,
+      (names) => hintEntryKey(target, names),
+      (rows) => this.#slice(rows, limit)
+    )
+  }
+
   /**
    * Deletes the hint unless versions were merged in since the acknowledgement. Set `reliesOnOwnRow` if this node's row
    * counts as a copy: that row must reach the disk first.
@@ -268,7 +282,7 @@ export class HintStore {
     this.#changed(row, held, null)
     // If a crash loses the deletion, the hint is delivered again.
     void this.#options.store
-      .changeSystemRows([{ type: 'del', key: row }], reliesOnOwnRow)
+      .changeSystemRows(deletionsOf([row, hintEntryKey(target, key)]), reliesOnOwnRow)
       .catch(() => {})
     return 'deleted'
   }
@@ -335,7 +349,7 @@ export class HintStore {
       'a hint is damaged and was dropped; its partition is repaired soon'
     )
     onRangeMissed(partitionOf(key), target)
-    void store.changeSystemRows([{ type: 'del', key: row }]).catch(() => {})
+    void store.changeSystemRows(deletionsOf([row, hintEntryKey(target, key)])).catch(() => {})
     if (this.#cursor === null || compareBytes(row, this.#cursor) < 0) this.#count()
     else this.#touched.set(row.toString('latin1'), [row, null])
   }
@@ -367,7 +381,7 @@ export class HintStore {
     for (const target of this.targets) this.#forgetPlaces(target, this.#places.groupsOf(target))
   }
 
-  async #slice(range: RowRange, limit: number): Promise<Slice<SystemRow>> {
+  async #slice(range: ScanRange, limit: number): Promise<Slice<SystemRow>> {
     try {
       return await this.#options.store.scanSystemRows(range, limit)
     } catch (thrown) {

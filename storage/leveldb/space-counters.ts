@@ -1,6 +1,7 @@
 import { sumOf } from '../../core/sum.ts'
 import type { DatabaseOperation } from '../rows/database.ts'
 import {
+  hintEntryPrefix,
   hintPrefix,
   indexPrefix,
   type ObjectKey,
@@ -17,7 +18,7 @@ import { IndexDeletions } from './index-deletions.ts'
 const pieceBits = 10
 const pieces = Array.from({ length: 2 ** pieceBits }, (_, i) => partitionRange(i, 2 ** pieceBits))
 /** The prefixes of the system rows that come and go in large numbers: hints, the journals and the indexes. */
-const transientPrefixes = [...Buffer.from('ghijtx')]
+const transientPrefixes = [...Buffer.from('ghijltx')]
 
 /** The key ranges whose dead bytes are counted, in key order. */
 export const areas: readonly RowRange[] = [
@@ -80,7 +81,8 @@ export class SpaceCounters {
           this.#hintBytes += (operation.value.length - this.#hintBytes) >> 4
         continue
       }
-      if (prefix === indexPrefix) this.indexDeletions.note(operation.key)
+      if (prefix === indexPrefix || prefix === hintEntryPrefix)
+        this.indexDeletions.note(operation.key)
       const area = transientAreas.get(prefix)
       const valueBytes = prefix === hintPrefix ? this.#hintBytes : 0
       // The key is stored twice: in the row, and in the marker of its deletion.

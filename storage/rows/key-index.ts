@@ -85,17 +85,22 @@ export function afterPrefix(prefix: Uint8Array): Buffer | null {
  * Reads up to `limit` keys of a range, staged changes included. Until the scrub has passed, damage can leave a key here
  * that has no row. Errors: as `Store.scanReadableSystemRows`.
  */
-export async function scanIndex(
-  store: IndexStore,
+export function scanIndex(store: IndexStore, range: KeyRange, limit: number): Promise<IndexSlice> {
+  return scanEntries(range, indexRowKey, (rows) => store.scanReadableSystemRows(rows, limit))
+}
+
+/** Reads one slice of a range from any index whose row keys end with the key of an object. Errors: those of `read`. */
+export async function scanEntries(
   range: KeyRange,
-  limit: number
+  rowKeyOf: (names: ObjectNames) => Buffer,
+  read: (rows: ScanRange) => Promise<Slice<SystemRow>>
 ): Promise<IndexSlice> {
   const { bucket, start, end, reverse } = range
-  const head = indexRowKey({ bucket, key: noBytes })
-  const from = indexRowKey({ bucket, key: start })
-  const to = end === null ? (afterPrefix(head) ?? indexRange.to) : indexRowKey({ bucket, key: end })
-  if (from.compare(to) >= 0) return { keys: [], rest: null }
-  const { rows, next } = await store.scanReadableSystemRows({ from, to, reverse }, limit)
+  const head = rowKeyOf({ bucket, key: noBytes })
+  const from = rowKeyOf({ bucket, key: start })
+  const to = end === null ? afterPrefix(head) : rowKeyOf({ bucket, key: end })
+  if (to === null || from.compare(to) >= 0) return { keys: [], rest: null }
+  const { rows, next } = await read({ from, to, reverse })
   const keys = rows.map(({ key }) => key.subarray(head.length))
   if (next === null) return { keys, rest: null }
   const bound = next.subarray(head.length)

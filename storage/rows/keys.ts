@@ -21,6 +21,7 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *   i | bucket length 2 | bucket | key                                          the object has a row, see key-index.ts
  *   j | …                                                                       changed leaves, see tree-journal.ts
  *   k | …                                                                       proofs, see watermark-store.ts
+ *   l | target length 1 | target | bucket length 2 | bucket | key                  the object has a hint, see hint-row.ts
  *   m | name                                                                    a record of this node
  *   n                                                                           live and dead bytes, see space-counters.ts
  *   q | id 16                                                                   a quarantined version
@@ -39,6 +40,7 @@ const countChangesPrefix = 0x67
 export const hintPrefix = 0x68
 export const indexPrefix = 0x69
 const journalPrefix = 0x6a
+export const hintEntryPrefix = 0x6c
 export const quarantinePrefix = 0x71
 const spacePrefix = 0x6e
 const tablePrefix = 0x62

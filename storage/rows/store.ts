@@ -261,7 +261,7 @@ export class Store {
   }
 
   /** Reads one slice of system rows. Rejects if files are unreadable. */
-  scanSystemRows(range: RowRange, limit: number): Promise<Slice<SystemRow>> {
+  scanSystemRows(range: ScanRange, limit: number): Promise<Slice<SystemRow>> {
     return this.#slice(range, limit, (found) => this.#systemRows.decodeSlice(found), false)
   }
 

@@ -57,8 +57,8 @@ const none = new Map<string, never>()
  * silent one delays nothing while the others suffice.
  *
  * The rules for hints are those of a read. A replica for which hints exist counts only if their holders answered before
- * it was asked. Listing hints is slow, so the holders are asked only if the other replicas cannot make the quorum, or
- * are late.
+ * it was asked. That costs a second round trip, so the holders are asked only if the other replicas cannot make the
+ * quorum, or are late.
  */
 export class ListingRound {
   /** The nodes that counted as up, and turned out to be unreachable. */

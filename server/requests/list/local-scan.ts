@@ -2,7 +2,7 @@ import { compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
 import { listLimitMax, sliceRowsMax } from '../../../core/limits.ts'
 import { unlessDamaged } from '../../../storage/rows/damage.ts'
 import { type KeyRange, scanIndex } from '../../../storage/rows/key-index.ts'
-import { type ObjectKey, objectsRange } from '../../../storage/rows/keys.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { rowOnly, rowUncached } from '../../../storage/rows/row-loader.ts'
 import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import { liveVersions } from '../../../storage/versions/repeated-writes.ts'
@@ -127,31 +127,30 @@ function undecided(key: Uint8Array): ListedKey {
   return { key, objectHash: noBytes, live: false, valueBytes: 0, headers: noBytes }
 }
 
-/** Lists the first hinted keys of a range. Hints are ordered by ring position, so this reads all hints of the targets. */
+/** Lists the first keys of a range that have a hint for one of the targets. */
 async function listHints(
   { hintStore }: CoordinatorContext,
   targets: readonly string[],
   range: KeyRange,
   limit: number
 ): Promise<KeysListed> {
-  const order = orderOf(range)
-  let names: Uint8Array[] = []
-  const keepFirst = () => {
-    const sorted = names.sort(order)
-    names = sorted.filter((name, i) => !equalBytes(name, sorted[i - 1] ?? noBytes))
-    names.length = Math.min(names.length, limit + 1)
-  }
-  for (const target of hintStore.targets.filter((id) => targets.includes(id))) {
-    for (let from: Buffer | null = objectsRange.from; from !== null; ) {
-      const slice = await hintStore.scanKeys(target, { from, to: objectsRange.to }, sliceRowsMax)
-      for (const { bucket, key } of slice.keys) {
-        if (equalBytes(bucket, range.bucket) && isInRange(range, key)) names.push(key)
-      }
-      if (names.length > 2 * limit + sliceRowsMax) keepFirst()
-      from = slice.next
+  const firstKeysOf = async (target: string) => {
+    const keys: Buffer[] = []
+    // One more key shows whether the range goes on.
+    for (let rest: KeyRange | null = range; rest !== null && keys.length <= limit; ) {
+      const slice = await hintStore.listKeys(
+        target,
+        rest,
+        Math.min(sliceRowsMax, limit + 1 - keys.length)
+      )
+      keys.push(...slice.keys)
+      rest = slice.rest
     }
+    return keys
   }
-  keepFirst()
+  const held = hintStore.targets.filter((id) => targets.includes(id))
+  const sorted = (await Promise.all(held.map(firstKeysOf))).flat().sort(orderOf(range))
+  const names = sorted.filter((name, i) => !equalBytes(name, sorted[i - 1] ?? noBytes))
   const last = names.length > limit ? (names[limit - 1] ?? noBytes) : noBytes
   return { kind: 'keysListed', keys: names.slice(0, limit).map(undecided), last, served: noBytes }
 }

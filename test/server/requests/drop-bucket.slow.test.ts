@@ -35,7 +35,7 @@ class TenantCluster extends SimCluster {
     return this.nodes.map(({ disk }) => [...kinds].flatMap((kind) => disk.rowsWritten(kind)).length)
   }
 
-  async untilNoRows(kinds = 'oih'): Promise<void> {
+  async untilNoRows(kinds = 'oihl'): Promise<void> {
     const isEmpty = () => this.rowsOf(kinds).every((count) => count === 0)
     assert.ok(await this.time.runUntil(isEmpty, 60_000), `rows are left: ${this.rowsOf(kinds)}`)
   }

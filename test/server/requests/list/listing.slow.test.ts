@@ -68,6 +68,30 @@ describe('a listing in a simulated cluster', () => {
     await stop(cluster)
   })
 
+  it('reads only the hints of its page, in both directions', async (t) => {
+    const cluster = new SimCluster({
+      seed: 1,
+      nodes: 5,
+      partitions: 8,
+      settings: ['repair.enabled=false']
+    })
+    assert.equal(await cluster.start(), true)
+    for (const host of cluster.nodes.slice(3)) host.crash()
+    await cluster.time.advance(5000)
+    const keys = Array.from({ length: 600 }, (_, i) => `k${1000 + i}`)
+    await write(cluster, keys)
+    const scans = [0, 1, 2].map((i) => t.mock.method(cluster.nodeAt(i).store, 'scanSystemRows'))
+    for (const reverse of [false, true]) {
+      const page = await cluster.settle(
+        listPage(cluster.nodeAt(0), 'bucket', { limit: 5, reverse, sloppy: true })
+      )
+      assert.deepEqual(page.keys, (reverse ? keys.toReversed() : keys).slice(0, 5))
+    }
+    const slices = scans.flatMap(({ mock }) => mock.calls.map(({ result }) => result))
+    const rows = (await Promise.all(slices)).flatMap((slice) => slice?.rows ?? []).length
+    assert.ok(rows > 0 && rows < 100, `the holders have read ${rows} rows`)
+  })
+
   it('includes keys whose rows are damaged on the coordinator', async () => {
     const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8, settings })
     assert.equal(await cluster.start(), true)

@@ -148,7 +148,7 @@ describe('replicas that come back', () => {
     await outage.swapReplicas()
     const [holder] = outage.fallbacks
     const failure = new AnnealError('overloaded', 'too many open iterators')
-    t.mock.method(up(holder).handoff.store, 'scanKeys', () => Promise.reject(failure))
+    t.mock.method(up(holder).handoff.store, 'listKeys', () => Promise.reject(failure))
     const refusal = {
       code: 'quorum_unavailable',
       message: /n1 holds hints for this bucket's replicas/
