@@ -65,7 +65,9 @@ async function setUp(t: TestContext) {
       await until(() => polls >= wanted)
     },
     async rowsOnDisk() {
-      const sizes = (await readdir(directory)).map((name) => stat(join(directory, name)))
+      // LevelDB may delete a file after it was listed.
+      const sizeOf = (name: string) => stat(join(directory, name)).catch(() => ({ size: 0 }))
+      const sizes = (await readdir(directory)).map(sizeOf)
       const bytes = (await Promise.all(sizes)).reduce((sum, { size }) => sum + size, 0)
       return Math.round(bytes / valueBytes / 10) * 10
     }
