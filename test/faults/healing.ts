@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { TreeStatus } from '../../client/index.ts'
 import type { LaunchedProcess } from './launched-process.ts'
-import { type MetricsReading, metricsOf, treesOf } from './node-admin.ts'
+import { type MetricsReading, metricsOf, repairOn, treesOf } from './node-admin.ts'
 
 /**
  * The default settings of the suite. Frequent, unthrottled repair keeps runs short. The grace period is short because a
@@ -79,8 +79,8 @@ export async function watchHealing(nodes: readonly LaunchedProcess[]): Promise<H
  */
 async function noiseAmong(nodes: readonly LaunchedProcess[]): Promise<string | null> {
   try {
-    const before = await awaitSessions(nodes, 2)
-    const after = await awaitSessions(nodes, 1)
+    const before = await compareAll(nodes)
+    const after = await compareAll(nodes)
     const shipped = (readings: readonly MetricsReading[]) => readings.map(rowsShipped).join()
     if (shipped(before) === shipped(after)) return null
     return `rows were shipped though all was equal: ${shipped(before)}, then ${shipped(after)}`
@@ -89,38 +89,24 @@ async function noiseAmong(nodes: readonly LaunchedProcess[]): Promise<string | n
   }
 }
 
-/** Waits until every pair has completed that many more sessions, and returns the metrics. */
-async function awaitSessions(
-  nodes: readonly LaunchedProcess[],
-  more: number
-): Promise<readonly MetricsReading[]> {
-  const peers = nodes.map(({ id }) => id)
-  const ended = (readings: readonly MetricsReading[]) =>
-    readings.map((reading) => peers.map((peer) => sessionsEnded(reading, peer)))
-  const before = ended(await Promise.all(nodes.map(metricsOf)))
-  let readings: readonly MetricsReading[] = []
+/**
+ * Has each node compare all partitions with its peers, and returns the metrics. Background repair would take too long,
+ * because it compares unchanged partitions only once in 15 intervals.
+ */
+async function compareAll(nodes: readonly LaunchedProcess[]): Promise<readonly MetricsReading[]> {
   for (const node of nodes) {
     const isThrough = async () => {
-      readings = await Promise.all(nodes.map(metricsOf))
-      return ended(readings).every((counts, i) =>
-        counts.every((count, j) => i === j || count - (before[i]?.[j] ?? 0) >= more)
-      )
+      const { state, skipped } = await repairOn(node, roundSeconds)
+      return state === 'done' && skipped.length === 0
     }
     await node.until('through a round of sessions', isThrough, roundSeconds)
   }
-  return readings
+  return Promise.all(nodes.map(metricsOf))
 }
 
 function rowsShipped(reading: MetricsReading): number {
   return (
     reading.sum('anneal_repair_rows_sent_total') + reading.sum('anneal_repair_rows_received_total')
-  )
-}
-
-function sessionsEnded(reading: MetricsReading, peer: string): number {
-  return (
-    reading.sum('anneal_repair_sessions_total', { peer, outcome: 'done' }) +
-    reading.sum('anneal_repair_sessions_answered_total', { peer })
   )
 }
 

@@ -1,10 +1,18 @@
-import type { TreeStatus } from '../../client/index.ts'
+import type { RepairRunStatus, TreeStatus } from '../../client/index.ts'
 import type { ServerProcess } from '../support/server-process.ts'
 
 const timeoutMs = 20_000
 
 export function treesOf(node: ServerProcess, verify: boolean): Promise<readonly TreeStatus[]> {
   return answerOf(node, `/admin/trees${verify ? '?verify=true' : ''}`)
+}
+
+/** Runs an incremental repair, and resolves with its result. Rejects if it takes longer than `seconds`. */
+export async function repairOn(node: ServerProcess, seconds: number): Promise<RepairRunStatus> {
+  const { id } = await answerOf<{ id: string }>(node, '/admin/repair', 'POST')
+  const status = () => answerOf<RepairRunStatus>(node, `/admin/repair/${id}`)
+  await node.until('through a repair', async () => (await status()).state !== 'running', seconds)
+  return status()
 }
 
 /** A reading of one node's metrics. */
@@ -37,9 +45,9 @@ export async function metricsOf(node: ServerProcess): Promise<MetricsReading> {
 }
 
 /** Rejects on a timeout or a status other than 2xx. */
-async function answerOf<T>(node: ServerProcess, path: string): Promise<T> {
+async function answerOf<T>(node: ServerProcess, path: string, method = 'GET'): Promise<T> {
   const signal = AbortSignal.timeout(timeoutMs)
-  const answer = await fetch(`${node.url}${path}`, { signal })
+  const answer = await fetch(`${node.url}${path}`, { method, signal })
   const text = await answer.text()
   if (!answer.ok) throw new Error(`${node.id} answered ${path} with ${answer.status} ${text}`)
   return JSON.parse(text) as T
