@@ -1,6 +1,10 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import { isAtOrBelow, joinWatermarks } from '../../../repair/tombstones/watermark-vector.ts'
+import {
+  descendsWatermark,
+  isAtOrBelow,
+  joinWatermarks
+} from '../../../repair/tombstones/watermark-vector.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../../storage/rows/stored-bucket.ts'
 import { isLive, type Versions } from '../../../storage/versions/version.ts'
 import { keyOf } from '../../replica/object-key.ts'
@@ -142,9 +146,8 @@ export class PrefixStream implements Watcher {
   }
 
   onRound(checkpoint: Checkpoint | null): void {
-    this.#checkpoint = checkpoint ?? this.#checkpoint
     for (const key of this.#sent.takeExpired(this.#parts.context.clock.now())) this.onNotice(key)
-    this.#alarm.raise()
+    if (checkpoint !== null) this.#adopt(checkpoint)
     try {
       // A resumed stream may begin with a generation that this node has yet to learn.
       if (this.#hasBegun) this.#check()
@@ -159,6 +162,15 @@ export class PrefixStream implements Watcher {
 
   onStop(): void {
     this.#alarm.end(stopping(this.#parts.context.selfId))
+  }
+
+  /** An idle stream moves only the time of its cursor and sleeps on, because a node may have thousands of them. */
+  #adopt(checkpoint: Checkpoint): void {
+    const isIdle = this.#alarm.isAsleep && this.#retries.size === 0
+    if (isIdle && descendsWatermark(this.#cursor.watermark, checkpoint.watermark))
+      return this.#advance(checkpoint, null)
+    this.#checkpoint = checkpoint
+    this.#alarm.raise()
   }
 
   /** Sends what has changed since the last call, and moves the cursor if nothing is left over. */

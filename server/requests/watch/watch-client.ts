@@ -21,6 +21,11 @@ export class Alarm {
     client.onGone(() => this.end(new AnnealError('not_ready', 'the client has disconnected')))
   }
 
+  /** Whether the loop sleeps, and has been given no work since. */
+  get isAsleep(): boolean {
+    return this.#wake !== null && !this.#isRaised
+  }
+
   /** Ends the current sleep, or the next one. */
   raise(): void {
     this.#isRaised = true
@@ -46,6 +51,7 @@ export class Alarm {
       const timer = Number.isFinite(limitMs) ? this.#timers.set(resolve, limitMs) : null
       this.#wake = resolve
       await promise
+      this.#wake = null
       if (timer !== null) this.#timers.clear(timer)
     }
     this.#isRaised = false
