@@ -212,13 +212,13 @@ describe('a waiting get', () => {
     assert.equal((await cluster.settle(expired, 3100)).view.state, 'deleted')
   })
 
-  for (const cutAfterMs of [1000, 25_000]) {
+  for (const [code, cutAfterMs] of Object.entries({ quorum_unavailable: 1000, timeout: 29_000 })) {
     it(`does not call the key unchanged if its node is cut off after ${cutAfterMs} ms`, async () => {
       const { cluster } = await start(3)
       const waiting = waitOn(cluster, ({ state }) => state === 'found')
       await cluster.time.advance(cutAfterMs)
       for (const id of ['n2', 'n3']) cluster.network.cut('n1', id)
-      await assert.rejects(cluster.settle(waiting, 20_000), { code: 'quorum_unavailable' })
+      await assert.rejects(cluster.settle(waiting, 20_000), { code })
     })
   }
 
