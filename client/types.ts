@@ -193,7 +193,7 @@ export interface BatchResult extends Partial<Sibling> {
 /** The properties of a bucket. Null selects the cluster's default. */
 export interface BucketProperties {
   /** `siblings` keeps all concurrent writes, `lww` only the last one, and `crdt` merges them. */
-  readonly type: 'siblings' | 'lww' | 'crdt'
+  readonly type: 'siblings' | 'lww' | 'crdt' | 'consistent'
   /** The default time to live in seconds; null means never. */
   readonly ttl: number | null
   readonly r: Quorum | null

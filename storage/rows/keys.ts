@@ -7,6 +7,7 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  * Frequently written system rows sort before the objects: an empty replica receives objects in
  * key order, and LevelDB need not compact tables that overlap no others.
  *
+ *   a | …                                                                       promises, see ballot-store.ts
  *   b | kind / key                                                              a record of the gossiped table
  *   o | position 8 | bucket length 2 | bucket | key                                an object
  *   v | position 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a large value

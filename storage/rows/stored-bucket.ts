@@ -13,7 +13,7 @@ import type { ConflictMode } from '../versions/version.ts'
  */
 
 /** The order is part of the disk format, and decides between two generations with the same number. */
-export const bucketTypes = ['siblings', 'lww', 'crdt'] as const
+export const bucketTypes = ['siblings', 'lww', 'crdt', 'consistent'] as const
 
 export type BucketType = (typeof bucketTypes)[number]
 
@@ -92,9 +92,10 @@ export function typeOf({ bucket }: { readonly bucket: Uint8Array }): BucketType 
   return isMarked(bucket) ? (bucketTypes[(bucket[0] ?? 0) - firstMark] ?? 'siblings') : 'siblings'
 }
 
-/** Returns how the versions of a key merge. The states of a `crdt` document are siblings. */
+/** Returns how the versions of a key merge. The states of a `crdt` document are siblings, and ballots decide which consistent write is the last. */
 export function modeOf(key: { readonly bucket: Uint8Array }): ConflictMode {
-  return typeOf(key) === 'lww' ? 'lww' : 'siblings'
+  const type = typeOf(key)
+  return type === 'lww' || type === 'consistent' ? 'lww' : 'siblings'
 }
 
 function isMarked(bucket: Uint8Array): boolean {

@@ -8,6 +8,7 @@ import type { Row } from './row-codec.ts'
 /** Whether the operation records a fact about other rows, or one that later rows rely on. `keys.ts` lists the prefixes. */
 export function needsBarrier({ key }: DatabaseOperation): boolean {
   switch (String.fromCharCode(key[0] ?? 0)) {
+    case 'a': // A promise must survive a power cut, and a low bound says that rows are on disk.
     case 'b': // Later rows belong to a bucket's new generation, and a revoked access token must stay so.
     case 'c': // A tree checkpoint counts rows, and its batch deletes their dirty marks.
     case 'm': // The ledger says that rows were repaired; the identity says whose rows they are.

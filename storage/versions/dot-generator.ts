@@ -118,6 +118,12 @@ export class DotGenerator {
     return { dot: { actor, counter }, localActor }
   }
 
+  /** Generates a dot that stands for no other write. Within an incarnation, a later one compares greater. */
+  generateLoneDot(): Dot {
+    const counter = ++this.#counter
+    return { actor: makeActor(this.#incarnation, counter), counter }
+  }
+
   /**
    * Returns the actor that may continue on the row: the row reflects all writes of this node since that actor's epoch.
    * Returns null if the row may lack such a write, because it came from another node, was deleted in between, or has

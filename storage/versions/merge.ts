@@ -77,16 +77,19 @@ function greaterOf(a: Version, b: Version): Version {
 }
 
 /** A dot and its time. An unknown time counts as the earliest. */
-export interface Timed {
+export interface Timed extends Pick<Version, 'acceptance'> {
   readonly dot: Dot
   readonly timeMs: number | null
 }
 
-/** Whether `a` wins over `b` in an `lww` bucket. Merge and anti-entropy must both use this order. */
+/** The number that orders the versions of a key before their dots do: the ballot of a consistent key, or else the time. */
+export function rankOf({ acceptance, timeMs }: Timed): number {
+  return acceptance?.ballot ?? timeMs ?? 0
+}
+
+/** Whether `a` wins over `b` in the mode `lww`. Merge and anti-entropy must both use this order. */
 export function isLater(a: Timed, b: Timed): boolean {
-  const aMs = a.timeMs ?? 0
-  const bMs = b.timeMs ?? 0
-  return aMs !== bMs ? aMs > bMs : compareDots(a.dot, b.dot) > 0
+  return (rankOf(a) - rankOf(b) || compareDots(a.dot, b.dot)) > 0
 }
 
 function unionByDot(a: Versions, b: Versions): Version[] {

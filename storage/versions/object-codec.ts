@@ -7,6 +7,7 @@ import {
   metaEntriesMax,
   storedMetaBytesMax
 } from '../../core/limits.ts'
+import { decodeAcceptance, encodeAcceptance } from './acceptance.ts'
 import { logicalPartOf, timestampOf } from './timestamp.ts'
 import {
   hashContent,
@@ -33,10 +34,12 @@ import {
  *
  *   format 1 | count | version*           a version: flags | dot | causal context | time | [logical time] | [expiry]
  *                                                     | [content type] | [meta] | [attempt] | content hash | [size | value, unless omitted]
+ *   format 2 | 1 | version | ballot | revision            the object of a consistent key
  */
 export type ObjectForm = 'row' | 'whole'
 
 const format = 1
+const acceptedFormat = 2
 const tombstoneFlag = 1
 const omittedFlag = 2
 const expiryFlag = 4
@@ -77,8 +80,10 @@ export function encodeObject(versions: Versions, form: ObjectForm): Buffer {
     if (version.value !== null) capacity += version.value.length
   }
   const writer = new ByteWriter(capacity)
-  writer.uint8(format).varint(versions.length)
+  const acceptance = versions.length === 1 ? versions[0]?.acceptance : undefined
+  writer.uint8(acceptance ? acceptedFormat : format).varint(versions.length)
   for (const version of versions) encodeVersion(writer, version, form)
+  if (acceptance) encodeAcceptance(writer, acceptance)
   return writer.finish()
 }
 
@@ -122,7 +127,9 @@ export function decodeObject(
   objectHash: Buffer | null = null
 ): Versions {
   const reader = object instanceof ByteReader ? object : new ByteReader(object)
-  reader.expectFormat('object', format)
+  const found = reader.uint8()
+  if (found === acceptedFormat) return decodeAccepted(reader, objectHash)
+  if (found !== format) throw new DecodeError(`object format ${found}, expected ${format}`)
   const count = reader.varint()
   const versions: Version[] = []
   let previous: Version | null = null
@@ -137,6 +144,15 @@ export function decodeObject(
   reader.finish()
   if (count > 1) refuseMixedForms(versions)
   return versions
+}
+
+function decodeAccepted(reader: ByteReader, objectHash: Buffer | null): Versions {
+  if (reader.varint() !== 1) throw new DecodeError('a consistent key must have one version')
+  const version = Object.assign(decodeVersion(reader, objectHash), {
+    acceptance: decodeAcceptance(reader)
+  })
+  reader.finish()
+  return [version]
 }
 
 // Rejects an object in which only some large values are omitted. It would not encode back to the same bytes.

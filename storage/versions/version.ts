@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { ByteWriter } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
+import { type Acceptance, encodeAcceptance } from './acceptance.ts'
 import { logicalPartOf } from './timestamp.ts'
 import {
   type Actor,
@@ -36,6 +37,8 @@ export interface Payload {
   readonly value: Uint8Array | null
   /** Set if the write was forwarded to its coordinator. See `repeated-writes.ts`. */
   readonly attempt?: Dot | undefined
+  /** Set exactly in a consistent bucket, where an object has one version. */
+  readonly acceptance?: Acceptance | undefined
 }
 
 /** One write. A dot has the same payload on every node, until `withoutExpiredValues` reduces it. */
@@ -54,7 +57,13 @@ export function hashContent(dot: Dot, payload: Payload): Uint8Array {
   const writer = hashed.clear()
   encodeDot(writer, dot)
   const logical = logicalPartOf(payload.timeMs)
-  writer.uint8((payload.tombstone ? 1 : 0) | (logical > 0 ? 2 : 0) | (payload.attempt ? 4 : 0))
+  writer.uint8(
+    (payload.tombstone ? 1 : 0) |
+      (logical > 0 ? 2 : 0) |
+      (payload.attempt ? 4 : 0) |
+      (payload.acceptance ? 8 : 0)
+  )
+  if (payload.acceptance) encodeAcceptance(writer, payload.acceptance)
   if (payload.attempt) encodeDot(writer, payload.attempt)
   writer.varint(Math.floor(payload.timeMs))
   if (logical > 0) writer.varint(logical)

@@ -16,12 +16,14 @@ export class KnownGenerations implements Generations {
   /** The last comparison, because every request and every row of a session asks. */
   #last: { readonly bucket: Uint8Array; readonly order: number } = { bucket: noBytes, order: 0 }
   #drops: number | null = null
+  #hasConsistent: boolean | null = null
 
   constructor(records: Records<BucketRecord>) {
     this.#records = records
     records.beforeWrite(() => {
       this.#last = { bucket: noBytes, order: 0 }
       this.#drops = null
+      this.#hasConsistent = null
     })
   }
 
@@ -39,6 +41,14 @@ export class KnownGenerations implements Generations {
       .values()
       .reduce((sum, record) => sum + rankOf(generationIn(record)), 0)
     return this.#drops
+  }
+
+  /** Whether some bucket has the type `consistent`. */
+  get hasConsistent(): boolean {
+    this.#hasConsistent ??= this.#records
+      .values()
+      .some(({ properties }) => properties.type === 'consistent')
+    return this.#hasConsistent
   }
 
   #compare(bucket: Uint8Array): number {

@@ -1,3 +1,4 @@
+import { ballotRows } from '../../rows/ballot-store.ts'
 import type { Database } from '../../rows/database.ts'
 import {
   checkpointsRange,
@@ -9,6 +10,7 @@ import {
 import { watermarkRows } from '../../rows/watermark-store.ts'
 
 const derivedRows = [
+  ballotRows,
   checkpointsRange,
   dirtyRange,
   journalRange,
@@ -18,7 +20,7 @@ const derivedRows = [
 ]
 const rowsAtOnce = 1024
 
-/** A salvage drops checkpoints, counts and proofs, because the rows they describe may be lost or old. */
+/** A salvage drops checkpoints, counts, proofs and ballot rows, because the rows they describe may be lost or old. */
 export function survivesSalvage(rowKey: Buffer): boolean {
   return !derivedRows.some(({ from }) => from[0] === rowKey[0])
 }

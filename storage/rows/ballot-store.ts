@@ -1,0 +1,85 @@
+import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { sliceRowsMax } from '../../core/limits.ts'
+import type { RowRange } from './keys.ts'
+import type { Store } from './store.ts'
+
+/** What a replica stores about one partition for its consistent keys. */
+export interface BallotRow {
+  /** The replica refuses all lower ballots. */
+  readonly promise: number
+  /** The replica has every version of a lower ballot, or a later version of the same key. */
+  readonly lowBound: number
+  /** `unsound`: the disk is new, salvaged or an old copy. `damaged`: it may have lost single rows. */
+  readonly disk: (typeof diskStates)[number]
+}
+
+const diskStates = ['unsound', 'damaged', 'sound'] as const
+const prefix = 0x61
+const partitionKind = 0x70
+const startKind = 0x73
+
+export const ballotRows: RowRange = { from: Buffer.of(prefix), to: Buffer.of(prefix + 1) }
+
+/**
+ * Stores ballot rows and start counters. Each write is a barrier, and a damaged row counts as missing.
+ *
+ *   a p | partition 2   ->   promise | low bound | state of the disk
+ *   a s | node id       ->   start counter
+ */
+export class BallotStore {
+  /** Resolves when all changes so far are synced. Null if they are. It stays rejected once the store has failed. */
+  unsynced: Promise<void> | null = null
+  readonly #store: Store
+
+  constructor(store: Store) {
+    this.#store = store
+  }
+
+  async load() {
+    const rows = new Map<number, BallotRow>()
+    const starts = new Map<string, number>()
+    for (let from: Buffer | null = ballotRows.from; from !== null; ) {
+      const slice = await this.#store.scanReadableSystemRows(
+        { from, to: ballotRows.to },
+        sliceRowsMax
+      )
+      for (const { key, content } of slice.rows) {
+        if (content === null) continue
+        const reader = new ByteReader(content)
+        if (key[1] === startKind) starts.set(key.toString('utf8', 2), reader.varint())
+        else rows.set(key.readUInt16BE(2), decodeBallotRow(reader))
+      }
+      from = slice.next
+    }
+    return { rows, starts }
+  }
+
+  writeRow(partition: number, { promise, lowBound, disk }: BallotRow): void {
+    const writer = new ByteWriter(32)
+      .varint(promise)
+      .varint(lowBound)
+      .uint8(diskStates.indexOf(disk))
+    this.#write(Buffer.of(prefix, partitionKind, partition >> 8, partition & 0xff), writer.finish())
+  }
+
+  writeStart(node: string, start: number): void {
+    const key = Buffer.concat([Buffer.of(prefix, startKind), Buffer.from(node)])
+    this.#write(key, new ByteWriter(8).varint(start).finish())
+  }
+
+  #write(key: Buffer, content: Buffer): void {
+    const write = async () => this.#store.changeSystemRows([{ type: 'put', key, content }])
+    const written = write()
+    this.unsynced = written
+    const onSynced = () => {
+      if (this.unsynced === written) this.unsynced = null
+    }
+    written.then(onSynced, () => {})
+  }
+}
+
+function decodeBallotRow(reader: ByteReader): BallotRow {
+  const promise = reader.varint()
+  const lowBound = reader.varint()
+  return { promise, lowBound, disk: diskStates[reader.uint8()] ?? 'unsound' }
+}

@@ -1,0 +1,48 @@
+import type { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { DecodeError } from '../../core/errors.ts'
+
+/** What a version in a consistent bucket has beside the fields of any version. */
+export interface Acceptance {
+  /** The ballot of the term that proposed the version. */
+  readonly ballot: number
+  /** Names the write. A later term that writes the value back keeps its revision. */
+  readonly revision: bigint
+}
+
+/** With these limits, a revision fits into a signed 64-bit integer. */
+export const ballotMax = 2 ** 31 - 1
+export const writesPerTermMax = 2 ** 32 - 1
+
+/** The revision of the n-th write of a term. It depends on no row, so it also grows across the collection of a key. */
+export function revisionOf(ballot: number, write: number): bigint {
+  return (BigInt(ballot) << 32n) + BigInt(write)
+}
+
+/** Whether the version repeats the write of an earlier term. */
+export function isWrittenBack({ ballot, revision }: Acceptance): boolean {
+  return revision < revisionOf(ballot, 0)
+}
+
+export function encodeAcceptance(writer: ByteWriter, { ballot, revision }: Acceptance): void {
+  writer
+    .varint(ballot)
+    .varint(Number(revision >> 32n))
+    .varint(Number(BigInt.asUintN(32, revision)))
+}
+
+/** Errors: DecodeError. */
+export function decodeAcceptance(reader: ByteReader): Acceptance {
+  const ballot = checkedBallot(reader.varint())
+  const writtenIn = reader.varint()
+  const write = reader.varint()
+  if (writtenIn === 0 || writtenIn > ballot || write > writesPerTermMax) {
+    throw new DecodeError('a revision is out of range')
+  }
+  return { ballot, revision: revisionOf(writtenIn, write) }
+}
+
+/** Returns a ballot that comes from a peer. Errors: DecodeError. */
+export function checkedBallot(ballot: number): number {
+  if (ballot > ballotMax) throw new DecodeError(`the ballot ${ballot} is out of range`)
+  return ballot
+}
