@@ -267,7 +267,11 @@ async function drainAndStop(node: Node, http: HttpServer, drainMs: number): Prom
   await setTimeout(drainMs * noticeShare)
   const leftMs = drainMs * (1 - noticeShare)
   const timeout = setTimeout(leftMs, null, { ref: false })
-  const forwarded = Promise.race([node.requests.writes.drainForwarded(), timeout])
+  const { writes, commands } = node.requests
+  const forwarded = Promise.race([
+    Promise.all([writes.drainForwarded(), commands.drainForwarded()]),
+    timeout
+  ])
   await Promise.all([http.close(leftMs), forwarded])
   await node.stop()
 }

@@ -16,7 +16,7 @@ import { check } from './messages.ts'
 export interface VersionHeader {
   readonly dot: Dot
   readonly causalContext: VersionVector
-  /** Null unless the bucket is last-write-wins. */
+  /** The `rankOf` the version, which is its ballot in a consistent bucket. Null unless the mode is `lww`. */
   readonly timeMs: number | null
 }
 

@@ -98,7 +98,7 @@ export interface PreparedProof {
   readonly peer: string
   readonly partitions: readonly number[]
   readonly table: FactName
-  /** The session was a catch-up. The pair is not proven, and the initiator only adopts the watermarks. */
+  /** The session was a catch-up, or the partitions are unsettled. The pair is not proven, and only watermarks are adopted. */
   readonly isOneWay: boolean
 }
 
@@ -172,6 +172,25 @@ export interface SessionReplica {
    * the partitions in which no corruption was found since `offers`.
    */
   prepareProof(prepared: PreparedProof): Promise<readonly number[]>
+  /** Returns the partitions whose ballots have not been settled all the time since `offers`. They must not be proven. */
+  unsettled(partitions: readonly number[]): readonly number[]
   /** Records the proof, and resolves with its partitions. Leaves out a partition that was voided meanwhile. */
   noteProof(note: ProofNote): Promise<readonly number[]>
+}
+
+/** Prepares or records a proof, except that its unsettled partitions count as in a catch-up. Resolves with the recorded ones. */
+export async function exceptUnsettled<Proof extends PreparedProof>(
+  proof: Proof,
+  unsettled: ReadonlySet<number>,
+  record: (proof: Proof) => Promise<readonly number[]>
+): Promise<readonly number[]> {
+  if (unsettled.size === 0) return record(proof)
+  const groups = Map.groupBy(
+    proof.partitions,
+    (partition) => proof.isOneWay || unsettled.has(partition)
+  )
+  const recorded = await Promise.all(
+    [...groups].map(([isOneWay, partitions]) => record({ ...proof, partitions, isOneWay }))
+  )
+  return recorded.flat().sort((a, b) => a - b)
 }

@@ -1,5 +1,6 @@
 import { asBuffer, noBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
+import { DecodeError } from '../../core/errors.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -12,12 +13,13 @@ import {
   type Mutation,
   type Store
 } from '../../storage/rows/store.ts'
-import { bucketNameOf, type Generations, modeOf } from '../../storage/rows/stored-bucket.ts'
+import { bucketNameOf, type Generations, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
 import { hasDot, sameVersions, type Versions } from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
+import type { Ballots } from '../consistent/ballots.ts'
 import type { Standings } from '../partition-standing.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
@@ -25,6 +27,7 @@ import type { PeerCheck } from './peer-check.ts'
 import {
   type Conclusions,
   conclude,
+  concludeAccepted,
   concludeInDoubt,
   decideIngest,
   type IngestDecision,
@@ -50,6 +53,7 @@ interface IngestOptions {
   readonly partitions: number
   readonly standings: Pick<Standings, 'may' | 'standingOf'>
   readonly watermarks: Watermarks
+  readonly ballots: Pick<Ballots, 'rowOf' | 'noteVersion' | 'markDamaged'>
   readonly quarantine: QuarantineStore
   readonly peerCheck: PeerCheck
   readonly generations: Generations
@@ -92,7 +96,7 @@ export class Ingest {
   ): Promise<ReceiveOutcome> {
     if (!this.#options.standings.may('store', key)) return Promise.resolve(this.#refuse(notReplica))
     const watermark = this.#watermarkOf(key)
-    const incoming = { versions: arriving, bytes, isOutsideSession: true }
+    const incoming = { versions: arriving, bytes, sender, isOutsideSession: true }
     const { result, durable } = this.#merge(key, incoming, watermark)
     if (result.kind === 'take') return durable.then(isTaken)
     return this.#askPeers(key, incoming, sender, result.suspects, watermark)
@@ -111,7 +115,7 @@ export class Ingest {
   ): ReceiveOutcome | Promise<ReceiveOutcome> {
     if (this.#options.generations.isUnknown(key.bucket)) return this.#refuse(unknownGeneration)
     const watermark = this.#watermarkOf(key)
-    const incoming = { versions: arriving, bytes, isOutsideSession: false }
+    const incoming = { versions: arriving, bytes, sender, isOutsideSession: false }
     const { result } = this.#merge(key, incoming, watermark)
     if (result.kind === 'take') return taken
     return this.#askPeers(key, incoming, sender, result.suspects, watermark, isWanted)
@@ -124,8 +128,9 @@ export class Ingest {
   }
 
   /** Answers a peer check. Before it votes `lacks`, the replica verifies that it has lost no rows. */
-  async votes(key: ObjectKey, dots: readonly Dot[]): Promise<Votes> {
-    const vote = () => this.#options.store.withRows(key, rowOnly, () => this.#votesNow(key, dots))
+  async votes(key: ObjectKey, dots: readonly Dot[], ballot = 0): Promise<Votes> {
+    const vote = () =>
+      this.#options.store.withRows(key, rowOnly, () => this.#votesNow(key, dots, ballot))
     const unchecked = await vote()
     if (!unchecked.votes.includes('lacks')) return unchecked
     const isSure = await this.#checkRows(key)
@@ -141,17 +146,19 @@ export class Ingest {
    * Answers a peer's check like `votes`. The peer weighs a held version by this node's floor, so the answer also says
    * whether damage has lowered that floor.
    */
-  async votesForPeer(key: ObjectKey, dots: readonly Dot[]): Promise<Votes> {
-    const { votes, floor } = await this.votes(key, dots)
+  async votesForPeer(key: ObjectKey, dots: readonly Dot[], ballot = 0): Promise<Votes> {
+    const { votes, floor } = await this.votes(key, dots, ballot)
     const isDamaged = this.#options.standings.standingOf(this.#partitionOf(key)) === 'damaged'
     return { votes: votes.map((vote) => (vote === 'has' && isDamaged ? 'damaged' : vote)), floor }
   }
 
-  #votesNow(key: ObjectKey, dots: readonly Dot[]): Votes {
+  #votesNow(key: ObjectKey, dots: readonly Dot[], ballot: number): Votes {
     const { store, watermarks, standings } = this.#options
     const partition = this.#partitionOf(key)
     const floor = watermarks.floor(partition)
     if (!standings.may('witness', partition)) return { floor, votes: dots.map(() => 'unfilled') }
+    const isUnsound = ballot > 0 && this.#options.ballots.rowOf(partition).disk === 'unsound'
+    if (isUnsound) return { floor, votes: dots.map(() => 'unfilled') }
     // A dropped row is missing without having been deleted.
     if (this.#options.generations.isDropped(key.bucket))
       return { floor, votes: dots.map(() => 'unknown') }
@@ -160,7 +167,8 @@ export class Ingest {
       const held = store.read(key)?.versions ?? []
       const behind = !standings.may('serve', partition)
       const mode = modeOf(key)
-      return { floor, votes: dots.map((dot) => voteOn(dot, held, watermark, behind, mode)) }
+      const isOld = this.#isBelowLowBound(key, ballot)
+      return { floor, votes: dots.map((dot) => voteOn(dot, held, watermark, behind, mode, isOld)) }
     } catch (thrown) {
       if (!(thrown instanceof DamagedRowError)) throw thrown
       return { floor, votes: dots.map(() => 'unknown') }
@@ -179,6 +187,7 @@ export class Ingest {
         return { next: null, result: [] }
       }
       const whole = store.withValues(key, gone)
+      if (typeOf(key) === 'consistent') this.#options.ballots.markDamaged(this.#partitionOf(key))
       const versions = current.versions.filter((version) => !isNamed(version))
       return { next: { versions, localActor: null }, result: whole }
     }
@@ -196,6 +205,7 @@ export class Ingest {
     isWanted = () => true
   ): Promise<ReceiveOutcome> {
     const { peerCheck, store } = this.#options
+    const ballot = ballotOf(key, incoming.versions)
     let suspects = doubtful
     let watermark = askedAt
     let isUnsure = false
@@ -203,9 +213,9 @@ export class Ingest {
       this.counters.peerChecks++
       const dots = suspects.map(({ dot }) => dot)
       const inDoubt = this.#isInDoubt(key)
-      const decide = inDoubt ? concludeInDoubt : conclude
+      const decide = ballot > 0 ? concludeAccepted(inDoubt) : inDoubt ? concludeInDoubt : conclude
       const own = isUnsure ? dots.map(() => 'unsure' as const) : null
-      const answers = await peerCheck.ask(key, dots, sender, watermark, own, decide)
+      const answers = await peerCheck.ask(key, dots, sender, watermark, own, decide, ballot)
       const isAgainst = [...answers.values()].some((conclusion) => conclusion !== 'take')
       if (isAgainst && !inDoubt && !isUnsure) {
         // If this node silently lost the row, it must take the version, which may be the last copy.
@@ -221,7 +231,7 @@ export class Ingest {
         watermark = this.#watermarkOf(key)
         // If the watermark has risen, a version that a voter held may have been deleted since.
         const conclusions = isCurrent ? answers : noConclusions
-        const { result, durable } = this.#merge(key, incoming, watermark, conclusions, sender)
+        const { result, durable } = this.#merge(key, incoming, watermark, conclusions)
         return { result, durable, conclusions }
       })
       if (typeof merged === 'string') return this.#refuse(merged)
@@ -257,15 +267,23 @@ export class Ingest {
     key: ObjectKey,
     arriving: Incoming,
     watermark: WatermarkVector,
-    conclusions: Conclusions = noConclusions,
-    sender: string | null = null
+    conclusions: Conclusions = noConclusions
   ): Mutation<Judged> {
     const { store, quarantine, nowMsOf, graceMs } = this.#options
     const mode = modeOf(key)
     // Computing the time is costly, and only dead versions need it.
     const mayBeDead = arriving.versions.some((one) => one.tombstone || one.expiresAtMs > 0)
     const nowMs = mayBeDead ? nowMsOf(this.#partitionOf(key)) : 0
-    const rules = { mode, watermark, nowMs, graceMs, inDoubt: this.#isInDoubt(key) }
+    const ballot = ballotOf(key, arriving.versions)
+    const isBelowLowBound = this.#isBelowLowBound(key, ballot)
+    const rules = {
+      mode,
+      watermark,
+      nowMs,
+      graceMs,
+      inDoubt: this.#isInDoubt(key),
+      isBelowLowBound
+    }
     const change = (current: Row | null): Change<Judged> => {
       if (this.#options.generations.isDropped(key.bucket)) return { next: null, result: discarded }
       const held = current?.versions ?? []
@@ -278,13 +296,17 @@ export class Ingest {
       const versions = merge(held, judged.versions, mode)
       if (current !== null && sameVersions(versions, held)) return { next: null, result: judged }
       if (arriving.isOutsideSession) this.#noteUnchecked(key, versions, held)
+      if (ballot > 0)
+        this.#options.ballots.noteVersion(this.#partitionOf(key), ballot, arriving.sender)
       const objectBytes = bytesOf(versions, arriving)
       const localActor = current?.localActor ?? null
       return { next: { versions, localActor, objectBytes }, result: judged }
     }
     if (conclusions.size === 0) return store.mutate(key, change)
     return store.mutate(key, change, ({ result }) =>
-      result.kind === 'take' ? this.#quarantineRows(key, result.quarantined, sender ?? '') : []
+      result.kind === 'take'
+        ? this.#quarantineRows(key, result.quarantined, arriving.sender ?? '')
+        : []
     )
   }
 
@@ -316,6 +338,11 @@ export class Ingest {
     return this.#options.watermarks.doubt(partition) ?? this.#options.watermarks.vector(partition)
   }
 
+  /** Rule 9 of consistent buckets. `ballot` is 0 for any other key. */
+  #isBelowLowBound(key: ObjectKey, ballot: number): boolean {
+    return ballot > 0 && ballot < this.#options.ballots.rowOf(this.#partitionOf(key)).lowBound
+  }
+
   #isInDoubt(key: ObjectKey): boolean {
     return this.#options.watermarks.doubt(this.#partitionOf(key)) !== null
   }
@@ -329,7 +356,17 @@ interface Incoming {
   readonly versions: Versions
   /** `encodeObject(versions, 'whole')`, if available. */
   readonly bytes: Uint8Array | null
+  readonly sender: string | null
   readonly isOutsideSession: boolean
+}
+
+/** The ballot of an object in a consistent bucket, and otherwise 0. Errors: DecodeError if the object does not suit its bucket. */
+function ballotOf(key: ObjectKey, versions: Versions): number {
+  const ballot = versions[0]?.acceptance?.ballot ?? 0
+  if (versions.length === 0 || ballot > 0 === (typeOf(key) === 'consistent')) return ballot
+  throw new DecodeError(
+    'a version has a ballot only in a consistent bucket, and must have one there'
+  )
 }
 
 /** Reuses the incoming bytes for the row if the merge yields exactly the incoming versions. */

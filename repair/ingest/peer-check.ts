@@ -52,7 +52,7 @@ export class PeerCheck {
 
   /**
    * Collects votes on each dot and passes them to `decide`, the sender's vote separately. A holder
-   * counts fully only if its floor covers `watermark`. `own` adds this node's votes.
+   * counts fully only if its floor covers `watermark`. `own` adds this node's votes. `ballot` is that of a consistent key's version.
    */
   async ask(
     key: ObjectKey,
@@ -60,12 +60,15 @@ export class PeerCheck {
     sender: string | null,
     watermark: WatermarkVector,
     own: readonly Vote[] | null = null,
-    decide = conclude
+    decide = conclude,
+    ballot = 0
   ): Promise<Conclusions> {
     if (this.isBusy) return new Map(dots.map((dot) => [formatDot(dot), 'refuse']))
     const { selfId, replicasOf } = this.#options
     const peers = replicasOf(key).filter((id) => id !== selfId)
-    const asked = peers.map(async (id) => this.#weigh(await this.askOne(id, key, dots), watermark))
+    const asked = peers.map(async (id) =>
+      this.#weigh(await this.askOne(id, key, dots, ballot), watermark)
+    )
     this.#inFlight++
     const answers = await Promise.all(asked).finally(() => this.#inFlight--)
     if (answers.some((votes) => votes[0] === 'unfilled'))
@@ -89,10 +92,11 @@ export class PeerCheck {
   async askOne(
     id: string,
     { bucket, key }: ObjectKey,
-    dots: readonly Dot[]
+    dots: readonly Dot[],
+    ballot = 0
   ): Promise<Votes | null> {
     const { request, reports } = this.#options
-    const answer = await request(id, { bucket, key, dots: encodeDots(dots) })
+    const answer = await request(id, { bucket, key, dots: encodeDots(dots), ballot })
     if (answer === null) return null
     try {
       const votes = Array.from(answer.votes, (code) => voteCodes[code] ?? 'unknown')

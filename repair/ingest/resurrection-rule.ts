@@ -46,6 +46,8 @@ export interface IngestRules {
   readonly graceMs: number
   /** Whether the partition is damaged. Only live versions are suspect then. */
   readonly inDoubt?: boolean
+  /** The object is a version of a consistent key with a ballot below the low bound. It is suspect whatever its dot is. */
+  readonly isBelowLowBound?: boolean
 }
 
 export type IngestDecision =
@@ -67,8 +69,9 @@ export function decideIngest(
   rules: IngestRules,
   conclusions: Conclusions = noConclusions
 ): IngestDecision {
-  const { watermark } = rules
-  if (watermark.size === 0 || !arriving.some(({ dot }) => isAtOrBelow(watermark, dot))) {
+  const { watermark, isBelowLowBound = false } = rules
+  const wasHere = ({ dot }: Version) => isBelowLowBound || isAtOrBelow(watermark, dot)
+  if (!arriving.some(wasHere)) {
     return { kind: 'take', versions: arriving, quarantined: nothing }
   }
   const versions: Version[] = []
@@ -78,7 +81,7 @@ export function decideIngest(
   for (const version of arriving) {
     const { dot } = version
     const isDead = rules.inDoubt === true && !isLive(version, rules.nowMs)
-    const isNew = isDead || !isAtOrBelow(watermark, dot) || isKnown(held, version, rules.mode)
+    const isNew = isDead || !wasHere(version) || isKnown(held, version, rules.mode)
     const dead = isNew ? null : classifyDead(held, arriving, version, rules)
     const conclusion = isNew || dead === 'kept' ? 'take' : conclusions.get(formatDot(dot))
     if (conclusion === 'take') versions.push(version)
@@ -135,10 +138,11 @@ export function voteOn(
   held: Versions,
   watermark: WatermarkVector,
   behind: boolean,
-  mode: ConflictMode
+  mode: ConflictMode,
+  isBelowLowBound = false
 ): Vote {
   if (held.some((version) => compareDots(version.dot, dot) === 0)) return 'has'
-  if (behind || !isAtOrBelow(watermark, dot)) return 'unknown'
+  if (behind || !(isBelowLowBound || isAtOrBelow(watermark, dot))) return 'unknown'
   // In lww mode, a write also supersedes versions that it has not seen.
   const hasReplaced = ({ causalContext }: Version) => mode === 'lww' || covers(causalContext, dot)
   const isReplaced = held.some(
@@ -188,6 +192,20 @@ export function concludeInDoubt(votes: readonly Vote[], sender: Vote | null = nu
   const sure = votes.filter((vote) => vote !== 'unsure')
   const isGone = sure.length > 0 && sure.every((vote) => vote === 'lacks')
   return isGone && sender !== 'has' ? 'quarantine' : 'take'
+}
+
+/**
+ * Returns the tally for a consistent key, where the word of a sender whose disk is no old copy is enough. Otherwise the
+ * proofs of a lost disk could add up, and an intact replica would lose an accepted version to the quarantine.
+ */
+export function concludeAccepted(inDoubt: boolean): typeof conclude {
+  return (votes, sender = null) => {
+    if (sender === 'has' || sender === 'damaged') return 'take'
+    if (sender === 'unknown' && !votes.includes('has')) return 'refuse'
+    return inDoubt && sender === 'lowFloor'
+      ? concludeInDoubt(votes, sender)
+      : conclude(votes, sender)
+  }
 }
 
 /**

@@ -12,6 +12,8 @@ export interface SessionRequest {
   readonly dryRun?: boolean
   /** See `SessionSpec`. */
   readonly catchesUp?: boolean
+  /** See `SessionSpec`. */
+  readonly lowBounds?: ReadonlyMap<number, number>
   /** Reports finished partitions while the session continues with the others. */
   readonly onReleased?: (outcomes: SessionOutcome['partitions']) => void
 }

@@ -1,15 +1,17 @@
+import type { Ballots } from '../consistent/ballots.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import type { RepairService } from './repair-service.ts'
 
 interface Listeners {
   readonly service: Pick<RepairService, 'markPriority'>
   readonly watermarks: Pick<Watermarks, 'markDamaged'>
+  readonly ballots: Pick<Ballots, 'markDamaged'>
 }
 
 type Mark = (listeners: Listeners) => void
 
 /**
- * Reports damage and lost hints to the scheduler and the watermarks. The storage opens before both, so its reports are
+ * Reports damage and lost hints to the scheduler, the watermarks and the ballots. The storage opens first, so its reports are
  * queued until `connect`.
  */
 export class PriorityMarks {
@@ -27,7 +29,8 @@ export class PriorityMarks {
   /** Rows of the partition are damaged, missing or stale, so its proofs no longer hold. */
   damaged(partition: number): void {
     this.hasFoundDamage = true
-    this.#notify(({ service, watermarks }) => {
+    this.#notify(({ service, watermarks, ballots }) => {
+      ballots.markDamaged(partition)
       watermarks.markDamaged(partition)
       service.markPriority(partition, 'damage was found')
     })

@@ -30,6 +30,8 @@ interface RepairServiceOptions
   /** See `PeerFacts.hints`. */
   readonly hintsBetween: (peer: string) => number
   readonly pace: () => Pace
+  /** The catch-ups of consistent buckets. Like those of a membership change, they ignore a pause. */
+  readonly ballotCatchUps: (outgoing: OutgoingSessions) => readonly QueueEntry[]
   readonly storage: LedgerStorage
   /** Keeps an operator's pause across restarts. */
   readonly paused: { read(): boolean; write(paused: boolean): Promise<void> }
@@ -75,7 +77,7 @@ export class RepairService {
       if (end === 'failed') options.log.warn({ peer, reason }, 'an anti-entropy session failed')
       this.totals.addOutgoing(request, outcome)
       this.#shipped(peer, outcome.counters)
-      this.#wake()
+      this.wake()
     })
     this.incoming = new IncomingSessions(options, this.ledger, (report, since) => {
       this.totals.addIncoming(report)
@@ -92,7 +94,7 @@ export class RepairService {
       onRun,
       outgoing,
       peers: () => this.peers,
-      wake: this.#wake
+      wake: this.wake
     })
     this.catchUp = new CatchUp(options, outgoing)
   }
@@ -158,7 +160,7 @@ export class RepairService {
 
   async resume(): Promise<void> {
     this.#isPaused = false
-    this.#wake()
+    this.wake()
     await this.#options.paused.write(false)
   }
 
@@ -169,19 +171,19 @@ export class RepairService {
     if (!replicas.includes(selfId)) return
     const peers = replicas.filter((id) => id !== selfId && (target === undefined || id === target))
     this.ledger.mark(partition, peers, reason)
-    this.#wake()
+    this.wake()
   }
 
   /** Call it at once: a session that outlived its ring epoch would record a proof in the next one. */
   ringChanged(): void {
     this.#followRing()
-    this.#wake()
+    this.wake()
   }
 
   cameUp(peer: string): void {
     this.#scheduler.cameUp(peer)
     this.#planner.forget(peer)
-    this.#wake()
+    this.wake()
   }
 
   /** Records the partitions that a session initiated by the peer found equal. */
@@ -203,10 +205,11 @@ export class RepairService {
     for (const near of this.peers.filter(({ isFar }) => !isFar)) {
       this.#scheduler.expedite(near.id, clock.monotonic())
     }
-    this.#wake()
+    this.wake()
   }
 
-  readonly #wake = (): void => {
+  /** Builds the queue anew. */
+  readonly wake = (): void => {
     if (this.#timer !== null) this.#stepIn(0)
   }
 
@@ -223,7 +226,12 @@ export class RepairService {
     this.#planner.observe()
     const { peers, catchUp, runs } = this
     const nowMs = clock.monotonic()
-    const queue = [...catchUp.queued(), ...runs.queued(peers), ...this.#background(peers, nowMs)]
+    const queue = [
+      ...this.#options.ballotCatchUps(this.outgoing),
+      ...catchUp.queued(),
+      ...runs.queued(peers),
+      ...this.#background(peers, nowMs)
+    ]
     const waitMs = startDueSessions(queue, this.outgoing, nowMs)
     this.#stepIn(Math.max(stepMsMin, Math.min(waitMs, pollMs, runs.sampleEveryMs)))
   }

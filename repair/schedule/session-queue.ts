@@ -2,6 +2,7 @@ import type { OutgoingSessions } from './outgoing-sessions.ts'
 
 /** The reasons for a session, the most urgent first. */
 const reasons = [
+  'ballots', // Consistent keys wait for this node to catch up.
   'membership', // A membership change waits for this node to receive rows.
   'operator', // An operator has started a repair.
   'return', // The peer has come up, possibly with another disk.

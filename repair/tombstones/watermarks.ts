@@ -56,6 +56,8 @@ type Lists<T> = ReadonlyMap<string, Map<number, T>>
 export class Watermarks {
   readonly reports: KnownReports
   readonly lag: WatermarkLag
+  /** Called when a partition turns out to be behind. */
+  onBehind: (partition: number) => void = () => {}
   readonly #options: WatermarksOptions
   readonly #proofs: ReplicaProofs
   readonly #vectors: PartitionVectors
@@ -250,9 +252,11 @@ export class Watermarks {
 
   /** Notes a peer's watermark, to detect that this node is behind. */
   hear(partition: number, vector: WatermarkVector): void {
+    const wasBehind = this.isBehind(partition)
     const heard = this.#vectors.intern(vector)
     this.#ahead.set(partition, joinWatermarks(this.#ahead.get(partition) ?? noWatermark, heard))
     this.#catchUp(partition)
+    if (!wasBehind && this.isBehind(partition)) this.onBehind(partition)
   }
 
   /**

@@ -92,6 +92,14 @@ export class Founding {
     return { kind: 'acknowledged', quarantined: noBytes }
   }
 
+  /** Whether this process has taken part in founding the cluster. Ask when the node enters the cluster. */
+  get hasTakenPart(): boolean {
+    const { selfId, cluster } = this.#parts
+    const proposers = [...this.#agreedWith, ...(this.#isFounding ? [selfId] : [])]
+    const newest = cluster.metadata.layouts.at(-1)
+    return this.#hasRows === false && proposers.some((id) => newest?.id === `${id}/${cluster.id}`)
+  }
+
   /** Says why this empty node serves nothing, and what to do. */
   get waitingReason(): string {
     const [met, expected] = [this.#met.length, this.#expectedNodes]

@@ -1,4 +1,5 @@
 import type { Clock, Log, RandomSource } from '../../core/ports.ts'
+import type { BallotCatchUps } from '../../repair/consistent/ballot-catch-ups.ts'
 import type { CatchUp } from '../../repair/membership/fill-and-catch-up.ts'
 import type { Handover } from '../../repair/membership/handover.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
@@ -29,6 +30,7 @@ export interface MembershipParts {
   readonly hints: HintStore
   readonly remoteHints: RemoteHints
   readonly catchUp: CatchUp
+  readonly ballotCatchUps: BallotCatchUps
   readonly handover: Handover
 }
 
@@ -45,8 +47,9 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
   const { phase, partitions } = cluster.ring
   const { rows: rowsMoved, bytes: bytesMoved } = catchUp.moved
   const rows = Array.from({ length: partitions }, (_, i) => Math.max(0, trees.keysIn(i)))
+  const waiting = [...new Set([...catchUp.waiting, ...parts.ballotCatchUps.holdups])]
   const facts = {
-    waiting: phase === 'handover' ? handover.leftovers : catchUp.waiting,
+    waiting: phase === 'handover' ? handover.leftovers : waiting,
     reason: phase === 'handover' ? handoverProblem(parts) : catchUp.problem,
     hasHandedOver: hasHandedOver(parts),
     ...(disk?.space && { freeBytes: disk.space.freeBytes }),

@@ -158,6 +158,7 @@ function coordinatorContext(
     expiryMsOf: replica.expiryMsOf,
     watermarks: replica.watermarks,
     collected: replica.collected,
+    ballots: replica.ballots,
     peerCheck: replica.peerCheck,
     standings: replica.standings,
     hints: handoff.local,

@@ -169,6 +169,7 @@ export class Node {
     if (this.#isRepairing || this.#isStopping || this.cluster.id === null) return
     this.#isRepairing = true
     this.repair.start()
+    this.repair.ballots.catchUps.start(this.founding.hasTakenPart)
   }
 
   /** Reports the node as not ready, so that new requests go elsewhere while it drains. */
@@ -176,6 +177,7 @@ export class Node {
     this.#isStopping = true
     this.watches.subscriptions.stop()
     this.relays.stopBatching()
+    this.requests.commands.beginStop()
     void this.peers.announceCondition()
   }
 
@@ -185,6 +187,7 @@ export class Node {
     this.#isStopping = true
     this.watches.subscriptions.stop()
     founding.stop()
+    repair.ballots.catchUps.stop()
     // A backup may be waiting for the budget, which ends with repair.
     const stopped = [this.overview.stop(), this.backup.stop(), this.reclaim.stop()]
     disk?.close()
@@ -211,14 +214,29 @@ export class Node {
     return this.isReady ? 'ready' : 'starting'
   }
 
-  /** Whether all checks of `readiness` but `running` pass. Cheap enough for every request. */
+  /** Whether all checks of `readiness` but `votes` and `running` pass. Cheap enough for every request. */
   get servesData(): boolean {
     return this.#readiness.servesData
   }
 
   readiness(): readonly ReadinessCheck[] {
     const detail = this.#isStopping ? 'stopping' : 'running'
-    return [...this.#readiness.checks(), { name: 'running', ok: !this.#isStopping, detail }]
+    return [
+      ...this.#readiness.checks(),
+      ...this.#voteChecks(),
+      { name: 'running', ok: !this.#isStopping, detail }
+    ]
+  }
+
+  /** A rolling restart must not stop the next node before this one can vote in its place. */
+  #voteChecks(): ReadinessCheck[] {
+    if (!this.replica.ballots.isInUse) return []
+    const { abstentions, hasWaited } = this.repair.ballots.catchUps
+    const detail =
+      abstentions.length === 0
+        ? 'in all partitions'
+        : `catching up in ${abstentions.length} partitions`
+    return [{ name: 'votes', ok: abstentions.length === 0 || hasWaited, detail }]
   }
 
   /** Why `servesData` is false; empty if it is true. */

@@ -2,6 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { Initiator } from '../../repair/anti-entropy/initiator/initiator.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder, type ResponderReport } from '../../repair/anti-entropy/responder/responder.ts'
+import type { BallotCatchUps } from '../../repair/consistent/ballot-catch-ups.ts'
 import { healDamage } from '../../repair/damage-healing.ts'
 import { EntropyBudget } from '../../repair/entropy-budget.ts'
 import { Handover } from '../../repair/membership/handover.ts'
@@ -23,6 +24,7 @@ import { AntiEntropyReplica } from '../replica/anti-entropy-replica.ts'
 import type { Requests } from '../requests/open-requests.ts'
 import type { History } from '../status/history/history.ts'
 import { repairEvents } from '../status/history/repair-events.ts'
+import { openBallotCatchUps } from './open-ballot-catch-ups.ts'
 import type { NodeCore } from './open-core.ts'
 import type { HintedHandoff } from './open-hints.ts'
 import type { Replica } from './open-replica.ts'
@@ -40,8 +42,10 @@ const compareTimeoutMs = 5000
 
 export type NodeRepair = ReturnType<typeof openRepair>
 
-export function createGovernor(core: NodeCore, { standings }: Replica): Governor {
+export function createGovernor(core: NodeCore, { standings, ballots }: Replica): Governor {
   const { repair } = core.config
+  const partitions = Array.from({ length: core.partitions }, (_, i) => i)
+  const abstains = (partition: number) => !ballots.votes(partition) && core.isReplica(partition)
   return new Governor({
     clock: core.clock,
     timers: core.timers,
@@ -56,6 +60,7 @@ export function createGovernor(core: NodeCore, { standings }: Replica): Governor
       pendingBytes: core.store.pendingBytes,
       isUrgent:
         standings.isBehindAnywhere ||
+        (ballots.isInUse && partitions.some(abstains)) ||
         core.peers.isAnyBehind ||
         core.cluster.ring.phase !== 'settled'
     })
@@ -66,10 +71,13 @@ export function createGovernor(core: NodeCore, { standings }: Replica): Governor
 export function openRepair(core: NodeCore, parts: RepairParts) {
   const { replica, governor, handoff } = parts
   const reports = openReports(core, parts)
-  const { service, requestFailures } = openAntiEntropy(core, parts, reports)
+  const ballots = openBallotCatchUps(core, replica, parts.requests.commands.proposer, (): void =>
+    service.wake()
+  )
+  const { service, requestFailures } = openAntiEntropy(core, parts, reports, ballots.catchUps)
   const { tasks, collection, droppedRows, scrub } = openMaintenance(core, parts)
   const handover = openHandover(core, parts)
-  const membership = openMembership(core, handoff, handover, service)
+  const membership = openMembership(core, handoff, handover, service, ballots.catchUps)
   const entropy = openEntropy(core, handoff, service)
   const backgroundTasks = new BackgroundTasks({
     pollMs: core.pollMs,
@@ -87,9 +95,10 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     service.ringChanged()
     backgroundTasks.wake('handover')
   })
-  core.marks.connect({ service, watermarks: replica.watermarks })
+  core.marks.connect({ service, watermarks: replica.watermarks, ballots: replica.ballots })
   return {
     service,
+    ballots,
     governor,
     reports,
     collection,
@@ -126,7 +135,8 @@ function openMembership(
   core: NodeCore,
   { store: hints, remoteHints }: HintedHandoff,
   handover: Handover,
-  { catchUp }: RepairService
+  { catchUp }: RepairService,
+  ballotCatchUps: BallotCatchUps
 ) {
   return new MembershipAdmin({
     cluster: core.cluster,
@@ -143,7 +153,8 @@ function openMembership(
     hints,
     remoteHints,
     handover,
-    catchUp
+    catchUp,
+    ballotCatchUps
   })
 }
 
@@ -185,6 +196,7 @@ function openSessions(core: NodeCore, { replica, governor }: RepairParts) {
     ingest: replica.ingest,
     generations: core.cluster.generations,
     facts: replica.facts,
+    ballots: replica.ballots,
     clocks: replica.clocks,
     standings: replica.standings,
     graceMs: config.tombstones.graceMs
@@ -212,7 +224,12 @@ function openSessions(core: NodeCore, { replica, governor }: RepairParts) {
   return { initiator, createResponder, requestFailures }
 }
 
-function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGossip) {
+function openAntiEntropy(
+  core: NodeCore,
+  parts: RepairParts,
+  reports: ReportGossip,
+  ballots: BallotCatchUps
+) {
   const { config, clock, peers } = core
   const { replica, governor, handoff } = parts
   const hintsFor = (id: string) => handoff.store.countFor(id) + peers.hintsFor(id)
@@ -232,6 +249,7 @@ function openAntiEntropy(core: NodeCore, parts: RepairParts, reports: ReportGoss
     enabled: config.repair.enabled,
     intervalMs: config.repair.intervalMs,
     concurrency: config.repair.concurrency,
+    ballotCatchUps: (outgoing) => ballots.queued(outgoing),
     storage: rows.storage,
     paused: rows.paused,
     timers: peers.polls,

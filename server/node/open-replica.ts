@@ -1,3 +1,4 @@
+import { Ballots } from '../../repair/consistent/ballots.ts'
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import { FilledPartitions } from '../../repair/membership/filled-partitions.ts'
@@ -14,6 +15,7 @@ import { type Layout, layoutsSince } from '../../ring/layout.ts'
 import type { Member } from '../../ring/member.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
+import { BallotStore } from '../../storage/rows/ballot-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
@@ -32,17 +34,13 @@ export async function openReplica(core: NodeCore) {
   const { partitions } = cluster.ring
   const replicasOf = (partition: number) => cluster.ring.replicas(partition)
   const isReachable = (id: string) => peers.isUp(id) || peers.awaited.includes(id)
-  const startupGate = new StartupReadGate({
-    selfId: core.selfId,
-    timers: core.timers,
-    replicasOf,
-    isReachable
-  })
+  const startupGate = new StartupReadGate({ selfId, timers: core.timers, replicasOf, isReachable })
   const watermarkAges = new WatermarkAges(clock)
   const filled = new FilledPartitions(core, cluster.hasChangedMembers)
   const watermarks = await openNodeWatermarks(core, watermarkAges)
   const standings = createStandings(core, filled, watermarks, startupGate)
-  cluster.beforeNewLayout((...next) => enterLayout(core, watermarks, filled, ...next))
+  const ballots = await openBallots(core, watermarks)
+  cluster.beforeNewLayout((...next) => enterLayout(core, { watermarks, filled, ballots }, ...next))
   cluster.onChange(() => watermarks.reevaluate())
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
@@ -60,6 +58,7 @@ export async function openReplica(core: NodeCore) {
     log: core.log,
     graceMs: core.config.tombstones.graceMs,
     watermarks,
+    ballots,
     quarantine,
     peerCheck,
     generations: cluster.generations,
@@ -71,6 +70,7 @@ export async function openReplica(core: NodeCore) {
   const local = new LocalReplica({ store: core.store, ingest })
   return {
     watermarks,
+    ballots,
     startupGate,
     quarantine,
     peerCheck,
@@ -85,6 +85,18 @@ export async function openReplica(core: NodeCore) {
     watermarkAges,
     collected: new CollectedDeletes(cluster.table.register(collectedKind), clock)
   }
+}
+
+async function openBallots(core: NodeCore, watermarks: Watermarks): Promise<Ballots> {
+  const { selfId, partitions, random, log, cluster } = core
+  const store = new BallotStore(core.store)
+  const isInUse = () => cluster.generations.hasConsistent
+  const ballots = new Ballots(
+    { selfId, partitions, random, log, store, isInUse },
+    await store.load()
+  )
+  watermarks.onBehind = (partition) => ballots.markDamaged(partition)
+  return ballots
 }
 
 function createStandings(
@@ -145,8 +157,11 @@ function openNodeWatermarks(core: NodeCore, ages: WatermarkAges) {
 /** Makes this node a new replica of every partition that it gains, even of one that it held before. */
 function enterLayout(
   core: NodeCore,
-  watermarks: Watermarks,
-  filled: FilledPartitions,
+  {
+    watermarks,
+    filled,
+    ballots
+  }: { watermarks: Watermarks; filled: FilledPartitions; ballots: Ballots },
   next: Ring,
   layouts: readonly Layout[]
 ): void {
@@ -159,6 +174,7 @@ function enterLayout(
     next.holds(partition, selfId) &&
     (isKnown ? ring.holds(partition, selfId) : ring.replicas(partition).includes(selfId))
   watermarks.endEpoch(isKept)
+  for (let i = 0; i < ring.partitions; i++) if (!isKept(i)) ballots.markUnsound(i)
   filled.enter(isKept, metadata.id !== null)
   // A leftover row lacks the writes that this node has since coordinated as a fallback.
   const regainsRows = Array.from({ length: ring.partitions }).some(

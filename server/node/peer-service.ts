@@ -12,6 +12,7 @@ import { passOn } from '../peers/regions/act-as-relay.ts'
 import { outOfMemory } from '../process/request-memory.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
+import { Voter } from '../replica/voter.ts'
 import type { Node } from './node.ts'
 
 type Respond = (response: Response) => void
@@ -25,7 +26,14 @@ type Handler<Kind extends RequestKind> = (
 type Handlers = { readonly [Kind in RequestKind]: Handler<Kind> }
 
 const servedWhileEmpty = new Set<RequestKind>(['ping', 'gossip', 'init', 'askStatus', 'askLoad'])
-const writes = new Set<RequestKind>(['replicate', 'relay', 'coordinate', 'storeHint'])
+const writes = new Set<RequestKind>([
+  'replicate',
+  'relay',
+  'coordinate',
+  'storeHint',
+  'propose',
+  'accept'
+])
 const learnTimeoutMs = 2000
 
 /** Maps each request of the request table to the part of the node that answers it. */
@@ -40,6 +48,7 @@ function handlersOf(node: Node, service: PeerService): Handlers {
     standings: node.replica.standings
   })
   return {
+    ...consistentHandlersOf(node),
     ping(request, { nodeId }) {
       node.peers.receivePing(nodeId, request)
       return {
@@ -95,6 +104,33 @@ function handlersOf(node: Node, service: PeerService): Handlers {
   }
 }
 
+function consistentHandlersOf(node: Node) {
+  const { ring, store, writesRefused, foreground } = node
+  const { local, ballots } = node.replica
+  const { commands } = node.requests
+  const voter = new Voter({ ring, store, local, ballots, writesRefused })
+  return {
+    propose: (request, { nodeId }) => commands.answerForwarded(request, nodeId),
+    async resign({ partition }, { nodeId }) {
+      await commands.resign(partition, nodeId)
+      return voter.voteOf(partition, 'abstains')
+    },
+    prepare: (request, { nodeId }) => voter.prepare(request, nodeId),
+    readAccepted(request, { nodeId }) {
+      foreground.served()
+      return voter.read(request, nodeId)
+    },
+    accept(request, { nodeId }) {
+      foreground.served()
+      return afterBacklog(node, request, () => voter.accept(request, nodeId))
+    },
+    askBallots: async (request) => ({
+      kind: 'ballots',
+      ...(await node.repair.ballots.exchange.answer(request))
+    })
+  } satisfies Partial<Handlers>
+}
+
 /** Answers the requests of peers by passing each to the responsible part of the node. */
 export class PeerService implements PeerHandler {
   readonly #node: Node
@@ -110,6 +146,7 @@ export class PeerService implements PeerHandler {
     reports.cameUp(id)
     this.#node.handoff.delivery.cameUp(id)
     service.cameUp(id)
+    this.#node.repair.ballots.catchUps.reconsider()
   }
 
   readonly condition = (): NodeCondition => {

@@ -15,7 +15,7 @@ function carriedBytes(request: Request): number {
 }
 
 function isForwarded({ kind }: Request): boolean {
-  return kind === 'coordinate' || kind === 'relay'
+  return kind === 'coordinate' || kind === 'relay' || kind === 'propose'
 }
 
 /** How long a peer may wait for memory, so that its refusal arrives before the request times out. */

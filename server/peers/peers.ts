@@ -56,10 +56,18 @@ export interface PeerHandler {
 
 /** A peer is down after this many heartbeat intervals of silence. */
 const silentHeartbeats = 3.5
+/** A link in use is pinged in every interval, so a peer that is silent for this many has missed a ping. */
+const unresponsiveHeartbeats = 1.75
+const unresponsiveMsMin = 1000
 /** How long a starting node waits for the other members. */
 const awaitedMsMax = 30_000
 const announceRetryMs = 25
-const clientRequests: ReadonlySet<Request['kind']> = new Set(['read', 'coordinate', 'listKeys'])
+const clientRequests: ReadonlySet<Request['kind']> = new Set([
+  'read',
+  'coordinate',
+  'propose',
+  'listKeys'
+])
 
 /** The other nodes: sends them requests, accepts theirs, and reports their state. */
 export class Peers {
@@ -269,6 +277,16 @@ export class Peers {
 
   isUp(id: string): boolean {
     return this.#ifUp(id) !== undefined
+  }
+
+  /** Whether the peer is up and has missed no ping. A request that cannot be repeated elsewhere goes only to such a peer. */
+  isResponsive(id: string): boolean {
+    const listenedMs = Math.min(this.#nowMs, this.#heartbeats.pauses.dueMs)
+    const patienceMs = Math.max(
+      this.#options.heartbeatMs * unresponsiveHeartbeats,
+      unresponsiveMsMin
+    )
+    return this.#ifUp(id)?.detector.hasHeardAfter(listenedMs - patienceMs) === true
   }
 
   /** How long the peer has been up without a break; 0 if it is down. */

@@ -20,6 +20,7 @@ import type {
   SliceRequest,
   WantedRow
 } from '../../repair/anti-entropy/session-replica.ts'
+import type { Ballots } from '../../repair/consistent/ballots.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { Standing, Standings } from '../../repair/partition-standing.ts'
 import type { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
@@ -46,6 +47,7 @@ export interface AntiEntropyReplicaOptions {
   readonly ingest: Ingest
   readonly generations: Generations
   readonly facts: WatermarkFacts
+  readonly ballots: Pick<Ballots, 'proofStampOf'>
   readonly clocks: PeerClocks
   readonly standings: Pick<Standings, 'standingOf' | 'may'>
   /** Returns the error for writes of this kind, or null if the node accepts them. */
@@ -66,6 +68,8 @@ export class AntiEntropyReplica implements SessionReplica {
   readonly partitionCount: number
   readonly graceMs: number
   readonly #options: AntiEntropyReplicaOptions
+  /** The result of `Ballots.proofStampOf` when each partition was last opened. Its lock admits one session at a time. */
+  readonly #proofStamps = new Map<number, string | null>()
 
   constructor(options: AntiEntropyReplicaOptions) {
     this.#options = options
@@ -224,7 +228,17 @@ export class AntiEntropyReplica implements SessionReplica {
   }
 
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
-    return this.#options.facts.offers(partitions, peer)
+    const { ballots, facts } = this.#options
+    for (const partition of partitions)
+      this.#proofStamps.set(partition, ballots.proofStampOf(partition))
+    return facts.offers(partitions, peer)
+  }
+
+  unsettled(partitions: readonly number[]): readonly number[] {
+    return partitions.filter((partition) => {
+      const stamp = this.#options.ballots.proofStampOf(partition)
+      return stamp === null || stamp !== this.#proofStamps.get(partition)
+    })
   }
 
   knows(offer: FactOffer): boolean {

@@ -121,7 +121,11 @@ export class ReplicaService {
   async vote(request: PeerCheckRequest): Promise<Response> {
     const { ingest } = this.#parts
     const key = keyOf(request.bucket, request.key)
-    const { votes, floor } = await ingest.votesForPeer(key, decodeDots(request.dots))
+    const { votes, floor } = await ingest.votesForPeer(
+      key,
+      decodeDots(request.dots),
+      request.ballot
+    )
     const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote))
     return { kind: 'peerCheckReply', votes: codes, watermark: encodeWatermark(floor) }
   }

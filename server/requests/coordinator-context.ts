@@ -1,5 +1,6 @@
 import type { Clock, RandomSource, Timers } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
+import type { Ballots } from '../../repair/consistent/ballots.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import type { Standings } from '../../repair/partition-standing.ts'
@@ -38,6 +39,7 @@ export interface CoordinatorContext {
   readonly local: LocalReplica
   readonly ingest: Ingest
   readonly standings: Standings
+  readonly ballots: Ballots
   readonly peerCheck: PeerCheck
   readonly watermarks: Watermarks
   readonly collected: CollectedDeletes

@@ -1,6 +1,7 @@
 import type { NameRange } from '../../storage/counts/bucket-counts.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { CountBucketsRequest } from '../peers/codec/frames.ts'
+import { CommandRouter } from './consistent/command-router.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 import { DataService } from './get-put-delete.ts'
 import { inspectKey } from './key-inspection.ts'
@@ -19,9 +20,11 @@ export function openRequests(context: CoordinatorContext) {
   const { config, cluster } = context
   const reads = new ReadCoordinator(context)
   const writes = new WriteCoordinator(context, reads)
+  const commands = new CommandRouter(context)
   return {
     reads,
     writes,
+    commands,
     data: new DataService(context, reads, writes),
     listings: new Listings(context, reads),
     bucketSizes: (names: NameRange, isLacking: IsLacking) =>

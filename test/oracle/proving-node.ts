@@ -25,6 +25,7 @@ import {
   type Incarnation,
   incarnationOf
 } from '../../storage/versions/version-vector.ts'
+import { noBallots } from '../repair/no-ballots.ts'
 import { standingsOf } from '../repair/open-replica.ts'
 import { newRow, noDrops, withoutTrees } from '../storage/open-store.ts'
 import type { SeededRandom } from './seeded-random.ts'
@@ -291,6 +292,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
   const ingest = new Ingest({
+    ballots: noBallots,
     generations: noDrops,
     ...common,
     watermarks: life.rules.checkWatermarkOnIngest ? watermarks : unwatched(watermarks),

@@ -12,6 +12,7 @@ import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
 import { noDrops, openStore } from '../storage/open-store.ts'
+import { noBallots } from './no-ballots.ts'
 
 /** Each peer's vote on any version. A peer without an entry is down. */
 type Answers = Map<string, { readonly vote: Vote; readonly floor: WatermarkVector }>
@@ -95,6 +96,7 @@ export async function openReplica(
   const asked: string[] = []
   const peerCheck = scriptedPeerCheck(replicas, answers, asked)
   const ingest = new Ingest({
+    ballots: noBallots,
     generations: noDrops,
     selfId: 'n1',
     store,

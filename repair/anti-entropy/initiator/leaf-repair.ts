@@ -1,5 +1,7 @@
 import { mark } from '../../../core/coverage-marks.ts'
 import { leavesPerPartition } from '../../../core/limits.ts'
+import { hasDot } from '../../../storage/versions/version.ts'
+import type { Dot } from '../../../storage/versions/version-vector.ts'
 import { decodeDeltas, encodeDeltas } from '../column-codec.ts'
 import { contentOf, entryBytes } from '../leaf-content.ts'
 import { check } from '../messages.ts'
@@ -132,8 +134,14 @@ export class LeafRepair {
     const progress = this.#progressOf(difference.leaf)
     const { partition } = progress
     const rules = { replica, session, nowMs, connectedSinceMs: Number.POSITIVE_INFINITY }
+    const lowBound = spec.lowBounds?.get(partition) ?? 0
+    const belowLowBound = difference.ours.flatMap(({ versions }) =>
+      versions.filter(({ acceptance }) => acceptance && acceptance.ballot < lowBound)
+    )
+    const mayBeDeleted = (dot: Dot) =>
+      facts.mayHaveDeleted(partition, dot) || hasDot(belowLowBound, dot)
     const due = planTransfers(difference, rules).flatMap((transfer) => {
-      const isSuspect = transfer.ship?.dots?.some((dot) => facts.mayHaveDeleted(partition, dot))
+      const isSuspect = transfer.ship?.dots?.some(mayBeDeleted)
       // The reported writes are a fixed set, so the passes that confirm them come to an end.
       if (
         isSuspect ||

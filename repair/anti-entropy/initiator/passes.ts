@@ -1,6 +1,7 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { sum } from '../../../core/sum.ts'
 import { decodeRanges, encodeDotLists, encodeRanges } from '../column-codec.ts'
+import { exceptUnsettled } from '../session-replica.ts'
 import { partitionOfLeaf } from '../tree-nodes.ts'
 import { openPartitions } from './compare-trees.ts'
 import { LeafRepair } from './leaf-repair.ts'
@@ -89,8 +90,10 @@ async function closePartitions(context: SessionContext): Promise<void> {
   const { peer, table, catchesUp: isOneWay = false } = context.spec
   const candidates = context.inPhase('equal').map(({ partition }) => partition)
   if (candidates.length === 0 && context.quarantined.length === 0) return
+  const unsettled = new Set(replica.unsettled(candidates))
+  const proof = { peer, partitions: candidates, table, isOneWay }
   const equal = await worker.run(() =>
-    replica.prepareProof({ peer, partitions: candidates, table, isOneWay })
+    exceptUnsettled(proof, unsettled, (one) => replica.prepareProof(one))
   )
   for (const partition of new Set(candidates).difference(new Set(equal))) {
     context.progressOf(partition).end('later', voided)
@@ -101,6 +104,7 @@ async function closePartitions(context: SessionContext): Promise<void> {
   const value = {
     table: Buffer.from(table, 'hex'),
     equalRanges: encodeRanges(equal),
+    unsettledRanges: encodeRanges([...unsettled]),
     finishedRanges: encodeRanges(context.inPhase('over').map(({ partition }) => partition)),
     quarantined: encodeDotLists(quarantined.map(({ dots }) => dots))
   }
@@ -111,9 +115,9 @@ async function closePartitions(context: SessionContext): Promise<void> {
   const proven = new Set(decodeRanges(response.value.provenRanges))
   const partitions = equal.filter((partition) => proven.has(partition))
   const note = { peer, partitions, table, isOneWay, watermarks: context.facts.watermarks }
-  const recorded = new Set(
-    partitions.length === 0 ? [] : await worker.run(() => replica.noteProof(note))
-  )
+  for (const partition of decodeRanges(response.value.unsettledRanges)) unsettled.add(partition)
+  const record = () => exceptUnsettled(note, unsettled, (one) => replica.noteProof(one))
+  const recorded = new Set(partitions.length === 0 ? [] : await worker.run(record))
   for (const partition of equal) {
     const progress = context.progressOf(partition)
     if (recorded.has(partition)) progress.end(isOneWay ? 'caughtUp' : 'equal')

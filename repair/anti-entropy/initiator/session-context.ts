@@ -40,6 +40,8 @@ export interface SessionSpec {
    * keep writing, and the peer's disk may be full. It therefore records no proof of the pair.
    */
   readonly catchesUp?: boolean
+  /** By partition, the peer's low bound that a catch-up is to adopt. The peer must judge this node's versions below it. */
+  readonly lowBounds?: ReadonlyMap<number, number>
   /** Partitions whose trees both sides first recompute from the rows. */
   readonly recompute?: readonly number[]
   /** Receives the partitions that are finished and unlocked while the session continues. */

@@ -7,6 +7,7 @@ import type {
 } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
+import { rankOf } from '../../../storage/versions/merge.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
@@ -136,8 +137,9 @@ export class ResponderLeaves {
       key,
       keyDigest: keyDigestOf(id, key),
       youngMs: Math.ceil(youngMsOf(versions, clock.now())),
-      versions: versions.map(({ dot, causalContext, size, timeMs }) => {
-        return { dot, causalContext, size, timeMs: modeOf(key) === 'lww' ? timeMs : null }
+      versions: versions.map((version) => {
+        const { dot, causalContext, size } = version
+        return { dot, causalContext, size, timeMs: modeOf(key) === 'lww' ? rankOf(version) : null }
       })
     }))
     this.#described.set(partition * leavesPerPartition + leaf, described)

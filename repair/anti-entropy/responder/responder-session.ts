@@ -34,6 +34,7 @@ import {
 } from '../messages.ts'
 import { encodeOffers, filterOffers, PeerFacts } from '../peer-facts.ts'
 import type { PartitionSnapshot, SessionReplica, ShippedRow } from '../session-replica.ts'
+import { exceptUnsettled } from '../session-replica.ts'
 import { type SessionPorts, SessionWorker } from '../session-worker.ts'
 import { childDigests, differingChildren, type Trees } from '../tree-nodes.ts'
 import { decodeFetches, type Fetch, ResponderLeaves } from './responder-leaves.ts'
@@ -267,15 +268,23 @@ export class ResponderSession {
       (p) => isKnown && this.#partitions.has(p)
     )
     const proof = { peer: report.peer, partitions: equal, table, isOneWay: this.#isOneWay }
-    const prepared = equal.length === 0 ? [] : await worker.run(() => replica.prepareProof(proof))
+    const unsettledHere = replica.unsettled(equal)
+    const unsettled = new Set([...decodeRanges(request.unsettledRanges), ...unsettledHere])
+    const prepare = () => exceptUnsettled(proof, unsettled, (one) => replica.prepareProof(one))
+    const prepared = equal.length === 0 ? [] : await worker.run(prepare)
     await worker.run(() => replica.sync())
     // In a catch-up, this node has not received the initiator's rows, so it must not adopt its watermarks.
     const watermarks = this.#isOneWay ? [] : this.#facts.watermarks
     const note = { ...proof, partitions: prepared, watermarks }
-    const proven = prepared.length === 0 ? [] : await worker.run(() => replica.noteProof(note))
+    const record = () => exceptUnsettled(note, unsettled, (one) => replica.noteProof(one))
+    const proven = prepared.length === 0 ? [] : await worker.run(record)
     if (!this.#isOneWay) report.proven = report.proven.concat(proven)
     this.#release([...proven, ...finished])
-    return { step: { case: 'close', value: { provenRanges: encodeRanges(proven) } } }
+    const value = {
+      provenRanges: encodeRanges(proven),
+      unsettledRanges: encodeRanges(unsettledHere)
+    }
+    return { step: { case: 'close', value } }
   }
 
   #release(partitions: readonly number[]): void {

@@ -12,7 +12,8 @@ const validators = {
   parameter: isName,
   siblings: isCount,
   siblingsMax: isCount,
-  stored: isBoolean
+  stored: isBoolean,
+  applied: isApplied
 } as const
 
 const textCharactersMax = 16_384
@@ -59,4 +60,8 @@ function isName(value: unknown): value is string {
 
 function isNames(value: unknown): value is readonly string[] {
   return Array.isArray(value) && value.length <= namesMax && value.every(isName)
+}
+
+function isApplied(value: unknown): value is false | 'unknown' {
+  return value === false || value === 'unknown'
 }

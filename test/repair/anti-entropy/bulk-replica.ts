@@ -260,6 +260,10 @@ export class BulkReplica implements SessionReplica {
   async verify(): Promise<void> {}
   async quarantine(): Promise<void> {}
   async sync(): Promise<void> {}
+  unsettled(): readonly number[] {
+    return []
+  }
+
   async prepareProof({ partitions }: PreparedProof): Promise<readonly number[]> {
     return partitions
   }

@@ -276,6 +276,10 @@ export class MemoryReplica implements SessionReplica {
     this.facts.set(`${offer.kind} ${offer.name}`, Buffer.from(content))
   }
 
+  unsettled(): readonly number[] {
+    return []
+  }
+
   async prepareProof(prepared: PreparedProof): Promise<readonly number[]> {
     this.onCall('prepareProof')
     const partitions = prepared.partitions.filter((partition) => !this.damaged.has(partition))

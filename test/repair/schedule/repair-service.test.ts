@@ -62,6 +62,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
       { partitions, replication: { n: 3 } }
     )
   const service = new RepairService({
+    ballotCatchUps: () => [],
     selfId: 'n1',
     enabled: true,
     intervalMs,

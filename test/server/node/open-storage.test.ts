@@ -8,6 +8,7 @@ import { type NodeStorage, openNodeStorage } from '../../../server/node/open-sto
 import type { Database } from '../../../storage/rows/database.ts'
 import { isObjectRowKey } from '../../../storage/rows/keys.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
+import { noBallots } from '../../repair/no-ballots.ts'
 import { keyOf, memoryDatabase, put, rowsUnder, writeOf } from '../../storage/open-store.ts'
 
 async function open(
@@ -53,6 +54,7 @@ test('an unreadable range marks its partition as damaged, even before its tree i
   const marked: number[] = []
   const forgotten: number[] = []
   marks.connect({
+    ballots: noBallots,
     service: { markPriority: (partition) => marked.push(partition) },
     watermarks: { markDamaged: (partition) => forgotten.push(partition) }
   })

@@ -12,6 +12,7 @@ import { LocalReplica } from '../../../server/replica/local-replica.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { MemoryReplica } from '../../repair/anti-entropy/memory-replica.ts'
+import { noBallots } from '../../repair/no-ballots.ts'
 import { type OpenedReplica, openReplica, standingsOf } from '../../repair/open-replica.ts'
 import {
   keyOf,
@@ -30,6 +31,7 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
   const replica = await openReplica(await memoryDatabase())
   const { store, ingest } = replica
   const side = new AntiEntropyReplica({
+    ballots: noBallots,
     generations: noDrops,
     clocks: new PeerClocks({ now: () => 0, monotonic: () => 0 }),
     store,

@@ -210,7 +210,10 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     },
     plain
   ),
-  fc.record({ kind: kind('peerCheck'), bucket: bytes, key: bytes, dots: bytes }, plain),
+  fc.record(
+    { kind: kind('peerCheck'), bucket: bytes, key: bytes, dots: bytes, ballot: fc.nat() },
+    plain
+  ),
   fc.record({ kind: kind('peerCheckReply'), votes: bytes, watermark: bytes }, plain),
   fc.record(
     {

@@ -1,0 +1,90 @@
+import { DecodeError } from '../../core/errors.ts'
+import type { Plain } from '../../core/protobuf.ts'
+import type * as schema from '../../proto/gen/anneal/peer/v1/consistent_pb.ts'
+import type { Ring } from '../../ring/ring.ts'
+import { type Ballots, firstBallot } from './ballots.ts'
+import type { PeerBallots } from './catch-up-goals.ts'
+
+type Question = Plain<schema.AskBallots>
+type Answer = Plain<schema.Ballots>
+
+interface BallotExchangeOptions {
+  readonly selfId: string
+  readonly ballots: Ballots
+  readonly ring: () => Ring
+  readonly proposes: (partition: number) => boolean
+  /** Resolves with null if the peer does not answer in this ring epoch. */
+  readonly request: (peer: string, question: Question) => Promise<Answer | null>
+}
+
+/** Exchanges promises and start counters with a peer, so that the promise travels with the rows of a catch-up (rule 7). */
+export class BallotExchange {
+  readonly #options: BallotExchangeOptions
+  /** The peers that have told this process which of its starts they know. */
+  readonly #heard = new Set<string>()
+
+  constructor(options: BallotExchangeOptions) {
+    this.#options = options
+  }
+
+  /** Resolves with the peer's state in each partition, or with null if it gives no valid answer. Never rejects. */
+  async ask(peer: string, partitions: readonly number[]): Promise<PeerBallots[] | null> {
+    try {
+      return await this.#ask(peer, partitions)
+    } catch {
+      return null
+    }
+  }
+
+  /** Errors: DecodeError, or the store's failure. */
+  async answer({ partitions, promises, startCounters }: Question): Promise<Answer> {
+    const { ballots, proposes, ring } = this.#options
+    const count = ring().partitions
+    if (partitions.length > count || partitions.some((partition) => partition >= count)) {
+      throw new DecodeError('a partition is out of range')
+    }
+    this.#learn(startCounters)
+    for (const [i, partition] of partitions.entries())
+      ballots.raisePromise(partition, promises[i] ?? 0)
+    await ballots.unsynced
+    const states = partitions.map((partition) => {
+      const { promise, lowBound, disk } = ballots.rowOf(partition)
+      const [isSound, isDamaged] = [disk !== 'unsound', disk === 'damaged']
+      const votes = ballots.votes(partition)
+      return { promise, lowBound, isSound, isDamaged, votes, proposes: proposes(partition) }
+    })
+    return { states, startCounters: ballots.starts.all, isInUse: ballots.isInUse }
+  }
+
+  async #ask(peer: string, partitions: readonly number[]): Promise<PeerBallots[] | null> {
+    const { selfId, ballots, request } = this.#options
+    if (!this.#heard.has(peer)) {
+      // A new counter of this node could replace the one that shows its disk to be old.
+      const startCounters = ballots.starts.all.filter(({ node }) => node !== selfId)
+      const answer = await request(peer, { partitions: [], promises: [], startCounters })
+      if (answer === null) return null
+      this.#learn(answer.startCounters)
+      this.#heard.add(peer)
+    }
+    const promises = partitions.map((partition) => ballots.rowOf(partition).promise)
+    await ballots.unsynced
+    const answer = await request(peer, { partitions, promises, startCounters: ballots.starts.all })
+    if (answer?.states.length !== partitions.length) return null
+    const { states, startCounters, isInUse } = answer
+    if (states.some(({ promise, lowBound }) => lowBound > Math.max(promise, firstBallot)))
+      return null
+    this.#learn(startCounters)
+    for (const [i, partition] of partitions.entries())
+      ballots.raisePromise(partition, states[i]?.promise ?? 0)
+    const start = startCounters.find(({ node }) => node === peer)?.start ?? 0
+    return states.map((state) => ({ ...state, start, isInUse }))
+  }
+
+  #learn(counters: Answer['startCounters']): void {
+    const { ballots, ring } = this.#options
+    const { memberIds } = ring()
+    for (const { node, start } of counters)
+      if (memberIds.includes(node)) ballots.starts.learn(node, start)
+    if (!ballots.starts.hasStarted) ballots.starts.raise()
+  }
+}

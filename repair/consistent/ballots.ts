@@ -1,0 +1,146 @@
+import type { Log, RandomSource } from '../../core/ports.ts'
+import type { BallotRow, BallotStore } from '../../storage/rows/ballot-store.ts'
+import { checkedBallot } from '../../storage/versions/acceptance.ts'
+import { StartCounters } from './start-counters.ts'
+
+interface BallotsOptions {
+  readonly selfId: string
+  readonly partitions: number
+  readonly random: RandomSource
+  readonly log: Log
+  readonly store: BallotStore
+  /** Whether this node knows of a consistent bucket. */
+  readonly isInUse: () => boolean
+}
+
+/** No version has a lower ballot, so this low bound holds for every disk, and the first term has nothing to catch up with. */
+export const firstBallot = 1
+
+const missingRow: BallotRow = { promise: 0, lowBound: firstBallot, disk: 'unsound' }
+
+/**
+ * This replica's part in the consistent keys of each partition: its ballot row, and whether it votes. A change takes effect
+ * at once, and `unsynced` tells when a peer may be told. The rules are numbered as in docs/internals/consistent.md.
+ */
+export class Ballots {
+  readonly starts: StartCounters
+  /** Called when a partition may need a catch-up. */
+  onChange: () => void = () => {}
+  /** Called when a version of an earlier term is stored. `sender` is its holder, if that is known. */
+  onOldVersion: (partition: number, ballot: number, sender: string | null) => void = () => {}
+  readonly #options: BallotsOptions
+  readonly #rows: Map<number, BallotRow>
+  /** Empty after a start. */
+  readonly #voting = new Set<number>()
+  readonly #tenures: Uint32Array
+
+  constructor(options: BallotsOptions, stored: Awaited<ReturnType<BallotStore['load']>>) {
+    const { selfId, random, store, partitions } = options
+    this.#options = options
+    this.#rows = stored.rows
+    this.#tenures = new Uint32Array(partitions)
+    const onOldDisk = () => this.#distrustAll()
+    this.starts = new StartCounters({ selfId, random, store, onOldDisk }, stored.starts)
+  }
+
+  get isInUse(): boolean {
+    return this.#options.isInUse()
+  }
+
+  /** See `BallotStore.unsynced`. */
+  get unsynced(): Promise<void> | null {
+    return this.#options.store.unsynced
+  }
+
+  rowOf(partition: number): BallotRow {
+    return this.#rows.get(partition) ?? missingRow
+  }
+
+  votes(partition: number): boolean {
+    return this.#voting.has(partition)
+  }
+
+  /** A number that changes with each new evidence against this replica. Work that began under another one is void. */
+  tenureIn(partition: number): number {
+    return this.#tenures[partition] ?? 0
+  }
+
+  /** Whether no version of an earlier term can still turn up. */
+  isSettled(partition: number): boolean {
+    const { promise, lowBound } = this.rowOf(partition)
+    return promise <= lowBound
+  }
+
+  /**
+   * A session may raise the watermark only if this is not null, and the same at its end as at its opening (rule 8). Both
+   * replicas then have the same promise, because a low bound is set only after all replicas have promised it.
+   */
+  proofStampOf(partition: number): string | null {
+    if (!this.isInUse) return ''
+    if (!this.votes(partition) || !this.isSettled(partition)) return null
+    return `${this.tenureIn(partition)} ${this.rowOf(partition).lowBound}`
+  }
+
+  /** Errors: DecodeError if the ballot is out of range. */
+  raisePromise(partition: number, ballot: number): void {
+    if (ballot > this.rowOf(partition).promise)
+      this.#change(partition, { promise: checkedBallot(ballot) })
+  }
+
+  /** Call it after the rows that the bound describes are staged. */
+  raiseLowBound(partition: number, ballot: number): void {
+    if (ballot > this.rowOf(partition).lowBound) this.#change(partition, { lowBound: ballot })
+  }
+
+  /** Call it before a version from another node is staged (rule 7). */
+  noteVersion(partition: number, ballot: number, sender: string | null): void {
+    if (ballot < this.rowOf(partition).promise) this.onOldVersion(partition, ballot, sender)
+    else this.raisePromise(partition, ballot)
+  }
+
+  beginVoting(partition: number): void {
+    this.#voting.add(partition)
+    if (this.rowOf(partition).disk !== 'sound') this.#change(partition, { disk: 'sound' })
+  }
+
+  /** The partition may have lost rows. It does not vote until it has caught up, and its low bound no longer holds. */
+  markDamaged(partition: number): void {
+    const { disk, lowBound } = this.rowOf(partition)
+    this.#stopVoting(partition)
+    if (disk !== 'sound' && lowBound === firstBallot) return
+    this.#change(partition, { disk: disk === 'unsound' ? disk : 'damaged', lowBound: firstBallot })
+    if (this.starts.hasStarted) this.starts.raise()
+  }
+
+  /** The disk says nothing about the partition any more, because it is an old copy or this node is no longer a replica. */
+  markUnsound(partition: number): void {
+    const { disk, lowBound } = this.rowOf(partition)
+    this.#stopVoting(partition)
+    if (disk === 'unsound' && lowBound === firstBallot) return
+    this.#change(partition, { disk: 'unsound', lowBound: firstBallot })
+  }
+
+  #distrustAll(): void {
+    const { log, partitions } = this.#options
+    if (this.isInUse && this.#rows.values().some(({ disk }) => disk !== 'unsound')) {
+      log.warn(
+        {},
+        'the data directory is an old copy; this node votes on consistent keys once it has caught up'
+      )
+    }
+    for (let partition = 0; partition < partitions; partition++) this.markUnsound(partition)
+  }
+
+  #stopVoting(partition: number): void {
+    this.#voting.delete(partition)
+    this.#tenures[partition] = this.tenureIn(partition) + 1
+    this.onChange()
+  }
+
+  #change(partition: number, change: Partial<BallotRow>): void {
+    const row = { ...this.rowOf(partition), ...change }
+    this.#rows.set(partition, row)
+    this.#options.store.writeRow(partition, row)
+    if (!this.isSettled(partition)) this.onChange()
+  }
+}

@@ -1,0 +1,119 @@
+import type { Plain } from '../../core/protobuf.ts'
+import type { BallotState } from '../../proto/gen/anneal/peer/v1/consistent_pb.ts'
+import type { Ring } from '../../ring/ring.ts'
+import { isMajorityOf, isVotingMajority } from '../../ring/voting-majority.ts'
+import type { BallotRow } from '../../storage/rows/ballot-store.ts'
+
+/**
+ * Why a replica catches up with others in a partition. The rules are those of docs/internals/consistent.md.
+ *
+ * - `vote`: it does not vote yet (rule 10).
+ * - `complete`: it belongs to a new layout that waits for its completion (rule 13).
+ * - `term`: it is the proposer, and wants to skip the read of a round and then to set the low bound (rules 2 and 8).
+ * - `adopt`: its low bound is below its promise (rule 8).
+ */
+export type Goal = 'vote' | 'complete' | 'term' | 'adopt'
+
+/** What a peer has said about a partition, after it has stored this node's promise and start counter. */
+export interface PeerBallots extends Plain<BallotState> {
+  readonly start: number
+  readonly isInUse: boolean
+}
+
+/** What this replica knows about one partition. */
+export interface Situation {
+  readonly selfId: string
+  readonly ring: Ring
+  readonly partition: number
+  readonly row: BallotRow
+  /** Whether this node or one of the peers knows of a consistent bucket. */
+  readonly isInUse: boolean
+  /** The nodes that an operator has declared dead, even if that layout is not in force yet. */
+  readonly declaredDead: ReadonlySet<string>
+  readonly isUp: (id: string) => boolean
+  /** The latest answer of each peer. */
+  readonly heard: ReadonlyMap<string, PeerBallots>
+  /** The peers whose rows this node has received, with their answers from before the session. */
+  readonly caughtUp: ReadonlyMap<string, PeerBallots>
+}
+
+/** Whether a catch-up with this peer counts for the goal. */
+export function isSourceFor(goal: Goal, situation: Situation, peer: string): boolean {
+  const { ring, partition, row, isInUse, heard } = situation
+  const theirs = heard.get(peer)
+  if (theirs === undefined) return false
+  switch (goal) {
+    case 'vote':
+      return theirs.isSound || trustsAnyDisk(situation)
+    case 'complete': {
+      const isOld = ring.inForce
+        .slice(0, -1)
+        .some(({ replicas }) => replicas[partition]?.includes(peer))
+      return isOld && (theirs.votes || !isInUse)
+    }
+    case 'term':
+      return theirs.votes && theirs.promise === row.promise
+    case 'adopt':
+      return theirs.isSound && theirs.lowBound > row.lowBound
+  }
+}
+
+/** Whether the peer may have a consistent row. If it has none, its answer is as good as a session. */
+export function mayHaveRows({ isInUse, promise, isSound }: PeerBallots): boolean {
+  return isInUse && (promise > 0 || !isSound)
+}
+
+/** Rule 10: in each layout, this node has caught up with a majority of intact disks beside its own, or with all others. */
+export function hasCaughtUpToVote(situation: Situation): boolean {
+  const { selfId, ring, partition, caughtUp, heard, declaredDead, isUp } = situation
+  const isIntact = (id: string) =>
+    caughtUp.get(id)?.isSound === true && !caughtUp.get(id)?.isDamaged
+  const isGone = (id: string) =>
+    ring.dead.has(id) || (declaredDead.has(id) && (!isUp(id) || heard.get(id)?.isSound === false))
+  const hasTakenPart = (id: string) =>
+    caughtUp.get(id)?.isSound === true || (caughtUp.has(id) && trustsAnyDisk(situation))
+  return ring.inForce.every(
+    (layout) =>
+      isMajorityOf(layout, partition, isIntact, ring.dead) ||
+      (layout.replicas[partition] ?? []).every(
+        (id) => id === selfId || isGone(id) || hasTakenPart(id)
+      )
+  )
+}
+
+/**
+ * Rule 11, apart from its wait: this node's disk is intact, a majority has stored its start counter, and the partition needs
+ * its vote.
+ */
+export function mayVoteOnTrust({ selfId, ring, partition, row, heard, isUp }: Situation): boolean {
+  const isMissing = (id: string) => id !== selfId && (!isUp(id) || heard.get(id)?.votes === false)
+  return (
+    row.disk === 'sound' &&
+    ring.inForce.some(({ replicas }) => replicas[partition]?.some(isMissing)) &&
+    isVotingMajority(ring, partition, (id) => id === selfId || heard.get(id)?.isSound === true)
+  )
+}
+
+/** Rule 13: this node has caught up with a voting majority of each older layout. */
+export function hasCompleted({ selfId, ring, partition, caughtUp }: Situation): boolean {
+  const counts = (id: string) => id === selfId || caughtUp.has(id)
+  return ring.inForce
+    .slice(0, -1)
+    .every((layout) => isMajorityOf(layout, partition, counts, ring.dead))
+}
+
+/** Whether this node must begin a term without a command, because no other replica will raise the low bound. */
+export function mustLead({ selfId, ring, partition, row, heard }: Situation): boolean {
+  const [first, ...others] = ring.replicas(partition)
+  const waits = (theirs?: PeerBallots) =>
+    theirs?.votes && !theirs.proposes && theirs.lowBound <= row.lowBound
+  return first === selfId && others.every((id) => waits(heard.get(id)))
+}
+
+/** Whether the partition has nothing to lose, or an operator has accepted the loss by removing one of its replicas. */
+function trustsAnyDisk({ ring, partition, row, isInUse, declaredDead }: Situation): boolean {
+  if (!isInUse || row.promise === 0) return true
+  return ring.inForce.some(({ replicas }) =>
+    replicas[partition]?.some((id) => declaredDead.has(id))
+  )
+}

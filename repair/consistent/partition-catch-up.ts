@@ -1,0 +1,187 @@
+import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
+import { isVotingMajority } from '../../ring/voting-majority.ts'
+import type { Standings } from '../partition-standing.ts'
+import type { Ballots } from './ballots.ts'
+import {
+  type Goal,
+  hasCaughtUpToVote,
+  hasCompleted,
+  isSourceFor,
+  mayHaveRows,
+  mayVoteOnTrust,
+  mustLead,
+  type PeerBallots,
+  type Situation
+} from './catch-up-goals.ts'
+
+/** The terms of this node, as the catch-ups see them. */
+export interface Terms {
+  /** The term that a majority has promised, while it lasts. */
+  activeIn(partition: number): { readonly ballot: number; hasCaughtUp: boolean } | null
+  /** Begins a term, unless this node has one. */
+  lead(partition: number): void
+}
+
+export interface PartitionCatchUpOptions {
+  readonly selfId: string
+  readonly ballots: Ballots
+  readonly terms: Terms
+  readonly standings: Pick<Standings, 'may'>
+  /** False for a peer that is down or stopping. */
+  readonly isUp: (id: string) => boolean
+  readonly declaredDead: () => ReadonlySet<string>
+}
+
+/** The progress towards one goal. New evidence against this replica, or a new term, begins another attempt. */
+export interface Attempt {
+  readonly goal: Goal
+  readonly name: string
+  readonly heard: Map<string, PeerBallots>
+  readonly caughtUp: Map<string, PeerBallots>
+  /** The session in progress. It is void once this is null again. */
+  session: { readonly peer: string; readonly theirs: PeerBallots } | null
+}
+
+/** Decides, for one partition in one ring epoch, with which peers this replica must catch up, and draws the conclusions. */
+export class PartitionCatchUp {
+  readonly partition: number
+  readonly #options: PartitionCatchUpOptions
+  readonly #ring: Ring
+  /** This node is a replica of a new layout that moves the partition. */
+  readonly #isMoving: boolean
+  #completedInTenure: number | null = null
+  #attempt: Attempt | null = null
+
+  constructor(options: PartitionCatchUpOptions, ring: Ring, partition: number) {
+    this.partition = partition
+    this.#options = options
+    this.#ring = ring
+    this.#isMoving =
+      isMoving(ring, partition) &&
+      targetOf(ring).replicas[partition]?.includes(options.selfId) === true
+  }
+
+  /** Whether a membership change must wait for this replica (rule 13). */
+  get holdsChangeUp(): boolean {
+    const { ballots } = this.#options
+    if (!this.#isMoving || this.#ring.phase !== 'filling') return this.#awaitsCompletion
+    return ballots.isInUse && ballots.rowOf(this.partition).disk === 'unsound'
+  }
+
+  /** The current attempt, or null if there is nothing to do. */
+  get attempt(): Attempt | null {
+    const { ballots } = this.#options
+    const goal = this.#goal
+    if (goal === null) this.#attempt = null
+    else {
+      const ballot = goal === 'term' || goal === 'adopt' ? ballots.rowOf(this.partition).promise : 0
+      const name = `${goal} ${ballots.tenureIn(this.partition)} ${ballot}`
+      if (this.#attempt?.name !== name) {
+        this.#attempt = { goal, name, heard: new Map(), caughtUp: new Map(), session: null }
+      }
+    }
+    return this.#attempt
+  }
+
+  /** The peers with which a session would help now. */
+  get sources(): string[] {
+    const { attempt } = this
+    // A new replica is filled first, by the membership change.
+    if (attempt?.session !== null || !this.#options.standings.may('compare', this.partition))
+      return []
+    return this.#openSources(attempt, this.#situationOf(attempt))
+  }
+
+  /** Voids a session whose source has not judged this version, although it is below the low bound of the source (rule 9). */
+  noteOldVersion(ballot: number, sender: string | null): void {
+    const attempt = this.#attempt
+    if (!attempt?.session || attempt.session.peer === sender) return
+    if (ballot < attempt.session.theirs.lowBound) attempt.session = null
+  }
+
+  /** Acts on what the answers and sessions so far have shown. `hasWaited` is the wait of rule 11. */
+  conclude(hasWaited: boolean): void {
+    const { ballots, terms, standings } = this.#options
+    const { attempt, partition } = this
+    if (attempt === null) return
+    const situation = this.#situationOf(attempt)
+    for (const peer of this.#openSources(attempt, situation)) {
+      const theirs = attempt.heard.get(peer)
+      if (theirs !== undefined && !mayHaveRows(theirs)) attempt.caughtUp.set(peer, theirs)
+    }
+    if (attempt.goal === 'vote') {
+      const isTrusted = hasWaited && standings.may('serve', partition) && mayVoteOnTrust(situation)
+      if (isTrusted || hasCaughtUpToVote(situation)) ballots.beginVoting(partition)
+    } else if (attempt.goal === 'complete') {
+      if (hasCompleted(situation)) this.#completedInTenure = ballots.tenureIn(partition)
+    } else if (attempt.goal === 'term') this.#concludeTerm(situation)
+    else if (mustLead(situation)) terms.lead(partition)
+    // The source may raise its low bound again.
+    else attempt.caughtUp.clear()
+  }
+
+  #concludeTerm({ selfId, ring, partition, caughtUp }: Situation): void {
+    const term = this.#options.terms.activeIn(partition)
+    const counts = (id: string) => id === selfId || caughtUp.has(id)
+    if (term === null || !isVotingMajority(ring, partition, counts)) return
+    term.hasCaughtUp = true
+    if (ring.phase === 'settled' && ring.replicas(partition).every(counts)) {
+      this.#options.ballots.raiseLowBound(partition, term.ballot)
+    }
+  }
+
+  get #awaitsCompletion(): boolean {
+    const isDue = this.#isMoving && this.#ring.phase === 'joint'
+    return isDue && this.#completedInTenure !== this.#options.ballots.tenureIn(this.partition)
+  }
+
+  get #goal(): Goal | null {
+    const { ballots, terms, isUp } = this.#options
+    const { partition } = this
+    const votes = ballots.votes(partition)
+    // Without a consistent bucket, a membership change does not depend on votes.
+    if (this.#awaitsCompletion && (votes || !ballots.isInUse)) return 'complete'
+    if (!votes) return 'vote'
+    if (!ballots.isInUse || ballots.isSettled(partition)) return null
+    const term = terms.activeIn(partition)
+    if (term?.hasCaughtUp === false) return 'term'
+    if (this.#ring.phase !== 'settled' || !this.#ring.replicas(partition).every(isUp)) return null
+    return term === null ? 'adopt' : 'term'
+  }
+
+  #openSources({ goal, heard, caughtUp }: Attempt, situation: Situation): string[] {
+    return [...heard.keys()].filter((peer) => {
+      // A damaged or unsound source may have recovered since, and then counts for more.
+      const isDone = rankOf(caughtUp.get(peer)) >= rankOf(heard.get(peer))
+      return !isDone && situation.isUp(peer) && isSourceFor(goal, situation, peer)
+    })
+  }
+
+  #situationOf({ heard, caughtUp }: Attempt): Situation {
+    const { selfId, ballots, isUp, declaredDead } = this.#options
+    const { partition } = this
+    for (const answers of [heard, caughtUp]) {
+      for (const [peer, { start }] of answers)
+        if (start < ballots.starts.of(peer)) answers.delete(peer)
+    }
+    const isInUse = ballots.isInUse || heard.values().some((theirs) => theirs.isInUse)
+    const row = ballots.rowOf(partition)
+    return {
+      selfId,
+      ring: this.#ring,
+      partition,
+      row,
+      isInUse,
+      declaredDead: declaredDead(),
+      isUp,
+      heard,
+      caughtUp
+    }
+  }
+}
+
+/** Orders the answers of a peer by how far its disk can be trusted. */
+function rankOf(theirs: PeerBallots | undefined): number {
+  if (theirs === undefined) return 0
+  return theirs.isSound ? (theirs.isDamaged ? 2 : 3) : 1
+}

@@ -1,0 +1,52 @@
+import { BallotCatchUps } from '../../repair/consistent/ballot-catch-ups.ts'
+import { BallotExchange } from '../../repair/consistent/ballot-exchange.ts'
+import type { Proposer } from '../requests/consistent/proposer.ts'
+import type { NodeCore } from './open-core.ts'
+import type { Replica } from './open-replica.ts'
+
+const exchangeTimeoutMs = 3000
+
+/** Connects the catch-ups of consistent buckets to the peers and the proposer. `onQueued` wakes the session queue. */
+export function openBallotCatchUps(
+  core: NodeCore,
+  replica: Replica,
+  proposer: Proposer,
+  onQueued: () => void
+) {
+  const { selfId, ring, cluster, peers } = core
+  const { ballots } = replica
+  const exchange = new BallotExchange({
+    selfId,
+    ballots,
+    ring,
+    proposes: (partition) => proposer.proposes(partition),
+    async request(peer, question) {
+      const outcome = await peers.ask(
+        peer,
+        'small',
+        { kind: 'askBallots', ...question },
+        exchangeTimeoutMs
+      )
+      return outcome.kind === 'ballots' ? outcome : null
+    }
+  })
+  const catchUps = new BallotCatchUps({
+    selfId,
+    ballots,
+    ring,
+    exchange,
+    onQueued,
+    terms: proposer,
+    standings: replica.standings,
+    clock: core.clock,
+    timers: peers.polls,
+    random: core.random,
+    pollMs: core.pollMs,
+    isUp: (id) => id === selfId || (peers.isUp(id) && !peers.isStopping(id)),
+    declaredDead: () => new Set([...ring().dead, ...(cluster.metadata.layouts.at(-1)?.dead ?? [])]),
+    flushWatermarks: () => replica.watermarks.flush()
+  })
+  cluster.onChange(catchUps.reconsider)
+  cluster.buckets.onChange(catchUps.reconsider)
+  return { exchange, catchUps }
+}

@@ -1,0 +1,148 @@
+import { backoffMs } from '../../../core/backoff.ts'
+import { smallMessageBytesMax, spareLingerMs } from '../../../core/limits.ts'
+import type { TimerHandle } from '../../../core/ports.ts'
+import type { Body } from '../../peers/codec/frames.ts'
+import type { Outcome } from '../../peers/peer-link.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import { reasonOf } from '../peer-outcome.ts'
+import { VoteTally } from './vote-tally.ts'
+
+/** One request of a proposer to the replicas of a partition. */
+export interface Motion {
+  readonly partition: number
+  /** Monotonic. */
+  readonly deadlineMs: number
+  readonly request: (starts: Uint8Array) => Body<'prepare'> | Body<'readAccepted'> | Body<'accept'>
+  /** This node's own vote counts once this has resolved. Null if it counts at once. */
+  readonly ownVote: Promise<unknown> | null
+  /** The motion fails as soon as this is false. It must be false once this node has stopped voting. */
+  readonly isWanted: () => boolean
+  /** Receives each vote for the motion. If it returns a promise, that says whether the vote counts. */
+  readonly onGranted?: (replica: string, vote: Body<'vote'>) => Promise<boolean> | null
+}
+
+const resend = { minMs: 20, maxMs: 200 }
+const prompt = { isAwaited: true }
+const lingering = { lingerMs: spareLingerMs }
+
+/** Sends a request, and resends it unchanged, until a majority has granted it. Resolves with null if none does in time. */
+export function gatherVotes(
+  context: CoordinatorContext,
+  motion: Motion
+): Promise<VoteTally | null> {
+  return new Promise((resolve) => new Gathering(context, motion, resolve).send())
+}
+
+class Gathering {
+  readonly #context: CoordinatorContext
+  readonly #motion: Motion
+  /** Null once the motion is decided. */
+  #resolve: ((votes: VoteTally | null) => void) | null
+  #tally: VoteTally
+  #timer: TimerHandle | null = null
+  #sends = 0
+
+  constructor(
+    context: CoordinatorContext,
+    motion: Motion,
+    resolve: (votes: VoteTally | null) => void
+  ) {
+    this.#context = context
+    this.#motion = motion
+    this.#resolve = resolve
+    this.#tally = this.#newTally()
+  }
+
+  send(): void {
+    const { selfId, cluster, ballots, peers, spares, clock } = this.#context
+    const { partition, deadlineMs, request, isWanted } = this.#motion
+    const leftMs = deadlineMs - clock.monotonic()
+    this.#timer = null
+    if (leftMs <= 0 || !isWanted()) return this.#end(null)
+    // Rule 13: votes of two ring epochs make no majority.
+    if (this.#tally.ring !== cluster.ring) this.#tally = this.#newTally()
+    const tally = this.#tally
+    const { unasked } = tally
+    const others = unasked.filter((id) => id !== selfId)
+    const body = request(ballots.starts.encode(tally.replicas))
+    const channel = 'object' in body && body.object.length > smallMessageBytesMax ? 'bulk' : 'small'
+    const isFirst = this.#sends++ === 0
+    const mayLinger = isFirst && body.kind !== 'prepare'
+    const spare = mayLinger ? spares.among(others, (isPrompt) => tally.isMajority(isPrompt)) : null
+    for (const id of unasked) tally.ask(id)
+    for (const id of others) {
+      const done = (outcome: Outcome) => this.#onOutcome(tally, id, outcome)
+      peers.request(id, channel, body, leftMs, done, id === spare ? lingering : prompt)
+    }
+    if (isFirst && body.kind === 'accept') {
+      for (const id of tally.ring.pending(partition))
+        peers.request(id, channel, body, leftMs, () => {})
+    }
+    if (others.length < unasked.length) this.#voteHere(tally)
+  }
+
+  #newTally(): VoteTally {
+    const { cluster, ballots } = this.#context
+    return new VoteTally(cluster.ring, this.#motion.partition, (id) => ballots.starts.of(id))
+  }
+
+  #voteHere(tally: VoteTally): void {
+    const { ownVote } = this.#motion
+    const grant = () => {
+      // This node knows when it forgets a vote, so its start counter does not matter.
+      tally.grant(this.#context.selfId, Number.POSITIVE_INFINITY)
+      this.#decide()
+    }
+    if (ownVote === null) grant()
+    else ownVote.then(grant, () => this.#end(null))
+  }
+
+  #onOutcome(tally: VoteTally, replica: string, outcome: Outcome): void {
+    if (reasonOf(outcome) === 'epoch')
+      this.#context.peers.gossipMetadata(replica, resend.maxMs, () => {})
+    try {
+      if (outcome.kind === 'vote') this.#count(tally, replica, outcome)
+      else tally.abstain(replica)
+    } catch {
+      // The vote is malformed, or this node cannot store the row that came with it.
+      tally.abstain(replica)
+    }
+    this.#decide()
+  }
+
+  #count(tally: VoteTally, replica: string, vote: Body<'vote'>): void {
+    const { ballots } = this.#context
+    const { partition, isWanted, onGranted } = this.#motion
+    const start = ballots.starts.receive(tally.replicas, vote.starts, replica)
+    ballots.raisePromise(partition, vote.promise)
+    if (vote.refused) return tally.refuse(replica)
+    if (!vote.granted || this.#resolve === null || !isWanted()) return tally.abstain(replica)
+    const counts = onGranted?.(replica, vote) ?? null
+    if (counts === null) return tally.grant(replica, start)
+    const settle = (isCounted: boolean) => {
+      if (isCounted) tally.grant(replica, start)
+      else tally.abstain(replica)
+      this.#decide()
+    }
+    counts.then(settle, () => settle(false))
+  }
+
+  #decide(): void {
+    const { cluster, timers, random } = this.#context
+    if (this.#resolve === null) return
+    if (!this.#motion.isWanted()) return this.#end(null)
+    const tally = this.#tally
+    if (tally.ring === cluster.ring) {
+      const { decision } = tally
+      if (decision !== 'open') return this.#end(decision === 'won' ? tally : null)
+      if (tally.unasked.length === 0) return
+    }
+    this.#timer ??= timers.set(() => this.send(), backoffMs(this.#sends, resend, random))
+  }
+
+  #end(votes: VoteTally | null): void {
+    if (this.#timer !== null) this.#context.timers.clear(this.#timer)
+    this.#resolve?.(votes)
+    this.#resolve = null
+  }
+}

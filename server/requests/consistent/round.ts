@@ -1,0 +1,271 @@
+import { equalBytes, noBytes } from '../../../core/bytes.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { isVotingMajority } from '../../../ring/voting-majority.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { wholeRow } from '../../../storage/rows/row-loader.ts'
+import {
+  checkForeignContent,
+  decodeForeignObject,
+  encodeObject,
+  isLargeValue
+} from '../../../storage/versions/object-codec.ts'
+import { timeMsMax } from '../../../storage/versions/timestamp.ts'
+import type { Version } from '../../../storage/versions/version.ts'
+import { isOfIncarnation } from '../../../storage/versions/version-vector.ts'
+import type { Body } from '../../peers/codec/frames.ts'
+import { readAccepted } from '../../replica/voter.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import { checkValueSize } from '../write/value-limits.ts'
+import { type Applied, applyCommands, versionOf } from './apply-commands.ts'
+import {
+  type Command,
+  type CommandOutcome,
+  notApplied,
+  outcomeUnknown,
+  readVersion,
+  type Value
+} from './command.ts'
+import { gatherVotes, type Motion } from './gather-votes.ts'
+import type { Term } from './term.ts'
+import type { VoteTally } from './vote-tally.ts'
+
+/** A command at its proposer. */
+export interface Submission extends Command {
+  /** Monotonic. The command is not applied after this time. */
+  readonly deadlineMs: number
+  /** `proposed`: its change is part of a version, so it must never be declined or applied again. */
+  state: 'waiting' | 'proposed' | 'answered'
+  /** Only the first call counts. */
+  answer(outcome: CommandOutcome): void
+}
+
+/** A failed round ends its term, so a client's short timeout must not make it fail. */
+const votingMsMin = 2000
+
+/** Applies the waiting commands of one key, and answers them. The rules are those of docs/internals/consistent.md. */
+export class Round {
+  readonly #context: CoordinatorContext
+  readonly #term: Term
+  readonly #key: ObjectKey
+  #commands: readonly Submission[]
+  /** The content hash of the version that each replica has returned, or null if it has none. */
+  readonly #found = new Map<string, Uint8Array | null>()
+
+  constructor(
+    context: CoordinatorContext,
+    term: Term,
+    key: ObjectKey,
+    commands: readonly Submission[]
+  ) {
+    this.#context = context
+    this.#term = term
+    this.#key = key
+    this.#commands = commands
+  }
+
+  /** Resolves when every command has its outcome. Never rejects. */
+  async run(): Promise<void> {
+    let otherwise: CommandOutcome = 'declined'
+    try {
+      await this.#withVersion((held) => this.#begin(held))
+    } catch (thrown) {
+      otherwise = notApplied(thrown)
+    }
+    for (const command of this.#commands) {
+      if (command.state !== 'proposed') command.answer(otherwise)
+      else
+        command.answer(
+          outcomeUnknown(
+            'quorum_unavailable',
+            'no majority of the replicas has confirmed the change'
+          )
+        )
+    }
+  }
+
+  /** Calls `use` with this node's version, unless the term has ended. No other change of the row comes in between. */
+  #withVersion(use: (held: Version | null) => Promise<void> | void): Promise<void> | void {
+    const { store, ballots } = this.#context
+    const [key, term] = [this.#key, this.#term]
+    return store.withRows(key, wholeRow, () => {
+      const held = readAccepted(store, key, (row) => store.withValues(key, row.versions)[0]) ?? null
+      const ballot = held?.acceptance?.ballot ?? 0
+      // After a forced removal or the salvage of a sole replica, a row may be ahead of every promise.
+      if (
+        held !== null &&
+        ballot >= term.ballot &&
+        !isOfIncarnation(held.dot.actor, term.incarnation)
+      ) {
+        ballots.raisePromise(term.partition, ballot)
+        term.state = 'ended'
+      }
+      return term.lasts() ? use(held) : undefined
+    })
+  }
+
+  #begin(held: Version | null): Promise<void> {
+    const term = this.#term
+    // Rule 2: a write may skip the read only if no replica can have a later chosen version.
+    const isCurrent = term.hasCaughtUp || held?.acceptance?.ballot === term.ballot
+    if (isCurrent && this.#commands.some(({ change }) => !change.isReadOnly) && !term.isInDoubt) {
+      const applied = this.#apply(held)
+      if (applied.writes > 0) return this.#write(applied)
+    }
+    return this.#readFirst(held?.contentHash ?? noBytes)
+  }
+
+  async #readFirst(objectHash: Uint8Array): Promise<void> {
+    const { ballot, lasts } = this.#term
+    const { bucket, key } = this.#key
+    const votes = await this.#gather({
+      request: (starts) => ({ kind: 'readAccepted', bucket, key, ballot, starts, objectHash }),
+      ownVote: null,
+      isWanted: lasts,
+      onGranted: (replica, vote) => this.#ingest(replica, vote, objectHash)
+    })
+    if (votes === null) return
+    await this.#withVersion((held) => {
+      const applied = this.#apply(held)
+      if (applied.writes > 0 || !this.#isChosen(held, votes)) return this.#write(applied)
+      const isShown =
+        held !== null && this.#commands.some(({ change }) => change === readVersion.change)
+      return this.#answer(applied, votes, isShown ? encodeObject([held], 'whole') : noBytes)
+    })
+  }
+
+  #ingest(
+    replica: string,
+    { same, object }: Body<'vote'>,
+    ownHash: Uint8Array
+  ): Promise<boolean> | null {
+    const versions = object.length === 0 ? [] : decodeForeignObject(object)
+    this.#found.set(replica, same ? ownHash : (versions[0]?.contentHash ?? null))
+    if (versions.length === 0) return null
+    return this.#context.local
+      .receive(this.#key, versions, replica, object)
+      .then(({ kind }) => kind !== 'refused')
+  }
+
+  /** Rule 3. Repair copies versions that no majority has accepted, so equal rows alone prove nothing. */
+  #isChosen(held: Version | null, votes: VoteTally): boolean {
+    const { selfId, watermarks } = this.#context
+    if (held === null || held.acceptance?.ballot === this.#term.ballot) return true
+    const agrees = (replica: string) => {
+      const hash = replica === selfId ? held.contentHash : this.#found.get(replica)
+      // A replica without a row may have collected the tombstone.
+      return (
+        votes.hasGranted(replica) && (hash ? equalBytes(hash, held.contentHash) : held.tombstone)
+      )
+    }
+    return watermarks.atOrBelow(this.#term.partition, held.dot) && votes.isMajority(agrees)
+  }
+
+  #apply(held: Version | null): Applied {
+    const { clock } = this.#context
+    const { ballot, writes: writesBefore } = this.#term
+    const monotonicMs = clock.monotonic()
+    for (const command of this.#commands)
+      if (monotonicMs >= command.deadlineMs) command.answer('declined')
+    this.#commands = this.#commands.filter(({ state }) => state === 'waiting')
+    const nowMs = Math.max(0, Math.floor(clock.now()))
+    const admit = (next: Value | null) => this.#admit(next)
+    return applyCommands(held, this.#commands, {
+      key: this.#key.key,
+      nowMs,
+      ballot,
+      writesBefore,
+      admit
+    })
+  }
+
+  /** Refuses a write that the replicas would refuse, while its outcome is still known. */
+  #admit(next: Value | null): void {
+    const { selfId, config, cluster, peers, accepts } = this.#context
+    const kind = next === null ? 'delete' : 'value'
+    const hasRoom = (id: string) =>
+      id === selfId || peers.fullDisk(id) === null || peers.accepts(id, kind)
+    if (!accepts(kind) || !isVotingMajority(cluster.ring, this.#term.partition, hasRoom)) {
+      throw new AnnealError(
+        'disk_full',
+        "the disks of the key's replicas are full: delete keys, or add space"
+      )
+    }
+    if (next === null) return
+    checkValueSize({ value: next.bytes, contentType: next.contentType }, config.limits)
+    checkForeignContent(next)
+    if (!Number.isInteger(next.expiresAtMs) || next.expiresAtMs > timeMsMax) {
+      throw new AnnealError('bad_parameter', `the expiry ${next.expiresAtMs} is out of range`)
+    }
+  }
+
+  /** Stages the version before its first `await`, and sends it while this node syncs. */
+  async #write(applied: Applied): Promise<void> {
+    const { store, remoteHints } = this.#context
+    const term = this.#term
+    const { bucket, key } = this.#key
+    const version = versionOf(applied.state, store.dotGenerator.generateLoneDot(), term.ballot)
+    const object = encodeObject([version], 'whole')
+    const next = {
+      versions: [version],
+      localActor: null,
+      objectBytes: isLargeValue(version) ? null : object
+    }
+    store.mutate(this.#key, () => ({ next, result: null }))
+    term.writes += applied.writes
+    for (const [i, command] of this.#commands.entries()) {
+      if (applied.steps[i]?.hasWritten) command.state = 'proposed'
+    }
+    remoteHints.beginWrite(version.dot)
+    const synced = store.sync()
+    const votes = await this.#gather({
+      request: (starts) => ({ kind: 'accept', bucket, key, starts, object }),
+      ownVote: synced,
+      isWanted: term.hasVote
+    })
+    const endWrite = () => remoteHints.endWrite(version.dot)
+    synced.then(endWrite, endWrite)
+    // Rule 4: the row has the term's ballot now, and the next round of this term would take it for chosen.
+    if (votes === null) term.state = 'ended'
+    else this.#answer(applied, votes, object)
+  }
+
+  async #gather(motion: Omit<Motion, 'partition' | 'deadlineMs'>): Promise<VoteTally | null> {
+    const term = this.#term
+    const sentMs = this.#context.clock.monotonic()
+    const deadlineMs = this.#commands.reduce(
+      (latest, one) => Math.max(latest, one.deadlineMs),
+      sentMs + votingMsMin
+    )
+    const votes = await gatherVotes(this.#context, {
+      ...motion,
+      partition: term.partition,
+      deadlineMs
+    })
+    if (votes !== null) term.confirmedMs = Math.max(term.confirmedMs, sentMs)
+    return votes
+  }
+
+  /** A `readVersion` takes effect at the end of the round, because the states in between have no version. */
+  #answer(
+    { steps, state }: Applied,
+    { replicas, hasGranted }: VoteTally,
+    object: Uint8Array
+  ): void {
+    const proposer = this.#context.selfId
+    const [answered, asked] = [replicas.filter(hasGranted).length, replicas.length]
+    const last = {
+      result: object,
+      revision: state.revision,
+      expiresAtMs: state.value?.expiresAtMs ?? 0
+    }
+    for (const [i, step] of steps.entries()) {
+      const command = this.#commands[i]
+      const { result, revision, expiresAtMs } = command?.change === readVersion.change ? last : step
+      command?.answer(
+        result instanceof AnnealError
+          ? result
+          : { result, revision, expiresAtMs, proposer, answered, asked }
+      )
+    }
+  }
+}

@@ -1,0 +1,82 @@
+import { firstBallot } from '../../../repair/consistent/ballots.ts'
+import { writesPerTermMax } from '../../../storage/versions/acceptance.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+
+/** A round takes no more commands than this, which bounds the revisions that it uses. */
+export const commandsPerRoundMax = 4096
+
+/**
+ * - `preparing`: no majority has promised the ballot yet.
+ * - `active`: rounds may start.
+ * - `resigning`: the rounds in flight may finish, and no other starts.
+ * - `ended`: no round may read or create a version.
+ */
+type TermState = 'preparing' | 'active' | 'resigning' | 'ended'
+
+/** The time during which this node proposes in one partition with one ballot. */
+export class Term {
+  readonly partition: number
+  /** The dots of its versions have this incarnation, so that their counters order them. */
+  readonly incarnation: string
+  state: TermState = 'preparing'
+  /** 0 until `chooseBallot`. */
+  ballot = 0
+  /** The number of revisions that it has used. */
+  writes = 0
+  /** This node has every version that was chosen before the term (rule 2). */
+  hasCaughtUp = false
+  /** When the latest request that a majority has granted was sent, by the monotonic clock. */
+  confirmedMs = 0
+  readonly #context: CoordinatorContext
+  readonly #tenure: number
+
+  constructor(context: CoordinatorContext, partition: number) {
+    this.partition = partition
+    this.incarnation = context.store.dotGenerator.incarnation
+    this.#context = context
+    this.#tenure = context.ballots.tenureIn(partition)
+  }
+
+  /** Whether this node has been a voting replica since the term began. */
+  readonly hasVote = (): boolean => {
+    const { selfId, ballots, cluster } = this.#context
+    const { partition } = this
+    return (
+      ballots.tenureIn(partition) === this.#tenure &&
+      cluster.ring.replicas(partition).includes(selfId)
+    )
+  }
+
+  readonly lasts = (): boolean => {
+    const { ballots, store } = this.#context
+    return (
+      this.state !== 'ended' &&
+      (this.ballot === 0 || this.ballot === ballots.rowOf(this.partition).promise) &&
+      this.incarnation === store.dotGenerator.incarnation &&
+      this.writes + commandsPerRoundMax < writesPerTermMax &&
+      this.hasVote()
+    )
+  }
+
+  /** Takes the ballot above this node's promise, and promises it. */
+  chooseBallot(): void {
+    const { ballots } = this.#context
+    this.ballot = ballots.rowOf(this.partition).promise + 1
+    this.hasCaughtUp = this.ballot === firstBallot
+    ballots.raisePromise(this.partition, this.ballot)
+  }
+
+  /**
+   * Whether this node was paused or cut off since the last vote, so that another replica has probably taken over. A write would
+   * then end with an unknown outcome, while a read finds out without harm.
+   */
+  get isInDoubt(): boolean {
+    const { peers, cluster, clock } = this.#context
+    const ageMs = clock.monotonic() - this.confirmedMs
+    const hasReturned = (id: string) => peers.isUp(id) && peers.upForMs(id) < ageMs
+    return (
+      peers.wasPausedSince(this.confirmedMs) ||
+      cluster.ring.replicas(this.partition).some(hasReturned)
+    )
+  }
+}
