@@ -45,7 +45,7 @@ export function registerBucket(program: Command, terminal: Terminal): void {
     examples: ['bucket sessions', 'bucket sessions --type lww --ttl 1h']
   })
     .argument('<bucket>', 'the bucket name')
-    .addOption(type.choices(['siblings', 'lww', 'crdt']))
+    .addOption(type.choices(['siblings', 'lww', 'crdt', 'consistent']))
     .option('--ttl <time>', 'time to live, such as 90s or 1h; 0 for never', timeToLive)
     .addOption(quorumOption('r', 'the read quorum'))
     .addOption(quorumOption('w', 'the write quorum'))

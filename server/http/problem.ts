@@ -27,6 +27,18 @@ export function problemOf({ code, message, details }: Failure) {
   }
 }
 
+/**
+ * Completes an error of a consistent key. The error of a command already says whether it was applied. Any other error
+ * came before the command, unless it is a bug.
+ */
+export function withApplied({ code, message, details }: Failure): Failure {
+  return {
+    code,
+    message,
+    details: { applied: code === 'internal' ? 'unknown' : false, ...details }
+  }
+}
+
 /** Builds an error response, adding to `headers`, and counts the error. */
 export function problemResponse(
   { node }: HttpContext,
@@ -41,9 +53,10 @@ export function problemResponse(
   return { status: problem.status, headers, body: Buffer.from(JSON.stringify(problem)) }
 }
 
-/** Answers a call with an error, whether or not its body has been read. */
-export function refuse(http: HttpContext, call: Call, thrown: unknown): void {
-  const failure = toFailure(thrown, http.node.config.limits)
+/** Answers a call with an error, whether or not its body has been read. `saysApplied` adds `withApplied`. */
+export function refuse(http: HttpContext, call: Call, thrown: unknown, saysApplied = false): void {
+  const plain = toFailure(thrown, http.node.config.limits)
+  const failure = saysApplied ? withApplied(plain) : plain
   // The rest of the body may take long to arrive, and must not keep the request in flight.
   call.finish(errorStatus[failure.code])
   logFailure(http, call, failure, thrown)

@@ -1,5 +1,5 @@
 import { noBytes, toHex } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, expectedError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { contextEntriesMax } from '../../core/limits.ts'
 import { replicaCount } from '../../ring/replication.ts'
@@ -10,7 +10,7 @@ import {
   observationOf,
   showDocument
 } from '../../storage/documents/document-versions.ts'
-import { deleteKey, isRemoval, type Operation } from '../../storage/documents/patch.ts'
+import { deleteKey, isRemoval } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import {
   bucketDropped,
@@ -28,7 +28,6 @@ import {
   contextOf,
   isLive,
   latestTimeOf,
-  type Meta,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
@@ -39,18 +38,32 @@ import {
   makeActor
 } from '../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
-import type { Hold } from '../process/fair-share.ts'
 import { transferMs } from '../process/request-memory.ts'
 import { keyOf } from '../replica/object-key.ts'
+import { replacesChecked, unmetCondition } from './conditions.ts'
+import type { ConsistentKeys } from './consistent/consistent-keys.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
-import type { ReplicaCounts } from './quorum.ts'
+import {
+  etagOf,
+  type IncrementReceipt,
+  type IncrementRequest,
+  type KeyView,
+  type PatchRequest,
+  type PutRequest,
+  type RequestOptions,
+  type SetRequest,
+  type ShownKey,
+  type StableView,
+  type TouchRequest,
+  type WriteReceipt,
+  type WriteRequest
+} from './data-request.ts'
 import type { ReadCoordinator } from './read/read-coordinator.ts'
 import type { ReadResult } from './read/read-operation.ts'
 import { type ClientContext, decodeContext, encodeContext } from './signed-context.ts'
 import type { WriteResult } from './write/key-write.ts'
 import {
   type GivenSibling,
-  type IfPresent,
   type SetReceipt,
   siblingsToWrite,
   survivorsOf
@@ -59,91 +72,7 @@ import { checkContentType, checkSiblings, checkValueSize } from './write/value-l
 import type { WriteCoordinator } from './write/write-coordinator.ts'
 import { isStartedTooLate, notStored, timedOutBeforeStart } from './write/write-errors.ts'
 
-/** The options of any data request. They default to the bucket's settings, then to the node's. */
-export interface RequestOptions {
-  readonly r?: QuorumSpec | undefined
-  readonly w?: QuorumSpec | undefined
-  readonly timeoutMs?: number | undefined
-  /** Whether fallbacks may count for unreachable replicas. */
-  readonly sloppy?: boolean | undefined
-  /** The value of a Causal-Context header. */
-  readonly context?: string | undefined
-  /** The memory of the client's request. Without it, large values count as this node's own work. */
-  readonly memory?: Hold | undefined
-  /** A read fetches no large value for a caller that has disconnected. */
-  readonly caller?: { readonly isConnected: boolean } | undefined
-  /** A read returns a document as its state, which `set` accepts, and not as plain JSON. */
-  readonly asState?: boolean | undefined
-}
-
-export interface WriteRequest extends RequestOptions {
-  /**
-   * Receives the result of a quorum read, and throws to prevent the write. This is best effort:
-   * another client may write between the read and the write. Both share one timeout.
-   */
-  readonly precondition?: ((view: KeyView) => void) | undefined
-  /** Whether a write without a context supersedes the versions that its precondition saw. */
-  readonly replacesChecked?: boolean | undefined
-  /**
-   * Called just before the write starts. Resolves with the monotonic time at which the client was
-   * last known to be waiting, or rejects to prevent the write if the client has left.
-   */
-  readonly stillWanted?: (() => Promise<number>) | undefined
-  readonly returnObject?: boolean | undefined
-}
-
-export interface PutRequest extends WriteRequest {
-  readonly value: Uint8Array
-  readonly contentType: string
-  readonly meta: Meta
-  /** 0 means never. Defaults to the bucket's TTL. */
-  readonly ttlSeconds?: number | undefined
-}
-
-export interface PatchRequest extends WriteRequest {
-  readonly operations: readonly Operation[]
-  /** 0 means never. By default a document keeps its expiry, and a new one gets the bucket's TTL. */
-  readonly ttlSeconds?: number | undefined
-}
-
-export interface SetRequest
-  extends Omit<RequestOptions, 'context'>,
-    Pick<WriteRequest, 'stillWanted'> {
-  readonly siblings: readonly GivenSibling[]
-  readonly ifPresent: IfPresent
-  readonly copies?: number | undefined
-  /** Skips the read. The caller has seen that no replica holds the key, and has not tried to write it since. */
-  readonly isKnownAbsent?: boolean | undefined
-}
-
-/** A key as a client sees it. */
-export interface KeyView extends ReplicaCounts {
-  /** `deleted`: only tombstones and expired values remain. */
-  readonly state: 'found' | 'deleted' | 'none'
-  /** The live values; more than one after concurrent writes. Their `timeMs` is that of `Last-Modified`. */
-  readonly siblings: Versions
-  /** Null if the state is `none`. */
-  readonly context: string | null
-  readonly etag: string
-}
-
-type ShownKey = Omit<KeyView, keyof ReplicaCounts>
-
-/** A key as a watch sees it. */
-export interface StableView extends Pick<ReadResult, 'versions' | 'isSloppy'> {
-  readonly view: KeyView
-}
-
-export interface WriteReceipt extends ReplicaCounts {
-  readonly context: string
-  readonly etag: string
-  /** 0 means never. */
-  readonly expiresAtMs: number
-  readonly coordinator: string
-  /** The key after the write, if `returnObject` was set. */
-  readonly view: KeyView | null
-}
-
+const specialties = { crdt: 'documents', consistent: 'increment and touch' }
 const generationsPerRequestMax = 4
 
 /**
@@ -154,10 +83,17 @@ export class DataService {
   readonly #context: CoordinatorContext
   readonly #reads: ReadCoordinator
   readonly #writes: WriteCoordinator
+  readonly #consistent: ConsistentKeys
   /** The patches of one group get the same object, which is joined once for all of them. */
   #lastShown: { readonly id: string; readonly shown: ShownKey } | null = null
 
-  constructor(context: CoordinatorContext, reads: ReadCoordinator, writes: WriteCoordinator) {
+  constructor(
+    context: CoordinatorContext,
+    reads: ReadCoordinator,
+    writes: WriteCoordinator,
+    consistent: ConsistentKeys
+  ) {
+    this.#consistent = consistent
     this.#context = context
     this.#reads = reads
     this.#writes = writes
@@ -167,6 +103,7 @@ export class DataService {
   get(bucket: string, name: string, request: RequestOptions): Promise<KeyView> {
     return this.inCurrentGeneration(bucket, async () => {
       const key = this.checkKey(bucket, name)
+      if (typeOf(key) === 'consistent') return this.#consistent.get(bucket, key, request)
       const atLeast = this.#decodeContext(key, request)
       return this.#viewOf(key, await this.#read(bucket, key, request, atLeast), request.asState)
     })
@@ -174,6 +111,7 @@ export class DataService {
 
   /** Reads a key for a watch. Errors: those of `ReadCoordinator.readStable`. */
   async getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView> {
+    if (typeOf(key) === 'consistent') return this.#consistent.getStable(key)
     const timeoutMs = this.#context.config.http.defaultTimeoutMs
     const options = { r, sloppy, timeoutMs, isDefaultTimeout: true, atLeast: null }
     const result = await this.#reads.readStable(key, options)
@@ -192,8 +130,9 @@ export class DataService {
     checkValueSize(request, config.limits)
     const key = this.checkKey(bucket, name)
     if (typeOf(key) === 'crdt') throw notADocument(bucket)
-    const seen = this.#decodeContext(key, request)
     checkContentType(request.contentType)
+    if (typeOf(key) === 'consistent') return this.#consistent.put(bucket, key, request)
+    const seen = this.#decodeContext(key, request)
     const ttlSeconds = request.ttlSeconds ?? cluster.propertiesOf(bucket).ttlSeconds ?? 0
     return this.#write(bucket, key, writeOf(request, ttlSeconds * 1000, seen), request)
   }
@@ -207,6 +146,7 @@ export class DataService {
       const key = this.checkKey(bucket, name)
       if (typeOf(key) === 'crdt')
         return this.#patch(bucket, key, { ...request, operations: [deleteKey] })
+      if (typeOf(key) === 'consistent') return this.#consistent.delete(bucket, key, request)
       const write = writeOf(tombstone, 0, this.#decodeContext(key, request))
       return this.#write(bucket, key, write, request)
     })
@@ -219,12 +159,37 @@ export class DataService {
    * Errors: `wrong_type`, `bad_body`, and those of `put`.
    */
   patch(bucket: string, name: string, request: PatchRequest): Promise<WriteReceipt> {
+    return this.#onlyIn('crdt', bucket, name, request, (key) => this.#patch(bucket, key, request))
+  }
+
+  /** Adds to the number in a consistent key. Errors: `wrong_type`, `bad_parameter` for an overflow, and those of `put`. */
+  increment(bucket: string, name: string, request: IncrementRequest): Promise<IncrementReceipt> {
+    return this.#onlyIn('consistent', bucket, name, request, (key) =>
+      this.#consistent.increment(bucket, key, request)
+    )
+  }
+
+  /** Sets the expiry of a consistent key, which gives it a new revision. Errors: `not_found`, `wrong_type`, and those of `put`. */
+  touch(bucket: string, name: string, request: TouchRequest): Promise<WriteReceipt> {
+    return this.#onlyIn('consistent', bucket, name, request, (key) =>
+      this.#consistent.touch(bucket, key, request)
+    )
+  }
+
+  /** Runs a request that only one type of bucket has. */
+  #onlyIn<T>(
+    type: keyof typeof specialties,
+    bucket: string,
+    name: string,
+    request: RequestOptions,
+    run: (key: ObjectKey) => Promise<T>
+  ): Promise<T> {
     return this.inCurrentGeneration(bucket, async () => {
       const key = this.checkKey(bucket, name)
-      if (typeOf(key) === 'crdt') return this.#patch(bucket, key, request)
-      // This node may not have heard of the bucket's type yet. A replica that has refuses the read, and the patch starts again.
+      if (typeOf(key) === type) return run(key)
+      // This node may not have heard of the bucket's type yet. A replica that has refuses the read, and the request starts again.
       await Promise.allSettled([this.#read(bucket, key, request, null)])
-      const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, and only a crdt bucket has documents: write the key with PUT, or create a bucket with {"type":"crdt"}`
+      const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, and only a ${type} bucket has ${specialties[type]}: write the key with PUT, or create a bucket with {"type":"${type}"}`
       throw new AnnealError('wrong_type', message)
     })
   }
@@ -245,6 +210,8 @@ export class DataService {
     const given = survivorsOf(request.siblings, modeOf(key), clock.now())
     if (given.length === 0) return { outcome: 'expired', written: 0 }
     checkSiblings(given, config.limits)
+    if (typeOf(key) === 'consistent')
+      return this.#consistent.set(bucket, key, { ...request, siblings: given })
     const startedMs = clock.monotonic()
     const versions = request.isKnownAbsent
       ? []
@@ -351,7 +318,7 @@ export class DataService {
   async #write(bucket: string, key: ObjectKey, given: Write, request: WriteRequest) {
     const startedMs = this.#context.clock.monotonic()
     let write = given
-    if (request.precondition !== undefined) {
+    if (request.conditions !== undefined) {
       write = await this.#checkPrecondition(bucket, key, given, request)
     } else if (given.coversAllHeld) {
       const found = await this.#readForDelete(bucket, key, request)
@@ -369,7 +336,9 @@ export class DataService {
     const removes = operations.some(isRemoval)
     // The state that was read is complete, and the context may have had no room for all of it.
     const isUnchanged =
-      seen === null ? request.replacesChecked === true : found.length > 0 && sameHeads(seen, found)
+      seen === null
+        ? replacesChecked(request.conditions)
+        : found.length > 0 && sameHeads(seen, found)
     const observed =
       removes && isUnchanged
         ? encodeDocument(showDocument(found, clock.now()).state)
@@ -412,16 +381,16 @@ export class DataService {
     request: PatchRequest,
     seen: ClientContext | null
   ) {
-    const { precondition, operations } = request
-    if (precondition === undefined && !operations.some(isRemoval)) return []
+    const { conditions, operations } = request
+    if (conditions === undefined && !operations.some(isRemoval)) return []
     const read = (r: QuorumSpec | undefined) => this.#read(bucket, key, { ...request, r }, seen)
     try {
       const found = await read(request.r).catch((thrown: unknown) => {
         const isShort = AnnealError.from(thrown).code === 'quorum_unavailable'
-        if (!isShort || request.r !== undefined || precondition !== undefined) throw thrown
+        if (!isShort || request.r !== undefined || conditions !== undefined) throw thrown
         return read(this.#writeQuorum(bucket, request))
       })
-      precondition?.(this.#viewOf(key, found))
+      if (conditions !== undefined) checkConditions(request, this.#viewOf(key, found))
       return found.versions
     } catch (thrown) {
       throw AnnealError.from(thrown).code === 'precondition_failed' ? thrown : notStored(thrown)
@@ -471,11 +440,11 @@ export class DataService {
   /** Returns the write to apply, or throws if the precondition fails. */
   async #checkPrecondition(bucket: string, key: ObjectKey, write: Write, request: WriteRequest) {
     const found = await this.#readBeforeWrite(bucket, key, request)
-    request.precondition?.(this.#viewOf(key, found))
-    const { context, replacesChecked = false } = request
-    if (context !== undefined || (write.value !== null && !replacesChecked)) return write
+    checkConditions(request, this.#viewOf(key, found))
+    const replaces = replacesChecked(request.conditions)
+    if (request.context !== undefined || (write.value !== null && !replaces)) return write
     // A delete that names a version must not remove versions that the check did not see.
-    const coversAllHeld = write.coversAllHeld && !replacesChecked
+    const coversAllHeld = write.coversAllHeld && !replaces
     return { ...superseding(write, this.#seenByClient(key, found.versions)), coversAllHeld }
   }
 
@@ -588,20 +557,22 @@ export class DataService {
   }
 }
 
+/** Checks the conditions of a write against a read. Errors: `precondition_failed`. */
+function checkConditions({ conditions = {}, onConditionRead }: WriteRequest, view: KeyView): void {
+  onConditionRead?.(view)
+  const modifiedMs = latestTimeOf(view.siblings)
+  const unmet = unmetCondition(
+    conditions,
+    view.state === 'found' ? { etag: view.etag, modifiedMs } : null
+  )
+  if (unmet !== null) throw expectedError('precondition_failed', unmet)
+}
+
 function asShownAt(nowMs: number): (version: Version) => Version {
   return (version) => {
     const timeMs = lastModifiedMs(version.timeMs, nowMs)
     return timeMs === version.timeMs ? version : { ...version, timeMs }
   }
-}
-
-// Copying 8 bytes is cheaper than a view of the digest, which makes V8 move it off the heap.
-const etagBytes = Buffer.alloc(8)
-
-/** Returns the ETag of one version. Different writes have different ETags. */
-export function etagOf({ contentHash }: Pick<Version, 'contentHash'>): string {
-  for (let i = 0; i < etagBytes.length; i++) etagBytes[i] = contentHash[i] ?? 0
-  return etagBytes.toString('hex')
 }
 
 function etagOfAll(siblings: Versions): string {

@@ -8,7 +8,7 @@ import { hashObject, type Version } from '../../storage/versions/version.ts'
 import { formatDot } from '../../storage/versions/version-vector.ts'
 import type { Outcome } from '../peers/peer-link.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
-import { etagOf } from './get-put-delete.ts'
+import { etagOf } from './data-request.ts'
 
 const leavesPerPartition = 1024
 const timeoutMs = 2000

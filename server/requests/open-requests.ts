@@ -2,6 +2,7 @@ import type { NameRange } from '../../storage/counts/bucket-counts.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { CountBucketsRequest } from '../peers/codec/frames.ts'
 import { CommandRouter } from './consistent/command-router.ts'
+import { ConsistentKeys } from './consistent/consistent-keys.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 import { DataService } from './get-put-delete.ts'
 import { inspectKey } from './key-inspection.ts'
@@ -25,7 +26,7 @@ export function openRequests(context: CoordinatorContext) {
     reads,
     writes,
     commands,
-    data: new DataService(context, reads, writes),
+    data: new DataService(context, reads, writes, new ConsistentKeys(context, commands)),
     listings: new Listings(context, reads),
     bucketSizes: (names: NameRange, isLacking: IsLacking) =>
       sumBucketSizes(context, names, isLacking),

@@ -3,6 +3,7 @@ import { parse } from 'node:querystring'
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { replicaCount } from '../../../ring/replication.ts'
+import { listsEtag } from '../../requests/conditions.ts'
 import { noBucket } from '../../requests/gateway/admission-ticket.ts'
 import { Call } from '../call.ts'
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
@@ -10,16 +11,27 @@ import { badPath, refuse } from '../problem.ts'
 import { admit } from '../request-checks.ts'
 import { validatorOf } from '../request-validator.ts'
 import { type App, type HttpContext, type HttpResponse, send } from '../response.ts'
-import { deleteSchema, getSchema, patchSchema, putSchema } from '../schemas/data.ts'
-import { readResponse, unchangedResponse, writeResponse } from './key-response.ts'
+import {
+  deleteSchema,
+  getSchema,
+  incrementSchema,
+  patchSchema,
+  putSchema,
+  touchSchema
+} from '../schemas/data.ts'
+import {
+  incrementResponse,
+  readResponse,
+  unchangedResponse,
+  writeResponse
+} from './key-response.ts'
 import { patchRequestOf } from './patch-request.ts'
-import { listsEtag, preconditionOf } from './preconditions.ts'
 import { putRequestOf } from './put-request.ts'
-import { type DataQuery, optionsOf } from './request-options.ts'
+import { amountOf, type DataQuery, optionsOf, writeRequestOf } from './request-options.ts'
 
-/** The bucket, the key and the query. A request through a proxy may start with a scheme and a host. */
+/** The bucket, the key, the action and the query. A request through a proxy may start with a scheme and a host. */
 const keyUrl =
-  /^(?:https?:\/\/[^/?#]*)?\/(?:k|%6[bB])(?:v|%76)\/([^/?#]*)\/([^/?#]*)(?:[?#](.*))?$/s
+  /^(?:https?:\/\/[^/?#]*)?\/(?:k|%6[bB])(?:v|%76)\/([^/?#]*)\/([^/?#]*)(\/increment|\/touch)?(?:[?#](.*))?$/s
 const noQuery: DataQuery = {}
 
 /**
@@ -39,13 +51,15 @@ export function keyHandler(http: HttpContext): (response: ServerResponse) => boo
     ['HEAD', { operation: 'head', ...reading }],
     ['PUT', { operation: 'put', ...writing(putSchema.querystring) }],
     ['PATCH', { operation: 'patch', ...writing(patchSchema.querystring) }],
-    ['DELETE', { operation: 'delete', ...writing(deleteSchema.querystring) }]
+    ['DELETE', { operation: 'delete', ...writing(deleteSchema.querystring) }],
+    ['POST/increment', { operation: 'increment', ...writing(incrementSchema.querystring) }],
+    ['POST/touch', { operation: 'touch', ...writing(touchSchema.querystring) }]
   ])
 
   return (response) => {
     const { method = '', url = '' } = response.req
-    const how = methods.get(method)
-    const match = how === undefined ? null : keyUrl.exec(url)
+    const match = keyUrl.exec(url)
+    const how = methods.get(method + (match?.[3] ?? ''))
     if (how === undefined || match === null) return false
     void serve(
       http,
@@ -58,7 +72,7 @@ export function keyHandler(http: HttpContext): (response: ServerResponse) => boo
 }
 
 interface Method {
-  readonly operation: 'get' | 'head' | 'put' | 'patch' | 'delete'
+  readonly operation: 'get' | 'head' | 'put' | 'patch' | 'delete' | 'increment' | 'touch'
   readonly role: 'read' | 'write'
   readonly validate: ReturnType<typeof validatorOf>
 }
@@ -69,15 +83,18 @@ async function serve(
   how: Method,
   match: RegExpExecArray
 ): Promise<void> {
-  const { data, config } = http.node
+  const { cluster, config } = http.node
   const { request, ticket } = call
+  const bucket = decode(match[1])
+  const key = decode(match[2])
+  let isAdmitted = false
   try {
-    const bucket = decode(match[1])
-    const key = decode(match[2])
     const refusal = admit(http, call, how.role, bucket ?? noBucket)
-    if (refusal !== null) return refuse(http, call, refusal)
+    // This says `applied` for every bucket, so that a client without access does not learn the type.
+    if (refusal !== null) return refuse(http, call, refusal, true)
+    isAdmitted = true
     if (bucket === null || key === null) throw badPath()
-    const query = queryOf(match[3], how)
+    const query = queryOf(match[4], how)
     const body =
       how.role === 'write'
         ? await call.readBody(config.limits.maxValueBytes, query.timeout)
@@ -85,32 +102,54 @@ async function serve(
     const awaited = query.wait === undefined ? undefined : request.headers['if-none-match']
     if (awaited !== undefined) ticket.expectWait()
     await call.start(body.length)
-    let response: HttpResponse
-    if (awaited !== undefined) {
-      response = await waitForKey(http, call, { bucket, key, query, ifNoneMatch: awaited })
-    } else if (how.role === 'read') {
+    const responding =
+      awaited === undefined
+        ? respond(http, call, how, { bucket, key, query, body })
+        : waitForKey(http, call, { bucket, key, query, ifNoneMatch: awaited })
+    send(http, call, await responding)
+  } catch (thrown) {
+    // A node that is not ready may not know the type.
+    const mayBeConsistent = !isAdmitted || cluster.generationOf(bucket ?? '').type === 'consistent'
+    refuse(http, call, thrown, mayBeConsistent || request.method === 'POST')
+  }
+}
+
+interface KeyRequest {
+  readonly bucket: string
+  readonly key: string
+  readonly query: DataQuery
+  readonly body: Uint8Array
+}
+
+async function respond(
+  http: HttpContext,
+  call: Call,
+  how: Method,
+  { bucket, key, query, body }: KeyRequest
+): Promise<HttpResponse> {
+  const { data } = http.node
+  switch (how.operation) {
+    case 'get':
+    case 'head': {
       const view = await data.get(bucket, key, optionsOf(call, query))
-      response = readResponse(http, call, view, query.sibling, request.headers['if-none-match'])
-    } else if (how.operation === 'put') {
-      response = writeResponse(
+      return readResponse(http, call, view, query.sibling, call.request.headers['if-none-match'])
+    }
+    case 'put':
+      return writeResponse(http, call, await data.put(bucket, key, putRequestOf(call, query, body)))
+    case 'patch':
+      return writeResponse(
         http,
         call,
-        await data.put(bucket, key, putRequestOf(call, query, body))
+        await data.patch(bucket, key, patchRequestOf(call, query, body))
       )
-    } else if (how.operation === 'patch') {
-      const receipt = await data.patch(bucket, key, patchRequestOf(call, query, body))
-      response = writeResponse(http, call, receipt)
-    } else {
-      const receipt = await data.delete(bucket, key, {
-        ...optionsOf(call, query),
-        ...preconditionOf(request.headers),
-        stillWanted: () => ticket.checkStillWanted()
-      })
-      response = writeResponse(http, call, receipt)
+    case 'delete':
+      return writeResponse(http, call, await data.delete(bucket, key, writeRequestOf(call, query)))
+    case 'touch':
+      return writeResponse(http, call, await data.touch(bucket, key, writeRequestOf(call, query)))
+    case 'increment': {
+      const request = Object.assign(writeRequestOf(call, query), { by: amountOf(query.by) })
+      return incrementResponse(http, call, await data.increment(bucket, key, request))
     }
-    send(http, call, response)
-  } catch (thrown) {
-    refuse(http, call, thrown)
   }
 }
 
@@ -172,4 +211,6 @@ export function describeKeyRoutes(app: App): void {
   app.put(path, { schema: putSchema }, unreachable)
   app.patch(path, { schema: patchSchema }, unreachable)
   app.delete(path, { schema: deleteSchema }, unreachable)
+  app.post(`${path}/increment`, { schema: incrementSchema }, unreachable)
+  app.post(`${path}/touch`, { schema: touchSchema }, unreachable)
 }

@@ -1,13 +1,19 @@
 import { randomUUID } from 'node:crypto'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Version } from '../../../storage/versions/version.ts'
-import { etagOf, type KeyView, type WriteReceipt } from '../../requests/get-put-delete.ts'
+import { listsEtag } from '../../requests/conditions.ts'
+import {
+  etagOf,
+  type IncrementReceipt,
+  type KeyView,
+  type WriteReceipt
+} from '../../requests/data-request.ts'
 import type { Call } from '../call.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import { type Failure, problemResponse } from '../problem.ts'
 import type { FlatHeaders, HttpContext, HttpResponse } from '../response.ts'
 import { addMetaHeaders } from './meta-headers.ts'
-import { listsEtag, rangeOf } from './preconditions.ts'
+import { rangeOf } from './preconditions.ts'
 import { httpDate, siblingsAsJson, siblingsAsMultipart, valueBytes } from './value-formats.ts'
 
 /** The response to a read. `sibling` selects one sibling by its ETag. Errors: `overloaded`. */
@@ -24,12 +30,12 @@ export function readResponse(
   if (selected.siblings.length === 0) {
     const etags = view.siblings.map(etagOf).join(', ')
     const message = `the key has no sibling with this ETag; it has ${etags}`
-    return problemResponse(http, { code: 'not_found', message }, headers)
+    return problemResponse(http, failureOf(view, 'not_found', message), headers)
   }
   const ifMatch = call.request.headers['if-match']
   if (ifMatch !== undefined && !listsEtag(ifMatch, selected.etag)) {
     const message = `If-Match does not hold: the ETag is "${selected.etag}"`
-    return problemResponse(http, { code: 'precondition_failed', message }, headers)
+    return problemResponse(http, failureOf(view, 'precondition_failed', message), headers)
   }
   if (ifNoneMatch !== undefined && listsEtag(ifNoneMatch, selected.etag)) {
     addCacheHeaders(headers, selected)
@@ -64,9 +70,25 @@ export function writeResponse(http: HttpContext, call: Call, receipt: WriteRecei
   return { status: 204, headers, body: null }
 }
 
-export function notFound({ state }: KeyView): Failure {
-  const message = state === 'none' ? 'the key has no value' : 'the key was deleted, or has expired'
-  return { code: 'not_found', message }
+/** The response to an increment: the new number. */
+export function incrementResponse(
+  http: HttpContext,
+  call: Call,
+  receipt: IncrementReceipt
+): HttpResponse {
+  const { headers } = writeResponse(http, call, receipt)
+  headers.push('content-type', 'text/plain')
+  return { status: 200, headers, body: Buffer.from(String(receipt.value)) }
+}
+
+export function notFound(view: KeyView): Failure {
+  const message =
+    view.state === 'none' ? 'the key has no value' : 'the key was deleted, or has expired'
+  return failureOf(view, 'not_found', message)
+}
+
+function failureOf({ revision }: KeyView, code: Failure['code'], message: string): Failure {
+  return revision === undefined ? { code, message } : { code, message, details: { applied: false } }
 }
 
 function selectSibling(view: KeyView, etag: string): KeyView {
@@ -92,7 +114,7 @@ function viewResponse(
   if (range === 'unsatisfiable') {
     headers.push('content-range', `bytes */${size}`)
     const message = `the range selects none of the ${size} bytes of the value; ask for a range within them`
-    return problemResponse(http, { code: 'range_not_satisfiable', message }, headers)
+    return problemResponse(http, failureOf(view, 'range_not_satisfiable', message), headers)
   }
   const value = valueBytes(version)
   const body = range === 'whole' ? value : value.subarray(range.start, range.end)
@@ -125,7 +147,8 @@ function siblingsResponse(
 
 function quorumHeaders(result: KeyView | WriteReceipt, coordinator: string) {
   const headers = ['x-coordinator', coordinator, 'x-replicas', `${result.answered}/${result.asked}`]
-  if (result.context !== null) headers.push('causal-context', result.context)
+  if (result.context) headers.push('causal-context', result.context)
+  if (result.revision) headers.push('x-revision', String(result.revision))
   if (result.hinted > 0) headers.push('x-hinted', String(result.hinted))
   return headers
 }

@@ -2,9 +2,9 @@ import { AnnealError, messageOf } from '../../../core/errors.ts'
 import { hasTooManyValues } from '../../../core/json.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
-import type { PatchRequest } from '../../requests/get-put-delete.ts'
+import type { PatchRequest } from '../../requests/data-request.ts'
 import type { Call } from '../call.ts'
-import { preconditionOf } from './preconditions.ts'
+import { conditionsOf } from './preconditions.ts'
 import { type DataQuery, optionsOf } from './request-options.ts'
 
 const jsonValuesMax = 100_000
@@ -21,7 +21,7 @@ export function patchRequestOf(call: Call, query: DataQuery, body: Uint8Array): 
     throw new AnnealError('bad_body', `ttl must be a number of seconds from 0 to ${ttlSecondsMax}`)
   }
   const { r, w, timeoutMs, sloppy, context, memory } = optionsOf(call, query)
-  const conditions = preconditionOf(call.request.headers)
+  const conditions = conditionsOf(call.request.headers)
   return {
     r,
     w,
@@ -31,8 +31,7 @@ export function patchRequestOf(call: Call, query: DataQuery, body: Uint8Array): 
     memory,
     operations: parseOperations(ops),
     ttlSeconds: isSeconds ? ttl : undefined,
-    precondition: conditions?.precondition,
-    replacesChecked: conditions?.replacesChecked,
+    conditions,
     stillWanted: () => call.ticket.checkStillWanted()
   }
 }

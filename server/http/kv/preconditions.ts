@@ -1,19 +1,8 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
-import { AnnealError } from '../../../core/errors.ts'
-import type { KeyView, WriteRequest } from '../../requests/get-put-delete.ts'
+import type { Conditions } from '../../requests/conditions.ts'
 
-/** Whether an `If-Match` or `If-None-Match` header lists an ETag. Ignores `W/` and quotes. */
-export function listsEtag(header: string, etag: string): boolean {
-  if (header.trim() === '*') return true
-  return header
-    .split(',')
-    .some((tag) => tag.trim().replace(/^W\//, '').replaceAll('"', '') === etag)
-}
-
-/** Turns the conditional headers of a write into its precondition. Returns null if there are none. */
-export function preconditionOf(
-  headers: IncomingHttpHeaders
-): Pick<WriteRequest, 'precondition' | 'replacesChecked'> | null {
+/** Reads the conditional headers of a write. Returns undefined if there are none. */
+export function conditionsOf(headers: IncomingHttpHeaders): Conditions | undefined {
   const {
     'if-match': ifMatch,
     'if-none-match': ifNoneMatch,
@@ -21,22 +10,9 @@ export function preconditionOf(
   } = headers
   // RFC 9110, 13.1.4: the date is ignored if it is invalid or comes with If-Match.
   const sinceMs = since === undefined || ifMatch !== undefined ? Number.NaN : Date.parse(since)
-  const replacesChecked = ifMatch !== undefined || !Number.isNaN(sinceMs)
-  if (!replacesChecked && ifNoneMatch === undefined) return null
-  const precondition = (view: KeyView): void => {
-    const matches = (header: string) => view.state === 'found' && listsEtag(header, view.etag)
-    if (ifMatch !== undefined && !matches(ifMatch)) throw failed('If-Match', view)
-    // HTTP dates have whole seconds.
-    const isModified = view.siblings.some(({ timeMs }) => timeMs - (timeMs % 1000) > sinceMs)
-    if (isModified) throw failed('If-Unmodified-Since', view)
-    if (ifNoneMatch !== undefined && matches(ifNoneMatch)) throw failed('If-None-Match', view)
-  }
-  return { precondition, replacesChecked }
-}
-
-function failed(header: string, { state, etag }: KeyView): AnnealError {
-  const found = state === 'found' ? `the ETag "${etag}"` : 'no value'
-  return new AnnealError('precondition_failed', `${header} does not hold: the key has ${found}`)
+  const unmodifiedSinceMs = Number.isNaN(sinceMs) ? undefined : sinceMs
+  if ((ifMatch ?? ifNoneMatch ?? unmodifiedSinceMs) === undefined) return undefined
+  return { ifMatch, ifNoneMatch, unmodifiedSinceMs }
 }
 
 /** The bytes of a value from `start` up to but not including `end`. */

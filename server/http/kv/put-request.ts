@@ -1,9 +1,9 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { AnnealError } from '../../../core/errors.ts'
-import type { PutRequest } from '../../requests/get-put-delete.ts'
+import type { PutRequest } from '../../requests/data-request.ts'
 import type { Call } from '../call.ts'
 import { metaOf } from './meta-headers.ts'
-import { preconditionOf } from './preconditions.ts'
+import { conditionsOf } from './preconditions.ts'
 import { type DataQuery, optionsOf } from './request-options.ts'
 import { defaultContentType } from './value-formats.ts'
 
@@ -13,7 +13,7 @@ export function putRequestOf(call: Call, query: DataQuery, value: Uint8Array): P
   const { headers } = request
   checkWholeValue(headers)
   const { r, w, timeoutMs, sloppy, context, memory } = optionsOf(call, query)
-  const conditions = preconditionOf(headers)
+  const conditions = conditionsOf(headers)
   return {
     r,
     w,
@@ -26,8 +26,7 @@ export function putRequestOf(call: Call, query: DataQuery, value: Uint8Array): P
     meta: metaOf(headers),
     ttlSeconds: query.ttl,
     returnObject: query.return === 'body',
-    precondition: conditions?.precondition,
-    replacesChecked: conditions?.replacesChecked,
+    conditions,
     stillWanted: () => ticket.checkStillWanted()
   }
 }

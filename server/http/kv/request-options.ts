@@ -1,7 +1,10 @@
+import { AnnealError } from '../../../core/errors.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
-import type { RequestOptions } from '../../requests/get-put-delete.ts'
+import { parseInt64 } from '../../requests/consistent/key-changes.ts'
+import type { RequestOptions, TouchRequest } from '../../requests/data-request.ts'
 import type { Call } from '../call.ts'
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
+import { conditionsOf } from './preconditions.ts'
 
 /** The validated query of a data request. */
 export interface DataQuery {
@@ -11,6 +14,7 @@ export interface DataQuery {
   readonly sloppy?: boolean
   readonly sibling?: string
   readonly ttl?: number
+  readonly by?: string
   readonly wait?: number
   readonly return?: 'body'
 }
@@ -30,6 +34,23 @@ export function optionsOf(call: Call, query: DataQuery): RequestOptions {
     memory: ticket.memory,
     caller: call
   }
+}
+
+/** Reads a write that has no body. */
+export function writeRequestOf(call: Call, query: DataQuery): TouchRequest {
+  return Object.assign(optionsOf(call, query), {
+    ttlSeconds: query.ttl,
+    conditions: conditionsOf(call.request.headers),
+    stillWanted: () => call.ticket.checkStillWanted()
+  })
+}
+
+/** Reads the amount of an increment. Errors: `bad_parameter`. */
+export function amountOf(by: string | number = 1): bigint {
+  const amount = parseInt64(String(by))
+  if (amount !== null) return amount
+  const message = `by is ${JSON.stringify(String(by).slice(0, 64))}: it must be a whole number that fits in 64 bits`
+  throw new AnnealError('bad_parameter', message, { parameter: 'by' })
 }
 
 /** Converts a quorum that has passed validation. */

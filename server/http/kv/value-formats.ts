@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { assert } from '../../../core/assert.ts'
 import type { Version } from '../../../storage/versions/version.ts'
-import { etagOf } from '../../requests/get-put-delete.ts'
+import { etagOf } from '../../requests/data-request.ts'
 
 export const defaultContentType = 'application/octet-stream'
 
@@ -38,7 +38,8 @@ function attributesAsJson(version: Version) {
     lastModified: new Date(version.timeMs).toISOString(),
     expires: expiryAsJson(version.expiresAtMs),
     meta: Object.fromEntries(version.meta.map(([name, text]) => [name, decodeHeader(text)])),
-    etag: etagOf(version)
+    etag: etagOf(version),
+    revision: version.acceptance?.revision.toString()
   }
 }
 

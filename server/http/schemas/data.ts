@@ -72,6 +72,9 @@ const writeConditions = {
 
 const quorumHeaders = {
   'Causal-Context': text('The versions that the client has now seen; opaque'),
+  'X-Revision': text(
+    'In a consistent bucket: a decimal number of 64 bits that grows with each write of the key'
+  ),
   'X-Replicas': text('Replicas that answered / were asked'),
   'X-Hinted': text('The answers that came from fallbacks; absent if there are none')
 }
@@ -96,7 +99,8 @@ const sibling = Type.Object({
   lastModified: dateTime,
   expires: nullable(dateTime, { description: 'null: never' }),
   meta: Type.Record(Type.String(), Type.String()),
-  etag: Type.String()
+  etag: Type.String(),
+  revision: Type.Optional(text('In a consistent bucket: as X-Revision'))
 })
 const siblingList = Type.Object({
   detail: text('How to resolve the conflict'),
@@ -228,6 +232,50 @@ export const deleteSchema = {
   headers: optionalFields(writeConditions)
 }
 
+const amount = text('A whole number of 64 bits, which may be negative; 1 if it is absent')
+const sum = {
+  description: 'The new number',
+  headers: { ...keyHeaders, ...expires },
+  content: { 'text/plain': { schema: Type.String() } }
+}
+const commandErrors = [
+  ...quorumErrors,
+  'precondition_failed',
+  'bucket_dropped',
+  'disk_full',
+  'wrong_type'
+] as const
+
+export const incrementSchema = {
+  ...operation(
+    'data',
+    'Add to a number in a consistent bucket; ttl applies if the key is new',
+    { 200: sum },
+    ...commandErrors
+  ),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, by: amount, ttl }),
+  headers: optionalFields(writeConditions)
+}
+
+const touched = empty('The key has the new expiry, and a new revision', {
+  ...keyHeaders,
+  ...expires
+})
+
+export const touchSchema = {
+  ...operation(
+    'data',
+    'Set the expiry of a key in a consistent bucket',
+    { 204: touched },
+    ...commandErrors,
+    'not_found'
+  ),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, ttl }),
+  headers: optionalFields(writeConditions)
+}
+
 export const listLimitDefault = 1000
 
 const cursor = nullable(Type.String(), { description: 'null on the last page' })
@@ -279,7 +327,8 @@ const givenSibling = Type.Object(
     ),
     expires: Type.Optional(nullable(text("ISO 8601; null: never; absent: the bucket's ttl"))),
     lastModified: Type.Optional(text('ISO 8601; only selects the winner for an lww bucket')),
-    etag: Type.Optional(text('Ignored, so that the siblings of a read can be sent back unchanged'))
+    etag: Type.Optional(text('Ignored, so that the siblings of a read can be sent back unchanged')),
+    revision: Type.Optional(text('Ignored, like etag'))
   },
   { additionalProperties: false }
 )

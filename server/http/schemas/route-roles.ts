@@ -30,6 +30,8 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
   'PUT /kv/{bucket}/{key}': 'write',
   'PATCH /kv/{bucket}/{key}': 'write',
   'DELETE /kv/{bucket}/{key}': 'write',
+  'POST /kv/{bucket}/{key}/increment': 'write',
+  'POST /kv/{bucket}/{key}/touch': 'write',
   'GET /kv/{bucket}': 'read',
   'GET /kv/batch': 'read',
   'GET /watch/{bucket}': 'read',

@@ -59,12 +59,13 @@ export function applyCommands(
   // Rule 5: the next proposer may have a slower clock, so an expiry is written like a delete.
   if (held !== null && hasExpired(held, nowMs)) write(null)
   const run = ({ change, argument }: Command): Step['result'] => {
-    const { value, revision } = state
+    const { value, revision, timeMs: modifiedMs } = state
     try {
       const { next, result = noBytes } = change.apply(value && { ...value, revision }, argument, {
         nowMs,
         key,
-        revision
+        revision,
+        modifiedMs
       })
       if (next === undefined) return result
       admit(next)

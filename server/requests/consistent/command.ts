@@ -22,6 +22,8 @@ export interface Circumstances {
   readonly key: Uint8Array
   /** The revision of the key's last write, which may be a delete. 0 if the key has no row. */
   readonly revision: bigint
+  /** The wall clock at that write. */
+  readonly modifiedMs: number
 }
 
 export interface Effect {

@@ -16,6 +16,8 @@ const table = {
   put: { isData: true, isRead: false, needsReadyNode: true, turns: null },
   patch: { isData: true, isRead: false, needsReadyNode: true, turns: null },
   delete: { isData: true, isRead: false, needsReadyNode: true, turns: null },
+  increment: { isData: true, isRead: false, needsReadyNode: true, turns: null },
+  touch: { isData: true, isRead: false, needsReadyNode: true, turns: null },
   list: { isData: true, isRead: true, needsReadyNode: true, turns: 'scans' },
   batch: { isData: true, isRead: false, needsReadyNode: true, turns: 'batches' },
   wait: { isData: true, isWatch: true, isRead: true, needsReadyNode: true, turns: null },

@@ -9,7 +9,7 @@ import { compareGenerations, modeOf, storedBucket } from '../../../storage/rows/
 import { isLive, type Versions } from '../../../storage/versions/version.ts'
 import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import type { KeyView, StableView } from '../get-put-delete.ts'
+import type { KeyView, StableView } from '../data-request.ts'
 import { cursorExpired, encodeCursor, type WatchCursor } from './cursor.ts'
 import { SentKeys } from './sent-keys.ts'
 import type { StreamPage, StreamReads } from './stream-reads.ts'

@@ -8,7 +8,7 @@ import {
   withoutExpiredValues,
   withoutValue
 } from '../../../storage/versions/version.ts'
-import type { StableView } from '../get-put-delete.ts'
+import type { StableView } from '../data-request.ts'
 
 interface Sent {
   /** Empty for a delete. */

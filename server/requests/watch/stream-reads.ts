@@ -3,7 +3,7 @@ import { keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { spread } from '../../peers/spread-records.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import type { StableView } from '../get-put-delete.ts'
+import type { StableView } from '../data-request.ts'
 import type { Requests } from '../open-requests.ts'
 import { type Subscriptions, watchQuorum } from './subscriptions.ts'
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import type { PutRequest } from '../../../server/requests/get-put-delete.ts'
+import type { PutRequest } from '../../../server/requests/data-request.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
   contentOf,
@@ -137,7 +137,9 @@ test('a backup holds every earlier write while keys change, members change and a
     const job = cluster.node('n1').backup.jobs.create({ target, full: true })
     for (let i = 0; job.state === 'running'; i++) {
       phases.add(cluster.node('n1').cluster.ring.phase)
-      await put(cluster, `hot-${i % 20}`, 'x', { precondition: () => {}, replacesChecked: true })
+      await put(cluster, `hot-${i % 20}`, 'x', {
+        conditions: { unmodifiedSinceMs: Number.MAX_SAFE_INTEGER }
+      })
       if (i % 10 === 0) await cluster.put('n1')
       let ticks = 3
       await runUntil(cluster, () => ticks-- === 0)

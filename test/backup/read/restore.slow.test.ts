@@ -11,7 +11,7 @@ import { openBackup } from '../../../backup/read/read-backup.ts'
 import type { RestoreRequest } from '../../../backup/read/restore-backup.ts'
 import { verifyHere } from '../../../backup/without-node.ts'
 import { changeBucket, dropBucket } from '../../../server/requests/change-bucket.ts'
-import type { PutRequest } from '../../../server/requests/get-put-delete.ts'
+import type { PutRequest } from '../../../server/requests/data-request.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
   create,

@@ -161,6 +161,8 @@ const apiCalls = [
   'post /admin/topology/commit',
   'post /admin/topology/stage',
   'post /kv/batch',
+  'post /kv/{bucket}/{key}/increment',
+  'post /kv/{bucket}/{key}/touch',
   'put /buckets/{bucket}',
   'put /kv/{bucket}/{key}'
 ]

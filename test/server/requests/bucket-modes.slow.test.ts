@@ -165,7 +165,10 @@ describe('a value with a time to live', () => {
       const given =
         condition === undefined
           ? { context: context ?? undefined }
-          : { precondition: condition, replacesChecked: true }
+          : {
+              onConditionRead: condition,
+              conditions: { unmodifiedSinceMs: Number.MAX_SAFE_INTEGER }
+            }
       await cluster.settle(data.put('b', 'k', { ...text('next'), ...given, w: 'all' }))
       first?.jumpClock(-1440 * hourMs)
       await cluster.time.advance(10_000)

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Node } from '../../../server/node/node.ts'
-import type { WriteRequest } from '../../../server/requests/get-put-delete.ts'
+import type { WriteRequest } from '../../../server/requests/data-request.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 

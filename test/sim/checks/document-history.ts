@@ -1,4 +1,4 @@
-import type { KeyView } from '../../../server/requests/get-put-delete.ts'
+import type { KeyView } from '../../../server/requests/data-request.ts'
 
 export interface SentPatch {
   readonly id: number

@@ -62,7 +62,7 @@ async function writeAndDelete(node: Node, name: string, sloppy: boolean): Promis
   const put = { contentType: 'text/plain', meta: [], value: Buffer.from(name), sloppy }
   const { context } = await node.data.put(bucket, name, put)
   await expectValues(node, name, sloppy, 1)
-  await node.data.put(bucket, name, { ...put, context, precondition: () => {} })
+  await node.data.put(bucket, name, { ...put, context, conditions: {} })
   await expectValues(node, name, sloppy, 1)
   const { keys, last } = await listPage(node, bucket, { prefix: name, limit: 10, sloppy })
   if (last === null && !keys.includes(name)) throw new Error(`a listing lacks ${name}`)

@@ -1,7 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { Node } from '../../../server/node/node.ts'
-import type { KeyView, WriteReceipt } from '../../../server/requests/get-put-delete.ts'
+import type { KeyView, WriteReceipt } from '../../../server/requests/data-request.ts'
 import type { KeyHistory, WriteId, WriteRecord } from '../checks/key-history.ts'
 import { type Asked, type CheckOptions, ReadCheck } from '../checks/read-check.ts'
 import { type Started, WriteCheck } from '../checks/write-check.ts'
@@ -203,7 +203,7 @@ export class ClientRequests {
     const [r, w] = [this.#quorum(), this.#quorum()]
     const asked = this.#reads.ask(node, history, r)
     let record: WriteRecord | undefined
-    const precondition = (view: KeyView) => {
+    const onConditionRead = (view: KeyView) => {
       this.#reads.checkQuorum(
         node,
         history,
@@ -213,7 +213,7 @@ export class ClientRequests {
         asked.layouts()
       )
       const shown = this.#reads.judge(node, history, view, asked, `${what} looks, r=${r},`)
-      if (!condition.holds(view)) throw new AnnealError('precondition_failed', 'as expected')
+      if (!condition.holds(view)) return
       const isBlind = kind === 'put' && !condition.replaces
       const replaced = isBlind ? new Set<WriteId>() : history.closure(shown)
       const seen = known?.seen ?? replaced
@@ -225,8 +225,8 @@ export class ClientRequests {
       w,
       context: known?.token,
       sloppy: this.#sloppy(),
-      precondition,
-      replacesChecked: condition.replaces
+      onConditionRead,
+      conditions: condition.sent
     }
     const started = this.writes.start(node)
     try {
@@ -240,7 +240,7 @@ export class ClientRequests {
       else
         this.#options.violation(
           'condition',
-          `${what} was applied without checking its precondition`,
+          `${what} was applied although its condition was not checked or did not hold`,
           history
         )
     } catch (thrown) {

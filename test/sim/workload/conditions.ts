@@ -1,10 +1,12 @@
-import type { KeyView } from '../../../server/requests/get-put-delete.ts'
+import type { Conditions as Sent } from '../../../server/requests/conditions.ts'
+import type { KeyView } from '../../../server/requests/data-request.ts'
 import type { KeyHistory, WriteId } from '../checks/key-history.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 
 /** An HTTP precondition of a write. */
 export interface Condition {
   readonly text: string
+  readonly sent: Sent
   readonly holds: (view: KeyView) => boolean
   /** Whether a write without a context supersedes the matched versions. */
   readonly replaces: boolean
@@ -36,12 +38,27 @@ export class Conditions {
     const isFound = ({ state }: KeyView) => state === 'found'
     const isMatch = (view: KeyView) => isFound(view) && view.etag === etag
     return this.#random.pick<Condition>([
-      { text: `the ETag is ${etag}`, holds: isMatch, replaces: true },
-      { text: 'there is a value', holds: isFound, replaces: true },
-      { text: `the ETag is not ${etag}`, holds: (view) => !isMatch(view), replaces: false },
-      { text: 'there is no value', holds: (view) => !isFound(view), replaces: false },
+      { text: `the ETag is ${etag}`, sent: { ifMatch: etag }, holds: isMatch, replaces: true },
+      { text: 'there is a value', sent: { ifMatch: '*' }, holds: isFound, replaces: true },
+      {
+        text: `the ETag is not ${etag}`,
+        sent: { ifNoneMatch: etag },
+        holds: (view) => !isMatch(view),
+        replaces: false
+      },
+      {
+        text: 'there is no value',
+        sent: { ifNoneMatch: '*' },
+        holds: (view) => !isFound(view),
+        replaces: false
+      },
       // If-Unmodified-Since with a date before all writes.
-      { text: 'the key is unmodified', holds: (view) => !isFound(view), replaces: true }
+      {
+        text: 'the key is unmodified',
+        sent: { unmodifiedSinceMs: -1 },
+        holds: (view) => !isFound(view),
+        replaces: true
+      }
     ])
   }
 }

@@ -61,6 +61,8 @@ test('only the probes need no token, and only data calls need write', () => {
   assert.deepEqual(withRole('write'), [
     'DELETE /kv/{bucket}/{key}',
     'PATCH /kv/{bucket}/{key}',
+    'POST /kv/{bucket}/{key}/increment',
+    'POST /kv/{bucket}/{key}/touch',
     'PUT /kv/{bucket}/{key}'
   ])
   const changing = withRole('read').filter((call) => !/^(GET|HEAD) /.test(call))

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { KeyView } from '../../../../server/requests/get-put-delete.ts'
+import type { KeyView } from '../../../../server/requests/data-request.ts'
 import { Watcher } from '../../../sim/workload/watcher.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
-import type { KeyView } from '../../../../server/requests/get-put-delete.ts'
+import type { KeyView } from '../../../../server/requests/data-request.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../../sim/world/sim-disk.ts'
 
@@ -19,7 +19,9 @@ describe('a conditional write', () => {
     const states: string[] = []
     const precondition = ({ state }: KeyView) => void states.push(state)
     const write = (timeoutMs: number, given = precondition) =>
-      cluster.settle(data.put('b', 'k', { ...put, timeoutMs, precondition: given }))
+      cluster.settle(
+        data.put('b', 'k', { ...put, timeoutMs, conditions: {}, onConditionRead: given })
+      )
     const startedMs = clock.monotonic()
     // The read and the write each take a round trip of 300 ms.
     await assert.rejects(write(500), { code: 'timeout' })
@@ -31,7 +33,10 @@ describe('a conditional write', () => {
       throw failed
     }
     await assert.rejects(write(700, refuse), failed)
-    await assert.rejects(cluster.settle(data.delete('b', 'k', { precondition: refuse })), failed)
+    await assert.rejects(
+      cluster.settle(data.delete('b', 'k', { conditions: {}, onConditionRead: refuse })),
+      failed
+    )
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
 
@@ -40,7 +45,7 @@ describe('a conditional write', () => {
     assert.equal(await cluster.start(), true, 'the cluster gets ready')
     const { data, peers } = cluster.nodeAt(0)
     await cluster.settle(data.get('b', 'k', {}))
-    const condition = { precondition: () => {}, timeoutMs: 500 }
+    const condition = { conditions: {}, timeoutMs: 500 }
     const refused = async (code: string) => {
       const writes = [
         data.put('b', 'k', { ...put, ...condition }),
@@ -69,7 +74,7 @@ describe('a conditional write', () => {
     const nothing = { next: { versions: [], localActor: null }, result: null }
     const row = keyOf(Buffer.from('b'), Buffer.from('k'))
     await cluster.settle(atOnce(() => store.mutate(row, () => nothing)).durable)
-    await cluster.settle(data.delete('b', 'k', { precondition: () => {} }))
+    await cluster.settle(data.delete('b', 'k', { conditions: {} }))
     assert.equal((await cluster.settle(data.get('b', 'k', { r: 'all' }))).state, 'deleted')
     for (const node of cluster.nodes) await cluster.settle(node.stop())
   })
