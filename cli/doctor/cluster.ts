@@ -9,6 +9,7 @@ import { type Check, clusterCheck, grade, machineCheck } from './check.ts'
 /** The name of each check, and what it says if nothing is wrong. */
 const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) => string]> = {
   availability: ['availability', ({ health }) => health.summary],
+  votes: ['votes', () => 'no key is waiting for a voting majority'],
   reachability: ['reachability', showAnswers],
   members: [
     'members',

@@ -79,6 +79,21 @@ export class BallotCatchUps {
     )
   }
 
+  /** The partitions in which this node's disk is new, damaged or an old copy. */
+  get unsound(): number[] {
+    return this.abstentions.filter((one) => this.#options.ballots.rowOf(one).disk !== 'sound')
+  }
+
+  /** The state for operators, or null without a consistent bucket. `NodeVotes` in overview.proto describes the fields. */
+  get report() {
+    const { ballots } = this.#options
+    if (!ballots.isInUse) return null
+    const unsettled = [...this.#current().keys()].filter(
+      (one) => ballots.proofStampOf(one) === null
+    )
+    return { abstentions: this.abstentions, unsound: this.unsound, unsettled: unsettled.length }
+  }
+
   /** The partitions in which a membership change must wait for this node. */
   get holdups(): number[] {
     return [...this.#current().values()].flatMap((one) => (one.holdsChangeUp ? one.partition : []))

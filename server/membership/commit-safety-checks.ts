@@ -4,6 +4,7 @@ import { holdsData } from '../../ring/membership/steps.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import { quotasOf, replicaCount } from '../../ring/replication.ts'
 import { hasMajority, type Ring, targetOf } from '../../ring/ring.ts'
+import { isMajorityOf } from '../../ring/voting-majority.ts'
 import type { Answers, MembershipParts } from './progress.ts'
 
 interface Receiver {
@@ -26,6 +27,7 @@ export function dangersOf(
   const { ring } = parts.cluster
   return [
     ...lostMajorities(ring, proposal, answers),
+    ...lostVotes(parts, proposal, answers),
     ...nodeDangers(parts, proposal, answers),
     ...nodes.flatMap((node) => receiverDangers(node, answers)),
     ...spreadDangers(targetOf(ring), proposal),
@@ -54,6 +56,31 @@ function lostMajorities(ring: Ring, proposal: Proposal, answers: Answers): strin
     blocked &&
       `${blocked} partitions have no reachable majority, and the change waits until they have: bring back ${silent.join(', ')}, or remove them if they are dead`
   ].filter((danger) => typeof danger === 'string')
+}
+
+/**
+ * Warns if consistent keys would go on without a majority of intact disks. Once a replica is declared dead, the others vote
+ * with whatever they have, so this warning is the only guard. A node that does not answer may have lost its disk too.
+ */
+function lostVotes(
+  { cluster: { ring }, ballotCatchUps }: MembershipParts,
+  proposal: Proposal,
+  answers: Answers
+): string[] {
+  if (ballotCatchUps.report === null) return []
+  const dead = new Set([...ring.dead, ...proposal.dead])
+  const unsound = new Map([...answers].map(([id, answer]) => [id, new Set(answer.unsound)]))
+  const atRisk = [...proposal.replicas.keys()].filter((partition) => {
+    const isIntact = (id: string) => !dead.has(id) && unsound.get(id)?.has(partition) === false
+    return (
+      ring.replicas(partition).some((id) => dead.has(id)) &&
+      !ring.inForce.every((layout) => isMajorityOf(layout, partition, isIntact, new Set()))
+    )
+  })
+  if (atRisk.length === 0) return []
+  return [
+    `without ${proposal.dead.join(', ')}, consistent keys have no majority of intact disks: in ${atRisk.length} partitions, confirmed writes may be lost, and revisions may repeat`
+  ]
 }
 
 function nodeDangers({ cluster }: MembershipParts, proposal: Proposal, answers: Answers): string[] {

@@ -50,7 +50,8 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
   const waiting = [...new Set([...catchUp.waiting, ...parts.ballotCatchUps.holdups])]
   const facts = {
     waiting: phase === 'handover' ? handover.leftovers : waiting,
-    reason: phase === 'handover' ? handoverProblem(parts) : catchUp.problem,
+    reason: phase === 'handover' ? handoverProblem(parts) : catchUp.problem || ballotProblem(parts),
+    unsound: parts.ballotCatchUps.unsound,
     hasHandedOver: hasHandedOver(parts),
     ...(disk?.space && { freeBytes: disk.space.freeBytes }),
     reservedBytes: disk?.minFreeBytes ?? 0,
@@ -69,6 +70,13 @@ export function hasHandedOver(parts: MembershipParts): boolean {
   const { selfId, cluster, handover, hints, remoteHints } = parts
   const hasWrites = hints.targets.length > 0 || remoteHints.hasWritesInFlight
   return handover.isFinished && (cluster.ring.memberIds.includes(selfId) || !hasWrites)
+}
+
+/** Says that this node has its rows and waits only for the catch-ups of consistent keys; empty otherwise. */
+function ballotProblem({ catchUp, ballotCatchUps }: MembershipParts): string {
+  const isHeldUp = catchUp.waiting.length === 0 && ballotCatchUps.holdups.length > 0
+  if (!isHeldUp || ballotCatchUps.report === null) return ''
+  return 'it must catch up on consistent keys with a majority of intact replicas (see `anneal status` if this lasts)'
 }
 
 /** Why the handover of this node does not advance; empty if it does. */

@@ -12,6 +12,7 @@ import { SpareReplicas } from '../requests/spare-replicas.ts'
 import { Watches } from '../requests/watch/watches.ts'
 import { backupMetrics } from './metrics/backup-metrics.ts'
 import { clusterMetrics } from './metrics/cluster-metrics.ts'
+import { consistentMetrics } from './metrics/consistent-metrics.ts'
 import { entropyMetrics } from './metrics/entropy-metrics.ts'
 import { hintMetrics } from './metrics/hint-metrics.ts'
 import { membershipMetrics } from './metrics/membership-metrics.ts'
@@ -40,6 +41,7 @@ const metricTables = [
   trafficMetrics,
   clusterMetrics,
   tlsMetrics,
+  consistentMetrics,
   hintMetrics,
   entropyMetrics,
   sessionMetrics,

@@ -98,6 +98,7 @@ export class OwnStatus {
     const { watermarks } = replica
     const partitions = [...Array(node.partitions).keys()].filter(node.isReplica)
     const background = backgroundReport(repair.service, repair.governor)
+    const votes = repair.ballots.catchUps.report
     return {
       release: node.release,
       state: node.state,
@@ -129,7 +130,8 @@ export class OwnStatus {
         reloadFailure: files.failure ?? ''
       })),
       isChangingSecret: node.keys.previous !== null,
-      needsTokens: node.config.http.auth.rootTokenFile !== null
+      needsTokens: node.config.http.auth.rootTokenFile !== null,
+      ...(votes && { votes })
     }
   }
 

@@ -1,4 +1,5 @@
 import type { SessionCounters } from '../../repair/anti-entropy/session-outcome.ts'
+import { ballotRunName } from '../../repair/consistent/ballot-catch-ups.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
 import type { Pace } from '../../repair/pacing/slow-down-under-load.ts'
 import type { LedgerEntry } from '../../repair/schedule/ledger.ts'
@@ -25,7 +26,7 @@ export function repairReport(service: RepairService, governor: Governor, nowMs: 
     })),
     sessions: service.outgoing.inFlight.map(({ peer, run, unfinished, startedAtMs, counters }) => ({
       peer,
-      run,
+      run: run === ballotRunName ? null : run,
       partitions: unfinished.size,
       startedAt: timeOf(startedAtMs),
       ...countersReport(counters)

@@ -35,6 +35,7 @@ export function watermarkReport({ repair, replica, cluster }: WatermarkSources) 
     unproven,
     lagging,
     behind: standings.partitionsBehind,
+    awaitingBallots: repair.ballots.catchUps.report?.unsettled ?? 0,
     oldestSeconds: oldestSeconds === null ? null : Math.round(oldestSeconds),
     pairs: [...pairs.values()].sort((a, b) => (a.nodes.join() < b.nodes.join() ? -1 : 1)),
     membersUnreported: [...watermarks.lag.withoutReport(cluster.ring.memberIds)]

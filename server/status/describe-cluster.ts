@@ -7,6 +7,7 @@ import { Liveness } from './assess/liveness.ts'
 import { finding, nodeFindings } from './assess/node-findings.ts'
 import { assessReplicas } from './assess/replicas.ts'
 import { securityFindings } from './assess/security-findings.ts'
+import { assessVotes } from './assess/votes.ts'
 import type { ClusterView, MemberView } from './cluster-view.ts'
 import type { Finding, Overview, PartitionMap } from './schemas.ts'
 import { namesThat } from './wording.ts'
@@ -27,8 +28,10 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   const availability = assessAvailability(view, liveness)
   const states = assessCopies(view, liveness)
   const { replicas, lacks, ...assessed } = assessReplicas(view, liveness, states)
+  const votes = assessVotes(view, liveness)
   const findings = [
     ...availabilityFindings(view, availability),
+    ...(votes ? [votes] : []),
     ...nodeFindings(view, liveness),
     ...securityFindings(liveness.answered, view.nowMs),
     ...assessed.findings
@@ -62,6 +65,7 @@ function healthOf(
     return { state: 'unavailable', summary: text, ...figures }
   }
   const problem = findings.find(({ severity }) => severity === 'problem')
+  if (problem?.kind === 'votes') return { state: 'unavailable', summary: problem.text, ...figures }
   if (problem !== undefined) {
     const summary = figures.copiesMissing > 0 ? text : `${text}, but ${problem.text}`
     return { state: 'degraded', summary, ...figures }

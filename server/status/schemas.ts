@@ -10,6 +10,7 @@ export const healthStates = ['healthy', 'recovering', 'degraded', 'unavailable']
 
 export const findingKinds = [
   'availability',
+  'votes',
   'reachability',
   'members',
   'identity',

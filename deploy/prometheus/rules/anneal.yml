@@ -57,6 +57,26 @@ groups:
           description: 'Too many of their replicas are down, full or behind. "anneal status" names the nodes.'
           runbook: docs/how-to/alerts.md#annealdataunavailable
 
+      - alert: AnnealNoVotingMajority
+        expr: max by (job) (anneal_cluster_problems{kind="votes"}) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: 'some consistent keys have no voting majority'
+          description: 'Too many of their replicas are down or have lost data. "anneal status" names them, and the way out.'
+          runbook: docs/how-to/alerts.md#annealnovotingmajority
+
+      - alert: AnnealReplicaNotVoting
+        expr: anneal_consistent_partitions_abstaining > 0 and changes(anneal_consistent_partitions_abstaining[10m]) == 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.instance }} does not vote in {{ $value }} partitions'
+          description: 'It is not catching up. Their consistent keys are unavailable, or will be after one more failure.'
+          runbook: docs/how-to/alerts.md#annealreplicanotvoting
+
       - alert: AnnealReplicasDiffer
         expr: max by (job, instance) (anneal_cluster_problems{kind="differences"}) > 0
         for: 30m

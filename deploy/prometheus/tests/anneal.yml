@@ -428,3 +428,36 @@ tests:
               summary: 'a cannot use its TLS files'
               description: 'It serves with the earlier ones, but would not start again. "anneal doctor" gives the reason.'
               runbook: docs/how-to/alerts.md#annealtlsreloadfailed
+
+  - interval: 1m
+    input_series:
+      - series: 'anneal_cluster_problems{job="anneal", instance="a", kind="votes"}'
+        values: '0x4 1x20'
+      - series: 'anneal_consistent_partitions_abstaining{job="anneal", instance="a"}'
+        values: '0x4 64x20'
+      # This node is catching up.
+      - series: 'anneal_consistent_partitions_abstaining{job="anneal", instance="b"}'
+        values: '0x4 64-1x20'
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: AnnealNoVotingMajority
+        exp_alerts: []
+      - eval_time: 7m
+        alertname: AnnealNoVotingMajority
+        exp_alerts:
+          - exp_labels: { severity: critical, job: anneal }
+            exp_annotations:
+              summary: 'some consistent keys have no voting majority'
+              description: 'Too many of their replicas are down or have lost data. "anneal status" names them, and the way out.'
+              runbook: docs/how-to/alerts.md#annealnovotingmajority
+      - eval_time: 8m
+        alertname: AnnealReplicaNotVoting
+        exp_alerts: []
+      - eval_time: 23m
+        alertname: AnnealReplicaNotVoting
+        exp_alerts:
+          - exp_labels: { severity: critical, job: anneal, instance: a }
+            exp_annotations:
+              summary: 'a does not vote in 64 partitions'
+              description: 'It is not catching up. Their consistent keys are unavailable, or will be after one more failure.'
+              runbook: docs/how-to/alerts.md#annealreplicanotvoting

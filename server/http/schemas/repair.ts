@@ -83,6 +83,10 @@ export const watermarksSchema = Type.Object({
     }),
     { description: 'The pairs of replicas that hold watermarks up, with their partition counts' }
   ),
+  awaitingBallots: Type.Integer({
+    description:
+      'Partitions whose watermark waits until the replicas have caught up on consistent keys'
+  }),
   membersUnreported: Type.Array(text('A member that has never sent a report'))
 })
 

@@ -56,9 +56,12 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
   }
   const unreported = answered.flatMap(({ answer }) => answer.facts.unreported)
   const awaited = [...new Set([...down, ...unreported])].sort()
+  const unsettled = answered.flatMap(({ id, answer }) => (answer.facts.votes?.unsettled ? id : []))
   if (change !== null || awaited.length > 0) {
     const waitsFor = change === null ? names(awaited) : 'the membership change to end'
     add('the collection of new tombstones', waitsFor)
+  } else if (unsettled.length > 0) {
+    add('the collection of new tombstones', `${names(unsettled)} to catch up on consistent keys`)
   }
   return waits
 }

@@ -1,5 +1,6 @@
 import type { Clock } from '../../../core/ports.ts'
 import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
+import { ballotRunName } from '../../../repair/consistent/ballot-catch-ups.ts'
 import { ProgressEstimate, workOf } from '../../../repair/schedule/progress-estimate.ts'
 import type { RunStatus } from '../../../repair/schedule/repair-run.ts'
 import type { RepairService } from '../../../repair/schedule/repair-service.ts'
@@ -87,7 +88,7 @@ export class OwnRepairs {
     const done = total - unfinished.difference(session.progress().handled).size
     return {
       id: '',
-      kind: request.catchesUp ? 'move' : 'background',
+      kind: request.catchesUp && session.run !== ballotRunName ? 'move' : 'background',
       peers: [peer],
       startedMs: startedAtMs,
       partitionsDone: done,

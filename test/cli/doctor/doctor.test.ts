@@ -36,6 +36,7 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
       ...['Node.js', 'open files', 'free disk', 'fsync'],
       ...[
         'availability',
+        'votes',
         'reachability',
         'members',
         'identity',

@@ -10,7 +10,7 @@ function laggingSources(clockMs: () => number, isHeldUp: () => boolean): Waterma
   const nothing = { pairsWithoutProof: [], laggingPairs: [] }
   const lagging = [makePair('n3', 'n1')]
   return {
-    repair: { trees: { partitions: [0, 1, 5] } },
+    repair: { trees: { partitions: [0, 1, 5] }, ballots: { catchUps: { report: null } } },
     cluster: { ring: { memberIds: ['n1', 'n2', 'n3'] } },
     replica: {
       watermarkAges: new WatermarkAges(clock),
@@ -41,7 +41,14 @@ test('the pairs that hold watermarks up are named, each with its partitions', ()
     { nodes: ['n1', 'n3'], unproven: 0, lagging: 2 }
   ])
   assert.deepEqual(membersUnreported, ['n3'])
-  assert.deepEqual(counts, { partitions: 3, unproven: 1, lagging: 2, behind: 1, oldestSeconds: 0 })
+  assert.deepEqual(counts, {
+    partitions: 3,
+    unproven: 1,
+    lagging: 2,
+    behind: 1,
+    awaitingBallots: 0,
+    oldestSeconds: 0
+  })
 })
 
 test('the age counts from when the watermark last rose, or was last seen free', () => {

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/overview.proto.
  */
 export const file_anneal_peer_v1_overview: GenFile = /*@__PURE__*/
-  fileDesc("Ch1hbm5lYWwvcGVlci92MS9vdmVydmlldy5wcm90bxIOYW5uZWFsLnBlZXIudjEiGgoJQXNrU3RhdHVzEg0KBWtub3duGAEgAygJIvkBCgpOb2RlU3RhdHVzEg8KB2RpZ2VzdHMYASADKAkSKAoFZmFjdHMYAiABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlRmFjdHMSKgoGbGVkZ2VyGAMgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlchImCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuTm9kZUtleXMSLAoHZmlndXJlcxgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzEi4KB3JlcGFpcnMYBiADKAsyHS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyIs8DCglOb2RlRmFjdHMSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRITCgt1bnJlYWRpbmVzcxgDIAEoCRISCgpzdGFydGVkX21zGAQgASgBEg0KBWVwb2NoGAUgASgJEgwKBGRvd24YBiADKAkSFAoMZGlza19yZWZ1c2FsGAcgASgJEhAKCHJlZnVzYWxzGAggAygJEhEKCXN0cmFuZ2VycxgJIAMoCRIOCgZiZWhpbmQYCiADKA0SEAoIdW5maWxsZWQYCyADKA0SEwoLcXVhcmFudGluZWQYDCABKAESEgoKaXNfZGFtYWdlZBgNIAEoCBIUCgxyZXBhaXJfc3RhdGUYDiABKAkSFQoNcmVwYWlyX3JlYXNvbhgPIAEoCRIdChVpc19wYXVzZWRfYnlfb3BlcmF0b3IYECABKAgSGgoScmVwYWlyX2ludGVydmFsX21zGBEgASgBEhIKCnVucmVwb3J0ZWQYEiADKAkSKAoDdGxzGDwgAygLMhsuYW5uZWFsLnBlZXIudjEuTGlzdGVuZXJUbHMSGgoSaXNfY2hhbmdpbmdfc2VjcmV0GD0gASgIEhQKDG5lZWRzX3Rva2VucxhGIAEoCCKQAQoLTGlzdGVuZXJUbHMSEgoKZXhwaXJlc19tcxgBIAEoARIVCg1jYV9leHBpcmVzX21zGAIgASgBEhMKC2FsbG93X3BsYWluGAMgASgIEhYKDnJlbG9hZF9mYWlsdXJlGAQgASgJEhgKEGNlcnRpZmljYXRlX25hbWUYBSABKAkSDwoHY2FfbmFtZRgGIAEoCSKcAQoKTm9kZUxlZGdlchIuCgVwZWVycxgBIAMoCzIfLmFubmVhbC5wZWVyLnYxLk5vZGVMZWRnZXIuUGVlchpeCgRQZWVyEgwKBHBlZXIYASABKAkSEgoKcGFydGl0aW9ucxgCIAMoDRIQCghlcXVhbF9tcxgDIAMoARISCgpkaWZmZXJzX21zGAQgAygBEg4KBnJlYXNvbhgFIAEoCSIaCghOb2RlS2V5cxIOCgZjb3VudHMYASADKA0izgQKC05vZGVGaWd1cmVzEg4KBm5vd19tcxgBIAEoARISCgpkYXRhX2J5dGVzGAIgASgBEhcKD2Rpc2tfZnJlZV9ieXRlcxgDIAEoARISCgpkaXNrX2J5dGVzGAQgASgBEhQKDG1lbW9yeV9ieXRlcxgFIAEoARISCgpvcGVuX2ZpbGVzGAYgASgBEhYKDm9wZW5fZmlsZXNfbWF4GAcgASgBEgsKA2NwdRgIIAEoARIbChNyZXF1ZXN0c19wZXJfc2Vjb25kGAkgASgBEjAKBWhpbnRzGAogAygLMiEuYW5uZWFsLnBlZXIudjEuTm9kZUZpZ3VyZXMuSGludHMSNAoHZW50cm9weRgLIAMoCzIjLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzLkVudHJvcHkSEgoKbGl2ZV9ieXRlcxgMIAEoARISCgpkZWFkX2J5dGVzGA0gASgBEh0KFWNvbXBhY3Rpb25fZGVidF9ieXRlcxgOIAEoARIbChN3cml0ZV9hbXBsaWZpY2F0aW9uGA8gASgBGk0KBUhpbnRzEg4KBnRhcmdldBgBIAEoCRINCgVjb3VudBgCIAEoARINCgVieXRlcxgDIAEoARIWCg5vbGRlc3Rfc2Vjb25kcxgEIAEoARpnCgdFbnRyb3B5Eg4KBnJlZ2lvbhgBIAEoCRIPCgdiYWNrbG9nGAIgASgBEhwKFGRpdmVyZ2luZ19wZXJfc2Vjb25kGAMgASgBEh0KFWNvbnZlcmdpbmdfcGVyX3NlY29uZBgEIAEoASLvAgoNUnVubmluZ1JlcGFpchIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEg0KBXBlZXJzGAMgAygJEhIKCnN0YXJ0ZWRfbXMYBCABKAESFwoPcGFydGl0aW9uc19kb25lGAUgASgBEhgKEHBhcnRpdGlvbnNfdG90YWwYBiABKAESEAoIcHJvZ3Jlc3MYByABKAESEwoLZXRhX3NlY29uZHMYCCABKAESEwoLZGlmZmVyZW5jZXMYCSABKAESDAoEcm93cxgKIAEoARINCgVieXRlcxgLIAEoARIOCgZyZWFzb24YDCABKAkSNwoIc2Vzc2lvbnMYDSADKAsyJS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyLlNlc3Npb24aTAoHU2Vzc2lvbhIMCgRwZWVyGAEgASgJEhEKCWRpZmZlcmluZxgCIAMoDRIOCgZjb3BpZWQYAyADKA0SEAoIcmVjZWl2ZXIYBCABKAkikQEKDEhpc3RvcnlFbnRyeRIKCgJpZBgBIAEoCRIMCgRraW5kGAIgASgJEgwKBG5vZGUYAyABKAkSDwoHc3ViamVjdBgEIAEoCRIPCgdvdXRjb21lGAUgASgJEg4KBmRldGFpbBgGIAEoCRISCgpzdGFydGVkX21zGAcgASgBEhMKC2ZpbmlzaGVkX21zGAggASgBIjAKB0Fza0xvYWQSDwoHZnJvbV9tcxgBIAEoARIUCgxzdGVwX3NlY29uZHMYAiABKA0iMwoETG9hZBIrCgdzYW1wbGVzGAEgAygLMhouYW5uZWFsLnBlZXIudjEuTG9hZFNhbXBsZSKNAQoKTG9hZFNhbXBsZRIQCghzdGFydF9tcxgBIAEoARINCgVyZWFkcxgCIAEoARIOCgZ3cml0ZXMYAyABKAESDgoGZXJyb3JzGAQgASgBEhUKDXJvd3NfcmVwYWlyZWQYBSABKAESFAoMaGludF9zZWNvbmRzGAYgASgBEhEKCWxhdGVuY2llcxgHIAMoDSJLCgxDb3VudEJ1Y2tldHMSEgoKcGFydGl0aW9ucxgBIAMoDRIMCgRmcm9tGAIgASgMEgoKAnRvGAMgASgMEg0KBWxpbWl0GAQgASgNIrQBCg5CdWNrZXRzQ291bnRlZBI1CgdidWNrZXRzGAEgAygLMiQuYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWQuQ291bnQSDAoEbmV4dBgCIAEoDBISCgpwYXJ0aXRpb25zGAMgAygNEhMKC2lzX2VzdGltYXRlGAQgASgIGjQKBUNvdW50Eg4KBmJ1Y2tldBgBIAEoDBIMCgRrZXlzGAIgASgBEg0KBWJ5dGVzGAMgASgBYgZwcm90bzM");
+  fileDesc("Ch1hbm5lYWwvcGVlci92MS9vdmVydmlldy5wcm90bxIOYW5uZWFsLnBlZXIudjEiGgoJQXNrU3RhdHVzEg0KBWtub3duGAEgAygJIvkBCgpOb2RlU3RhdHVzEg8KB2RpZ2VzdHMYASADKAkSKAoFZmFjdHMYAiABKAsyGS5hbm5lYWwucGVlci52MS5Ob2RlRmFjdHMSKgoGbGVkZ2VyGAMgASgLMhouYW5uZWFsLnBlZXIudjEuTm9kZUxlZGdlchImCgRrZXlzGAQgASgLMhguYW5uZWFsLnBlZXIudjEuTm9kZUtleXMSLAoHZmlndXJlcxgFIAEoCzIbLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzEi4KB3JlcGFpcnMYBiADKAsyHS5hbm5lYWwucGVlci52MS5SdW5uaW5nUmVwYWlyIvkDCglOb2RlRmFjdHMSDwoHcmVsZWFzZRgBIAEoCRINCgVzdGF0ZRgCIAEoCRITCgt1bnJlYWRpbmVzcxgDIAEoCRISCgpzdGFydGVkX21zGAQgASgBEg0KBWVwb2NoGAUgASgJEgwKBGRvd24YBiADKAkSFAoMZGlza19yZWZ1c2FsGAcgASgJEhAKCHJlZnVzYWxzGAggAygJEhEKCXN0cmFuZ2VycxgJIAMoCRIOCgZiZWhpbmQYCiADKA0SEAoIdW5maWxsZWQYCyADKA0SEwoLcXVhcmFudGluZWQYDCABKAESEgoKaXNfZGFtYWdlZBgNIAEoCBIUCgxyZXBhaXJfc3RhdGUYDiABKAkSFQoNcmVwYWlyX3JlYXNvbhgPIAEoCRIdChVpc19wYXVzZWRfYnlfb3BlcmF0b3IYECABKAgSGgoScmVwYWlyX2ludGVydmFsX21zGBEgASgBEhIKCnVucmVwb3J0ZWQYEiADKAkSKAoDdGxzGDwgAygLMhsuYW5uZWFsLnBlZXIudjEuTGlzdGVuZXJUbHMSGgoSaXNfY2hhbmdpbmdfc2VjcmV0GD0gASgIEhQKDG5lZWRzX3Rva2VucxhGIAEoCBIoCgV2b3RlcxhQIAEoCzIZLmFubmVhbC5wZWVyLnYxLk5vZGVWb3RlcyJECglOb2RlVm90ZXMSEwoLYWJzdGVudGlvbnMYASADKA0SDwoHdW5zb3VuZBgCIAMoDRIRCgl1bnNldHRsZWQYAyABKA0ikAEKC0xpc3RlbmVyVGxzEhIKCmV4cGlyZXNfbXMYASABKAESFQoNY2FfZXhwaXJlc19tcxgCIAEoARITCgthbGxvd19wbGFpbhgDIAEoCBIWCg5yZWxvYWRfZmFpbHVyZRgEIAEoCRIYChBjZXJ0aWZpY2F0ZV9uYW1lGAUgASgJEg8KB2NhX25hbWUYBiABKAkinAEKCk5vZGVMZWRnZXISLgoFcGVlcnMYASADKAsyHy5hbm5lYWwucGVlci52MS5Ob2RlTGVkZ2VyLlBlZXIaXgoEUGVlchIMCgRwZWVyGAEgASgJEhIKCnBhcnRpdGlvbnMYAiADKA0SEAoIZXF1YWxfbXMYAyADKAESEgoKZGlmZmVyc19tcxgEIAMoARIOCgZyZWFzb24YBSABKAkiGgoITm9kZUtleXMSDgoGY291bnRzGAEgAygNIs4ECgtOb2RlRmlndXJlcxIOCgZub3dfbXMYASABKAESEgoKZGF0YV9ieXRlcxgCIAEoARIXCg9kaXNrX2ZyZWVfYnl0ZXMYAyABKAESEgoKZGlza19ieXRlcxgEIAEoARIUCgxtZW1vcnlfYnl0ZXMYBSABKAESEgoKb3Blbl9maWxlcxgGIAEoARIWCg5vcGVuX2ZpbGVzX21heBgHIAEoARILCgNjcHUYCCABKAESGwoTcmVxdWVzdHNfcGVyX3NlY29uZBgJIAEoARIwCgVoaW50cxgKIAMoCzIhLmFubmVhbC5wZWVyLnYxLk5vZGVGaWd1cmVzLkhpbnRzEjQKB2VudHJvcHkYCyADKAsyIy5hbm5lYWwucGVlci52MS5Ob2RlRmlndXJlcy5FbnRyb3B5EhIKCmxpdmVfYnl0ZXMYDCABKAESEgoKZGVhZF9ieXRlcxgNIAEoARIdChVjb21wYWN0aW9uX2RlYnRfYnl0ZXMYDiABKAESGwoTd3JpdGVfYW1wbGlmaWNhdGlvbhgPIAEoARpNCgVIaW50cxIOCgZ0YXJnZXQYASABKAkSDQoFY291bnQYAiABKAESDQoFYnl0ZXMYAyABKAESFgoOb2xkZXN0X3NlY29uZHMYBCABKAEaZwoHRW50cm9weRIOCgZyZWdpb24YASABKAkSDwoHYmFja2xvZxgCIAEoARIcChRkaXZlcmdpbmdfcGVyX3NlY29uZBgDIAEoARIdChVjb252ZXJnaW5nX3Blcl9zZWNvbmQYBCABKAEi7wIKDVJ1bm5pbmdSZXBhaXISCgoCaWQYASABKAkSDAoEa2luZBgCIAEoCRINCgVwZWVycxgDIAMoCRISCgpzdGFydGVkX21zGAQgASgBEhcKD3BhcnRpdGlvbnNfZG9uZRgFIAEoARIYChBwYXJ0aXRpb25zX3RvdGFsGAYgASgBEhAKCHByb2dyZXNzGAcgASgBEhMKC2V0YV9zZWNvbmRzGAggASgBEhMKC2RpZmZlcmVuY2VzGAkgASgBEgwKBHJvd3MYCiABKAESDQoFYnl0ZXMYCyABKAESDgoGcmVhc29uGAwgASgJEjcKCHNlc3Npb25zGA0gAygLMiUuYW5uZWFsLnBlZXIudjEuUnVubmluZ1JlcGFpci5TZXNzaW9uGkwKB1Nlc3Npb24SDAoEcGVlchgBIAEoCRIRCglkaWZmZXJpbmcYAiADKA0SDgoGY29waWVkGAMgAygNEhAKCHJlY2VpdmVyGAQgASgJIpEBCgxIaXN0b3J5RW50cnkSCgoCaWQYASABKAkSDAoEa2luZBgCIAEoCRIMCgRub2RlGAMgASgJEg8KB3N1YmplY3QYBCABKAkSDwoHb3V0Y29tZRgFIAEoCRIOCgZkZXRhaWwYBiABKAkSEgoKc3RhcnRlZF9tcxgHIAEoARITCgtmaW5pc2hlZF9tcxgIIAEoASIwCgdBc2tMb2FkEg8KB2Zyb21fbXMYASABKAESFAoMc3RlcF9zZWNvbmRzGAIgASgNIjMKBExvYWQSKwoHc2FtcGxlcxgBIAMoCzIaLmFubmVhbC5wZWVyLnYxLkxvYWRTYW1wbGUijQEKCkxvYWRTYW1wbGUSEAoIc3RhcnRfbXMYASABKAESDQoFcmVhZHMYAiABKAESDgoGd3JpdGVzGAMgASgBEg4KBmVycm9ycxgEIAEoARIVCg1yb3dzX3JlcGFpcmVkGAUgASgBEhQKDGhpbnRfc2Vjb25kcxgGIAEoARIRCglsYXRlbmNpZXMYByADKA0iSwoMQ291bnRCdWNrZXRzEhIKCnBhcnRpdGlvbnMYASADKA0SDAoEZnJvbRgCIAEoDBIKCgJ0bxgDIAEoDBINCgVsaW1pdBgEIAEoDSK0AQoOQnVja2V0c0NvdW50ZWQSNQoHYnVja2V0cxgBIAMoCzIkLmFubmVhbC5wZWVyLnYxLkJ1Y2tldHNDb3VudGVkLkNvdW50EgwKBG5leHQYAiABKAwSEgoKcGFydGl0aW9ucxgDIAMoDRITCgtpc19lc3RpbWF0ZRgEIAEoCBo0CgVDb3VudBIOCgZidWNrZXQYASABKAwSDAoEa2V5cxgCIAEoARINCgVieXRlcxgDIAEoAWIGcHJvdG8z");
 
 /**
  * @generated from message anneal.peer.v1.AskStatus
@@ -209,6 +209,13 @@ export type NodeFacts = Message<"anneal.peer.v1.NodeFacts"> & {
    * @generated from field: bool needs_tokens = 70;
    */
   needsTokens: boolean;
+
+  /**
+   * Absent if it knows of no consistent bucket.
+   *
+   * @generated from field: anneal.peer.v1.NodeVotes votes = 80;
+   */
+  votes?: NodeVotes | undefined;
 };
 
 /**
@@ -217,6 +224,39 @@ export type NodeFacts = Message<"anneal.peer.v1.NodeFacts"> & {
  */
 export const NodeFactsSchema: GenMessage<NodeFacts> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_overview, 2);
+
+/**
+ * @generated from message anneal.peer.v1.NodeVotes
+ */
+export type NodeVotes = Message<"anneal.peer.v1.NodeVotes"> & {
+  /**
+   * The partitions that the node holds and in which it does not vote.
+   *
+   * @generated from field: repeated uint32 abstentions = 1;
+   */
+  abstentions: number[];
+
+  /**
+   * The partitions among them in which its disk is new, damaged or an old copy.
+   *
+   * @generated from field: repeated uint32 unsound = 2;
+   */
+  unsound: number[];
+
+  /**
+   * The number of partitions whose watermark waits for a vote or a low bound.
+   *
+   * @generated from field: uint32 unsettled = 3;
+   */
+  unsettled: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.NodeVotes.
+ * Use `create(NodeVotesSchema)` to create a new message.
+ */
+export const NodeVotesSchema: GenMessage<NodeVotes> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_overview, 3);
 
 /**
  * @generated from message anneal.peer.v1.ListenerTls
@@ -266,7 +306,7 @@ export type ListenerTls = Message<"anneal.peer.v1.ListenerTls"> & {
  * Use `create(ListenerTlsSchema)` to create a new message.
  */
 export const ListenerTlsSchema: GenMessage<ListenerTls> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 3);
+  messageDesc(file_anneal_peer_v1_overview, 4);
 
 /**
  * @generated from message anneal.peer.v1.NodeLedger
@@ -283,7 +323,7 @@ export type NodeLedger = Message<"anneal.peer.v1.NodeLedger"> & {
  * Use `create(NodeLedgerSchema)` to create a new message.
  */
 export const NodeLedgerSchema: GenMessage<NodeLedger> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 4);
+  messageDesc(file_anneal_peer_v1_overview, 5);
 
 /**
  * @generated from message anneal.peer.v1.NodeLedger.Peer
@@ -328,7 +368,7 @@ export type NodeLedger_Peer = Message<"anneal.peer.v1.NodeLedger.Peer"> & {
  * Use `create(NodeLedger_PeerSchema)` to create a new message.
  */
 export const NodeLedger_PeerSchema: GenMessage<NodeLedger_Peer> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 4, 0);
+  messageDesc(file_anneal_peer_v1_overview, 5, 0);
 
 /**
  * @generated from message anneal.peer.v1.NodeKeys
@@ -347,7 +387,7 @@ export type NodeKeys = Message<"anneal.peer.v1.NodeKeys"> & {
  * Use `create(NodeKeysSchema)` to create a new message.
  */
 export const NodeKeysSchema: GenMessage<NodeKeys> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 5);
+  messageDesc(file_anneal_peer_v1_overview, 6);
 
 /**
  * Sizes are 0 if they are unknown.
@@ -438,7 +478,7 @@ export type NodeFigures = Message<"anneal.peer.v1.NodeFigures"> & {
  * Use `create(NodeFiguresSchema)` to create a new message.
  */
 export const NodeFiguresSchema: GenMessage<NodeFigures> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 6);
+  messageDesc(file_anneal_peer_v1_overview, 7);
 
 /**
  * @generated from message anneal.peer.v1.NodeFigures.Hints
@@ -470,7 +510,7 @@ export type NodeFigures_Hints = Message<"anneal.peer.v1.NodeFigures.Hints"> & {
  * Use `create(NodeFigures_HintsSchema)` to create a new message.
  */
 export const NodeFigures_HintsSchema: GenMessage<NodeFigures_Hints> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 6, 0);
+  messageDesc(file_anneal_peer_v1_overview, 7, 0);
 
 /**
  * The copies of rows that are missing between the sender and one region.
@@ -504,7 +544,7 @@ export type NodeFigures_Entropy = Message<"anneal.peer.v1.NodeFigures.Entropy"> 
  * Use `create(NodeFigures_EntropySchema)` to create a new message.
  */
 export const NodeFigures_EntropySchema: GenMessage<NodeFigures_Entropy> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 6, 1);
+  messageDesc(file_anneal_peer_v1_overview, 7, 1);
 
 /**
  * A requested repair with all its sessions, or one other session that the node has initiated.
@@ -593,7 +633,7 @@ export type RunningRepair = Message<"anneal.peer.v1.RunningRepair"> & {
  * Use `create(RunningRepairSchema)` to create a new message.
  */
 export const RunningRepairSchema: GenMessage<RunningRepair> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 7);
+  messageDesc(file_anneal_peer_v1_overview, 8);
 
 /**
  * @generated from message anneal.peer.v1.RunningRepair.Session
@@ -631,7 +671,7 @@ export type RunningRepair_Session = Message<"anneal.peer.v1.RunningRepair.Sessio
  * Use `create(RunningRepair_SessionSchema)` to create a new message.
  */
 export const RunningRepair_SessionSchema: GenMessage<RunningRepair_Session> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 7, 0);
+  messageDesc(file_anneal_peer_v1_overview, 8, 0);
 
 /**
  * The value of a record of the kind "history". Its key is the id.
@@ -691,7 +731,7 @@ export type HistoryEntry = Message<"anneal.peer.v1.HistoryEntry"> & {
  * Use `create(HistoryEntrySchema)` to create a new message.
  */
 export const HistoryEntrySchema: GenMessage<HistoryEntry> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 8);
+  messageDesc(file_anneal_peer_v1_overview, 9);
 
 /**
  * Asks for the load of a node since some time, for the charts.
@@ -715,7 +755,7 @@ export type AskLoad = Message<"anneal.peer.v1.AskLoad"> & {
  * Use `create(AskLoadSchema)` to create a new message.
  */
 export const AskLoadSchema: GenMessage<AskLoad> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 9);
+  messageDesc(file_anneal_peer_v1_overview, 10);
 
 /**
  * @generated from message anneal.peer.v1.Load
@@ -734,7 +774,7 @@ export type Load = Message<"anneal.peer.v1.Load"> & {
  * Use `create(LoadSchema)` to create a new message.
  */
 export const LoadSchema: GenMessage<Load> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 10);
+  messageDesc(file_anneal_peer_v1_overview, 11);
 
 /**
  * Sums over one step.
@@ -791,7 +831,7 @@ export type LoadSample = Message<"anneal.peer.v1.LoadSample"> & {
  * Use `create(LoadSampleSchema)` to create a new message.
  */
 export const LoadSampleSchema: GenMessage<LoadSample> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 11);
+  messageDesc(file_anneal_peer_v1_overview, 12);
 
 /**
  * Asks for the counters of the first buckets in a range of names. It needs equal ring epochs.
@@ -831,7 +871,7 @@ export type CountBuckets = Message<"anneal.peer.v1.CountBuckets"> & {
  * Use `create(CountBucketsSchema)` to create a new message.
  */
 export const CountBucketsSchema: GenMessage<CountBuckets> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 12);
+  messageDesc(file_anneal_peer_v1_overview, 13);
 
 /**
  * @generated from message anneal.peer.v1.BucketsCounted
@@ -869,7 +909,7 @@ export type BucketsCounted = Message<"anneal.peer.v1.BucketsCounted"> & {
  * Use `create(BucketsCountedSchema)` to create a new message.
  */
 export const BucketsCountedSchema: GenMessage<BucketsCounted> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 13);
+  messageDesc(file_anneal_peer_v1_overview, 14);
 
 /**
  * @generated from message anneal.peer.v1.BucketsCounted.Count
@@ -900,5 +940,5 @@ export type BucketsCounted_Count = Message<"anneal.peer.v1.BucketsCounted.Count"
  * Use `create(BucketsCounted_CountSchema)` to create a new message.
  */
 export const BucketsCounted_CountSchema: GenMessage<BucketsCounted_Count> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_overview, 13, 0);
+  messageDesc(file_anneal_peer_v1_overview, 14, 0);
 

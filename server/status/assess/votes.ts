@@ -1,0 +1,70 @@
+import { isVotingMajority } from '../../../ring/voting-majority.ts'
+import type { ClusterView } from '../cluster-view.ts'
+import type { Finding } from '../schemas.ts'
+import { amount, names, namesThat } from '../wording.ts'
+import type { Liveness } from './liveness.ts'
+import { finding } from './node-findings.ts'
+
+/** Why a replica does not vote in a partition. */
+type Obstacle = 'down' | 'unsound' | 'starting'
+
+/**
+ * Finds the partitions whose consistent keys have no voting majority, which is a problem, or else the replicas that do not
+ * vote yet. Returns null if there are none, or if the cluster has no consistent bucket.
+ */
+export function assessVotes({ ring }: ClusterView, { answered, isUp }: Liveness): Finding | null {
+  const reports = new Map<string, Record<'abstentions' | 'unsound', ReadonlySet<number>>>()
+  for (const { id, answer } of answered) {
+    const { votes } = answer.facts
+    if (votes)
+      reports.set(id, { abstentions: new Set(votes.abstentions), unsound: new Set(votes.unsound) })
+  }
+  if (reports.size === 0) return null
+  const obstacleOf = (id: string, partition: number): Obstacle | null => {
+    const report = reports.get(id)
+    if (!isUp(id)) return 'down'
+    if (!report?.abstentions.has(partition)) return null
+    return report.unsound.has(partition) ? 'unsound' : 'starting'
+  }
+  const nodesWith = (obstacle: Obstacle, partitions: readonly number[]) => {
+    const ids = partitions.flatMap((one) =>
+      ring.replicas(one).filter((id) => obstacleOf(id, one) === obstacle)
+    )
+    return [...new Set(ids)].sort()
+  }
+  const all = [...Array(ring.partitions).keys()]
+  const blocked = all.filter(
+    (one) => !isVotingMajority(ring, one, (id) => obstacleOf(id, one) === null)
+  )
+  if (blocked.length > 0)
+    return describeBlocked(blocked, (obstacle) => nodesWith(obstacle, blocked))
+  const unsound = nodesWith('unsound', all)
+  if (unsound.length === 0) return null
+  const text = `${namesThat(unsound, 'does', 'do')} not vote on some consistent keys before catching up`
+  return finding('warning', 'votes', text, 'keep the other nodes running until then')
+}
+
+function describeBlocked(
+  blocked: readonly number[],
+  nodesWith: (obstacle: Obstacle) => string[]
+): Finding {
+  const [down, unsound, starting] = [nodesWith('down'), nodesWith('unsound'), nodesWith('starting')]
+  const causes = [
+    down.length > 0 && namesThat(down, 'is down', 'are down'),
+    unsound.length > 0 && `${namesThat(unsound, 'has', 'have')} lost data`,
+    starting.length > 0 && `${namesThat(starting, 'has', 'have')} not caught up since starting`
+  ].filter(Boolean)
+  const where = `${amount(blocked.length, 'partition')} (${names(blocked.map(String))})`
+  const text = `consistent keys have no voting majority in ${where}: ${causes.join(', and ')}`
+  return finding('problem', 'votes', text, wayOut(down, unsound))
+}
+
+function wayOut(down: readonly string[], unsound: readonly string[]): string {
+  const removal = (ids: readonly string[]) =>
+    `run \`anneal node remove ${ids.join(' ')} --now --force\`, which may lose confirmed writes and repeat revisions`
+  if (down.length > 0)
+    return `bring back ${names(down)}. Only if that is impossible, ${removal(down)}`
+  const wait = 'wait while the replicas catch up'
+  if (unsound.length === 0) return wait
+  return `${wait}. If the number of partitions does not fall, too few disks are intact: stop ${unsound[0]}, and ${removal(unsound.slice(0, 1))}`
+}

@@ -1,0 +1,116 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { noBytes } from '../../../core/bytes.ts'
+import { watermarkReport } from '../../../server/node/watermark-report.ts'
+import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import type { ChangeFunction } from '../../../server/requests/consistent/command.ts'
+import { describeFrom, wait } from '../status/watched-cluster.ts'
+import { OperatedCluster } from './operated-cluster.ts'
+
+const append: ChangeFunction = {
+  name: 'append a dot',
+  isReadOnly: false,
+  apply(current) {
+    const bytes = Buffer.alloc((current?.bytes.length ?? 0) + 1, '.')
+    return { next: { bytes, contentType: 'text/plain', meta: [], expiresAtMs: 0 }, result: bytes }
+  }
+}
+const loss = /confirmed writes may be lost, and revisions may repeat/
+
+/** Appends to keys in all partitions, and returns their distinct lengths or errors. */
+async function appendToAll(cluster: OperatedCluster) {
+  const { data, requests } = cluster.node('n1')
+  const outcomes = Array.from({ length: 64 }, (_, i) =>
+    requests.commands
+      .run(data.checkKey('c', `k${i}`), { change: append, argument: noBytes }, 3000)
+      .then(
+        ({ result }) => result.length,
+        () => 'failed'
+      )
+  )
+  return [...new Set(await cluster.sim.settle(Promise.all(outcomes)))]
+}
+
+async function startCluster(): Promise<OperatedCluster> {
+  const cluster = await OperatedCluster.start({ keys: 0, partitions: 8 })
+  cluster.sim.onNodeUp = ({ node }) => node?.requests.commands.register([append])
+  for (const host of cluster.sim.nodes) cluster.sim.onNodeUp(host)
+  await cluster.sim.settle(changeBucket(cluster.node('n1'), 'c', { type: 'consistent' }))
+  assert.deepEqual(await appendToAll(cluster), [1])
+  await wait(cluster, 1000)
+  return cluster
+}
+
+async function loseDisks(cluster: OperatedCluster, dead: string[], wiped: string[]) {
+  await cluster.kill(...dead, ...wiped)
+  for (const id of wiped) cluster.host(id).replaceDisk(new Map())
+  await cluster.startNodes(...wiped)
+  await wait(cluster, 10_000)
+}
+
+async function votesOf(cluster: OperatedCluster) {
+  const { health, findings } = (await describeFrom(cluster, 'n1')).overview
+  return { state: health.state, finding: findings.find(({ kind }) => kind === 'votes') }
+}
+
+const disasters = [
+  { dead: ['n2'], wiped: ['n3'], cause: 'n2 is down, and n3 has lost data' },
+  { dead: [], wiped: ['n2', 'n3'], cause: 'n2 and n3 have lost data' }
+]
+
+for (const { dead, wiped, cause } of disasters) {
+  for (const change of [{ remove: ['n2'] }, { replace: { n2: 'n4' } }]) {
+    test(`if ${cause}, the status says so, and a forced ${Object.keys(change)} helps`, async () => {
+      const cluster = await startCluster()
+      await loseDisks(cluster, dead, wiped)
+      const { state, finding } = await votesOf(cluster)
+      assert.equal(state, 'unavailable')
+      assert.equal(
+        finding?.text,
+        `consistent keys have no voting majority in 8 partitions (0, 1, 2, 3, 4 and 3 more): ${cause}`
+      )
+      assert.match(finding.advice, /`anneal node remove n2 --now --force`, which may lose/)
+      assert.equal(watermarkReport(cluster.node('n3')).awaitingBallots, 8)
+      const metrics = await cluster.node('n3').metrics.registry.metrics()
+      assert.match(metrics, /^anneal_consistent_partitions_abstaining 8$/m)
+      assert.deepEqual(await appendToAll(cluster), ['failed'])
+
+      await cluster.kill('n2')
+      await cluster.startNodes('n4')
+      await assert.rejects(cluster.commit(change), loss)
+      await cluster.commit({}, { force: true })
+      await cluster.settled()
+      await wait(cluster, 1000)
+      assert.equal((await votesOf(cluster)).finding, undefined)
+      assert.deepEqual(await appendToAll(cluster), [2])
+    })
+  }
+}
+
+test('a dead minority is replaced without force', async () => {
+  const cluster = await startCluster()
+  await cluster.kill('n2')
+  assert.deepEqual(await votesOf(cluster), { state: 'degraded', finding: undefined })
+  await cluster.startNodes('n4')
+  await cluster.commit({ replace: { n2: 'n4' } })
+  await cluster.settled()
+  assert.deepEqual(await appendToAll(cluster), [2])
+})
+
+test('a membership change says that it waits for votes', async () => {
+  const cluster = await startCluster()
+  await loseDisks(cluster, [], ['n2', 'n3'])
+  await cluster.startNodes('n4')
+  await cluster.commit({ join: ['n4'] })
+  await wait(cluster, 20_000)
+  const { change } = await cluster.status()
+  assert.match(change?.waitingFor[0]?.reason ?? '', /consistent keys/)
+})
+
+test('without a consistent bucket, neither the status nor a plan mentions votes', async () => {
+  const cluster = await OperatedCluster.start({ keys: 0, partitions: 8 })
+  await loseDisks(cluster, ['n2'], ['n3'])
+  assert.equal((await votesOf(cluster)).finding, undefined)
+  await cluster.startNodes('n4')
+  assert.deepEqual((await cluster.plan({ replace: { n2: 'n4' } })).warnings, [])
+})
