@@ -12,7 +12,9 @@ const order = [
   'dashboard',
   'server',
   'server/http',
+  'server/redis',
   'server/node',
+  'server/redis/commands',
   'server/status',
   'server/membership',
   'server/requests',
@@ -34,7 +36,13 @@ const order = [
 const pureFolders = /^(core|proto|ring|repair|storage(?!\/leveldb)|server\/peers\/codec)\//
 const purePackages = /^(@bufbuild\/protobuf|@noble\/hashes|hash-wasm|typebox|node:zlib)(\/|$)/
 
-const folderOf = (path: string) => order.findLast((folder) => path.startsWith(`${folder}/`))
+/** These run on a key's proposer, and form one layer with the Redis commands. */
+const withRedisCommands = /^server\/redis\/(reply\.ts|scripts\/)/
+
+const folderOf = (path: string) =>
+  withRedisCommands.test(path)
+    ? 'server/redis/commands'
+    : order.findLast((folder) => path.startsWith(`${folder}/`))
 
 function importsIn(folders: readonly string[]): { file: string; specifier: string }[] {
   return folders

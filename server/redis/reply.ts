@@ -1,0 +1,114 @@
+import { asBuffer } from '../../core/bytes.ts'
+import { formatDouble } from './commands/numbers.ts'
+
+export type Protocol = 2 | 3
+
+/**
+ * The reply to a command, in either protocol version. Every text is a byte string: it has one character for each byte, as
+ * the encoding `latin1` gives it. A plain string is a bulk string, and a plain number is an integer.
+ */
+export type Reply =
+  | string
+  | Uint8Array
+  | number
+  | bigint
+  | boolean
+  | null
+  | Reply[]
+  | { readonly kind: 'status' | 'error' | 'verbatim' | 'bigNumber'; readonly text: string }
+  | { readonly kind: 'double'; readonly value: number }
+  | { readonly kind: 'set'; readonly items: Reply[] }
+  /** RESP2 flattens both. RESP3 sends `pairs` as an array of arrays. */
+  | { readonly kind: 'map' | 'pairs'; readonly entries: [Reply, Reply][] }
+  | { readonly kind: 'nullArray' }
+
+export const status = (text: string): Reply => ({ kind: 'status', text })
+/** The text starts with its code, such as `ERR`. */
+export const error = (text: string): Reply => ({ kind: 'error', text })
+export const verbatim = (text: string): Reply => ({ kind: 'verbatim', text })
+export const double = (value: number): Reply => ({ kind: 'double', value })
+export const set = (items: Reply[]): Reply => ({ kind: 'set', items })
+export const map = (entries: [Reply, Reply][]): Reply => ({ kind: 'map', entries })
+export const pairs = (entries: [Reply, Reply][]): Reply => ({ kind: 'pairs', entries })
+export const nullArray: Reply = { kind: 'nullArray' }
+export const ok = status('OK')
+
+/** Ends a command with an error reply. The message starts with its code, such as `ERR`. */
+export class ReplyError extends Error {}
+
+export function byteString(bytes: Uint8Array): string {
+  return asBuffer(bytes).toString('latin1')
+}
+
+export function encodeReply(reply: Reply, protocol: Protocol): Buffer {
+  return Buffer.from(encode(reply, protocol), 'latin1')
+}
+
+function encode(reply: Reply, protocol: Protocol): string {
+  if (typeof reply === 'string') return bulk(reply)
+  if (typeof reply === 'boolean')
+    return protocol === 2 ? `:${Number(reply)}\r\n` : `#${reply ? 't' : 'f'}\r\n`
+  if (typeof reply !== 'object') return `:${reply}\r\n`
+  if (reply === null) return protocol === 2 ? '$-1\r\n' : '_\r\n'
+  if (reply instanceof Uint8Array) return bulk(byteString(reply))
+  if (Array.isArray(reply)) return aggregate(`*${reply.length}`, reply, protocol)
+  return protocol === 2 ? encodeResp2(reply) : encodeResp3(reply)
+}
+
+export type TaggedReply = Extract<Reply, { kind: string }>
+
+function encodeResp2(reply: TaggedReply): string {
+  switch (reply.kind) {
+    case 'status':
+      return line('+', reply.text)
+    case 'error':
+      return line('-', reply.text)
+    case 'nullArray':
+      return '*-1\r\n'
+    case 'verbatim':
+    case 'bigNumber':
+      return bulk(reply.text)
+    case 'double':
+      return bulk(formatDouble(reply.value))
+    case 'set':
+      return encode(reply.items, 2)
+    default:
+      return encode(reply.entries.flat(), 2)
+  }
+}
+
+function encodeResp3(reply: TaggedReply): string {
+  switch (reply.kind) {
+    case 'nullArray':
+      return '_\r\n'
+    case 'verbatim':
+      return `=${reply.text.length + 4}\r\ntxt:${reply.text}\r\n`
+    case 'bigNumber':
+      return line('(', reply.text)
+    case 'double':
+      return `,${formatDouble(reply.value)}\r\n`
+    case 'set':
+      return aggregate(`~${reply.items.length}`, reply.items, 3)
+    case 'map':
+      return aggregate(`%${reply.entries.length}`, reply.entries.flat(), 3)
+    case 'pairs':
+      return encode(reply.entries, 3)
+    default:
+      return encodeResp2(reply)
+  }
+}
+
+function bulk(text: string): string {
+  return `$${text.length}\r\n${text}\r\n`
+}
+
+/** A line end in the text would let a client's argument forge a reply. */
+function line(marker: string, text: string): string {
+  return `${marker}${text.replace(/[\r\n]/g, ' ')}\r\n`
+}
+
+function aggregate(head: string, items: readonly Reply[], protocol: Protocol): string {
+  let text = `${head}\r\n`
+  for (const item of items) text += encode(item, protocol)
+  return text
+}
