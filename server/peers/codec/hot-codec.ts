@@ -3,6 +3,7 @@ import { metaEntriesMax, siblingsCeiling } from '../../../core/limits.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import { decodeColdBody, encodeColdBody } from './cold-codec.ts'
+import { decodeFlatBody, encodeFlatBody } from './flat-codec.ts'
 import type {
   Acknowledged,
   Coordinated,
@@ -52,6 +53,12 @@ export function encodeBody(body: Request | Response): Uint8Array {
     case 'antiEntropy':
     case 'antiEntropyReply':
       return body.payload
+    case 'propose':
+    case 'proposed':
+    case 'readAccepted':
+    case 'accept':
+    case 'vote':
+      return encodeFlatBody(body)
     default:
       return encodeColdBody(body)
   }
@@ -79,6 +86,12 @@ export function decodeBody(kind: BodyKind, frame: FieldReader): Request | Respon
     case 'antiEntropy':
     case 'antiEntropyReply':
       return { kind, payload: frame.bytes() }
+    case 'propose':
+    case 'proposed':
+    case 'readAccepted':
+    case 'accept':
+    case 'vote':
+      return decodeFlatBody(kind, frame.message())
     default:
       return decodeColdBody(kind, frame.bytes())
   }

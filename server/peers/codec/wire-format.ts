@@ -1,7 +1,7 @@
 import { ByteReader, type ByteWriter, varintLength } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 
-// The part of the protobuf wire format that the hot path needs: varints and length-delimited fields. Like the
+// The part of the protobuf wire format that the hot path needs: varints, 64-bit and length-delimited fields. Like the
 // generated code, the writers omit default values. See https://protobuf.dev/programming-guides/encoding/.
 
 const varintType = 0
@@ -23,6 +23,18 @@ export function writeBytes(writer: ByteWriter, field: number, value: Uint8Array)
 
 export function writeString(writer: ByteWriter, field: number, value: string): void {
   if (value !== '') writer.varint((field << 3) | lengthDelimitedType).string(value)
+}
+
+const eightBytes = Buffer.alloc(8)
+
+export function writeDouble(writer: ByteWriter, field: number, value: number): void {
+  eightBytes.writeDoubleLE(value)
+  if (!Object.is(value, 0)) writer.varint((field << 3) | fixed64Type).bytes(eightBytes)
+}
+
+export function writeFixed64(writer: ByteWriter, field: number, value: bigint): void {
+  eightBytes.writeBigUInt64LE(value)
+  if (value !== 0n) writer.varint((field << 3) | fixed64Type).bytes(eightBytes)
 }
 
 export function lengthOfUint(field: number, value: number): number {
@@ -98,6 +110,12 @@ export class FieldReader {
   bytes(): Buffer {
     this.#expect(lengthDelimitedType)
     return this.#reader.lengthPrefixed()
+  }
+
+  /** Returns the eight bytes of a `fixed64` or a `double`. */
+  fixed64(): Buffer {
+    this.#expect(fixed64Type)
+    return this.#reader.bytes(8)
   }
 
   string(): string {

@@ -19,6 +19,7 @@ const uint64 = fc.oneof(
   fc.maxSafeNat()
 )
 const uint32 = fc.oneof(fc.constantFrom(0, 1, 127, 128, 2 ** 31, 2 ** 32 - 1), fc.nat())
+const milliseconds = fc.double({ min: 0, max: 1e15, noNaN: true })
 const bool = fc.boolean()
 
 // Deep equality compares prototypes.
@@ -30,6 +31,57 @@ const failureCodes = fc.constantFrom<ErrorCode | 'epoch'>('epoch', ...errorCodes
 
 /** The bodies of reads and writes. */
 export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
+  fc.record(
+    {
+      kind: kind('propose'),
+      bucket: bytes,
+      key: bytes,
+      function: text,
+      notAfterMs: milliseconds,
+      hops: uint32,
+      object: bytes
+    },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('proposed'),
+      proposer: text,
+      revision: fc.bigInt(0n, 2n ** 63n),
+      expiresAtMs: milliseconds,
+      answered: uint32,
+      asked: uint32,
+      object: bytes
+    },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('readAccepted'),
+      bucket: bytes,
+      key: bytes,
+      ballot: uint32,
+      starts: bytes,
+      objectHash: bytes
+    },
+    plain
+  ),
+  fc.record(
+    { kind: kind('accept'), bucket: bytes, key: bytes, starts: bytes, object: bytes },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('vote'),
+      granted: bool,
+      refused: bool,
+      promise: uint32,
+      starts: bytes,
+      same: bool,
+      object: bytes
+    },
+    plain
+  ),
   fc.record(
     {
       kind: kind('read'),
@@ -346,6 +398,16 @@ function bodyToGenerated(
       }
     case 'failure':
       return { case: 'failure', value: body }
+    case 'propose':
+      return { case: body.kind, value: body }
+    case 'proposed':
+      return { case: body.kind, value: body }
+    case 'readAccepted':
+      return { case: body.kind, value: body }
+    case 'accept':
+      return { case: body.kind, value: body }
+    case 'vote':
+      return { case: body.kind, value: body }
     default:
       throw new Error(`${body.kind} is no body of the hot path`)
   }
