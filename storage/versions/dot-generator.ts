@@ -120,8 +120,8 @@ export class DotGenerator {
 
   /** Generates a dot that stands for no other write. Within an incarnation, a later one compares greater. */
   generateLoneDot(): Dot {
-    const counter = ++this.#counter
-    return { actor: makeActor(this.#incarnation, counter), counter }
+    this.#counter++
+    return { actor: makeActor(this.#incarnation, this.#counter), counter: this.#counter }
   }
 
   /**
