@@ -12,6 +12,7 @@ import type { Node } from '../../../server/node/node.ts'
 import { decodeLinkMessage } from '../../../server/peers/codec/frame-codec.ts'
 import type { Frame } from '../../../server/peers/codec/frames.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
+import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import type { RequestOptions } from '../../../server/requests/data-request.ts'
 import type { ReplicaCounts } from '../../../server/requests/quorum.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
@@ -68,6 +69,28 @@ class Story {
     })
   }
 
+  async makeConsistent(): Promise<string[]> {
+    await this.#cluster.settle(changeBucket(this.#node('n1'), bucket, { type: 'consistent' }))
+    await this.#settle()
+    return []
+  }
+
+  /** Each argument is a client, `value@node`, that writes its value if the key has none. */
+  claim({ args }: CommandInput): Promise<string[]> {
+    const claim = ([value = '', via]: string[]) => {
+      const content = { value: Buffer.from(value), contentType: 'text/plain', meta: [] }
+      return this.#node(via)
+        .data.put(bucket, name, { ...content, conditions: { ifNoneMatch: '*' } })
+        .then(
+          ({ revision }) => `${value}: revision ${revision}`,
+          (thrown: unknown) => `${value}: ${AnnealError.from(thrown).code}`
+        )
+    }
+    return this.#record(async () =>
+      (await Promise.all(args.map((one) => claim(one.split('@'))))).join(', ')
+    )
+  }
+
   deliverHints({ args: [id] }: CommandInput): Promise<string[]> {
     return this.#record(() =>
       this.#node(id)
@@ -90,7 +113,7 @@ class Story {
   show(): string[] {
     return this.#cluster.nodes.map(({ id, node }) => {
       if (node === null) return `${id}: down`
-      const row = atOnce(() => node.store.read(key))
+      const row = atOnce(() => node.store.read(node.data.checkKey(bucket, name)))
       const held = row === null ? [] : [`row ${showVersions(row.versions)}`]
       for (const target of node.handoff.store.targets) {
         const hint = atOnce(() => node.handoff.store.get(target, key))
@@ -158,6 +181,25 @@ function showMessage(body: Frame['body']): string | null {
       return `read${body.fallback ? ' hints' : ''}${body.objectHash.length > 0 ? ', with my hash' : ''}`
     case 'readReply':
       return `readReply ${body.same ? 'same' : showObject(body.object)}`
+    case 'propose':
+      return `propose ${body.function}`
+    case 'prepare':
+    case 'readAccepted':
+      return `${body.kind} ballot ${body.ballot}`
+    case 'accept':
+      return `accept ${showObject(body.object)}`
+    case 'vote': {
+      const row = body.same
+        ? ', same'
+        : body.object.length > 0
+          ? `, ${showObject(body.object)}`
+          : ''
+      return body.granted
+        ? `granted${row}`
+        : `${body.refused ? 'refused, ' : ''}my promise is ${body.promise}`
+    }
+    case 'resign':
+    case 'proposed':
     case 'coordinated':
     case 'acknowledged':
     case 'failure':
@@ -172,7 +214,11 @@ function showObject(object: Uint8Array): string {
 }
 
 function showVersions(versions: Versions): string {
-  return `[${versions.map(({ value }) => Buffer.from(value ?? [])).join(' | ')}]`
+  const values = `[${versions.map(({ value }) => Buffer.from(value ?? [])).join(' | ')}]`
+  const acceptance = versions[0]?.acceptance
+  return acceptance
+    ? `${values} ballot ${acceptance.ballot} revision ${acceptance.revision}`
+    : values
 }
 
 function showCounts({ asked, answered, hinted }: ReplicaCounts): string {
@@ -183,7 +229,7 @@ function requestOptions({ r = '2', w = '2', sloppy }: CommandInput['options']): 
   return { r: Number(r), w: Number(w), sloppy: sloppy !== 'false' }
 }
 
-for (const file of ['quorum-read.txt', 'hinted-write.txt']) {
+for (const file of ['quorum-read.txt', 'hinted-write.txt', 'consistent-key.txt']) {
   test(file, (t) => {
     // Background delivery runs on a jittered timer. The stories say when hints are delivered.
     t.mock.method(HintDelivery.prototype, 'start', () => {})
@@ -195,6 +241,8 @@ for (const file of ['quorum-read.txt', 'hinted-write.txt']) {
       },
       put: (input) => story.put(input),
       get: (input) => story.get(input),
+      'make-consistent': () => story.makeConsistent(),
+      claim: (input) => story.claim(input),
       crash: (input) => story.change(input, (host) => host.crash()),
       start: (input) => story.change(input, (host) => host.start()),
       delay: (input) => story.delay(input),
