@@ -102,8 +102,8 @@ export class WriteThrottle implements Throttle {
     if (!this.isSlowing) return true
     const nowMs = this.#clock.monotonic()
     if (nowMs < this.#backgroundUntilMs) return false
-    // The holder of a refused hint returns after about a second, and may then use the share of that time.
-    const fromMs = Math.max(this.#backgroundUntilMs, nowMs - waitMsMax)
+    // The holder of a refused hint waits for its other hints and then for its next poll. It may use the share of both waits.
+    const fromMs = Math.max(this.#backgroundUntilMs, nowMs - 2 * waitMsMax)
     const takesMs = (waitMsMax * bytes) / (this.pendingBytesMax * backgroundShare)
     this.#backgroundUntilMs = Math.min(fromMs + takesMs, nowMs + waitMsMax)
     return true
