@@ -101,6 +101,8 @@ export interface LifeParameters {
   readonly bucketChangesPerMinute: number
   /** The rate of patches of documents. */
   readonly patchesPerMinute: number
+  /** The rate of commands on consistent keys. Zero means that there is no consistent bucket. */
+  readonly commandsPerMinute: number
   /** The rate at which two further buckets are dropped. Their types change about as often. */
   readonly dropsPerMinute: number
   /** The number of clients that list the bucket repeatedly. */
@@ -174,6 +176,7 @@ export function drawParameters(seed: number): LifeParameters {
     returnReads: new SeededRandom(seed).fork('returns').pick([0, 2, 6]),
     operatorsPerMinute: new SeededRandom(seed).fork('operators').pick([0, 0, 0, 2, 6, 20]),
     patchesPerMinute: new SeededRandom(seed).fork('documents').pick([0, 0, 60, 200]),
+    commandsPerMinute: new SeededRandom(seed).fork('commands').pick([0, 0, 0, 100, 400, 800]),
     bucketChangesPerMinute: new SeededRandom(seed).fork('buckets').pick([0, 0, 0, 6, 30]),
     dropsPerMinute: new SeededRandom(seed).fork('drops').pick([0, 0, 0, 0, 4, 12]),
     listers: new SeededRandom(seed).fork('listers').pick([0, 0, 1, 2]),

@@ -3,7 +3,7 @@ import { partitionOf } from '../../ring/ring-position.ts'
 import type { Node } from '../../server/node/node.ts'
 import { parseHintRowKey } from '../../storage/hints/hint-row.ts'
 import { parseObjectKey } from '../../storage/rows/keys.ts'
-import { bucketNameOf } from '../../storage/rows/stored-bucket.ts'
+import { bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import { listPage } from '../support/list-page.ts'
 import { changeThatNeverEnds } from './checks/change-ends.ts'
@@ -26,6 +26,7 @@ import { brokenPromise } from './checks/request-promises.ts'
 import { probeWithOldEpoch, probeWithOldSnapshots } from './checks/stale-peer.ts'
 import { WatchCheck } from './checks/watch-check.ts'
 import { falseWatermarks, lostWithHint } from './checks/watermark-check.ts'
+import { ConsistentClients } from './consistent/consistent-clients.ts'
 import { DirectoryCopies } from './faults/directory-copies.ts'
 import { FaultInjector } from './faults/fault-injector.ts'
 import { OtherCluster } from './faults/other-cluster.ts'
@@ -110,6 +111,7 @@ class Life {
   readonly #operators: Operators
   readonly #buckets: BucketChanges
   readonly #documents: Documents
+  readonly #consistent: ConsistentClients
   readonly #drops: BucketDrops
   readonly #members: MemberChanges
   readonly #layouts: LayoutHistory
@@ -179,6 +181,7 @@ class Life {
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
     this.#watchers = this.#createWatchers()
+    this.#consistent = this.#createConsistentClients()
     this.#watchNodes()
   }
 
@@ -190,6 +193,15 @@ class Life {
       keys: [...histories.keys()],
       hasLostData: () => this.#faults.forgotten || this.#faults.clocksSet,
       violation: (detail, key = '') => this.#violate('watch', detail, histories.get(key))
+    })
+  }
+
+  #createConsistentClients(): ConsistentClients {
+    return new ConsistentClients({
+      cluster: this.#cluster,
+      parameters: this.#parameters,
+      faults: this.#faults,
+      violation: (invariant, detail, history) => this.#violate(invariant, detail, history)
     })
   }
 
@@ -207,6 +219,7 @@ class Life {
       this.#layouts.follow(node)
       this.#watchIngest(node)
       if (node.node !== null) this.#drops.watch(node.node)
+      if (node.node !== null) this.#consistent.watch(node.node)
       this.#checkAllCopies()
       this.#checkTrees(node)
       this.#operators.checkReturned(node)
@@ -217,6 +230,7 @@ class Life {
       disk.onHintGone = (row, before) => this.#checkHintGone(id, row, before)
       disk.onTombstoneGone = (...row) => {
         if (this.#mayBeHandedOver(host, row[0], row[1])) return
+        if (row[2] === undefined) this.#consistent.noteCollected(row[0], row[1])
         const { nowMs } = this.#cluster.time
         for (const [name, text] of this.#collected.note(nowMs, ...row))
           this.#workload.histories.get(name)?.note(nowMs, text)
@@ -243,6 +257,7 @@ class Life {
     const unready = (await this.#members.prepare(readyLimitMs)) ?? (await this.#other?.start())
     if (unready) return this.#violate('liveness', unready)
     await this.#documents.start()
+    await this.#consistent.start()
     await this.#workload.start()
     this.#watchers.start()
     this.#faults.start()
@@ -257,6 +272,7 @@ class Life {
     this.#workload.stop()
     this.#buckets.stop()
     this.#documents.stop()
+    this.#consistent.stop()
     this.#drops.stop()
     this.#members.stop()
     this.#faults.heal()
@@ -306,6 +322,8 @@ class Life {
     if (this.#workload.active > 0) this.#violate('liveness', 'an operation never ended')
     const running = await this.#members.finish()
     if (running !== null) return this.#violate('membership', running)
+    await this.#consistent.checkRecovery()
+    if (this.#hasEnded) return
     this.#watchers.pause()
     await this.#heal()
     if (this.#hasEnded) return
@@ -321,6 +339,7 @@ class Life {
     const keptTo = await this.#cluster.settle(probeWithOldSnapshots(this.#cluster))
     if (!keptTo)
       this.#violate('snapshots', 'a node accepted an anti-entropy request for the wrong snapshot')
+    await this.#consistent.checkEnd()
     this.#checkAllCopies()
     for (const history of this.#workload.histories.values()) {
       if (this.#hasEnded) return
@@ -382,6 +401,7 @@ class Life {
     for (const { id, replica } of this.#nodes) {
       const quarantined = await this.#cluster.settle(replica.quarantine.list(100))
       for (const { id: entry, key } of quarantined) {
+        if (typeOf(key) === 'consistent') continue
         const history = this.#workload.histories.get(Buffer.from(key.key).toString())
         const value =
           (await this.#cluster.settle(replica.quarantine.get(entry)))?.version.value ?? null
@@ -610,7 +630,7 @@ class Life {
     return this.#cluster.nodes.flatMap(({ node }) => (node === null ? [] : [node]))
   }
 
-  #violate(invariant: string, detail: string, history?: KeyHistory): void {
+  #violate(invariant: string, detail: string, history?: Pick<KeyHistory, 'events'>): void {
     if (this.#violations.some((earlier) => earlier.invariant === invariant)) return
     this.#hasEnded ||= this.#endsAt?.includes(invariant) ?? true
     const atMs = this.#cluster.time.nowMs
@@ -623,7 +643,7 @@ class Life {
   }
 
   /** Merges the key's events with the faults, by time. */
-  #timelineOf(history: KeyHistory | undefined): string[] {
+  #timelineOf(history: Pick<KeyHistory, 'events'> | undefined): string[] {
     return [
       ...(history?.events ?? []),
       ...[...this.#faults.events, ...this.#operators.events, ...this.#layouts.events].map(

@@ -13,6 +13,7 @@ const longAndBusy = {
   replicas: [3],
   changedSettings: 0,
   changesPerMinute: 0,
+  commandsPerMinute: 0,
   watchers: 0
 }
 
@@ -512,4 +513,41 @@ export const comingAndGoing: Situation = ({ faults }) => ({
   pauseMs: 1000,
   lossyFault: 'none',
   faults: { ...faults, split: 3, lossy: 0 }
+})
+
+/** Nearly all requests are commands on consistent keys. Proposers change often, and tombstones are collected soon. */
+export const consistentKeys: Situation = ({ seed, faults, healing }) => ({
+  durationMs: 60_000,
+  commandsPerMinute: 600,
+  nodes: 3 + (seed % 2),
+  replicas: [[5], [2, 2, 1]][seed % 7] ?? [3],
+  partitions: 8,
+  clients: 2,
+  pauseMs: 1000,
+  coldKeys: 2,
+  listers: 0,
+  watchers: 0,
+  patchesPerMinute: 0,
+  dropsPerMinute: 0,
+  operatorsPerMinute: 0,
+  calm: 1,
+  heartbeatMs: 2000,
+  bytesAcrossRegionsMax: 16 * mebi,
+  faults: { ...faults, crash: 3, cut: 4, split: 1 },
+  healing: { ...healing, intervalMs: 8000, graceMs: 0, bytesPerSecondMax: 16 * mebi }
+})
+
+/** Like `consistentKeys`, while one node keeps losing data. */
+export const consistentDisks: Situation = (drawn) => {
+  const life = { ...drawn, ...consistentKeys(drawn) }
+  const lossyFault = (['oldDisk', 'lostDisk', 'salvage'] as const)[drawn.seed % 5] ?? 'flip'
+  const faults = { ...life.faults, crash: 1, lossy: lossyFault === 'flip' ? 20 : 5 }
+  return { ...consistentKeys(drawn), lossyFault, faults, meetingsPerMinute: 0, rowCacheBytes: 0 }
+}
+
+/** Like `consistentKeys`, while the members change all the time. */
+export const consistentChanges: Situation = (drawn) => ({
+  ...consistentKeys(drawn),
+  faults: drawn.faults,
+  changesPerMinute: 10
 })

@@ -40,7 +40,9 @@ export async function emptyQuarantine(cluster: SimCluster): Promise<Emptied> {
   for (const { node } of cluster.nodes) {
     if (node === null) continue
     for (const { id, key } of await cluster.settle(node.quarantine.list(entriesMax))) {
-      const value = (await cluster.settle(node.replica.quarantine.get(id)))?.version.value ?? null
+      const version = (await cluster.settle(node.replica.quarantine.get(id)))?.version
+      // The history of a consistent key has no place for a restored value.
+      const value = version?.acceptance ? null : (version?.value ?? null)
       const isWanted = value !== null && !restored.has(id)
       const failure = isWanted ? await restore(cluster, node, id) : null
       if (isWanted && failure === null) restored.set(id, [node, key, idOf(value)])

@@ -7,6 +7,7 @@ import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { parseHintRowKey } from '../../../storage/hints/hint-row.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { isLater } from '../../../storage/versions/merge.ts'
 import type { ConflictMode, Version, Versions } from '../../../storage/versions/version.ts'
 import { compareDots, covers, formatDot } from '../../../storage/versions/version-vector.ts'
 import type { SimNode } from '../world/sim-node.ts'
@@ -144,6 +145,10 @@ function hintsOf(nodes: readonly SimNode[], key: ObjectKey): { id: string; versi
 
 /** Whether a replica holds the version or a successor, or may have collected it. */
 export function hasSeen(versions: Versions, version: Version, mode: ConflictMode): boolean {
+  if (version.acceptance) {
+    const [held] = versions
+    return held === undefined ? diesAtMs(version) !== null : !isLater(version, held)
+  }
   if (mode === 'lww' && versions.some((other) => other.timeMs >= version.timeMs)) return true
   const isKnown = versions.some(
     ({ dot, causalContext }) =>

@@ -28,16 +28,18 @@ export class MutantHunter {
   async hunt(mutant: Mutant, livesMax: number): Promise<Hunt> {
     const pool = new LifePool({ workers: 1, replacedFiles: mutatedFiles(mutant) })
     const ignored = new Set<string>()
+    const { script } = mutant
+    const lives = script === undefined ? livesMax : 1
     try {
-      for (let seed = 1; seed <= livesMax; seed++) {
-        const task = { seed, override: mutant.situation?.(drawParameters(seed)) ?? {} }
+      for (let seed = 1; seed <= lives; seed++) {
+        const task = { seed, script, override: mutant.situation?.(drawParameters(seed)) ?? {} }
         const { violations } = await pool.run({ ...task, endsAt: mutant.caughtBy })
         const kill = violations.find(({ invariant }) => mutant.caughtBy.includes(invariant))
         if (kill === undefined) for (const { invariant } of violations) ignored.add(invariant)
         else if (await this.#passes(task)) return { kill, lives: seed, ignored: [...ignored] }
         else ignored.add(`seed ${seed} also fails without the mutant`)
       }
-      return { kill: null, lives: livesMax, ignored: [...ignored] }
+      return { kill: null, lives, ignored: [...ignored] }
     } finally {
       await pool.close()
     }

@@ -1,4 +1,5 @@
 import { readFileSync } from 'node:fs'
+import type { ScriptName } from '../consistent/play.ts'
 import type { Situation } from '../situations.ts'
 
 /** A text replacement in a source file. */
@@ -20,6 +21,8 @@ export interface Mutant {
   readonly edits: readonly Edit[]
   /** Biases lives towards exercising the rule. */
   readonly situation?: Situation
+  /** Runs instead of random lives, for a rule that they rarely need. */
+  readonly script?: ScriptName
 }
 
 const root = new URL('../../../', import.meta.url)

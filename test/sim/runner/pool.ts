@@ -10,6 +10,8 @@ export interface LifeTask {
   readonly override: Partial<LifeParameters>
   /** The invariants whose violation ends the life at once. By default, any violation does. */
   readonly endsAt?: readonly string[]
+  /** Plays this script instead of a random life. */
+  readonly script?: string | undefined
 }
 
 /** A worker's notice that it has loaded, or the result of a life. */

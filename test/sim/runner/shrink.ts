@@ -129,6 +129,7 @@ const proposals: readonly Propose[] = [
   to('operatorsPerMinute', 0),
   to('bucketChangesPerMinute', 0),
   to('patchesPerMinute', 0),
+  to('commandsPerMinute', 0),
   to('dropsPerMinute', 0),
   to('listers', 0),
   to('watchers', 0),

@@ -20,11 +20,12 @@ registerHooks({
 // Each mutant needs a new thread, which would otherwise strip the types of the whole program again.
 enableCompileCache(join(import.meta.dirname, '../../../node_modules/.cache/compiled'))
 const { live } = await import('../life.ts')
+const { play } = await import('../consistent/play.ts')
 flushCompileCache()
 
-async function run({ seed, override, endsAt }: LifeTask): Promise<void> {
+async function run({ seed, override, endsAt, script }: LifeTask): Promise<void> {
   try {
-    tell({ kind: 'lived', report: await live(seed, override, endsAt) })
+    tell({ kind: 'lived', report: await (script ? play(script) : live(seed, override, endsAt)) })
   } catch (thrown) {
     // An uncaught error from a simulated event.
     const stack = thrown instanceof Error ? thrown.stack : undefined

@@ -75,6 +75,9 @@ export class SimDisk {
   onTombstoneGone: (rowId: string, before: Buffer, after: Buffer | undefined) => void = () => {}
   /** Called when a hint is durably deleted. */
   onHintGone: (row: Buffer, before: Buffer) => void = () => {}
+  /** Called when a row is corrupted. `isDetectable` says whether a read of the row fails. */
+  onTampered: (rowId: string, isDetectable: boolean) => void = () => {}
+  onReplaced: () => void = () => {}
 
   constructor(options: SimDiskOptions) {
     this.#image = new Map(options.image)
@@ -176,6 +179,7 @@ export class SimDisk {
     this.#image = new Map(image)
     this.#hintRows = hintRowsIn(image)
     this.#unsynced = []
+    this.onReplaced()
   }
 
   /**
@@ -243,9 +247,15 @@ export class SimDisk {
     if (ids.length === 0) return false
     const id = this.#random.pick(ids.sort())
     if (how === 'flip' && this.#random.chance(flipsInKeys)) return this.#flipKey(id)
+    return this.corrupt(id, how)
+  }
+
+  /** Like `tamper`, for the contents of a given row. */
+  corrupt(id: string, how: 'forget' | 'flip' | 'old'): boolean {
     const value =
       how === 'forget' ? null : how === 'flip' ? this.#flipped(id) : this.#history.get(id)
     if (value === undefined) return false
+    this.onTampered(id, how === 'flip')
     if (how === 'old') this.#rolledBack.add(id)
     if (value === null) {
       this.#image.delete(id)
@@ -261,6 +271,7 @@ export class SimDisk {
   #flipKey(id: string): boolean {
     const value = this.#image.get(id)
     if (value === undefined) return false
+    this.onTampered(id, false)
     const key = Buffer.from(id, 'latin1')
     const at = 1 + this.#random.int(key.length - 1)
     const flipped = Buffer.from(key)

@@ -1,0 +1,155 @@
+import assert from 'node:assert/strict'
+import { noBytes } from '../../../core/bytes.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { partitionOf } from '../../../ring/ring-position.ts'
+import type { Node } from '../../../server/node/node.ts'
+import { keyOf } from '../../../server/replica/object-key.ts'
+import {
+  type ChangeFunction,
+  type CommandReply,
+  readVersion
+} from '../../../server/requests/consistent/command.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { storedBucket } from '../../../storage/rows/stored-bucket.ts'
+import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
+import type { FaultEvent } from '../faults/fault-injector.ts'
+import type { SimCluster } from '../world/sim-cluster.ts'
+import { effectOf, type Operation, whyNotLinearizable } from './linearizability.ts'
+
+export const consistentBucket = 'consistent'
+
+export interface CommandRequest {
+  readonly kind: Operation['kind']
+  readonly timeoutMs: number
+  /** Of a lease. */
+  readonly ttlMs?: number
+  /** The value is padded with spaces to this size. */
+  readonly bytes?: number
+}
+
+const textOf = (bytes: Uint8Array | null = null) => String(Buffer.from(bytes ?? noBytes)).trimEnd()
+
+/** Runs any `Operation` but `get`. Its result is the value that it found, with its revision and its expiry. */
+export const simulatedChange: ChangeFunction = {
+  name: 'simulated',
+  isReadOnly: false,
+  apply(current, argument, { nowMs, revision }) {
+    const { ttlMs = 0, bytes = 0, ...operation } = JSON.parse(textOf(argument))
+    const expiry = current?.expiresAtMs ?? 0
+    assert.ok(expiry === 0 || expiry > nowMs, 'a change function gets no expired value')
+    const seen = textOf(current?.bytes)
+    const result = Buffer.from(`${revision} ${seen} ${expiry}`)
+    const value = effectOf(operation, seen)
+    if (!value) return value === null ? { result } : { result, next: null }
+    const kept = operation.kind === 'append' ? expiry : 0
+    const expiresAtMs = operation.kind === 'lease' ? nowMs + ttlMs : kept
+    const content = { bytes: Buffer.from(value.padEnd(bytes)), contentType: 'text/plain', meta: [] }
+    return { result, next: { ...content, expiresAtMs } }
+  }
+}
+
+/** Creates the consistent bucket, and returns whether all running nodes have learned of it. */
+export function createConsistentBucket({ nodes, time }: SimCluster): Promise<boolean> {
+  const running = nodes.flatMap(({ node }) => node ?? [])
+  const properties = { type: 'consistent', ttlSeconds: null, r: null, w: null } as const
+  running[0]?.cluster.setBucket(consistentBucket, properties)
+  return time.runUntil(() => running.every(knowsBucket), 60_000)
+}
+
+export function knowsBucket({ cluster }: Node): boolean {
+  return cluster.generationOf(consistentBucket).type === 'consistent'
+}
+
+/** Sends the commands on one consistent key, and records what their clients see. */
+export class CommandHistory {
+  readonly name: string
+  readonly key: ObjectKey
+  readonly partition: number
+  readonly events: FaultEvent[] = []
+  /** The value after the latest answer. A `swap` expects it. */
+  lastValue = ''
+  /** The expiry of each value that a replica has collected without a tombstone, in a life with wrong clocks. */
+  readonly collectedExpiries = new Set<number>()
+  readonly #cluster: SimCluster
+  readonly #skewMs: number
+  readonly #operations: Operation[] = []
+  #lastMs = 0
+  #isExcused = false
+
+  /** Two clocks differ by no more than `skewMs`. */
+  constructor(cluster: SimCluster, name: string, skewMs: number) {
+    const bucket = storedBucket(consistentBucket, { number: 1, type: 'consistent' })
+    this.name = name
+    this.key = keyOf(bucket, Buffer.from(name))
+    this.partition = partitionOf(this.key.ringPosition, cluster.partitions)
+    this.#cluster = cluster
+    this.#skewMs = skewMs
+  }
+
+  get isExcused(): boolean {
+    return this.#isExcused
+  }
+
+  /** Resolves with null on success, or with the error. A node that crashes never answers. */
+  async run(node: Node, request: CommandRequest): Promise<AnnealError | null> {
+    const { kind, timeoutMs, ttlMs = 0, bytes } = request
+    const token = `${this.#operations.length + 1},`
+    const expected = kind === 'swap' ? this.lastValue : ''
+    const startMs = this.note(`${node.id}: ${kind} ${token} ${expected && `if "${expected}"`}`)
+    const lastsUntilMs =
+      kind === 'lease' ? startMs + ttlMs - this.#skewMs : Number.POSITIVE_INFINITY
+    const operation: Operation = {
+      kind,
+      token,
+      expected,
+      startMs,
+      lastsUntilMs,
+      outcome: 'unknown'
+    }
+    this.#operations.push(operation)
+    const argument = Buffer.from(JSON.stringify({ kind, token, expected, ttlMs, bytes }))
+    const command = kind === 'get' ? readVersion : { change: simulatedChange, argument }
+    try {
+      this.#record(operation, await node.requests.commands.run(this.key, command, timeoutMs))
+      return null
+    } catch (thrown) {
+      const error = AnnealError.from(thrown)
+      if (error.details['applied'] === false) operation.outcome = 'not applied'
+      this.note(`${token} ${operation.outcome}: ${error.code}`)
+      return error
+    }
+  }
+
+  /** A fault has struck that consistent buckets do not promise to survive. Only the answers before it are judged. */
+  excuse(why: string): void {
+    if (!this.#isExcused) this.note(`later answers are not judged: ${why}`)
+    this.#isExcused = true
+  }
+
+  /** Says what is wrong with the history so far, or returns null. */
+  judge(): string | null {
+    const wrong = whyNotLinearizable(this.#operations)
+    return wrong && `${this.name} in partition ${this.partition}: ${wrong}`
+  }
+
+  /** Returns the time of the event. No two events have the same time, so their order is kept. */
+  note(text: string): number {
+    this.#lastMs = Math.max(this.#lastMs + 1e-6, this.#cluster.time.nowMs)
+    this.events.push({ atMs: this.#lastMs, text })
+    return this.#lastMs
+  }
+
+  #record(operation: Operation, { result, revision, expiresAtMs, proposer }: CommandReply): void {
+    const [seenRevision = '', seen = '', expiry = expiresAtMs] =
+      operation.kind === 'get'
+        ? [revision, textOf(result.length === 0 ? null : decodeForeignObject(result)[0]?.value)]
+        : textOf(result).split(' ')
+    const name = `${revision >> 32n}.${BigInt.asUintN(32, revision)}`
+    const endMs = this.note(`${operation.token} found "${seen}" on ${proposer}; revision ${name}`)
+    if (this.collectedExpiries.has(Number(expiry)))
+      this.excuse('the clock of the proposer is behind the expiry of a collected value')
+    this.lastValue = effectOf(operation, seen) ?? seen
+    if (!this.#isExcused)
+      operation.outcome = { endMs, seen, seenRevision: BigInt(seenRevision), revision }
+  }
+}

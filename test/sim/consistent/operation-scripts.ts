@@ -1,0 +1,174 @@
+import assert from 'node:assert/strict'
+import { CommandHistory } from './command-history.ts'
+import type { Script, Stage } from './stage.ts'
+
+/** Appends to `k` through these nodes while `action` runs. Every command must succeed. */
+async function underLoad(s: Stage, names: string, action: () => Promise<void>): Promise<void> {
+  const errors: string[] = []
+  let isRunning = true
+  const client = async (name: string) => {
+    for (let i = 0; isRunning && errors.length === 0; i++) {
+      const error = await s.k.run(s.node(name), { kind: i % 4 ? 'append' : 'put', timeoutMs: 5000 })
+      if (error !== null) errors.push(error.message)
+    }
+  }
+  const clients = Promise.all([...names].map(client))
+  await action()
+  isRunning = false
+  await s.cluster.sim.settle(clients)
+  assert.deepEqual(errors, [])
+}
+
+const proposersOf = (s: Stage, names: string) =>
+  [...names]
+    .filter((name) => s.node(name).requests.commands.proposer.proposes(s.k.partition))
+    .join('')
+
+/** Schedules for forwarding, restarts, disk faults and the acts of operators. */
+export const operationScripts = {
+  'a command reaches the proposer over a second hop': {
+    spares: 1,
+    async play(s) {
+      s.connect('ABC BCD')
+      await s.run('A', 'put')
+      await s.run('D', 'append')
+      assert.equal(proposersOf(s, 'ABC'), 'A')
+      assert.equal(s.ballotRow('B').promise, 1)
+    }
+  },
+
+  'a forwarded write is not repeated when its proposer crashes': {
+    async play(s) {
+      s.connect('ABC')
+      await s.run('C', 'put')
+      s.host('A').disk.stallMs = 1000
+      s.hold((_from, to, kind) => to === 'C' && kind === 'accept')
+      const answer = s.k.run(s.node('C'), { kind: 'append', timeoutMs: 5000 })
+      await s.wait(100)
+      s.hold(() => false)
+      s.host('A').crash()
+      const error = await s.cluster.sim.settle(answer)
+      await s.run('C', 'get')
+      assert.deepEqual([error?.details['applied'], s.k.lastValue], ['unknown', '1,2,'])
+    }
+  },
+
+  'a proposer stops, returns and takes its partition back without failing a command': {
+    async play(s) {
+      s.connect('ABC')
+      await underLoad(s, 'BBCC', async () => {
+        await s.wait(200)
+        s.node('A').beginStop()
+        await s.wait(200)
+        await s.cluster.sim.settle(s.host('A').stop())
+        assert.equal(proposersOf(s, 'BC'), 'B')
+        await s.restart('A')
+        await s.cluster.until('A proposes', () => proposersOf(s, 'ABC') === 'A')
+        await s.wait(500)
+      })
+    }
+  },
+
+  'a majority serves again after a power cut of all nodes': {
+    async play(s) {
+      s.only('AB')
+      await s.run('A', 'put')
+      await s.cluster.kill(...[...'ABC'].map(s.id))
+      s.connect('BC')
+      for (const name of 'BC') void s.host(name).start()
+      await s.wait(8000)
+      await s.run('C', 'append')
+    }
+  },
+
+  'removing the dead node frees a partition that also has a wiped disk': {
+    spares: 1,
+    async play(s) {
+      s.connect('ABCD')
+      await s.run('A', 'put')
+      await s.cluster.kill(s.id('A'))
+      await s.restart('B', new Map())
+      await s.wait(10_000)
+      assert.equal(await s.attempt('C', 'append'), false)
+      await s.cluster.change(s.id('C'), { replace: { [s.id('A')]: s.id('D') } })
+      await s.cluster.settled()
+      await s.untilSettled()
+      await s.run('B', 'append')
+    }
+  },
+
+  'removing one of two wiped replicas frees their partition': {
+    spares: 1,
+    async play(s) {
+      await s.run('A', 'put')
+      await s.restart('A', new Map())
+      await s.restart('B', new Map())
+      s.connect('ABCD')
+      await s.wait(10_000)
+      assert.equal(await s.attempt('C', 'append'), false)
+      await s.cluster.kill(s.id('A'))
+      await s.cluster.change(s.id('C'), { remove: [s.id('A')], join: [s.id('D')] })
+      await s.cluster.settled()
+      await s.untilSettled()
+      await s.run('B', 'append')
+    }
+  },
+
+  'concurrent membership changes on both sides of a split lose no write': {
+    spares: 2,
+    async play(s) {
+      s.connect('ABCDE')
+      await s.run('A', 'put')
+      await s.cluster.cut([...'ABD'].map(s.id), [...'CE'].map(s.id))
+      await s.cluster.change(s.id('A'), { replace: { [s.id('B')]: s.id('D') } })
+      await s.cluster.change(s.id('C'), { leave: [s.id('A')], join: [s.id('E')] })
+      await s.run('A', 'append')
+      await s.wait(60_000)
+      await s.run('A', 'append')
+      assert.equal(await s.attempt('C', 'append'), false)
+      s.cluster.sim.network.healAll()
+      for (const name of 'CEADCEAD') await s.attempt(name, 'append')
+      await s.cluster.settled()
+      await s.untilSettled()
+      await s.run('C', 'append')
+    }
+  },
+
+  'damage in one partition leaves the votes in the others': {
+    async play(s) {
+      const other = new CommandHistory(s.cluster.sim, 'other', 0)
+      assert.notEqual(other.partition, s.k.partition)
+      s.only('AB')
+      await s.run('A', 'put')
+      await s.run('A', 'put', other)
+      // The new start counter of B voids the vote that is on its way, and A asks again.
+      s.host('A').disk.stallMs = 500
+      const answer = other.run(s.node('A'), { kind: 'append', timeoutMs: 5000 })
+      await s.wait(50)
+      await s.damage('B')
+      await s.wait(50)
+      assert.equal(await s.attempt('A', 'get'), false)
+      assert.equal(await s.cluster.sim.settle(answer), null)
+      await s.run('A', 'append', other)
+      assert.equal(other.judge(), null)
+    }
+  },
+
+  'a tombstone is collected although its proposer crashed before it had stored it': {
+    async play(s) {
+      await s.run('A', 'put')
+      await s.restart('A')
+      await s.untilSettled()
+      s.only('ABC')
+      await s.run('A', 'get', s.l)
+      s.host('A').disk.stallMs = 1000
+      const unwritten = s.host('A').disk.copy()
+      await s.run('A', 'delete')
+      s.host('A').disk.stallMs = 0
+      await s.restart('A', unwritten)
+      await s.repair('ABC')
+      await s.repair('ABC')
+      assert.ok(![...'ABC'].some(s.versionOn), 'the tombstone is collected')
+    }
+  }
+} satisfies Record<string, Script>

@@ -1,0 +1,38 @@
+import assert, { AssertionError } from 'node:assert/strict'
+import type { LifeReport } from '../life.ts'
+import { operationScripts } from './operation-scripts.ts'
+import { ruleScripts } from './rule-scripts.ts'
+import { type Script, Stage } from './stage.ts'
+
+export type ScriptName = keyof typeof ruleScripts | keyof typeof operationScripts
+
+export const scripts: Readonly<Record<string, Script>> = { ...ruleScripts, ...operationScripts }
+
+/** Plays a script and judges its histories. A failed assertion violates the invariant `script`. */
+export async function play(name: string): Promise<LifeReport> {
+  const script = scripts[name]
+  assert.ok(script, `there is a script "${name}"`)
+  const stage = await Stage.open(script)
+  const { k, l, violations, cluster } = stage
+  try {
+    await script.play(stage)
+  } catch (thrown) {
+    if (!(thrown instanceof AssertionError)) throw thrown
+    violations.push({ invariant: 'script', detail: thrown.message })
+  }
+  const detail = k.judge() ?? l.judge()
+  if (detail !== null) violations.push({ invariant: 'linearizable', detail })
+  const timeline = k.events.map(({ text }) => text)
+  const { time, network } = cluster.sim
+  return {
+    seed: 1,
+    parameters: name,
+    violations: violations.map((one) => ({ ...one, atMs: time.nowMs, timeline })),
+    virtualMs: time.nowMs,
+    operations: 0,
+    acknowledged: 0,
+    failed: 0,
+    faults: 0,
+    traceDigest: network.traceDigest
+  }
+}

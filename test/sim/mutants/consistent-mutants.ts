@@ -1,0 +1,276 @@
+import { consistentKeys } from '../situations.ts'
+import type { Mutant } from './mutant.ts'
+
+const voter = 'server/replica/voter.ts'
+const round = 'server/requests/consistent/round.ts'
+const apply = 'server/requests/consistent/apply-commands.ts'
+const ballots = 'repair/consistent/ballots.ts'
+const exchange = 'repair/consistent/ballot-exchange.ts'
+const goals = 'repair/consistent/catch-up-goals.ts'
+const catchUp = 'repair/consistent/partition-catch-up.ts'
+
+/** Each mutant drops a rule of docs/internals/consistent.md, or a part of one. */
+export const consistentMutants: readonly Mutant[] = [
+  {
+    name: 'promise-not-stored',
+    rule: 'Rule 1: a promise is on disk.',
+    caughtBy: ['linearizable'],
+    script: 'a promise survives a crash',
+    edits: [
+      { file: 'storage/rows/ballot-store.ts', find: '.varint(promise)', replace: '.varint(0)' }
+    ]
+  },
+  {
+    name: 'ballot-won-twice',
+    rule: 'Rule 1: a ballot is promised once.',
+    caughtBy: ['linearizable'],
+    script: 'two proposers cannot win one ballot',
+    edits: [{ file: voter, find: "isTaken ? 'refused'", replace: "false ? 'refused'" }]
+  },
+  {
+    name: 'lower-ballot-granted',
+    rule: 'Rule 1: a promise bars lower ballots.',
+    caughtBy: ['linearizable'],
+    script: 'a deposed proposer confirms no write',
+    edits: [
+      {
+        file: voter,
+        find: "if (ballot < ballots.rowOf(partition).promise) return 'refused'",
+        replace: ''
+      }
+    ]
+  },
+  {
+    name: 'write-without-read',
+    rule: 'Rule 2: a new proposer reads before it writes.',
+    caughtBy: ['linearizable'],
+    script: 'a new proposer builds on a write that it has missed',
+    edits: [
+      { file: round, find: 'const isCurrent = term.hasCaughtUp', replace: 'const isCurrent = true' }
+    ]
+  },
+  {
+    name: 'read-without-majority',
+    rule: 'Rule 3: a read asks a majority.',
+    caughtBy: ['linearizable'],
+    script: 'a deposed proposer answers no read',
+    edits: [
+      {
+        file: 'server/requests/consistent/gather-votes.ts',
+        find: 'if (ownVote === null) grant()',
+        replace: 'if (this.#motion.onGranted) this.#end(tally)\nelse if (ownVote === null) grant()'
+      }
+    ]
+  },
+  {
+    name: 'no-write-back',
+    rule: 'Rule 3: a read writes back a row that may not be chosen.',
+    caughtBy: ['linearizable'],
+    script: 'a read writes back a version that repair has spread',
+    edits: [
+      { file: round, find: 'watermarks.atOrBelow(this.#term.partition, held.dot) &&', replace: '' }
+    ]
+  },
+  {
+    name: 'term-outlives-failed-round',
+    rule: 'Rule 4: a failed round ends its term.',
+    caughtBy: ['linearizable'],
+    script: 'a version of a failed round is not taken for chosen',
+    edits: [
+      {
+        file: round,
+        find: "if (votes === null) term.state = 'ended'",
+        replace: 'if (votes === null) return'
+      }
+    ]
+  },
+  {
+    name: 'proposed-command-repeated',
+    rule: 'Rule 4: a proposed command is never declined or applied again.',
+    caughtBy: ['linearizable'],
+    situation: consistentKeys,
+    edits: [{ file: round, find: "command.state = 'proposed'", replace: 'continue' }]
+  },
+  {
+    name: 'forwarded-command-repeated',
+    rule: 'Rule 4: a forwarded write is not sent again after its connection was lost.',
+    caughtBy: ['linearizable'],
+    script: 'a forwarded write is not repeated when its proposer crashes',
+    edits: [
+      {
+        file: 'server/requests/consistent/command-router.ts',
+        find: "reason === 'unreachable' || change.isReadOnly",
+        replace: 'true'
+      }
+    ]
+  },
+  {
+    name: 'expiry-not-written',
+    rule: 'Rule 5: a round that finds an expired value writes a tombstone.',
+    caughtBy: ['linearizable'],
+    script: 'an expired lease stays expired under a slower clock',
+    edits: [
+      {
+        file: apply,
+        find: 'hasExpired(held, nowMs)) write(null)',
+        replace: 'hasExpired(held, nowMs)) state = { ...state, value: null }'
+      }
+    ]
+  },
+  {
+    name: 'revision-from-row',
+    rule: 'Rule 6: a revision does not depend on the row.',
+    caughtBy: ['linearizable'],
+    script: 'revisions grow across a collection',
+    edits: [
+      {
+        file: apply,
+        find: 'revisionOf(ballot, writesBefore + ++writes)',
+        replace: '(++writes, (state.revision || revisionOf(1, 0)) + 1n)'
+      }
+    ]
+  },
+  {
+    name: 'promise-does-not-travel',
+    rule: 'Rule 7: the promise travels with the rows.',
+    caughtBy: ['linearizable'],
+    script: 'a wiped replica gets its promise back',
+    edits: [
+      {
+        file: exchange,
+        find: 'ballots.raisePromise(partition, promises[i] ?? 0)',
+        replace: 'continue'
+      },
+      {
+        file: exchange,
+        find: 'ballots.raisePromise(partition, states[i]?.promise ?? 0)',
+        replace: 'continue'
+      }
+    ]
+  },
+  {
+    name: 'low-bound-from-majority',
+    rule: 'Rule 8: a proposer sets the low bound after it has caught up with all replicas.',
+    caughtBy: ['script'],
+    script: 'the low bound waits for all of five replicas',
+    edits: [{ file: catchUp, find: 'ring.replicas(partition).every(counts)', replace: 'true' }]
+  },
+  {
+    name: 'proof-without-low-bound',
+    rule: 'Rule 8: watermarks rise only where the low bound equals the promise.',
+    caughtBy: ['script'],
+    script: 'no tombstone is collected before the ballots have settled',
+    edits: [
+      {
+        file: ballots,
+        find: '|| !this.isSettled(partition)) return null',
+        replace: ') return null'
+      }
+    ]
+  },
+  {
+    name: 'low-bound-outlives-damage',
+    rule: 'Rule 8: damage voids the low bound.',
+    caughtBy: ['script'],
+    script: 'a damaged replica gives up its low bound',
+    edits: [{ file: ballots, find: "'damaged', lowBound: firstBallot", replace: "'damaged'" }]
+  },
+  {
+    name: 'old-ballot-not-suspect',
+    rule: 'Rule 9: a version below the low bound needs a peer check.',
+    caughtBy: ['linearizable'],
+    script: 'a late version of a deposed proposer does not undo a collected delete',
+    edits: [
+      { file: 'repair/ingest/resurrection-rule.ts', find: '=> isBelowLowBound ||', replace: '=>' }
+    ]
+  },
+  {
+    name: 'sender-is-no-witness',
+    rule: 'Rule 9: the word of an intact sender is enough.',
+    caughtBy: ['quarantine'],
+    script: 'the last holder of a version keeps it',
+    edits: [
+      {
+        file: 'repair/ingest/resurrection-rule.ts',
+        find: "if (sender === 'has' || sender === 'damaged') return 'take'",
+        replace: ''
+      }
+    ]
+  },
+  {
+    name: 'vote-without-catch-up',
+    rule: 'Rule 10: after a start, a replica catches up before it votes.',
+    caughtBy: ['linearizable'],
+    script: 'an old copy catches up before it votes',
+    edits: [
+      { file: catchUp, find: 'if (isTrusted ||', replace: "if (situation.row.disk === 'sound' ||" }
+    ]
+  },
+  {
+    name: 'catch-up-with-one',
+    rule: 'Rule 10: the sources of a catch-up are a majority.',
+    caughtBy: ['linearizable'],
+    script: 'a wiped replica does not vote after it has met one of two others',
+    edits: [
+      {
+        file: goals,
+        find: 'isMajorityOf(layout, partition, isIntact, ring.dead)',
+        replace: 'layout.replicas[partition].some(isIntact)'
+      }
+    ]
+  },
+  {
+    name: 'disk-never-trusted',
+    rule: 'Rule 11: an intact replica votes after five seconds if another is missing.',
+    caughtBy: ['script'],
+    script: 'a restart beside a dead node blocks a key for less than ten seconds',
+    edits: [{ file: catchUp, find: 'if (isTrusted ||', replace: 'if (' }]
+  },
+  {
+    name: 'start-counter-no-evidence',
+    rule: 'Rule 11: a start counter that a disk has not issued makes it unsound.',
+    caughtBy: ['linearizable'],
+    script: 'a start counter reveals an old copy',
+    edits: [{ file: ballots, find: '() => this.#distrustAll()', replace: '() => {}' }]
+  },
+  {
+    name: 'damaged-disk-trusted',
+    rule: 'Rule 11: a damaged replica does not vote on trust.',
+    caughtBy: ['linearizable'],
+    script: 'a damaged replica is not trusted',
+    edits: [{ file: goals, find: "row.disk === 'sound'", replace: "row.disk !== 'unsound'" }]
+  },
+  {
+    name: 'earlier-start-counts',
+    rule: 'Rule 12: a tally drops the votes of an earlier start.',
+    caughtBy: ['linearizable'],
+    script: 'a vote from before a wipe does not count',
+    edits: [
+      {
+        file: 'server/requests/consistent/vote-tally.ts',
+        find: 'answer.start >= this.#startOf(replica)',
+        replace: 'true'
+      }
+    ]
+  },
+  {
+    name: 'majority-of-newest-layout',
+    rule: 'Rule 13: a command needs a majority in every layout in force.',
+    caughtBy: ['linearizable'],
+    script: 'the new replicas alone decide nothing during a change',
+    edits: [
+      {
+        file: 'ring/voting-majority.ts',
+        find: 'ring.inForce.every(',
+        replace: 'ring.inForce.slice(-1).every('
+      }
+    ]
+  },
+  {
+    name: 'completion-without-votes',
+    rule: 'Rule 13: a layout completes by catch-ups with a voting majority.',
+    caughtBy: ['linearizable'],
+    script: 'a change completes only with replicas that vote',
+    edits: [{ file: goals, find: 'isOld && (theirs.votes || !isInUse)', replace: 'isOld' }]
+  }
+]
