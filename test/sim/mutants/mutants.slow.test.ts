@@ -13,7 +13,7 @@ assert.ok(early)
 
 /** Returns a mutant that inserts code before each write is applied. */
 function inserting(code: string): Mutant {
-  const find = 'const counter = ++this.#counter'
+  const find = 'const localActor = this.#actorOn'
   const edit = { file: 'storage/versions/dot-generator.ts', find, replace: `${code}\n${find}` }
   return { name: 'inserted', rule: 'None.', caughtBy: ['copies'], edits: [edit] }
 }

@@ -188,8 +188,8 @@ export const repairMutants: readonly Mutant[] = [
     edits: [
       {
         file: ingestRule,
-        find: 'if (watermark.size === 0 || !arriving.some',
-        replace: 'if (watermark.size >= 0 || !arriving.some'
+        find: 'if (!arriving.some(wasHere))',
+        replace: 'if (true)'
       }
     ]
   },
