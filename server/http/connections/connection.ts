@@ -1,22 +1,20 @@
 import type { Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { assert } from '../../../core/assert.ts'
-import { type FairShare, type Hold, type Party, strangers } from '../../process/fair-share.ts'
+import type { FairShare } from '../../process/fair-share.ts'
 import { tcpSocketOf } from '../../process/socket-watch.ts'
+import { admitConnection, ConnectionSlot } from '../../requests/gateway/connection-slot.ts'
 import { type Credential, credentialOf } from '../../requests/gateway/credential.ts'
 
 const bearer = /^bearer +([!-~]+)$/i
 const connections = new WeakMap<Socket, Connection>()
 
-/**
- * Limits the connections of a server. At the limit, a new connection displaces an idle one of the party that has the
- * most.
- */
+/** Lets the server see only the connections that the gateway admits. */
 export function limitConnections(server: Server, share: FairShare): void {
   const listeners = server.listeners('connection')
   server.removeAllListeners('connection').on('connection', (socket) => {
-    const hold = share.hold({ group: strangers, address: socket.remoteAddress ?? 'unknown' })
-    if (!hold.tryGrow(1)) return void socket.destroy()
+    const hold = admitConnection(socket, share)
+    if (hold === null) return void socket.destroy()
     connections.set(socket, new Connection(socket, share, hold))
     for (const listener of listeners) listener.call(server, socket)
   })
@@ -35,27 +33,12 @@ export function connectionOf(socket: Socket): Connection {
  * A client's connection. It counts as unauthenticated until its first request, and then belongs to the party of its
  * latest request.
  */
-export class Connection {
-  readonly #share: FairShare
-  readonly #disconnect: () => void
-  #hold: Hold
+export class Connection extends ConnectionSlot {
   /**
    * The credential of the previous request. A connection nearly always repeats its access token, and hashing it again
    * would add a twentieth to the cost of a get.
    */
   #last: { readonly header: string; readonly credential: Credential } | null = null
-
-  constructor(socket: Socket, share: FairShare, hold: Hold) {
-    this.#share = share
-    this.#hold = hold
-    this.#disconnect = () => socket.destroy()
-    socket.once('close', () => this.#hold.release())
-    this.waitForClient()
-  }
-
-  get party(): Party {
-    return this.#hold.party
-  }
 
   /** Returns the bearer token of an `Authorization` header, or null if it has none. */
   credentialOf(header = ''): Credential | null {
@@ -64,24 +47,6 @@ export class Connection {
     if (token === undefined) return null
     this.#last = { header, credential: credentialOf(token) }
     return this.#last.credential
-  }
-
-  assignTo(party: Party): void {
-    const { amount } = this.#hold
-    if (party.group === this.party.group) return
-    this.#hold.release()
-    this.#hold = this.#share.hold(party)
-    this.#hold.resize(amount)
-    this.waitForClient()
-  }
-
-  /** Protects the connection from being displaced while the node works on its request. */
-  waitForNode(): void {
-    this.#hold.stopWaiting()
-  }
-
-  waitForClient(): void {
-    this.#hold.waitForClient(this.#disconnect)
   }
 }
 
