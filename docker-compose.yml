@@ -54,6 +54,7 @@ x-environment: &environment
   # No tokens: every client that reaches a port may do anything. The ports are published on loopback only.
   ANNEAL_HTTP__AUTH__OPEN: 'true'
   ANNEAL_LIMITS__MAX_CONNECTIONS: '10000'
+  ANNEAL_REDIS__LISTEN: 0.0.0.0:6379
   ANNEAL_SEEDS: n1:9801,n2:9801,n3:9801,n4:9801,n5:9801
 
 x-regions: &regions
@@ -75,6 +76,7 @@ services:
       ANNEAL_ZONE: a
     ports:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8801:8801'
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:6381:6379'
     volumes:
       - n1:/var/lib/anneal
 
@@ -87,6 +89,7 @@ services:
       ANNEAL_ZONE: b
     ports:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8802:8801'
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:6382:6379'
     volumes:
       - n2:/var/lib/anneal
 
@@ -99,6 +102,7 @@ services:
       ANNEAL_ZONE: c
     ports:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8803:8801'
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:6383:6379'
     volumes:
       - n3:/var/lib/anneal
 
@@ -111,6 +115,7 @@ services:
       ANNEAL_ZONE: a
     ports:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8804:8801'
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:6384:6379'
     volumes:
       - n4:/var/lib/anneal
 
@@ -123,6 +128,7 @@ services:
       ANNEAL_ZONE: b
     ports:
       - '${PUBLISH_ADDRESS:-127.0.0.1}:8805:8801'
+      - '${PUBLISH_ADDRESS:-127.0.0.1}:6385:6379'
     volumes:
       - n5:/var/lib/anneal
 

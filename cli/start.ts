@@ -22,6 +22,7 @@ export function registerStart(program: Command, terminal: Terminal): void {
     .option('--data <dir>', 'the data directory')
     .option('--http <address>', 'the host:port to listen on for clients')
     .option('--peer <address>', 'the host:port to listen on for other nodes')
+    .option('--redis <address>', 'the host:port to listen on for Redis clients (default: off)')
     .option('--seeds <addresses>', 'comma-separated peer addresses of cluster members')
     .option('--zone <zone>', 'the zone of this node; replicas are spread over zones')
     .option('--region <region>', 'the region of this node')
@@ -43,7 +44,7 @@ async function startThread(flags: ConfigFlags, terminal: Terminal): Promise<void
   const readFile = (path: string): string => readSmallFile(path, 'regularOrPipe')
   const config = loadConfig({ flags, env: terminal.env, readFile })
   // Check the ports before the node writes to the data directory.
-  const { node } = config
+  const { node, redis } = config
   await requireFree(
     [
       { ...parseAddress(node.http), purpose: `HTTP of ${node.id}` },
@@ -51,6 +52,10 @@ async function startThread(flags: ConfigFlags, terminal: Terminal): Promise<void
     ],
     'free the port, or choose another address with --http or --peer'
   )
+  if (redis.listen !== null) {
+    const wanted = { ...parseAddress(redis.listen), purpose: `the Redis clients of ${node.id}` }
+    await requireFree([wanted], 'free the port, or choose another address with --redis')
+  }
   process.exitCode = await runNodeThread(config)
 }
 

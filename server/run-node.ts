@@ -33,6 +33,7 @@ import { readAheadOf } from './process/read-ahead.ts'
 import { onReloadSignal, stopOnSignals } from './process/signals.ts'
 import { systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
 import { type UsageProbe, usageProbe } from './process/usage.ts'
+import { RedisListener } from './redis/redis-server.ts'
 import { Gateway } from './requests/gateway/gateway.ts'
 import { type NodeTls, openTls, reloadTls } from './tls/node-tls.ts'
 
@@ -131,23 +132,31 @@ async function serve(
   const node = await createNode(portsOf(config, opened, parts, onFailure))
   for (const metric of processMetrics) node.metrics.registry.registerMetric(metric)
   let http: HttpServer
+  let redis: RedisListener
   try {
     const gateway = new Gateway(node, connectionsMax(config))
     http = await startHttpServer(node, gateway, extraRoutes)
+    redis = new RedisListener(node, gateway)
+    await redis.listen()
     await node.start()
   } catch (thrown) {
     await node.stop()
     throw thrown
   }
   const { peer, data } = config.node
-  log.info({ http: http.address, peer, data, release: packageVersion }, 'serving')
+  const addresses = {
+    http: http.address,
+    peer,
+    ...(config.redis.listen && { redis: config.redis.listen })
+  }
+  log.info({ ...addresses, data, release: packageVersion }, 'serving')
   onServing()
   // Node.js writes NODE_COMPILE_CACHE at exit, which a killed process never reaches.
   flushCompileCache()
   logStartup(node)
   const failure = await ended.promise
   stopping.signal.removeEventListener('abort', end)
-  await drainAndStop(node, http, config.http.drainMs)
+  await drainAndStop(node, [http, redis], config.http.drainMs)
   log.info({}, 'stopped')
   return stopping.signal.aborted ? null : failure
 }
@@ -209,7 +218,7 @@ async function logReadAhead(directory: string, log: Log): Promise<void> {
   log.info({ reason: found.advice }, `the read-ahead of ${found.device} is large`)
 }
 
-/** The HTTP connections that the settings, the memory budget and the open-file limit allow. */
+/** The client connections that the settings, the memory budget and the open-file limit allow. */
 function connectionsMax({ limits, storage }: Config): number {
   const affordable = Math.floor(memoryBudget(storage).totalBytes / budgetPerConnection)
   return connectionsWithin(clientsShare, Math.min(limits.maxConnections, affordable))
@@ -232,11 +241,16 @@ function clusterKeys({ cluster }: Config, log: Log): Promise<ClusterKeys> {
 }
 
 /** Replaces port 0 with a free port, and advertises the host name in place of a wildcard address. */
-async function resolveAddresses({ node, ...rest }: Config): Promise<Config> {
-  const [http = node.http, peer = node.peer] = await withAnyPorts([node.http, node.peer])
+async function resolveAddresses({ node, redis, ...rest }: Config): Promise<Config> {
+  const given = [node.http, node.peer, redis.listen].filter((address) => address !== null)
+  const [http = node.http, peer = node.peer, listen = null] = await withAnyPorts(given)
   const advertiseHttp = node.advertiseHttp ?? reachable(http)
   const advertisePeer = node.advertisePeer ?? reachable(peer)
-  return { ...rest, node: { ...node, http, peer, advertiseHttp, advertisePeer } }
+  return {
+    ...rest,
+    redis: { ...redis, listen },
+    node: { ...node, http, peer, advertiseHttp, advertisePeer }
+  }
 }
 
 function advertisedHosts({ node }: Config) {
@@ -262,7 +276,11 @@ async function readDisk(directory: string) {
 const noticeShare = 0.1
 
 /** Reports not ready while still serving, then finishes the requests of clients and peers, then stops. */
-async function drainAndStop(node: Node, http: HttpServer, drainMs: number): Promise<void> {
+async function drainAndStop(
+  node: Node,
+  listeners: readonly Pick<HttpServer, 'close'>[],
+  drainMs: number
+): Promise<void> {
   node.beginStop()
   await setTimeout(drainMs * noticeShare)
   const leftMs = drainMs * (1 - noticeShare)
@@ -272,6 +290,6 @@ async function drainAndStop(node: Node, http: HttpServer, drainMs: number): Prom
     Promise.all([writes.drainForwarded(), commands.drainForwarded()]),
     timeout
   ])
-  await Promise.all([http.close(leftMs), forwarded])
+  await Promise.all([...listeners.map((listener) => listener.close(leftMs)), forwarded])
   await node.stop()
 }

@@ -17,7 +17,14 @@ import { DemoCluster } from './cluster.ts'
 import { registerDemoCommands } from './commands.ts'
 import { controlPath, listenForCommands } from './control-socket.ts'
 import { divergedKeys, hasKeyboard, keysHelp, readKeys } from './keyboard.ts'
-import { type DemoOptions, defaultHttpPort, planDemo, portMax, portOption } from './plan.ts'
+import {
+  type DemoOptions,
+  defaultHttpPort,
+  defaultRedisPort,
+  planDemo,
+  portMax,
+  portOption
+} from './plan.ts'
 
 export function registerDemo(program: Command, terminal: Terminal): void {
   const port = wholeNumber(1, portMax)
@@ -30,6 +37,11 @@ export function registerDemo(program: Command, terminal: Terminal): void {
     .option('--data <dir>', 'keep the data here (default: a temporary directory)', directoryName)
     .option('--http-port <port>', 'the first of consecutive HTTP ports', port, defaultHttpPort)
     .option('--peer-port <port>', 'the first of consecutive peer ports', port, 9801)
+    .option(
+      '--redis-port <port>',
+      `the first of consecutive Redis ports (default: ${defaultRedisPort}; none with another --http-port)`,
+      port
+    )
     .hook('preAction', (self) => rejectNpmOptions(self, terminal))
     .action((options: DemoOptions) => runDemo(options, terminal))
   registerDemoCommands(command, terminal)
@@ -49,11 +61,7 @@ function rejectNpmOptions(command: Command, { env }: Terminal): void {
 
 async function runDemo(options: DemoOptions, terminal: Terminal): Promise<void> {
   const startedAt = performance.now()
-  const addresses = planDemo(options, '').flatMap(({ id, http, peer }) => [
-    { ...parseAddress(http), purpose: `HTTP of ${id}` },
-    { ...parseAddress(peer), purpose: `the peers of ${id}` }
-  ])
-  await requireFree(addresses, 'free the ports, or choose others with --http-port and --peer-port')
+  await requireFreePorts(options)
   const stopping = new AbortController()
   const { signal } = stopping
   const stop = () => stopping.abort()
@@ -83,6 +91,19 @@ async function runDemo(options: DemoOptions, terminal: Terminal): Promise<void> 
     stop()
     for (const cleanup of cleanups.reverse()) await cleanup()
   }
+}
+
+async function requireFreePorts(options: DemoOptions): Promise<void> {
+  const nodes = planDemo(options, '')
+  const addresses = nodes.flatMap(({ id, http, peer }) => [
+    { ...parseAddress(http), purpose: `HTTP of ${id}` },
+    { ...parseAddress(peer), purpose: `the peers of ${id}` }
+  ])
+  await requireFree(addresses, 'free the ports, or choose others with --http-port and --peer-port')
+  const forRedis = nodes.flatMap(({ id, redis }) =>
+    redis ? { ...parseAddress(redis), purpose: `the Redis clients of ${id}` } : []
+  )
+  await requireFree(forRedis, 'free the ports, or choose others with --redis-port')
 }
 
 /**
@@ -144,6 +165,7 @@ function welcome(
     node.options.flags.peer,
     `${node.pid}`
   ])
+  const redisUrls = planDemo(demo, '').flatMap(({ redis }) => (redis ? `redis://${redis}` : []))
   const path = 'kv/demo/greeting'
   const port = portOption(httpPort)
   return [
@@ -156,6 +178,7 @@ function welcome(
     `  npx anneal demo diverge --keys ${divergedKeys}${port}\n`,
     `  npx anneal demo repair${port}\n`,
     `\nDashboard: ${first?.url}/\n`,
+    `Redis:     ${redisUrls.join(' ') || 'off (turn it on with --redis-port)'}\n`,
     `Data:      ${directory}${data === undefined ? ' (removed on exit)' : ''}\n`,
     ...(hasKeys ? [`Keys:      ${keysHelp}\n`] : []),
     'Stop:      Ctrl-C\n'

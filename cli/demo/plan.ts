@@ -6,30 +6,47 @@ export interface DemoOptions {
   readonly data?: string
   readonly httpPort: number
   readonly peerPort: number
+  readonly redisPort?: number
 }
 
 export const defaultHttpPort = 8801
+export const defaultRedisPort = 6381
 export const portMax = 65_535
 
 /** Returns the `anneal start` flags of each node. Throws CliExit if the port ranges overlap or are too high. */
-export function planDemo({ nodes, httpPort, peerPort }: DemoOptions, directory: string) {
-  if (Math.max(httpPort, peerPort) + nodes - 1 > portMax) {
-    throw new CliExit(exitCodes.usage, `the ports of ${nodes} nodes would exceed ${portMax}`)
-  }
-  if (Math.abs(httpPort - peerPort) < nodes) {
-    const distance = `at least ${nodes} apart, one port for each node`
-    throw new CliExit(exitCodes.usage, `--http-port and --peer-port must be ${distance}`)
-  }
+export function planDemo(options: DemoOptions, directory: string) {
+  const { nodes, httpPort, peerPort } = options
+  // A demo on other ports may run beside the default one, and must not take its Redis ports.
+  const redisPort = options.redisPort ?? (httpPort === defaultHttpPort ? defaultRedisPort : null)
+  checkPorts(nodes, {
+    '--http-port': httpPort,
+    '--peer-port': peerPort,
+    ...(redisPort !== null && { '--redis-port': redisPort })
+  })
   const peers = Array.from({ length: nodes }, (_, index) => `127.0.0.1:${peerPort + index}`)
   return peers.map((peer, index) => ({
     id: `n${index + 1}`,
     data: join(directory, `n${index + 1}`),
     http: `127.0.0.1:${httpPort + index}`,
     peer,
+    ...(redisPort !== null && { redis: `127.0.0.1:${redisPort + index}` }),
     seeds: peers.join(','),
     zone: `z${index + 1}`,
     set: `cluster.expectedNodes=${nodes}`
   }))
+}
+
+function checkPorts(nodes: number, firstPorts: Readonly<Record<string, number>>): void {
+  const ranges = Object.entries(firstPorts)
+  if (ranges.some(([, first]) => first + nodes - 1 > portMax)) {
+    throw new CliExit(exitCodes.usage, `the ports of ${nodes} nodes would exceed ${portMax}`)
+  }
+  for (const [i, [option, first]] of ranges.entries()) {
+    const near = ranges.slice(i + 1).find(([, other]) => Math.abs(first - other) < nodes)
+    if (near === undefined) continue
+    const distance = `at least ${nodes} apart, one port for each node`
+    throw new CliExit(exitCodes.usage, `${option} and ${near[0]} must be ${distance}`)
+  }
 }
 
 /** Adds the demo's default settings to the user's environment. */

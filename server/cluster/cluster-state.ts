@@ -264,6 +264,12 @@ export class ClusterState {
     return this.#putBucket(bucket, recordOf({ number, type: 'siblings' }))
   }
 
+  /** Starts the next generation of a bucket with the same properties. Errors: as `dropBucket`. */
+  emptyBucket(bucket: string): BucketRecord {
+    const known = this.buckets.get(bucket) ?? recordOf(this.generationOf(bucket))
+    return this.#putBucket(bucket, { ...known, generation: nextVersion(known.generation) })
+  }
+
   /** The limits apply only to local additions. Concurrent additions on other nodes are always merged. */
   #putBucket(bucket: string, record: BucketRecord): BucketRecord {
     const { size } = this.buckets

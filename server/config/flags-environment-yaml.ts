@@ -16,7 +16,9 @@ export type Environment = Readonly<Record<string, string | undefined>>
 /** Returns the text of a file. The message of its error gives the reason, without the path. */
 export type ReadFile = (path: string) => string
 
-const namedFlags = ['id', 'data', 'http', 'peer', 'zone', 'region', 'seeds'] as const
+const namedFlags = ['id', 'data', 'http', 'peer', 'zone', 'region', 'seeds', 'redis'] as const
+/** The flags whose settings are not in the group `node`. */
+const flagPaths: ConfigFlags = { seeds: 'seeds', redis: 'redis.listen' }
 
 /** The flags of `anneal start`. Each entry of `set` is `path=value`. */
 export type ConfigFlags = {
@@ -34,7 +36,7 @@ export function flagLayer(flags: ConfigFlags): Layer {
   }
   for (const flag of namedFlags) {
     const text = flags[flag]
-    if (text !== undefined) set(flag === 'seeds' ? flag : `node.${flag}`, text, `flag --${flag}`)
+    if (text !== undefined) set(flagPaths[flag] ?? `node.${flag}`, text, `flag --${flag}`)
   }
   for (const assignment of flags.set ?? []) {
     const equals = assignment.indexOf('=')

@@ -51,7 +51,7 @@ function fillIn(tree: SettingTree, prefix: string, values: Map<string, unknown>)
 
 /** Finds settings that are valid alone but not together. */
 function findContradictions(config: Config): readonly ConfigProblem[] {
-  const { node, cluster, replication, http } = config
+  const { node, cluster, replication, http, redis } = config
   const problems: ConfigProblem[] = []
   const report = (setting: string, problem: string, advice: string): void => {
     problems.push({ setting, source: 'in combination', message: `${problem}; ${advice}` })
@@ -70,8 +70,10 @@ function findContradictions(config: Config): readonly ConfigProblem[] {
     const advice = 'set ANNEAL_CLUSTER_SECRET_FILE, or accept the risk with cluster.insecure: true'
     report('cluster.secret', problem, advice)
   }
-  if (http.auth.rootTokenFile === null && !http.auth.open && !isLoopback(node.http)) {
-    const problem = `is missing, and node.http ${node.http} is not a loopback address, so any client could read, write and administrate`
+  const forClients = Object.entries({ 'node.http': node.http, 'redis.listen': redis.listen })
+  const open = forClients.find(([, address]) => address !== null && !isLoopback(address))
+  if (http.auth.rootTokenFile === null && !http.auth.open && open !== undefined) {
+    const problem = `is missing, and ${open.join(' ')} is not a loopback address, so any client could read, write and administrate`
     const advice =
       'set ANNEAL_HTTP__AUTH__ROOT_TOKEN_FILE, or accept the risk with http.auth.open: true'
     report('http.auth.rootTokenFile', problem, advice)
@@ -93,6 +95,13 @@ function findContradictions(config: Config): readonly ConfigProblem[] {
   for (const missing of missingTlsSettings(config)) report(...missing)
   if (node.http === node.peer && !node.http.endsWith(':0')) {
     report('node.http', `${node.http} is also node.peer`, 'give each its own address')
+  }
+  if ([node.http, node.peer].some((other) => other === redis.listen && !other.endsWith(':0'))) {
+    report(
+      'redis.listen',
+      `${redis.listen} is also node.http or node.peer`,
+      'give each its own address'
+    )
   }
   return problems
 }

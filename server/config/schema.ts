@@ -234,7 +234,7 @@ export const configSchema = {
     maxConnections: setting(
       integer(1, 1_000_000),
       20_000,
-      'The most open HTTP connections. At the limit, a new connection replaces an idle one. The limit is lower if `storage.memory` has less than 128 KiB for each.'
+      'The most open connections of HTTP and Redis clients. At the limit, a new connection replaces an idle one. The limit is lower if `storage.memory` has less than 128 KiB for each.'
     ),
     minFreeDiskBytes: optional(
       bytes(0, 1024 * tebi),
@@ -280,10 +280,20 @@ export const configSchema = {
       open: setting(
         flag,
         false,
-        'Allow a non-loopback `node.http` without a root token: every client may then do anything.'
+        'Allow a non-loopback `node.http` or `redis.listen` without a root token: every client may then do anything.'
       ),
       metrics: setting(flag, false, 'With a root token, `/metrics` needs a token too.')
     }
+  },
+  redis: {
+    listen: optional(
+      listenAddress,
+      'The address to listen on for Redis clients. TLS, tokens and timeouts are those of `http`. Default: off.'
+    ),
+    advertise: optional(
+      address,
+      'The address that `SENTINEL` gives to clients. Set it behind a port mapping, or if the certificate has only a name. Default: the address at which the client has reached the node.'
+    )
   },
   storage: {
     memory: optional(

@@ -6,6 +6,7 @@ import type { Database } from '../../storage/rows/database.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { Founding } from '../membership/founding.ts'
 import { redisChanges } from '../redis/commands/command-list.ts'
+import { limitedRedisChanges } from '../redis/commands/reply-limit.ts'
 import type { CoordinatorContext } from '../requests/coordinator-context.ts'
 import { openRequests } from '../requests/open-requests.ts'
 import { SlowPeers } from '../requests/slow-peers.ts'
@@ -80,7 +81,7 @@ async function assemble(core: NodeCore, database: Database): Promise<Node> {
   const context = coordinatorContext(core, replica, handoff)
   const requests = openRequests(context)
   // A peer may forward Redis commands even if this node does not listen for them.
-  requests.commands.register(redisChanges)
+  requests.commands.register([...redisChanges, ...limitedRedisChanges])
   const history = openHistory(core)
   const repair = openRepair(core, { replica, governor, handoff, requests, history })
   const node = new Node(core, {

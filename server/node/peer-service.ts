@@ -82,6 +82,7 @@ function handlersOf(node: Node, service: PeerService): Handlers {
     storeHint: (request) => afterBacklog(node, request, () => replica.storeHint(request)),
     inspect: ({ bucket, key }) => node.replica.local.inspect(keyOf(bucket, key)),
     listKeys: (request, { nodeId }) => node.requests.listings.answer(request, nodeId),
+    redisState: (request) => node.requests.redisState.answer(request),
     countBuckets: (request, { nodeId }) => node.requests.countBuckets(request, nodeId),
     subscribe: (request, { nodeId }) => node.watches.subscriptions.notifier.answer(request, nodeId),
     notify(request) {

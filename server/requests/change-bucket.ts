@@ -65,6 +65,31 @@ export async function dropBucket(node: Coordinator, bucket: string): Promise<Buc
 }
 
 /**
+ * Drops the keys of those buckets that have this type, and keeps their properties.
+ *
+ * Errors: as `dropBucket`, with `applied: "unknown"` once a new generation has begun.
+ */
+export async function emptyBuckets(
+  node: Coordinator,
+  buckets: readonly string[],
+  type: BucketProperties['type']
+): Promise<void> {
+  const { cluster, clock } = node
+  const startedMs = clock.monotonic()
+  await catchUp(node, true)
+  checkMayWrite(node, startedMs)
+  const ofType = buckets.filter((bucket) => cluster.propertiesOf(bucket).type === type)
+  try {
+    await Promise.all(
+      ofType.map((bucket) => replicate(node, bucket, cluster.emptyBucket(bucket), true))
+    )
+  } catch (thrown) {
+    const { code, message } = AnnealError.from(thrown)
+    throw new AnnealError(code, message, { applied: 'unknown' })
+  }
+}
+
+/**
  * Fetches the changes that this node has missed. Otherwise a drop could start a generation that already exists, and would
  * leave its keys. It asks the nodes that the change will need, so a change that cannot succeed is not begun.
  */

@@ -12,6 +12,7 @@ import { quorumOf } from './quorum.ts'
 import { memberShortage } from './quorum-errors.ts'
 import { hintHoldersOf } from './read/hint-holders.ts'
 import { ReadCoordinator } from './read/read-coordinator.ts'
+import { RedisState } from './redis-state.ts'
 import { WriteCoordinator } from './write/write-coordinator.ts'
 
 export type Requests = ReturnType<typeof openRequests>
@@ -28,6 +29,7 @@ export function openRequests(context: CoordinatorContext) {
     commands,
     data: new DataService(context, reads, writes, new ConsistentKeys(context, commands)),
     listings: new Listings(context, reads),
+    redisState: new RedisState(context),
     bucketSizes: (names: NameRange, isLacking: IsLacking) =>
       sumBucketSizes(context, names, isLacking),
     countBuckets: (request: CountBucketsRequest, peer: string) =>

@@ -180,10 +180,18 @@ test('demo plans nodes that know each other and expect each other', () => {
     data: join('/d', 'n2'),
     http: '127.0.0.1:8802',
     peer: '127.0.0.1:9802',
+    redis: '127.0.0.1:6382',
     seeds,
     zone: 'z2',
     set: 'cluster.expectedNodes=3'
   })
+  const beside = { nodes: 3, httpPort: 7001, peerPort: 7101 }
+  assert.equal(planDemo(beside, '/d')[1]?.redis, undefined)
+  assert.equal(planDemo({ ...beside, redisPort: 7201 }, '/d')[1]?.redis, '127.0.0.1:7202')
+  assert.throws(
+    () => planDemo({ ...beside, redisPort: 7103 }, '/d'),
+    /--peer-port and --redis-port/
+  )
   const replicas = 'ANNEAL_REPLICATION__N'
   assert.equal(demoEnvironment(3, {})[replicas], undefined)
   assert.equal(demoEnvironment(1, {})[replicas], '1')

@@ -89,11 +89,12 @@ test('an extra node keeps its id if its container is recreated', (t) => {
   assert.equal(start('second'), 'bin/anneal.js start --id first\n')
 })
 
-test('HTTP is published on consecutive loopback ports', () => {
+test('HTTP and Redis are published on consecutive loopback ports', () => {
   for (const [index, config] of configs.entries()) {
     const { port } = parseAddress(config.node.http)
     assert.deepEqual(services.at(nodeNames[index] ?? '', 'ports').texts, [
-      `${publish}:${firstPort + index}:${port}`
+      `${publish}:${firstPort + index}:${port}`,
+      `${publish}:${6381 + index}:6379`
     ])
   }
   for (const name of otherNames) {

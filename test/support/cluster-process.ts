@@ -15,6 +15,8 @@ export interface ClusterSettings {
   readonly set?: readonly string[]
   /** Gives the nodes the root token `rootToken`, in the file `root-token` of the directory. */
   readonly needsTokens?: boolean
+  /** Gives each node a port for Redis clients. */
+  readonly servesRedis?: boolean
   /** Another build to run. */
   readonly program?: string
 }
@@ -35,8 +37,10 @@ export class ClusterProcess {
   static async start(settings: ClusterSettings = {}): Promise<ClusterProcess> {
     const { nodes = 3, partitions = 16, set = [], program } = settings
     const directory = await mkdtemp(join(tmpdir(), 'anneal-cluster-'))
-    const addresses = (await freePorts(nodes * 2)).map((port) => `127.0.0.1:${port}`)
-    const peers = addresses.slice(nodes)
+    const addresses = (await freePorts(nodes * (settings.servesRedis ? 3 : 2))).map(
+      (port) => `127.0.0.1:${port}`
+    )
+    const peers = addresses.slice(nodes, 2 * nodes)
     const tokenFile = join(directory, 'root-token')
     const auth = settings.needsTokens ? [`http.auth.rootTokenFile=${tokenFile}`] : []
     if (settings.needsTokens) await writeFile(tokenFile, `${rootToken}\n`)
@@ -46,7 +50,8 @@ export class ClusterProcess {
       const shape = [`cluster.expectedNodes=${nodes}`, `cluster.partitions=${partitions}`]
       const data = join(directory, id)
       const all = [...shape, ...auth, ...set]
-      return new ServerProcess({ id, data, http, peer, seeds: peers, set: all }, program)
+      const redis = addresses[2 * nodes + index]
+      return new ServerProcess({ id, data, http, peer, redis, seeds: peers, set: all }, program)
     })
     const cluster = new ClusterProcess(processes, directory)
     try {

@@ -22,6 +22,7 @@ export interface ServerSettings {
   /** host:port */
   readonly http: string
   readonly peer: string
+  readonly redis?: string | undefined
   readonly seeds: readonly string[]
   /** As after `--set`: `limits.maxInFlightRequests=8`. */
   readonly set?: readonly string[]
@@ -74,8 +75,15 @@ export class ServerProcess {
 
   /** Starts the process and does not wait for anything. `set` adds to the settings, this time only. */
   spawn(set: readonly string[] = []): void {
-    const { id, data, http, peer, seeds } = this.settings
-    const flags = Object.entries({ id, data, http, peer, seeds: seeds.join(',') })
+    const { id, data, http, peer, redis, seeds } = this.settings
+    const flags = Object.entries({
+      id,
+      data,
+      http,
+      peer,
+      seeds: seeds.join(','),
+      ...(redis && { redis })
+    })
     const args = flags.flatMap(([name, value]) => [`--${name}`, value])
     const all = [...ServerProcess.sharedSettings, ...(this.settings.set ?? []), ...set]
     const sets = all.flatMap((setting) => ['--set', setting])

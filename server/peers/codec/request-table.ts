@@ -46,6 +46,7 @@ export const requestTable = {
   readAccepted:    { response: 'vote',             channel: 'small',  epoch: 'throughout', cause: 'consistent' },
   accept:          { response: 'vote',             channel: 'either', epoch: 'throughout', cause: 'consistent' },
   askBallots:      { response: 'ballots',          channel: 'small',  epoch: 'throughout', cause: 'consistent' },
+  redisState:      { response: 'redisStateReply',  channel: 'bulk',   epoch: 'any',        cause: 'metadata' },
   inspect:         { response: 'inspected',        channel: 'small',  epoch: 'throughout', cause: 'admin' },
   listKeys:        { response: 'keysListed',       channel: 'bulk',   epoch: 'throughout', cause: 'read' },
   countBuckets:    { response: 'bucketsCounted',   channel: 'bulk',   epoch: 'throughout', cause: 'admin' },

@@ -47,6 +47,7 @@ export class Ticket {
   #startedMs: number | null = null
   #running: Hold | null = null
   #turn: Hold | null = null
+  #keys = 1
   #isFinished = false
 
   constructor(gateway: Gateway, caller: Caller, operation: Operation) {
@@ -103,19 +104,24 @@ export class Ticket {
 
   /**
    * Admits the request, and resolves when it may run. A request over a limit fails at once instead of waiting in memory
-   * for its timeout. A second call does nothing.
+   * for its timeout. A second call does nothing. The part of a pipeline that starts together has one ticket, which counts
+   * as one request for each of its `keys`.
    *
    * Errors: `overloaded`; `unauthenticated` or `not_ready` if the access token is no longer valid; `not_ready` if the
    * client of a write has disconnected during a process pause.
    */
-  async start(bodyBytes: number): Promise<void> {
+  async start(bodyBytes: number, keys = 1): Promise<void> {
     if (this.#running !== null) return
     const gateway = this.#gateway
-    const { isData, isRead, isWatch, turns } = operations[this.#operation]
+    const { isData, isRead, isWatch, isPipelined, turns } = operations[this.#operation]
     const requests = isData ? gateway.dataRequests : gateway.adminRequests
     this.#running = requests.hold(this.party)
-    if (!isWatch && !this.#running.tryGrow(1))
-      throw overloaded(`${requests.used} requests are in progress`)
+    this.#keys = keys
+    if (!isWatch && !this.#running.tryGrow(keys)) {
+      const waitMs = gateway.node.config.http.defaultTimeoutMs
+      if (!isPipelined || !(await this.#running.reserve(keys, waitMs)))
+        throw overloaded(`${requests.used} requests are in progress`)
+    }
     this.#startedMs = gateway.node.clock.monotonic()
     const resumed = gateway.resumeGate.opened(this.#startedMs)
     if (resumed !== null) {
@@ -129,7 +135,7 @@ export class Ticket {
       if (!hasTurn || !this.#caller.isConnected)
         throw overloaded(`too many ${turns} are in progress`)
     }
-    await joinBatch(this.party, loadOf(bodyBytes))
+    await joinBatch(this.party, loadOf(bodyBytes, keys))
     // Otherwise a thief could hold a body back, even an empty one, and have the request applied after the revocation.
     this.checkToken()
   }
@@ -171,7 +177,8 @@ export class Ticket {
     this.#isFinished = true
     this.#running?.release()
     this.#turn?.release()
-    this.#gateway.metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs)
+    for (let i = 0; i < this.#keys; i++)
+      this.#gateway.metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs)
   }
 }
 

@@ -4,6 +4,8 @@ interface Treatment {
   readonly isData: boolean
   /** It may last for hours, so it holds no admission slot and has no latency. The connection limit bounds it. */
   readonly isWatch?: true
+  /** At the limit it waits for a slot instead of failing. Its connection reads no further meanwhile. */
+  readonly isPipelined?: true
   readonly isRead: boolean
   readonly needsReadyNode: boolean
   /** An expensive request waits for a turn. Its latency depends on its size, so it does not pace repair. */
@@ -20,6 +22,8 @@ const table = {
   touch: { isData: true, isRead: false, needsReadyNode: true, turns: null },
   list: { isData: true, isRead: true, needsReadyNode: true, turns: 'scans' },
   batch: { isData: true, isRead: false, needsReadyNode: true, turns: 'batches' },
+  redisRead: { isData: true, isPipelined: true, isRead: true, needsReadyNode: true, turns: null },
+  redisWrite: { isData: true, isPipelined: true, isRead: false, needsReadyNode: true, turns: null },
   wait: { isData: true, isWatch: true, isRead: true, needsReadyNode: true, turns: null },
   watch: { isData: true, isWatch: true, isRead: true, needsReadyNode: true, turns: null },
   adminScan: { isData: false, isRead: true, needsReadyNode: false, turns: 'scans' },

@@ -5,6 +5,8 @@ import { scheduleEndOfTick } from '../../process/system-ports.ts'
 export const requestsPerTick = 32
 /** A value of this size costs as much as a full batch of small ones. */
 const bytesPerTick = 256 * 1024
+/** What each further key of a pipeline costs, compared with a request of its own. */
+const furtherKeyCost = 1 / 4
 
 /** One client fills at most half of a batch, so that its backlog does not delay the others. */
 const batchLoadMax = 2
@@ -18,8 +20,9 @@ interface Batch {
 const batches: Batch[] = []
 
 /** The share of a tick that a request with a body of this size fills. */
-export function loadOf(bodyBytes: number): number {
-  return Math.min(1, Math.max(1 / requestsPerTick, bodyBytes / bytesPerTick))
+export function loadOf(bodyBytes: number, keys = 1): number {
+  const requests = 1 + (keys - 1) * furtherKeyCost
+  return Math.min(1, Math.max(requests / requestsPerTick, bodyBytes / bytesPerTick))
 }
 
 /**

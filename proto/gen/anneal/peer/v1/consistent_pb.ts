@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/consistent.proto.
  */
 export const file_anneal_peer_v1_consistent: GenFile = /*@__PURE__*/
-  fileDesc("Ch9hbm5lYWwvcGVlci92MS9jb25zaXN0ZW50LnByb3RvEg5hbm5lYWwucGVlci52MSIbCgZSZXNpZ24SEQoJcGFydGl0aW9uGAEgASgNIjwKB1ByZXBhcmUSEQoJcGFydGl0aW9uGAEgASgNEg4KBmJhbGxvdBgCIAEoDRIOCgZzdGFydHMYAyABKAwiYAoMUmVhZEFjY2VwdGVkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGYmFsbG90GAMgASgNEg4KBnN0YXJ0cxgEIAEoDBITCgtvYmplY3RfaGFzaBgFIAEoDCJFCgZBY2NlcHQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZzdGFydHMYAyABKAwSDgoGb2JqZWN0GAQgASgMImcKBFZvdGUSDwoHZ3JhbnRlZBgBIAEoCBIPCgdyZWZ1c2VkGAIgASgIEg8KB3Byb21pc2UYAyABKA0SDgoGc3RhcnRzGAQgASgMEgwKBHNhbWUYBSABKAgSDgoGb2JqZWN0GAYgASgMImwKB1Byb3Bvc2USDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwidgoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwiaAoKQXNrQmFsbG90cxISCgpwYXJ0aXRpb25zGAEgAygNEhAKCHByb21pc2VzGAIgAygNEjQKDnN0YXJ0X2NvdW50ZXJzGAMgAygLMhwuYW5uZWFsLnBlZXIudjEuU3RhcnRDb3VudGVyIn8KB0JhbGxvdHMSKwoGc3RhdGVzGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQmFsbG90U3RhdGUSNAoOc3RhcnRfY291bnRlcnMYAiADKAsyHC5hbm5lYWwucGVlci52MS5TdGFydENvdW50ZXISEQoJaXNfaW5fdXNlGAMgASgIIngKC0JhbGxvdFN0YXRlEg8KB3Byb21pc2UYASABKA0SEQoJbG93X2JvdW5kGAIgASgNEhAKCGlzX3NvdW5kGAMgASgIEhIKCmlzX2RhbWFnZWQYBCABKAgSDQoFdm90ZXMYBSABKAgSEAoIcHJvcG9zZXMYBiABKAgiKwoMU3RhcnRDb3VudGVyEgwKBG5vZGUYASABKAkSDQoFc3RhcnQYAiABKAFiBnByb3RvMw");
+  fileDesc("Ch9hbm5lYWwvcGVlci92MS9jb25zaXN0ZW50LnByb3RvEg5hbm5lYWwucGVlci52MSIbCgZSZXNpZ24SEQoJcGFydGl0aW9uGAEgASgNIjwKB1ByZXBhcmUSEQoJcGFydGl0aW9uGAEgASgNEg4KBmJhbGxvdBgCIAEoDRIOCgZzdGFydHMYAyABKAwiYAoMUmVhZEFjY2VwdGVkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGYmFsbG90GAMgASgNEg4KBnN0YXJ0cxgEIAEoDBITCgtvYmplY3RfaGFzaBgFIAEoDCJFCgZBY2NlcHQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZzdGFydHMYAyABKAwSDgoGb2JqZWN0GAQgASgMImcKBFZvdGUSDwoHZ3JhbnRlZBgBIAEoCBIPCgdyZWZ1c2VkGAIgASgIEg8KB3Byb21pc2UYAyABKA0SDgoGc3RhcnRzGAQgASgMEgwKBHNhbWUYBSABKAgSDgoGb2JqZWN0GAYgASgMImwKB1Byb3Bvc2USDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwidgoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwiaAoKQXNrQmFsbG90cxISCgpwYXJ0aXRpb25zGAEgAygNEhAKCHByb21pc2VzGAIgAygNEjQKDnN0YXJ0X2NvdW50ZXJzGAMgAygLMhwuYW5uZWFsLnBlZXIudjEuU3RhcnRDb3VudGVyIn8KB0JhbGxvdHMSKwoGc3RhdGVzGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQmFsbG90U3RhdGUSNAoOc3RhcnRfY291bnRlcnMYAiADKAsyHC5hbm5lYWwucGVlci52MS5TdGFydENvdW50ZXISEQoJaXNfaW5fdXNlGAMgASgIIngKC0JhbGxvdFN0YXRlEg8KB3Byb21pc2UYASABKA0SEQoJbG93X2JvdW5kGAIgASgNEhAKCGlzX3NvdW5kGAMgASgIEhIKCmlzX2RhbWFnZWQYBCABKAgSDQoFdm90ZXMYBSABKAgSEAoIcHJvcG9zZXMYBiABKAgiKwoMU3RhcnRDb3VudGVyEgwKBG5vZGUYASABKAkSDQoFc3RhcnQYAiABKAEiSAoKUmVkaXNTdGF0ZRIOCgZhY3Rpb24YASABKAkSDQoFdGFibGUYAiABKAkSCgoCaWQYAyABKAkSDwoHY29udGVudBgEIAEoDCI0Cg9SZWRpc1N0YXRlUmVwbHkSEAoIaXNfZm91bmQYASABKAgSDwoHY29udGVudBgCIAEoDGIGcHJvdG8z");
 
 /**
  * Asks a replica to end its term, if it has one. It answers with a Vote once the rounds of that term have ended.
@@ -408,4 +408,64 @@ export type StartCounter = Message<"anneal.peer.v1.StartCounter"> & {
  */
 export const StartCounterSchema: GenMessage<StartCounter> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_consistent, 10);
+
+/**
+ * Reads or changes what a node keeps in memory for Redis clients.
+ *
+ * @generated from message anneal.peer.v1.RedisState
+ */
+export type RedisState = Message<"anneal.peer.v1.RedisState"> & {
+  /**
+   * "find", "remember" or "forgetAll"; or "address", which asks where the node serves Redis clients.
+   *
+   * @generated from field: string action = 1;
+   */
+  action: string;
+
+  /**
+   * "scripts" or "cursors".
+   *
+   * @generated from field: string table = 2;
+   */
+  table: string;
+
+  /**
+   * @generated from field: string id = 3;
+   */
+  id: string;
+
+  /**
+   * @generated from field: bytes content = 4;
+   */
+  content: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.RedisState.
+ * Use `create(RedisStateSchema)` to create a new message.
+ */
+export const RedisStateSchema: GenMessage<RedisState> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_consistent, 11);
+
+/**
+ * @generated from message anneal.peer.v1.RedisStateReply
+ */
+export type RedisStateReply = Message<"anneal.peer.v1.RedisStateReply"> & {
+  /**
+   * @generated from field: bool is_found = 1;
+   */
+  isFound: boolean;
+
+  /**
+   * @generated from field: bytes content = 2;
+   */
+  content: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.RedisStateReply.
+ * Use `create(RedisStateReplySchema)` to create a new message.
+ */
+export const RedisStateReplySchema: GenMessage<RedisStateReply> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_consistent, 12);
 

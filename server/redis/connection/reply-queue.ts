@@ -1,0 +1,165 @@
+import type { Socket } from 'node:net'
+import type { Hold } from '../../process/fair-share.ts'
+import { bytesTaken } from '../../process/socket-watch.ts'
+
+/** The place of one command's reply in the order of its connection. */
+export interface Slot {
+  /** The memory of the command. */
+  commandBytes: number
+  /** The memory of the reply, or of the parts that have arrived. */
+  replyBytes: number
+  reply: readonly Buffer[] | null
+}
+
+interface QueueOptions {
+  readonly socket: Socket
+  /** The most bytes that may wait for the client before its commands wait too. */
+  readonly backlogBytesMax: number
+  /** A connection with a full backlog is closed if its client reads nothing for this long. */
+  readonly stalledMs: number
+  /** Called when replies have left the queue or the socket. */
+  readonly onProgress: () => void
+}
+
+const readerCheckMs = 200
+/** A connection may always have this backlog. The connection limit bounds it. */
+const smallBacklogBytes = 16 * 1024
+/** What the socket's stream needs for each write that waits. */
+const writeOverheadBytes = 256
+
+/**
+ * Sends the replies of a connection in the order of its commands, and counts them until the client has read them. Many
+ * clients send a whole pipeline before they read, so a backlog is allowed while the node has memory for it.
+ */
+export class ReplyQueue {
+  /** The memory of the commands that have no reply on the socket yet. */
+  commandBytes = 0
+  readonly #options: QueueOptions
+  readonly #slots: Slot[] = []
+  #memory: Hold
+  #backlogBytes = 0
+  #isShortOfMemory = false
+  #isFlushDue = false
+  #readerCheck: NodeJS.Timeout | null = null
+
+  constructor(options: QueueOptions, memory: Hold) {
+    this.#options = options
+    this.#memory = memory
+    options.socket.once('close', () => {
+      this.#stopWatching()
+      this.#memory.release()
+    })
+  }
+
+  get length(): number {
+    return this.#slots.length
+  }
+
+  get first(): Slot | undefined {
+    return this.#slots[0]
+  }
+
+  /** Whether the client must read before more of its commands may run. */
+  get isBackedUp(): boolean {
+    return this.#backlogBytes > this.#bytesMax
+  }
+
+  /** The same, including the replies that wait for earlier ones. */
+  get isFull(): boolean {
+    return this.#memory.amount > this.#bytesMax
+  }
+
+  get #bytesMax(): number {
+    return this.#isShortOfMemory ? smallBacklogBytes : this.#options.backlogBytesMax
+  }
+
+  /** Books the replies to another party. */
+  moveTo(memory: Hold): void {
+    this.#stopWatching()
+    memory.resize(this.#memory.amount)
+    this.#memory.release()
+    this.#memory = memory
+  }
+
+  add(commandBytes: number): Slot {
+    const slot = { commandBytes, replyBytes: 0, reply: null }
+    this.commandBytes += commandBytes
+    this.#slots.push(slot)
+    return slot
+  }
+
+  keep(slot: Slot, commandBytes: number): void {
+    slot.commandBytes += commandBytes
+    this.commandBytes += commandBytes
+  }
+
+  /** Counts a part of a reply. It exists already, so it cannot be refused. */
+  grow(slot: Slot, bytes: number): void {
+    slot.replyBytes += bytes
+    this.#book(bytes)
+  }
+
+  answer(slot: Slot, reply: readonly Buffer[]): void {
+    slot.reply = reply
+    this.grow(slot, reply.reduce((sum, part) => sum + part.length, 0) - slot.replyBytes)
+    if (this.#isFlushDue || slot !== this.first) return
+    this.#isFlushDue = true
+    setImmediate(this.#flush)
+  }
+
+  #book(bytes: number): void {
+    if (this.#options.socket.destroyed) return
+    if (bytes > 0) this.#isShortOfMemory = !this.#memory.tryGrow(bytes)
+    if (bytes < 0 || this.#isShortOfMemory) this.#memory.resize(this.#memory.amount + bytes)
+  }
+
+  readonly #flush = (): void => {
+    const { socket, onProgress } = this.#options
+    this.#isFlushDue = false
+    const parts: Buffer[] = []
+    for (let slot = this.first; slot?.reply; slot = this.first) {
+      for (const part of slot.reply) parts.push(part)
+      this.commandBytes -= slot.commandBytes
+      this.#slots.shift()
+    }
+    if (socket.writable) this.#write(parts)
+    onProgress()
+  }
+
+  #write(parts: readonly Buffer[]): void {
+    const { socket, onProgress } = this.#options
+    const joined = Buffer.concat(parts)
+    const mustWait = this.#backlogBytes > 0
+    const bytes = joined.length + (mustWait ? writeOverheadBytes : 0)
+    this.#book(bytes - joined.length)
+    this.#backlogBytes += bytes
+    // A small buffer that waits would keep its whole pool alive.
+    socket.write(mustWait ? new Uint8Array(joined) : joined, () => {
+      this.#backlogBytes -= bytes
+      this.#book(-bytes)
+      if (this.#backlogBytes === 0) this.#stopWatching()
+      onProgress()
+    })
+    if (this.#readerCheck === null && socket.writableLength > 0) this.#watchReader()
+  }
+
+  #watchReader(): void {
+    const { socket, stalledMs } = this.#options
+    let [taken, idleMs] = [bytesTaken(socket), 0]
+    this.#memory.waitForClient(() => socket.destroy())
+    this.#readerCheck = setInterval(() => {
+      const before = taken
+      taken = bytesTaken(socket)
+      this.#memory.noteProgress(taken - before)
+      idleMs = taken > before ? 0 : idleMs + readerCheckMs
+      if (idleMs > stalledMs && (this.isBackedUp || socket.writableEnded)) socket.destroy()
+    }, readerCheckMs)
+  }
+
+  #stopWatching(): void {
+    if (this.#readerCheck === null) return
+    clearInterval(this.#readerCheck)
+    this.#readerCheck = null
+    this.#memory.stopWaiting()
+  }
+}

@@ -1,0 +1,142 @@
+import { setImmediate } from 'node:timers/promises'
+import { AnnealError } from '../../core/errors.ts'
+import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
+import { bucketDropped } from '../../storage/rows/stored-bucket.ts'
+import type { Node } from '../node/node.ts'
+import { transferMs } from '../process/request-memory.ts'
+import { keyOf } from '../replica/object-key.ts'
+import { changeBucket, emptyBuckets } from '../requests/change-bucket.ts'
+import { type Command, type CommandReply, notApplied } from '../requests/consistent/command.ts'
+import { byteString } from './reply.ts'
+
+export const databaseCount = 16
+export const databaseBuckets = Array.from({ length: databaseCount }, (_, database) =>
+  bucketOf(database)
+)
+
+export function bucketOf(database: number): string {
+  return `redis-${database}`
+}
+
+/**
+ * A stored key is never empty, so a key that has no other bytes than 0xff, or none at all, is stored with one more.
+ * That byte is not valid UTF-8, so HTTP can name none of these keys.
+ */
+const escapedKey = /^\xff*$/
+
+export function storedKeyOf(key: string): Buffer {
+  return Buffer.from(escapedKey.test(key) ? `${key}\xff` : key, 'latin1')
+}
+
+function keyOfStored(stored: Buffer): string {
+  const key = byteString(stored)
+  return escapedKey.test(key) ? key.slice(1) : key
+}
+
+export interface KeysPage {
+  readonly keys: string[]
+  /** Null after the last page. */
+  readonly last: Buffer | null
+}
+
+export interface KeysQuery {
+  readonly prefix: string
+  /** The `last` of the previous page. */
+  readonly after: Buffer | null
+  readonly limit: number
+}
+
+/** The consistent buckets behind the numbered databases. Keys are byte strings. Any use creates a missing bucket. */
+export class Databases {
+  readonly #node: Node
+  readonly #creations = new Map<string, Promise<unknown>>()
+
+  constructor(node: Node) {
+    this.#node = node
+  }
+
+  /** Errors: `wrong_type`, and those of `changeBucket` and `CommandRouter.run`. */
+  run(database: number, key: string, command: Command): Promise<CommandReply> {
+    const { requests, config } = this.#node
+    const timeoutMs = config.http.defaultTimeoutMs + transferMs(command.argument.length)
+    return this.#inBucket(database, (bucket) =>
+      requests.commands.run(keyOf(bucket, storedKeyOf(key)), command, timeoutMs)
+    )
+  }
+
+  /** Lists keys in the order of their bytes. Errors: `wrong_type`, and those of `Listings.page`. */
+  async list(database: number, { prefix, after, limit }: KeysQuery): Promise<KeysPage> {
+    const { requests, config } = this.#node
+    const { entries, last } = await this.#inBucket(database, (bucket) => {
+      const whole = keysWithPrefix(bucket, Buffer.from(prefix, 'latin1'))
+      const range =
+        after === null || after.compare(whole.start) < 0 ? whole : keysAfter(whole, after)
+      return requests.listings.page({
+        range,
+        limit,
+        withDead: false,
+        r: 'quorum',
+        sloppy: false,
+        timeoutMs: config.http.defaultTimeoutMs
+      })
+    })
+    return { keys: entries.map(({ key }) => keyOfStored(key)), last }
+  }
+
+  /** Deletes all keys of one database, or of all that exist. Errors: `wrong_type`, and those of `emptyBuckets`. */
+  async flush(database: number | 'all'): Promise<void> {
+    if (database !== 'all') await this.#create(bucketOf(database))
+    await emptyBuckets(
+      this.#node,
+      database === 'all' ? databaseBuckets : [bucketOf(database)],
+      'consistent'
+    )
+  }
+
+  /** Runs `work` on the stored bucket. It runs again if the database is flushed meanwhile, which also removes its effect. */
+  async #inBucket<T>(database: number, work: (stored: Buffer) => Promise<T>): Promise<T> {
+    const { data, clock, config } = this.#node
+    const bucket = bucketOf(database)
+    const deadlineMs = clock.monotonic() + config.http.defaultTimeoutMs
+    for (;;) {
+      try {
+        if (!this.#exists(bucket) || this.#creations.has(bucket)) await this.#create(bucket)
+        return await data.inCurrentGeneration(bucket, () => {
+          if (!this.#exists(bucket)) throw bucketDropped(bucket)
+          return work(data.checkBucket(bucket))
+        })
+      } catch (thrown) {
+        if (AnnealError.from(thrown).code !== 'bucket_dropped' || clock.monotonic() > deadlineMs)
+          throw thrown
+        await setImmediate()
+      }
+    }
+  }
+
+  #exists(bucket: string): boolean {
+    return this.#node.cluster.propertiesOf(bucket).type === 'consistent'
+  }
+
+  /** Nodes that create a bucket at the same time start the same generation. */
+  async #create(bucket: string): Promise<void> {
+    const { type } = this.#node.cluster.propertiesOf(bucket)
+    if (type !== 'siblings' && type !== 'consistent') throw wrongType(bucket, type)
+    if (type === 'siblings' && !this.#creations.has(bucket)) {
+      const creation = changeBucket(this.#node, bucket, { type: 'consistent' })
+      this.#creations.set(
+        bucket,
+        creation.finally(() => this.#creations.delete(bucket))
+      )
+    }
+    await this.#creations.get(bucket)?.catch((thrown: unknown) => {
+      throw AnnealError.from(thrown).code === 'bucket_not_empty'
+        ? wrongType(bucket, type)
+        : notApplied(thrown)
+    })
+  }
+}
+
+function wrongType(bucket: string, type: string): AnnealError {
+  const message = `this database is the bucket ${bucket}, which has the type ${type} and not consistent: select another database, or drop the bucket`
+  return new AnnealError('wrong_type', message, { applied: false })
+}

@@ -1,0 +1,50 @@
+import { AnnealError } from '../../core/errors.ts'
+import type { Node } from '../node/node.ts'
+import { byteString, error, type Reply, ReplyError } from './reply.ts'
+
+export const referencePage = 'docs/reference/redis.md'
+
+export function asByteString(text: string): string {
+  return byteString(Buffer.from(text))
+}
+
+/** Refuses a command that Valkey would run. */
+export function refuse(command: string, reason: string): never {
+  throw new ReplyError(
+    `ERR ${command.replace('|', ' ').toUpperCase()} is not supported: ${reason}; see ${referencePage}`
+  )
+}
+
+export function replyTooLarge(bytesMax: number): AnnealError {
+  const message = `the command or its reply needs more than ${bytesMax} bytes: ask for less at a time, or raise limits.maxInFlightBytes`
+  return new AnnealError('value_too_large', message, { applied: false })
+}
+
+/** The error of a command that has failed after some of its steps may have taken effect. */
+export function partlyApplied(thrown: unknown): AnnealError {
+  const { code, message } = AnnealError.from(thrown)
+  return new AnnealError(
+    code,
+    `the outcome is unknown: the command may have taken effect in part, and one step has failed (${message})`,
+    { applied: 'unknown' }
+  )
+}
+
+/**
+ * Turns a failure into an error reply, and counts it. The codes are not TRYAGAIN or CLUSTERDOWN, because go-redis then sends
+ * the whole pipeline again, including the commands that have succeeded.
+ */
+export function errorReplyOf(
+  caller: { readonly server: { readonly node: Node } },
+  thrown: unknown
+): Reply {
+  if (thrown instanceof ReplyError) return error(thrown.message)
+  const { metrics, log } = caller.server.node
+  const { code, status, details, message } = AnnealError.from(thrown)
+  const text = asByteString(message)
+  metrics.countProblem(code)
+  if (code === 'internal') log.error({ protocol: 'redis', error: thrown }, 'a request failed')
+  if (details['applied'] === 'unknown') return error(`UNKNOWN ${text}`)
+  if (code === 'unauthenticated') return error(`NOAUTH ${text}`)
+  return error(`${status > 500 ? 'NOTAPPLIED' : 'ERR'} ${text}`)
+}

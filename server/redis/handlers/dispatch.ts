@@ -1,0 +1,87 @@
+import { messageOf } from '../../../core/errors.ts'
+import { noBucket } from '../../requests/gateway/admission-ticket.ts'
+import { fail } from '../commands/key-command.ts'
+import type { ParsedCommand } from '../connection/request-parser.ts'
+import { bucketOf } from '../databases.ts'
+import { ReplyError } from '../reply.ts'
+import type { Session } from '../session.ts'
+import { type Answer, type Call, checkKey, Encoded, type Handler } from './handler.ts'
+import { findHandler } from './table.ts'
+import { enqueue } from './transactions.ts'
+
+const noReply = new Encoded([])
+const neverQueued = new Set(['multi', 'exec', 'discard', 'watch', 'quit', 'reset'])
+const whileSubscribed = /^(p?(un)?subscribe|ping|quit|reset)$/
+/** A web page can make a browser send a request whose body has commands. Its first line or its headers give it away. */
+const httpWord = /^(post|host:)$/i
+
+/** Checks a command, and runs it or adds it to the open transaction. Errors: ReplyError, AnnealError. */
+export function dispatch(call: Call, words: ParsedCommand): Answer | Promise<Answer> {
+  const { session } = call
+  if (words.length === 0) return noReply
+  if (httpWord.test(words[0] ?? '')) {
+    session.server.node.log.warn(
+      { address: session.address },
+      'closed a connection that sent HTTP to the Redis port'
+    )
+    session.isClosing = true
+    session.socket.destroy()
+    return noReply
+  }
+  session.server.counters.commands++
+  const { handler, args } = check(session, words)
+  const { transaction } = session
+  const isQueued = transaction !== null && !neverQueued.has(handler.name)
+  const run = () =>
+    isQueued ? enqueue(session, transaction, handler, args) : handler.run(call, args)
+  const preparation = handler.preparation?.(session, args)
+  if (!preparation && (isQueued || !handler.runsAlone)) return run()
+  return call.pipeline
+    .alone()
+    .then(preparation)
+    .then(run, (thrown: unknown) => {
+      if (isQueued) transaction.isBroken = true
+      throw thrown
+    })
+}
+
+function check(session: Session, words: ParsedCommand): { handler: Handler; args: string[] } {
+  try {
+    if (words === 'tooLarge') {
+      const { node, limits } = session.server
+      fail(
+        `the command is too large: a value may have ${node.config.limits.maxValueBytes} bytes (limits.maxValueBytes), and a command ${limits.commandBytesMax} (limits.maxInFlightBytes)`
+      )
+    }
+    const handler = findHandler(words)
+    const { name, role, keys } = handler
+    session.command = name
+    if (role !== 'none') session.authorize(role, keys ? bucketOf(session.database) : noBucket)
+    if (keys) checkKeys(session, keys, words)
+    if (session.protocol === 2 && session.subscriptionCount > 0 && !whileSubscribed.test(name))
+      fail(
+        `Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`
+      )
+    return { handler, args: words.slice(name.includes('|') ? 2 : 1) }
+  } catch (thrown) {
+    const name = words[0]?.toLowerCase()
+    if (session.transaction !== null) session.transaction.isBroken = true
+    else if (name === 'watch' && words.length > 1 && session.hasAuthenticated)
+      session.watched = 'failed'
+    if (name !== 'exec') throw thrown
+    session.transaction = null
+    session.watched = null
+    throw new ReplyError(
+      `EXECABORT Transaction discarded because of: ${messageOf(thrown).replace(/^ERR /, '')}`
+    )
+  }
+}
+
+function checkKeys(
+  session: Session,
+  [first, last, step]: NonNullable<Handler['keys']>,
+  words: readonly string[]
+): void {
+  const end = last < 0 ? words.length : last + 1
+  for (let i = first; step > 0 && i < end; i += step) checkKey(session, words[i] ?? '')
+}

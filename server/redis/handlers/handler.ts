@@ -1,0 +1,107 @@
+import { assert } from '../../../core/assert.ts'
+import type { Role } from '../../cluster/access/permissions.ts'
+import { fail } from '../commands/key-command.ts'
+import { keyCommands } from '../commands/table.ts'
+import type { KeyWork } from '../connection/key-queues.ts'
+import { encodeReply, type Protocol, type Reply } from '../reply.ts'
+import type { Session } from '../session.ts'
+
+/** A reply that is encoded already. */
+export class Encoded {
+  readonly parts: readonly Buffer[]
+
+  constructor(parts: readonly Buffer[]) {
+    this.parts = parts
+  }
+
+  static array(items: readonly (readonly Buffer[])[]): Encoded {
+    return new Encoded([Buffer.from(`*${items.length}\r\n`), ...items.flat()])
+  }
+}
+
+export type Answer = Reply | Encoded
+
+export function encodeAnswer(answer: Answer, protocol: Protocol): readonly Buffer[] {
+  return answer instanceof Encoded ? answer.parts : [encodeReply(answer, protocol)]
+}
+
+/** What the node that a client is connected to does for a command. */
+export interface Handler {
+  /** In lower case. A subcommand has the form `client|id`. */
+  readonly name: string
+  /** The number of words, including the name. A negative number is a minimum. */
+  readonly arity: number
+  readonly group: string
+  readonly role: Role | 'none'
+  /** The first key, the last key and the step, as `COMMAND` gives them. The access token must match the database. */
+  readonly keys?: readonly [first: number, last: number, step: number]
+  /** The command waits for the earlier ones of its connection, and the later ones wait for it. It cannot be part of a transaction. */
+  readonly runsAlone?: true
+  /** What differs from Valkey, as a sentence for the reference. */
+  readonly note?: string | undefined
+  /** Work that must be done, alone, before the command runs or is queued; null if there is none. */
+  readonly preparation?: (
+    session: Session,
+    args: readonly string[]
+  ) => (() => Promise<unknown>) | null
+  /**
+   * `args` are the byte strings after the name. Unless the command runs alone, it must call `Call.onKey` before it first
+   * waits, because that fixes its place in the order of the key. Errors: ReplyError, AnnealError.
+   */
+  readonly run: (call: Call, args: readonly string[]) => Answer | Promise<Answer>
+}
+
+/** Returns the function that defines the handlers of a group. The default role is `read`. */
+export function handlersOf(group: string, shared: Partial<Handler> = {}) {
+  return (
+    name: string,
+    arity: number,
+    run: Handler['run'],
+    more: Partial<Handler> = {}
+  ): Handler => ({ name, arity, group, role: 'read', run, ...shared, ...more })
+}
+
+/** A command's place in its pipeline. */
+interface Pipeline {
+  /** See `KeyQueues.run`. */
+  run(work: KeyWork): Promise<Buffer[] | null>
+  /** Holds back the later commands until this one has its reply, and resolves when the earlier ones have theirs. */
+  alone(): Promise<void>
+  /** Counts more memory for this command, until it has its reply. */
+  keep(bytes: number): void
+}
+
+/** One command of a session. */
+export class Call {
+  readonly session: Session
+  readonly pipeline: Pipeline
+
+  constructor(session: Session, pipeline: Pipeline) {
+    this.session = session
+    this.pipeline = pipeline
+  }
+
+  /** Runs a command of `keyCommands`, named in lower case, and resolves with its encoded reply. Errors: AnnealError. */
+  async onKey(key: string, words: readonly string[]): Promise<Buffer> {
+    const isReadOnly = keyCommands.get(words[0] ?? '')?.isReadOnly === true
+    const { database } = this.session
+    const replies = await this.pipeline.run({
+      database,
+      key,
+      commands: [words],
+      isReadOnly,
+      transaction: null
+    })
+    assert(replies?.[0] !== undefined, 'a command has a reply')
+    return replies[0]
+  }
+}
+
+/** Errors: ReplyError if the key is too long. */
+export function checkKey({ server }: Session, key: string): void {
+  const { maxKeyBytes } = server.node.config.limits
+  if (key.length > maxKeyBytes)
+    fail(
+      `the key has ${key.length} bytes, and limits.maxKeyBytes is ${maxKeyBytes}: shorten it, or raise the limit`
+    )
+}

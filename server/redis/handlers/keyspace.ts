@@ -1,0 +1,158 @@
+/** The commands on a whole database. */
+import { setImmediate } from 'node:timers/promises'
+import { asBuffer } from '../../../core/bytes.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { rowAfter } from '../../../storage/rows/keys.ts'
+import { overloaded } from '../../requests/gateway/admission-ticket.ts'
+import { lackingIn } from '../../status/assess/replicas.ts'
+import { matchesGlob } from '../commands/glob.ts'
+import { fail, failSyntax, integerOf, optionOf } from '../commands/key-command.ts'
+import { bytesOfWords } from '../connection/request-parser.ts'
+import { bucketOf, databaseBuckets, type KeysPage } from '../databases.ts'
+import { replyTooLarge } from '../error-replies.ts'
+import { ok, type Reply } from '../reply.ts'
+import type { Session } from '../session.ts'
+import { type Call, type Handler, handlersOf } from './handler.ts'
+
+const define = handlersOf('keys', { keys: [0, 0, 0], runsAlone: true })
+/** A page asks every node, so the default is larger than the 10 of Valkey. */
+const pageKeysDefault = 100
+const pageKeysMax = 1000
+const matchSliceMs = 5
+
+export const keyspaceHandlers: readonly Handler[] = [
+  define('scan', -2, scan, {
+    note: `Keys come in the order of their bytes, so a pattern with a fixed start reads only the keys that have it. \`COUNT\` is ${pageKeysDefault} by default and at most ${pageKeysMax}. A cursor works on any node. If all nodes have forgotten it, the scan starts again.`
+  }),
+  define('keys', 2, allKeys, { note: 'It reads page by page, so it is not a snapshot.' }),
+  define('dbsize', 1, size, {
+    note: `Above ${pageKeysMax} keys it reads counters, which can lag and can include keys that have just expired.`
+  }),
+  define('flushdb', -1, ({ session }, args) => flush(session, session.database, args), {
+    role: 'admin',
+    note: 'It needs the role `admin`, like the drop of a bucket.'
+  }),
+  define('flushall', -1, ({ session }, args) => flush(session, 'all', args), {
+    role: 'admin',
+    note: 'It needs the role `admin` for all databases, and leaves other buckets alone.'
+  })
+]
+
+async function matchingPage(
+  { server, database }: Session,
+  pattern: string,
+  after: Buffer | null,
+  limit: number
+) {
+  const { clock, config } = server.node
+  if (pattern.length > 4 * config.limits.maxKeyBytes)
+    fail('the pattern is much longer than any key: use a shorter one')
+  const [prefix = ''] = pattern.slice(0, config.limits.maxKeyBytes).split(/[*?[\\]/, 1)
+  const page = await server.databases.list(database, { prefix, after, limit })
+  if (pattern === `${prefix}*`) return page
+  const keys: string[] = []
+  let sliceEndMs = clock.monotonic() + matchSliceMs
+  for (const key of page.keys) {
+    if (matchesGlob(pattern, key)) keys.push(key)
+    if (clock.monotonic() < sliceEndMs) continue
+    await setImmediate()
+    sliceEndMs = clock.monotonic() + matchSliceMs
+  }
+  return { keys, last: page.last }
+}
+
+function scanOptions(args: readonly string[]) {
+  const options = { pattern: '*', count: pageKeysDefault, type: '' }
+  for (let i = 0; i < args.length; i += 2) {
+    const [name, value = failSyntax()] = [optionOf(args[i]), args[i + 1]]
+    if (name === 'match') options.pattern = value
+    else if (name === 'count' && integerOf(value) > 0)
+      options.count = Math.min(Number(value), pageKeysMax)
+    else if (name !== 'type') failSyntax()
+    else if (/^(string|hash|set|zset|list|stream)$/.test(optionOf(value)))
+      options.type = optionOf(value)
+    else fail(`unknown type name '${value}'`)
+  }
+  return options
+}
+
+/** A cursor is too short for a key, so it is a hash under which all nodes remember the last key of the page. */
+async function scan(call: Call, [given = '', ...args]: readonly string[]): Promise<Reply> {
+  const { session } = call
+  if (!/^\+?\d{1,20}$/.test(given) || BigInt(given) >= 2n ** 64n) fail('invalid cursor')
+  const { pattern, count, type } = scanOptions(args)
+  const { keys: secrets, requests } = session.server.node
+  const idOf = (cursor: bigint) => `${session.database} ${cursor}`
+  const { keys, cursor } = await session.admit('list', async () => {
+    const after =
+      BigInt(given) === 0n ? null : await requests.redisState.find('cursors', idOf(BigInt(given)))
+    const { keys, last } = await matchingPage(
+      session,
+      pattern,
+      after === null ? null : Buffer.from(after, 'latin1'),
+      count
+    )
+    if (last === null) return { keys, cursor: 0n }
+    const cursor =
+      asBuffer(secrets.cursor(Buffer.from('redis'), last)).readBigUInt64BE() >> 11n || 1n
+    await requests.redisState.share('cursors', idOf(cursor), last.toString('latin1'))
+    return { keys, cursor }
+  })
+  if (type === '') return [String(cursor), keys]
+  const types = await Promise.all(keys.map((key) => call.onKey(key, ['type', key])))
+  return [String(cursor), keys.filter((_, i) => String(types[i]) === `+${type}\r\n`)]
+}
+
+async function allKeys({ session }: Call, [pattern = '']: readonly string[]): Promise<Reply> {
+  const { limits, gateway } = session.server
+  const memory = session.memory.part()
+  const keys: string[] = []
+  try {
+    for (let after: Buffer | null = null; ; ) {
+      const from: Buffer | null = after
+      const page: KeysPage = await session.admit('list', () =>
+        matchingPage(session, pattern, from, pageKeysMax)
+      )
+      if (!memory.tryKeep(bytesOfWords(page.keys)))
+        throw overloaded(`requests hold ${gateway.memory.used} bytes`)
+      if (memory.amount > limits.replyBytesMax) throw replyTooLarge(limits.replyBytesMax)
+      keys.push(...page.keys)
+      if (page.last === null) return keys
+      after = page.last
+    }
+  } finally {
+    memory.release()
+  }
+}
+
+function size({ session }: Call): Promise<number> {
+  const { overview, requests } = session.server.node
+  const bucket = bucketOf(session.database)
+  return session.admit('list', async () => {
+    const { keys, last } = await matchingPage(session, '*', null, pageKeysMax)
+    if (last === null) return keys.length
+    const from = Buffer.from(bucket)
+    const { sizes } = await requests.bucketSizes(
+      { from, to: rowAfter(from) },
+      lackingIn((await overview.collect()).map)
+    )
+    return sizes.get(bucket)?.keys ?? 0
+  })
+}
+
+function flush(
+  session: Session,
+  database: number | 'all',
+  args: readonly string[]
+): Promise<Reply> {
+  if (args.length > 1 || !/^a?sync$/.test(optionOf(args[0] ?? 'sync'))) failSyntax()
+  if (database === 'all') for (const bucket of databaseBuckets) session.authorize('admin', bucket)
+  const { databases, gateway } = session.server
+  return session.admit('other', async (ticket) => {
+    await ticket.checkStillWanted()
+    const failure = await databases.flush(database).then(() => null, AnnealError.from)
+    gateway.audit.action(session, session.tokenName, failure?.status ?? 200, {})
+    if (failure !== null) throw failure
+    return ok
+  })
+}

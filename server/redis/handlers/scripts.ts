@@ -1,0 +1,118 @@
+import { hash } from 'node:crypto'
+import { fail, integerOf, optionOf } from '../commands/key-command.ts'
+import { refuse } from '../error-replies.ts'
+import { error, ok, ReplyError } from '../reply.ts'
+import type { Session } from '../session.ts'
+import { type Answer, type Call, checkKey, Encoded, type Handler, handlersOf } from './handler.ts'
+import { needsSeveralKeys } from './refused.ts'
+
+const define = handlersOf('scripts')
+const shaLength = 40
+
+export const scriptHandlers: readonly Handler[] = [
+  ...evalHandlers('', 'write'),
+  ...evalHandlers('_ro', 'read'),
+  define('script|load', 3, (_, [source = '']) => shaOf(source), {
+    preparation:
+      (session, [source = '']) =>
+      () =>
+        session.admit('other', () => stateOf(session).share('scripts', shaOf(source), source)),
+    note: 'The script then works on every node. The nodes forget the least recently used scripts, and all of them if they restart together.'
+  }),
+  define(
+    'script|exists',
+    -3,
+    ({ session }, shas) => shas.map((sha) => Number(sourceOf(session, sha) !== null)),
+    { preparation: fetchMissing }
+  ),
+  define('script|show', 3, ({ session }, [sha]) => sourceOf(session, sha) ?? failMissing(), {
+    preparation: fetchMissing
+  }),
+  define(
+    'script|flush',
+    -2,
+    async ({ session }, [mode = 'sync', ...more]) => {
+      if (more.length > 0 || !/^a?sync$/.test(optionOf(mode)))
+        fail('SCRIPT FLUSH only support SYNC|ASYNC option')
+      await session.admit('other', () => stateOf(session).forgetAll('scripts'))
+      return ok
+    },
+    { role: 'write', runsAlone: true }
+  ),
+  define('script|kill', 2, () => error('NOTBUSY No scripts in execution right now.'), {
+    note: 'It finds no script, because a script that runs too long is stopped anyway.'
+  })
+]
+
+function evalHandlers(suffix: string, role: 'read' | 'write'): Handler[] {
+  const name = `eval${suffix}`
+  const shared = {
+    role,
+    keys: [0, 0, 0],
+    note: 'A script may name one key, and may use no other.'
+  } as const
+  const bySource: Handler['run'] = (call, [source = '', ...args]) => {
+    const key = onlyKey(call.session, name, args)
+    stateOf(call.session).remember('scripts', shaOf(source), source)
+    return evaluate(call, key, [name, source, ...args])
+  }
+  const bySha: Handler['run'] = (call, [sha = '', ...args]) => {
+    if (sha.length !== shaLength) failMissing()
+    const key = onlyKey(call.session, `evalsha${suffix}`, args)
+    return evaluate(call, key, [name, sourceOf(call.session, sha) ?? failMissing(), ...args])
+  }
+  const preparation: Handler['preparation'] = (session, [sha = '']) => fetchMissing(session, [sha])
+  return [
+    define(name, -3, bySource, shared),
+    define(`evalsha${suffix}`, -3, bySha, { ...shared, preparation })
+  ]
+}
+
+/** Returns the key of a script, or null if it names none. */
+function onlyKey(
+  session: Session,
+  name: string,
+  [countText, ...args]: readonly string[]
+): string | null {
+  const count = Number(integerOf(countText))
+  if (count > args.length) fail("Number of keys can't be greater than number of args")
+  if (count < 0) fail("Number of keys can't be negative")
+  const [key = null, ...others] = new Set(args.slice(0, count))
+  if (others.length > 0) refuse(name, needsSeveralKeys)
+  checkKey(session, key ?? '')
+  return key
+}
+
+/** A script without a key takes the same way as any other, so the same limits hold. It cannot use the key that carries it. */
+async function evaluate(call: Call, key: string | null, words: readonly string[]): Promise<Answer> {
+  return new Encoded([await call.onKey(key ?? '', words)])
+}
+
+function fetchMissing(session: Session, shas: readonly string[]) {
+  const missing = shas.filter(
+    (sha) => /^[\da-f]{40}$/i.test(sha) && sourceOf(session, sha) === null
+  )
+  if (missing.length === 0) return null
+  return async () => {
+    for (const sha of missing) {
+      if (session.isConnected)
+        await session.admit('other', () => stateOf(session).find('scripts', sha.toLowerCase()))
+    }
+  }
+}
+
+function stateOf({ server }: Session) {
+  return server.node.requests.redisState
+}
+
+function sourceOf(session: Session, sha = ''): string | null {
+  return stateOf(session).recall('scripts', sha.toLowerCase())
+}
+
+function shaOf(source: string): string {
+  return hash('sha1', Buffer.from(source, 'latin1'))
+}
+
+function failMissing(): never {
+  throw new ReplyError('NOSCRIPT No matching script.')
+}

@@ -1,0 +1,164 @@
+/** The commands that describe the server. */
+import { hash } from 'node:crypto'
+import { matchesGlob } from '../commands/glob.ts'
+import { optionOf } from '../commands/key-command.ts'
+import { databaseCount } from '../databases.ts'
+import { referencePage, refuse } from '../error-replies.ts'
+import { map, type Reply, set, status, verbatim } from '../reply.ts'
+import type { Session } from '../session.ts'
+import { type Call, type Handler, handlersOf } from './handler.ts'
+
+/** The version that Valkey reports to clients that expect Redis. */
+export const redisVersion = '7.2.4'
+
+const define = handlersOf('server')
+const namesMax = 1000
+
+export const serverHandlers: readonly Handler[] = [
+  define('info', -1, info, {
+    note: 'It describes this node, with the fields that clients rely on. The section `keyspace` is empty: use DBSIZE.'
+  }),
+  define('time', 1, ({ session }) => {
+    const nowMs = session.server.node.clock.now()
+    return [Math.floor(nowMs / 1000), Math.floor((nowMs % 1000) * 1000)].map(String)
+  }),
+  define('config|get', -3, configuration, {
+    note: 'It knows the few parameters that clients ask for.'
+  })
+]
+
+export function runIdOf(nodeId: string): string {
+  return hash('sha1', nodeId)
+}
+
+function sectionsOf({ server, socket }: Session) {
+  const { node, gateway, sessions, counters } = server
+  return {
+    Server: {
+      redis_version: redisVersion,
+      redis_mode: 'standalone',
+      server_name: 'anneal',
+      anneal_version: node.release,
+      anneal_node: node.id,
+      arch_bits: 64,
+      run_id: runIdOf(node.id),
+      tcp_port: socket.localPort,
+      uptime_in_seconds: Math.floor(node.uptimeMs / 1000)
+    },
+    Clients: {
+      connected_clients: sessions.size,
+      blocked_clients: 0,
+      maxclients: gateway.connections.rules.limit
+    },
+    Memory: {
+      used_memory: process.memoryUsage.rss(),
+      maxmemory: 0,
+      maxmemory_policy: 'noeviction'
+    },
+    Persistence: { loading: Number(!node.servesData), aof_enabled: 1 },
+    Stats: {
+      total_connections_received: counters.connections,
+      total_commands_processed: counters.commands,
+      evicted_keys: 0
+    },
+    Replication: { role: 'master', connected_slaves: 0 },
+    Cluster: { cluster_enabled: 0 },
+    Keyspace: {}
+  }
+}
+
+function info({ session }: Call, args: readonly string[]): Reply {
+  const wanted = args.map(optionOf)
+  const wantsAll =
+    wanted.length === 0 || wanted.some((name) => /^(default|all|everything)$/.test(name))
+  const sections = Object.entries(sectionsOf(session))
+    .filter(([title]) => wantsAll || wanted.includes(title.toLowerCase()))
+    .map(([title, fields]) =>
+      [`# ${title}`, ...Object.entries(fields).map((field) => field.join(':')), ''].join('\r\n')
+    )
+  return verbatim(sections.join('\r\n'))
+}
+
+function configuration({ session }: Call, args: readonly string[]): Reply {
+  const { node, gateway } = session.server
+  const parameters = {
+    appendfsync: node.config.durability === 'fsync' ? 'always' : 'no',
+    appendonly: 'yes',
+    'cluster-enabled': 'no',
+    databases: String(databaseCount),
+    maxclients: String(gateway.connections.rules.limit),
+    maxmemory: '0',
+    'maxmemory-policy': 'noeviction',
+    'notify-keyspace-events': '',
+    port: String(session.socket.localPort),
+    'proto-max-bulk-len': String(node.config.limits.maxValueBytes),
+    save: '',
+    timeout: '0'
+  }
+  const patterns = fewNames('config|get', args)
+  return map(
+    Object.entries(parameters).filter(([name]) =>
+      patterns.some((pattern) => matchesGlob(pattern, name))
+    )
+  )
+}
+
+function fewNames(command: string, args: readonly string[]): string[] {
+  const isFew = args.length <= namesMax && args.every(({ length }) => length <= 128)
+  return isFew ? args.map(optionOf) : refuse(command, `it takes up to ${namesMax} short names`)
+}
+
+type Table = ReadonlyMap<string, Handler>
+
+/** The replies with all commands are long, so these commands run alone. */
+export function commandHandlers(table: () => Table): Handler[] {
+  const all = () => [
+    ...new Set(
+      table()
+        .keys()
+        .map((name) => name.replace(/\|.*/, ''))
+    )
+  ]
+  const named = (args: readonly string[]) => (args.length > 0 ? fewNames('command', args) : all())
+  const describeAll: Handler['run'] = (_, args) =>
+    named(args).map((name) => describe(table(), name))
+  const document: Handler['run'] = (_, args) => {
+    const page = map(
+      Object.entries({ summary: `See ${referencePage}.`, since: '1.0.0', group: 'generic' })
+    )
+    const known = new Set(all())
+    return map(named(args).flatMap((name) => (known.has(name) ? [[name, page]] : [])))
+  }
+  const alone = handlersOf('server', { runsAlone: true })
+  return [
+    alone('command', -1, describeAll, {
+      note: 'It gives the arity, the keys and whether a command writes.'
+    }),
+    alone('command|info', -2, describeAll),
+    alone('command|docs', -2, document, { note: 'It only points to this page.' }),
+    alone('command|count', 2, () => all().length),
+    alone('command|list', -2, (_, args) =>
+      args.length === 0
+        ? [...new Set([...all(), ...table().keys()])]
+        : refuse('command|list', 'it has no filters')
+    )
+  ]
+}
+
+function describe(table: Table, name: string): Reply {
+  const prefix = `${name}|`
+  const subcommands = [...table.keys().filter((other) => other.startsWith(prefix))]
+  if (!table.has(name) && subcommands.length === 0) return null
+  const { arity = -2, keys, role } = table.get(name) ?? {}
+  const flags = keys ? [status(role === 'read' ? 'readonly' : 'write')] : []
+  return [
+    name,
+    arity,
+    set(flags),
+    ...(keys ?? [0, 0, 0]),
+    set([]),
+    set([]),
+    set([]),
+    subcommands.map((other) => describe(table, other))
+  ]
+}

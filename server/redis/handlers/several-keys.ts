@@ -1,0 +1,123 @@
+/** The commands that may name several keys. They are atomic for each key, and not across keys. */
+import { AnnealError } from '../../../core/errors.ts'
+import { decodeObject } from '../../../storage/versions/object-codec.ts'
+import { readVersion } from '../../requests/consistent/command.ts'
+import { deleteCommand, putCommand } from '../../requests/consistent/key-changes.ts'
+import { fail, failArity } from '../commands/key-command.ts'
+import { partlyApplied, refuse } from '../error-replies.ts'
+import { encodeReply, ok } from '../reply.ts'
+import { type Answer, type Call, Encoded, type Handler, handlersOf } from './handler.ts'
+import { needsSeveralKeys } from './refused.ts'
+
+const note = 'It is atomic for each key, and not across keys.'
+const onKeys = handlersOf('keys', { keys: [1, -1, 1], note })
+const onStrings = handlersOf('strings', { keys: [1, -1, 2], role: 'write', note })
+
+export const severalKeysHandlers: readonly Handler[] = [
+  counting('del', 'write'),
+  counting('unlink', 'write'),
+  counting('exists', 'read'),
+  counting('touch', 'read'),
+  onStrings('mget', -2, getAll, { keys: [1, -1, 1], role: 'read' }),
+  onStrings('mset', -3, setAll),
+  onStrings('msetnx', -3, setIfAbsent, { note: 'It takes one key.' }),
+  onKeys('rename', 3, rename, {
+    keys: [1, 2, 1],
+    role: 'write',
+    runsAlone: true,
+    note: 'It writes the new key, and then deletes the old one unless that has changed meanwhile. Other clients may see both keys, and two concurrent renames of one key may both succeed.'
+  })
+]
+
+const isError = (reply: Buffer) => reply[0] === 0x2d
+
+/** Waits for all keys, also after a failure, so that the error can say whether any key may have changed. */
+async function allReplies(
+  running: readonly Promise<Buffer>[],
+  role: 'read' | 'write'
+): Promise<Buffer[]> {
+  const results = await Promise.allSettled(running)
+  const failures = results.flatMap((one) =>
+    one.status === 'rejected' ? [AnnealError.from(one.reason)] : []
+  )
+  if (failures.length === 0) return Promise.all(running)
+  const isUntouched =
+    failures.length === results.length &&
+    failures.every(({ details }) => details['applied'] === false)
+  throw role === 'read' || isUntouched || results.length === 1
+    ? failures[0]
+    : partlyApplied(failures[0])
+}
+
+function counting(name: string, role: 'read' | 'write'): Handler {
+  const run: Handler['run'] = async (call, keys) => {
+    const byKey = [...Map.groupBy(keys, (key) => key)]
+    const replies = await allReplies(
+      byKey.map(([key, same]) => call.onKey(key, [name, ...same])),
+      role
+    )
+    const failed = replies.find(isError)
+    return failed
+      ? new Encoded([failed])
+      : replies.reduce((sum, reply) => sum + Number(reply.toString('latin1', 1)), 0)
+  }
+  return onKeys(name, -2, run, { role })
+}
+
+async function getAll(call: Call, keys: readonly string[]): Promise<Answer> {
+  const missing = encodeReply(null, call.session.protocol)
+  const replies = await allReplies(
+    keys.map((key) => call.onKey(key, ['get', key])),
+    'read'
+  )
+  return Encoded.array(replies.map((reply) => [isError(reply) ? missing : reply]))
+}
+
+/** Returns the last value of each key. */
+function valuesOf({ session }: Call, name: string, args: readonly string[]): [string, string][] {
+  if (args.length % 2 === 1) failArity(name)
+  const { maxValueBytes } = session.server.node.config.limits
+  const values = new Map<string, string>()
+  for (let i = 0; i < args.length; i += 2) values.set(args[i] ?? '', args[i + 1] ?? '')
+  if (values.values().some(({ length }) => length > maxValueBytes))
+    fail(`a value has more than ${maxValueBytes} bytes: split it, or raise limits.maxValueBytes`)
+  return [...values]
+}
+
+async function setAll(call: Call, args: readonly string[]): Promise<Answer> {
+  const running = valuesOf(call, 'mset', args).map(([key, value]) =>
+    call.onKey(key, ['set', key, value])
+  )
+  const failed = (await allReplies(running, 'write')).find(isError)
+  return failed ? new Encoded([failed]) : ok
+}
+
+async function setIfAbsent(call: Call, args: readonly string[]): Promise<Answer> {
+  const [pair, ...others] = valuesOf(call, 'msetnx', args)
+  if (pair === undefined || others.length > 0) refuse('msetnx', needsSeveralKeys)
+  return new Encoded([await call.onKey(pair[0], ['setnx', ...pair])])
+}
+
+function rename({ session }: Call, [from = '', to = '']: readonly string[]): Promise<Answer> {
+  const { database, server } = session
+  // Batches take turns, which bounds the values that renames hold.
+  return session.admit('batch', async (ticket) => {
+    const { result, revision } = await server.databases.run(database, from, readVersion)
+    const [found] = result.length === 0 ? [] : decodeObject(result)
+    if (!found?.value) fail('no such key')
+    if (from === to) return ok
+    const { value: bytes, contentType, meta, expiresAtMs } = found
+    await ticket.checkStillWanted()
+    await server.databases.run(
+      database,
+      to,
+      putCommand({ bytes, contentType, meta, expiresAtMs }, 0)
+    )
+    await server.databases
+      .run(database, from, deleteCommand({ ifMatch: String(revision) }))
+      .catch((thrown: unknown) => {
+        throw partlyApplied(thrown)
+      })
+    return ok
+  })
+}
