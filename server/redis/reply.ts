@@ -1,5 +1,5 @@
 import { asBuffer } from '../../core/bytes.ts'
-import { formatDouble } from './commands/numbers.ts'
+import { formatDouble } from './commands/format-double.ts'
 
 export type Protocol = 2 | 3
 

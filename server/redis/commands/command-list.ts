@@ -3,9 +3,9 @@ import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { valueBytesCeiling } from '../../../core/limits.ts'
 import type { ChangeFunction, Command } from '../../requests/consistent/command.ts'
-import { byteString, encodeReply, error, type Protocol, type Reply, ReplyError } from '../reply.ts'
-import { failArity, fitsArity } from './key-command.ts'
-import { OpenKey } from './open-key.ts'
+import { byteString, encodeReply, type Protocol, type Reply } from '../reply.ts'
+import { execute } from './key-command.ts'
+import { OpenKey, stepsMax } from './open-key.ts'
 import { keyCommands } from './table.ts'
 
 /** A command as the client has sent it, with its name and its key. A string is a byte string. */
@@ -59,11 +59,6 @@ export function repliesOf(result: Uint8Array): Buffer[] | null {
   return replies
 }
 
-/** Runs an EVAL that names no key, on this node. */
-export function runWithoutKey(words: Words, nowMs: number, valueBytesMax: number): Reply {
-  return run(new OpenKey(null, nowMs, valueBytesMax), words.map(textOf), false)
-}
-
 function textOf(word: Uint8Array | string): string {
   return typeof word === 'string' ? word : byteString(word)
 }
@@ -78,17 +73,22 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
     const replies = new ByteWriter().uint8(1)
     while (reader.remaining > 0) {
       replies.lengthPrefixed(encodeReply(run(key, readWords(reader), isReadOnly), protocol))
-      if (!isTransaction && replies.length > pipelineReplyBytesMax) break
-      if (replies.length > 2 * valueBytesCeiling)
-        throw new AnnealError(
-          'value_too_large',
-          'the replies of the transaction are too large: split it'
-        )
+      if (reader.remaining > 0 && !mayContinue(key, replies.length, isTransaction)) break
     }
     const [next, result] = [key.close(), replies.finish()]
     return next === undefined ? { result } : { next, result }
   }
   return { name, isReadOnly, apply }
+}
+
+/** Errors: `value_too_large` for a transaction that cannot continue. */
+function mayContinue(key: OpenKey, replyBytes: number, isTransaction: boolean): boolean {
+  if (!isTransaction) return replyBytes <= pipelineReplyBytesMax && key.steps <= stepsMax / 10
+  if (replyBytes <= key.replyBytesMax && key.steps <= 2 * stepsMax) return true
+  throw new AnnealError(
+    'value_too_large',
+    'the transaction does too much work, or its replies are too large: split it'
+  )
 }
 
 function readWords(reader: ByteReader): string[] {
@@ -101,11 +101,5 @@ function run(key: OpenKey, words: readonly string[], isReadOnly: boolean): Reply
   const command = keyCommands.get(words[0]?.toLowerCase() ?? '')
   if (command === undefined || (isReadOnly && !command.isReadOnly))
     throw new DecodeError('a list has an unknown Redis command, or a write among reads')
-  try {
-    if (!fitsArity(command.arity, words.length)) failArity(command.name)
-    return command.run(key, words.slice(2), words)
-  } catch (thrown) {
-    if (thrown instanceof ReplyError) return error(thrown.message)
-    throw thrown
-  }
+  return execute(command, key, words)
 }

@@ -1,5 +1,5 @@
-import { type Reply, ReplyError } from '../reply.ts'
-import { parseInt64 } from './numbers.ts'
+import { parseInt64 } from '../../requests/consistent/key-changes.ts'
+import { error, type Reply, ReplyError } from '../reply.ts'
 import type { OpenKey } from './open-key.ts'
 
 /** A Redis command on one key. */
@@ -33,6 +33,44 @@ export function commandsOf(group: KeyCommand['group']) {
       ...(note && { note })
     })
   return { reads: define(true), writes: define(false) }
+}
+
+/** The cost of a command, of an error, and of a word or an item of a reply. See `OpenKey.steps`. */
+const [commandSteps, errorSteps, itemSteps] = [1000, 5000, 150]
+
+/** Runs a command, and counts its steps. An error becomes its reply. */
+export function execute(command: KeyCommand, key: OpenKey, words: readonly string[]): Reply {
+  key.steps += commandSteps + words.length * itemSteps
+  try {
+    if (!fitsArity(command.arity, words.length)) failArity(command.name)
+    const reply = command.run(key, words.slice(2), words)
+    // A reply can repeat a large member, which takes no memory until it is encoded.
+    if (weigh(reply, key) > key.replyBytesMax)
+      fail(`the reply would have more than ${key.replyBytesMax} bytes: ask for less at once`)
+    return reply
+  } catch (thrown) {
+    if (!(thrown instanceof ReplyError)) throw thrown
+    key.steps += errorSteps
+    return error(thrown.message)
+  }
+}
+
+/** Returns the bytes in the strings of a reply, and counts the steps to encode it. */
+function weigh(reply: Reply, key: OpenKey): number {
+  key.steps += itemSteps + (typeof reply === 'string' ? reply.length >> 2 : 0)
+  if (typeof reply === 'string' || reply instanceof Uint8Array) return reply.length
+  if (typeof reply !== 'object' || reply === null) return 0
+  if (Array.isArray(reply)) return reply.reduce<number>((sum, item) => sum + weigh(item, key), 0)
+  if ('entries' in reply) return weigh(reply.entries, key)
+  if ('value' in reply && !Number.isSafeInteger(reply.value)) key.steps += commandSteps
+  return 'items' in reply ? weigh(reply.items, key) : 0
+}
+
+export function inPairs<T>(items: readonly T[]): [T, T][] {
+  return Array.from({ length: items.length >> 1 }, (_, i) => [
+    items[2 * i] as T,
+    items[2 * i + 1] as T
+  ])
 }
 
 export function fitsArity(arity: number, words: number): boolean {

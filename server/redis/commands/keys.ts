@@ -1,4 +1,6 @@
 /** The commands that apply to a key of any type. */
+
+import { isInt64 } from '../../requests/consistent/key-changes.ts'
 import { status } from '../reply.ts'
 import {
   beforeZeroByte,
@@ -8,7 +10,6 @@ import {
   type KeyCommand,
   optionOf
 } from './key-command.ts'
-import { isInt64 } from './numbers.ts'
 
 const { reads, writes } = commandsOf('keys')
 

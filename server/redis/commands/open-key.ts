@@ -1,17 +1,34 @@
+import { asBuffer } from '../../../core/bytes.ts'
 import { timeMsMax } from '../../../storage/versions/timestamp.ts'
 import type { Value } from '../../requests/consistent/command.ts'
+import { parseInt64 } from '../../requests/consistent/key-changes.ts'
 import { byteString, ReplyError } from '../reply.ts'
-import { parseInt64 } from './numbers.ts'
+import { Collection, type CollectionType, type Entry } from './collection.ts'
 
 /** Redis allows any expiry of 63 bits. A row holds `timeMsMax` for a later one, and this metadata entry holds the exact time. */
 const lateExpiryName = 'redis-expires-at'
+
+/** The most steps of one script. A step takes a few nanoseconds, and an instruction of Lua takes a few steps. */
+export const stepsMax = 25_000_000
+const entrySteps = 30
+
+/**
+ * The collection that was closed last, with its encoding. The lists of one round each start from the value of the one before,
+ * so a busy key is decoded once. The key that opens the collection takes it out, because commands change it in place.
+ */
+let lastClosed: { readonly bytes: Uint8Array; readonly collection: Collection } | null = null
 
 /** A key while a list of commands runs on it. The stored value is decoded and encoded at most once. */
 export class OpenKey {
   readonly nowMs: bigint
   readonly valueBytesMax: number
+  /** An estimate of the work so far. Commands block the event loop, so scripts and lists are limited by it. */
+  steps = 0
   #stored: Value | null
-  #content: string | null | undefined
+  /** Null until the stored value is decoded. */
+  #content: string | Collection | null = null
+  /** A checkpoint refers to this collection, so a change must copy it. */
+  #saved: unknown = null
   #expiresAtMs: bigint | null
   #isChanged = false
 
@@ -23,25 +40,65 @@ export class OpenKey {
   }
 
   get exists(): boolean {
-    return this.string() !== null
+    return this.#content !== null || this.#stored !== null
   }
 
-  get type(): string {
-    return this.exists ? 'string' : 'none'
+  get type(): CollectionType | 'string' | 'none' {
+    const content = this.#decoded()
+    return typeof content === 'string' ? 'string' : (content?.type ?? 'none')
+  }
+
+  get replyBytesMax(): number {
+    return this.valueBytesMax + 16 * 2 ** 20
   }
 
   get expiresAtMs(): bigint | null {
     return this.#expiresAtMs
   }
 
+  /** Errors: WRONGTYPE, as for all methods that take a type. */
   string(): string | null {
-    this.#content ??= this.#stored && byteString(this.#stored.bytes)
-    return this.#content
+    const content = this.#decoded()
+    return content instanceof Collection ? failType() : content
+  }
+
+  /** Returns the collection for reading. A missing key has an empty one. */
+  collection<T extends CollectionType>(type: T): Collection<T> {
+    const content = this.#decoded()
+    if (content === null) return new Collection(type)
+    return content instanceof Collection && content.is(type) ? content : failType()
+  }
+
+  entries<T extends CollectionType>(type: T): Entry<T>[] {
+    const collection = this.collection(type)
+    this.steps += collection.size * entrySteps
+    return collection.entries()
+  }
+
+  /** Adds or replaces entries, and returns the number of new members. */
+  put<T extends CollectionType>(type: T, entries: readonly Entry<T>[]): number {
+    if (entries.length === 0) return 0
+    const collection = this.#writable(type)
+    const before = collection.size
+    collection.put(entries, (bytes) => this.checkSize(bytes))
+    this.#content = collection
+    this.#isChanged = true
+    return collection.size - before
+  }
+
+  /** Returns the number of members that were present. The key goes with its last member. */
+  remove(type: CollectionType, members: readonly string[]): number {
+    const collection = this.#writable(type)
+    const removed = members.filter((member) => collection.delete(member)).length
+    if (removed > 0) this.#isChanged = true
+    if (collection.size === 0) this.delete()
+    return removed
   }
 
   /** Changes the string, and keeps the expiry, the content type and the metadata. */
   update(text: string): void {
     this.checkSize(text.length)
+    this.steps += text.length >> 3
     this.#content = text
     this.#isChanged = true
   }
@@ -70,28 +127,84 @@ export class OpenKey {
     return true
   }
 
-  checkSize(bytes: number | bigint): void {
+  checkSize(bytes: number): void {
     if (bytes <= this.valueBytesMax) return
     throw new ReplyError(
       `ERR the value would have ${bytes} bytes, and limits.maxValueBytes is ${this.valueBytesMax}: spread it over several keys, or raise the limit`
     )
   }
 
+  /** Returns a function that undoes all later changes. */
+  checkpoint(): () => void {
+    const [stored, content, expiresAtMs, isChanged] = [
+      this.#stored,
+      this.#content,
+      this.#expiresAtMs,
+      this.#isChanged
+    ]
+    this.#saved = content
+    return () => {
+      this.#stored = stored
+      this.#content = content
+      this.#expiresAtMs = expiresAtMs
+      this.#isChanged = isChanged
+    }
+  }
+
   /** Returns the value to store, null for a delete, or undefined if nothing has changed. */
   close(): Value | null | undefined {
-    if (!this.#isChanged) return undefined
-    const text = this.string()
-    if (text === null) return null
+    const value = this.#isChanged ? this.#encoded() : this.#stored
+    if (value !== null && this.#content instanceof Collection)
+      lastClosed = { bytes: value.bytes, collection: this.#content }
+    return this.#isChanged ? value : undefined
+  }
+
+  #decoded(): string | Collection | null {
+    this.#content ??= this.#stored && decode(this.#stored)
+    return this.#content
+  }
+
+  #writable<T extends CollectionType>(type: T): Collection<T> {
+    const collection = this.collection(type)
+    if (collection !== this.#saved) return collection
+    this.steps += collection.size * entrySteps
+    const copy = collection.copy()
+    this.#content = copy
+    return copy
+  }
+
+  #encoded(): Value | null {
+    const encoded =
+      this.#content === null ? this.#stored : encode(this.#content, this.#stored?.contentType)
+    if (encoded === null) return null
     const atMs = this.#expiresAtMs ?? 0n
     const meta = this.#stored?.meta.filter(([name]) => name !== lateExpiryName) ?? []
     if (atMs > timeMsMax) meta.push([lateExpiryName, String(atMs)])
     return {
-      bytes: Buffer.from(text, 'latin1'),
-      contentType: this.#stored?.contentType ?? 'application/octet-stream',
+      bytes: encoded.bytes,
+      contentType: encoded.contentType,
       meta,
       expiresAtMs: Math.min(Number(atMs), timeMsMax)
     }
   }
+}
+
+function failType(): never {
+  throw new ReplyError('WRONGTYPE Operation against a key holding the wrong kind of value')
+}
+
+function decode({ contentType, bytes }: Value): string | Collection {
+  const last = lastClosed
+  if (last?.collection.contentType !== contentType || !asBuffer(bytes).equals(last.bytes)) {
+    return Collection.decode(contentType, bytes) ?? byteString(bytes)
+  }
+  lastClosed = null
+  return last.collection
+}
+
+function encode(content: string | Collection, contentType = 'application/octet-stream') {
+  if (typeof content === 'string') return { bytes: Buffer.from(content, 'latin1'), contentType }
+  return { bytes: content.encode(), contentType: content.contentType }
 }
 
 function expiryOf({ expiresAtMs, meta }: Value): bigint | null {

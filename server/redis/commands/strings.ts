@@ -1,4 +1,6 @@
+import { isInt64 } from '../../requests/consistent/key-changes.ts'
 import { ok, type Reply } from '../reply.ts'
+import { addLongDoubles, type LongDouble, parseLongDouble } from './floats.ts'
 import {
   commandsOf,
   fail,
@@ -9,7 +11,6 @@ import {
   optionOf
 } from './key-command.ts'
 import { absoluteMs, failExpiry, type TimeScale, timeScales } from './keys.ts'
-import { isInt64 } from './numbers.ts'
 import type { OpenKey } from './open-key.ts'
 
 const { reads, writes } = commandsOf('strings')
@@ -52,6 +53,11 @@ export const stringCommands: readonly KeyCommand[] = [
   writes('incr', 2, (key) => increment(key, 1n)),
   writes('decr', 2, (key) => increment(key, -1n)),
   writes('incrby', 3, (key, [by]) => increment(key, integerOf(by))),
+  writes('incrbyfloat', 3, (key, [by]) => {
+    const sum = floatSum(longDoubleOf(key, key.string() ?? '0'), longDoubleOf(key, by))
+    key.update(sum)
+    return sum
+  }),
   writes('decrby', 3, (key, [text]) => {
     const by = -integerOf(text)
     return isInt64(by) ? increment(key, by) : fail('decrement would overflow')
@@ -121,9 +127,9 @@ function setExpiring(name: string, scale: TimeScale): KeyCommand {
 
 function getAndExpire(key: OpenKey, words: readonly string[]): Reply {
   const { expiry } = parseOptions(words, getexSlots)
+  const expiresAtMs = expiryOf('getex', key, expiry)
   const value = key.string()
   if (value === null || expiry === undefined) return value
-  const expiresAtMs = expiryOf('getex', key, expiry)
   if (expiresAtMs !== null || key.expiresAtMs !== null) key.expireAt(expiresAtMs)
   return value
 }
@@ -150,8 +156,25 @@ function setRange(key: OpenKey, [offsetText, part = '']: readonly string[]): Rep
 }
 
 function increment(key: OpenKey, by: bigint): bigint {
-  const sum = integerOf(key.string() ?? '0') + by
-  if (!isInt64(sum)) fail('increment or decrement would overflow')
+  const sum = integerSum(integerOf(key.string() ?? '0'), by)
   key.update(String(sum))
   return sum
+}
+
+export function integerSum(a: bigint, b: bigint): bigint {
+  return isInt64(a + b) ? a + b : fail('increment or decrement would overflow')
+}
+
+export function longDoubleOf(
+  key: OpenKey,
+  text = '',
+  problem = 'value is not a valid float'
+): LongDouble {
+  // Many digits or a large exponent lead to arithmetic on thousands of bits.
+  key.steps += text.length > 99 || /[ep][+-]?\d{3}/i.test(text) ? 300_000 : 1000
+  return parseLongDouble(text) ?? fail(problem)
+}
+
+export function floatSum(a: LongDouble, b: LongDouble): string {
+  return addLongDoubles(a, b) ?? fail('increment would produce NaN or Infinity')
 }

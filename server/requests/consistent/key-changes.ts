@@ -116,7 +116,7 @@ export function parseInt64(text: string): bigint | null {
   return isInt64(value) ? value : null
 }
 
-function isInt64(value: bigint): boolean {
+export function isInt64(value: bigint): boolean {
   return BigInt.asIntN(64, value) === value
 }
 

@@ -1,0 +1,183 @@
+/**
+ * Hashes, sets and sorted sets. Each is stored as one JSON array under its own content type, so HTTP, the dashboard and an
+ * export show it as it is. docs/reference/redis-values.md describes the format.
+ */
+import { isUtf8 } from 'node:buffer'
+import { asBuffer } from '../../../core/bytes.ts'
+
+/** What a member maps to, by the name that TYPE replies. */
+export interface Payloads {
+  hash: string
+  set: null
+  zset: number
+}
+
+export type CollectionType = keyof Payloads
+export type Entry<T extends CollectionType> = readonly [member: string, payload: Payloads[T]]
+
+interface Format<T extends CollectionType> {
+  readonly contentType: string
+  toJson(entry: Entry<T>): unknown
+  /** Throws if the item is malformed. */
+  fromJson(item: unknown): Entry<T>
+}
+
+const formats: { readonly [T in CollectionType]: Format<T> } = {
+  hash: {
+    contentType: 'application/vnd.anneal.hash+json',
+    toJson: (entry) => entry.map(bytesToJson),
+    fromJson: (item) => pairFromJson(item, bytesFromJson)
+  },
+  set: {
+    contentType: 'application/vnd.anneal.set+json',
+    toJson: ([member]) => bytesToJson(member),
+    fromJson: (item) => [bytesFromJson(item), null]
+  },
+  zset: {
+    contentType: 'application/vnd.anneal.sorted-set+json',
+    toJson: ([member, score]) => [
+      bytesToJson(member),
+      Number.isFinite(score) ? score : String(score)
+    ],
+    fromJson: (item) => pairFromJson(item, scoreFromJson)
+  }
+}
+const types = ['hash', 'set', 'zset'] as const
+
+/** An entry with its JSON, so that a change encodes only the entries that it touches. */
+interface Item<T extends CollectionType> {
+  readonly entry: Entry<T>
+  readonly json: string
+}
+
+/** Members and the values of a hash are byte strings. */
+export class Collection<T extends CollectionType = CollectionType> {
+  readonly type: T
+  #items = new Map<string, Item<T>>()
+  /** The encoded size: a bracket, and each item with the comma or bracket after it. */
+  #bytes = 1
+  #ordered: Item<T>[] | null = null
+
+  constructor(type: T) {
+    this.type = type
+  }
+
+  /** Returns null for any other value. An HTTP client can write anything under these content types. */
+  static decode(contentType: string, bytes: Uint8Array): Collection | null {
+    const type = types.find((candidate) => formats[candidate].contentType === contentType)
+    if (type === undefined) return null
+    try {
+      const items: unknown = JSON.parse(asBuffer(bytes).toString())
+      if (!Array.isArray(items) || items.length === 0) return null
+      const collection = new Collection(type)
+      collection.put(items.map((item) => formats[type].fromJson(item)))
+      return collection
+    } catch {
+      return null
+    }
+  }
+
+  get contentType(): string {
+    return formats[this.type].contentType
+  }
+
+  get size(): number {
+    return this.#items.size
+  }
+
+  is<U extends CollectionType>(type: U): this is Collection<U> {
+    return (this.type as CollectionType) === type
+  }
+
+  has(member: string): boolean {
+    return this.#items.has(member)
+  }
+
+  get(member: string): Payloads[T] | undefined {
+    return this.#items.get(member)?.entry[1]
+  }
+
+  /** A sorted set is in the order of its scores, and the others are in the order of insertion. */
+  entries(): Entry<T>[] {
+    return this.#inOrder().map((item) => item.entry)
+  }
+
+  /** Adds or replaces entries. If `checkSize` throws at the new encoded size, nothing changes. */
+  put(entries: Iterable<Entry<T>>, checkSize?: (bytes: number) => void): void {
+    const added = new Map<string, Item<T>>()
+    let bytes = this.#bytes
+    for (const entry of entries) {
+      const item = { entry, json: JSON.stringify(formats[this.type].toJson(entry)) }
+      bytes += sizeOf(item) - sizeOf(added.get(entry[0]) ?? this.#items.get(entry[0]))
+      added.set(entry[0], item)
+    }
+    checkSize?.(bytes)
+    if (this.size === 0) this.#items = added
+    else for (const [member, item] of added) this.#items.set(member, item)
+    this.#bytes = bytes
+    this.#ordered = null
+  }
+
+  delete(member: string): boolean {
+    this.#bytes -= sizeOf(this.#items.get(member))
+    this.#ordered = null
+    return this.#items.delete(member)
+  }
+
+  copy(): Collection<T> {
+    const copy = new Collection(this.type)
+    copy.#items = new Map(this.#items)
+    copy.#bytes = this.#bytes
+    return copy
+  }
+
+  encode(): Buffer {
+    return Buffer.from(
+      `[${this.#inOrder()
+        .map((item) => item.json)
+        .join(',')}]`
+    )
+  }
+
+  #inOrder(): Item<T>[] {
+    if (this.#ordered !== null) return this.#ordered
+    this.#ordered = [...this.#items.values()]
+    if (this.type !== 'zset') return this.#ordered
+    return this.#ordered.sort(
+      ({ entry: a }, { entry: b }) => Number(a[1]) - Number(b[1]) || (a[0] < b[0] ? -1 : 1)
+    )
+  }
+}
+
+function sizeOf(item: { readonly json: string } | undefined): number {
+  return item === undefined ? 0 : Buffer.byteLength(item.json) + 1
+}
+
+const printableAscii = /^[ -~]*$/
+
+function bytesToJson(text: string): unknown {
+  if (printableAscii.test(text)) return text
+  const bytes = Buffer.from(text, 'latin1')
+  // JSON would spend six bytes on each zero byte.
+  return isUtf8(bytes) && !bytes.includes(0)
+    ? bytes.toString()
+    : { base64: bytes.toString('base64') }
+}
+
+function bytesFromJson(json: unknown): string {
+  if (typeof json === 'string')
+    return printableAscii.test(json) ? json : Buffer.from(json).toString('latin1')
+  if (json instanceof Object && 'base64' in json && typeof json.base64 === 'string')
+    return atob(json.base64)
+  throw new SyntaxError('not a text')
+}
+
+function scoreFromJson(json: unknown): number {
+  if (typeof json === 'number' || json === 'Infinity' || json === '-Infinity') return Number(json)
+  throw new SyntaxError('not a score')
+}
+
+function pairFromJson<P>(json: unknown, payloadFromJson: (json: unknown) => P): [string, P] {
+  if (!Array.isArray(json) || json.length !== 2) throw new SyntaxError('not a pair')
+  return [bytesFromJson(json[0]), payloadFromJson(json[1])]
+}

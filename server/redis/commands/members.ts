@@ -1,0 +1,119 @@
+/** What hashes, sets and sorted sets have in common: scanning, and choosing members at random. */
+import { randomInt } from 'node:crypto'
+import { parseInt64 } from '../../requests/consistent/key-changes.ts'
+import { double, pairs, type Reply } from '../reply.ts'
+import type { CollectionType, Entry } from './collection.ts'
+import { formatDouble } from './format-double.ts'
+import { matchesGlob } from './glob.ts'
+import {
+  beforeZeroByte,
+  fail,
+  failSyntax,
+  integerOf,
+  type KeyCommand,
+  optionOf
+} from './key-command.ts'
+import { type OpenKey, stepsMax } from './open-key.ts'
+
+export const scanNote = 'It returns all matches at once, as Valkey does for a small collection.'
+const int64Max = 2n ** 63n - 1n
+const repeatsMax = 100_000
+export const randomNote = `A negative count asks for at most ${repeatsMax} members.`
+
+export function membersOf(entries: readonly Entry<CollectionType>[]): string[] {
+  return entries.map((entry) => entry[0])
+}
+
+export function pairsOf(entries: readonly Entry<CollectionType>[]): Reply {
+  return pairs(
+    entries.map(([member, payload]) => [
+      member,
+      typeof payload === 'number' ? double(payload) : payload
+    ])
+  )
+}
+
+export function countOf(text: string): number {
+  const count = parseInt64(text) ?? -1n
+  return count < 0n ? fail('value is out of range, must be positive') : Number(count)
+}
+
+/** Reads an integer that can be negated. */
+function symmetricIntegerOf(text: string): bigint {
+  const value = integerOf(text)
+  return value < -int64Max
+    ? fail(`value is out of range, value must between ${-int64Max} and ${int64Max}`)
+    : value
+}
+
+/** Chooses `count` different items in their order, or `-count` items that may repeat. */
+export function sample<T>(items: readonly T[], count: number): T[] {
+  if (count >= 0 || items.length === 0) {
+    let wanted = count
+    return items.filter((_, i) => Math.random() * (items.length - i) < wanted && wanted-- > 0)
+  }
+  if (-count > repeatsMax)
+    fail(`value is out of range: ask for at most ${repeatsMax} random members at once`)
+  return Array.from({ length: -count }, () => items[randomInt(items.length)] as T)
+}
+
+/** Defines HRANDFIELD, SRANDMEMBER or ZRANDMEMBER. `withOption` adds the values or scores. */
+export function randomMembers(type: CollectionType, withOption?: string): KeyCommand['run'] {
+  return (key, [countText, option, ...extra]) => {
+    if (countText === undefined) return sample(key.entries(type), 1)[0]?.[0] ?? null
+    if (option !== undefined && withOption === undefined) failSyntax()
+    const count = symmetricIntegerOf(countText)
+    if (option === undefined) return membersOf(sample(key.entries(type), Number(count)))
+    if (extra.length > 0 || optionOf(option) !== withOption) failSyntax()
+    if (count > int64Max / 2n || count < -int64Max / 2n) fail('value is out of range')
+    return pairsOf(sample(key.entries(type), Number(count)))
+  }
+}
+
+/** Defines HSCAN, SSCAN or ZSCAN. */
+export function scan(type: CollectionType): KeyCommand['run'] {
+  return (key, [cursorText = '', ...words]) => {
+    const cursor = beforeZeroByte(cursorText)
+    if (!/^\s*(\+?\d{1,20}|-0)$/.test(cursor) || BigInt(cursor) >= 2n ** 64n) fail('invalid cursor')
+    const entries = key.entries(type)
+    if (entries.length === 0) return ['0', []]
+    const { pattern, hasPayloads } = scanOptions(type, words)
+    const found = pattern === '*' ? entries : matching(key, entries, pattern)
+    if (!hasPayloads) return ['0', membersOf(found)]
+    return [
+      '0',
+      found.flatMap(([member, payload]) => [
+        member,
+        typeof payload === 'number' ? formatDouble(payload) : payload
+      ])
+    ]
+  }
+}
+
+function matching(key: OpenKey, entries: readonly Entry<CollectionType>[], pattern: string) {
+  const steps = entries.reduce((sum, [member]) => sum + (member.length + 1) * pattern.length, 0)
+  if (steps > stepsMax)
+    fail('the pattern is too long for a collection of this size: use a shorter one')
+  key.steps += steps
+  return entries.filter(([member]) => matchesGlob(pattern, member))
+}
+
+function scanOptions(type: CollectionType, words: readonly string[]) {
+  const options = { pattern: '*', hasPayloads: type !== 'set' }
+  for (let i = 0; i < words.length; i++) {
+    const option = optionOf(words[i])
+    const owner = omittingOptions.get(option)
+    if (owner !== undefined) {
+      if (owner.type !== type)
+        fail(`${option.toUpperCase()} option can only be used in ${owner.command}`)
+      options.hasPayloads = false
+    } else if (option === 'match') options.pattern = words[++i] ?? failSyntax()
+    else if (option !== 'count' || integerOf(words[++i] ?? failSyntax()) < 1n) failSyntax()
+  }
+  return options
+}
+
+const omittingOptions = new Map([
+  ['novalues', { type: 'hash', command: 'HSCAN' }],
+  ['noscores', { type: 'zset', command: 'ZSCAN' }]
+])

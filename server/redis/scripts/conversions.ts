@@ -1,0 +1,91 @@
+/** Converts values between Redis and Lua. */
+import type { ReplyValue } from 'lua-redis-wasm'
+import { formatDouble } from '../commands/format-double.ts'
+import { beforeZeroByte, inPairs } from '../commands/key-command.ts'
+import { byteString, double, error, map, type Protocol, type Reply, set } from '../reply.ts'
+
+export function bytesOf(text: string): Buffer {
+  return Buffer.from(text, 'latin1')
+}
+
+/** Converts the reply of a command for the script that has called it. */
+export function toLua(reply: Reply, protocol: Protocol): ReplyValue {
+  const convert = (item: Reply) => toLua(item, protocol)
+  if (typeof reply === 'string') return bytesOf(reply)
+  if (typeof reply !== 'object' || reply === null) return reply
+  if (reply instanceof Uint8Array) return Buffer.from(reply)
+  if (Array.isArray(reply)) return reply.map(convert)
+  if (reply.kind === 'nullArray') return null
+  if ('text' in reply)
+    return reply.kind === 'error' ? { err: bytesOf(reply.text) } : { ok: bytesOf(reply.text) }
+  return protocol === 2 ? convert(flattened(reply)) : typed(reply)
+}
+
+type Resp3Reply = Extract<Reply, { kind: 'double' | 'set' | 'map' | 'pairs' }>
+
+function flattened(reply: Resp3Reply): Reply {
+  if (reply.kind === 'double') return formatDouble(reply.value)
+  return reply.kind === 'set' ? reply.items : reply.entries.flat()
+}
+
+function typed(reply: Resp3Reply): ReplyValue {
+  if (reply.kind === 'double') return { double: reply.value }
+  if (reply.kind === 'set') return { set: reply.items.map((item) => toLua(item, 3)) }
+  const entries = reply.entries.map(([name, value]): [ReplyValue, ReplyValue] => [
+    toLua(name, 3),
+    toLua(value, 3)
+  ])
+  return reply.kind === 'map' ? { map: entries } : entries
+}
+
+/** Converts a script's result, in the form that `tagged` of the prelude gives it. */
+export function fromLua(value: ReplyValue): Reply {
+  if (typeof value === 'number' || typeof value === 'bigint') return value
+  if (Buffer.isBuffer(value)) return byteString(value)
+  if (!Array.isArray(value))
+    return error('ERR the result of the script cannot be converted to a reply')
+  const [kind, ...items] = value.map(fromLua)
+  const text = typeof items[0] === 'string' ? items[0] : ''
+  switch (kind) {
+    case 'array':
+      return items
+    case 'set':
+      return set(items)
+    case 'map':
+      return map(inPairs(items))
+    case 'double':
+      return double(bytesOf(text).readDoubleLE())
+    case 'error':
+    case 'status':
+      return { kind, text: beforeZeroByte(text) }
+    case 'verbatim':
+    case 'bigNumber':
+      return { kind, text }
+    default:
+      return kind === 'null' ? null : kind === 'true'
+  }
+}
+
+/** Prints a number as an integer conversion of C's `printf` does, with 64 bits. */
+export function formatInteger(
+  number: number,
+  [flags = '', width, precision = '', letter = '']: readonly string[]
+): string {
+  const isSigned = 'di'.includes(letter)
+  const whole =
+    Math.abs(number) < 2 ** (isSigned ? 63 : 64) ? BigInt(Math.trunc(number)) : -(2n ** 63n)
+  const magnitude = isSigned && whole < 0n ? -whole : BigInt.asUintN(64, whole)
+  const { radix, marker } = integerStyles[letter.toLowerCase()] ?? { radix: 10, marker: '' }
+  const sign = whole < 0n ? '-' : (['+', ' '].find((flag) => flags.includes(flag)) ?? '')
+  const prefix = (isSigned ? sign : '') + (flags.includes('#') ? marker : '')
+  const hasZeros = flags.includes('0') && !flags.includes('-') && precision === ''
+  const digits = hasZeros ? Number(width) - prefix.length : Number(precision.slice(1))
+  const text = prefix + magnitude.toString(radix).padStart(digits, '0')
+  const padded = flags.includes('-') ? text.padEnd(Number(width)) : text.padStart(Number(width))
+  return letter === 'X' ? padded.toUpperCase() : padded
+}
+
+const integerStyles: Record<string, { radix: number; marker: string }> = {
+  o: { radix: 8, marker: '0' },
+  x: { radix: 16, marker: '0x' }
+}

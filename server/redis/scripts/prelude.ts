@@ -1,0 +1,138 @@
+/**
+ * Lua code that runs once, before the snapshot. It gives scripts the API of Valkey where the engine's own differs, and
+ * defines `__run`, which runs one script. It reaches `answerPrelude` through the engine's `redis.pcall`.
+ */
+export const prelude = `
+local host, setresp, sha1hex = redis.pcall, redis.setresp, redis.sha1hex
+local protected, format, tonumber32 = pcall, string.format, tonumber
+local protocol = 2
+
+local function textOf(number)
+  if number % 1 == 0 and math.abs(number) <= 2^62 then return format('%.0f', number + 0) end
+  return host('double', struct.pack('<d', number))
+end
+
+local function call(...)
+  local words = {...}
+  for i = 1, select('#', ...) do
+    local kind = type(words[i])
+    if kind == 'number' then words[i] = textOf(words[i])
+    elseif kind ~= 'string' then return {err = 'ERR Command arguments must be strings or integers'} end
+  end
+  local reply = host(protocol == 2 and 'resp2' or 'resp3', unpack(words))
+  if protocol == 2 then return reply end
+  for i = 1, type(reply) == 'table' and #reply or 0 do reply[i] = reply[i] or nil end
+  return reply or nil
+end
+
+redis.pcall = call
+function redis.call(...)
+  local reply = call(...)
+  if type(reply) == 'table' and reply.err then error(reply) end
+  return reply
+end
+
+function redis.setresp(version)
+  if version ~= 2 and version ~= 3 then error({err = 'ERR RESP version must be 2 or 3.'}) end
+  setresp(version)
+  protocol = version
+end
+
+function redis.sha1hex(...)
+  if select('#', ...) ~= 1 then error({err = 'ERR wrong number of arguments'}) end
+  return sha1hex((type(...) == 'string' or type(...) == 'number') and ... or '')
+end
+
+function redis.status_reply(...)
+  if select('#', ...) == 1 and type(...) == 'string' then return {ok = ...} end
+  return {err = 'ERR wrong number or type of arguments'}
+end
+
+function redis.error_reply(...)
+  local reply = redis.status_reply(...)
+  if reply.err then return reply end
+  local text = reply.ok:gsub('^%-', '')
+  return {err = text:find(' ') and text or 'ERR ' .. text}
+end
+
+function redis.replicate_commands() return true end
+function redis.set_repl() end
+redis.REPL_NONE, redis.REPL_AOF, redis.REPL_SLAVE, redis.REPL_REPLICA, redis.REPL_ALL = 0, 1, 2, 2, 3
+redis.REDIS_VERSION, redis.REDIS_VERSION_NUM = '7.2.4', 0x070204
+
+local function plainError(ok, ...)
+  if not ok and type(...) == 'table' and type((...).err) == 'string' then return false, (...).err end
+  return ok, ...
+end
+function pcall(...) return plainError(protected(...)) end
+
+getmetatable(_G).__index = function(_, name)
+  error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
+end
+
+-- A C long has 32 bits in WebAssembly, which would cut off a time in milliseconds in the next two functions.
+function string.format(pattern, ...)
+  local values, i = {...}, 0
+  local widened = string.gsub(pattern, '%%([-+ #0]*)(%d?%d?)(%.?%d?%d?)(.)', function(flags, width, precision, letter)
+    if letter == '%' then return end
+    i = i + 1
+    local number = string.find('diuoxX', letter, 1, true) and tonumber32(values[i])
+    if not number or (number >= 0 and number < 2^31) then return end
+    values[i] = host('integer', struct.pack('<d', number), flags, width, precision, letter)
+    return '%s'
+  end)
+  return format(widened, unpack(values, 1, select('#', ...)))
+end
+
+function tonumber(text, base)
+  local number = tonumber32(text, base)
+  if number ~= 2^32 - 1 or (base or 10) == 10 then return number end
+  number = 0
+  for digit in string.gmatch(text, '%w') do number = number * base + (tonumber32(digit, base) or 0) end
+  return math.min(number, 2^64)
+end
+
+-- Turns a script's result into integers, strings, and lists that start with their kind.
+local function tagged(value, depth)
+  local kind = type(value)
+  if kind == 'string' then return value end
+  if kind == 'number' then return math.abs(value) < 2^63 and value or -2^63 end
+  if kind == 'boolean' and protocol == 3 then return {tostring(value)} end
+  if kind ~= 'table' then return value == true and 1 or {'null'} end
+  if depth > 100 then return {'error', 'ERR reached lua stack limit'} end
+  local function has(name, wanted) return type(rawget(value, name)) == wanted end
+  if has('err', 'string') then return {'error', value.err} end
+  if has('ok', 'string') then return {'status', value.ok} end
+  if has('double', 'number') then return {'double', struct.pack('<d', value.double)} end
+  if has('big_number', 'string') then return {'bigNumber', value.big_number} end
+  if has('verbatim_string', 'table') then return {'verbatim', tostring(value.verbatim_string.string)} end
+  local list = {has('map', 'table') and 'map' or has('set', 'table') and 'set' or 'array'}
+  if list[1] == 'array' then
+    for i, item in ipairs(value) do list[i + 1] = tagged(item, depth + 1) end
+    return list
+  end
+  for name, item in pairs(value[list[1]]) do
+    list[#list + 1] = tagged(name, depth + 1)
+    if list[1] == 'map' then list[#list + 1] = tagged(item, depth + 1) end
+  end
+  return list
+end
+
+function __run()
+  local source, seed, runs = unpack(host('script'))
+  local script, problem = loadstring(source, '@user_script')
+  if not script then return {'error', 'ERR Error compiling script (new function): ' .. problem} end
+  if runs == 0 then return {'null'} end
+  math.randomseed(seed)
+  local line
+  local ok, result = xpcall(script, function(thrown)
+    for level = 2, 8 do line = line or select(2, protected(error, '', level)):match('^user_script:(%d+)') end
+    return thrown
+  end)
+  if ok then return tagged(result, 0) end
+  -- A tail call leaves no frame to take the line from.
+  line = line or source:find('\\n') and '?' or 1
+  local text = type(result) ~= 'table' and 'ERR ' .. tostring(result) or result.err or 'ERR unknown error'
+  return {'error', tostring(text) .. ' script: on @user_script:' .. line .. '.'}
+end
+`

@@ -1,0 +1,129 @@
+import assert from 'node:assert/strict'
+import { test } from 'node:test'
+import { timeMsMax } from '../../../../storage/versions/timestamp.ts'
+import { LocalKey } from './local-key.ts'
+
+const holding = (contentType: string, text: string) =>
+  Object.assign(new LocalKey(), {
+    value: { bytes: Buffer.from(text), contentType, meta: [], expiresAtMs: 0 }
+  })
+const hashType = 'application/vnd.anneal.hash+json'
+
+test('a watched list runs only at its revision, and a command without effect keeps the revision', () => {
+  const key = new LocalKey()
+  key.run('SADD', 'k', 'a')
+  key.list([
+    ['SADD', 'k', 'a'],
+    ['SREM', 'k', 'b'],
+    ['SETNX', 'k', 'v'],
+    ['PERSIST', 'k']
+  ])
+  assert.equal(key.list([['DEL', 'k']], { watchedRevision: 0n }), null)
+  assert.deepEqual(key.list([['DEL', 'k']], { watchedRevision: 1n }), [':1\r\n'])
+})
+
+test('collections are stored as readable JSON', () => {
+  const stored = (...words: string[]) => {
+    const key = new LocalKey()
+    key.run(...words)
+    return `${key.value?.contentType} ${key.value?.bytes}`
+  }
+  assert.equal(
+    stored('HSET', 'k', 'a', '\xc3\xa9', '\xff', ''),
+    `${hashType} [["a","é"],[{"base64":"/w=="},""]]`
+  )
+  assert.equal(stored('SADD', 'k', 'a', 'b'), 'application/vnd.anneal.set+json ["a","b"]')
+  assert.equal(
+    stored('ZADD', 'k', 'inf', 'a', '1.5', 'b'),
+    'application/vnd.anneal.sorted-set+json [["b",1.5],["a","Infinity"]]'
+  )
+})
+
+test('a forged collection is a string, or is put in order', () => {
+  for (const text of [
+    '',
+    '[]',
+    '{}',
+    '[1]',
+    '[["a"]]',
+    '[["a",null]]',
+    '[["a",{"base64":"!"}]]',
+    '['.repeat(1e5)
+  ]) {
+    assert.deepEqual(
+      holding(hashType, text).list([
+        ['TYPE', 'k'],
+        ['STRLEN', 'k'],
+        ['DEL', 'k']
+      ]),
+      ['+string\r\n', `:${text.length}\r\n`, ':1\r\n']
+    )
+  }
+  const unsorted = holding('application/vnd.anneal.sorted-set+json', '[["a",1],["b",2],["a",3]]')
+  assert.equal(unsorted.run('ZRANGE', 'k', '0', '-1'), '*2\r\n$1\r\nb\r\n$1\r\na\r\n')
+})
+
+test('a list that runs again on the same value has the same effect', () => {
+  const key = new LocalKey()
+  key.run('HSET', 'k', 'n', '1')
+  const { value } = key
+  for (let attempt = 0; attempt < 3; attempt++)
+    assert.equal(Object.assign(key, { value }).run('HINCRBY', 'k', 'n', '1'), ':2\r\n')
+})
+
+test('a command that would exceed the largest value fails alone', () => {
+  const key = new LocalKey()
+  const replies = key.list(
+    [
+      ['SADD', 'k', 'a'],
+      ['SADD', 'k', 'b', 'c'],
+      ['SADD', 'k', 'd']
+    ],
+    { valueBytesMax: 9 }
+  )
+  assert.match(replies?.[1] ?? '', /would have 13 bytes, and limits.maxValueBytes is 9/)
+  assert.equal(String(key.value?.bytes), '["a","d"]')
+})
+
+test('offsets, counts and repeated fields cannot allocate without bound', () => {
+  const key = new LocalKey()
+  assert.match(key.run('SETRANGE', 'k', '500000000', 'x'), /limits.maxValueBytes/)
+  key.run('HSET', 'k', 'a', 'x'.repeat(1e6))
+  assert.match(key.run('HRANDFIELD', 'k', '-4000000000'), /out of range/)
+  assert.match(key.run('HRANDFIELD', 'k', '-9999', 'WITHVALUES'), /^-ERR the reply would have/)
+  assert.match(key.run('HMGET', 'k', ...Array(9999).fill('a')), /^-ERR the reply would have/)
+  const reads = Array(9999).fill(['HVALS', 'k'])
+  assert.equal(key.list(reads)?.length, 1)
+  assert.throws(() => key.list(reads, { isTransaction: true }), { code: 'value_too_large' })
+})
+
+test('random members are members, and repeat only for a negative count', () => {
+  const key = new LocalKey()
+  key.run('SADD', 'k', 'a', 'b', 'c')
+  const members = (...words: string[]) => key.run(...words).match(/[abc]/g) ?? []
+  assert.equal(members('SRANDMEMBER', 'k', '-7').length, 7)
+  assert.equal(
+    new Set(Array.from({ length: 200 }, () => members('SRANDMEMBER', 'k', '2').join())).size,
+    3
+  )
+  assert.deepEqual([...members('SPOP', 'k'), ...members('SPOP', 'k', '2')].sort(), ['a', 'b', 'c'])
+  assert.equal(key.value, null)
+})
+
+test('an expiry beyond the range of a row is kept exactly', () => {
+  const key = new LocalKey()
+  key.run('SET', 'k', 'v', 'PXAT', '9223372036854775807')
+  assert.equal(key.value?.expiresAtMs, timeMsMax)
+  assert.equal(key.run('PEXPIRETIME', 'k'), ':9223372036854775807\r\n')
+})
+
+test('changing a string keeps its content type, and replacing it does not', () => {
+  const key = holding('text/plain', '1')
+  key.list([
+    ['INCR', 'k'],
+    ['EXPIRE', 'k', '9']
+  ])
+  assert.equal(key.value.contentType, 'text/plain')
+  key.run('SET', 'k', 'v')
+  assert.equal(key.value.contentType, 'application/octet-stream')
+})
