@@ -1,13 +1,14 @@
 /** The requests and results of `DataService`, which are the same for all types of bucket. */
 
 import type { Operation } from '../../storage/documents/patch.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { Conditions } from './conditions.ts'
 import type { ReplicaCounts } from './quorum.ts'
 import type { ReadResult } from './read/read-operation.ts'
-import type { GivenSibling, IfPresent } from './write/set-siblings.ts'
+import type { GivenSibling, IfPresent, SetReceipt } from './write/set-siblings.ts'
 
 /** The options of any data request. They default to the bucket's settings, then to the node's. A consistent bucket ignores `r`, `w`, `sloppy` and `context`. */
 export interface RequestOptions {
@@ -89,8 +90,6 @@ export interface KeyView extends ReplicaCounts {
   readonly revision?: bigint
 }
 
-export type ShownKey = Omit<KeyView, keyof ReplicaCounts>
-
 /** A key as a watch sees it. */
 export interface StableView extends Pick<ReadResult, 'versions' | 'isSloppy'> {
   readonly view: KeyView
@@ -111,6 +110,16 @@ export interface WriteReceipt extends ReplicaCounts {
 
 export interface IncrementReceipt extends WriteReceipt {
   readonly value: bigint
+}
+
+/** Serves the keys of one type of bucket. `DataService` has checked the names and the limits. */
+export interface KeyService {
+  get(bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyView>
+  getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView>
+  put(bucket: string, key: ObjectKey, request: PutRequest): Promise<WriteReceipt>
+  delete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt>
+  /** The request has at least one sibling, and only those that `survivorsOf` has kept. */
+  set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt>
 }
 
 // Copying 8 bytes is cheaper than a view of the digest, which makes V8 move it off the heap.

@@ -9,6 +9,7 @@ import { inspectKey } from './key-inspection.ts'
 import { countBuckets, type IsLacking, sumBucketSizes } from './list/bucket-sizes.ts'
 import { Listings } from './list/listings.ts'
 import { quorumOf } from './quorum.ts'
+import { QuorumAccess } from './quorum-access.ts'
 import { memberShortage } from './quorum-errors.ts'
 import { hintHoldersOf } from './read/hint-holders.ts'
 import { ReadCoordinator } from './read/read-coordinator.ts'
@@ -23,11 +24,13 @@ export function openRequests(context: CoordinatorContext) {
   const reads = new ReadCoordinator(context)
   const writes = new WriteCoordinator(context, reads)
   const commands = new CommandRouter(context)
+  const consistentKeys = new ConsistentKeys(context, commands)
   return {
     reads,
     writes,
     commands,
-    data: new DataService(context, reads, writes, new ConsistentKeys(context, commands)),
+    consistentKeys,
+    data: new DataService(context, new QuorumAccess(context, reads, writes), consistentKeys),
     listings: new Listings(context, reads),
     redisState: new RedisState(context),
     bucketSizes: (names: NameRange, isLacking: IsLacking) =>

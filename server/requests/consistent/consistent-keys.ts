@@ -9,6 +9,7 @@ import type { CoordinatorContext } from '../coordinator-context.ts'
 import type {
   IncrementReceipt,
   IncrementRequest,
+  KeyService,
   KeyView,
   PutRequest,
   RequestOptions,
@@ -36,7 +37,7 @@ import {
 const noDot = { actor: makeActor('0'.repeat(incarnationLength), 1), counter: 1 }
 
 /** Serves the keys of consistent buckets. Each request is one command. Errors: those of `CommandRouter.run` and `textOfResult`. */
-export class ConsistentKeys {
+export class ConsistentKeys implements KeyService {
   readonly #context: CoordinatorContext
   readonly #commands: CommandRouter
 

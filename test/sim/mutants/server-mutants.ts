@@ -141,7 +141,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: exactClocks,
     edits: [
       {
-        file: 'server/requests/get-put-delete.ts',
+        file: 'server/requests/plain-keys.ts',
         find: 'await this.#readForDelete(bucket, key, request)',
         replace:
           'await this.#readForDelete(bucket, key, { ...request, timeoutMs: 250 }).catch(() => [])'
@@ -328,7 +328,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: everyRequest,
     edits: [
       {
-        file: 'server/requests/get-put-delete.ts',
+        file: 'server/requests/quorum-access.ts',
         find: 'context: contextOf(versions), contextTimeMs:',
         replace:
           'context: write.value === null ? contextOf(versions) : write.context, contextTimeMs:'
@@ -342,9 +342,10 @@ export const serverMutants: readonly Mutant[] = [
     situation: shortOutages,
     edits: [
       {
-        file: 'server/requests/get-put-delete.ts',
-        find: 'const found = await this.#readBeforeWrite(bucket, key, request)',
-        replace: 'const found = await this.#readBeforeWrite(bucket, key, { ...request, r: 1 })'
+        file: 'server/requests/plain-keys.ts',
+        find: 'const found = await this.#quorum.readBeforeWrite(bucket, key, request)',
+        replace:
+          'const found = await this.#quorum.readBeforeWrite(bucket, key, { ...request, r: 1 })'
       }
     ]
   },
