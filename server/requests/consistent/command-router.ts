@@ -7,6 +7,7 @@ import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { bucketDropped, bucketNameOf, typeOf } from '../../../storage/rows/stored-bucket.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import type { Body } from '../../peers/codec/frames.ts'
+import { transferMs } from '../../process/request-memory.ts'
 import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import {
@@ -19,6 +20,7 @@ import {
   readVersion
 } from './command.ts'
 import { Proposer } from './proposer.ts'
+import { reservedBytesOf } from './reserved-read.ts'
 
 /** A command on its way to a proposer. */
 interface Journey {
@@ -200,8 +202,11 @@ export class CommandRouter {
       hops: journey.hops + 1,
       object
     } as const
-    const channel = object.length > smallMessageBytesMax ? 'bulk' : 'small'
-    const timeoutMs = change.isReadOnly ? Math.min(leftMs, patienceMs) : leftMs + lateAnswerMs
+    const bytes = reservedBytesOf(journey.command) ?? object.length
+    const channel = bytes > smallMessageBytesMax ? 'bulk' : 'small'
+    const timeoutMs = change.isReadOnly
+      ? Math.min(leftMs, patienceMs + transferMs(bytes))
+      : leftMs + lateAnswerMs
     const outcome = await peers.ask(peer, channel, body, timeoutMs)
     if (outcome.kind === 'proposed') {
       const { object: result, revision, expiresAtMs, proposer, answered, asked } = outcome

@@ -4,7 +4,7 @@ import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { decodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import { incarnationLength, makeActor } from '../../../storage/versions/version-vector.ts'
-import { transferMs } from '../../process/request-memory.ts'
+import { outOfMemory, transferMs } from '../../process/request-memory.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type {
   IncrementReceipt,
@@ -21,7 +21,7 @@ import type {
 } from '../data-request.ts'
 import type { SetReceipt } from '../write/set-siblings.ts'
 import { versionOf } from './apply-commands.ts'
-import { type Command, type CommandReply, notApplied, readVersion } from './command.ts'
+import { type Command, type CommandReply, notApplied } from './command.ts'
 import type { CommandRouter } from './command-router.ts'
 import {
   deleteCommand,
@@ -32,7 +32,9 @@ import {
   textOfResult,
   touchCommand
 } from './key-changes.ts'
+import { reservedRead, withheldBytesOf } from './reserved-read.ts'
 
+const smallRead = reservedRead(0)
 /** A version that is only shown to the client needs no identity. */
 const noDot = { actor: makeActor('0'.repeat(incarnationLength), 1), counter: 1 }
 
@@ -114,10 +116,40 @@ export class ConsistentKeys implements KeyService {
   }
 
   async #read(key: ObjectKey, request: RequestOptions): Promise<StableView> {
-    const { timeoutMs = this.#context.config.http.defaultTimeoutMs } = request
-    const reply = await this.#commands.run(key, readVersion, timeoutMs)
+    const { config, clock } = this.#context
+    const { timeoutMs = config.http.defaultTimeoutMs } = request
+    const deadlineMs = clock.monotonic() + timeoutMs
+    const first = await this.#commands.run(key, smallRead, timeoutMs)
+    const bytes = withheldBytesOf(first.result)
+    const reply = bytes === 0 ? first : await this.#readLarge(key, request, bytes, deadlineMs)
     const versions = reply.result.length === 0 ? [] : decodeObject(reply.result)
     return { view: viewOf(reply, versions), versions, isSloppy: false }
+  }
+
+  /** Repeats a read whose value was withheld, once this node has room for it. Errors: also `overloaded`. */
+  async #readLarge(
+    key: ObjectKey,
+    request: RequestOptions,
+    size: number,
+    deadlineMs: number
+  ): Promise<CommandReply> {
+    const { clock, memory } = this.#context
+    const endMs = deadlineMs + (request.timeoutMs === undefined ? transferMs(size) : 0)
+    const leftMs = () => Math.max(0, Math.ceil(endMs - clock.monotonic()))
+    const hold = memory.partOf(request.memory)
+    try {
+      for (let bytes = size; ; ) {
+        const hasRoom = await hold.reserve(bytes - hold.amount, leftMs())
+        if (!hasRoom || request.caller?.isConnected === false) throw notApplied(outOfMemory(bytes))
+        const reply = await this.#commands.run(key, reservedRead(bytes), leftMs())
+        const grownBytes = withheldBytesOf(reply.result)
+        if (grownBytes === 0) return reply
+        // Without a margin, the read would never catch up with a value that keeps growing.
+        bytes = Math.ceil(grownBytes * 1.25)
+      }
+    } finally {
+      hold.release()
+    }
   }
 
   async #write(key: ObjectKey, command: Command, request: WriteRequest): Promise<CommandReply> {

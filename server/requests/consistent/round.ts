@@ -2,12 +2,13 @@ import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { isVotingMajority } from '../../../ring/voting-majority.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import { wholeRow } from '../../../storage/rows/row-loader.ts'
+import type { Row } from '../../../storage/rows/row-codec.ts'
 import {
   checkForeignContent,
   decodeForeignObject,
   encodeObject,
-  isLargeValue
+  isLargeValue,
+  valueBytesOf
 } from '../../../storage/versions/object-codec.ts'
 import { timeMsMax } from '../../../storage/versions/timestamp.ts'
 import type { Version } from '../../../storage/versions/version.ts'
@@ -26,6 +27,7 @@ import {
   type Value
 } from './command.ts'
 import { gatherVotes, type Motion } from './gather-votes.ts'
+import { lacksRoom, withheldResult } from './reserved-read.ts'
 import type { Term } from './term.ts'
 import type { VoteTally } from './vote-tally.ts'
 
@@ -87,8 +89,17 @@ export class Round {
   #withVersion(use: (held: Version | null) => Promise<void> | void): Promise<void> | void {
     const { store, ballots } = this.#context
     const [key, term] = [this.#key, this.#term]
-    return store.withRows(key, wholeRow, () => {
-      const held = readAccepted(store, key, (row) => store.withValues(key, row.versions)[0]) ?? null
+    const values = ({ versions }: Row) =>
+      this.#commands.every((one) => lacksRoom(one, valueBytesOf(versions))) ? [] : versions
+    return store.withRows(key, { row: true, values }, () => {
+      const load = (row: Row) => {
+        this.#commands = this.#commands.filter(
+          (one) => !this.#withholds(one, valueBytesOf(row.versions))
+        )
+        return store.withValues(key, values(row))[0]
+      }
+      const held = readAccepted(store, key, load) ?? null
+      if (this.#commands.length === 0) return undefined
       const ballot = held?.acceptance?.ballot ?? 0
       // After a forced removal or the salvage of a sole replica, a row may be ahead of every promise.
       if (
@@ -101,6 +112,14 @@ export class Round {
       }
       return term.lasts() ? use(held) : undefined
     })
+  }
+
+  /** Answers a read that has no room for the value with its size. That is only a hint, so it needs no votes. */
+  #withholds(command: Submission, bytes: number): boolean {
+    if (!lacksRoom(command, bytes)) return false
+    const [result, proposer] = [withheldResult(bytes), this.#context.selfId]
+    command.answer({ result, revision: 0n, expiresAtMs: 0, proposer, answered: 0, asked: 0 })
+    return true
   }
 
   #begin(held: Version | null): Promise<void> {
@@ -260,8 +279,10 @@ export class Round {
     }
     for (const [i, step] of steps.entries()) {
       const command = this.#commands[i]
-      const { result, revision, expiresAtMs } = command?.change === readVersion.change ? last : step
-      command?.answer(
+      if (command === undefined || this.#withholds(command, state.value?.bytes.length ?? 0))
+        continue
+      const { result, revision, expiresAtMs } = command.change === readVersion.change ? last : step
+      command.answer(
         result instanceof AnnealError
           ? result
           : { result, revision, expiresAtMs, proposer, answered, asked }
