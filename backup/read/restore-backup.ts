@@ -355,7 +355,7 @@ export class Restore {
 function effectOfType(bucket: string, type: BucketType, saved: BucketType): string {
   if (type === saved) return ''
   if (type !== 'crdt' && saved !== 'crdt')
-    return type === 'lww' ? ', so a key gets only its latest sibling' : ''
+    return type !== 'siblings' ? ', so a key gets only its latest sibling' : ''
   throw backupFailed(
     `${bucket} has the type ${type} and cannot take keys of the type ${saved}; no key was restored. Drop the bucket first, or choose another one with --into`
   )

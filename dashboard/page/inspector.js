@@ -3,7 +3,7 @@ import { byId, element, mark, note, paragraph, show, table } from './elements.js
 import { plural, size } from './format.js'
 
 /**
- * @typedef {{ etag: string, dot: string, tombstone: boolean, lastModified: string, expires: string | null, bytes: number }} Version
+ * @typedef {{ etag: string, dot: string, tombstone: boolean, lastModified: string, expires: string | null, bytes: number, ballot?: number }} Version
  * @typedef {{ node: string, state: 'ok' | 'missing' | 'damaged' | 'unreachable', digest: string | null, versions: readonly Version[] }} Replica
  * @typedef {{ partition: number, leaf: number, replicas: readonly Replica[] }} Inspected
  */
@@ -67,8 +67,14 @@ export async function showReplicas(name, bucketType) {
 function showInspected(name, { partition, leaf, replicas }) {
   if (name !== shown) return
   const etags = [...new Set(replicas.flatMap(({ versions }) => versions.map(({ etag }) => etag)))]
+  // Revisions differ in their last digits, so they are shown whole.
+  const areRevisions = replicas.some(({ versions }) => versions[0]?.ballot !== undefined)
   const rows = etags.sort().map((etag) => {
-    const label = element('code', { title: etag }, etag.replaceAll('"', '').slice(0, 10))
+    const label = element(
+      'code',
+      { title: etag },
+      areRevisions ? etag : etag.replaceAll('"', '').slice(0, 10)
+    )
     return [label, ...replicas.map((replica) => versionCell(replica, etag))]
   })
   const head = ['Version', ...replicas.map(({ node }) => node)]
@@ -101,12 +107,13 @@ function versionCell({ state, versions }, etag) {
   if (state === 'unreachable') return '?'
   const version = versions.find((one) => one.etag === etag)
   if (version === undefined) return mark('bad', 'lacks it')
-  const { tombstone, bytes, lastModified, expires, dot } = version
+  const { tombstone, bytes, lastModified, expires, dot, ballot } = version
   return element(
     'span',
     { title: dot },
     tombstone ? 'deleted' : size(bytes),
     element('small', {}, ` ${new Date(lastModified).toLocaleString()}`),
+    ballot === undefined ? null : element('small', {}, ` ballot ${ballot}`),
     expires === null ? null : element('small', {}, ` expires ${new Date(expires).toLocaleString()}`)
   )
 }

@@ -1,6 +1,6 @@
 /**
- * Shows one key, and edits, settles and deletes it. Every write carries the causal context of what
- * is shown, so it never replaces a value that the user has not seen. A document is never written,
+ * Shows one key, and edits, settles and deletes it. Every write carries the causal context or the revision
+ * of what is shown, so it never replaces a value that the user has not seen. A document is never written,
  * because a `crdt` bucket takes no PUT.
  * @import { Stored } from './value.js'
  * @typedef {{ bucket: string, key: string }} Name
@@ -16,15 +16,21 @@ const textInput = /** @type {HTMLTextAreaElement} */ (byId('edit-text'))
 const typeInput = /** @type {HTMLInputElement} */ (byId('edit-type'))
 const fileInput = /** @type {HTMLInputElement} */ (byId('edit-file'))
 
-/** @type {{ name: Name, context: string, values: Stored[], onListChange: () => void }} */
-let shown = { name: { bucket: '', key: '' }, context: '', values: [], onListChange: () => {} }
+/** @type {{ name: Name, context: string, isConsistent: boolean, values: Stored[], onListChange: () => void }} */
+let shown = {
+  name: { bucket: '', key: '' },
+  context: '',
+  isConsistent: false,
+  values: [],
+  onListChange: () => {}
+}
 /** The value that the editor started from. Its metadata and expiry are kept. @type {Stored | null} */
 let edited = null
 
-/** @type {(operation: object) => Promise<Stored & { status: number, detail: string, context?: string, siblings?: Stored[] }>} */
+/** @type {(operation: object) => Promise<Stored & { status: number, detail: string, context?: string, revision?: string, applied?: false, siblings?: Stored[] }>} */
 async function run(operation) {
   const [result] = (await call('POST', '/kv/batch', { ops: [operation] })).results
-  if (result.status >= 400 && result.status !== 404) throw new Error(result.detail)
+  if (result.status >= 400 && ![404, 412].includes(result.status)) throw new Error(result.detail)
   return result
 }
 
@@ -33,7 +39,13 @@ async function run(operation) {
  * @type {(name: Name, onListChange: () => void) => Promise<void>}
  */
 export async function openKey(name, onListChange) {
-  const own = { name, context: '', values: /** @type {Stored[]} */ ([]), onListChange }
+  const own = {
+    name,
+    context: '',
+    isConsistent: false,
+    values: /** @type {Stored[]} */ ([]),
+    onListChange
+  }
   shown = own
   byId('key').hidden = false
   editor.hidden = true
@@ -49,6 +61,7 @@ export async function openKey(name, onListChange) {
     const type = await bucketType
     if (own !== shown) return
     own.context = result.context ?? ''
+    own.isConsistent = (result.revision ?? result.applied) !== undefined
     own.values = result.status === 404 ? [] : (result.siblings ?? [result])
     showValues(
       own.values.toSorted((a, b) => b.lastModified.localeCompare(a.lastModified)),
@@ -126,6 +139,8 @@ async function write(bytes, contentType, model) {
     asBytes(text)
   ])
   const headers = { 'content-type': contentType, ...Object.fromEntries(meta) }
+  const [current] = shown.values
+  if (shown.isConsistent) headers[current ? 'if-match' : 'if-none-match'] = current?.etag ?? '*'
   const secondsLeft = model?.expires
     ? Math.max(1, Math.ceil((Date.parse(model.expires) - Date.now()) / 1000))
     : 0
@@ -208,13 +223,14 @@ byId('edit-cancel').addEventListener('click', () => {
 byId('write-key').addEventListener('click', () => edit(null))
 
 byId('delete-key').addEventListener('click', () => {
-  const { name, context } = shown
+  const { name, context, isConsistent, values } = shown
+  const ifMatch = isConsistent ? values[0]?.etag : undefined
   confirm({
     title: 'Delete this key?',
     text: `This deletes what is shown of ${name.bucket}/${name.key} on all replicas. It cannot be undone.`,
     go: 'Delete',
     run: async () => {
-      await run({ op: 'delete', ...name, context })
+      await run({ op: 'delete', ...name, context, ifMatch })
       await reread()
       return shown.values.length > 0
         ? 'The key was written meanwhile, and keeps that value.'

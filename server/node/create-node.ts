@@ -103,6 +103,7 @@ async function assemble(core: NodeCore, database: Database): Promise<Node> {
       expiryMsOf: replica.expiryMsOf,
       quarantine: replica.quarantine,
       reads: requests.reads,
+      consistentKeys: requests.consistentKeys,
       writes: requests.writes
     }),
     openOverview,

@@ -1,7 +1,7 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
-import { bucketNameOf, modeOf } from '../../storage/rows/stored-bucket.ts'
+import { bucketNameOf, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
 import { liveVersions } from '../../storage/versions/repeated-writes.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
@@ -14,7 +14,7 @@ import type { Replica } from './open-replica.ts'
 
 type QuarantineParts = Pick<NodeCore, 'selfId' | 'clock' | 'config' | 'disk' | 'cluster'> &
   Pick<Replica, 'quarantine' | 'expiryMsOf'> &
-  Pick<Requests, 'reads' | 'writes'>
+  Pick<Requests, 'reads' | 'writes' | 'consistentKeys'>
 
 /** A quarantined version as the admin API shows it. */
 export type QuarantineEntry = ReturnType<typeof describe>
@@ -47,7 +47,7 @@ export class QuarantineAdmin {
    * one id share a single write.
    *
    * Rejects with `not_found`, `disk_full`, a quorum error, `bad_request` if the value has expired, or
-   * `precondition_failed` if it would supersede a newer value in an `lww` bucket.
+   * `precondition_failed` if it would supersede a newer value in an `lww` or consistent bucket.
    */
   restore(id: string): Promise<void> {
     const running = this.#restoring.get(id)
@@ -68,7 +68,8 @@ export class QuarantineAdmin {
     const change = writeOf(entry, clock.now())
     // Without room to drop the entry, the value could be restored twice.
     disk?.checkRoom()
-    if (!(await this.#isRestored(entry))) {
+    if (typeOf(entry.key) === 'consistent') await this.#restoreConsistent(entry)
+    else if (!(await this.#isRestored(entry))) {
       await writes.write({
         key: entry.key,
         change,
@@ -99,10 +100,22 @@ export class QuarantineAdmin {
     const live = liveVersions(versions, expiryMs)
     if (live.some((one) => isEquivalent(one, version))) return true
     if (modeOf(key) !== 'lww' || live.length === 0) return false
-    throw new AnnealError(
-      'precondition_failed',
-      `${Buffer.from(key.key)} has a value again, which restoring would supersede in this lww bucket; delete that value first, or drop ${id}`
-    )
+    throw hasValueAgain(id, key)
+  }
+
+  /** Writes the value through its proposer, and only if the key has none. */
+  async #restoreConsistent({ id, key, version }: Quarantined): Promise<void> {
+    const { consistentKeys } = this.#options
+    const bucket = bucketNameOf(key.bucket)
+    const { value, contentType, meta, expiresAtMs } = version
+    if (value !== null) {
+      const siblings = [{ value, contentType, meta, expiresAtMs }]
+      const { outcome } = await consistentKeys.set(bucket, key, { siblings, ifPresent: 'keep' })
+      if (outcome === 'written') return
+    }
+    const [live] = (await consistentKeys.get(bucket, key, {})).siblings
+    const isRestored = live === undefined ? value === null : isEquivalent(live, version)
+    if (!isRestored) throw hasValueAgain(id, key)
   }
 
   /** Deletes a version from the quarantine. Rejects with `not_found` or `disk_full`. */
@@ -124,14 +137,22 @@ export class QuarantineAdmin {
   }
 }
 
+function hasValueAgain(id: string, key: Quarantined['key']): AnnealError {
+  const message = `${Buffer.from(key.key)} has a value again, which restoring would supersede in this ${typeOf(key)} bucket; delete that value first, or drop ${id}`
+  return new AnnealError('precondition_failed', message)
+}
+
 /** Whether the live version has the same content and expires no sooner. */
 function isEquivalent(live: Version, other: Version): boolean {
-  const { dot, timeMs, expiresAtMs, attempt, contentHash } = live
+  const { dot, timeMs, expiresAtMs, attempt, acceptance, contentHash } = live
   const lastsAsLong =
     expiresAtMs === 0 || (other.expiresAtMs !== 0 && expiresAtMs >= other.expiresAtMs)
   return (
     lastsAsLong &&
-    equalBytes(hashContent(dot, { ...other, timeMs, expiresAtMs, attempt }), contentHash)
+    equalBytes(
+      hashContent(dot, { ...other, timeMs, expiresAtMs, attempt, acceptance }),
+      contentHash
+    )
   )
 }
 

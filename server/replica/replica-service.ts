@@ -9,6 +9,7 @@ import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
+import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import { decodeDots, encodeDots } from '../../storage/versions/dots-codec.ts'
 import {
   decodeForeignObject,
@@ -103,6 +104,7 @@ export class ReplicaService {
   async storeHint({ bucket, key, object, target }: StoreHintRequest): Promise<Response> {
     const { handoff, cluster } = this.#parts
     if (handoff.local === null) throw hintsDisabled()
+    if (typeOf({ bucket }) === 'consistent') throw new DecodeError('a hint for a consistent key')
     if (!cluster.member(target)) throw new DecodeError(`a hint for unknown member ${target}`)
     const versions = decodeForeignObject(object)
     if (versions.length === 0) throw new DecodeError('a hint without versions')

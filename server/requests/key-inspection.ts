@@ -52,13 +52,14 @@ function describeRow(outcome: Outcome, nowMs: number) {
 }
 
 function describeVersion(version: Version, nowMs: number) {
-  const { tombstone, timeMs, expiresAtMs, size, dot } = version
+  const { tombstone, timeMs, expiresAtMs, size, dot, acceptance } = version
   return {
     etag: etagOf(version),
     dot: formatDot(dot),
     tombstone,
     lastModified: new Date(lastModifiedMs(timeMs, nowMs)).toISOString(),
     expires: expiresAtMs === 0 ? null : new Date(expiresAtMs).toISOString(),
-    bytes: size
+    bytes: size,
+    ...(acceptance && { ballot: acceptance.ballot, revision: String(acceptance.revision) })
   }
 }

@@ -1,12 +1,12 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import type { Node } from '../../node/node.ts'
-import type { KeyView, WriteRequest } from '../../requests/data-request.ts'
+import type { KeyView, WriteReceipt, WriteRequest } from '../../requests/data-request.ts'
 import { joinBatch, requestsPerTick } from '../../requests/gateway/tick-batching.ts'
 import type { Call } from '../call.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { notFound } from '../kv/key-response.ts'
-import { optionsOf } from '../kv/request-options.ts'
+import { amountOf, optionsOf } from '../kv/request-options.ts'
 import {
   defaultContentType,
   expiryAsJson,
@@ -14,7 +14,7 @@ import {
   siblingsAsJson,
   valueAsJson
 } from '../kv/value-formats.ts'
-import { problemOf } from '../problem.ts'
+import { problemOf, withApplied } from '../problem.ts'
 import { type App, type HttpContext, lengthOf } from '../response.ts'
 import { type BatchOperation, batchSchema } from '../schemas/data.ts'
 
@@ -32,7 +32,7 @@ export function registerBatchRoute(app: App, { node, gateway }: HttpContext): vo
       if (refusal === null) return runOne(node, operation, { ...options, memory }, hold)
       if (!isAudited) gateway.audit.refusal(call, ticket.tokenName, refusal)
       isAudited = true
-      return toJson(problemOf(refusal))
+      return toJson(problemOf(withApplied(refusal)))
     })
     return reply.type('application/json; charset=utf-8').send(joinResults(results))
   })
@@ -87,11 +87,24 @@ async function runOne(
   shared: WriteRequest,
   hold: (bytes: number) => void
 ): Promise<Buffer[]> {
-  const options = { ...shared, context: operation.context || undefined, asState: operation.state }
+  const { op, ifMatch, ifNoneMatch } = operation
+  const conditions = (ifMatch ?? ifNoneMatch) === undefined ? undefined : { ifMatch, ifNoneMatch }
+  const options = {
+    ...shared,
+    conditions,
+    context: operation.context || undefined,
+    asState: operation.state
+  }
+  const isCommand = op === 'increment' || op === 'touch'
   try {
-    if (operation.op === 'set') return toJson(await set(node, operation, shared))
-    if (operation.op === 'patch') return await patch(node, operation, options, hold)
-    if (operation.op !== 'get') return toJson(await write(node, operation, options))
+    if (operation.by !== undefined && op !== 'increment')
+      throw new AnnealError('bad_body', `a ${op} takes no by: use an increment`)
+    if (isCommand) return toJson(await incrementOrTouch(node, operation, options))
+    if (op === 'set') return toJson(await set(node, operation, shared))
+    if (op === 'patch') return await patch(node, operation, options, hold)
+    if (op !== 'get') return toJson(await write(node, operation, options))
+    if (conditions !== undefined)
+      throw new AnnealError('bad_body', 'a get takes no ifMatch or ifNoneMatch')
     // `hold(0)` throws if the response is already full or the client has disconnected.
     hold(0)
     const view = await node.data.get(operation.bucket, operation.key, options)
@@ -100,7 +113,10 @@ async function runOne(
     hold(lengthOf(result))
     return result
   } catch (thrown) {
-    return toJson(problemOf(AnnealError.from(thrown)))
+    const error = AnnealError.from(thrown)
+    const isConsistent =
+      isCommand || node.cluster.generationOf(operation.bucket).type === 'consistent'
+    return toJson(problemOf(isConsistent ? withApplied(error) : error))
   }
 }
 
@@ -111,15 +127,47 @@ async function write(node: Node, operation: BatchOperation, options: WriteReques
   }
   if (operation.ops !== undefined)
     throw new AnnealError('bad_body', `a ${op} takes no ops: use a patch`)
-  if (op === 'delete') {
-    const { context, etag } = await node.data.delete(bucket, key, options)
-    return { status: 204, context, etag }
-  }
+  if (op === 'delete')
+    return { ...writeResult(await node.data.delete(bucket, key, options)), expires: undefined }
   if (value === undefined) throw new AnnealError('bad_body', 'a put needs a value, in base64')
   const ttlSeconds = ttl ?? undefined
   const put = { ...options, value: decodeValue(value, 'a put'), contentType, meta: [], ttlSeconds }
-  const { context, etag, expiresAtMs } = await node.data.put(bucket, key, put)
-  return { status: 204, context, etag, expires: expiryAsJson(expiresAtMs) }
+  return writeResult(await node.data.put(bucket, key, put))
+}
+
+async function incrementOrTouch(node: Node, operation: BatchOperation, options: WriteRequest) {
+  checkFields(operation, ['by', 'ttl', 'ifMatch', 'ifNoneMatch'])
+  const { op, bucket, key, by, ttl } = operation
+  const request = { ...options, ttlSeconds: ttl ?? undefined }
+  if (op === 'touch') return writeResult(await node.data.touch(bucket, key, request))
+  const receipt = await node.data.increment(bucket, key, { ...request, by: amountOf(by) })
+  return {
+    ...writeResult(receipt),
+    status: 200,
+    contentType: 'text/plain',
+    value: btoa(String(receipt.value))
+  }
+}
+
+function writeResult({ context, etag, revision, expiresAtMs }: WriteReceipt) {
+  return {
+    status: 204,
+    context: context || null,
+    etag,
+    revision: revision?.toString(),
+    expires: expiryAsJson(expiresAtMs)
+  }
+}
+
+/** Refuses a field that the operation would ignore. Errors: `bad_body`. */
+function checkFields(operation: BatchOperation, own: readonly (keyof BatchOperation)[]): void {
+  const allowed: readonly string[] = ['op', 'bucket', 'key', ...own]
+  const stray = Object.keys(operation).find((field) => !allowed.includes(field))
+  if (stray !== undefined)
+    throw new AnnealError(
+      'bad_body',
+      `the operation ${operation.op} takes no ${stray}: leave it out`
+    )
 }
 
 /** Returns the document like a get, or only the receipt if the response has no room for it. */
@@ -129,13 +177,8 @@ async function patch(
   options: WriteRequest,
   hold: (bytes: number) => void
 ) {
-  const { op: _, context: __, bucket, key, ops, ttl, ...others } = operation
-  if (Object.keys(others).length > 0) {
-    throw new AnnealError(
-      'bad_body',
-      'a patch takes no field but bucket, key, ops, ttl and context'
-    )
-  }
+  checkFields(operation, ['ops', 'ttl', 'context', 'ifMatch', 'ifNoneMatch'])
+  const { bucket, key, ops, ttl } = operation
   const request = { ...options, operations: parseOperations(ops), ttlSeconds: ttl ?? undefined }
   const { view, context, etag } = await node.data.patch(bucket, key, request)
   const receipt = toJson({ status: 204, context, etag })

@@ -74,6 +74,10 @@ export const ringSchema = Type.Object({ epoch: Type.String(), partitions: Type.A
 const version = Type.Object({
   etag: Type.String(),
   dot: Type.String(),
+  ballot: Type.Optional(
+    Type.Integer({ description: 'In a consistent bucket: the term that wrote this version' })
+  ),
+  revision: Type.Optional(Type.String({ description: 'In a consistent bucket: as X-Revision' })),
   tombstone: Type.Boolean(),
   lastModified: dateTime,
   expires: nullable(dateTime),

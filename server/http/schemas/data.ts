@@ -66,7 +66,12 @@ const requestHeaders = {
 }
 const writeConditions = {
   ...requestHeaders,
-  'If-None-Match': text('*: 412 if the key has a value'),
+  'If-Match': text(
+    'Excludes no other writer, except in a consistent bucket. 412 if the key has another ETag'
+  ),
+  'If-None-Match': text(
+    'Excludes no other writer, except in a consistent bucket. *: 412 if the key has a value'
+  ),
   'If-Unmodified-Since': text('412 if the value is newer, in whole seconds')
 }
 
@@ -280,7 +285,11 @@ export const listLimitDefault = 1000
 
 const cursor = nullable(Type.String(), { description: 'null on the last page' })
 const item = Type.Object(
-  { key: Type.String(), status: count('200, or 300 for siblings'), context: Type.String() },
+  {
+    key: Type.String(),
+    status: count('200, or 300 for siblings'),
+    context: nullable(Type.String())
+  },
   {
     description:
       'As the result of a get in a batch, with the fields of a sibling or with `siblings`'
@@ -335,15 +344,25 @@ const givenSibling = Type.Object(
 
 export type SiblingJson = Static<typeof givenSibling>
 
+const etags = (header: string) =>
+  Type.String({
+    maxLength: 1024,
+    description: `For a write: as the header ${header}`,
+    'x-takes': 'a string of at most 1024 characters'
+  })
+
 const batchOperation = Type.Object(
   {
-    op: Type.Enum(['get', 'put', 'patch', 'delete', 'set']),
+    op: Type.Enum(['get', 'put', 'patch', 'delete', 'set', 'increment', 'touch']),
     bucket: Type.String(),
     key: Type.String(),
     value: Type.Optional(text('base64')),
     context: Type.Optional(nullable(text('From an earlier result; null or empty: none'))),
     contentType: Type.Optional(Type.String()),
     ttl: Type.Optional(nullable(ttl)),
+    ifMatch: Type.Optional(etags('If-Match')),
+    ifNoneMatch: Type.Optional(etags('If-None-Match')),
+    by: Type.Optional(Type.Union([by, amount])),
     siblings: Type.Optional(Type.Array(givenSibling, { maxItems: siblingsCeiling })),
     ops: Type.Optional(Type.Array(Type.Unknown(), { description: 'For a patch: as in PATCH' })),
     state: Type.Optional(
@@ -363,7 +382,7 @@ const batchResult = Type.Object(
   { status: count('The status that the operation would have as a single request') },
   {
     description:
-      'A get or a patch adds the fields of a sibling, or `siblings`; a put adds context, etag and expires; a set adds outcome and written; an error adds the fields of a problem'
+      'A get or a patch adds the fields of a sibling, or `siblings`; a put adds context, etag and expires; a write in a consistent bucket adds revision; an increment adds the new number as value; a set adds outcome and written; an error adds the fields of a problem'
   }
 )
 

@@ -27,6 +27,7 @@ export interface WaitResult {
 
 /** The delay before a failed read is repeated. */
 const retryMs = 500
+const expiryPollMs = 200
 
 /** A get that waits until its key is in the awaited state. It reads the key again after each notice, and when a value expires. */
 export class KeyWait implements Watcher {
@@ -138,6 +139,8 @@ export class KeyWait implements Watcher {
     const latest = this.#latest
     if (latest === null || latest instanceof Error) return retryMs
     const times = latest.siblings.map(({ expiresAtMs }) => expiresAtMs || Number.POSITIVE_INFINITY)
-    return Math.max(1, Math.min(...times) - this.#context.clock.now())
+    // A consistent value expires by its proposer's clock, which may be far behind this one.
+    const soonestMs = latest.revision === undefined ? 1 : expiryPollMs
+    return Math.max(soonestMs, Math.min(...times) - this.#context.clock.now())
   }
 }

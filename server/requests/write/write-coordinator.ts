@@ -1,4 +1,6 @@
-import { AnnealError } from '../../../core/errors.ts'
+import { assert } from '../../../core/assert.ts'
+import { AnnealError, DecodeError } from '../../../core/errors.ts'
+import { typeOf } from '../../../storage/rows/stored-bucket.ts'
 import type { CoordinateRequest, Response } from '../../peers/codec/frames.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -32,6 +34,7 @@ export class WriteCoordinator {
    */
   write(write: KeyWrite): Promise<WriteResult> {
     const { peers, standings } = this.#context
+    assert(typeOf(write.key) !== 'consistent', 'only its proposer writes a consistent key')
     peers.noteClient()
     const startup = write.returnObject ? standings.startupWait(write.key, null) : null
     if (startup === null) return this.#coordinateOrForward(write)
@@ -40,6 +43,8 @@ export class WriteCoordinator {
 
   /** Coordinates a write for a peer. Errors: as `write`; DecodeError. */
   async answerForwarded(request: CoordinateRequest, memory: Hold): Promise<Response> {
+    if (typeOf(request) === 'consistent')
+      throw new DecodeError('a forwarded write of a consistent key')
     const writing = this.#coordinate(acceptForwarded(this.#context, request, memory))
     this.#forwarded.add(writing)
     try {

@@ -123,6 +123,21 @@ it('a node that has not heard of a drop learns of it from a read or a write, and
   assert.deepEqual(await cluster.valuesAt(0, 'k0'), ['new'])
 })
 
+it('a node that has not heard that a bucket is consistent applies its request once, as a command', async () => {
+  const cluster = await TenantCluster.with(0, rareHeartbeats)
+  const { data } = cluster.nodeAt(2)
+  for (const [bucket, write] of [
+    ['x', () => data.put('x', 'k', { ...text('1'), conditions: { ifNoneMatch: '*' } })],
+    ['y', () => data.put('y', 'k', text('1'))],
+    ['z', () => data.increment('z', 'k', { by: 1n })]
+  ] as const) {
+    const change = { type: 'consistent' } as const
+    await cluster.withoutThird((i) => cluster.nodeAt(i).cluster.setBucket(bucket, change))
+    assert.ok((await cluster.settle(write())).revision)
+    assert.equal((await cluster.settle(data.increment(bucket, 'k', { by: 1n }))).value, 2n)
+  }
+})
+
 it('a forwarded write of an earlier generation starts again, and no fallback confirms it', async () => {
   const cluster = await TenantCluster.with(0, rareHeartbeats, 5)
   for (let i = 0; i < 16; i++) {
