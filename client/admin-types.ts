@@ -81,6 +81,9 @@ export interface RingStatus {
 
 export interface ReplicaVersion {
   readonly etag: string
+  /** Only in a consistent bucket. A later term may write a revision again with its own ballot. */
+  readonly ballot?: number
+  readonly revision?: string
   readonly tombstone: boolean
   readonly lastModified: string
   readonly expires?: string | null

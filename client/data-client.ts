@@ -1,6 +1,18 @@
 import { AnnealClientError } from './client-error.ts'
-import { type Answer, HttpCaller } from './http-caller.ts'
+import { type Answer, type Call, HttpCaller } from './http-caller.ts'
+import { type Lock, type LockOptions, takeLock } from './lock.ts'
 import { call, callLimits, callQuery, dataPath, segment, withQuery } from './requests.ts'
+import {
+  type BatchResultJson,
+  batchResultOf,
+  contextOf,
+  getResultOf,
+  isMissing,
+  itemOf,
+  missing,
+  type PageJson,
+  written
+} from './results.ts'
 import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
 import { authorizer, type TokenOption, tokenFromEnvironment } from './token.ts'
 import type {
@@ -12,10 +24,11 @@ import type {
   DeleteOptions,
   GetResult,
   HeadResult,
+  IncrementOptions,
+  IncrementResult,
   ListedItem,
   ListOptions,
   ListResult,
-  MissingResult,
   PatchOperation,
   PatchOptions,
   PatchResult,
@@ -24,18 +37,14 @@ import type {
   RangeOptions,
   RangeResult,
   ReadOptions,
-  Sibling,
+  TouchOptions,
   WriteResult
 } from './types.ts'
 import { type Merge, type UpdateOptions, type UpdateResult, Updates } from './update.ts'
 import {
   asHeader,
   bytesOf,
-  etagOf,
-  expiryOf,
-  type SiblingJson,
   setHeader,
-  siblingOf,
   siblingsOf,
   toBase64,
   valueInfo,
@@ -162,6 +171,9 @@ export class DataClient {
   /**
    * Reads a key, passes its values to `merge`, and writes the result in their place. It retries transient errors, and
    * never applies a change twice. Updates of one key by this client run in order.
+   *
+   * In a consistent bucket it is a compare-and-set, and starts again if another client was first. After a write with an
+   * unknown outcome, it throws AnnealClientError with `mayBeApplied`.
    */
   update(
     bucket: string,
@@ -170,6 +182,38 @@ export class DataClient {
     options: UpdateOptions = {}
   ): Promise<UpdateResult> {
     return this.#updates.run(bucket, key, merge, options)
+  }
+
+  /** Adds to a number of 64 bits in a consistent bucket. After an error with `mayBeApplied`, a second call may count twice. */
+  async increment(
+    bucket: string,
+    key: string,
+    options: IncrementOptions = {}
+  ): Promise<IncrementResult> {
+    const answer = await this.caller.call(actionCall('increment', bucket, key, options))
+    return { ...written(answer), value: BigInt(answer.text()) }
+  }
+
+  /** Sets the expiry of a key in a consistent bucket. Resolves with null if the key has no value. */
+  async touch(
+    bucket: string,
+    key: string,
+    options: TouchOptions = {}
+  ): Promise<WriteResult | null> {
+    const isAccepted = (answer: Answer) => answer.code() === 'not_found'
+    const answer = await this.caller.call({
+      ...actionCall('touch', bucket, key, options),
+      isAccepted
+    })
+    return answer.status === 404 ? null : written(answer)
+  }
+
+  /**
+   * Takes a lock in a consistent bucket. Resolves with null if another client still holds it after `waitSeconds`. After an
+   * error with `mayBeApplied`, the lock may be blocked for one lease.
+   */
+  lock(bucket: string, key: string, options: LockOptions): Promise<Lock | null> {
+    return takeLock(this, bucket, key, options)
   }
 
   /** Deletes the versions that the context covers, or without a context all versions that a read finds. */
@@ -282,32 +326,15 @@ export class DataClient {
 
 const keysPerPage = 1000
 
-type ItemJson = SiblingJson & {
-  readonly key: string
-  readonly context: string
-  readonly siblings?: readonly SiblingJson[]
-}
-
-interface PageJson {
-  readonly keys: readonly string[]
-  readonly cursor?: string | null
-  readonly items?: readonly ItemJson[]
-}
-
-function itemOf(item: ItemJson): ListedItem {
-  const [first = item, ...others] = item.siblings ?? []
-  return {
-    key: item.key,
-    context: item.context,
-    siblings: [siblingOf(first), ...others.map(siblingOf)]
-  }
-}
-
-function getResultOf(answer: Answer): GetResult {
-  if (answer.status === 404) return missing(answer)
-  const context = contextOf(answer)
-  if (answer.status === 300) return { kind: 'siblings', siblings: siblingsOf(answer), context }
-  return withDecoders({ kind: 'value', value: answer.body, context, ...valueInfo(answer.headers) })
+function actionCall(
+  action: 'increment' | 'touch',
+  bucket: string,
+  key: string,
+  options: IncrementOptions
+): Call {
+  const query = { ...callQuery(options), by: options.by?.toString(), ttl: options.ttlSeconds }
+  const path = withQuery(`${dataPath(bucket, key, {})}/${action}`, query)
+  return { method: 'POST', path, headers: dataHeaders(options), ...callLimits(options) }
 }
 
 function rangeHeader(range: ByteRange): string {
@@ -331,59 +358,19 @@ function dataHeaders(options: ReadOptions & Conditions): Map<string, string> {
   return headers
 }
 
-/** Distinguishes a missing key from an unknown route. A HEAD response has no body, so a header decides. */
-function isMissing(method: 'GET' | 'HEAD', answer: Answer): boolean {
-  return method === 'HEAD' ? answer.headers.has('x-replicas') : answer.code() === 'not_found'
-}
-
-function missing(answer: Answer): MissingResult {
-  const context = answer.headers.get('causal-context') ?? null
-  return { kind: 'missing', deleted: answer.headers.get('x-deleted') === 'true', context }
-}
-
 function entriesOf(meta: PutOptions['meta']): Iterable<readonly [string, string]> {
   return meta instanceof Map ? meta : Object.entries(meta ?? {})
 }
 
 function operationAsJson(operation: BatchOperation): object {
   if (operation.op === 'put') return { ...operation, value: toBase64(bytesOf(operation.value)) }
+  if (operation.op === 'increment') return { ...operation, by: operation.by?.toString() }
   if (operation.op !== 'set') return operation
   const siblings = operation.siblings.map((sibling) => ({
     ...sibling,
+    revision: undefined,
     value: toBase64(bytesOf(sibling.value)),
     meta: Object.fromEntries(entriesOf(sibling.meta))
   }))
   return { ...operation, siblings }
-}
-
-interface BatchResultJson extends Partial<SiblingJson> {
-  readonly status: number
-  /** The siblings of the key. In the error `too_many_siblings`, the field holds their number instead. */
-  readonly siblings?: readonly SiblingJson[] | number
-}
-
-function batchResultOf({ value, meta, siblings, ...result }: BatchResultJson): BatchResult {
-  if (value !== undefined) {
-    const fields: BatchResult & Pick<Sibling, 'value'> = {
-      ...result,
-      ...siblingOf({ ...result, value, meta })
-    }
-    return withDecoders(fields)
-  }
-  if (typeof siblings === 'object') return { ...result, siblings: siblings.map(siblingOf) }
-  return result
-}
-
-function written(answer: Answer): WriteResult {
-  const { headers } = answer
-  return { context: contextOf(answer), etag: etagOf(headers), expires: expiryOf(headers) }
-}
-
-/**
- * Returns the causal context of a response. A node always sends one for an existing key, so its absence is an error.
- */
-function contextOf(answer: Answer): string {
-  const context = answer.headers.get('causal-context')
-  if (context !== undefined) return context
-  throw AnnealClientError.unexpected(answer.node, answer.status, answer.text().slice(0, 200))
 }

@@ -226,6 +226,7 @@ function wasAborted({ code, sent }: AnnealClientError): boolean {
  * has applied the write.
  */
 function wasNotApplied({ code, status, sent, problem }: AnnealClientError): boolean {
+  if ('applied' in problem) return problem['applied'] === false
   const wasRefused = !clientCodes.has(code) && status >= 400 && status < 500 && status !== 429
   return !sent || wasRefused || code === 'not_ready' || problem['stored'] === false
 }

@@ -1,5 +1,10 @@
+export interface Revised {
+  /** Set exactly in a consistent bucket, whose contexts are empty. It grows with each write of a key, and may be 0 for a missing key. */
+  readonly revision?: bigint
+}
+
 /** The metadata of a value. */
-export interface ValueInfo {
+export interface ValueInfo extends Revised {
   readonly contentType: string
   /** The `X-Meta-*` headers, names in lower case and without the prefix. */
   readonly meta: ReadonlyMap<string, string>
@@ -38,13 +43,13 @@ export type HeadResult =
   | MissingResult
 
 /** The key has no value. A deleted key still has a context. */
-export interface MissingResult {
+export interface MissingResult extends Revised {
   readonly kind: 'missing'
   readonly deleted: boolean
   readonly context: string | null
 }
 
-export interface WriteResult {
+export interface WriteResult extends Revised {
   readonly context: string
   readonly etag: string
   /** When the written value expires, in ISO 8601 and whole seconds; null: never. */
@@ -69,7 +74,10 @@ export interface ReadOptions extends CallOptions {
   readonly context?: string | null | undefined
 }
 
-/** A write whose condition does not hold is refused with `precondition_failed`. */
+/**
+ * Conditions exclude no other writer, except in a consistent bucket. A write whose condition does not hold is refused with
+ * `precondition_failed`.
+ */
 export interface Conditions {
   /** The key must have this ETag, or with `*` any value at all. */
   readonly ifMatch?: string | undefined
@@ -89,6 +97,18 @@ export interface PutOptions extends DeleteOptions {
   readonly meta?: ReadonlyMap<string, string> | Readonly<Record<string, string>> | undefined
   /** Seconds until the value expires; 0 means never. Default: the bucket's `ttl`. */
   readonly ttlSeconds?: number | undefined
+}
+
+export interface TouchOptions extends CallOptions, Conditions, Pick<PutOptions, 'ttlSeconds'> {}
+
+/** `ttlSeconds` applies only if the key has no value yet. */
+export interface IncrementOptions extends TouchOptions {
+  /** A whole number, which may be negative. Default: 1. */
+  readonly by?: number | bigint | undefined
+}
+
+export interface IncrementResult extends WriteResult {
+  readonly value: bigint
 }
 
 export type Json =
@@ -126,15 +146,15 @@ export type BatchOperation =
       /** Returns a document as its state, which a `set` operation accepts, and not as plain JSON. */
       readonly state?: boolean | undefined
     }
-  | {
+  | (Conditions & {
       readonly op: 'patch'
       readonly bucket: string
       readonly key: string
       readonly ops: readonly PatchOperation[]
       readonly ttl?: number | undefined
       readonly context?: string | null | undefined
-    }
-  | {
+    })
+  | (Conditions & {
       readonly op: 'put'
       readonly bucket: string
       readonly key: string
@@ -143,13 +163,21 @@ export type BatchOperation =
       /** Seconds until the value expires; 0 means never. Default: the bucket's `ttl`. */
       readonly ttl?: number | undefined
       readonly context?: string | null | undefined
-    }
-  | {
+    })
+  | (Conditions & {
       readonly op: 'delete'
       readonly bucket: string
       readonly key: string
       readonly context?: string | null | undefined
-    }
+    })
+  | (Conditions & {
+      readonly op: 'increment' | 'touch'
+      readonly bucket: string
+      readonly key: string
+      /** Only for an increment. Its result has the new number as its value. */
+      readonly by?: number | bigint | undefined
+      readonly ttl?: number | undefined
+    })
   | SetOperation
 
 /** Gives a key these siblings as new versions, in one write. It may be repeated after any error. */
@@ -192,7 +220,7 @@ export interface BatchResult extends Partial<Sibling> {
 
 /** The properties of a bucket. Null selects the cluster's default. */
 export interface BucketProperties {
-  /** `siblings` keeps all concurrent writes, `lww` only the last one, and `crdt` merges them. */
+  /** `siblings` keeps all concurrent writes, `lww` only the last one, `crdt` merges them, and `consistent` orders them. */
   readonly type: 'siblings' | 'lww' | 'crdt' | 'consistent'
   /** The default time to live in seconds; null means never. */
   readonly ttl: number | null

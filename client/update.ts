@@ -81,6 +81,8 @@ interface Update {
  * Runs one update. A failed write is sent again with the same bytes and context, which at worst leaves two equal
  * siblings. Merging again would be wrong: a write of 5 + 1 times out but is stored, the next read finds 6, and the next
  * write stores 7.
+ *
+ * A compare-and-set with an unknown outcome is not sent again, because a 412 would not tell which client was first.
  */
 async function update(
   keys: Keys,
@@ -93,7 +95,7 @@ async function update(
     try {
       if (write === null) {
         read = await keys.get(bucket, key, options)
-        write = writeOf(await merge(valuesOf(read)), { ...options, context: read.context })
+        write = writeOf(await merge(valuesOf(read)), { ...options, ...basisOf(read) })
       }
       const written = await keys.put(bucket, key, write.value, write)
       return { ...written, kind: 'value', value: write.value }
@@ -102,16 +104,30 @@ async function update(
       if (isFromMerge || !(thrown instanceof AnnealClientError)) throw thrown
       mayBeApplied ||= thrown.mayBeApplied
       thrown.mayBeApplied = mayBeApplied
-      const isFull = thrown.code === 'too_many_siblings'
-      if (!(isFull || thrown.isTransient) || performance.now() >= deadlineMs) throw thrown
-      // A newer context covers more siblings.
-      if (isFull && !mayBeApplied) write = null
+      const step = stepAfter(thrown, write)
+      if (step === 'fail' || performance.now() >= deadlineMs) throw thrown
+      if (step === 'read') write = null
     }
     await pause(
       Math.random() * Math.min(longestPauseMs, firstPauseMs * 2 ** attempt),
       options.signal
     )
   }
+}
+
+/** Ties a write to its read: by a condition in a consistent bucket, and by the context in any other. */
+function basisOf(read: GetResult): PutOptions {
+  if (read.kind === 'siblings' || read.revision === undefined) return { context: read.context }
+  return read.kind === 'value' ? { ifMatch: read.etag } : { ifNoneMatch: '*' }
+}
+
+function stepAfter(error: AnnealClientError, write: Write | null): 'fail' | 'read' | 'repeat' {
+  const { code, mayBeApplied, isTransient } = error
+  if (mayBeApplied && (write?.ifMatch ?? write?.ifNoneMatch) !== undefined) return 'fail'
+  if (code === 'precondition_failed') return 'read'
+  // A newer context covers more siblings.
+  if (code === 'too_many_siblings') return mayBeApplied ? 'repeat' : 'read'
+  return isTransient ? 'repeat' : 'fail'
 }
 
 function valuesOf(read: GetResult): readonly Sibling[] {

@@ -1,7 +1,7 @@
 import { AnnealClientError } from './client-error.ts'
 import type { Answer } from './http-caller.ts'
 import type { HeaderMap } from './transport.ts'
-import type { Sibling, Value, ValueInfo } from './types.ts'
+import type { Revised, Sibling, Value, ValueInfo } from './types.ts'
 
 /** Encodes text as UTF-8 and returns bytes unchanged. Throws AnnealClientError for other types. */
 export function bytesOf(value: Uint8Array | string): Uint8Array {
@@ -76,9 +76,15 @@ export function valueInfo(headers: HeaderMap): ValueInfo {
     contentType: headers.get('content-type') ?? 'application/octet-stream',
     meta: new Map(metaHeaders.map(([name, text]) => [name.slice(prefix.length), fromHeader(text)])),
     etag: etagOf(headers),
+    ...revised(headers.get('x-revision')),
     lastModified: isoDate(headers.get('last-modified') ?? ''),
     expires: expiryOf(headers)
   }
+}
+
+/** Parses a revision. The result has no field if there is none. */
+export function revised(text: string | undefined): Revised {
+  return text !== undefined && /^\d+$/.test(text) ? { revision: BigInt(text) } : {}
 }
 
 export function etagOf(headers: HeaderMap): string {
@@ -96,6 +102,7 @@ export interface SiblingJson {
   readonly expires?: string | null
   readonly meta?: Readonly<Record<string, string>> | undefined
   readonly etag?: string
+  readonly revision?: string
 }
 
 export function siblingsOf(answer: Answer): readonly Sibling[] {
@@ -109,6 +116,7 @@ export function siblingOf(sibling: SiblingJson): Sibling {
     contentType: sibling.contentType ?? 'application/octet-stream',
     meta: new Map(Object.entries(sibling.meta ?? {})),
     etag: unquoted(sibling.etag ?? ''),
+    ...revised(sibling.revision),
     lastModified: isoDate(sibling.lastModified ?? ''),
     expires: isoDate(sibling.expires ?? '') || null
   })

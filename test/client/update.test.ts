@@ -76,3 +76,28 @@ test('a signal ends the retries', async (t) => {
   const options = { signal: AbortSignal.timeout(100), retryForMs: 60_000 }
   await assert.rejects(client.update('b', 'k', plusOne, options), { code: 'aborted' })
 })
+
+test('a compare-and-set starts again after a 412, and is never resent after an unknown outcome', async (t) => {
+  let revision = 0
+  const failures: [number, string, false | 'unknown'][] = [
+    [412, 'precondition_failed', false],
+    [504, 'timeout', false],
+    [503, 'not_ready', 'unknown']
+  ]
+  const node = await startFakeNode(t, ({ method }, response) => {
+    if (method === 'GET')
+      return response
+        .writeHead(200, { 'x-revision': ++revision, etag: `"${revision}"` })
+        .end(`${10 * revision}`)
+    const [status, code, applied] = failures.shift() ?? [500, 'internal']
+    return response.writeHead(status).end(JSON.stringify({ code, applied }))
+  })
+  await assert.rejects(new AnnealClient({ nodes: [node.url] }).update('b', 'k', plusOne), {
+    mayBeApplied: true
+  })
+  const writes = node.requests.filter(({ method }) => method === 'PUT')
+  assert.deepEqual(
+    writes.map(({ body, headers }) => `${body} ${headers['if-match']}`),
+    ['11 1', '21 2', '21 2']
+  )
+})

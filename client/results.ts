@@ -1,0 +1,113 @@
+/** Reads the results of data calls from their answers. */
+
+import { AnnealClientError } from './client-error.ts'
+import type { Answer } from './http-caller.ts'
+import type {
+  BatchResult,
+  GetResult,
+  ListedItem,
+  MissingResult,
+  Sibling,
+  WriteResult
+} from './types.ts'
+import {
+  etagOf,
+  expiryOf,
+  revised,
+  type SiblingJson,
+  siblingOf,
+  siblingsOf,
+  valueInfo,
+  withDecoders
+} from './values.ts'
+
+type ItemJson = SiblingJson & {
+  readonly key: string
+  readonly context: string | null
+  readonly siblings?: readonly SiblingJson[]
+}
+
+export interface PageJson {
+  readonly keys: readonly string[]
+  readonly cursor?: string | null
+  readonly items?: readonly ItemJson[]
+}
+
+export function itemOf(item: ItemJson): ListedItem {
+  const [first = item, ...others] = item.siblings ?? []
+  return {
+    key: item.key,
+    context: item.context ?? '',
+    siblings: [siblingOf(first), ...others.map(siblingOf)]
+  }
+}
+
+export function getResultOf(answer: Answer): GetResult {
+  if (answer.status === 404) return missing(answer)
+  const context = contextOf(answer)
+  if (answer.status === 300) return { kind: 'siblings', siblings: siblingsOf(answer), context }
+  return withDecoders({ kind: 'value', value: answer.body, context, ...valueInfo(answer.headers) })
+}
+
+/** Distinguishes a missing key from an unknown route. A HEAD response has no body, so a header decides. */
+export function isMissing(method: 'GET' | 'HEAD', answer: Answer): boolean {
+  return method === 'HEAD' ? answer.headers.has('x-replicas') : answer.code() === 'not_found'
+}
+
+export function missing(answer: Answer): MissingResult {
+  const context = answer.headers.get('causal-context') ?? null
+  // A key without a row has no revision, but only the 404 of a consistent bucket has the field `applied`.
+  const isConsistent = answer.body.length > 0 && 'applied' in answer.json<object>()
+  const revision = answer.headers.get('x-revision') ?? (isConsistent ? '0' : undefined)
+  return {
+    kind: 'missing',
+    deleted: answer.headers.get('x-deleted') === 'true',
+    context,
+    ...revised(revision)
+  }
+}
+
+export interface BatchResultJson extends Partial<SiblingJson> {
+  readonly status: number
+  /** The siblings of the key. In the error `too_many_siblings`, the field holds their number instead. */
+  readonly siblings?: readonly SiblingJson[] | number
+}
+
+export function batchResultOf({
+  value,
+  meta,
+  siblings,
+  revision,
+  ...plain
+}: BatchResultJson): BatchResult {
+  const result = { ...plain, ...revised(revision) }
+  if (value !== undefined) {
+    const fields: BatchResult & Pick<Sibling, 'value'> = {
+      ...result,
+      ...siblingOf({ ...plain, value, meta })
+    }
+    return withDecoders(fields)
+  }
+  if (typeof siblings === 'object') return { ...result, siblings: siblings.map(siblingOf) }
+  return result
+}
+
+export function written(answer: Answer): WriteResult {
+  const { headers } = answer
+  return {
+    context: contextOf(answer),
+    etag: etagOf(headers),
+    expires: expiryOf(headers),
+    ...revised(headers.get('x-revision'))
+  }
+}
+
+/**
+ * Returns the causal context of a response. A node always sends one or a revision for an existing key.
+ */
+export function contextOf(answer: Answer): string {
+  const context = answer.headers.get('causal-context')
+  if (context !== undefined) return context
+  if (answer.headers.has('x-revision')) return ''
+  throw AnnealClientError.unexpected(answer.node, answer.status, answer.text().slice(0, 200))
+}
