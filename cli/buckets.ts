@@ -36,7 +36,7 @@ async function list({ client, print }: Invocation): Promise<void> {
 export function registerBucket(program: Command, terminal: Terminal): void {
   const type = new Option(
     '--type <type>',
-    'keep all concurrent writes, keep the last, or merge documents'
+    'keep all concurrent writes, keep the last, merge documents, or order all writes of a key'
   )
   const command = addCommand(program, 'bucket', {
     summary: 'show or change the properties of a bucket, or drop it',

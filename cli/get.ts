@@ -57,7 +57,23 @@ function resultDocument(result: GetResult): object {
   return { found: true, siblings: result.siblings.map(valueDocument) }
 }
 
-function valueDocument({ value, contentType, meta, etag, lastModified, expires }: Sibling): object {
+function valueDocument({
+  value,
+  contentType,
+  meta,
+  etag,
+  revision,
+  lastModified,
+  expires
+}: Sibling): object {
   const base64 = Buffer.from(value).toString('base64')
-  return { value: base64, contentType, meta: Object.fromEntries(meta), etag, lastModified, expires }
+  return {
+    value: base64,
+    contentType,
+    meta: Object.fromEntries(meta),
+    etag,
+    revision,
+    lastModified,
+    expires
+  }
 }

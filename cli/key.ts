@@ -41,7 +41,8 @@ function cell({ versions }: Replica, etag: string): string {
   if (version === undefined) return '-'
   const content = version.tombstone ? 'deleted' : count(version.bytes, 'byte')
   const expiry = version.expires ? `, expires ${version.expires}` : ''
-  return printable(`${content}, ${version.lastModified}${expiry}`)
+  const ballot = version.ballot === undefined ? '' : `, ballot ${version.ballot}`
+  return printable(`${content}, ${version.lastModified}${expiry}${ballot}`)
 }
 
 function verdict(replicas: readonly Replica[]): string {

@@ -17,6 +17,8 @@ const commands: Readonly<Record<string, () => Promise<Register>>> = {
   put: async () => (await import('./put-delete.ts')).registerPut,
   patch: async () => (await import('./put-delete.ts')).registerPatch,
   delete: async () => (await import('./put-delete.ts')).registerDelete,
+  increment: async () => (await import('./put-delete.ts')).registerIncrement,
+  touch: async () => (await import('./put-delete.ts')).registerTouch,
   ls: async () => (await import('./bulk/ls.ts')).registerLs,
   watch: async () => (await import('./watch.ts')).registerWatch,
   export: async () => (await import('./bulk/export.ts')).registerExport,

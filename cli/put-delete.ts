@@ -1,5 +1,5 @@
 import { buffer } from 'node:stream/consumers'
-import type { Command } from 'commander'
+import { type Command, InvalidArgumentError } from 'commander'
 import type { PatchOperation, Quorum, WriteResult } from '../client/index.ts'
 import { addCommand, addKeyArguments, clusterAction, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
@@ -14,6 +14,9 @@ type Write = Invocation<{
   readonly blind?: boolean
   readonly contentType?: string
   readonly ttl?: number
+  readonly by?: bigint
+  readonly ifMatch?: string
+  readonly ifAbsent?: boolean
 }>
 
 export function registerPut(program: Command, terminal: Terminal): void {
@@ -29,6 +32,7 @@ export function registerPut(program: Command, terminal: Terminal): void {
   })
   addKeyArguments(command)
     .argument('[value]', 'the value; read from stdin if it is - or omitted')
+    .option('--if-absent', 'only if the key has no value; atomic only in a consistent bucket')
     .option('--content-type <type>', 'stored with the value', 'text/plain; charset=utf-8')
     .option(
       '--ttl <time>',
@@ -64,14 +68,53 @@ export function registerDelete(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'delete', {
     summary: 'delete a key',
     details:
-      'The command reads the key first and deletes exactly those versions. With --blind, it deletes all versions that exist at the time.',
+      'The command reads the key first and deletes exactly those versions. With --blind or in a consistent bucket, it deletes all versions that exist at the time.',
     examples: ['delete users ada']
   })
   clusterAction(addWriteOptions(addKeyArguments(command)), terminal, remove)
 }
 
+export function registerIncrement(program: Command, terminal: Terminal): void {
+  const command = addCommand(program, 'increment', {
+    summary: 'add to a number in a consistent bucket',
+    details:
+      'A key without a value starts at 0. The command prints the new number. It never resends an increment that may have been applied.',
+    examples: ['increment limits ada --ttl 1m', 'increment stock tea --by -2']
+  })
+  addIfMatch(addKeyArguments(command))
+    .option('--by <number>', 'the amount, which may be negative (default: 1)', amount)
+    .option('--ttl <time>', "time to live of a new key (default: the bucket's)", timeToLive)
+  clusterAction(command, terminal, increment)
+}
+
+export function registerTouch(program: Command, terminal: Terminal): void {
+  const command = addCommand(program, 'touch', {
+    summary: 'set the expiry of a key in a consistent bucket',
+    details: 'The exit code is 1 if the key has no value.',
+    examples: ['touch sessions 4711 --ttl 1h']
+  })
+  addIfMatch(addKeyArguments(command)).option(
+    '--ttl <time>',
+    "time to live, such as 90s or 1h; 0 for never (default: the bucket's)",
+    timeToLive
+  )
+  clusterAction(command, terminal, touch)
+}
+
+function amount(text: string): bigint {
+  if (/^-?\d+$/.test(text)) return BigInt(text)
+  throw new InvalidArgumentError('It must be a whole number.')
+}
+
+function addIfMatch(command: Command): Command {
+  return command.option(
+    '--if-match <etag>',
+    'only if the key has this ETag; atomic only in a consistent bucket'
+  )
+}
+
 function addWriteOptions(command: Command): Command {
-  return command
+  return addIfMatch(command)
     .option('--context <context>', 'use this causal context instead of reading first')
     .option('--blind', 'do not read first')
     .addOption(quorumOption('r', 'the quorum of the initial read'))
@@ -80,17 +123,41 @@ function addWriteOptions(command: Command): Command {
 
 async function put(write: Write, bucket: string, key: string, given?: string): Promise<void> {
   const value = await readValue(given, write.terminal)
-  const { contentType, ttl: ttlSeconds, w } = write.options
+  const { contentType, ttl: ttlSeconds, w, ifMatch, ifAbsent } = write.options
   await readThenWrite(write, bucket, key, async (context) => {
     const result = await write.client.put(bucket, key, value, {
       context,
       contentType,
+      ifMatch,
+      ifNoneMatch: ifAbsent ? '*' : undefined,
       ttlSeconds,
       w
     })
     const expiry = result.expires === null ? '' : `, which expires at ${result.expires}`
     return { result, text: `stored ${count(value.length, 'byte')} as ${bucket}/${key}${expiry}` }
   })
+}
+
+async function increment({ client, options, print }: Write, bucket: string, key: string) {
+  const { by, ttl: ttlSeconds, ifMatch } = options
+  const { value, etag, revision, expires } = await client.increment(bucket, key, {
+    by,
+    ttlSeconds,
+    ifMatch
+  })
+  await print({ bucket, key, value, etag, revision, expires }, () => `${value}\n`)
+}
+
+async function touch({ client, options, print }: Write, bucket: string, key: string) {
+  const result = await client.touch(bucket, key, {
+    ttlSeconds: options.ttl,
+    ifMatch: options.ifMatch
+  })
+  const name = printable(`${bucket}/${key}`)
+  if (result === null) throw new CliExit(exitCodes.failed, `${name} has no value`)
+  const { etag, revision, expires } = result
+  const expiry = expires === null ? 'never expires' : `expires at ${expires}`
+  await print({ bucket, key, etag, revision, expires }, () => `${name} ${expiry}\n`)
 }
 
 async function patch(write: Write, bucket: string, key: string, given?: string): Promise<void> {
@@ -116,13 +183,13 @@ function parsePatch(text: string): { ops: PatchOperation[]; ttl?: number } {
 }
 
 function remove(write: Write, bucket: string, key: string): Promise<void> {
-  const { blind, w } = write.options
+  const { blind, w, ifMatch } = write.options
   return readThenWrite(write, bucket, key, async (context) => {
     // A delete without a context would remove versions that were written after the read.
-    if (context === undefined && !blind) {
+    if ((context ?? ifMatch) === undefined && !blind) {
       return { text: `there is no ${bucket}/${key}: nothing was deleted` }
     }
-    const result = await write.client.delete(bucket, key, { context, w })
+    const result = await write.client.delete(bucket, key, { context, w, ifMatch })
     return { result, text: `deleted ${bucket}/${key}` }
   })
 }
@@ -142,11 +209,12 @@ async function readThenWrite(
   key: string,
   write: (context?: string) => Promise<{ result?: WriteResult; text: string }>
 ): Promise<void> {
-  const { blind, context, r } = options
+  const { blind, context, r, ifMatch, ifAbsent } = options
   if (blind && context !== undefined) {
     throw new CliExit(exitCodes.usage, '--blind and --context exclude each other')
   }
-  const read = blind || context !== undefined ? null : await client.get(bucket, key, { r })
+  const skipsRead = blind || ifAbsent || (context ?? ifMatch) !== undefined
+  const read = skipsRead ? null : await client.get(bucket, key, { r })
   const { result, text } = await write(read?.context ?? context)
   const written = result ?? { context: null, etag: null, expires: null }
   const siblingsSettled = read?.kind === 'siblings' ? read.siblings.length : 0

@@ -51,6 +51,7 @@ function documentOf(event: WatchEvent): object {
   if (siblings.length === 0) return fields
   const values = siblings.map((sibling) => ({
     ...sibling,
+    revision: sibling.revision?.toString(),
     value: Buffer.from(sibling.value).toString('base64'),
     meta: Object.fromEntries(sibling.meta)
   }))

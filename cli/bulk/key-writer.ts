@@ -110,7 +110,11 @@ export class KeyWriter {
     const timeOf = ({ lastModified = '' }: LineSibling) => Date.parse(lastModified) || 0
     let whole: BatchResult = { status: 200, outcome: 'expired', written: 0 }
     const sent: Uint8Array[] = []
-    for (const sibling of siblings.toSorted((a, b) => timeOf(a) - timeOf(b))) {
+    const ordered = siblings.toSorted((a, b) => timeOf(a) - timeOf(b))
+    const { type } = await withRetries(() => this.#client.bucket(bucket))
+    // A consistent key keeps the first sibling that it gets.
+    if (type === 'consistent') ordered.reverse()
+    for (const sibling of ordered) {
       const ifPresent = whole.outcome === 'expired' && !this.#options.ifAbsent ? 'replace' : 'add'
       const copies = 1 + sent.filter((value) => equalBytes(value, sibling.value)).length
       const [part = { status: 0 }] = await this.#set([

@@ -95,7 +95,17 @@ function parseJson(bytes: Uint8Array): unknown {
 
 /** Checks the types. The node checks the limits, the times and the characters. */
 function siblingOf(fields: Fields): LineSibling {
-  const { value, text, contentType, meta = {}, expires, lastModified, etag: _, ...others } = fields
+  const {
+    value,
+    text,
+    contentType,
+    meta = {},
+    expires,
+    lastModified,
+    etag: _,
+    revision: __,
+    ...others
+  } = fields
   const [unknown] = Object.keys(others)
   if (unknown !== undefined) {
     throw new BadLine(

@@ -69,5 +69,6 @@ export function painter(terminal: Terminal): Paint {
 }
 
 export function json(document: unknown): string {
-  return `${JSON.stringify(document, null, 2)}\n`
+  const exact = (_: string, value: unknown) => (typeof value === 'bigint' ? String(value) : value)
+  return `${JSON.stringify(document, exact, 2)}\n`
 }

@@ -106,6 +106,9 @@ test('every command prints with --json the fields that the reference names', asy
     '{"ops":[{"op":"delete","path":"/n"}],"ttl":60}'
   )
   await assertAsDocumented('bucket drop', 'visits', '--yes')
+  await assertAsDocumented('bucket', 'limits', '--type', 'consistent')
+  await assertAsDocumented('increment', 'limits', 'ada')
+  await assertAsDocumented('touch', 'limits', 'ada', '--ttl', '1h')
   await assertAsDocumented('hints')
   await assertAsDocumented('compact')
   // This cluster is founded already, so init.slow.test.ts checks the output of `init`.

@@ -21,6 +21,8 @@ const commands = [
   'put',
   'patch',
   'delete',
+  'increment',
+  'touch',
   'ls',
   'watch',
   'export',

@@ -1,13 +1,19 @@
 import assert from 'node:assert/strict'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
 import { after, test } from 'node:test'
+import { AnnealClient } from '../../../client/index.ts'
 import { ClusterProcess } from '../../support/cluster-process.ts'
 import { expectProblem } from '../../support/expect-problem.ts'
 import { jsonOf, send, sendJson } from '../../support/http-request.ts'
+import { runAnneal } from '../../support/run-anneal.ts'
 
 const cluster = await ClusterProcess.start({ partitions: 32 })
 after(() => cluster.stop())
 const [url = ''] = cluster.urls
 await sendJson(url, 'PUT', '/buckets/c', { type: 'consistent' })
+const client = new AnnealClient({ nodes: cluster.urls })
 
 type Answer = Awaited<ReturnType<typeof send>>
 
@@ -91,4 +97,87 @@ test('a touch changes the expiry of a present key, and keeps its content', async
     412,
     'precondition_failed'
   )
+})
+
+test('a batch has conditions, increments, touches and revisions', async () => {
+  const at = { bucket: 'c', key: 'batch' }
+  const results = await client.batch([
+    { op: 'put', ...at, value: '1', ifNoneMatch: '*' },
+    { op: 'put', ...at, value: '5', ifNoneMatch: '*' },
+    { op: 'delete', ...at, ifMatch: '1' },
+    { op: 'increment', ...at, by: 2n ** 60n },
+    { op: 'touch', ...at, ttl: 1000 },
+    { op: 'patch', ...at, ops: [{ op: 'delete', path: '/a' }] }
+  ])
+  assert.deepEqual(
+    results.map(({ status, applied }) => `${status} ${applied ?? ''}`.trim()),
+    ['204', '412 false', '412 false', '200', '204', '409 false']
+  )
+  assert.equal(results[3]?.text?.(), String(2n ** 60n + 1n))
+  const { items } = await client.list('c', { prefix: 'batch', values: true })
+  assert.equal(items?.[0]?.siblings[0].revision, BigInt(results[4]?.etag ?? ''))
+  const versions = (await client.key('c', 'batch')).replicas.flatMap((one) => one.versions ?? [])
+  assert.ok(
+    versions.some(
+      ({ ballot = 0, revision }) => ballot > 0 && revision === String(results[4]?.revision)
+    )
+  )
+})
+
+test('concurrent updates through all nodes lose no change', async () => {
+  const add = (node: string) =>
+    new AnnealClient({ nodes: [node] }).update(
+      'c',
+      'sum',
+      ([sum]) => String((sum?.json<number>() ?? 0) + 1),
+      { retryForMs: 60_000 }
+    )
+  await Promise.all([...cluster.urls, ...cluster.urls].map(add))
+  assert.equal((await client.increment('c', 'sum', { by: 0 })).value, 6n)
+})
+
+test('a lock has one holder, and a former holder cannot affect the next', async () => {
+  const take = (waitSeconds = 0) => client.lock('c', 'lock', { ttlSeconds: 1000, waitSeconds })
+  const [first, ...others] = (await Promise.all([take(), take(), take()])).filter(
+    (lock) => lock !== null
+  )
+  assert.ok(first && others.length === 0)
+  const waiting = take(1000)
+  assert.deepEqual([await first.renew(), await first.release()], [true, true])
+  const second = await waiting
+  assert.ok(second && second.token > first.token)
+  assert.deepEqual(
+    [await first.renew(), await first.release(), await second.release()],
+    [false, false, true]
+  )
+  await assert.rejects(client.lock('plain', 'lock', { ttlSeconds: 1 }), { code: 'wrong_type' })
+})
+
+test('the command line writes with conditions, and an import and a restore keep the type', async (t) => {
+  const anneal = async (line: string, stdin = '') => {
+    const run = await runAnneal([...line.split(' '), '--node', url], { stdin: Buffer.from(stdin) })
+    return run.stdout.toString() || run.stderr
+  }
+  const contentOf = async (bucket: string) => {
+    const { items = [] } = await client.list(bucket, { values: true })
+    return [(await client.bucket(bucket)).type, ...items.map(({ siblings }) => siblings[0].text())]
+  }
+  const target = mkdtempSync(join(tmpdir(), 'anneal-consistent-'))
+  t.after(() => rmSync(target, { recursive: true }))
+  await anneal('bucket saved --type consistent')
+  assert.equal(await anneal('increment saved a --by -2'), '-2\n')
+  assert.match(await anneal('put saved a x --if-absent'), /precondition_failed/)
+  await anneal('put saved b x')
+  await anneal('import - --into copy', await anneal('export saved'))
+  assert.deepEqual(await contentOf('copy'), ['consistent', '-2', 'x'])
+  await anneal(`backup create ${target}`)
+  await client.increment('saved', 'a')
+  assert.match(await anneal('delete saved b'), /^deleted/)
+  assert.match(
+    await anneal(`backup restore ${target} --bucket saved --if-absent`),
+    /restored 1 key/
+  )
+  assert.deepEqual(await contentOf('saved'), ['consistent', '-1', 'x'])
+  await anneal(`backup restore ${target} --bucket saved --into restored`)
+  assert.deepEqual(await contentOf('restored'), ['consistent', '-2', 'x'])
 })
