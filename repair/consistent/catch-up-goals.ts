@@ -63,20 +63,27 @@ export function mayHaveRows({ isInUse, promise, isSound }: PeerBallots): boolean
   return isInUse && (promise > 0 || !isSound)
 }
 
-/** Rule 10: in each layout, this node has caught up with a majority of intact disks beside its own, or with all others. */
+/**
+ * Rule 10: in each layout, this node has caught up with a majority of intact disks beside its own, or with all others.
+ *
+ * In a layout after the oldest, the answer of an unsound replica is enough. It shows that the replica is still in this ring
+ * epoch, in which a majority of the oldest layout has every confirmed write. Otherwise two former replicas that a late cancel
+ * brings back would wait for each other for ever.
+ */
 export function hasCaughtUpToVote(situation: Situation): boolean {
   const { selfId, ring, partition, caughtUp, heard, declaredDead, isUp } = situation
   const isIntact = (id: string) =>
     caughtUp.get(id)?.isSound === true && !caughtUp.get(id)?.isDamaged
+  const isUnsound = (id: string) => heard.get(id)?.isSound === false
   const isGone = (id: string) =>
-    ring.dead.has(id) || (declaredDead.has(id) && (!isUp(id) || heard.get(id)?.isSound === false))
+    ring.dead.has(id) || (declaredDead.has(id) && (!isUp(id) || isUnsound(id)))
   const hasTakenPart = (id: string) =>
     caughtUp.get(id)?.isSound === true || (caughtUp.has(id) && trustsAnyDisk(situation))
   return ring.inForce.every(
-    (layout) =>
+    (layout, i) =>
       isMajorityOf(layout, partition, isIntact, ring.dead) ||
       (layout.replicas[partition] ?? []).every(
-        (id) => id === selfId || isGone(id) || hasTakenPart(id)
+        (id) => id === selfId || isGone(id) || hasTakenPart(id) || (i > 0 && isUnsound(id))
       )
   )
 }

@@ -170,5 +170,61 @@ export const operationScripts = {
       await s.repair('ABC')
       assert.ok(![...'ABC'].some(s.versionOn), 'the tombstone is collected')
     }
+  },
+
+  'two former replicas vote again when a cancel crosses the completion of a change': {
+    spares: 3,
+    async play(s) {
+      await s.run('A', 'put')
+      await s.cluster.change(s.id('C'), {
+        replace: { [s.id('A')]: s.id('D'), [s.id('B')]: s.id('E') }
+      })
+      await s.catchUp('ABCDEF', 'askProgress')
+      await s.cluster.untilPhase('joint')
+      await s.cluster.cut([s.id('F')], [...'ABCDE'].map(s.id))
+      s.connect('ABCDEF')
+      await s.cluster.untilPhase('settled', [...'ABCDE'].map(s.id))
+      await s.run('D', 'append')
+      await s.cluster.sim.settle(s.node('F').membership.cancel())
+      s.cluster.sim.network.healAll()
+      await s.cluster.untilPhase('joint')
+      await s.untilSettled()
+      s.only('ABCDE')
+      await s.run('A', 'append')
+    }
+  },
+
+  'two of five replicas are wiped at once': {
+    replicas: 5,
+    async play(s) {
+      await s.run('A', 'put')
+      s.only('ABC')
+      await s.run('A', 'append')
+      s.only('ABCDE')
+      await s.restart('A', new Map())
+      await s.restart('B', new Map())
+      await s.catchUp('ABDE')
+      assert.deepEqual([...'AB'].filter(s.votes), [])
+      await s.catchUp('ABCDE')
+      s.only('ABD')
+      await s.run('A', 'append')
+    }
+  },
+
+  'a damaged tombstone that the other replicas have collected does not block its key': {
+    async play(s) {
+      await s.run('A', 'put')
+      await s.run('A', 'delete')
+      s.host('C').jumpClock(-30_000)
+      await s.repair('ABC')
+      s.host('C').jumpClock(-600_000)
+      await s.repair('AB')
+      assert.deepEqual([...'ABC'].filter(s.versionOn), ['C'])
+      await s.damage('C')
+      await s.untilSettled()
+      s.only('BC')
+      await s.run('C', 'get')
+      await s.run('C', 'append')
+    }
   }
 } satisfies Record<string, Script>

@@ -220,6 +220,13 @@ export const consistentMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'former-replicas-wait',
+    rule: 'Rule 10: unsound replicas of a newer layout do not wait for each other.',
+    caughtBy: ['script'],
+    script: 'two former replicas vote again when a cancel crosses the completion of a change',
+    edits: [{ file: goals, find: 'i > 0 && isUnsound(id)', replace: 'false' }]
+  },
+  {
     name: 'disk-never-trusted',
     rule: 'Rule 11: an intact replica votes after five seconds if another is missing.',
     caughtBy: ['script'],
