@@ -257,7 +257,7 @@ class Life {
     const unready = (await this.#members.prepare(readyLimitMs)) ?? (await this.#other?.start())
     if (unready) return this.#violate('liveness', unready)
     await this.#documents.start()
-    await this.#consistent.start()
+    this.#consistent.start()
     await this.#workload.start()
     this.#watchers.start()
     this.#faults.start()

@@ -16,7 +16,7 @@ import type { FaultEvent } from '../faults/fault-injector.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import { effectOf, type Operation, whyNotLinearizable } from './linearizability.ts'
 
-export const consistentBucket = 'consistent'
+const consistentBucket = 'consistent'
 
 export interface CommandRequest {
   readonly kind: Operation['kind']
@@ -48,12 +48,8 @@ export const simulatedChange: ChangeFunction = {
   }
 }
 
-/** Creates the consistent bucket, and returns whether all running nodes have learned of it. */
-export function createConsistentBucket({ nodes, time }: SimCluster): Promise<boolean> {
-  const running = nodes.flatMap(({ node }) => node ?? [])
-  const properties = { type: 'consistent', ttlSeconds: null, r: null, w: null } as const
-  running[0]?.cluster.setBucket(consistentBucket, properties)
-  return time.runUntil(() => running.every(knowsBucket), 60_000)
+export function createBucket({ cluster }: Node): void {
+  cluster.setBucket(consistentBucket, { type: 'consistent', ttlSeconds: null, r: null, w: null })
 }
 
 export function knowsBucket({ cluster }: Node): boolean {

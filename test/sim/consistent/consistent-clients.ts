@@ -8,7 +8,7 @@ import type { SimCluster } from '../world/sim-cluster.ts'
 import {
   CommandHistory,
   type CommandRequest,
-  createConsistentBucket,
+  createBucket,
   knowsBucket,
   simulatedChange
 } from './command-history.ts'
@@ -90,10 +90,14 @@ export class ConsistentClients {
       if (expiresAtMs > 0) history.collectedExpiries.add(expiresAtMs)
   }
 
-  async start(): Promise<void> {
+  /** In one life of four, the bucket is created during the faults. */
+  start(): void {
+    const { cluster, parameters } = this.#options
     if (this.#histories.length === 0) return
-    if (await createConsistentBucket(this.#options.cluster)) this.#later()
-    else this.#options.violation('buckets', 'the consistent bucket did not reach every node')
+    const delayMs = this.#random.chance(0.25)
+      ? this.#random.between(0, parameters.durationMs / 2)
+      : 0
+    cluster.time.schedule(() => this.#later(), delayMs)
   }
 
   stop(): void {
@@ -105,6 +109,8 @@ export class ConsistentClients {
   async checkRecovery(): Promise<void> {
     const { cluster, violation } = this.#options
     if (this.#histories.length === 0) return
+    this.#ensureBucket()
+    await cluster.time.runUntil(() => this.#readyNodes.every(knowsBucket), settleMs)
     for (let ms = 0; ms < settleMs && unsettledBallots(cluster) !== null; ms += 1000)
       await cluster.time.advance(1000)
     const obstacle = unsettledBallots(cluster)
@@ -137,6 +143,12 @@ export class ConsistentClients {
     this.#judge()
   }
 
+  /** The node that has created the bucket may lose it before it has told another. */
+  #ensureBucket(): void {
+    const nodes = this.#readyNodes
+    if (nodes.length > 0 && !nodes.some(knowsBucket)) createBucket(this.#random.pick(nodes))
+  }
+
   #judge(): void {
     for (const history of this.#histories) {
       const wrong = history.judge()
@@ -149,6 +161,7 @@ export class ConsistentClients {
     const random = this.#random
     const next = () => {
       if (this.#stopped) return
+      this.#ensureBucket()
       const hot = Math.floor(this.#commands++ / hotCommands)
       const history = this.#histories[random.chance(0.7) ? hot % keys : random.int(keys)]
       for (let left = random.pick([1, 1, 1, 1, 1, 4]); history && left > 0; left--)
@@ -163,7 +176,7 @@ export class ConsistentClients {
 
   async #send(history: CommandHistory): Promise<void> {
     const { cluster, parameters, violation } = this.#options
-    const [random, nodes] = [this.#random, this.#readyNodes]
+    const [random, nodes] = [this.#random, this.#readyNodes.filter(knowsBucket)]
     if (nodes.length === 0) return
     const node = random.pick(nodes)
     const timeoutMs = random.pick(timeoutsMs)
@@ -185,7 +198,7 @@ export class ConsistentClients {
 
   get #readyNodes(): Node[] {
     return this.#options.cluster.nodes.flatMap(({ node, isPaused }) =>
-      node?.isReady && !isPaused && knowsBucket(node) ? node : []
+      node?.isReady && !isPaused ? node : []
     )
   }
 }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { wholeRow } from '../../../storage/rows/row-loader.ts'
+import type { Version } from '../../../storage/versions/version.ts'
 import type { Script, Stage } from './stage.ts'
 
 /** Among five replicas, only A has a tombstone. Only E has a version of a higher ballot, which is built on the deleted value. */
@@ -16,6 +17,19 @@ function assertLowBoundHolds(s: Stage, name: string): void {
   const ballotOn = (one: string) => s.versionOn(one)?.acceptance?.ballot ?? 0
   const holds = s.ballotRow(name).lowBound <= ballotOn('E') || ballotOn(name) >= ballotOn('E')
   assert.ok(holds, `${name} has every version below its low bound`)
+}
+
+/** Hands a version of `k` to a replica, as a delayed message of repair does. */
+async function deliver(
+  s: Stage,
+  version: Version | undefined,
+  from: string,
+  to: string
+): Promise<void> {
+  assert.ok(version)
+  const { store, replica } = s.node(to)
+  const arrive = () => replica.local.receive(s.k.key, [version], s.id(from))
+  await s.cluster.sim.settle(store.withRows(s.k.key, wholeRow, arrive))
 }
 
 /** A and B confirm a write after D and E were filled to replace them. The change has not left its first phase. */
@@ -204,33 +218,29 @@ export const ruleScripts = {
       s.hold((from, _to, kind) => from === 'A' && kind === 'accept')
       await s.attempt('A', 'append')
       const late = s.versionOn('A')
-      assert.ok(late)
       s.only('BC')
       await s.run('B', 'delete')
       await s.repair('ABC')
       assert.equal(s.versionOn('B'), undefined)
       await s.run('B', 'get')
-      const { store, replica } = s.node('B')
-      const arrive = () => replica.local.receive(s.k.key, [late], s.id('A'))
-      await s.cluster.sim.settle(store.withRows(s.k.key, wholeRow, arrive))
+      await deliver(s, late, 'A', 'B')
       await s.run('B', 'get')
     }
   },
 
   'the last holder of a version keeps it': {
-    replicas: 5,
     async play(s) {
-      await s.run('A', 'put')
-      await s.strand('A', 'append')
-      s.only('ABCDE')
-      await s.wait(8000)
-      await s.repair('BCDE')
-      await s.repair('AB')
-      // The proofs of the lost disk and of the new one add up, although only B has the version.
-      s.only('ACDE')
-      await s.restart('A', new Map())
-      await s.repair('ACDE')
-      await s.repair('ABCDE')
+      await s.strand('CAB', 'put')
+      const late = s.versionOn('C')
+      await s.restart('C', new Map())
+      s.only('ABC')
+      await s.run('A', 'get', s.l)
+      // A and C raise their low bounds, and the version of the lost disk reaches B before B can follow them.
+      s.hold((from, _to, kind) => from === 'B' && kind === 'askBallots')
+      await s.catchUp('ABC')
+      await deliver(s, late, 'C', 'B')
+      s.release()
+      await s.repair('ABC')
       await s.run('C', 'get')
     }
   },
@@ -338,9 +348,8 @@ export const ruleScripts = {
       await s.restart('B', old)
       // B answers sessions, but it cannot catch up.
       s.hold((from, _to, kind) => kind === 'askBallots' && from === 'B')
+      await s.cluster.kill(s.id('A'))
       s.connect('BCDE')
-      await s.wait(20_000)
-      s.only('ABCDE')
       await s.wait(20_000)
       s.only('CDE')
       await s.attempt('D', 'get')

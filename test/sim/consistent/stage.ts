@@ -7,7 +7,8 @@ import type { SimNode } from '../world/sim-node.ts'
 import {
   CommandHistory,
   type CommandRequest,
-  createConsistentBucket,
+  createBucket,
+  knowsBucket,
   simulatedChange
 } from './command-history.ts'
 import { unsettledBallots, watchQuarantinedRows } from './replica-checks.ts'
@@ -63,7 +64,8 @@ export class Stage {
       'storage.rowCacheBytes=0'
     ]
     const stage = new Stage(await ScriptedCluster.open(replicas, spares, settings))
-    assert.ok(await createConsistentBucket(stage.cluster.sim))
+    createBucket(stage.node('A'))
+    await stage.cluster.until('all know the bucket', () => stage.cluster.running.every(knowsBucket))
     await stage.untilSettled()
     stage.only(letters)
     return stage
