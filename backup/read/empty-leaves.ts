@@ -1,3 +1,4 @@
+import { keyBytes } from '../../core/key-text.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { leafOf, partitionOf, ringPositionOf } from '../../ring/ring-position.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
@@ -23,7 +24,7 @@ export class EmptyLeaves {
   /** Whether the key's leaf was empty. It is false if a replica or a hint holder did not answer. Never rejects. */
   async has({ bucket, key }: BackedUpKey): Promise<boolean> {
     const { partitions } = this.#source.ring()
-    const position = ringPositionOf(Buffer.from(bucket), Buffer.from(key))
+    const position = ringPositionOf(Buffer.from(bucket), keyBytes(key))
     const partition = partitionOf(position, partitions)
     const finding = this.#partitions.get(partition) ?? this.#find(partition)
     this.#partitions.set(partition, finding)

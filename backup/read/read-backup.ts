@@ -1,6 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { ByteReader } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { keyText } from '../../core/key-text.ts'
 import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
 import {
   compareGenerations,
@@ -172,11 +173,12 @@ export class BackupReader {
     let numbers = 0
     for (let row = rows[from]; row && numbers < batchNumbersMax; row = rows[from + keys.length]) {
       const reader = new CountingReader(row.object)
+      const { generation } = parseStoredBucket(row.bucket)
       // This also checks each value against the hash that it got when it was written.
       keys.push({
         bucket: nameOf(nameBytesOf(row.bucket)),
-        generation: parseStoredBucket(row.bucket).generation,
-        key: nameOf(row.key),
+        generation,
+        key: nameOf(row.key, generation.type === 'consistent'),
         versions: decodeForeignObject(reader)
       })
       numbers += reader.numbers
@@ -211,10 +213,9 @@ class CountingReader extends ByteReader {
   }
 }
 
-const utf8 = new TextDecoder('utf-8', { ignoreBOM: true })
-
-function nameOf(bytes: Uint8Array): string {
+function nameOf(bytes: Uint8Array, mayBeBinary = false): string {
   if (bytes.length > keyBytesCeiling) throw new DecodeError('a name is too long')
-  if (bytes.length === 0 || !isUtf8(bytes)) throw new DecodeError('a name is not valid text')
-  return utf8.decode(bytes)
+  if (bytes.length === 0 || !(mayBeBinary || isUtf8(bytes)))
+    throw new DecodeError('a name is not valid text')
+  return keyText(bytes)
 }

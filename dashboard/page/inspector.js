@@ -30,7 +30,9 @@ repairButton.addEventListener('click', () => {
 
 /** @param {{ bucket: string, key: string }} name */
 export function pathOf({ bucket, key }) {
-  const unaddressable = [bucket, key].find((part) => part === '.' || part === '..')
+  const unaddressable = [bucket, key].find(
+    (part) => part === '.' || part === '..' || !part.isWellFormed()
+  )
   if (unaddressable !== undefined) {
     throw new Error(`A URL cannot address "${unaddressable}". Use a batch request for this key.`)
   }

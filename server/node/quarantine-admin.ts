@@ -1,5 +1,6 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { keyText } from '../../core/key-text.ts'
 import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
 import { bucketNameOf, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
@@ -181,7 +182,7 @@ function describe(
   return {
     id,
     bucket: bucketNameOf(key.bucket),
-    key: Buffer.from(key.key).toString(),
+    key: keyText(key.key),
     node,
     from,
     since: new Date(sinceMs).toISOString(),

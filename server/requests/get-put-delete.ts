@@ -1,4 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
+import { keyBytes, keyText } from '../../core/key-text.ts'
+import { keyBytesCeiling } from '../../core/limits.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import {
   bucketDropped,
@@ -160,7 +162,9 @@ export class DataService {
 
   /** Validates a bucket and a key, and returns their object key. Errors: as `checkName`. */
   checkKey(bucket: string, name: string): ObjectKey {
-    return keyOf(this.checkBucket(bucket), this.checkName('key', name))
+    // Only Redis clients need keys that are not UTF-8, and a URL cannot name them.
+    const mayBeBinary = this.#context.cluster.generationOf(bucket).type === 'consistent'
+    return keyOf(this.checkBucket(bucket), this.checkName('key', name, mayBeBinary))
   }
 
   /** Validates a bucket's name, and returns the stored bucket of its current generation. Errors: as `checkName`. */
@@ -171,15 +175,15 @@ export class DataService {
   }
 
   /** Validates a name and returns its bytes. Errors: `bad_key` if it is empty, too long, or not well-formed Unicode. */
-  checkName(what: 'bucket' | 'key', text: string): Buffer {
-    const bytes = Buffer.from(text)
+  checkName(what: 'bucket' | 'key', text: string, mayBeBinary = false): Buffer {
+    const bytes = mayBeBinary && text.length <= keyBytesCeiling ? keyBytes(text) : Buffer.from(text)
     const { maxKeyBytes } = this.#context.config.limits
     if (bytes.length === 0) throw new AnnealError('bad_key', `the ${what} is empty`)
     if (bytes.length > maxKeyBytes) {
       const message = `the ${what} has ${bytes.length} bytes and may have ${maxKeyBytes}`
       throw new AnnealError('bad_key', message, { maxKeyBytes })
     }
-    if (text.isWellFormed()) return bytes
+    if (text.isWellFormed() || keyText(bytes) === text) return bytes
     throw new AnnealError('bad_key', `the ${what} is not well-formed Unicode`)
   }
 

@@ -1,6 +1,7 @@
 import type { FastifyReply } from 'fastify'
 import type { Static } from 'typebox'
 import { AnnealError } from '../../../core/errors.ts'
+import { keyText } from '../../../core/key-text.ts'
 import { answerHeadBytesMax } from '../../../core/limits.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import type { RequestOptions } from '../../requests/data-request.ts'
@@ -72,7 +73,7 @@ async function listKeys(
   })
   const shown = query.values
     ? await readValues(context, call, bucket, page, options)
-    : { keys: page.entries.map(({ key }) => key.toString()), items: null, last: page.last }
+    : { keys: page.entries.map(({ key }) => keyText(key)), items: null, last: page.last }
   if (shown.items === null) call.holdResponse(shown.keys.reduce((sum, key) => sum + key.length, 0))
   const cursor = shown.last === null ? null : encodeCursor(node.keys, shown.last, listing)
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
@@ -131,7 +132,7 @@ async function readValues(
   const upToDone = () => ({ keys, items, last: entries[done - 1]?.key ?? null })
   while (done < entries.length) {
     if (done > 0 && node.clock.monotonic() > endMs) return upToDone()
-    const some = entries.slice(done, done + readsAtOnce).map(({ key }) => read(key.toString()))
+    const some = entries.slice(done, done + readsAtOnce).map(({ key }) => read(keyText(key)))
     for (const result of await Promise.allSettled(some)) {
       if (result.status === 'rejected') {
         if (done === 0) throw AnnealError.from(result.reason)

@@ -1,5 +1,6 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { keyText } from '../../../core/key-text.ts'
 import {
   descendsWatermark,
   isAtOrBelow,
@@ -272,7 +273,7 @@ export class PrefixStream implements Watcher {
     if (sentEtag === undefined && isOld && !this.#isOwed(bytesOf(key))) return 0
     this.#sent.note(key, result.value, this.#cursor.watermark, nowMs)
     if (sentEtag === view.etag) return 0
-    const [name, cursor] = [bytesOf(key).toString(), this.#encodedCursor()]
+    const [name, cursor] = [keyText(bytesOf(key)), this.#encodedCursor()]
     if (view.state === 'found') this.#send({ type: 'put', cursor, key: name, view })
     else if (!this.#isFirstScan || sentEtag) this.#send({ type: 'delete', cursor, key: name })
     return view.siblings.reduce((sum, { size }) => sum + size, 0)
