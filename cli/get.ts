@@ -1,5 +1,7 @@
+import { isUtf8 } from 'node:buffer'
 import type { Command } from 'commander'
 import type { GetResult, ReadOptions, Sibling } from '../client/index.ts'
+import { Collection } from '../server/redis/commands/collection.ts'
 import { addCommand, addKeyArguments, clusterAction } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { count, printable, table } from './common/format.ts'
@@ -7,6 +9,8 @@ import { quorumOption } from './common/options.ts'
 import { json, type Terminal } from './common/terminal.ts'
 
 const previewBytesMax = 60
+const membersShown = 1000
+const cellCharactersMax = 200
 
 export function registerGet(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'get', {
@@ -38,10 +42,34 @@ async function show(name: string, result: GetResult, terminal: Terminal): Promis
     const advice = 'replace them with `anneal put`, or show them in full with --json'
     throw new CliExit(exitCodes.failed, `${problem}; ${advice}`)
   }
-  await terminal.out(result.value)
-  if (!terminal.isInteractive) return
-  if (result.value.at(-1) !== 0x0a) await terminal.out('\n')
+  if (!terminal.isInteractive) return terminal.out(result.value)
+  const collection = Collection.decode(result.contentType, result.value)
+  await terminal.out(collection === null ? result.value : collectionTable(collection))
+  if (collection === null && result.value.at(-1) !== 0x0a) await terminal.out('\n')
   if (result.expires !== null) terminal.err(`anneal: ${name} expires at ${result.expires}\n`)
+}
+
+const collectionWords = {
+  hash: ['hash', 'field', 'value'],
+  set: ['set', 'member'],
+  zset: ['sorted set', 'member', 'score']
+} as const
+
+function collectionTable(collection: Collection): string {
+  const [name, ...head] = collectionWords[collection.type]
+  const rows = collection
+    .entries()
+    .slice(0, membersShown)
+    .map((entry) => entry.slice(0, head.length).map(String).map(cellOf))
+  const rest =
+    collection.size > membersShown ? '… redirect the output to get all of them as JSON\n' : ''
+  return `a ${name} with ${count(collection.size, head[0])}\n${table(head, rows)}${rest}`
+}
+
+function cellOf(byteString: string): string {
+  const bytes = Buffer.from(byteString, 'latin1')
+  const text = isUtf8(bytes) ? bytes.toString() : `0x${bytes.toString('hex')}`
+  return printable(text.length > cellCharactersMax ? `${text.slice(0, cellCharactersMax)}…` : text)
 }
 
 function siblingRow({ etag, value, lastModified, expires }: Sibling): string[] {

@@ -1,9 +1,12 @@
 /** The NDJSON form of export and import: one line for each key. docs/how-to/export-and-import.md describes it. */
 
+import { isUtf8 } from 'node:buffer'
 import type { NewSibling, Sibling } from '../../client/index.ts'
+import { asBuffer } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import { hasTooManyValues } from '../../core/json.ts'
 import { metaEntriesMax, siblingsCeiling } from '../../core/limits.ts'
+import { collectionTypeOf } from '../../server/redis/commands/collection.ts'
 import { type BucketType, bucketTypes } from '../../storage/rows/stored-bucket.ts'
 
 export interface LineSibling extends NewSibling {
@@ -32,7 +35,9 @@ export function formatLine(
   more: boolean
 ): string {
   const siblings = entry?.siblings.map(({ value, contentType, meta, expires, lastModified }) => ({
-    value: Buffer.from(value.buffer, value.byteOffset, value.length).toString('base64'),
+    ...(collectionTypeOf(contentType) && isUtf8(value)
+      ? { text: asBuffer(value).toString() }
+      : { value: asBuffer(value).toString('base64') }),
     contentType,
     meta: Object.fromEntries(meta),
     expires,

@@ -4,10 +4,11 @@
  * @typedef {{ value: string, contentType: string, lastModified: string, expires: string | null, meta: Record<string, string>, etag: string }} Stored
  */
 
-import { element, note } from './elements.js'
+import { element, note, table } from './elements.js'
 import { list, size } from './format.js'
 
 const charactersShown = 100_000
+const membersShown = 1000
 const hexBytesShown = 2048
 const hexBytesPerLine = 8
 
@@ -71,6 +72,7 @@ function formsOf({ value, contentType }, bytes) {
   const type = /^image\/[a-z0-9.+-]+/i.exec(contentType)?.[0] ?? sniffedType(value)
   /** @type {([string, () => Element[]] | null)[]} */
   const forms = [
+    collectionForm(contentType, bytes),
     // Unlike a blob URL, a data URL does not share the origin of this page.
     type === null
       ? null
@@ -85,6 +87,35 @@ function formsOf({ value, contentType }, bytes) {
     ['Hex', () => hexBlock(bytes)]
   ]
   return forms.filter((form) => form !== null)
+}
+
+/** The label and the columns of each collection of Redis. */
+const collections = new Map([
+  ['application/vnd.anneal.hash+json', ['Hash', 'Field', 'Value']],
+  ['application/vnd.anneal.set+json', ['Set', 'Member']],
+  ['application/vnd.anneal.sorted-set+json', ['Sorted set', 'Member', 'Score']]
+])
+
+/** @type {(contentType: string, bytes: Uint8Array) => [string, () => Element[]] | null} */
+function collectionForm(contentType, bytes) {
+  const [label, ...head] = collections.get(contentType) ?? []
+  if (label === undefined) return null
+  /** @param {unknown} part */
+  const cellOf = (part) => (typeof part === 'string' ? part : JSON.stringify(part)).slice(0, 1000)
+  try {
+    /** @type {unknown[]} */
+    const items = JSON.parse(new TextDecoder().decode(bytes))
+    const rows = items
+      .slice(0, membersShown)
+      .map((item) => [item].flat().slice(0, head.length).map(cellOf))
+    const rest =
+      items.length > membersShown
+        ? [note(`These are the first ${membersShown} of ${items.length}.`)]
+        : []
+    return [label, () => [table(head, rows), ...rest]]
+  } catch {
+    return null
+  }
 }
 
 /** @param {string} base64 */

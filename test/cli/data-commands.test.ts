@@ -34,6 +34,26 @@ test('get adds a missing final newline only on a terminal', async (t) => {
   assert.equal(await get('k', false), 'x')
 })
 
+test('get shows a hash as a table only on a terminal', async (t) => {
+  const hash = '[["name","Ada\\u001b"],["photo",{"base64":"/9g="}]]'
+  const node = await startFakeNode(t, (_, response) => {
+    const headers = {
+      'content-type': 'application/vnd.anneal.hash+json',
+      etag: '"1"',
+      'last-modified': new Date(0).toUTCString(),
+      'causal-context': 'c'
+    }
+    response.writeHead(200, headers).end(hash)
+  })
+  const get = async (isInteractive: boolean) =>
+    (await run(['get', 'b', 'k'], { env: { ANNEAL_NODE: node.url }, isInteractive })).stdout
+  assert.equal(
+    await get(true),
+    'a hash with 2 fields\nfield  value\nname   Ada\\u{1b}\nphoto  0xffd8\n'
+  )
+  assert.equal(await get(false), hash)
+})
+
 test('get --json gives one document, with the value in base64', async (t) => {
   const node = await startFakeNode(t, (_, response) => sendValue(response, 'hello', 'c1'))
   const { exitCode, stdout } = await run(['get', 'b', 'k', '--json', '--node', node.url])

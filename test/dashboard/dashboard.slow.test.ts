@@ -98,6 +98,16 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     assert.deepEqual([watched.errors, watched.foreign], [[], []])
   })
 
+  test('shows a sorted set as a table, and a malformed one as text', async () => {
+    const type = 'application/vnd.anneal.sorted-set+json'
+    await put('scores', '[["<b>ada",1.5]]', type)
+    await open('scores')
+    await untilText(watched.page, '.value table', /Member\s*Score\s*<b>ada\s*1\.5/i)
+    await put('malformed', '"text"', type)
+    await open('malformed')
+    await untilText(watched.page, '.value pre', /^"text"/)
+  })
+
   test('ignores the late response for an earlier key', async () => {
     const { page } = watched
     const url = `${cluster.node(1).url}/admin/keys/${bucket}/late`

@@ -44,6 +44,10 @@ const formats: { readonly [T in CollectionType]: Format<T> } = {
 }
 const types = ['hash', 'set', 'zset'] as const
 
+export function collectionTypeOf(contentType: string): CollectionType | undefined {
+  return types.find((type) => formats[type].contentType === contentType)
+}
+
 /** An entry with its JSON, so that a change encodes only the entries that it touches. */
 interface Item<T extends CollectionType> {
   readonly entry: Entry<T>
@@ -64,7 +68,7 @@ export class Collection<T extends CollectionType = CollectionType> {
 
   /** Returns null for any other value. An HTTP client can write anything under these content types. */
   static decode(contentType: string, bytes: Uint8Array): Collection | null {
-    const type = types.find((candidate) => formats[candidate].contentType === contentType)
+    const type = collectionTypeOf(contentType)
     if (type === undefined) return null
     try {
       const items: unknown = JSON.parse(asBuffer(bytes).toString())

@@ -1,11 +1,12 @@
 import { asBuffer } from '../../../core/bytes.ts'
-import { timeMsMax } from '../../../storage/versions/timestamp.ts'
 import type { Value } from '../../requests/consistent/command.ts'
 import { parseInt64 } from '../../requests/consistent/key-changes.ts'
 import { byteString, ReplyError } from '../reply.ts'
 import { Collection, type CollectionType, type Entry } from './collection.ts'
 
-/** Redis allows any expiry of 63 bits. A row holds `timeMsMax` for a later one, and this metadata entry holds the exact time. */
+/** The last time that has a year of four digits, as HTTP and exports need. */
+export const storedExpiryMsMax = Date.UTC(10_000) - 1
+/** Redis allows any expiry of 63 bits. A row holds `storedExpiryMsMax` for a later one, and this metadata entry holds the exact time. */
 const lateExpiryName = 'redis-expires-at'
 
 /** The most steps of one script. A step takes a few nanoseconds, and an instruction of Lua takes a few steps. */
@@ -179,12 +180,12 @@ export class OpenKey {
     if (encoded === null) return null
     const atMs = this.#expiresAtMs ?? 0n
     const meta = this.#stored?.meta.filter(([name]) => name !== lateExpiryName) ?? []
-    if (atMs > timeMsMax) meta.push([lateExpiryName, String(atMs)])
+    if (atMs > storedExpiryMsMax) meta.push([lateExpiryName, String(atMs)])
     return {
       bytes: encoded.bytes,
       contentType: encoded.contentType,
       meta,
-      expiresAtMs: Math.min(Number(atMs), timeMsMax)
+      expiresAtMs: Math.min(Number(atMs), storedExpiryMsMax)
     }
   }
 }
@@ -209,7 +210,7 @@ function encode(content: string | Collection, contentType = 'application/octet-s
 
 function expiryOf({ expiresAtMs, meta }: Value): bigint | null {
   if (expiresAtMs === 0) return null
-  if (expiresAtMs < timeMsMax) return BigInt(expiresAtMs)
+  if (expiresAtMs < storedExpiryMsMax) return BigInt(expiresAtMs)
   const exactMs = parseInt64(meta.find(([name]) => name === lateExpiryName)?.[1] ?? '') ?? 0n
-  return exactMs > timeMsMax ? exactMs : BigInt(timeMsMax)
+  return exactMs > storedExpiryMsMax ? exactMs : BigInt(storedExpiryMsMax)
 }

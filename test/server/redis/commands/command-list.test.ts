@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { timeMsMax } from '../../../../storage/versions/timestamp.ts'
+import { storedExpiryMsMax } from '../../../../server/redis/commands/open-key.ts'
 import { LocalKey } from './local-key.ts'
 
 const holding = (contentType: string, text: string) =>
@@ -113,7 +113,7 @@ test('random members are members, and repeat only for a negative count', () => {
 test('an expiry beyond the range of a row is kept exactly', () => {
   const key = new LocalKey()
   key.run('SET', 'k', 'v', 'PXAT', '9223372036854775807')
-  assert.equal(key.value?.expiresAtMs, timeMsMax)
+  assert.equal(key.value?.expiresAtMs, storedExpiryMsMax)
   assert.equal(key.run('PEXPIRETIME', 'k'), ':9223372036854775807\r\n')
 })
 
