@@ -8,8 +8,11 @@ const programs = [
   'storage/leveldb/salvage/salvage-process.ts',
   'cli/bench/generator/generator-thread.ts'
 ]
-/** classic-level has a native module, and must share the classes of abstract-level with the bundle. */
-const external = ['classic-level', 'abstract-level']
+/**
+ * classic-level has a native module, and must share the classes of abstract-level with the bundle.
+ * The Redis client is large, and only `anneal import` loads it.
+ */
+const external = ['classic-level', 'abstract-level', '@redis/client']
 // CommonJS libraries load the modules of Node.js with `require`.
 const requireShim = [
   "import { createRequire as requireFrom } from 'node:module'",

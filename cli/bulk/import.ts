@@ -1,6 +1,6 @@
 import { createReadStream } from 'node:fs'
 import type { Command } from 'commander'
-import { AnnealClientError, type BatchResult, type Quorum } from '../../client/index.ts'
+import type { BatchResult, Quorum } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
@@ -8,9 +8,10 @@ import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
 import { count, printable } from '../common/format.ts'
 import { quorumOption, timeToLive } from '../common/options.ts'
 import { isStyled, type Terminal } from '../common/terminal.ts'
+import { giveType } from './give-type.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { BadLine, type LineSibling, parseLine } from './line-format.ts'
-import { firstCall, withRetries } from './retry.ts'
+import { firstCall } from './retry.ts'
 import { splitLines } from './split-lines.ts'
 
 type Import = Invocation<{
@@ -31,13 +32,21 @@ const clearLine = '\r\u001b[K'
 
 export function registerImport(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'import', {
-    summary: 'write keys from NDJSON, such as an export',
+    summary: 'write keys from NDJSON, or from a Redis server',
     details:
       'Each line replaces the values of its key, so an import may be run again. A line is {"bucket":"b","key":"k","value":"BASE64"} at the least.\n\n' +
-      'The command skips bad lines and names them. The exit code is 1 if there are any, or if an export was cut short.',
-    examples: ['import users.ndjson', 'import --into people --if-absent < users.ndjson']
+      'The command skips bad lines and names them. The exit code is 1 if there are any, or if an export was cut short.\n\n' +
+      'From a Redis server, it copies database n into the bucket redis-n, and skips and counts the keys that Anneal cannot hold.',
+    examples: [
+      'import users.ndjson',
+      'import --into people --if-absent < users.ndjson',
+      'import redis://127.0.0.1:6379'
+    ]
   })
-    .argument('[file]', 'the file; read from stdin if it is - or omitted')
+    .argument(
+      '[file]',
+      'the file, or a redis:// or rediss:// URL; read from stdin if it is - or omitted'
+    )
     .option('--into <bucket>', 'write to this bucket instead of the one in each line')
     .option('--if-absent', 'skip the keys that have a value')
     .option(
@@ -123,6 +132,10 @@ async function importKeys(invocation: Import, file?: string): Promise<void> {
   }
   // Writes are retried for a while, but a wrong address or quorum should fail at once.
   await firstCall(() => client.batch([], { w: options.w }))
+  if (file !== undefined && /^rediss?:\/\//.test(file)) {
+    const { importRedis } = await import('./import-redis.ts')
+    return importRedis(invocation, file)
+  }
   const tally = new Tally(terminal)
   const hasProgress = isStyled(terminal) && !options.json
   try {
@@ -165,7 +178,7 @@ async function importLines(
       const bucket = into ?? line?.bucket
       if (line?.type !== undefined && bucket !== undefined && !typed.has(bucket)) {
         typed.add(bucket)
-        await giveType({ client, terminal }, bucket, line.type)
+        await adoptType({ client, terminal }, bucket, line.type)
       }
       if (line === null || line.entry === null) continue
       if (bucket === undefined) throw new BadLine('it names no bucket; add one, or use --into')
@@ -183,25 +196,16 @@ async function importLines(
   await writer.finish()
 }
 
-/** Gives a bucket the type of an export, unless it has keys or a type already. The import never drops a bucket. */
-async function giveType(
+/** Gives a bucket the type of an export. If it keeps another type, that is an error only for documents. */
+async function adoptType(
   { client, terminal }: Pick<Import, 'client' | 'terminal'>,
   bucket: string,
   type: BucketType
 ): Promise<void> {
-  const { type: held } = await withRetries(() => client.bucket(bucket))
-  if (held === type) return
-  let reason = 'it was given that type'
-  try {
-    if (held === 'siblings')
-      return void (await withRetries(() => client.setBucket(bucket, { type })))
-  } catch (thrown) {
-    const code = thrown instanceof AnnealClientError ? thrown.code : null
-    if (code !== 'bucket_not_empty' && code !== 'forbidden') throw thrown
-    reason = code === 'forbidden' ? 'only an admin token may change it' : 'it has keys'
-  }
-  const problem = `the export has the type ${type}, but bucket ${printable(bucket)} keeps the type ${held} because ${reason}`
-  if (held !== 'crdt' && type !== 'crdt') return terminal.err(`anneal: ${problem}\n`)
+  const kept = await giveType(client, bucket, type)
+  if (kept === null) return
+  const problem = `the export has the type ${type}, but ${kept.problem}`
+  if (kept.held !== 'crdt' && type !== 'crdt') return terminal.err(`anneal: ${problem}\n`)
   throw new CliExit(exitCodes.failed, `${problem}; choose another bucket with --into`)
 }
 

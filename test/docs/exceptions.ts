@@ -45,7 +45,12 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/operate.md', command: 'sudo', why: service },
   { page: 'docs/how-to/operate.md', command: 'npx anneal node set', why: 'needs a copy of a node' },
   { page: 'docs/how-to/operate.md', command: 'journalctl', why: service },
-  { page: 'docs/how-to/export-and-import.md', command: 'python3', why: 'needs Redis or Riak KV' },
+  { page: 'docs/how-to/export-and-import.md', command: 'python3', why: 'needs Riak KV' },
+  {
+    page: 'docs/how-to/export-and-import.md',
+    command: 'npx anneal import redis:',
+    why: 'needs Redis'
+  },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'cp -r', why: kubernetes },
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'kubectl', why: kubernetes },

@@ -1,0 +1,137 @@
+import type { BatchResult } from '../../client/index.ts'
+import { keyText } from '../../core/key-text.ts'
+import { bucketOf, databaseCount, storedKeyOf } from '../../server/redis/databases.ts'
+import { byteString } from '../../server/redis/reply.ts'
+import type { Invocation } from '../common/command.ts'
+import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
+import { count, printable } from '../common/format.ts'
+import type { Terminal } from '../common/terminal.ts'
+import { giveType } from './give-type.ts'
+import { type KeyLine, KeyWriter } from './key-writer.ts'
+import { RedisSource, tooLarge } from './redis-source.ts'
+
+type RedisImport = Invocation<{ readonly into?: string; readonly ifAbsent?: boolean }>
+
+/** stderr names this many skipped keys for each reason. */
+const namedMax = 10
+
+/** Copies the database that the URL names, or all of them, into the buckets that Redis clients see. */
+export async function importRedis(invocation: RedisImport, address: string): Promise<void> {
+  const { options, terminal, print } = invocation
+  const url = URL.parse(address)
+  if (url === null || !/^\/?\d*$/.test(url.pathname)) {
+    throw new CliExit(
+      exitCodes.usage,
+      'the source is not of the form redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]'
+    )
+  }
+  url.password ||= encodeURIComponent(terminal.env['REDISCLI_AUTH'] ?? '')
+  const [source, tally] = [new RedisSource(url), new Tally(terminal)]
+  try {
+    await source.connect()
+    const databases =
+      url.pathname.length > 1 ? [Number(url.pathname.slice(1))] : await source.databases()
+    if (options.into !== undefined && databases.length > 1) {
+      throw new CliExit(
+        exitCodes.usage,
+        `--into takes one database, and the server has ${databases.join(', ')}: end the URL with one, such as /0`
+      )
+    }
+    for (const database of databases) await copyDatabase(invocation, source, database, tally)
+  } catch (thrown) {
+    if (tally.counts.keys === 0) throw thrown
+    const { exitCode, message } = exitFor(thrown)
+    throw new CliExit(
+      exitCode,
+      `${message}\nthe import stopped and has ${tally.summary}; it is safe to run it again`
+    )
+  } finally {
+    source.close()
+  }
+  await print(
+    { ...tally.counts, skipped: Object.fromEntries(tally.skipped) },
+    () => `${tally.summary}\n`
+  )
+}
+
+async function copyDatabase(
+  { client, options, terminal }: RedisImport,
+  source: RedisSource,
+  database: number,
+  tally: Tally
+): Promise<void> {
+  const { into, ifAbsent = false } = options
+  const bucket = into ?? bucketOf(database)
+  const kept = await giveType(client, bucket, 'consistent')
+  if (kept !== null)
+    throw new CliExit(
+      exitCodes.failed,
+      `the keys of Redis need a consistent bucket, but ${kept.problem}; choose another bucket with --into`
+    )
+  if (into === undefined && database >= databaseCount) {
+    terminal.err(
+      `anneal: Redis clients can select only the databases 0 to ${databaseCount - 1}, so only HTTP serves ${bucket}\n`
+    )
+  }
+  const writer = new KeyWriter(client, {
+    ifAbsent,
+    w: undefined,
+    report: (line, result) => tally.noteResult(line, result)
+  })
+  for await (const found of source.keysOf(database)) {
+    const place = {
+      number: ++tally.counts.keys,
+      bucket,
+      key: keyText(storedKeyOf(byteString(found.key)))
+    }
+    if ('skipped' in found) tally.noteSkipped(place, found.skipped)
+    else await writer.add({ ...place, siblings: [found.sibling] })
+  }
+  await writer.finish()
+}
+
+class Tally {
+  readonly counts = { keys: 0, written: 0, kept: 0, expired: 0 }
+  /** By reason. */
+  readonly skipped = new Map<string, number>()
+  readonly #terminal: Terminal
+
+  constructor(terminal: Terminal) {
+    this.#terminal = terminal
+  }
+
+  noteResult(line: KeyLine, result: BatchResult): void {
+    const { outcome, status, detail } = result
+    if (outcome !== undefined) this.counts[outcome]++
+    else if (status === 413 || 'maxKeyBytes' in result) this.noteSkipped(line, tooLarge, detail)
+    else
+      throw new CliExit(
+        exitCodes.failed,
+        printable(`cannot write ${line.bucket}/${line.key}: ${detail}`)
+      )
+  }
+
+  noteSkipped(
+    { bucket, key }: Pick<KeyLine, 'bucket' | 'key'>,
+    reason: string,
+    detail = reason
+  ): void {
+    const before = this.skipped.get(reason) ?? 0
+    this.skipped.set(reason, before + 1)
+    if (before < namedMax)
+      this.#terminal.err(
+        `anneal: ${printable(`skipped ${bucket}/${key.slice(0, 200)}: ${detail}`)}\n`
+      )
+  }
+
+  get summary(): string {
+    const { written, kept, expired } = this.counts
+    const parts = [
+      `imported ${count(written, 'key')}`,
+      kept > 0 && `skipped ${kept} that had a value`,
+      expired > 0 && `skipped ${expired} that expired meanwhile`,
+      ...[...this.skipped].map(([reason, keys]) => `skipped ${keys} (${printable(reason)})`)
+    ]
+    return parts.filter(Boolean).join(', ')
+  }
+}
