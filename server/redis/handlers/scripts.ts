@@ -1,10 +1,11 @@
 import { hash } from 'node:crypto'
 import { fail, integerOf, optionOf } from '../commands/key-command.ts'
+import { needsSeveralKeys } from '../commands/refused.ts'
 import { refuse } from '../error-replies.ts'
 import { error, ok, ReplyError } from '../reply.ts'
+import { checkScript } from '../scripts/eval.ts'
 import type { Session } from '../session.ts'
 import { type Answer, type Call, checkKey, Encoded, type Handler, handlersOf } from './handler.ts'
-import { needsSeveralKeys } from './refused.ts'
 
 const define = handlersOf('scripts')
 const shaLength = 40
@@ -12,13 +13,21 @@ const shaLength = 40
 export const scriptHandlers: readonly Handler[] = [
   ...evalHandlers('', 'write'),
   ...evalHandlers('_ro', 'read'),
-  define('script|load', 3, (_, [source = '']) => shaOf(source), {
-    preparation:
-      (session, [source = '']) =>
-      () =>
-        session.admit('other', () => stateOf(session).share('scripts', shaOf(source), source)),
-    note: 'The script then works on every node. The nodes forget the least recently used scripts, and all of them if they restart together.'
-  }),
+  define(
+    'script|load',
+    3,
+    ({ session }, [source = '']) => compileError(session, source) ?? shaOf(source),
+    {
+      preparation: (session, [source = '']) =>
+        compileError(session, source) !== null
+          ? null
+          : () =>
+              session.admit('other', () =>
+                stateOf(session).share('scripts', shaOf(source), source)
+              ),
+      note: 'The script then works on every node. The nodes forget the least recently used scripts, and all of them if they restart together.'
+    }
+  ),
   define(
     'script|exists',
     -3,
@@ -99,6 +108,10 @@ function fetchMissing(session: Session, shas: readonly string[]) {
         await session.admit('other', () => stateOf(session).find('scripts', sha.toLowerCase()))
     }
   }
+}
+
+function compileError({ server }: Session, source: string) {
+  return checkScript(source, Math.floor(server.node.clock.now()))
 }
 
 function stateOf({ server }: Session) {

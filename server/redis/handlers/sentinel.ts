@@ -3,11 +3,11 @@
  * next one, so failover needs no election.
  */
 import { type Address, parseAddress } from '../../config/address.ts'
+import { hasNoMessaging } from '../commands/refused.ts'
 import { refuse } from '../error-replies.ts'
 import { encodeReply, map, type Reply } from '../reply.ts'
 import type { Session } from '../session.ts'
 import { Encoded, type Handler, handlersOf } from './handler.ts'
-import { hasNoMessaging } from './refused.ts'
 import { runIdOf } from './server-info.ts'
 
 const define = handlersOf('sentinel')

@@ -4,10 +4,10 @@ import { decodeObject } from '../../../storage/versions/object-codec.ts'
 import { readVersion } from '../../requests/consistent/command.ts'
 import { deleteCommand, putCommand } from '../../requests/consistent/key-changes.ts'
 import { fail, failArity } from '../commands/key-command.ts'
+import { needsSeveralKeys } from '../commands/refused.ts'
 import { partlyApplied, refuse } from '../error-replies.ts'
 import { encodeReply, ok } from '../reply.ts'
 import { type Answer, type Call, Encoded, type Handler, handlersOf } from './handler.ts'
-import { needsSeveralKeys } from './refused.ts'
 
 const note = 'It is atomic for each key, and not across keys.'
 const onKeys = handlersOf('keys', { keys: [1, -1, 1], note })

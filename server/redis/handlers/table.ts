@@ -5,12 +5,12 @@ import {
   fitsArity,
   type KeyCommand
 } from '../commands/key-command.ts'
+import { refusals } from '../commands/refused.ts'
 import { keyCommands } from '../commands/table.ts'
 import { refuse } from '../error-replies.ts'
 import { clientHandlers } from './client.ts'
 import { Encoded, type Handler } from './handler.ts'
 import { keyspaceHandlers } from './keyspace.ts'
-import { refusals } from './refused.ts'
 import { scriptHandlers } from './scripts.ts'
 import { sentinelHandlers } from './sentinel.ts'
 import { commandHandlers, serverHandlers } from './server-info.ts'

@@ -1,6 +1,7 @@
 import { noBucket } from '../../requests/gateway/admission-ticket.ts'
 import { listCommand } from '../commands/command-list.ts'
 import { fail } from '../commands/key-command.ts'
+import { needsSeveralKeys } from '../commands/refused.ts'
 import type { KeyWork } from '../connection/key-queues.ts'
 import { bytesOfWords } from '../connection/request-parser.ts'
 import { bucketOf } from '../databases.ts'
@@ -8,7 +9,6 @@ import { errorReplyOf, refuse, replyTooLarge } from '../error-replies.ts'
 import { nullArray, ok, type Reply, ReplyError, status } from '../reply.ts'
 import type { Session, Transaction, WatchedKey } from '../session.ts'
 import { type Answer, Call, Encoded, encodeAnswer, type Handler, handlersOf } from './handler.ts'
-import { needsSeveralKeys } from './refused.ts'
 
 type FindHandler = (words: readonly string[]) => Handler
 

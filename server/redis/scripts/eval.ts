@@ -11,6 +11,7 @@ import {
   type KeyCommand
 } from '../commands/key-command.ts'
 import { OpenKey, stepsMax } from '../commands/open-key.ts'
+import { refusals } from '../commands/refused.ts'
 import { byteString, error, type Reply, ReplyError, status } from '../reply.ts'
 import { bytesOf, formatInteger, fromLua, toLua } from './conversions.ts'
 import { LuaMachine, ScriptStopped } from './lua-machine.ts'
@@ -153,6 +154,9 @@ const keylessCommands = new Map(
 function call(run: ScriptRun, words: readonly string[]): Reply {
   const name = words[0]?.toLowerCase()
   if (name === undefined) return error('ERR Please specify at least one argument for this call')
+  const refusal = refusals.get(name)
+  if (refusal !== undefined)
+    throw new ScriptStopped(`${name.toUpperCase()} is not supported: ${refusal}`)
   const command = run.commands.get(name) ?? keylessCommands.get(name)
   if (command === undefined) return error('ERR Unknown command called from script')
   if (!fitsArity(command.arity, words.length))

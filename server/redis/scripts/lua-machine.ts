@@ -47,7 +47,7 @@ export type Host = (words: Buffer[]) => ReplyValue
 const pageBytes = 64 * 1024
 /** The C stack has 64 KiB below this address. The floor leaves room for the largest frame. */
 const stackTop = 96_800
-const bounds = { initialPages: 6, pagesMax: 1024, stackFloor: stackTop - 56 * 1024 }
+const bounds = { initialPages: 6, pagesMax: 512, stackFloor: stackTop - 56 * 1024 }
 /** The offset of the field `readonly` in the C struct of a table. */
 const readOnlyOffset = 8
 const unlimited = 2 ** 31 - 1

@@ -27,6 +27,7 @@ const runaways = {
   'a string that doubles': "local s = 'x' while true do pcall(function() s = s .. s end) end",
   'a table that grows': 'local t = {} while true do t[#t + 1] = {} end',
   'a result that contains itself twice': 'local t = {} t[1] = t t[2] = t return t',
+  'a refused command': "redis.pcall('publish', 'channel', 'a')",
   'a key that is not declared': "pcall(redis.call, 'del', KEYS[1], 'other')"
 }
 
@@ -45,6 +46,11 @@ for (const [name, source] of Object.entries(runaways)) {
     assert.deepEqual([before, after], [':1\r\n', '*1\r\n$6\r\nbefore\r\n'])
   })
 }
+
+test('memory has a limit of its own', () => {
+  const source = "local s, t = ('x'):rep(1e6), {} for i = 1, 40 do t[i] = s .. i end"
+  assert.match(laterKey().script(source), /more than 32 MiB of memory/)
+})
 
 test('endless recursion in Lua is an ordinary error', () => {
   assert.match(

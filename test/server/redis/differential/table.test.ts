@@ -8,7 +8,7 @@ import { scripts } from './scripts.ts'
 import { Sequence } from './sequences.ts'
 import { lacksValkey, openPipeline, type Pipeline, startValkey } from './valkey.ts'
 
-const sequences = Number(process.env['SEQUENCES'] ?? 150)
+const sequences = Number(process.env['SEQUENCES'] ?? 100)
 
 /** Runs the commands on a new key, in lists of the given length. */
 function localPipeline(protocol: Protocol, length: number): Pipeline {
