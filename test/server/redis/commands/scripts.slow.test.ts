@@ -48,7 +48,7 @@ for (const [name, source] of Object.entries(runaways)) {
 }
 
 test('memory has a limit of its own', () => {
-  const source = "local s, t = ('x'):rep(1e6), {} for i = 1, 40 do t[i] = s .. i end"
+  const source = `local s = ('x'):rep(1e6) return s${' .. s'.repeat(40)}`
   assert.match(laterKey().script(source), /more than 32 MiB of memory/)
 })
 
