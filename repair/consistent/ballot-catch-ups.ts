@@ -127,7 +127,7 @@ export class BallotCatchUps {
   }
 
   /** Returns the entries for the session queue. */
-  queued(outgoing: OutgoingSessions): QueueEntry[] {
+  queued(run: OutgoingSessions['run']): QueueEntry[] {
     this.#current()
     // A missing vote is more urgent than a low bound.
     const { votes = [], others = [] } = Object.groupBy(this.#open, ({ attempt }) =>
@@ -143,7 +143,7 @@ export class BallotCatchUps {
         partitions: group.map(({ partition }) => partition),
         dueMs: this.#paceOf(peer).sessionAtMs,
         reason: 'ballots',
-        start: (free) => void this.#catchUp(outgoing, peer, free)
+        start: (free) => void this.#catchUp(run, peer, free)
       })
     )
   }
@@ -200,7 +200,11 @@ export class BallotCatchUps {
     this.#wake()
   }
 
-  async #catchUp(outgoing: OutgoingSessions, peer: string, free: readonly number[]): Promise<void> {
+  async #catchUp(
+    run: OutgoingSessions['run'],
+    peer: string,
+    free: readonly number[]
+  ): Promise<void> {
     const { ballots, exchange, flushWatermarks, clock, random } = this.#options
     const begun = this.#beginSessions(peer, free)
     const pace = this.#paceOf(peer)
@@ -209,10 +213,7 @@ export class BallotCatchUps {
     const lowBounds = new Map(
       begun.map(({ partition, session }) => [partition, session.theirs.lowBound])
     )
-    const outcome = await outgoing.run(
-      { peer, partitions, catchesUp: true, lowBounds },
-      ballotRunName
-    )
+    const outcome = await run({ peer, partitions, catchesUp: true, lowBounds }, ballotRunName)
     const isCaughtUp = (partition: number) =>
       outcome.partitions.get(partition)?.verdict === 'caughtUp'
     pace.failures = partitions.some(isCaughtUp) ? 0 : pace.failures + 1

@@ -112,6 +112,18 @@ export class CatchUp {
     return queue
   }
 
+  /** Runs a catch-up of filled partitions for another purpose. It counts for the membership change too, which would repeat it. */
+  readonly runShared: OutgoingSessions['run'] = async (request, name) => {
+    const findings = this.#current()
+    const outcome = await this.#outgoing.run(request, name)
+    if (findings !== this.#current()) return outcome
+    const caughtUp = request.partitions.filter(
+      (partition) => findings.has(partition) && this.#note(request.peer, partition, outcome)
+    )
+    if (caughtUp.length > 0) this.#finish(caughtUp, [], { rows: 0, bytes: 0 })
+    return outcome
+  }
+
   #current(): Map<number, Findings> {
     const ring = this.#options.ring()
     if (ring === this.#ring) return this.#findings

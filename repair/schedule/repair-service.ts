@@ -31,7 +31,7 @@ interface RepairServiceOptions
   readonly hintsBetween: (peer: string) => number
   readonly pace: () => Pace
   /** The catch-ups of consistent buckets. Like those of a membership change, they ignore a pause. */
-  readonly ballotCatchUps: (outgoing: OutgoingSessions) => readonly QueueEntry[]
+  readonly ballotCatchUps: (run: OutgoingSessions['run']) => readonly QueueEntry[]
   readonly storage: LedgerStorage
   /** Keeps an operator's pause across restarts. */
   readonly paused: { read(): boolean; write(paused: boolean): Promise<void> }
@@ -227,7 +227,7 @@ export class RepairService {
     const { peers, catchUp, runs } = this
     const nowMs = clock.monotonic()
     const queue = [
-      ...this.#options.ballotCatchUps(this.outgoing),
+      ...this.#options.ballotCatchUps(catchUp.runShared),
       ...catchUp.queued(),
       ...runs.queued(peers),
       ...this.#background(peers, nowMs)

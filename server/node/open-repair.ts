@@ -249,7 +249,7 @@ function openAntiEntropy(
     enabled: config.repair.enabled,
     intervalMs: config.repair.intervalMs,
     concurrency: config.repair.concurrency,
-    ballotCatchUps: (outgoing) => ballots.queued(outgoing),
+    ballotCatchUps: (run) => ballots.queued(run),
     storage: rows.storage,
     paused: rows.paused,
     timers: peers.polls,

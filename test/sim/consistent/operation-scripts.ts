@@ -226,5 +226,20 @@ export const operationScripts = {
       await s.run('C', 'get')
       await s.run('C', 'append')
     }
+  },
+
+  'a membership change does not repeat the catch-ups of consistent keys': {
+    spares: 1,
+    async play(s) {
+      await s.run('A', 'put')
+      await s.cluster.change(s.id('C'), { replace: { [s.id('A')]: s.id('D') } })
+      await s.catchUp('ABCD', 'askProgress')
+      await s.cluster.untilPhase('joint')
+      const { catchUp } = s.node('D').repair.service
+      catchUp.queued = () => []
+      assert.ok(catchUp.waiting.includes(s.k.partition))
+      await s.catchUp('ABCD', 'askProgress')
+      assert.ok(!catchUp.waiting.includes(s.k.partition))
+    }
   }
 } satisfies Record<string, Script>
