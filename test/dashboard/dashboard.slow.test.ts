@@ -280,6 +280,25 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await page.click('#overview-tab')
   })
 
+  test('writes and deletes only the shown revision of a consistent key', async () => {
+    const { page } = watched
+    await request('PUT', '/buckets/seats', { type: 'consistent' })
+    await open('1a', 'seats')
+    await page.click('#write-key')
+    await page.fill('#edit-text', 'ada')
+    const sent = page.waitForRequest((one) => one.method() === 'PUT')
+    await page.click('#edit-save')
+    assert.equal((await sent).headers()['if-none-match'], '*')
+    await untilText(page, '.value pre', /ada/)
+    await untilText(page, '#inspected', /ballot \d/)
+    await request('PUT', '/kv/seats/1a', { by: 'bob' })
+    for (const outcome of [/written meanwhile/, /is deleted/]) {
+      await page.click('#delete-key')
+      await page.click('#confirm-go')
+      await untilText(page, '#toast', outcome)
+    }
+  })
+
   test('made no request to another origin and logged no error', () => {
     assert.deepEqual(watched.foreign, [])
     assert.deepEqual(watched.errors, [])
