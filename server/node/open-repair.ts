@@ -42,10 +42,17 @@ const compareTimeoutMs = 5000
 
 export type NodeRepair = ReturnType<typeof openRepair>
 
-export function createGovernor(core: NodeCore, { standings, ballots }: Replica): Governor {
+/** Whether this node serves no reads, or casts no votes, in some partition until it has caught up. */
+export function needsRepair(
+  { partitions, isReplica }: Pick<NodeCore, 'partitions' | 'isReplica'>,
+  { standings, ballots }: Pick<Replica, 'standings' | 'ballots'>
+): boolean {
+  const abstains = (partition: number) => !ballots.votes(partition) && isReplica(partition)
+  return standings.isBehindAnywhere || (ballots.isInUse && Array(partitions).keys().some(abstains))
+}
+
+export function createGovernor(core: NodeCore, replica: Replica): Governor {
   const { repair } = core.config
-  const partitions = Array.from({ length: core.partitions }, (_, i) => i)
-  const abstains = (partition: number) => !ballots.votes(partition) && core.isReplica(partition)
   return new Governor({
     clock: core.clock,
     timers: core.timers,
@@ -59,8 +66,7 @@ export function createGovernor(core: NodeCore, { standings, ballots }: Replica):
       eventLoopDelayMs: core.eventLoopDelayMs(),
       pendingBytes: core.store.pendingBytes,
       isUrgent:
-        standings.isBehindAnywhere ||
-        (ballots.isInUse && partitions.some(abstains)) ||
+        needsRepair(core, replica) ||
         core.peers.isAnyBehind ||
         core.cluster.ring.phase !== 'settled'
     })

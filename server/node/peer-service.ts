@@ -14,6 +14,7 @@ import { keyOf } from '../replica/object-key.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
 import { Voter } from '../replica/voter.ts'
 import type { Node } from './node.ts'
+import { needsRepair } from './open-repair.ts'
 
 type Respond = (response: Response) => void
 
@@ -156,7 +157,7 @@ export class PeerService implements PeerHandler {
     return {
       acceptsWrites: node.accepts('value'),
       fullDisk: node.fullDisk(),
-      behind: node.replica.standings.isBehindAnywhere,
+      behind: needsRepair(node, node.replica),
       hints: hints.targets.map((target) => ({
         target,
         count: hints.countFor(target),

@@ -97,6 +97,17 @@ test('a dead minority is replaced without force', async () => {
   assert.deepEqual(await appendToAll(cluster), [2])
 })
 
+test('load does not pause repair on the peers of a replica that waits for its vote', async () => {
+  const cluster = await startCluster()
+  const { governor } = cluster.node('n1').repair
+  await cluster.kill('n2', 'n3')
+  assert.ok(!governor.load.isUrgent)
+  void cluster.host('n2').start()
+  await cluster.until('repair is urgent', () => governor.load.isUrgent)
+  await cluster.until('repair is no longer urgent', () => !governor.load.isUrgent)
+  assert.deepEqual(await appendToAll(cluster), [2])
+})
+
 test('a membership change says that it waits for votes', async () => {
   const cluster = await startCluster()
   await loseDisks(cluster, [], ['n2', 'n3'])

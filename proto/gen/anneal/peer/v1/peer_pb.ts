@@ -711,7 +711,7 @@ export type Ping = Message<"anneal.peer.v1.Ping"> & {
   acceptsWrites: boolean;
 
   /**
-   * The sender serves no reads of some partitions until anti-entropy has repaired them.
+   * The sender serves no reads, or casts no votes, in some partitions until anti-entropy has repaired them.
    *
    * @generated from field: bool behind = 3;
    */
