@@ -1,6 +1,6 @@
 import { cp, mkdir, rm } from 'node:fs/promises'
 import { join } from 'node:path'
-import { build } from 'esbuild'
+import { build, type Plugin } from 'esbuild'
 
 const root = join(import.meta.dirname, '..')
 const programs = [
@@ -20,7 +20,7 @@ const requireShim = [
 ].join('\n')
 
 /** Bundles the server's programs with their libraries into `dist/server` of a package (decision 0011). */
-export async function bundleServer(packageFolder: string): Promise<void> {
+export async function bundleServer(packageFolder: string, plugins: Plugin[] = []): Promise<void> {
   const server = join(packageFolder, 'dist', 'server')
   await rm(server, { recursive: true, force: true })
   await mkdir(server, { recursive: true })
@@ -39,6 +39,7 @@ export async function bundleServer(packageFolder: string): Promise<void> {
     platform: 'node',
     target: 'node22.18',
     external,
+    plugins,
     inject: ['deploy/node-globals.ts'],
     banner: { js: requireShim },
     // A single non-ASCII character makes V8 store the whole file with two bytes per character.

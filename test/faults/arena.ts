@@ -31,6 +31,8 @@ export class Arena {
   roundsDone = 0
   /** The longest time that the replicas took to converge without clients. */
   longestHealingMs = 0
+  /** The clients of a scenario that does not call `begin`. */
+  ownClients: Pick<ClientLoad, 'longestGapMs'> | null = null
   readonly #undo: (() => Promise<void> | void)[] = []
   #cluster: FaultCluster | null = null
   #load: ClientLoad | null = null
@@ -50,7 +52,7 @@ export class Arena {
   }
 
   get longestGapMs(): number {
-    return this.#load?.longestGapMs ?? 0
+    return (this.ownClients ?? this.#load)?.longestGapMs ?? 0
   }
 
   /** Names the nodes and makes their directories; `begin` starts them. */

@@ -1,6 +1,7 @@
 import { existsSync } from 'node:fs'
 import { runCommand, succeeds } from '../../cli/bench/network/command.ts'
 import { mayCreateNamespaces } from '../../cli/bench/network/namespaces.ts'
+import { buildChecker } from './consistent/porcupine.ts'
 import type { Need } from './scenario.ts'
 
 /** For each prerequisite, its Debian package and a check. */
@@ -8,6 +9,7 @@ const programs: Partial<Record<Need, { package: string; isThere: () => Promise<b
   namespaces: { package: 'iproute2 util-linux', isThere: () => succeeds('ip', '-V') },
   python3: { package: 'python3', isThere: () => succeeds('python3', '--version') },
   ext4: { package: 'e2fsprogs', isThere: () => succeeds('mkfs.ext4', '-V') },
+  porcupine: { package: 'golang-go', isThere: buildChecker },
   faketime: { package: 'libfaketime', isThere: async () => libfaketimePath() !== null }
 }
 
@@ -31,7 +33,7 @@ export async function missingNeeds(
   const missing = new Map<Need, string>()
   const isRoot = process.getuid?.() === 0
   for (const need of needs) {
-    if (!isRoot) missing.set(need, 'only root may do this')
+    if (!isRoot && need !== 'porcupine') missing.set(need, 'only root may do this')
     else if (!(await canHave(need, say))) {
       missing.set(
         need,

@@ -64,7 +64,9 @@ async function runAll(
     )
   }
   report(results)
-  return results.every(isAsItShould) ? 0 : 1
+  const isNamedButSkipped =
+    commandLine.only.length > 0 && results.some(({ notTried }) => notTried !== null)
+  return results.every(isAsItShould) && !isNamedButSkipped ? 0 : 1
 }
 
 function report(results: readonly ScenarioResult[]): void {

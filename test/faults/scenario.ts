@@ -1,7 +1,7 @@
 import type { Arena } from './arena.ts'
 
 /** What a scenario needs beyond processes and files. */
-export type Need = 'namespaces' | 'python3' | 'ext4' | 'tun' | 'faketime'
+export type Need = 'namespaces' | 'python3' | 'ext4' | 'tun' | 'faketime' | 'porcupine'
 
 /** One kind of fault and its checks. */
 export interface Scenario {

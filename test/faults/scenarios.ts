@@ -1,4 +1,5 @@
 import { clockScenario } from './clock.faults.ts'
+import { brokenConsistentScenario, consistentScenario } from './consistent/consistent.faults.ts'
 import { damageScenario } from './damage.faults.ts'
 import { fullDiskScenario } from './full-disk.faults.ts'
 import { killScenario } from './kill.faults.ts'
@@ -20,5 +21,7 @@ export const scenarios: readonly Scenario[] = [
   powerScenario,
   unsyncedPowerScenario,
   clockScenario,
-  rotScenario
+  rotScenario,
+  consistentScenario,
+  brokenConsistentScenario
 ]

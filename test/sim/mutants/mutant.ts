@@ -28,7 +28,7 @@ export interface Mutant {
 const root = new URL('../../../', import.meta.url)
 
 /** Returns the mutated contents of the affected files by their URL. Throws unless each edit matches exactly once. */
-export function mutatedFiles({ name, edits }: Mutant): Map<string, string> {
+export function mutatedFiles({ name, edits }: Pick<Mutant, 'name' | 'edits'>): Map<string, string> {
   const files = new Map<string, string>()
   for (const { file, find, replace } of edits) {
     const url = new URL(file, root)

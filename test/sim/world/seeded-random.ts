@@ -64,6 +64,12 @@ export class SeededRandom implements RandomSource {
     throw new RangeError('nothing to pick from')
   }
 
+  shuffled<T>(items: readonly T[]): T[] {
+    const result: T[] = []
+    for (const item of items) result.splice(this.int(result.length + 1), 0, item)
+    return result
+  }
+
   bytes(length: number): Uint8Array {
     const bytes = new Uint8Array(length)
     for (let i = 0; i < length; i += 4) {
