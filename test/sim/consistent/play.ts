@@ -9,8 +9,7 @@ export type ScriptName = keyof typeof ruleScripts | keyof typeof operationScript
 export const scripts: Readonly<Record<string, Script>> = { ...ruleScripts, ...operationScripts }
 
 /** Plays a script and judges its histories. A failed assertion violates the invariant `script`. */
-export async function play(name: string): Promise<LifeReport> {
-  const script = scripts[name]
+export async function play(name: string, script = scripts[name]): Promise<LifeReport> {
   assert.ok(script, `there is a script "${name}"`)
   const stage = await Stage.open(script)
   const { k, l, violations, cluster } = stage
