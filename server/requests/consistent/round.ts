@@ -73,8 +73,11 @@ export class Round {
     } catch (thrown) {
       otherwise = notApplied(thrown)
     }
+    // A version in a dropped generation counts as absent, so its commands may be applied again.
+    const isDropped = this.#context.cluster.generations.isDropped(this.#key.bucket)
     for (const command of this.#commands) {
-      if (command.state !== 'proposed') command.answer(otherwise)
+      if (isDropped) command.answer('declined')
+      else if (command.state !== 'proposed') command.answer(otherwise)
       else
         command.answer(
           outcomeUnknown(
@@ -250,6 +253,7 @@ export class Round {
 
   async #gather(motion: Omit<Motion, 'partition' | 'deadlineMs'>): Promise<VoteTally | null> {
     const term = this.#term
+    const { generations } = this.#context.cluster
     const sentMs = this.#context.clock.monotonic()
     const deadlineMs = this.#commands.reduce(
       (latest, one) => Math.max(latest, one.deadlineMs),
@@ -257,6 +261,8 @@ export class Round {
     )
     const votes = await gatherVotes(this.#context, {
       ...motion,
+      // The replicas refuse a dropped bucket for ever. The request starts again in the new generation.
+      isWanted: () => motion.isWanted() && !generations.isDropped(this.#key.bucket),
       partition: term.partition,
       deadlineMs
     })
