@@ -139,6 +139,9 @@ export class KeyQueues {
     this.#runningBytes += bytes
     try {
       ticket.checkReady()
+      // A closed connection no longer slows its commands down, and they could read gigabytes in vain.
+      if (isReadOnly && session.socket.destroyed)
+        throw new AnnealError('not_ready', 'the client has disconnected')
       await ticket.start(bytes, lists.length)
       const { gateway, node } = session.server
       if (
