@@ -6,7 +6,7 @@ import { bucketOf } from '../databases.ts'
 import { ReplyError } from '../reply.ts'
 import type { Session } from '../session.ts'
 import { type Answer, type Call, checkKey, Encoded, type Handler } from './handler.ts'
-import { findHandler } from './table.ts'
+import { findHandler, handlers } from './table.ts'
 import { enqueue } from './transactions.ts'
 
 const noReply = new Encoded([])
@@ -53,7 +53,7 @@ function check(session: Session, words: ParsedCommand): { handler: Handler; args
         `the command is too large: a value may have ${node.config.limits.maxValueBytes} bytes (limits.maxValueBytes), and a command ${limits.commandBytesMax} (limits.maxInFlightBytes)`
       )
     }
-    const handler = findHandler(words)
+    const handler = findFor(session, words)
     const { name, role, keys } = handler
     session.command = name
     if (role !== 'none') session.authorize(role, keys ? bucketOf(session.database) : noBucket)
@@ -74,6 +74,17 @@ function check(session: Session, words: ParsedCommand): { handler: Handler; args
     throw new ReplyError(
       `EXECABORT Transaction discarded because of: ${messageOf(thrown).replace(/^ERR /, '')}`
     )
+  }
+}
+
+/** Like `findHandler`, but a client that has not authenticated learns only that it must. */
+function findFor(session: Session, words: readonly string[]): Handler {
+  try {
+    return findHandler(words)
+  } catch (thrown) {
+    const isOpen = handlers.get(words[0]?.toLowerCase() ?? '')?.role === 'none'
+    if (!isOpen) session.authorize('read', noBucket)
+    throw thrown
   }
 }
 

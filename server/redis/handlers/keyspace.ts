@@ -49,7 +49,8 @@ async function matchingPage(
     fail('the pattern is much longer than any key: use a shorter one')
   const [prefix = ''] = pattern.slice(0, config.limits.maxKeyBytes).split(/[*?[\\]/, 1)
   const page = await server.databases.list(database, { prefix, after, limit })
-  if (pattern === `${prefix}*`) return page
+  if (pattern === `${prefix}*`)
+    return { keys: page.keys.filter((key) => key.startsWith(prefix)), last: page.last }
   const keys: string[] = []
   let sliceEndMs = clock.monotonic() + matchSliceMs
   for (const key of page.keys) {
