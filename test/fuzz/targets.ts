@@ -3,6 +3,7 @@ import type { FuzzTarget } from './fuzz-target.ts'
 import { acceptorHandshakeTarget, dialerHandshakeTarget } from './handshake-targets.ts'
 import { peerAcceptorTarget, peerLinkTarget } from './link-targets.ts'
 import { coldBodyTarget, framesTarget, handshakeTarget, metadataTarget } from './proto-targets.ts'
+import { redisRequestTarget } from './redis-targets.ts'
 import {
   identityTarget,
   objectKeyTarget,
@@ -40,6 +41,7 @@ export const targets: Readonly<Record<string, (seed: string) => FuzzTarget>> = {
   token: tokenTarget,
   'token-content': tokenContentTarget,
   cursor: cursorTarget,
+  'redis-request': redisRequestTarget,
   address: addressTarget,
   'byte-size': byteSizeTarget
 }

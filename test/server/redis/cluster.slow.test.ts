@@ -1,0 +1,227 @@
+import assert from 'node:assert/strict'
+import { after, type TestContext, test } from 'node:test'
+import { ClusterProcess } from '../../support/cluster-process.ts'
+import { RawConnection } from '../../support/raw-connection.ts'
+import { bearer, rootToken } from '../../support/root-token.ts'
+import { redisClient, type Send } from './redis-client.ts'
+
+const cluster = await ClusterProcess.start({ servesRedis: true, needsTokens: true })
+after(() => cluster.stop())
+
+const range = (length: number) => Array.from({ length }, (_, i) => i)
+const reply = async (send: Send, command: string | string[]) => (await send(command)).join()
+
+async function client(
+  t: TestContext,
+  node: number,
+  database: number,
+  token = rootToken
+): Promise<Send> {
+  const send = await redisClient(t, cluster.node(node), token)
+  await send(`SELECT ${database}`)
+  return send
+}
+
+async function http(method: string, path: string, body?: unknown): Promise<string> {
+  const headers = {
+    ...bearer(rootToken),
+    ...(body !== undefined && { 'Content-Type': 'application/json' })
+  }
+  const response = await fetch(cluster.node(1).url + path, {
+    method,
+    headers,
+    body: JSON.stringify(body)
+  })
+  assert.ok(response.ok, `${method} ${path}: ${response.status}`)
+  return response.text()
+}
+
+async function newToken(name: string, role: string, bucket: string): Promise<string> {
+  const { token } = JSON.parse(
+    await http('POST', '/admin/tokens', { name, role, buckets: [bucket] })
+  )
+  for (const node of cluster.nodes)
+    await node.until(
+      'knows the token',
+      async () => (await fetch(`${node.url}/buckets`, { headers: bearer(token) })).ok
+    )
+  return token
+}
+
+test('twenty servers with a write token create a database at once, and HTTP sees their value', async (t) => {
+  const token = await newToken('shop', 'write', 'redis-1')
+  const clients = await Promise.all(range(20).map((i) => client(t, 1 + (i % 3), 1, token)))
+  const replies = await Promise.all(
+    clients.map((send) => reply(send, 'INCR né'.replace('é', '\xc3\xa9')))
+  )
+  assert.deepEqual(new Set(replies), new Set(range(20).map((i) => `:${i + 1}`)))
+  assert.equal(await http('GET', '/kv/redis-1/né'), '20')
+  await http('DELETE', '/buckets/redis-1')
+  assert.equal(await reply(await client(t, 2, 1, token), 'DBSIZE'), ':0')
+})
+
+test('a bucket of another type is refused and left alone', async (t) => {
+  await http('PUT', '/kv/redis-2/a', 1)
+  await http('PUT', '/buckets/redis-3', { type: 'lww' })
+  const send = await client(t, 1, 2)
+  for (const answer of await send('GET a', 'FLUSHDB', 'SCAN 0'))
+    assert.match(answer, /^-ERR .*redis-2, which has the type siblings/)
+  assert.match((await send('FLUSHALL', 'SELECT 3', 'SET a 1')).join(), /^\+OK,\+OK,-ERR .*type lww/)
+  assert.equal(await http('GET', '/kv/redis-2/a'), '1')
+})
+
+test('a token has its role and its buckets, until it is revoked', async (t) => {
+  const reader = await client(t, 1, 0, await newToken('reader', 'read', 'redis-0'))
+  const writer = await client(t, 1, 0, await newToken('writer', 'write', 'redis-0'))
+  const admin = await client(t, 1, 0, await newToken('admin', 'admin', 'redis-0'))
+  const refused = [
+    ...(await reader(
+      'SET a 1',
+      'DEL a',
+      'MSET a 1',
+      'GETDEL a',
+      'RENAME a b',
+      'EVAL return 0',
+      'SCRIPT FLUSH'
+    )),
+    ...(await writer('FLUSHDB')),
+    ...(await admin('FLUSHALL'))
+  ]
+  assert.match((await writer('MULTI', 'SELECT 1', 'SET a 1', 'EXEC')).join(), /\*2 \+OK -NOPERM/)
+  refused.push(
+    ...(await writer('GET a', 'SCAN 0', 'KEYS *', 'DBSIZE', 'WATCH a', 'EVAL_RO return 1 a'))
+  )
+  for (const answer of refused) assert.match(answer, /^-NOPERM the token/)
+  assert.doesNotMatch(await reply(reader, 'CLIENT LIST'), /user=writer/)
+  assert.equal(await reply(reader, 'GET a'), '$-1')
+  await http('DELETE', '/admin/tokens/reader')
+  assert.match(await reply(reader, 'GET a'), /^-NOAUTH .*revoked/)
+  assert.equal(await reply(admin, 'FLUSHDB'), '+OK')
+  const node = cluster.node(1)
+  const audited = () =>
+    node.log
+      .filter(({ command }) => command === 'flushdb')
+      .map(({ audit, tokenName }) => `${audit} ${tokenName}`)
+  await node.until('has audited', () =>
+    ['refusal writer', 'action admin'].every((line) => audited().includes(line))
+  )
+})
+
+test('a long pipeline keeps its order on each key, also with transactions and large replies', async (t) => {
+  const send = await client(t, 2, 4)
+  const [commands, expected]: [string[], string[]] = [[], []]
+  for (const i of range(2100)) {
+    const [increment, count] = [`INCR k${i % 7}`, `:${Math.floor(i / 7) + 1}`]
+    commands.push(
+      ...(i % 50 === 0
+        ? ['MULTI', increment, 'EXEC', `APPEND log ${'x'.repeat(5000)}`, 'GET log']
+        : [increment])
+    )
+    expected.push(
+      ...(i % 50 === 0
+        ? ['+OK', '+QUEUED', `*1 ${count}`, `:${100 * i + 5000}`, 'x'.repeat(100 * i + 5000)]
+        : [count])
+    )
+  }
+  const replies = await send(...commands)
+  assert.equal(
+    replies.findIndex((answer, i) => answer !== expected[i]),
+    -1
+  )
+})
+
+test('WATCH loses no update, and a transaction that it cannot guard does not run', async (t) => {
+  const send = await client(t, 1, 5)
+  await send('SET n 0')
+  const addFive = async (node: number) => {
+    const own = await client(t, node, 5)
+    for (let added = 0; added < 5; ) {
+      const [, value] = await own('WATCH n', 'GET n')
+      if ((await own('MULTI', `SET n ${Number(value) + 1}`, 'EXEC')).at(-1) !== '*-1') added++
+    }
+  }
+  await Promise.all([1, 2, 3].map(addFive))
+  assert.match(
+    (await send('WATCH n m', 'MULTI', 'DEL n', 'EXEC')).join(),
+    /WATCH is not supported.*redis\.md.*EXECABORT/
+  )
+  assert.match((await send('WATCH m', 'MULTI', 'DEL n', 'EXEC')).join(), /EXEC is not supported/)
+  assert.equal(await reply(send, 'GET n'), '15')
+})
+
+test('a database stays usable while several clients flush it', async (t) => {
+  const work = async (i: number) => {
+    const send = await client(t, 1 + (i % 3), 6)
+    for (const _ of range(10)) {
+      if (i < 3)
+        assert.deepEqual(await send(`SET own${i} 1`, 'FLUSHDB', `GET own${i}`), [
+          '+OK',
+          '+OK',
+          '$-1'
+        ])
+      else assert.match((await send('INCR n', 'MSET a 1 b 2', 'DBSIZE')).join(), /^:\d+,\+OK,:\d$/)
+    }
+  }
+  await Promise.all(range(9).map(work))
+})
+
+test('a scan and a script outlive the node that began them, which answers all that it has applied before it stops', async (t) => {
+  const keys = range(1200)
+    .map((i) => `a-long-common-prefix:${i}`)
+    .sort()
+  const first = await client(t, 3, 7)
+  assert.deepEqual(
+    await first(['MSET', ...keys.flatMap((key) => [key, 'v'])], 'DBSIZE', 'KEYS *'),
+    ['+OK', ':1200', `*1200 ${keys.join(' ')}`]
+  )
+  const sha = await reply(first, ['SCRIPT', 'LOAD', 'return 7'])
+  const found: string[] = []
+  const page = async (send: Send, from: string) => {
+    const [, cursor = '', , ...some] = (await reply(send, `SCAN ${from} COUNT 300`)).split(' ')
+    assert.ok(Number.isSafeInteger(Number(cursor)))
+    found.push(...some)
+    return cursor
+  }
+  let cursor = await page(first, '0')
+
+  const busy = await RawConnection.open(`redis://${cluster.node(3).settings.redis}`)
+  await busy
+    .send(`AUTH ${rootToken}\r\n${'INCR drained\r\n'.repeat(1_000_000)}`)
+    .receivedTimes(':', 1)
+  assert.equal(await cluster.node(3).end('SIGTERM'), 0)
+  assert.equal(
+    (await busy.closed()).split('\r\n').at(-2),
+    `:${await http('GET', '/kv/redis-0/drained')}`
+  )
+
+  cursor = await page(await client(t, 1, 7), cursor)
+  await cluster.node(3).start()
+  await cluster.settled()
+  const restarted = await client(t, 3, 7)
+  while (cursor !== '0') cursor = await page(restarted, cursor)
+  assert.deepEqual(found, keys)
+  assert.deepEqual(await restarted(`EVALSHA ${sha} 1 a`, 'SCRIPT FLUSH'), [':7', '+OK'])
+  assert.match(await reply(await client(t, 2, 7), `EVALSHA ${sha} 0`), /^-NOSCRIPT/)
+})
+
+test('an error says whether the command may have taken effect', async (t) => {
+  const send = await client(t, 1, 8)
+  const others = cluster.others(cluster.node(1))
+  const write = ['MSET', ...range(32).flatMap((i) => [`k${i}`, 'v'])]
+  await send(write)
+  for (const node of others) node.signal('SIGSTOP')
+  const writing = send(write, 'MULTI', 'DEL k0', 'EXEC')
+  await cluster
+    .node(1)
+    .until('has sent the write', async () =>
+      /^anneal_http_requests_in_flight 32$/m.test(await http('GET', '/metrics'))
+    )
+  await Promise.all(others.map((node) => node.end('SIGKILL')))
+  assert.match(
+    (await writing).join(),
+    /^-UNKNOWN the outcome is unknown.*,-NOTAPPLIED an earlier command/
+  )
+  await cluster.settled()
+  for (const answer of await send(write, 'GET other'))
+    assert.match(answer, /^-NOTAPPLIED .*majority/)
+})

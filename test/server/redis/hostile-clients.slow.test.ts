@@ -1,0 +1,120 @@
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { text } from 'node:stream/consumers'
+import { after, type TestContext, test } from 'node:test'
+import { connect } from 'node:tls'
+import { ClusterProcess } from '../../support/cluster-process.ts'
+import { heldBytes } from '../../support/http-request.ts'
+import { residentMib } from '../../support/process-memory.ts'
+import { RawConnection } from '../../support/raw-connection.ts'
+import { newAuthority, nodeTexts, pathsIn, writeTexts } from '../tls/certificates.ts'
+import { redisClient, redisPortOf } from './redis-client.ts'
+
+const mebi = 1024 * 1024
+const set = [
+  'replication.n=1',
+  'storage.memory=256MiB',
+  'limits.maxInFlightBytes=8MiB',
+  'limits.maxInFlightRequests=64'
+]
+const cluster = await ClusterProcess.start({ nodes: 1, servesRedis: true, set })
+after(() => cluster.stop())
+const node = cluster.node(1)
+const times = <T>(length: number, make: (i: number) => T) =>
+  Array.from({ length }, (_, i) => make(i))
+const large = 'x'.repeat(mebi)
+
+async function raw(t: TestContext): Promise<RawConnection> {
+  const connection = await RawConnection.open(`redis://${node.settings.redis}`)
+  t.after(() => connection.destroy())
+  return connection
+}
+
+test('an HTTP request is dropped before its body runs', async (t) => {
+  for (const method of ['POST', 'PUT'])
+    await (await raw(t)).send(`${method} / HTTP/1.1\r\nHost: a\r\n\r\nSET forged 1\r\n`).closed()
+  assert.deepEqual(await (await redisClient(t, node))('GET forged'), ['$-1'])
+})
+
+test('a client that has closed its side still gets its replies', async (t) => {
+  const connection = await raw(t)
+  connection.socket.end('SET half 1\nKEYS half\nGET')
+  assert.equal(await connection.closed(), '+OK\r\n*1\r\n$4\r\nhalf\r\n')
+})
+
+test('an announced length costs nothing, and a value over the limit is skipped', async (t) => {
+  assert.match(await (await raw(t)).send('*1\r\n$1073741824\r\n').closed(), /invalid bulk length/)
+  await (await raw(t)).send('PING\r\n*2000000000\r\n$1000000\r\n').receivedTimes('PONG', 1)
+  const connection = (await raw(t)).send(`*3\r\n$3\r\nSET\r\n$1\r\na\r\n$${64 * mebi}\r\n`)
+  if (!connection.socket.write(Buffer.alloc(64 * mebi))) await once(connection.socket, 'drain')
+  assert.ok((await heldBytes(node.url)) < mebi)
+  assert.match(
+    await connection.send('\r\nPING\r\n').receivedTimes('PONG', 1),
+    /^-ERR .*limits.maxValueBytes/
+  )
+})
+
+test('pipelines beyond the limits of requests and memory wait, and one reply beyond them is refused', async (t) => {
+  const work = async (client: number) => {
+    const send = await redisClient(t, node)
+    const replies = await send(
+      ...times(300, (i) => `SET ${client}:${i} v`),
+      ...times(4, (i) => `SET large${i} ${large}`),
+      ...times(8, (i) => `GET large${i % 4}`)
+    )
+    assert.deepEqual(
+      replies.filter((reply) => reply !== '+OK' && reply !== large),
+      []
+    )
+  }
+  await Promise.all(times(4, work))
+  const [reply = ''] = await (await redisClient(t, node))(`MGET${' large0'.repeat(2000)}`)
+  assert.match(reply, /^-ERR .*limits.maxInFlightBytes/)
+})
+
+const attacks = {
+  'never read large values': times(2000, (i) => `GET large${i % 4}\r\n`).join(''),
+  'never read the replies of the node itself': `ECHO ${'x'.repeat(60_000)}\r\n`.repeat(500),
+  'never finish a command': `*100\r\n${`$${mebi}\r\n${large}\r\n`.repeat(7)}`,
+  'never finish a transaction': `MULTI\r\n${`SET a ${'x'.repeat(60_000)}\r\n`.repeat(120)}`
+}
+
+for (const [name, input] of Object.entries(attacks)) {
+  test(`twenty clients that ${name} hold their share, and others are served`, async (t) => {
+    const send = await redisClient(t, node)
+    const bytes = Buffer.from(input)
+    const attackers = await Promise.all(times(20, () => raw(t)))
+    for (const attacker of attackers) attacker.send(bytes).socket.pause()
+    await node.until('is short of memory', async () => (await heldBytes(node.url)) > 6 * mebi)
+    let peakBytes = 0
+    await node.until('has dropped some of them', async () => {
+      peakBytes = Math.max(peakBytes, await heldBytes(node.url))
+      const [written, read, info = ''] = await send('SET small 1', 'GET small', 'INFO clients')
+      assert.deepEqual([written, read], ['+OK', '1'])
+      return Number(/connected_clients:(\d+)/.exec(info)?.[1]) < 20
+    })
+    // The limit, the reserve, and one connection's overdraft.
+    assert.ok(peakBytes < 28 * mebi, `${peakBytes} bytes`)
+    for (const attacker of attackers) attacker.destroy()
+    await node.until('has released all', async () => (await heldBytes(node.url)) === 0)
+    if (process.platform === 'linux') assert.ok((await residentMib(node.pid)).peak < 512)
+  })
+}
+
+test('with TLS, a client needs what an HTTP client needs', async (t) => {
+  const paths = pathsIn(cluster.directory, 'node')
+  const texts = await nodeTexts(await newAuthority())
+  await writeTexts(paths, texts)
+  await node.end('SIGKILL')
+  const from = node.log.length
+  node.spawn([
+    ...Object.entries(paths).map(([name, path]) => `tls.${name}=${path}`),
+    'http.tls.clientAuth=true'
+  ])
+  await node.logged(/^serving/, from)
+  const open = (options: object) =>
+    connect({ host: '127.0.0.1', port: redisPortOf(node), ...options })
+  assert.equal(await text(open(texts).end('PING\r\nQUIT\r\n')), '+PONG\r\n+OK\r\n')
+  assert.match(await text(open({ ca: texts.ca })), /^-NOAUTH .*no client certificate/)
+  assert.match(await (await raw(t)).send('PING\r\n').closed(), /^-ERR .*rediss:/)
+})
