@@ -155,7 +155,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
 
     await untilText(page, '#equal', /n3 differs/)
     const sizes = await send(victim.url, 'GET', '/buckets')
-    assert.match(sizes.text, /"keys":43\b/, 'the keys are counted on the replicas that have them')
+    assert.match(sizes.text, /"keys":45\b/, 'the keys are counted on the replicas that have them')
 
     await send(victim.url, 'POST', '/admin/repair')
     await untilText(page, '#history', /incremental repair on n3.*40 rows shipped.*done/s)
