@@ -237,7 +237,22 @@ export const deleteSchema = {
   headers: optionalFields(writeConditions)
 }
 
-const amount = text('A whole number of 64 bits, which may be negative; 1 if it is absent')
+/** Matches exactly the signed integers of 64 bits. A JSON number would round the large ones. */
+function int64Pattern(): string {
+  const limit = String(2n ** 63n)
+  // A smaller number of the same length shares a prefix with the limit, and then has a smaller digit.
+  const below = [...limit].flatMap((digit, i) =>
+    digit === '0'
+      ? []
+      : `${limit.slice(0, i)}[${i === 0 ? 1 : 0}-${Number(digit) - 1}][0-9]{${limit.length - i - 1}}`
+  )
+  return `^(0|-${limit}|-?([1-9][0-9]{0,17}|${below.join('|')}))$`
+}
+
+const amount = Type.String({
+  pattern: int64Pattern(),
+  description: 'A whole number of 64 bits, which may be negative; 1 if it is absent'
+})
 const sum = {
   description: 'The new number',
   headers: { ...keyHeaders, ...expires },
