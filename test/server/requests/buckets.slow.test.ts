@@ -103,7 +103,7 @@ test('the response to a bucket GET is a valid PUT body', async () => {
 test('invalid properties are refused with the field, its value and the allowed values', async () => {
   const cases: readonly (readonly [body: unknown, field: string, words: RegExp])[] = [
     [{ type: 'last' }, 'type', /type is "last".*siblings or lww or crdt/],
-    [{ type: 'consistent' }, 'type', /type is "consistent"/],
+    [{ type: 'Consistent' }, 'type', /type is "Consistent".*or consistent/],
     [{ type: true }, 'type', /type is true/],
     [{ ttl: '60' }, 'ttl', /ttl is "60".*whole number/],
     [{ ttl: true }, 'ttl', /ttl is true/],
