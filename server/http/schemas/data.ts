@@ -251,6 +251,7 @@ function int64Pattern(): string {
 
 const amount = Type.String({
   pattern: int64Pattern(),
+  'x-takes': 'a whole number that fits in 64 bits',
   description: 'A whole number of 64 bits, which may be negative; 1 if it is absent'
 })
 const sum = {
