@@ -108,6 +108,9 @@ export const deletedKeys: Situation = (drawn) => {
   }
 }
 
+/** Like `deletedKeys`, on more nodes than replicas. Their answers to a listing then have more keys together than a page. */
+export const scatteredKeys: Situation = (drawn) => ({ ...deletedKeys(drawn), nodes: 6 })
+
 /** Like `everyRequest`, while bits flip in the rows of one node. */
 export const flippedRows: Situation = (drawn) => ({
   ...everyRequest(drawn),

@@ -10,6 +10,7 @@ import {
   manyHints,
   patchedDocuments,
   returningReplicas,
+  scatteredKeys,
   shortOutages,
   skewedClocks
 } from '../situations.ts'
@@ -299,7 +300,7 @@ export const serverMutants: readonly Mutant[] = [
     name: 'page-skips-a-key',
     rule: 'A page that has no room for a key ends before it.',
     caughtBy: ['listing'],
-    situation: deletedKeys,
+    situation: scatteredKeys,
     edits: [
       {
         file: 'server/requests/list/listings.ts',
