@@ -21,6 +21,8 @@ export interface RoundPlannerOptions {
   readonly awaitsProof: (peer: string, partition: number, isAllUp: boolean) => boolean
   /** See `WatermarkFacts`. */
   readonly hasUpdatesFor: (peer: string, partition: number) => boolean
+  /** See `WatermarkFacts`. */
+  readonly awaitsConfirmation: (peer: string, partition: number) => boolean
 }
 
 /** Every partition is compared with every replica once in this many intervals, changed or not. */
@@ -36,7 +38,8 @@ const returnMs = 5000
  *
  * - A partition is compared if it has changed, if its watermark waits for a proof, or in the full round.
  * - Between two regions, only the two *gateways* of a partition compare it. The other pairs do so once after the start
- *   and in the full round, when the rows have spread, as a check that does not rely on a third node.
+ *   and in the full round, when the rows have spread, as a check that does not rely on a third node. They go on while
+ *   one of them needs a proof with the other before it may vouch for its rows.
  */
 export class RoundPlanner {
   readonly #options: RoundPlannerOptions
@@ -100,14 +103,17 @@ export class RoundPlanner {
     // Gateways get time to bring the regions together, but cannot keep the other pairs waiting for ever.
     const isHealed = upForMs(peer) >= (isRepairing ? fullRoundMs : intervalMs)
     const stage = this.stageWith(peer)
-    const { selfId, ring, isUp, awaitsProof, hasUpdatesFor, regionOf } = this.#options
+    const { selfId, ring, isUp, regionOf } = this.#options
+    const { awaitsProof, hasUpdatesFor, awaitsConfirmation } = this.#options
     const isFar = regionOf(peer) !== regionOf(selfId)
     return shared.filter((partition) => {
       const equalAt = this.#equalAt.get(peer)?.get(partition)
       const lastEqualMs = this.#ledger.entry(partition, peer).lastEqualMs ?? 0
       const isStale = equalAt === undefined || Math.abs(clock.now() - lastEqualMs) >= fullRoundMs
-      if (!this.#isRegular(peer, partition))
-        return isStale && (isHealed || (stage >= 3 && !isRepairing))
+      if (!this.#isRegular(peer, partition)) {
+        const isNeeded = isStale || awaitsConfirmation(peer, partition)
+        return isNeeded && (isHealed || (stage >= 3 && !isRepairing))
+      }
       if (isStale || equalAt !== changesIn(partition) || hasUpdatesFor(peer, partition)) return true
       // Proofs of other pairs are worth fetching only if all replicas can give theirs. Gateways send theirs as updates.
       const replicas = ring().replicas(partition)

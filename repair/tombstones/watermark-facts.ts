@@ -71,6 +71,16 @@ export class WatermarkFacts {
     return statement !== null && fingerprintOf(statement) !== this.#told.get(`${peer} ${partition}`)
   }
 
+  /**
+   * Whether this node needs a proof with the peer before it may vouch for the partition again, after a crash or damage.
+   * Equal rows are not enough, because a session proves nothing while the partition's ballots are unsettled.
+   */
+  awaitsConfirmation(peer: string, partition: number): boolean {
+    return (
+      !this.#standings.may('vouch', partition) && !this.#watermarks.isProvenWith(peer, partition)
+    )
+  }
+
   /** Returns this node's facts at the start of a session. */
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
     const watermarks = this.#watermarks

@@ -177,6 +177,11 @@ export class Watermarks {
     }
   }
 
+  /** Whether a session with the peer has proven the partition since the start, and since any damage. */
+  isProvenWith(peer: string, partition: number): boolean {
+    return this.#equalWith.get(partition)?.has(peer) === true
+  }
+
   /** Records a relayed proof. For its own pairs, a node trusts only its disk. */
   hearProof(proof: PairProof): void {
     const isReadable = this.reports.missingArchives(proof.table).length === 0

@@ -282,6 +282,7 @@ function openAntiEntropy(
     hasRoom: (id) => (id === core.selfId ? core.fullDisk() : peers.fullDisk(id)) === null,
     awaitsProof: (...what) => replica.watermarks.lag.awaitsProof(...what),
     hasUpdatesFor: (peer, partition) => replica.facts.hasUpdatesFor(peer, partition),
+    awaitsConfirmation: (peer, partition) => replica.facts.awaitsConfirmation(peer, partition),
     startSession: (request) =>
       initiator.start({
         ...request,

@@ -93,6 +93,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     },
     awaitsProof: () => false,
     hasUpdatesFor: () => false,
+    awaitsConfirmation: () => false,
     isFar: () => false,
     incompatibility: () => null,
     hintsBetween: () => 0,

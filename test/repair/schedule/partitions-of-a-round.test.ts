@@ -1,0 +1,48 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { Log } from '../../../core/ports.ts'
+import { Ledger } from '../../../repair/schedule/ledger.ts'
+import { RoundPlanner } from '../../../repair/schedule/partitions-of-a-round.ts'
+import { foundedRing, memberOf } from '../../ring/arbitraries.ts'
+import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { doneOutcome } from './outcomes.ts'
+
+const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }
+const intervalMs = 10_000
+const partitions = [0, 1, 2, 3, 4, 5, 6, 7]
+
+describe('the rounds between two regions', () => {
+  it('compare a pair that is not the gateways again, until a crashed node has its proof', async () => {
+    const time = new VirtualTime()
+    const members = ['eu1', 'eu2', 'us1', 'us2'].map((id) => memberOf(id))
+    const ring = foundedRing(members, { partitions: partitions.length, replication: { n: 4 } })
+    const ledger = new Ledger({ read: () => null, write: async () => {} }, silent)
+    let hasProof = false
+    const planner = new RoundPlanner(
+      {
+        selfId: 'eu1',
+        intervalMs,
+        clock: time.clock,
+        ring: () => ring,
+        isUp: () => true,
+        hasRoom: () => true,
+        upForMs: () => time.nowMs,
+        regionOf: (id) => id.slice(0, 2),
+        changesIn: () => 0,
+        trees: { changes: 0 },
+        awaitsProof: () => !hasProof,
+        hasUpdatesFor: () => false,
+        awaitsConfirmation: () => !hasProof
+      },
+      ledger
+    )
+    ledger.onEqual = (peer, partition) => planner.foundEqual(peer, partition)
+    await time.advance(intervalMs)
+    ledger.record('us1', doneOutcome(partitions).partitions, { since: 0, nowMs: time.clock.now() })
+    await time.advance(intervalMs)
+
+    assert.deepEqual(planner.roundWith('us1', partitions), partitions)
+    hasProof = true
+    assert.deepEqual(planner.roundWith('us1', partitions), [])
+  })
+})
