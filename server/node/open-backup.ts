@@ -229,7 +229,7 @@ function destinationOf(node: Parts): Destination {
       if (!isDefault(cluster.propertiesOf(bucket))) return true
       signal.throwIfAborted()
       const options = { r: data.readQuorum(bucket, {}), sloppy: false, timeoutMs: readTimeoutMs }
-      return data.inCurrentGeneration(bucket, () =>
+      return data.listInCurrentGeneration(bucket, () =>
         node.requests.listings.hasLiveKey(data.checkBucket(bucket), options)
       )
     },

@@ -42,7 +42,7 @@ export async function changeBucket(
   const typeNow = () => cluster.propertiesOf(bucket).type
   await catchUp(node, changesType())
   // If another client gives the bucket this type meanwhile, its first keys must be neither refused nor dropped.
-  await node.requests.data.inCurrentGeneration(bucket, async () => {
+  await node.requests.data.listInCurrentGeneration(bucket, async () => {
     if (!changesType() || !(await hasKeys(node, bucket))) return
     const message = `bucket ${JSON.stringify(bucket)} has keys of the type ${typeNow()}, so it cannot become ${change.type}: drop the bucket first, or use another one`
     throw new AnnealError('bucket_not_empty', message)

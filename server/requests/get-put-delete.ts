@@ -136,24 +136,21 @@ export class DataService {
   }
 
   /**
-   * Runs a request, and starts it again if this node learns meanwhile that the bucket has a new generation. What the first
-   * attempt has read or written is dropped, so a write is never applied twice. `attempt` must look up the generation itself.
+   * Runs a request, and starts it again if this node learns meanwhile that the bucket has a new generation. `attempt` must look
+   * up the generation itself.
+   *
+   * A command on a consistent key starts again only if it was not applied. Otherwise a client could read its effect before the
+   * drop, and a second time afterwards. Its majority shows that it came before the drop.
    *
    * Errors: those of `attempt`; `bucket_dropped` if the generation keeps changing.
    */
-  async inCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
-    const { cluster } = this.#context
-    for (let attempts = 0; attempts < generationsPerRequestMax; attempts++) {
-      const generation = cluster.generationOf(bucket)
-      try {
-        const result = await attempt()
-        if (compareGenerations(generation, cluster.generationOf(bucket)) === 0) return result
-      } catch (thrown) {
-        const isCurrent = compareGenerations(generation, cluster.generationOf(bucket)) === 0
-        if (isCurrent || AnnealError.from(thrown).code === 'timeout') throw thrown
-      }
-    }
-    throw bucketDropped(bucket)
+  inCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
+    return this.#followGenerations(bucket, attempt, 'consistent')
+  }
+
+  /** Like `inCurrentGeneration`, for a listing. No majority confirms a listing, so it starts again in every type of bucket. */
+  listInCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
+    return this.#followGenerations(bucket, attempt, null)
   }
 
   readQuorum(bucket: string, request: RequestOptions): QuorumSpec {
@@ -185,6 +182,31 @@ export class DataService {
     }
     if (text.isWellFormed() || keyText(bytes) === text) return bytes
     throw new AnnealError('bad_key', `the ${what} is not well-formed Unicode`)
+  }
+
+  /** In a bucket of the type `finalIn`, the first result counts even if the generation has changed. */
+  async #followGenerations<T>(
+    bucket: string,
+    attempt: () => Promise<T>,
+    finalIn: 'consistent' | null
+  ): Promise<T> {
+    const { cluster } = this.#context
+    for (let attempts = 0; attempts < generationsPerRequestMax; attempts++) {
+      const generation = cluster.generationOf(bucket)
+      try {
+        const result = await attempt()
+        if (
+          compareGenerations(generation, cluster.generationOf(bucket)) === 0 ||
+          generation.type === finalIn
+        )
+          return result
+      } catch (thrown) {
+        const isCurrent = compareGenerations(generation, cluster.generationOf(bucket)) === 0
+        const { code, details } = AnnealError.from(thrown)
+        if (isCurrent || code === 'timeout' || details['applied'] === 'unknown') throw thrown
+      }
+    }
+    throw bucketDropped(bucket)
   }
 
   #serviceOf(key: ObjectKey): KeyService {

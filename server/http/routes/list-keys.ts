@@ -60,7 +60,7 @@ async function listKeys(
   const prefix = Buffer.from(query.prefix ?? '')
   const listing = { bucket: Buffer.from(bucket), prefix, reverse: query.reverse === true }
   const after = query.cursor ? decodeCursor(node.keys, query.cursor, listing) : null
-  const page = await node.data.inCurrentGeneration(bucket, () => {
+  const page = await node.data.listInCurrentGeneration(bucket, () => {
     const whole = rangeOf(keysWithPrefix(node.data.checkBucket(bucket), prefix), query)
     return node.requests.listings.page({
       range: after === null ? whole : restOf(whole, after),

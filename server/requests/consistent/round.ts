@@ -28,6 +28,7 @@ import {
 } from './command.ts'
 import { gatherVotes, type Motion } from './gather-votes.ts'
 import { lacksRoom, withheldResult } from './reserved-read.ts'
+import { mayHaveSuccessor } from './successor.ts'
 import type { Term } from './term.ts'
 import type { VoteTally } from './vote-tally.ts'
 
@@ -73,10 +74,12 @@ export class Round {
     } catch (thrown) {
       otherwise = notApplied(thrown)
     }
-    // A version in a dropped generation counts as absent, so its commands may be applied again.
+    // A version in a dropped generation counts as absent, so its commands may be applied again unless a client has read it.
     const isDropped = this.#context.cluster.generations.isDropped(this.#key.bucket)
+    const isProposed = isDropped && this.#commands.some(({ state }) => state === 'proposed')
+    const mayBeRead = isProposed && (await mayHaveSuccessor(this.#context, this.#term))
     for (const command of this.#commands) {
-      if (isDropped) command.answer('declined')
+      if (isDropped && !(mayBeRead && command.state === 'proposed')) command.answer('declined')
       else if (command.state !== 'proposed') command.answer(otherwise)
       else
         command.answer(

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { AnnealError } from '../../../core/errors.ts'
 import { CommandHistory } from './command-history.ts'
 import type { Script, Stage } from './stage.ts'
 
@@ -23,6 +24,19 @@ const proposersOf = (s: Stage, names: string) =>
   [...names]
     .filter((name) => s.node(name).requests.commands.proposer.proposes(s.k.partition))
     .join('')
+
+/** Increments `l` as a client would. Resolves with true, or with the `applied` of the error. */
+const incrementThrough = (s: Stage, name: string) =>
+  s
+    .node(name)
+    .data.increment('consistent', s.l.name, { by: 1n, timeoutMs: 10_000 })
+    .then(
+      () => true,
+      (thrown) => AnnealError.from(thrown).details['applied']
+    )
+
+const stateAfterDrop = async (s: Stage) =>
+  (await s.cluster.sim.settle(s.node('C').data.get('consistent', s.l.name, {}))).state
 
 /** Schedules for forwarding, restarts, disk faults and the acts of operators. */
 export const operationScripts = {
@@ -50,6 +64,55 @@ export const operationScripts = {
       const error = await s.cluster.sim.settle(answer)
       await s.run('C', 'get')
       assert.deepEqual([error?.details['applied'], s.k.lastValue], ['unknown', '1,2,'])
+    }
+  },
+
+  'a write that was read is not applied again after a drop that its coordinator hears of': {
+    async play(s) {
+      s.connect('ABC')
+      await s.run('A', 'put')
+      s.host('A').disk.stallMs = 500
+      s.hold((_from, to, kind) => to === 'C' && kind === 'accept')
+      const increment = incrementThrough(s, 'C')
+      await s.wait(100)
+      // Only C hears of the drop, so A and B confirm the write and would show it.
+      s.hold((from, to) => from === 'C' || to === 'C')
+      s.node('C').cluster.emptyBucket('consistent')
+      await s.wait(1500)
+      s.release()
+      assert.equal(await s.cluster.sim.settle(increment), true)
+      await s.wait(5000)
+      assert.equal(await stateAfterDrop(s), 'none')
+    }
+  },
+
+  'a write that a later proposer has shown is not applied again after a drop': {
+    async play(s) {
+      await s.run('A', 'put')
+      s.host('A').disk.stallMs = 2000
+      s.only('AB')
+      const increment = incrementThrough(s, 'A')
+      await s.wait(100)
+      s.only('BC')
+      const { data } = s.node('B')
+      assert.equal(
+        (await s.cluster.sim.settle(data.get('consistent', s.l.name, {}))).state,
+        'found'
+      )
+      s.connect('ABC')
+      for (const name of 'ABC') s.node(name).cluster.emptyBucket('consistent')
+      assert.equal(await s.cluster.sim.settle(increment), 'unknown')
+      assert.equal(await stateAfterDrop(s), 'none')
+    }
+  },
+
+  'a proposer that has missed a drop applies the write in the new generation': {
+    async play(s) {
+      await s.run('A', 'put')
+      s.connect('ABC')
+      for (const name of 'BC') s.node(name).cluster.emptyBucket('consistent')
+      assert.equal(await s.cluster.sim.settle(incrementThrough(s, 'A')), true)
+      assert.equal(await stateAfterDrop(s), 'found')
     }
   },
 
