@@ -26,6 +26,11 @@ export interface SessionPorts {
 const batchSize = 8
 /** An estimate of the processor time for listing the differing leaves of one partition. */
 const listingMs = 2
+/**
+ * The partitions that urgent repair lists at once. On a busy node each listing earns the longest sleep, however little it reads.
+ * A restarted replica differs in all partitions, and one at a time it would not vote for half a minute.
+ */
+const urgentListings = 16
 
 /**
  * Paces and cancels the work of one session. A session awaits only this class, which charges the time between two calls
@@ -143,8 +148,9 @@ export class SessionWorker {
       return this.#ports.replica.list(partition, indexes)
     }
     // Partitions are read together, because each read takes several ticks, however few rows it finds.
-    const { isBusy, tickMs } = this.#ports.budget
-    const atOnce = isBusy ? Math.ceil(tickMs / listingMs) : batchSize
+    const { isBusy, isUrgent, tickMs } = this.#ports.budget
+    const usual = isBusy ? Math.ceil(tickMs / listingMs) : batchSize
+    const atOnce = isBusy && isUrgent ? urgentListings : usual
     const groups = batches(Map.groupBy(leaves, partitionOfLeaf), atOnce)
     const listAll = async (some: [number, number[]][]) => (await Promise.all(some.map(list))).flat()
     return this.run(() => this.#listing.inside(() => this.#paced(groups, listAll)))

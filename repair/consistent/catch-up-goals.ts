@@ -1,5 +1,6 @@
 import type { Plain } from '../../core/protobuf.ts'
 import type { BallotState } from '../../proto/gen/anneal/peer/v1/consistent_pb.ts'
+import { majority } from '../../ring/replication.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { isMajorityOf, isVotingMajority } from '../../ring/voting-majority.ts'
 import type { BallotRow } from '../../storage/rows/ballot-store.ts'
@@ -86,6 +87,21 @@ export function hasCaughtUpToVote(situation: Situation): boolean {
         (id) => id === selfId || isGone(id) || hasTakenPart(id) || (i > 0 && isUnsound(id))
       )
   )
+}
+
+/**
+ * The removed nodes that rule 10 would have waited for. If there are any, this replica has lost data and votes without a majority of
+ * intact disks, so a confirmed write may be lost.
+ */
+export function removedSources(situation: Situation): string[] {
+  const { selfId, ring, partition, row, isInUse, declaredDead, caughtUp } = situation
+  const [oldest] = ring.inForce
+  const replicas = oldest?.replicas[partition] ?? []
+  const hasLostData = isInUse && row.promise > 0 && row.disk !== 'sound'
+  if (!hasLostData || !replicas.includes(selfId)) return []
+  const isSound = (id: string) => caughtUp.get(id)?.isSound === true
+  if (replicas.filter(isSound).length >= majority(replicas.length)) return []
+  return replicas.filter((id) => id !== selfId && declaredDead.has(id) && !isSound(id))
 }
 
 /**

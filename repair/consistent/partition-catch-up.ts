@@ -11,6 +11,7 @@ import {
   mayVoteOnTrust,
   mustLead,
   type PeerBallots,
+  removedSources,
   type Situation
 } from './catch-up-goals.ts'
 
@@ -30,6 +31,8 @@ export interface PartitionCatchUpOptions {
   /** False for a peer that is down or stopping. */
   readonly isUp: (id: string) => boolean
   readonly declaredDead: () => ReadonlySet<string>
+  /** Called when this replica begins to vote only because these nodes were removed. See `removedSources`. */
+  readonly onPossibleLoss: (partition: number, removed: readonly string[]) => void
 }
 
 /** The progress towards one goal. New evidence against this replica, or a new term, begins another attempt. */
@@ -111,13 +114,19 @@ export class PartitionCatchUp {
     }
     if (attempt.goal === 'vote') {
       const isTrusted = hasWaited && standings.may('serve', partition) && mayVoteOnTrust(situation)
-      if (isTrusted || hasCaughtUpToVote(situation)) ballots.beginVoting(partition)
+      if (isTrusted || hasCaughtUpToVote(situation)) this.#beginVoting(situation)
     } else if (attempt.goal === 'complete') {
       if (hasCompleted(situation)) this.#completedInTenure = ballots.tenureIn(partition)
     } else if (attempt.goal === 'term') this.#concludeTerm(situation)
     else if (mustLead(situation)) terms.lead(partition)
     // The source may raise its low bound again.
     else attempt.caughtUp.clear()
+  }
+
+  #beginVoting(situation: Situation): void {
+    const removed = removedSources(situation)
+    this.#options.ballots.beginVoting(this.partition)
+    if (removed.length > 0) this.#options.onPossibleLoss(this.partition, removed)
   }
 
   #concludeTerm({ selfId, ring, partition, caughtUp }: Situation): void {

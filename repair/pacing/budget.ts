@@ -13,6 +13,8 @@ export interface BudgetOptions {
 interface BudgetOwner {
   readonly requestsPerSecond: () => number
   readonly onTake: () => void
+  /** See `Load.isUrgent`. */
+  readonly isUrgent: () => boolean
 }
 
 /** The work that repair does before it yields to an event loop with short ticks. */
@@ -63,6 +65,11 @@ export class Budget {
   /** Whether there are enough client requests for repair to sleep. */
   get isBusy(): boolean {
     return this.#owner.requestsPerSecond() >= busyRequestsMin
+  }
+
+  /** Whether a replica or a membership change is waiting for repair. */
+  get isUrgent(): boolean {
+    return this.#owner.isUrgent()
   }
 
   /**

@@ -28,6 +28,7 @@ export class Governor {
     this.foreground = new ForegroundLatency(options.clock, () => this.#wake())
     this.budget = new Budget(options, {
       onTake: () => this.#wake(),
+      isUrgent: () => this.#load.isUrgent,
       requestsPerSecond: () => this.foreground.requestsPerSecond
     })
     this.#control = new RateControl(options)

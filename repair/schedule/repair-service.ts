@@ -32,6 +32,8 @@ interface RepairServiceOptions
   readonly pace: () => Pace
   /** The catch-ups of consistent buckets. Like those of a membership change, they ignore a pause. */
   readonly ballotCatchUps: (run: OutgoingSessions['run']) => readonly QueueEntry[]
+  /** Whether this node or the peer must catch up before it votes on consistent keys. */
+  readonly awaitsVotes: (peer: string) => boolean
   readonly storage: LedgerStorage
   /** Keeps an operator's pause across restarts. */
   readonly paused: { read(): boolean; write(paused: boolean): Promise<void> }
@@ -40,6 +42,8 @@ interface RepairServiceOptions
 const stepMsMin = 20
 /** A paused session keeps its partitions locked against other peers, so it ends after this. */
 const pausedSessionMsMax = 10_000
+/** After a peer has come up, background repair leaves the partitions to the catch-ups for votes for at most this long. */
+const votesFirstMsMax = 10_000
 /** The responder does not count rows per partition. */
 const equal: PartitionOutcome = { verdict: 'equal', reason: '', ...nothingShipped }
 
@@ -238,12 +242,16 @@ export class RepairService {
 
   #background(peers: readonly PeerFacts[], nowMs: number): QueueEntry[] {
     const { pauseReason, outgoing } = this
+    const { awaitsVotes, intervalMs } = this.#options
+    const holdMs = Math.min(votesFirstMsMax, intervalMs)
     if (pauseReason === '') this.#lastUnpausedMs = nowMs
     else if (nowMs - this.#lastUnpausedMs > pausedSessionMsMax) outgoing.cancel(pauseReason, null)
     return peers.flatMap((peer) => {
       const { entries, waitReason } = this.#scheduler.queued(peer, pauseReason, nowMs)
-      this.#waitReasons.set(peer.id, waitReason)
-      return entries
+      // A round locks all partitions, and would ship the rows that the catch-ups fetch anyway.
+      const isHeld = entries.length > 0 && peer.upForMs < holdMs && awaitsVotes(peer.id)
+      this.#waitReasons.set(peer.id, isHeld ? 'consistent keys catch up first' : waitReason)
+      return isHeld ? [] : entries
     })
   }
 

@@ -77,8 +77,12 @@ export function createGovernor(core: NodeCore, replica: Replica): Governor {
 export function openRepair(core: NodeCore, parts: RepairParts) {
   const { replica, governor, handoff } = parts
   const reports = openReports(core, parts)
-  const ballots = openBallotCatchUps(core, replica, parts.requests.commands.proposer, (): void =>
-    service.wake()
+  const ballots = openBallotCatchUps(
+    core,
+    replica,
+    parts.requests.commands.proposer,
+    parts.history,
+    (): void => service.wake()
   )
   const { service, requestFailures } = openAntiEntropy(core, parts, reports, ballots.catchUps)
   const { tasks, collection, droppedRows, scrub } = openMaintenance(core, parts)
@@ -256,6 +260,11 @@ function openAntiEntropy(
     intervalMs: config.repair.intervalMs,
     concurrency: config.repair.concurrency,
     ballotCatchUps: (run) => ballots.queued(run),
+    // A node that is behind needs the round to serve reads.
+    awaitsVotes: (peer) =>
+      replica.ballots.isInUse &&
+      !replica.standings.isBehindAnywhere &&
+      (peers.isBehind(peer) || needsRepair(core, replica)),
     storage: rows.storage,
     paused: rows.paused,
     timers: peers.polls,

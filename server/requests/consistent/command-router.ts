@@ -276,6 +276,18 @@ export class CommandRouter {
       )
     }
     const asked = replicas.length
+    // With a majority up, the missing votes are those of replicas that are catching up. `answered` is an upper bound.
+    if (isVotingMajority(cluster.ring, partition, isUp)) {
+      const message = `${need}, but cannot reach ${down.join(', ')}, and another replica is slow or must catch up before it votes: ${advice}`
+      const needed = majority(asked)
+      return new AnnealError('quorum_unavailable', message, {
+        applied: false,
+        needed,
+        answered: needed - 1,
+        asked,
+        down
+      })
+    }
     const details = {
       applied: false,
       needed: majority(asked),

@@ -8,6 +8,9 @@ export function timeBudget(
   take: Budget['take'] = async () => {}
 ): Budget {
   const limits = { bytesPerSecondMax: 0, bytesPerSecondMaxAcrossRegions: 0, isFar: () => false }
-  const budget = new Budget({ clock, timers, ...limits }, { requestsPerSecond, onTake() {} })
+  const budget = new Budget(
+    { clock, timers, ...limits },
+    { requestsPerSecond, onTake() {}, isUrgent: () => false }
+  )
   return Object.assign(budget, { take })
 }

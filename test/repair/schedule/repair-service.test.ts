@@ -54,6 +54,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     members: ['n1', 'n2', 'n3'],
     pace: { state: 'running', bytesPerSecond: 1, reason: '' } satisfies Pace as Pace,
     paused: false,
+    awaitsVotes: false,
     concurrency: 2
   }
   const ring = () =>
@@ -63,6 +64,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     )
   const service = new RepairService({
     ballotCatchUps: () => [],
+    awaitsVotes: () => world.awaitsVotes,
     selfId: 'n1',
     enabled: true,
     intervalMs,
@@ -139,6 +141,16 @@ describe('the repair service', () => {
     assert.equal(summarizePairs(service, time.clock.now()).byState.equal, 2 * partitions)
     await time.advance(5 * intervalMs)
     assert.ok(begun.length >= 8 && begun.length <= 14, `${begun.length} sessions`)
+  })
+
+  it('lets the catch-ups for votes go first, but only for a while', async () => {
+    const { time, service, begun, world } = setUp()
+    world.awaitsVotes = true
+    service.start()
+    await time.advance(2500)
+    assert.equal(begun.length, 0)
+    await time.advance(10_000)
+    assert.deepEqual(new Set(begun.map(({ peer }) => peer)), new Set(['n2', 'n3']))
   })
 
   it('frees the finished partitions of a long session for other peers', async () => {

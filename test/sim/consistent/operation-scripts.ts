@@ -160,6 +160,41 @@ export const operationScripts = {
     }
   },
 
+  'the history tells of a disk that is lost during a removal without force': {
+    spares: 1,
+    async play(s) {
+      const losses = () =>
+        s.node('C').history.entries.filter(({ detail }) => detail.includes('may be lost'))
+      await s.run('A', 'put')
+      await s.cluster.kill(s.id('A'))
+      s.connect('ABCD')
+      await s.wait(10_000)
+      await s.cluster.commit({ replace: { [s.id('A')]: s.id('D') } }, { id: s.id('C') })
+      s.connect('ABCD', 'askProgress')
+      await s.wait(10_000)
+      assert.deepEqual(losses(), [])
+      await s.restart('B', new Map())
+      s.connect('ABCD')
+      await s.cluster.settled()
+      await s.untilSettled()
+      assert.deepEqual([...new Set(losses().map(({ node }) => node))], [s.id('B')])
+    }
+  },
+
+  'a key without a voting majority does not claim that enough replicas have answered': {
+    async play(s) {
+      await s.run('A', 'put')
+      await s.cluster.kill(s.id('A'))
+      await s.restart('B', new Map())
+      await s.catchUp('BC')
+      const error = await s.cluster.sim.settle(
+        s.k.run(s.node('C'), { kind: 'get', timeoutMs: 500 })
+      )
+      assert.match(String(error?.message), /must catch up before it votes/)
+      assert.deepEqual([error?.details['needed'], error?.details['answered']], [2, 1])
+    }
+  },
+
   'removing one of two wiped replicas frees their partition': {
     spares: 1,
     async play(s) {
