@@ -1,4 +1,5 @@
 import { readdirSync, readFileSync } from 'node:fs'
+import { parseProcStat } from '../process/proc-stat.ts'
 import { heartbeatMs, missedHeartbeatsMax } from '../process/supervisor-link.ts'
 
 /** What the kernel says about a process. */
@@ -8,8 +9,7 @@ export interface Activity {
   readonly cpuMs: number
 }
 
-/** Linux reports CPU time in hundredths of a second. */
-const tickMs = 10
+const blocked: Activity = { isRunnable: false, cpuMs: 0 }
 /** Every check counts for at least this long, so that a process that spins is killed on a busy machine too. */
 const checkMsMin = heartbeatMs / 10
 
@@ -46,17 +46,14 @@ export function activityOf(pid: number): Activity {
   try {
     const threads = readdirSync(`/proc/${pid}/task`)
     return {
-      isRunnable: threads.some((id) => readStat(`/proc/${pid}/task/${id}`).state === 'R'),
+      isRunnable: threads.some((id) => readStat(`/proc/${pid}/task/${id}`).isRunnable),
       cpuMs: readStat(`/proc/${pid}`).cpuMs
     }
   } catch {
-    return { isRunnable: false, cpuMs: 0 }
+    return blocked
   }
 }
 
-/** Parses proc_pid_stat(5). The fields follow the name of the program, which may contain spaces. */
-function readStat(directory: string) {
-  const text = readFileSync(`${directory}/stat`, 'utf8')
-  const { 0: state, 11: user, 12: system } = text.slice(text.lastIndexOf(')') + 2).split(' ')
-  return { state, cpuMs: (Number(user) + Number(system)) * tickMs }
+function readStat(directory: string): Activity {
+  return parseProcStat(readFileSync(`${directory}/stat`, 'latin1')) ?? blocked
 }

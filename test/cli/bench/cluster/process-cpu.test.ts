@@ -1,15 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { parseCpuMicros, readCpuMicros } from '../../../../cli/bench/cluster/process-cpu.ts'
-
-test('user and system time are the fields 14 and 15, whatever the name of the process', () => {
-  const rest = 'S 1 2 3 0 -1 4194304 97 0 0 0 250 75 9 9 20 0 11 0 151573'
-  for (const name of ['node', 'a b', 'x) S 7 7', '((']) {
-    assert.equal(parseCpuMicros(`42 (${name}) ${rest}`), 3_250_000)
-  }
-  assert.equal(parseCpuMicros('not a stat line'), null)
-  assert.equal(parseCpuMicros('42 (node) S 1 2'), null)
-})
+import { readCpuMicros } from '../../../../cli/bench/cluster/process-cpu.ts'
 
 test('CPU time is known only for running processes on Linux', async () => {
   const own = await readCpuMicros([process.pid])
