@@ -17,3 +17,21 @@ export function keepObjectShapes(): void {
   kept.push(request, new ServerResponse(request), new TLSSocket(new Socket()))
   process.nextTick(() => kept.push(executionAsyncResource()))
 }
+
+/** V8 has fixed the size of a class by this instance. */
+const settledInstances = 16
+
+/**
+ * Does the same for a class of this project, whose instances need a real request. A class needs this if every request
+ * creates an instance with more than a dozen fields. The first instance is kept only until the size is fixed.
+ */
+export class ShapeKeeper {
+  #first: object | null = null
+  #instances = 0
+
+  /** Call this from the constructor. */
+  note(instance: object): void {
+    if (this.#instances === settledInstances) return
+    this.#first = ++this.#instances === settledInstances ? null : (this.#first ?? instance)
+  }
+}

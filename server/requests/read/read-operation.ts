@@ -22,6 +22,7 @@ import {
 } from '../../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { Config } from '../../config/schema.ts'
+import { ShapeKeeper } from '../../process/object-shapes.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReplicaCounts } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable, readOverloaded } from '../quorum-errors.ts'
@@ -76,6 +77,7 @@ const otherEpoch: ReadAnswer = { kind: 'epoch' }
 
 /** Runs one quorum read on one ring: sends the requests and acts on the decisions of its tally. */
 export class ReadOperation {
+  static readonly #shape = new ShapeKeeper()
   readonly #context: CoordinatorContext
   readonly #parts: ReadParts
   readonly #key: ObjectKey
@@ -118,6 +120,7 @@ export class ReadOperation {
     options: ReadOptions,
     before?: ReadOperation
   ) {
+    ReadOperation.#shape.note(this)
     const { clock, random } = context
     const { policy } = parts
     this.#context = context
