@@ -63,17 +63,6 @@ export class FrameSender {
     return this.#scheduled
   }
 
-  /** Sends the frames that `produce` adds as soon as it returns, which saves a tick. */
-  batch(produce: () => void): void {
-    if (this.#scheduled) return produce()
-    this.#scheduled = true
-    try {
-      produce()
-    } finally {
-      this.#endBatch()
-    }
-  }
-
   /** With `lingerMs`, the frame waits up to about that long for others to share its message. */
   send(frame: QueuedFrame, lingerMs = 0): void {
     this.#frames.push(frame)

@@ -134,12 +134,10 @@ export class PeerAcceptor implements ports.ConnectionEvents {
       if (!(thrown instanceof DecodeError)) throw thrown
       return this.connection.close(`malformed message: ${thrown.message}`)
     }
-    this.#sender.batch(() => {
-      for (const id of unknown) this.#handle(peer, id, '', null)
-      for (const { id, epoch, body, traceparent } of frames) {
-        this.#handle(peer, id, epoch, isRequest(body) ? body : null, traceparent)
-      }
-    })
+    for (const id of unknown) this.#handle(peer, id, '', null)
+    for (const { id, epoch, body, traceparent } of frames) {
+      this.#handle(peer, id, epoch, isRequest(body) ? body : null, traceparent)
+    }
   }
 
   /** `request` is null for a frame that holds no request of this release. */

@@ -82,7 +82,7 @@ test('a frame that lacks a piece is dropped, and a piece outside its message is 
   }
 })
 
-test('the frames of a batch leave in one message, before the tick ends', () => {
+test('the frames of a tick leave in one message when it ends', () => {
   const messages: number[][] = []
   const connection: Connection = {
     channel: 'small',
@@ -90,10 +90,11 @@ test('the frames of a batch leave in one message, before the tick ends', () => {
     send: (message) => messages.push(decodeLinkMessage(message).map(({ id }) => id)) > 0,
     close: () => {}
   }
-  const sender = new FrameSender(connection, { ...timers, atEndOfTick: () => {} })
+  const tick: (() => void)[] = []
+  const sender = new FrameSender(connection, { ...timers, atEndOfTick: (end) => tick.push(end) })
   const body = { kind: 'askSchedule' } as const
-  sender.batch(() => {
-    for (const id of [1, 2]) sender.send(encodeFrame({ id, epoch: '', body }))
-  })
+  for (const id of [1, 2]) sender.send(encodeFrame({ id, epoch: '', body }))
+  assert.deepEqual(messages, [])
+  for (const end of tick) end()
   assert.deepEqual(messages, [[1, 2]])
 })
