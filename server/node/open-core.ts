@@ -77,7 +77,6 @@ async function openCluster(ports: NodePorts, storage: NodeStorage, memory: Reque
   const { store } = storage
   const { partitions } = config.cluster
   const batchMs = config.replication.regionBatchMs
-  const process = ports.random.bytes(processIdBytes)
   const self = describeSelf(ports)
   const cluster = new ClusterState(
     {
@@ -89,7 +88,7 @@ async function openCluster(ports: NodePorts, storage: NodeStorage, memory: Reque
   )
   const directory = new DataDirectory(store, ports.directoryMark)
   await directory.recognize(cluster, log)
-  const peers = openPeers(ports, cluster, directory, process, memory)
+  const peers = openPeers(ports, storage, cluster, directory, memory)
   const relays = new Relays({
     clock: ports.clock,
     timers: ports.timers,
@@ -103,9 +102,9 @@ async function openCluster(ports: NodePorts, storage: NodeStorage, memory: Reque
 
 function openPeers(
   ports: NodePorts,
+  storage: NodeStorage,
   cluster: ClusterState,
   directory: DataDirectory,
-  process: Uint8Array,
   memory: RequestMemory
 ): Peers {
   const { config, release } = ports
@@ -118,7 +117,7 @@ function openPeers(
     partitions,
     nodeId,
     release,
-    process,
+    process: ports.random.bytes(processIdBytes),
     peerAddress,
     replicas: describeReplication(replicationOf(config.replication))
   }
@@ -128,6 +127,7 @@ function openPeers(
       keys: ports.keys,
       clock: ports.clock,
       timers: ports.timers,
+      linkTimers: storage.timersAfterReads,
       random: ports.random,
       transport: ports.transport,
       memory,

@@ -14,6 +14,7 @@ import {
   partitionsIn,
   valuesOfRange
 } from '../../storage/rows/keys.ts'
+import { ReadRounds } from '../../storage/rows/read-rounds.ts'
 import { Store } from '../../storage/rows/store.ts'
 import type { StoreEvents } from '../../storage/rows/store-options.ts'
 import { IndexCheck } from '../../storage/trees/check-key-index.ts'
@@ -68,6 +69,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   const disk = watchDisk(ports, () => opened?.pendingBytes ?? 0)
   const counts = new BucketCounts(trees)
   const health = watchStore(ports, observers, disk, { space, counts })
+  const readRounds = new ReadRounds(ports.timers)
   const store = await Store.open({
     random: ports.random,
     log: ports.log,
@@ -77,7 +79,8 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
       throttle,
       room: () => disk?.room ?? null
     }),
-    timers: afterSending(ports.timers),
+    timers: afterSending(ports.timers, readRounds),
+    readRounds,
     durability: config.durability,
     pendingBytesMax,
     readsInFlightMax: readsInFlightMaxOf(ports.environment['UV_THREADPOOL_SIZE']),
@@ -105,6 +108,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     keeper,
     counts,
     indexCheck,
+    timersAfterReads: readRounds.timersAfterReads,
     pendingBytesMax,
     /** Closes the storage after a failed start, without hiding the original error. */
     async abandon() {
@@ -245,10 +249,10 @@ function watchStore(
 }
 
 /** Delays a batch until the tick's peer messages are sent, so that replicas write in parallel. */
-function afterSending(timers: Timers): Timers {
+function afterSending(timers: Timers, { timersAfterReads }: ReadRounds): Timers {
   return {
     set: (callback, delayMs) => timers.set(callback, delayMs),
     clear: (timer) => timers.clear(timer),
-    atEndOfTick: (callback) => timers.atEndOfTick(() => timers.atEndOfTick(callback))
+    atEndOfTick: (callback) => timersAfterReads.atEndOfTick(() => timers.atEndOfTick(callback))
   }
 }

@@ -44,6 +44,8 @@ interface PeersOptions {
   readonly memory: RequestMemory
   readonly clock: ports.Clock
   readonly timers: ports.Timers
+  /** A link sends its frames at the end of their tick. */
+  readonly linkTimers: ports.Timers
   readonly random: ports.RandomSource
   readonly log: ports.Log
   readonly keys: ClusterKeys
@@ -110,7 +112,7 @@ export class Peers {
       silenceMs,
       transport,
       clock,
-      timers,
+      timers: options.linkTimers,
       random,
       log,
       handshake: this.#handshake,
@@ -144,10 +146,10 @@ export class Peers {
   /** Errors: AnnealError if the address cannot be bound. */
   async listen(handler: PeerHandler): Promise<void> {
     this.#handler = handler
-    const { transport, listenAddress, timers } = this.#options
+    const { transport, listenAddress, linkTimers } = this.#options
     const options: PeerAcceptorOptions = {
       handshake: this.#handshake,
-      timers,
+      timers: linkTimers,
       memory: this.#options.memory,
       handle: (request, origin, respond) => {
         if (request.kind === 'read' || request.kind === 'replicate') this.noteClient()

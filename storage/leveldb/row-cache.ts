@@ -90,6 +90,17 @@ export class RowCache {
     if (slot >= 0) this.#slots[slot] = free
   }
 
+  /** See `VerifiedRows.keys`. */
+  *keys(): Generator<Buffer> {
+    for (const wantsInUse of [true, false]) {
+      for (let slot = 0; slot < this.#slots.length; slot++) {
+        const at = this.#entryAt(slot)
+        if (at === free || this.#isInUse(at) !== wantsInUse) continue
+        yield this.#ring.subarray(at + headBytes, at + headBytes + this.#ring.readUInt16LE(at + 4))
+      }
+    }
+  }
+
   clear(): void {
     this.#slots.fill(free)
     this.#head = alignment
@@ -136,6 +147,10 @@ export class RowCache {
     return (hashOfRowKey(bytes, start) % this.#sets) * ways
   }
 
+  #isInUse(at: number): boolean {
+    return ((this.#ring[at] ?? 0) & inUse) !== 0
+  }
+
   #lengthAt(at: number): number {
     return this.#ring.readUInt32LE(at) & ~inUse
   }
@@ -162,7 +177,7 @@ export class RowCache {
   /** Evicts the oldest entry or gives it a second chance. Returns whether it was kept. */
   #passOldest(mayMove: boolean): boolean {
     const at = this.#oldest
-    const isInUse = ((this.#ring[at] ?? 0) & inUse) !== 0
+    const isInUse = this.#isInUse(at)
     const length = this.#lengthAt(at)
     this.#oldest += length
     const slot = this.#slotOfEntry(at)

@@ -1,5 +1,5 @@
-import type { Timers } from '../../core/ports.ts'
 import type { Database } from './database.ts'
+import { keysPerCallMax, type ReadRound, type ReadRounds } from './read-rounds.ts'
 
 /** The bytes of a row, null if it is missing, or the database's error. */
 export type ReadResult = Buffer | null | Error
@@ -8,13 +8,16 @@ interface PointRead {
   readonly key: Buffer
   /** The expected size of the row, or 0 if it is small. */
   readonly bytes: number
+  /** No client waits for the row. */
+  readonly isBackground: boolean
   readonly done: (result: ReadResult) => void
 }
 
-/** A call to the thread pool costs about as much CPU time as four lookups, so fewer keys are not split further. */
-const keysPerCallMin = 4
-/** A call reads its keys one after the other, and answers all of them together. */
-const keysPerCallMax = 32
+interface QueuedRead {
+  readonly read: PointRead
+  readonly round: ReadRound
+}
+
 /** A call takes no further row once it expects this many bytes. */
 const bytesPerCallMax = 1024 * 1024
 
@@ -33,30 +36,23 @@ export function readsInFlightMaxOf(threadPoolSize: string | undefined): number {
  */
 export class DiskReads {
   readonly #database: Database
-  readonly #timers: Timers
+  readonly #rounds: ReadRounds
   readonly #inFlightMax: number
-  readonly #points: PointRead[] = []
+  readonly #points: QueuedRead[] = []
   /** Each function starts a scan that waits for a thread. */
   readonly #scans: (() => void)[] = []
   #inFlight = 0
   #scansInFlight = 0
-  #isScheduled = false
 
-  constructor(database: Database, timers: Timers, inFlightMax: number) {
+  constructor(database: Database, rounds: ReadRounds, inFlightMax: number) {
     this.#database = database
-    this.#timers = timers
+    this.#rounds = rounds
     this.#inFlightMax = inFlightMax
   }
 
   /** Reads one row. Calls `done` once, and never synchronously. */
   get(read: PointRead): void {
-    this.#points.push(read)
-    if (this.#isScheduled) return
-    this.#isScheduled = true
-    this.#timers.atEndOfTick(() => {
-      this.#isScheduled = false
-      this.#startPoints()
-    })
+    this.#points.push({ read, round: this.#rounds.join(read.isBackground, this.#startPoints) })
   }
 
   /** Runs `read`, which may use one thread at a time, as soon as a thread is free. */
@@ -88,21 +84,21 @@ export class DiskReads {
     }
   }
 
-  /** Spreads the waiting reads over the threads, because a disk answers parallel reads faster. */
-  #startPoints(): void {
+  /** Spreads the waiting reads over the threads if they are many or slow, because a disk answers parallel reads faster. */
+  readonly #startPoints = (): void => {
     const share = Math.ceil(this.#points.length / this.#inFlightMax)
-    const keysMax = Math.min(keysPerCallMax, Math.max(keysPerCallMin, share))
+    const keysMax = Math.min(keysPerCallMax, Math.max(this.#rounds.keysPerCall, share))
     while (this.#points.length > 0 && this.#inFlight < this.#inFlightMax) {
       let count = 0
       for (let bytes = 0; count < keysMax && bytes < bytesPerCallMax; count++) {
-        bytes += this.#points[count]?.bytes ?? 0
+        bytes += this.#points[count]?.read.bytes ?? 0
       }
       void this.#call(this.#points.splice(0, count))
     }
   }
 
-  async #call(reads: readonly PointRead[]): Promise<void> {
-    const keys = reads.map(({ key }) => key)
+  async #call(reads: readonly QueuedRead[]): Promise<void> {
+    const keys = reads.map(({ read }) => read.key)
     let results: readonly (ReadResult | undefined)[]
     this.#inFlight++
     try {
@@ -114,7 +110,10 @@ export class DiskReads {
     // A finished point read offers its thread to a scan first, and a finished scan to the point reads.
     this.#startScans()
     this.#startPoints()
-    for (const [i, { done }] of reads.entries()) done(results[i] ?? null)
+    for (const [i, { read, round }] of reads.entries()) {
+      this.#rounds.noteAnswer(round)
+      read.done(results[i] ?? null)
+    }
   }
 }
 

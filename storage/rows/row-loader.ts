@@ -236,7 +236,7 @@ export class RowLoader {
       }
       if (--queue.fetchesInFlight === 0) this.#advance(queue)
     }
-    this.#options.reads.get({ key, bytes, done })
+    this.#options.reads.get({ key, bytes, isBackground: skipsCache === true, done })
   }
 }
 

@@ -3,13 +3,16 @@ import type { Log, RandomSource, Timers } from '../../core/ports.ts'
 import type { Database } from './database.ts'
 import type { BatchReport } from './group-commit.ts'
 import type { ObjectKey, RowRange } from './keys.ts'
+import type { ReadRounds } from './read-rounds.ts'
 import type { Row } from './row-codec.ts'
 import type { NewRow } from './row-operations.ts'
 import type { SystemRowChange } from './system-rows.ts'
 
 export interface StoreOptions {
   readonly database: Database
+  /** A commit starts at the end of their tick. */
   readonly timers: Timers
+  readonly readRounds: ReadRounds
   readonly random: RandomSource
   readonly log: Log
   /** `fsync`: a write is durable once it is on disk. `os`: once the operating system has it. */

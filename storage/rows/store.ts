@@ -111,7 +111,7 @@ export class Store {
       damage,
       options
     )
-    const reads = new DiskReads(database, timers, options.readsInFlightMax)
+    const reads = new DiskReads(database, options.readRounds, options.readsInFlightMax)
     const staged = new StagedRows({ database, reads, damage, onMalformed })
     const loader = new RowLoader({
       database,
@@ -157,6 +157,16 @@ export class Store {
   /** Whether `read` can return the object's row now. */
   isLoaded({ row, id }: ObjectKey): boolean {
     return this.#staged.get(id) !== undefined || this.#loader.find(row, id) !== undefined
+  }
+
+  /** Yields the row keys of the cached objects. See `VerifiedRows.keys`. It also works after `close`. */
+  cachedKeys(): Iterable<Buffer> {
+    return this.#database.rowCache?.keys() ?? []
+  }
+
+  /** How many rows a caller can load at once on a single thread of the pool. */
+  get keysPerCall(): number {
+    return this.#options.readRounds.keysPerCall
   }
 
   /** Returns the loaded row, or null if it is missing. Errors: DamagedRowError. */

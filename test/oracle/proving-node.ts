@@ -8,6 +8,7 @@ import { encodeWatermark, noWatermark } from '../../repair/tombstones/watermark-
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
 import { type Quarantined, QuarantineStore } from '../../storage/rows/quarantine-store.ts'
+import { ReadRounds } from '../../storage/rows/read-rounds.ts'
 import { Store } from '../../storage/rows/store.ts'
 import { storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
@@ -249,6 +250,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
   const store = await Store.open({
     database: disk,
     timers,
+    readRounds: new ReadRounds(timers),
     random: life.random,
     log: silent,
     durability: life.durability,

@@ -1,7 +1,8 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import type { Log } from '../../core/ports.ts'
+import type { Log, Timers } from '../../core/ports.ts'
 import { makeObjectKey } from '../../storage/rows/keys.ts'
+import { ReadRounds } from '../../storage/rows/read-rounds.ts'
 import { DamagedRowError, Store } from '../../storage/rows/store.ts'
 import { type AppliedWrite, applyWrite, type Write } from '../../storage/versions/apply-write.ts'
 import { merge } from '../../storage/versions/merge.ts'
@@ -261,18 +262,18 @@ export class ReplicaNode {
 async function openSession(options: NodeOptions, image: DiskImage): Promise<Process> {
   const disk = await SimulatedDisk.open(image)
   const tick: Tick = { waiting: [], isEnding: false }
+  const timers: Timers = {
+    set: () => ({}),
+    clear() {},
+    atEndOfTick: (callback) => {
+      if (tick.isEnding) queueMicrotask(callback)
+      else tick.waiting.push(callback)
+    }
+  }
   const store = await Store.open({
     database: disk,
-    timers: {
-      set: () => {
-        throw new AnnealError('internal', 'the store sets no timers')
-      },
-      clear() {},
-      atEndOfTick: (callback) => {
-        if (tick.isEnding) queueMicrotask(callback)
-        else tick.waiting.push(callback)
-      }
-    },
+    timers,
+    readRounds: new ReadRounds(timers),
     random: options.random,
     log: silent,
     durability: options.durability,

@@ -2,11 +2,12 @@ import { setImmediate as nextTick } from 'node:timers/promises'
 import { MemoryLevel } from 'memory-level'
 import type { AnnealError } from '../../core/errors.ts'
 import { contextEntriesMax } from '../../core/limits.ts'
-import type { Log } from '../../core/ports.ts'
+import type { Log, Timers } from '../../core/ports.ts'
 import { adaptLevel } from '../../storage/leveldb/level.ts'
 import type { Database } from '../../storage/rows/database.ts'
 import type { BatchReport } from '../../storage/rows/group-commit.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
+import { ReadRounds } from '../../storage/rows/read-rounds.ts'
 import { wholeRow } from '../../storage/rows/row-loader.ts'
 import { type Mutation, Store, type StoreOptions } from '../../storage/rows/store.ts'
 import type { Generations } from '../../storage/rows/stored-bucket.ts'
@@ -57,13 +58,15 @@ export async function openStore(
 ): Promise<OpenedStore> {
   const told: Told = { batches: [], damage: [], systemRowDamage: [], failures: [], incarnations: 0 }
   const tick: (() => void)[] = []
+  const timers: Timers = options.timers ?? {
+    set: () => ({}),
+    clear() {},
+    atEndOfTick: (callback) => tick.push(callback)
+  }
   const store = await Store.open({
     database,
-    timers: {
-      set: () => ({}),
-      clear() {},
-      atEndOfTick: (callback) => tick.push(callback)
-    },
+    timers,
+    readRounds: new ReadRounds(timers),
     random: seededRandom(++lastSeed),
     log: silent,
     durability: 'fsync',
