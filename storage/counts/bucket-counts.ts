@@ -126,8 +126,10 @@ export class BucketCounts implements RowFollower {
 
   /** Counts the replacement of a row, in the tick that stages it. Null stands for a missing or damaged row. */
   noteRow(key: ObjectKey, before: Row | null, after: Row | null): void {
-    const [removed, added] = [countOf(before), countOf(after)]
-    const [keys, bytes] = [added.keys - removed.keys, added.bytes - removed.bytes]
+    const removed = countOf(before)
+    const added = countOf(after)
+    const keys = added.keys - removed.keys
+    const bytes = added.bytes - removed.bytes
     if (keys === 0 && bytes === 0) return
     const { partition } = this.#trees.leafOf(key)
     const bucket = idOf(key.bucket)

@@ -1,4 +1,4 @@
-import { asBuffer, ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 
 /** Live keys and the bytes of their values, or a change of both. */
 export interface Count {
@@ -78,9 +78,9 @@ export class CountTable {
   }
 }
 
-/** Bytes as a Latin-1 string, which sorts like them. */
+/** Bytes as a Latin-1 string, which sorts like them. The reader reuses the strings of recent names. */
 export function idOf(bytes: Uint8Array): string {
-  return asBuffer(bytes).toString('latin1')
+  return new ByteReader(bytes).latin1(bytes.length)
 }
 
 function zigzag(value: number): number {

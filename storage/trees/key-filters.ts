@@ -85,7 +85,8 @@ function probe(layer: Uint8Array, rowKey: Buffer, action: 'test' | 'set'): boole
   const step = Math.imul(pieceOf(rowKey, 32), 0x9e3779b1) | 1
   for (let i = 0; i < probes; i++) {
     const bit = ((first + Math.imul(i, step)) >>> 0) % (layer.length * 8)
-    const [byte, mask] = [layer[bit >>> 3] ?? 0, 1 << (bit & 7)]
+    const byte = layer[bit >>> 3] ?? 0
+    const mask = 1 << (bit & 7)
     if (action === 'set') layer[bit >>> 3] = byte | mask
     else if ((byte & mask) === 0) return false
   }
@@ -131,7 +132,8 @@ export class KeyFilters {
 
   /** Records a row that is being staged for a key that had none. */
   noteNewKey(partition: number, rowKey: Buffer): void {
-    const [filter, build] = [this.#filters.get(partition), this.#builds.get(partition)]
+    const filter = this.#filters.get(partition)
+    const build = this.#builds.get(partition)
     if (filter !== undefined) this.#add(partition, filter, rowKey)
     if (build !== undefined) this.#add(partition, build.filter, rowKey)
   }
