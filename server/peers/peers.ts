@@ -44,7 +44,7 @@ interface PeersOptions {
   readonly memory: RequestMemory
   readonly clock: ports.Clock
   readonly timers: ports.Timers
-  /** A link sends its frames at the end of their tick. */
+  /** The links schedule their messages with these timers, which may wait for the reads of a tick. */
   readonly linkTimers: ports.Timers
   readonly random: ports.RandomSource
   readonly log: ports.Log

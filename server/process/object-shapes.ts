@@ -18,12 +18,12 @@ export function keepObjectShapes(): void {
   process.nextTick(() => kept.push(executionAsyncResource()))
 }
 
-/** V8 has fixed the size of a class by this instance. */
+/** After this many instances, V8 no longer changes the room that it reserves for the fields of a class. */
 const settledInstances = 16
 
 /**
- * Does the same for a class of this project, whose instances need a real request. A class needs this if every request
- * creates an instance with more than a dozen fields. The first instance is kept only until the size is fixed.
+ * Keeps the first instance of a class until V8 has reserved room for its fields, for the reason that `keepObjectShapes`
+ * gives. A class needs a keeper if every request creates an instance with more than a dozen fields.
  */
 export class ShapeKeeper {
   #first: object | null = null

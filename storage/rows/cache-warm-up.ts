@@ -7,7 +7,7 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { parseObjectKey } from './keys.ts'
 import { decodeSealed, encodeSealed } from './row-codec.ts'
-import { rowOnly } from './row-loader.ts'
+import type { Needs } from './row-loader.ts'
 import type { Store } from './store.ts'
 
 /** The list holds about 200,000 short keys. This bounds the work of a stop, whatever the size of the cache. */
@@ -16,6 +16,7 @@ export const cachedKeysBytesMax = 8 * 1024 * 1024
 const formatName = Buffer.from('cached keys 1')
 /** An upper bound for the length before a key, and for its share of the checksum. */
 const overheadBytes = 8
+const inBackground: Needs = { row: true, isBackground: true }
 
 /** Encodes as many of the first row keys as fit. They are sorted, so that the warm-up reads each block only once. */
 export function encodeCachedKeys(rowKeys: Iterable<Buffer>): Buffer {
@@ -32,24 +33,18 @@ export function encodeCachedKeys(rowKeys: Iterable<Buffer>): Buffer {
 }
 
 /**
- * Reads the rows of a list into the cache while `mayContinue` holds, and returns the number of keys that it has covered.
- * It occupies one thread of the pool at a time.
+ * Reads the rows of a list into the cache in steps, and yields the number of keys of each. A step occupies one thread
+ * of the pool.
  *
  * Errors: DecodeError if the list is damaged; `overloaded` if the disk cannot keep up with the clients.
  */
-export async function warmUpCache(
-  store: Store,
-  list: Buffer,
-  mayContinue: () => boolean
-): Promise<number> {
+export async function* warmUpCache(store: Store, list: Buffer): AsyncGenerator<number> {
   const reader = new ByteReader(decodeSealed(formatName, list))
-  let covered = 0
-  while (reader.remaining > 0 && mayContinue()) {
+  while (reader.remaining > 0) {
     const keys = []
     while (reader.remaining > 0 && keys.length < store.keysPerCall)
       keys.push(parseObjectKey(reader.bytes(reader.varint())))
-    await Promise.all(keys.map((key) => store.withRows(key, rowOnly, () => {})))
-    covered += keys.length
+    await Promise.all(keys.map((key) => store.withRows(key, inBackground, () => {})))
+    yield keys.length
   }
-  return covered
 }

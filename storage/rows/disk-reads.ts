@@ -8,7 +8,7 @@ interface PointRead {
   readonly key: Buffer
   /** The expected size of the row, or 0 if it is small. */
   readonly bytes: number
-  /** No client waits for the row. */
+  /** The tick does not wait for this read. */
   readonly isBackground: boolean
   readonly done: (result: ReadResult) => void
 }

@@ -25,6 +25,8 @@ export interface Needs {
   readonly heldBytes?: number
   /** Keeps the fetched rows out of the row cache. Background work would otherwise evict the rows of clients. */
   readonly skipsCache?: boolean
+  /** The messages and the commit of the tick do not wait for these rows. The default is `skipsCache`. */
+  readonly isBackground?: boolean
 }
 
 export const rowOnly: Needs = { row: true }
@@ -220,7 +222,8 @@ export class RowLoader {
     this.#fetches = new Map()
   }
 
-  #fetch(queue: KeyQueue, { key, bytes }: WantedRow, { skipsCache }: Needs): void {
+  #fetch(queue: KeyQueue, { key, bytes }: WantedRow, needs: Needs): void {
+    const { skipsCache = false, isBackground = skipsCache } = needs
     const id = key === queue.key.row ? queue.key.id : key.toString('latin1')
     if (this.#fetches.get(id)?.queue === queue) return
     const fetch: Fetch = { queue, loaded: null }
@@ -236,7 +239,7 @@ export class RowLoader {
       }
       if (--queue.fetchesInFlight === 0) this.#advance(queue)
     }
-    this.#options.reads.get({ key, bytes, isBackground: skipsCache === true, done })
+    this.#options.reads.get({ key, bytes, isBackground, done })
   }
 }
 

@@ -10,7 +10,7 @@ import type { SystemRowChange } from './system-rows.ts'
 
 export interface StoreOptions {
   readonly database: Database
-  /** A commit starts at the end of their tick. */
+  /** The store schedules its commits with these timers. */
   readonly timers: Timers
   readonly readRounds: ReadRounds
   readonly random: RandomSource

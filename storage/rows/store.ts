@@ -159,6 +159,10 @@ export class Store {
     return this.#staged.get(id) !== undefined || this.#loader.find(row, id) !== undefined
   }
 
+  get hasCache(): boolean {
+    return this.#database.rowCache !== null
+  }
+
   /** Yields the row keys of the cached objects. See `VerifiedRows.keys`. It also works after `close`. */
   cachedKeys(): Iterable<Buffer> {
     return this.#database.rowCache?.keys() ?? []

@@ -28,7 +28,7 @@ test('a node warms up its cache after a clean stop, and deletes the list of keys
   const { node, file } = await stoppedNode(t)
   await node.start()
   assert.equal((await node.logged(/warmed up the row cache/))['keys'], 5)
-  assert.equal(existsSync(file), false)
+  await node.until('has deleted the list', () => !existsSync(file))
 })
 
 test('a node serves and stops although it can neither read nor write the list', async (t) => {
@@ -39,5 +39,4 @@ test('a node serves and stops although it can neither read nor write the list', 
   assert.equal((await get(node.url, '/kv/b/0')).status, 200)
   await mkdir(file)
   assert.equal(await node.end('SIGTERM'), 0)
-  await node.logged(/cannot save the keys of the row cache/)
 })

@@ -17,11 +17,17 @@ import { onEventLoop } from '../temporary-level.ts'
 const keyNumber = (number: number, length = 0) =>
   keyOf(Buffer.from('bucket'), Buffer.from(`${number}`.padEnd(length)))
 const keys = Array.from({ length: 100 }, (_, i) => keyNumber(i))
-const always = () => true
 const write = (store: Store, key: ObjectKey, value: string) =>
   store.withRows(key, rowOnly, () => put(store, key, writeOf(value)).durable)
 const read = (store: Store, key: ObjectKey) =>
   store.withRows(key, rowOnly, () => valuesOf(store, key))
+
+/** Runs a whole warm-up, and returns the number of its keys. */
+async function warmUp(store: Store, list: Buffer): Promise<number> {
+  let total = 0
+  for await (const count of warmUpCache(store, list)) total += count
+  return total
+}
 
 /** Writes the keys. `restart` opens another store with an empty cache on the same rows. */
 async function storeWith(written: readonly ObjectKey[]) {
@@ -39,7 +45,7 @@ test('a warm-up caches exactly the rows that were cached before the restart', as
   const before = await restart()
   await Promise.all(used.map((key) => read(before, key)))
   const after = await restart()
-  assert.equal(await warmUpCache(after, encodeCachedKeys(before.cachedKeys()), always), 70)
+  assert.equal(await warmUp(after, encodeCachedKeys(before.cachedKeys())), 70)
   const cached = keys.filter((key) => after.isLoaded(key))
   assert.deepEqual(cached, used)
 })
@@ -47,7 +53,7 @@ test('a warm-up caches exactly the rows that were cached before the restart', as
 test('a warm-up never hides a write that happens meanwhile', async () => {
   const { store, restart } = await storeWith(keys)
   const after = await restart()
-  const warming = warmUpCache(after, encodeCachedKeys(store.cachedKeys()), always)
+  const warming = warmUp(after, encodeCachedKeys(store.cachedKeys()))
   await Promise.all([warming, ...keys.map((key) => write(after, key, 'second'))])
   for (const key of keys) assert.deepEqual(await read(after, key), ['first', 'second'])
 })
@@ -60,16 +66,15 @@ test('a full list prefers the keys that were hit', async () => {
   const list = encodeCachedKeys(store.cachedKeys())
   assert.ok(list.length <= cachedKeysBytesMax)
   const after = await restart()
-  assert.ok((await warmUpCache(after, list, always)) < long.length)
+  assert.ok((await warmUp(after, list)) < long.length)
   assert.ok(hit.every((key) => after.isLoaded(key)))
 })
 
-test('a warm-up ends when it may not continue', async () => {
+test('a warm-up reads only as far as its caller asks', async () => {
   const { store, restart } = await storeWith(keys)
   const after = await restart()
-  const cachedCount = () => [...after.cachedKeys()].length
-  await warmUpCache(after, encodeCachedKeys(store.cachedKeys()), () => cachedCount() === 0)
-  assert.equal(cachedCount(), 32)
+  await warmUpCache(after, encodeCachedKeys(store.cachedKeys())).next()
+  assert.equal([...after.cachedKeys()].length, 32)
 })
 
 test('a list that is cut short or names other rows is refused', async () => {
@@ -80,5 +85,5 @@ test('a list that is cut short or names other rows is refused', async () => {
     encodeCachedKeys([metaRowKey('identity')]),
     encodeCachedKeys([Buffer.from('o')])
   ]
-  for (const list of lists) await assert.rejects(warmUpCache(store, list, always), DecodeError)
+  for (const list of lists) await assert.rejects(warmUp(store, list), DecodeError)
 })
