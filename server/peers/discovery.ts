@@ -59,7 +59,9 @@ export class Discovery {
   /** The id of the node that recently answered at the address. It may be this node. */
   nodeAt(address: string): string | undefined {
     const found = this.#found.get(address)
-    if (found === undefined) return undefined
+    // A node of another cluster may have the id of a member, and its address must not count as that member's.
+    if (found === undefined || this.#options.cluster.isForeign(found.peer.clusterId))
+      return undefined
     const ageMs = this.#options.clock.monotonic() - found.atMs
     return ageMs < rememberMs[this.linked.size > 0 ? 'linked' : 'alone']
       ? found.peer.nodeId
