@@ -263,7 +263,9 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
   const disk = await SimulatedDisk.open(image)
   const tick: Tick = { waiting: [], isEnding: false }
   const timers: Timers = {
-    set: () => ({}),
+    set: () => {
+      throw new AnnealError('internal', 'the store sets no timers')
+    },
     clear() {},
     atEndOfTick: (callback) => {
       if (tick.isEnding) queueMicrotask(callback)
@@ -273,7 +275,7 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
   const store = await Store.open({
     database: disk,
     timers,
-    readRounds: new ReadRounds(timers),
+    readRounds: new ReadRounds({ ...timers, set: () => ({}) }),
     random: options.random,
     log: silent,
     durability: options.durability,
