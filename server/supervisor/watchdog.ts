@@ -1,15 +1,8 @@
 import { readdirSync, readFileSync } from 'node:fs'
-import { parseProcStat } from '../process/proc-stat.ts'
+import { type ProcStat, parseProcStat } from '../process/proc-stat.ts'
 import { heartbeatMs, missedHeartbeatsMax } from '../process/supervisor-link.ts'
 
-/** What the kernel says about a process. */
-export interface Activity {
-  /** Whether one of its threads runs or waits for a core. */
-  readonly isRunnable: boolean
-  readonly cpuMs: number
-}
-
-const blocked: Activity = { isRunnable: false, cpuMs: 0 }
+const blocked: ProcStat = { isRunnable: false, cpuMs: 0 }
 /** Every check counts for at least this long, so that a process that spins is killed on a busy machine too. */
 const checkMsMin = heartbeatMs / 10
 
@@ -28,21 +21,21 @@ export class Watchdog {
   }
 
   /** Counts one heartbeat interval, and returns whether the process hangs. */
-  check(readActivity: () => Activity): boolean {
+  check(readActivity: () => ProcStat): boolean {
     // A healthy process never gets beyond the first check, which therefore does not ask the kernel.
     this.#silentMs += this.#silentMs === 0 ? heartbeatMs : this.#countedMs(readActivity())
     return this.#silentMs >= missedHeartbeatsMax * heartbeatMs
   }
 
-  #countedMs({ isRunnable, cpuMs }: Activity): number {
+  #countedMs({ isRunnable, cpuMs }: ProcStat): number {
     const usedMs = cpuMs - (this.#cpuMs ?? cpuMs)
     this.#cpuMs = cpuMs
     return isRunnable ? Math.min(Math.max(usedMs, checkMsMin), heartbeatMs) : heartbeatMs
   }
 }
 
-/** Reads the activity of a process. One that cannot be inspected counts as blocked. */
-export function activityOf(pid: number): Activity {
+/** Reads the activity of a process, which is runnable if any of its threads is. A process that cannot be inspected counts as blocked. */
+export function activityOf(pid: number): ProcStat {
   try {
     const threads = readdirSync(`/proc/${pid}/task`)
     return {
@@ -54,6 +47,6 @@ export function activityOf(pid: number): Activity {
   }
 }
 
-function readStat(directory: string): Activity {
+function readStat(directory: string): ProcStat {
   return parseProcStat(readFileSync(`${directory}/stat`, 'latin1')) ?? blocked
 }
