@@ -251,8 +251,7 @@ function watchStore(
 /** Delays a batch until the tick's peer messages are sent, so that replicas write in parallel. */
 function afterSending(timers: Timers, { timersAfterReads }: ReadRounds): Timers {
   return {
-    set: (callback, delayMs) => timers.set(callback, delayMs),
-    clear: (timer) => timers.clear(timer),
+    ...timersAfterReads,
     atEndOfTick: (callback) => timersAfterReads.atEndOfTick(() => timers.atEndOfTick(callback))
   }
 }
