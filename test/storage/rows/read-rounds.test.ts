@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Database } from '../../../storage/rows/database.ts'
-import { ReadRounds } from '../../../storage/rows/read-rounds.ts'
+import { keysPerCallMax, ReadRounds } from '../../../storage/rows/read-rounds.ts'
 import { rowOnly, rowUncached } from '../../../storage/rows/row-loader.ts'
 import { StillTime } from '../../repair/anti-entropy/pair.ts'
 import { keyOf, memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
@@ -78,4 +78,30 @@ test('reads are spread over the threads only while the disk is slow', async () =
   assert.deepEqual(await readInTicks(5), [4, 4, 4])
   disk.msPerKey = 0.01
   assert.deepEqual(await readInTicks(10), [12])
+})
+
+test('a disk that was fast for a long time is found to be slow within three ticks', async () => {
+  const { disk, readInTicks } = await openOnDisk(0.01)
+  await readInTicks(100)
+  disk.msPerKey = 1
+  assert.deepEqual(await readInTicks(4), [4, 4, 4])
+})
+
+test('a busy event loop is not mistaken for a slow disk', async () => {
+  const time = new StillTime()
+  const answered = Promise.withResolvers<void>()
+  // As in Node.js, a late tick runs its timers first and then delivers the reads that finished long ago.
+  const lateTick = (onTimer: () => void) => {
+    onTimer()
+    rounds.noteAnswer(round)
+    time.atEndOfTick(answered.resolve)
+  }
+  const rounds = new ReadRounds({
+    set: (callback, delayMs) => time.set(() => lateTick(callback), delayMs),
+    clear: (timer) => time.clear(timer),
+    atEndOfTick: (callback) => time.atEndOfTick(callback)
+  })
+  const round = rounds.join(false, () => {})
+  await time.until(answered.promise)
+  assert.equal(rounds.keysPerCall, keysPerCallMax)
 })
