@@ -125,7 +125,7 @@ export const configSchema = {
     expectedNodes: setting(
       integer(0, membersMax),
       0,
-      'The number of initial hosts. The cluster is founded once the empty nodes of this many hosts have met and most of their seeds answer. With 0, a node waits for `anneal init` or a join, unless its seeds name no other node: then it founds a cluster of one.'
+      'The number of initial hosts. The cluster is founded once the empty nodes of this many hosts have met. A silent seed prevents that, unless this many seeds answer and are a majority. With 0, a node waits for `anneal init` or a join, unless its seeds name no other node: then it founds a cluster of one.'
     ),
     autoJoin: setting(
       flag,

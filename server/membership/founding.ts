@@ -213,9 +213,12 @@ export class Founding {
   }
 
   /**
-   * A seed that may belong to a cluster. Once the expected nodes have met, a minority of silent seeds is passed over. Half
-   * of the seeds are not, because they could found a second cluster on the other side of a network partition. The seeds
-   * of one host count once.
+   * A seed that may belong to a cluster. Once this node and its empty seeds are as many hosts as expected, a minority of
+   * silent seeds is passed over. Half of the seeds are not, because they could found a second cluster on the other side
+   * of a network partition.
+   *
+   * Other empty nodes do not count. Otherwise: n1 and n2 lose their disks while n3 is down, the operator starts n4, and
+   * the three found a cluster that answers "not found" for the keys on n3.
    */
   get #doubtfulSeed(): string | undefined {
     const { selfId, config, cluster, peers } = this.#parts
@@ -224,7 +227,7 @@ export class Founding {
     const empty = [selfId, ...seeds.flatMap((seed) => (seed.kind === 'empty' ? seed.nodeId : []))]
     const emptyHosts = new Set(empty.map((id) => cluster.member(id)?.host ?? id))
     const doubtful = seeds.filter(({ kind }) => kind !== 'empty')
-    const isComplete = expectedNodes > 0 && this.#metHosts >= expectedNodes
+    const isComplete = expectedNodes > 0 && emptyHosts.size >= expectedNodes
     const mayPassOver = isComplete && doubtful.length < emptyHosts.size
     return doubtful.find(({ kind }) => kind === 'unclear' || !mayPassOver)?.address
   }

@@ -104,6 +104,31 @@ test('wiped nodes found no second cluster while a seed is unreachable, and rejoi
   assert.ok(await cluster.time.runUntil(isFilled, 300_000))
 })
 
+for (const survivor of [0, 2]) {
+  test(`two wiped members and a new node wait for n${survivor + 1}, which has the data`, async () => {
+    const settings = ['seeds=10.0.0.1:9801,10.0.0.2:9801,10.0.0.3:9801']
+    const cluster = new SimCluster({ seed: 1, nodes: 4, expectedNodes: 3, settings })
+    const members = cluster.nodes.slice(0, 3)
+    for (const host of members) void host.start()
+    await cluster.time.advance(5000)
+    await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', write))
+    const [id] = idsOf(cluster)
+    await cluster.settle(Promise.all(members.map((host) => host.stop())))
+    const empty = cluster.nodes.toSpliced(survivor, 1)
+    for (const host of empty) {
+      host.replaceDisk(new Map())
+      void host.start()
+    }
+    await cluster.time.advance(40_000)
+    assert.deepEqual(idsOf(cluster), [null, null, null, null])
+    const silentSeed = new RegExp(`the seed 10.0.0.${survivor + 1}:9801 .* has not answered`)
+    for (const { node } of empty) assert.match(node?.unreadiness ?? '', silentSeed)
+    await assert.rejects(cluster.settle(cluster.nodeAt(3).founding.init()), silentSeed)
+    assert.ok(await cluster.start())
+    assert.deepEqual(idsOf(cluster), [id, id, id, id])
+  })
+}
+
 for (const survivor of [0, 1]) {
   test(`only an operator gives a new cluster to n${survivor + 1}, which has rows but no metadata`, async () => {
     const cluster = new SimCluster({ seed: 1, nodes: 3 })
