@@ -8,7 +8,7 @@ export interface Load {
   /** Bytes waiting to be written to the database. */
   readonly pendingBytes: number
   /**
-   * Whether repair must not pause. That is so while a node serves no reads until it is repaired, because one more
+   * Whether repair must keep half of its rate. That is so while a node lacks its copy or its vote, because one more
    * failure would cost the quorum. It is also so during a membership change, which may be the cure for the load.
    */
   readonly isUrgent: boolean
@@ -32,11 +32,14 @@ export interface Pace {
 /** The number of overloaded steps before repair pauses. A single slow request must not pause it. */
 const stepsBeforePause = 4
 const stepsToFullRate = 40
-export const rateFractionMin = 1 / 64
+/** The share of the full rate that repair keeps under any load, except during its short pauses. */
+export const rateFractionMin = 1 / 16
+/** The share that urgent repair keeps at all times. */
+const urgentFractionMin = 1 / 2
 
 /**
  * Sets the rate of repair by additive increase and multiplicative decrease (Chiu and Jain 1989).
- * Each overloaded step halves the rate. Repair pauses if the lowest rate does not help, or if the
+ * Each overloaded step halves the rate. Repair pauses briefly if the lowest rate does not help, or if the
  * load stays above twice its limit. Pure: the caller supplies one sample per step.
  */
 export class RateControl {
@@ -77,11 +80,11 @@ export class RateControl {
       this.#cause = describeOverload(load, this.#limits, isDisk)
       this.#decrease(pressure)
     } else this.#increase()
+    if (load.isUrgent) this.#fraction = Math.max(this.#fraction, urgentFractionMin)
 
     let reason = this.#cause
-    if (this.#wantsPause) {
-      if (load.isUrgent)
-        reason += '; not pausing while a node is behind or a membership change runs'
+    if (pressure > 1 && load.isUrgent) {
+      reason += '; not pausing while a node is behind or a membership change runs'
     } else if (pressure <= 1 && latencyMs <= latencyTargetMs) {
       reason += '; that is over, and repair is speeding up'
     } else if (!isDisk && this.#baseline.limitMs > latencyTargetMs) {
@@ -93,7 +96,8 @@ export class RateControl {
 
   #decrease(pressure: number): void {
     const isSevere = this.#fraction === rateFractionMin || pressure > 2
-    this.#wantsPause = ++this.#overloadedSteps >= stepsBeforePause && isSevere
+    const isLasting = ++this.#overloadedSteps >= stepsBeforePause
+    this.#wantsPause = isLasting && isSevere && this.#baseline.allowsPause
     this.#fraction = Math.max(rateFractionMin, this.#wantsPause ? 0 : this.#fraction / 2)
   }
 
@@ -111,27 +115,28 @@ export class RateControl {
   }
 }
 
-/** The number of samples in a baseline. They cover half a minute of pauses, not necessarily in one piece. */
-const baselineSamples = 120
+/**
+ * Each period has its own baseline. The periods begin at the same time on all nodes. Otherwise each node
+ * would count the others' repair as part of its baseline, and they would drive each other up to the full rate.
+ */
+const periodMs = 60_000
+/** Repair pauses for at most this many steps of a period, which is a tenth of it. */
+const pausedStepsMax = 24
 /** The samples that are ignored at the start of a pause. The p99 covers one second, so they still include repair. */
 const staleSteps = 4
 const stepsToMeetTarget = 20
 const slowdownMax = 1.5
-/**
- * The interval between measurements of the baseline. All nodes measure at the same wall-clock time. Otherwise each
- * would count the others' repair as part of its baseline, and they would drive each other up to the full rate.
- */
-const measureEveryMs = 150_000
 
 /**
- * Measures latency while repair pauses. If the target is missed even then, the limit becomes a
- * multiple of that baseline; otherwise a slow cluster would never repair (decision 0016).
+ * Measures latency while repair pauses, and limits those pauses. If the target is missed even without repair, the limit
+ * becomes a multiple of that baseline, because yielding further would not help the clients (decision 0016).
  */
 class LatencyBaseline {
   limitMs: number
   readonly #targetMs: number
   #samples: number[] = []
-  #pausedSteps = 0
+  #stepsOfPause = 0
+  #pausedStepsLeft = pausedStepsMax
   #goodSteps = stepsToMeetTarget
   #period = 0
 
@@ -144,21 +149,29 @@ class LatencyBaseline {
     return this.#goodSteps >= stepsToMeetTarget
   }
 
-  step(latencyMs: number, isPaused: boolean, nowMs: number): void {
-    this.#goodSteps = latencyMs > this.#targetMs ? 0 : this.#goodSteps + 1
-    this.#pausedSteps = isPaused ? this.#pausedSteps + 1 : 0
-    const period = Math.floor(nowMs / measureEveryMs)
-    if (period !== this.#period || this.isTargetMet) this.#restart(0)
-    this.#period = period
-    if (this.#pausedSteps > staleSteps) this.#samples.push(latencyMs)
-    if (this.#samples.length < baselineSamples) return
-    const medianMs = this.#samples.sort((a, b) => a - b)[baselineSamples / 2] ?? 0
-    this.#restart(medianMs)
+  get allowsPause(): boolean {
+    return this.#pausedStepsLeft > 0
   }
 
-  #restart(baselineMs: number): void {
-    this.#samples = []
-    this.limitMs = baselineMs > this.#targetMs ? baselineMs * slowdownMax : this.#targetMs
+  step(latencyMs: number, isPaused: boolean, nowMs: number): void {
+    this.#goodSteps = latencyMs > this.#targetMs ? 0 : this.#goodSteps + 1
+    this.#stepsOfPause = isPaused ? this.#stepsOfPause + 1 : 0
+    if (this.#stepsOfPause > staleSteps) this.#samples.push(latencyMs)
+    if (isPaused && --this.#pausedStepsLeft === 0) this.limitMs = this.#measuredLimitMs()
+    const period = Math.floor(nowMs / periodMs)
+    if (period !== this.#period) this.#pausedStepsLeft = pausedStepsMax
+    if (period !== this.#period || this.isTargetMet) {
+      this.#samples = []
+      this.limitMs = this.#targetMs
+    }
+    this.#period = period
+  }
+
+  /** The upper quartile keeps the ordinary swings of a saturated node from counting against repair. */
+  #measuredLimitMs(): number {
+    const sorted = this.#samples.toSorted((a, b) => a - b)
+    const baselineMs = sorted[Math.floor(0.75 * sorted.length)] ?? 0
+    return baselineMs > this.#targetMs ? baselineMs * slowdownMax : this.#targetMs
   }
 }
 

@@ -44,8 +44,8 @@ export class TokenBucket {
   }
 
   /**
-   * Resolves when the bytes may be sent, or without charge once `isWanted` returns false. A pause
-   * can last for hours, and the callers that gave up meanwhile must not delay the others.
+   * Resolves when the bytes may be sent, or without charge once `isWanted` returns false. The callers
+   * that have given up during a pause must not delay the others.
    */
   take(bytes: number, isWanted = () => true): Promise<void> {
     return new Promise((resolve) => {

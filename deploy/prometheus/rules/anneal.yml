@@ -229,7 +229,7 @@ groups:
           severity: warning
         annotations:
           summary: 'repair of {{ $labels.instance }} has paused for a long time'
-          description: 'An operator has paused it, or the disk cannot keep up with client writes.'
+          description: 'An operator has paused or disabled it.'
           runbook: docs/how-to/alerts.md#annealrepairpaused
 
       - alert: AnnealBehind

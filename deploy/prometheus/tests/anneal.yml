@@ -269,7 +269,7 @@ tests:
           - exp_labels: { severity: warning, job: anneal, instance: a, state: paused }
             exp_annotations:
               summary: 'repair of a has paused for a long time'
-              description: 'An operator has paused it, or the disk cannot keep up with client writes.'
+              description: 'An operator has paused or disabled it.'
               runbook: docs/how-to/alerts.md#annealrepairpaused
       - eval_time: 100m
         alertname: AnnealRepairPaused

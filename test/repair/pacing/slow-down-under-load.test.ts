@@ -5,7 +5,8 @@ import { type Load, RateControl } from '../../../repair/pacing/slow-down-under-l
 import { lawRuns } from '../../core/law-runs.ts'
 
 const limits = { bytesPerSecondMax: 1_000_000, latencyTargetMs: 50, pendingBytesTarget: 1000 }
-const lowest = limits.bytesPerSecondMax / 64
+const lowest = limits.bytesPerSecondMax / 16
+const half = limits.bytesPerSecondMax / 2
 const alone: Load = {
   nowMs: 0,
   foregroundP99Ms: null,
@@ -52,7 +53,7 @@ describe('rate control', () => {
   })
 
   it('pauses if the lowest rate does not help', () => {
-    assert.equal(stepped(times(5, slow(60))).pace.state, 'slowed')
+    assert.equal(stepped(times(4, slow(60))).pace.state, 'slowed')
     assert.equal(stepped(times(12, slow(60))).pace.state, 'paused')
   })
 
@@ -65,7 +66,7 @@ describe('rate control', () => {
     const control = stepped(times(10, slow(400)))
     const { state, bytesPerSecond, reason } = control.step({ ...slow(400), isUrgent: true })
     assert.equal(state, 'slowed')
-    assert.ok(bytesPerSecond > 0 && bytesPerSecond < 100_000)
+    assert.equal(bytesPerSecond, half)
     assert.match(reason, /foreground p99 400 ms is above 50 ms; not pausing while a node is behind/)
     assert.equal(control.step(slow(400)).state, 'paused')
   })
@@ -81,9 +82,9 @@ describe('rate control', () => {
   })
 
   it('resumes against a measured baseline if the pause does not help', () => {
-    const control = stepped(times(60, slow(200)))
+    const control = stepped(times(20, slow(200)))
     assert.equal(control.pace.state, 'paused')
-    for (const observation of times(70, slow(200))) control.step(observation)
+    for (const observation of times(10, slow(200))) control.step(observation)
     assert.equal(control.pace.state, 'slowed')
     assert.match(
       control.pace.reason,
@@ -100,13 +101,13 @@ describe('rate control', () => {
     const begun = states.filter((state, i) => state === 'paused' && states[i - 1] !== 'paused')
     const pausedFraction = states.filter((state) => state === 'paused').length / states.length
     assert.ok(begun.length > 5, `paused ${begun.length} times`)
-    assert.ok(pausedFraction > 0.1 && pausedFraction < 0.3, `paused for ${pausedFraction}`)
+    assert.ok(pausedFraction > 0.05 && pausedFraction < 0.11, `paused for ${pausedFraction}`)
   })
 
-  it('measures the baseline at the lowest rate if repair is urgent', () => {
-    const control = stepped(times(60, { ...slow(200), isUrgent: true }))
-    assert.equal(control.pace.bytesPerSecond, lowest)
-    for (const seen of times(80, { ...slow(200), isUrgent: true })) control.step(seen)
+  it('measures the baseline at half the rate if repair is urgent', () => {
+    const control = stepped(times(20, { ...slow(200), isUrgent: true }))
+    assert.equal(control.pace.bytesPerSecond, half)
+    for (const seen of times(10, { ...slow(200), isUrgent: true })) control.step(seen)
     assert.match(control.pace.reason, /requests were slow without repair too/)
     for (const seen of times(41, { ...slow(200), isUrgent: true })) control.step(seen)
     assert.equal(control.pace.state, 'running')
@@ -115,7 +116,7 @@ describe('rate control', () => {
   it('adds up short pauses to one baseline', () => {
     const control = new RateControl(limits)
     const rates = times(4000, slow(200)).map(
-      (seen, i) => control.step(i % 40 < 4 ? { ...seen, foregroundP99Ms: 40 } : seen).bytesPerSecond
+      (seen, i) => control.step(i % 20 < 4 ? { ...seen, foregroundP99Ms: 40 } : seen).bytesPerSecond
     )
     assert.ok(mean(rates) > limits.bytesPerSecondMax / 2, `${mean(rates)} bytes per second`)
   })
@@ -141,10 +142,26 @@ describe('rate control', () => {
     assert.equal(reason, '2 KiB wait for the disk, which is above 1 KiB')
   })
 
-  it('stays paused while the disk is behind', () => {
-    const { pace } = stepped(times(1000, { ...calm, pendingBytes: 3000 }))
-    assert.equal(pace.state, 'paused')
+  it('pauses only briefly while the disk is behind', () => {
+    const behind = { ...calm, pendingBytes: 3000 }
+    assert.equal(stepped(times(20, behind)).pace.state, 'paused')
+    const { pace } = stepped(times(40, behind))
+    assert.equal(pace.bytesPerSecond, lowest)
     assert.match(pace.reason, /3 KiB wait for the disk/)
+  })
+
+  it('keeps a twentieth of its rate in each minute under any load', () => {
+    const load = fc.record({ foregroundP99Ms: fc.nat(5000), pendingBytes: fc.nat(10_000) })
+    fc.assert(
+      fc.property(fc.array(load, { minLength: 1 }), (loads) => {
+        const control = new RateControl(limits)
+        const rates = times(240, calm).map(
+          (seen, i) => control.step({ ...seen, ...loads[i % loads.length] }).bytesPerSecond
+        )
+        assert.ok(mean(rates) > limits.bytesPerSecondMax / 20)
+      }),
+      lawRuns(200)
+    )
   })
 
   it('drops the baseline once the target is met again', () => {
@@ -169,14 +186,14 @@ describe('rate control', () => {
           const { state, bytesPerSecond, reason } = control.step(seen)
           assert.ok(bytesPerSecond <= limits.bytesPerSecondMax)
           assert.equal(bytesPerSecond === 0, state === 'paused')
-          assert.ok(state !== 'paused' || !seen.isUrgent)
+          assert.ok(bytesPerSecond >= half || !seen.isUrgent)
           assert.equal(reason === '', state === 'running')
           const isCalm =
             (seen.foregroundP99Ms === null ||
               Math.max(seen.foregroundP99Ms, seen.eventLoopDelayMs) <= 50) &&
             seen.pendingBytes <= 1000
           if (isCalm) assert.ok(bytesPerSecond >= before)
-          else assert.ok(bytesPerSecond <= Math.max(before, seen.isUrgent ? lowest : 0))
+          else assert.ok(bytesPerSecond <= Math.max(before, seen.isUrgent ? half : 0))
         }
       }),
       lawRuns(500)
