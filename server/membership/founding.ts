@@ -6,6 +6,7 @@ import { announce, propose } from '../../ring/membership/transitions.ts'
 import { objectsRange } from '../../storage/rows/keys.ts'
 import { hasOnlyOwnSeeds } from '../config/processes.ts'
 import type { Acknowledged } from '../peers/codec/frames.ts'
+import { backoffMsMax } from '../peers/peer-link.ts'
 import { type MembershipParts, missingSiblings } from './progress.ts'
 
 type FoundingParts = Pick<
@@ -22,6 +23,8 @@ const foundTimeoutMs = 10_000
 const retryMs = 100
 /** How long `init` gives nodes that have just started to meet. */
 const patienceMs = 3000
+/** A cluster dials a missing member, and gives it the metadata, within this time. */
+const listenMs = backoffMsMax + 1000
 const lostMetadata =
   'has data but has lost its cluster metadata: start the other members, or run `anneal init` if there are none'
 
@@ -52,7 +55,31 @@ export class Founding {
     const { cluster, store } = this.#parts
     if (cluster.id !== null) return
     this.#hasRows = (await store.scan(objectsRange, 1)).rows.length > 0
-    if (!this.#hasRows && this.#expectedNodes > 0) await this.#foundOnceComplete()
+    if (this.#hasRows || this.#expectedNodes === 0) return
+    if (this.#expectedNodes === 1) await this.#listenForCluster()
+    if (!this.#isStopped) await this.#foundOnceComplete()
+  }
+
+  /**
+   * Gives the cluster of a wiped node time to dial it. Otherwise: a node without seeds founds a cluster, which grows. The
+   * node loses its disk, founds a second cluster, and answers "not found" for every key.
+   */
+  async #listenForCluster(): Promise<void> {
+    const { cluster, clock, timers, log } = this.#parts
+    const untilMs = clock.monotonic() + listenMs
+    this.#lastRefusal = `it founds a new one unless an existing cluster dials it within ${listenMs / 1000} seconds`
+    log.info({}, `this node belongs to no cluster: ${this.#lastRefusal}`)
+    while (cluster.id === null && !this.#isStopped && clock.monotonic() < untilMs)
+      await new Promise<void>((resolve) => timers.set(resolve, retryMs))
+  }
+
+  /** Whether this member would found a second cluster if it lost its disk while no other host could dial it. */
+  get lacksSeeds(): boolean {
+    const { config, cluster } = this.#parts
+    const siblings = cluster.others.filter(({ host }) => host === cluster.self?.host)
+    const seeds = config.seeds.filter((seed) => !siblings.some(({ peer }) => peer === seed))
+    const hasOtherHosts = cluster.others.length > siblings.length
+    return hasOtherHosts && this.#expectedNodes === 1 && hasOnlyOwnSeeds(seeds, [config.node])
   }
 
   stop(): void {

@@ -131,6 +131,7 @@ export class OwnStatus {
       })),
       isChangingSecret: node.keys.previous !== null,
       needsTokens: node.config.http.auth.rootTokenFile !== null,
+      lacksSeeds: node.founding.lacksSeeds,
       ...(votes && { votes })
     }
   }

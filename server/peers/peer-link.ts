@@ -88,7 +88,7 @@ type LinkState =
   | ({ kind: 'ready'; connection: ports.Connection; sender: FrameSender } & AgreedPeer)
 
 const backoffMsMin = 100
-const backoffMsMax = 2000
+export const backoffMsMax = 2000
 /** The granularity of request deadlines. */
 const sweepMsMin = 25
 const lost: Outcome = { kind: 'noResponse', reason: 'lost' }

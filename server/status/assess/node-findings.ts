@@ -104,6 +104,12 @@ function ownProblems({ waiting, state, answer: { facts } }: Answered, id: string
       'no data was mixed. Remove the addresses of the other cluster from `seeds` and from the DNS; see docs/how-to/operate.md'
     found.push(finding('warning', 'identity', text, advice))
   }
+  if (facts.lacksSeeds) {
+    const text = `the seeds of ${id} name no other member`
+    const advice =
+      'add other members to its `seeds`, and restart it. Otherwise it founds a second cluster if it loses its disk while the others cannot reach it'
+    found.push(finding('warning', 'identity', text, advice))
+  }
   if (facts.isDamaged) {
     const advice = 'repair fetches the rows from other replicas; if damage recurs, replace the disk'
     found.push(finding('warning', 'damage', `stored rows of ${id} were damaged`, advice))

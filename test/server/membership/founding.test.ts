@@ -192,3 +192,39 @@ test('nodes that disagree on the number of replicas found no cluster, and say wh
   assert.deepEqual(idsOf(cluster), [null, null, null])
   assert.match(cluster.nodeAt(0).unreadiness, /must agree on the number of replicas/)
 })
+
+/** Returns a cluster of three whose first node has founded it alone, and has no other seed than itself. */
+async function grownFromOneNode(seed: number): Promise<SimCluster> {
+  const settings = ['seeds=10.0.0.1:9801', 'cluster.autoJoin=true']
+  const cluster = await waiting({ seed, settings })
+  const hasGrown = ({ ring } = cluster.nodeAt(0).cluster) =>
+    ring.memberIds.length === 3 && ring.phase === 'settled'
+  assert.ok(await cluster.time.runUntil(hasGrown, 120_000))
+  return cluster
+}
+
+test('a first node without seeds returns to its cluster after it has lost its disk', async () => {
+  for (let seed = 0; seed < 3; seed++) {
+    const cluster = await grownFromOneNode(seed)
+    await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', write))
+    const first = hostOf(cluster, 0)
+    first.crash()
+    first.replaceDisk(new Map())
+    await cluster.time.advance(20_000)
+    void first.start()
+    await assertOneCluster(cluster)
+    assert.equal((await cluster.settle(cluster.nodeAt(0).data.get('b', 'k', {}))).state, 'found')
+  }
+})
+
+test('the status names a member whose seeds would not lead it back to its cluster', async () => {
+  const warnings = async (cluster: SimCluster) => {
+    const { findings } = (await cluster.settle(cluster.nodeAt(0).overview.collect())).overview
+    return findings.filter(({ kind }) => kind === 'identity').map(({ text }) => text)
+  }
+  assert.deepEqual(await warnings(await waiting({ nodes: 1 })), [])
+  assert.deepEqual(await warnings(await waiting({ expectedNodes: 3 })), [])
+  const [warning = '', ...others] = await warnings(await grownFromOneNode(1))
+  assert.match(warning, /^the seeds of n1 name no other member/)
+  assert.deepEqual(others, [])
+})

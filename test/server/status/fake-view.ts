@@ -46,7 +46,14 @@ export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> 
     facts: {
       ...{ release: '1.0.0', state: 'ready', unreadiness: '', startedMs: nowMs - 61_000, down },
       ...{ epoch: ring.epoch, diskRefusal: '', quarantined: 0, isDamaged: false },
-      ...{ refusals: [], strangers: [], behind: [], unfilled: [], unreported: [] },
+      ...{
+        refusals: [],
+        strangers: [],
+        behind: [],
+        unfilled: [],
+        unreported: [],
+        lacksSeeds: false
+      },
       ...{ repairState: 'running', repairReason: '', isPausedByOperator: false },
       ...{ repairIntervalMs: 60_000, tls: [], isChangingSecret: false, needsTokens: false },
       ...facts
