@@ -1,12 +1,20 @@
 import assert, { AssertionError } from 'node:assert/strict'
 import type { LifeReport } from '../life.ts'
 import { operationScripts } from './operation-scripts.ts'
+import { plainScripts } from './plain-scripts.ts'
 import { ruleScripts } from './rule-scripts.ts'
 import { type Script, Stage } from './stage.ts'
 
-export type ScriptName = keyof typeof ruleScripts | keyof typeof operationScripts
+export type ScriptName =
+  | keyof typeof ruleScripts
+  | keyof typeof operationScripts
+  | keyof typeof plainScripts
 
-export const scripts: Readonly<Record<string, Script>> = { ...ruleScripts, ...operationScripts }
+export const scripts: Readonly<Record<string, Script>> = {
+  ...ruleScripts,
+  ...operationScripts,
+  ...plainScripts
+}
 
 /** Plays a script and judges its histories. A failed assertion violates the invariant `script`. */
 export async function play(name: string, script = scripts[name]): Promise<LifeReport> {

@@ -226,6 +226,19 @@ export const repairMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'old-disk-serves-reads',
+    rule: "A node whose disk is behind its peers' proofs serves no reads.",
+    caughtBy: ['script'],
+    script: 'an old disk does not serve a value whose tombstone was collected',
+    edits: [
+      {
+        file: 'repair/tombstones/watermarks.ts',
+        find: 'return ahead !== undefined &&',
+        replace: 'return false &&'
+      }
+    ]
+  },
+  {
     name: 'repair-overwrites',
     rule: 'Anti-entropy merges incoming rows and never overwrites local ones.',
     caughtBy: ['copies', 'convergence'],
