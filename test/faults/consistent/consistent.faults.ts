@@ -3,8 +3,9 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { addressesIn, launcherIn, Network } from '../../../cli/bench/network/network.ts'
+import type { Overview } from '../../../server/status/schemas.ts'
 import type { Edit } from '../../sim/mutants/mutant.ts'
-import { send, sendJson } from '../../support/http-request.ts'
+import { jsonOf, send, sendJson } from '../../support/http-request.ts'
 import type { Arena } from '../arena.ts'
 import { missingNeeds } from '../prerequisites.ts'
 import type { Scenario } from '../scenario.ts'
@@ -93,6 +94,7 @@ export const brokenConsistentScenario: Scenario = {
 async function networkIfPossible(arena: Arena): Promise<Network | null> {
   const [obstacle] = (await missingNeeds(['namespaces', 'tun', 'python3'], arena.say)).values()
   if (obstacle !== undefined) {
+    assert.ok(!('TEST_FORBID_SKIPS' in process.env), `the network cannot be cut: ${obstacle}`)
     arena.say(`the network is not cut: ${obstacle}`)
     return null
   }
@@ -137,13 +139,20 @@ async function suffer(arena: Arena, fault: Fault): Promise<void> {
   )
 }
 
-/** Starts all nodes and waits until they vote, because only one disk may be lost at a time. */
+/**
+ * Starts all nodes and waits until they vote, because only one disk may be lost at a time. It also waits until they answer
+ * each other, because TCP's backoff can keep a link silent for seconds after a cut has ended.
+ */
 async function recover(arena: Arena): Promise<void> {
   await arena.cluster.start()
   for (const node of arena.cluster.nodes) {
     await node.until('voting', async () =>
       (await send(node.url, 'GET', '/readyz?verbose')).text.includes('in all partitions')
     )
+    await node.until('reaching all members', async () => {
+      const status = jsonOf<{ overview: Overview }>(await send(node.url, 'GET', '/admin/status'))
+      return status.overview.findings.every(({ kind }) => kind !== 'reachability')
+    })
     for (const ending of node.unexpectedEndings.splice(0)) arena.expect(false, ending)
   }
 }
