@@ -49,6 +49,8 @@ const events = run({
 })
 // An aborted run must fail.
 process.exitCode = 1
-const report = new ProgressReport(files.length)
+const report = new ProgressReport(files.length, {
+  forbidsSkips: 'TEST_FORBID_SKIPS' in process.env
+})
 for await (const event of events) process.stdout.write(report.add(event))
 process.exitCode = report.isSuccess ? 0 : 1

@@ -114,7 +114,7 @@ test('the entry point uses only syntax that old Node.js versions parse', () => {
   assert.doesNotMatch(source, /\?\.|\?\?|^await |^import [^(]|node:|#[a-z]+ in /m)
 })
 
-const oldNode = '/usr/bin/node'
+const oldNode = process.env['TEST_OLD_NODE'] ?? '/usr/bin/node'
 test('the system Node.js gets that error if it is too old', {
   skip: !existsSync(oldNode)
 }, async (t) => {

@@ -94,7 +94,8 @@ test('its types need no Node.js types, and reject a wrong call', async () => {
 })
 
 // The system's Node.js is usually older than the pinned one.
-for (const [name, node] of Object.entries({ pinned: process.execPath, system: '/usr/bin/node' })) {
+const system = process.env['TEST_OLD_NODE'] ?? '/usr/bin/node'
+for (const [name, node] of Object.entries({ pinned: process.execPath, system })) {
   test(`it works on the ${name} Node.js`, { skip: !existsSync(node) }, async (t) => {
     const version = await run(node, ['-p', 'process.versions.node'])
     if (Number.parseInt(version, 10) < 20) return t.skip(`${version} is not supported`)

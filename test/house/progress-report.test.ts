@@ -16,7 +16,7 @@ writeFileSync(
   `import { run } from 'node:test'
 import { ProgressReport } from '${reporter}'
 const files = process.argv.slice(2)
-const report = new ProgressReport(files.length)
+const report = new ProgressReport(files.length, { forbidsSkips: files.includes('strict.test.mjs') })
 for await (const event of run({ files, concurrency: 1 })) process.stdout.write(report.add(event))
 console.log(report.isSuccess ? 'success' : 'failure')
 `
@@ -72,6 +72,16 @@ test('a file whose process ends early is a failure that names the exit code', ()
   assert.match(lines[0] ?? '', /^✖ exit\.test\.mjs /)
   assert.ok(lines.some((line) => line.includes('exitCode: 3')))
   assert.equal(isSuccess, false)
+})
+
+test('a skipped test or suite fails a run that forbids skips, and is named with its reason', () => {
+  for (const kind of ['test', 'describe']) {
+    const text = `test('a', () => {})\n${kind}('b', { skip: 'no browser' }, () => {})`
+    const { lines, isSuccess } = report({ 'strict.test.mjs': text })
+    assert.ok(lines.includes('✖ b was skipped: no browser'), lines.join('\n'))
+    assert.equal(isSuccess, false)
+    assert.equal(report({ 'lenient.test.mjs': text }).isSuccess, true)
+  }
 })
 
 for (const [what, texts] of [

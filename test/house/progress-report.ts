@@ -11,20 +11,23 @@ type Complete = EventData.TestComplete & { readonly entryFile?: string }
 /** Formats a test run: a line per finished file, each failure immediately and again at the end, then the totals. */
 export class ProgressReport {
   readonly #files: number
+  readonly #forbidsSkips: boolean
   readonly #passed = new Map<string, number>()
   readonly #failed: string[] = []
   #ended = 0
   #isSuccess = false
 
-  constructor(files: number) {
+  /** With `forbidsSkips`, a skipped test or suite counts as a failure. */
+  constructor(files: number, { forbidsSkips = false } = {}) {
     this.#files = files
+    this.#forbidsSkips = forbidsSkips
   }
 
   /**
    * Whether all tests passed and at least one ran. The runner accepts an empty run, which would hide a moved folder.
    */
   get isSuccess(): boolean {
-    return this.#isSuccess
+    return this.#isSuccess && this.#failed.length === 0
   }
 
   /** Returns the text to print. */
@@ -55,6 +58,11 @@ export class ProgressReport {
 
   #complete(test: Complete): string {
     const { name, entryFile, details } = test
+    if (this.#forbidsSkips && test.skip) {
+      const title = `✖ ${name} was skipped${test.skip === true ? '' : `: ${test.skip}`}\n`
+      this.#failed.push(title)
+      return title
+    }
     const failure = details.passed || test.todo !== undefined ? '' : this.#failure(test)
     if (entryFile !== undefined) {
       const isPassed = details.passed && details.type !== 'suite' && test.skip === undefined

@@ -6,8 +6,8 @@ venv=$PWD/../../node_modules/.cache/python-client
 tests=../../test/client/python
 if ! python3 -m venv "$venv"; then
   rm -rf "$venv"
-  printf '=== Python 3 with venv is missing: the tests of the Python client are skipped\n' >&2
-  exit 0
+  printf '=== Python 3 with venv is missing: install it, for example as the package python3-venv\n' >&2
+  exit 1
 fi
 "$venv/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "$tests/requirements.txt" --editable .
 "$venv/bin/ruff" check --no-cache --config pyproject.toml src "$tests"
