@@ -549,6 +549,23 @@ export const consistentDisks: Situation = (drawn) => {
   return { ...consistentKeys(drawn), lossyFault, faults, meetingsPerMinute: 0, rowCacheBytes: 0 }
 }
 
+/** A short life of three nodes, whose only faults are cut links and the rows of one disk that vanish or revert. */
+export const consistentRows: Situation = (drawn) => ({
+  ...consistentKeys(drawn),
+  durationMs: 30_000,
+  nodes: 3,
+  replicas: [3],
+  changesPerMinute: 0,
+  meetingsPerMinute: 0,
+  pausesPerMinute: 0,
+  scarcePerMinute: 0,
+  loseProbability: 0,
+  latencyMaxMs: 10,
+  lossyFault: 'forget',
+  rowCacheBytes: 0,
+  faults: { ...noFaults, cut: 2, lossy: 1 }
+})
+
 /** Like `consistentKeys`, while the members change all the time. */
 export const consistentChanges: Situation = (drawn) => ({
   ...consistentKeys(drawn),

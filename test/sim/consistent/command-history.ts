@@ -66,11 +66,15 @@ export class CommandHistory {
   lastValue = ''
   /** The expiry of each value that a replica has collected without a tombstone, in a life with wrong clocks. */
   readonly collectedExpiries = new Set<number>()
+  /** Called when a command starts, and before its answer is recorded. */
+  onBusy: () => void = () => {}
   readonly #cluster: SimCluster
   readonly #skewMs: number
   readonly #operations: Operation[] = []
   #lastMs = 0
   #isExcused = false
+  /** When the timeout of each command without a result ends. */
+  readonly #deadlinesMs = new Map<Operation, number>()
 
   /** Two clocks differ by no more than `skewMs`. */
   constructor(cluster: SimCluster, name: string, skewMs: number) {
@@ -84,6 +88,11 @@ export class CommandHistory {
 
   get isExcused(): boolean {
     return this.#isExcused
+  }
+
+  /** Whether a proposer may be applying a command. */
+  get isBusy(): boolean {
+    return this.#deadlinesMs.values().some((ms) => this.#cluster.time.nowMs <= ms)
   }
 
   /** Resolves with null on success, or with the error. A node that crashes never answers. */
@@ -103,6 +112,8 @@ export class CommandHistory {
       outcome: 'unknown'
     }
     this.#operations.push(operation)
+    this.#deadlinesMs.set(operation, startMs + timeoutMs)
+    this.onBusy()
     const argument = Buffer.from(JSON.stringify({ kind, token, expected, ttlMs, bytes }))
     const command = kind === 'get' ? readVersion : { change: simulatedChange, argument }
     try {
@@ -136,6 +147,8 @@ export class CommandHistory {
   }
 
   #record(operation: Operation, { result, revision, expiresAtMs, proposer }: CommandReply): void {
+    this.onBusy()
+    this.#deadlinesMs.delete(operation)
     const [seenRevision = '', seen = '', expiry = expiresAtMs] =
       operation.kind === 'get'
         ? [revision, textOf(result.length === 0 ? null : decodeForeignObject(result)[0]?.value)]

@@ -3,6 +3,7 @@ import { versionsOf } from '../checks/disk-inspection.ts'
 import type { FaultInjector } from '../faults/fault-injector.ts'
 import type { LifeParameters } from '../life-parameters.ts'
 import { answerInTime } from '../workload/timeouts.ts'
+import { faultlessMs } from '../workload/workload.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import {
@@ -12,7 +13,8 @@ import {
   knowsBucket,
   simulatedChange
 } from './command-history.ts'
-import { Limits } from './limits.ts'
+import { faultsOfRows, RowFaults } from './row-faults.ts'
+import { SilentLosses } from './silent-losses.ts'
 import { reportedFullDisk, unsettledBallots, watchQuarantinedRows } from './replica-checks.ts'
 
 export interface ConsistentClientsOptions {
@@ -53,7 +55,8 @@ export class ConsistentClients {
   readonly #random: SeededRandom
   /** Empty in a life without a consistent bucket. */
   readonly #histories: readonly CommandHistory[]
-  readonly #limits: Limits
+  readonly #losses: SilentLosses
+  readonly #rowFaults: RowFaults | null
   #commands = 0
   #stopped = false
 
@@ -67,14 +70,15 @@ export class ConsistentClients {
       { length: parameters.commandsPerMinute > 0 ? keys : 0 },
       (_, i) => new CommandHistory(cluster, `c${i}`, 2 * offsetMs + driftMsMax)
     )
-    this.#limits = new Limits(this.#histories, faults)
+    this.#losses = new SilentLosses(cluster, this.#histories, faults.victim)
+    this.#rowFaults = faultsOfRows.includes(parameters.lossyFault) && parameters.faults.lossy > 0 ? new RowFaults(faults, cluster.random.fork('consistent rows')) : null
   }
 
   /** Call it when a node has started. */
   watch(node: Node): void {
     const { faults, violation } = this.#options
     node.requests.commands.register([simulatedChange])
-    this.#limits.watch(node)
+    this.#losses.watch(node)
     watchQuarantinedRows(node, this.#histories, (detail, history) => {
       if (!faults.lostSynced || node.id !== faults.victim.id)
         violation('quarantine', detail, history)
@@ -96,6 +100,7 @@ export class ConsistentClients {
   start(): void {
     const { cluster, parameters } = this.#options
     if (this.#histories.length === 0) return
+    if (parameters.lossyFault !== 'none') this.#losses.start(parameters.durationMs + faultlessMs)
     const delayMs = this.#random.chance(0.25)
       ? this.#random.between(0, parameters.durationMs / 2)
       : 0
@@ -172,6 +177,7 @@ export class ConsistentClients {
       this.#ensureBucket()
       const hot = Math.floor(this.#commands++ / hotCommands)
       const history = this.#histories[random.chance(0.7) ? hot % keys : random.int(keys)]
+      if (history) this.#rowFaults?.beforeCommand(history)
       for (let left = random.pick([1, 1, 1, 1, 1, 4]); history && left > 0; left--)
         void this.#send(history)
       this.#later()

@@ -127,6 +127,10 @@ export class FaultInjector {
     this.#startLater(node)
   }
 
+  crashVictim(): void {
+    this.#crash(this.#victim)
+  }
+
   #crashHost(): void {
     for (const node of this.#cluster.processesBeside(this.#anyNode())) this.#crash(node)
   }
@@ -325,7 +329,7 @@ export class FaultInjector {
         return this.#loseDisk()
       case 'oldDisk':
         return this.#oldDisk(victim, 'an old copy of its disk', (image) =>
-          victim.replaceDisk(image)
+this.#random.chance(0.5) ? victim.rollBackDisk(image) : victim.replaceDisk(image)
         )
       case 'salvage':
         return this.#oldDisk(victim, 'a salvaged disk', (image) => {
@@ -336,10 +340,15 @@ export class FaultInjector {
   }
 
   #tamper(how: 'forget' | 'flip' | 'old', what: string): void {
-    this.note(`a row of ${this.#victim.id} ${what}`)
+    this.noteTampering(`a row ${what}`)
+    this.#victim.disk.tamper(how)
+  }
+
+  /** Call it before a row of the victim is corrupted. */
+  noteTampering(what: string): void {
+    this.note(`on ${this.#victim.id}, ${what}`)
     this.lostSynced = true
     this.tampered++
-    this.#victim.disk.tamper(how)
   }
 
   #oldDisk(victim: SimNode, what: string, replace: (image: DiskImage) => void): void {

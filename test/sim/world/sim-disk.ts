@@ -75,9 +75,8 @@ export class SimDisk {
   onTombstoneGone: (rowId: string, before: Buffer, after: Buffer | undefined) => void = () => {}
   /** Called when a hint is durably deleted. */
   onHintGone: (row: Buffer, before: Buffer) => void = () => {}
-  /** Called when a row is corrupted. `isDetectable` says whether a read of the row fails. */
-  onTampered: (rowId: string, isDetectable: boolean) => void = () => {}
-  onReplaced: () => void = () => {}
+  /** Called before the disk loses a synced row, or any rows if `rowId` is null. A silent loss leaves valid checksums. */
+  onLoss: (rowId: string | null, isSilent: boolean) => void = () => {}
 
   constructor(options: SimDiskOptions) {
     this.#image = new Map(options.image)
@@ -174,11 +173,11 @@ export class SimDisk {
   }
 
   /** The node must be down. */
-  replace(image: DiskImage): void {
+  replace(image: DiskImage, isSilent = false): void {
+    this.onLoss(null, isSilent)
     this.#image = new Map(image)
     this.#hintRows = hintRowsIn(image)
     this.#unsynced = []
-    this.onReplaced()
   }
 
   /**
@@ -250,11 +249,11 @@ export class SimDisk {
   }
 
   /** Like `tamper`, for the contents of a given row. */
-  corrupt(id: string, how: 'forget' | 'flip' | 'old'): boolean {
+  corrupt(id: string, how: 'forget' | 'flip' | 'old', old = this.#history.get(id)): boolean {
     const value =
-      how === 'forget' ? null : how === 'flip' ? this.#flipped(id) : this.#history.get(id)
+      how === 'forget' ? null : how === 'flip' ? this.#flipped(id) : old
     if (value === undefined) return false
-    this.onTampered(id, how === 'flip')
+    this.onLoss(id, how !== 'flip')
     if (how === 'old') this.#rolledBack.add(id)
     if (value === null) {
       this.#image.delete(id)
@@ -270,7 +269,7 @@ export class SimDisk {
   #flipKey(id: string): boolean {
     const value = this.#image.get(id)
     if (value === undefined) return false
-    this.onTampered(id, false)
+    this.onLoss(id, true)
     const key = Buffer.from(id, 'latin1')
     const at = 1 + this.#random.int(key.length - 1)
     const flipped = Buffer.from(key)

@@ -19,7 +19,7 @@ export interface EndpointNetwork {
   note(what: string, endpoint: SimEndpoint, bytes?: Uint8Array): void
   /** Draws how many of `count` packets in flight arrive after their sender has closed. */
   survivors(count: number): number
-  isLost(): boolean
+  isLost(sender: SimEndpoint): boolean
   isPaused(nodeName: string): boolean
   finished(endpoint: SimEndpoint): void
 }
@@ -145,7 +145,7 @@ export class SimEndpoint implements Connection {
   }
 
   #receiveMessage(bytes: Uint8Array): void {
-    if (this.#network.isLost()) {
+    if (this.#network.isLost(this)) {
       this.#network.note('lose', this, bytes)
       return
     }

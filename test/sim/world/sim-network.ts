@@ -62,6 +62,8 @@ export class SimNetwork implements EndpointNetwork {
   onTrace: ((line: string) => void) | null = null
   /** Called with each message just before its receiver gets it. */
   onReceive: ((from: string, to: string, message: Uint8Array) => void) | null = null
+  /** Called when a message is lost on an open connection. */
+  onLost: (from: string, to: string) => void = () => {}
   readonly #random: SeededRandom
   readonly #connectTimeoutMs: number
   readonly #keepaliveMs: number
@@ -109,6 +111,10 @@ export class SimNetwork implements EndpointNetwork {
   /** Sets the latency between two nodes, as between regions. */
   setLatency(a: string, b: string, latency: LatencyRange): void {
     this.#topology.setLatency(a, b, latency)
+  }
+
+  latencyOf(from: string, to: string): LatencyRange {
+    return this.#topology.latencyOf(from, to)
   }
 
   /** Blocks both directions without notifying either side. */
@@ -210,8 +216,10 @@ export class SimNetwork implements EndpointNetwork {
     return this.#random.int(count + 1)
   }
 
-  isLost(): boolean {
-    return this.faults.lose > 0 && this.#random.chance(this.faults.lose)
+  isLost({ host, remote }: SimEndpoint): boolean {
+    const isLost = this.faults.lose > 0 && this.#random.chance(this.faults.lose)
+    if (isLost) this.onLost(host.name, this.#owners.get(remote) ?? remote)
+    return isLost
   }
 
   finished(endpoint: SimEndpoint): void {

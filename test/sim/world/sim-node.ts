@@ -195,6 +195,12 @@ export class SimNode {
     this.directoryMark = `${this.host}@${this.#lives}`
   }
 
+  /** Restores a snapshot of the volume, which keeps the inode of the directory. */
+  rollBackDisk(image: DiskImage): void {
+    if (this.#state !== 'down') throw new Error('the node must be down to roll its disk back')
+    this.disk.replace(image, true)
+  }
+
   salvageDisk(older: DiskImage): void {
     if (this.#state !== 'down') throw new Error('the node must be down to salvage its disk')
     this.disk.salvage(older)

@@ -30,6 +30,10 @@ export class SimTopology {
     this.#latencies.set(direction(b, a), latency)
   }
 
+  latencyOf(from: string, to: string): LatencyRange {
+    return this.#latencies.get(direction(from, to)) ?? this.#defaultLatency
+  }
+
   isCut(from: string, to: string): boolean {
     return this.#cuts.has(direction(from, to))
   }
