@@ -10,7 +10,7 @@ import type { BallotRow } from '../../storage/rows/ballot-store.ts'
  *
  * - `vote`: it does not vote yet (rule 10).
  * - `complete`: it belongs to a new layout that waits for its completion (rule 13).
- * - `term`: it is the proposer, and wants to skip the read of a round and then to set the low bound (rules 2 and 8).
+ * - `term`: it is the proposer, and wants to set the low bound (rule 8).
  * - `adopt`: its low bound is below its promise (rule 8).
  */
 export type Goal = 'vote' | 'complete' | 'term' | 'adopt'
@@ -105,14 +105,16 @@ export function removedSources(situation: Situation): string[] {
 }
 
 /**
- * Rule 11, apart from its wait: this node's disk is intact, a majority has stored its start counter, and the partition needs
- * its vote.
+ * Rule 11, apart from its wait: this node's disk is intact, and the intact replicas that are up are too few for rule 10. Every
+ * replica that is up has told its promise and its evidence, and a majority has stored this node's start counter.
  */
-export function mayVoteOnTrust({ selfId, ring, partition, row, heard, isUp }: Situation): boolean {
-  const isMissing = (id: string) => id !== selfId && (!isUp(id) || heard.get(id)?.votes === false)
+export function mayVoteOnTrust(situation: Situation): boolean {
+  const { selfId, ring, partition, row, heard, isUp } = situation
+  const sources = new Map([...heard].filter(([id, theirs]) => isUp(id) && !theirs.isDamaged))
   return (
     row.disk === 'sound' &&
-    ring.inForce.some(({ replicas }) => replicas[partition]?.some(isMissing)) &&
+    ring.replicas(partition).every((id) => id === selfId || heard.has(id) || !isUp(id)) &&
+    !hasCaughtUpToVote({ ...situation, caughtUp: sources }) &&
     isVotingMajority(ring, partition, (id) => id === selfId || heard.get(id)?.isSound === true)
   )
 }

@@ -1,5 +1,4 @@
 import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
-import { isVotingMajority } from '../../ring/voting-majority.ts'
 import type { Standings } from '../partition-standing.ts'
 import type { Ballots } from './ballots.ts'
 import {
@@ -18,7 +17,7 @@ import {
 /** The terms of this node, as the catch-ups see them. */
 export interface Terms {
   /** The term that a majority has promised, while it lasts. */
-  activeIn(partition: number): { readonly ballot: number; hasCaughtUp: boolean } | null
+  activeIn(partition: number): { readonly ballot: number } | null
   /** Begins a term, unless this node has one. */
   lead(partition: number): void
 }
@@ -132,9 +131,7 @@ export class PartitionCatchUp {
   #concludeTerm({ selfId, ring, partition, caughtUp }: Situation): void {
     const term = this.#options.terms.activeIn(partition)
     const counts = (id: string) => id === selfId || caughtUp.has(id)
-    if (term === null || !isVotingMajority(ring, partition, counts)) return
-    term.hasCaughtUp = true
-    if (ring.phase === 'settled' && ring.replicas(partition).every(counts)) {
+    if (term !== null && ring.replicas(partition).every(counts)) {
       this.#options.ballots.raiseLowBound(partition, term.ballot)
     }
   }
@@ -152,10 +149,8 @@ export class PartitionCatchUp {
     if (this.#awaitsCompletion && (votes || !ballots.isInUse)) return 'complete'
     if (!votes) return 'vote'
     if (!ballots.isInUse || ballots.isSettled(partition)) return null
-    const term = terms.activeIn(partition)
-    if (term?.hasCaughtUp === false) return 'term'
     if (this.#ring.phase !== 'settled' || !this.#ring.replicas(partition).every(isUp)) return null
-    return term === null ? 'adopt' : 'term'
+    return terms.activeIn(partition) === null ? 'adopt' : 'term'
   }
 
   #openSources({ goal, heard, caughtUp }: Attempt, situation: Situation): string[] {

@@ -3,6 +3,7 @@ import { mark } from '../../core/coverage-marks.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
+import { unlessDamaged } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
@@ -17,7 +18,7 @@ import { bucketNameOf, type Generations, modeOf, typeOf } from '../../storage/ro
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
-import { hasDot, sameVersions, type Versions } from '../../storage/versions/version.ts'
+import { hasDot, isLive, sameVersions, type Versions } from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
 import type { Ballots } from '../consistent/ballots.ts'
 import type { Standings } from '../partition-standing.ts'
@@ -168,7 +169,12 @@ export class Ingest {
       const behind = !standings.may('serve', partition)
       const mode = modeOf(key)
       const isOld = this.#isBelowLowBound(key, ballot)
-      return { floor, votes: dots.map((dot) => voteOn(dot, held, watermark, behind, mode, isOld)) }
+      const votes = dots.map((dot) => voteOn(dot, held, watermark, behind, mode, isOld))
+      // The unproven version of a consistent key may be the tombstone that the asking replica has collected.
+      return {
+        floor,
+        votes: votes.map((one) => (ballot > 0 && one === 'unsure' ? 'unknown' : one))
+      }
     } catch (thrown) {
       if (!(thrown instanceof DamagedRowError)) throw thrown
       return { floor, votes: dots.map(() => 'unknown') }
@@ -206,6 +212,7 @@ export class Ingest {
   ): Promise<ReceiveOutcome> {
     const { peerCheck, store } = this.#options
     const ballot = ballotOf(key, incoming.versions)
+    const mayBeCollected = ballot > 0 && this.#mayBeCollected(key, doubtful)
     let suspects = doubtful
     let watermark = askedAt
     let isUnsure = false
@@ -213,7 +220,12 @@ export class Ingest {
       this.counters.peerChecks++
       const dots = suspects.map(({ dot }) => dot)
       const inDoubt = this.#isInDoubt(key)
-      const decide = ballot > 0 ? concludeAccepted(inDoubt) : inDoubt ? concludeInDoubt : conclude
+      const decide =
+        ballot > 0
+          ? concludeAccepted(inDoubt, mayBeCollected)
+          : inDoubt
+            ? concludeInDoubt
+            : conclude
       const own = isUnsure ? dots.map(() => 'unsure' as const) : null
       const answers = await peerCheck.ask(key, dots, sender, watermark, own, decide, ballot)
       const isAgainst = [...answers.values()].some((conclusion) => conclusion !== 'take')
@@ -246,6 +258,13 @@ export class Ingest {
       suspects = result.suspects
     }
     return this.#refuse(undecided)
+  }
+
+  /** Whether a live value arrives for a key without a row. The row must be loaded. */
+  #mayBeCollected(key: ObjectKey, arriving: Versions): boolean {
+    const { store, clock } = this.#options
+    const hasRow = unlessDamaged(() => store.read(key)) !== null
+    return !hasRow && arriving.some((version) => isLive(version, clock.now()))
   }
 
   /** Verifies the rows of the key's leaf. Resolves with null if they are unreadable. */

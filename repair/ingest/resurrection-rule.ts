@@ -197,15 +197,29 @@ export function concludeInDoubt(votes: readonly Vote[], sender: Vote | null = nu
 /**
  * Returns the tally for a consistent key, where the word of a sender whose disk is no old copy is enough. Otherwise the
  * proofs of a lost disk could add up, and an intact replica would lose an accepted version to the quarantine.
+ *
+ * The exception is a live value for which an undamaged receiver has no row (`mayBeCollected`). The sender's row may have reverted.
  */
-export function concludeAccepted(inDoubt: boolean): typeof conclude {
+export function concludeAccepted(inDoubt: boolean, mayBeCollected: boolean): typeof conclude {
   return (votes, sender = null) => {
-    if (sender === 'has' || sender === 'damaged') return 'take'
+    if (sender === 'has' || sender === 'damaged')
+      return mayBeCollected && !inDoubt ? concludeLone([...votes, 'lacks']) : 'take'
     if (sender === 'unknown' && !votes.includes('has')) return 'refuse'
     return inDoubt && sender === 'lowFloor'
       ? concludeInDoubt(votes, sender)
       : conclude(votes, sender)
   }
+}
+
+/**
+ * Tallies the votes of all other replicas on a value of a consistent key that one replica holds. Two replicas that lack it
+ * outvote the holder. A single one may have lost its row, so the remaining replicas must be heard.
+ */
+export function concludeLone(votes: readonly Vote[]): Conclusion {
+  const denials = votes.filter((vote) => vote === 'lacks').length
+  if (denials === 0 || votes.includes('has')) return 'take'
+  if (denials > 1) return 'quarantine'
+  return votes.includes('unknown') ? 'refuse' : 'take'
 }
 
 /**

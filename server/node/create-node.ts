@@ -8,6 +8,7 @@ import { Founding } from '../membership/founding.ts'
 import { redisChanges } from '../redis/commands/command-list.ts'
 import { limitedRedisChanges } from '../redis/commands/reply-limit.ts'
 import { scriptChanges } from '../redis/scripts/script-turns.ts'
+import { OpenReads } from '../requests/consistent/open-reads.ts'
 import type { CoordinatorContext } from '../requests/coordinator-context.ts'
 import { openRequests } from '../requests/open-requests.ts'
 import { Routes } from '../requests/routes.ts'
@@ -147,6 +148,7 @@ function coordinatorContext(
     tick: peers.tick,
     routes: new Routes(),
     slowPeers: new SlowPeers(core.clock),
+    openReads: new OpenReads(),
     spares: new SpareReplicas(peers, cluster),
     partitionOf: partitionOfKey,
     replicasOf: (key) => cluster.ring.replicas(partitionOfKey(key)),

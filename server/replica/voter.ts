@@ -54,6 +54,7 @@ export class Voter {
     )
   }
 
+  /** A replica that does not vote returns its row too. It may have the only intact copy of a write (rule 2). */
   read(request: Body<'readAccepted'>, sender: string): Vote | Promise<Vote> {
     const { store } = this.#parts
     const key = keyOf(request.bucket, request.key)
@@ -68,7 +69,7 @@ export class Voter {
           isSame(row) ? 'same' : store.wholeObject(key, row)
         )
         const vote = this.voteOf(origin.partition, this.#judge(origin, request.ballot))
-        if (!vote.granted || found === null) return this.#onceSynced(vote)
+        if (vote.refused || found === null) return this.#onceSynced(vote)
         return this.#onceSynced(
           found === 'same' ? { ...vote, same: true } : { ...vote, object: found }
         )

@@ -21,6 +21,7 @@ import type { FullDisk } from '../process/full-disk.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
+import type { OpenReads } from './consistent/open-reads.ts'
 import type { Routes } from './routes.ts'
 import type { SlowPeers } from './slow-peers.ts'
 import type { SpareReplicas } from './spare-replicas.ts'
@@ -66,6 +67,7 @@ export interface CoordinatorContext {
   readonly region: string
   readonly routes: Routes
   readonly slowPeers: SlowPeers
+  readonly openReads: OpenReads
   readonly spares: SpareReplicas
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]

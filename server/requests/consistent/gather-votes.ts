@@ -6,6 +6,7 @@ import type { Body } from '../../peers/codec/frames.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { reasonOf } from '../peer-outcome.ts'
+import { reachMs } from './open-reads.ts'
 import { VoteTally } from './vote-tally.ts'
 
 /** One request of a proposer to the replicas of a partition. */
@@ -20,8 +21,8 @@ export interface Motion {
   readonly commands: readonly { readonly trace?: Trace | undefined }[]
   /** The motion fails as soon as this is false. It must be false once this node has stopped voting. */
   readonly isWanted: () => boolean
-  /** Receives each vote for the motion. If it returns a promise, that says whether the vote counts. */
-  readonly onGranted?: (replica: string, vote: Body<'vote'>) => Promise<boolean> | null
+  /** Only a read has it. It receives the answer of each replica within reach, even of one that does not vote. */
+  readonly onRow?: (replica: string, vote: Body<'vote'>) => void
 }
 
 const resend = { minMs: 20, maxMs: 200 }
@@ -44,6 +45,8 @@ class Gathering {
   #tally: VoteTally
   #timer: TimerHandle | null = null
   #sends = 0
+  /** The peers whose rows a read still waits for, and the monotonic time at which it gives them up. */
+  #unheard = { peers: new Set<string>(), untilMs: 0 }
 
   constructor(
     context: CoordinatorContext,
@@ -57,8 +60,8 @@ class Gathering {
   }
 
   send(): void {
-    const { selfId, cluster, ballots, peers, spares, clock } = this.#context
-    const { partition, deadlineMs, request, isWanted } = this.#motion
+    const { selfId, cluster, ballots, peers, spares, clock, openReads } = this.#context
+    const { partition, deadlineMs, request, isWanted, onRow } = this.#motion
     const leftMs = deadlineMs - clock.monotonic()
     this.#timer = null
     if (leftMs <= 0 || !isWanted()) return this.#end(null)
@@ -66,21 +69,27 @@ class Gathering {
     if (this.#tally.ring !== cluster.ring) this.#tally = this.#newTally()
     const tally = this.#tally
     const { unasked } = tally
+    if (unasked.length === 0) return this.#decide()
     const others = unasked.filter((id) => id !== selfId)
     const body = request(ballots.starts.encode(tally.replicas))
     const channel = 'object' in body && body.object.length > smallMessageBytesMax ? 'bulk' : 'small'
-    const isFirst = this.#sends++ === 0
-    const mayLinger = isFirst && body.kind !== 'prepare'
-    const spare = mayLinger ? spares.among(others, (isPrompt) => tally.isMajority(isPrompt)) : null
+    const isFirstAccept = this.#sends++ === 0 && body.kind === 'accept'
+    const spare = isFirstAccept
+      ? spares.among(others, (isPrompt) => tally.isMajority(isPrompt))
+      : null
     for (const id of unasked) tally.ask(id)
     this.#noteWait(others)
     const trace = this.#sampled
     for (const id of others) {
-      const done = (outcome: Outcome) => this.#onOutcome(tally, id, outcome)
+      const closeRead = onRow && openReads.open(id, clock.monotonic())
+      const done = (outcome: Outcome) => {
+        closeRead?.()
+        this.#onOutcome(tally, id, outcome)
+      }
       const pace = id === spare ? lingering : prompt
       peers.request(id, channel, body, leftMs, done, trace ? { ...pace, trace } : pace)
     }
-    if (isFirst && body.kind === 'accept') {
+    if (isFirstAccept) {
       for (const id of tally.ring.pending(partition))
         peers.request(id, channel, body, leftMs, () => {})
     }
@@ -98,8 +107,11 @@ class Gathering {
   }
 
   #newTally(): VoteTally {
-    const { cluster, ballots } = this.#context
-    return new VoteTally(cluster.ring, this.#motion.partition, (id) => ballots.starts.of(id))
+    const { selfId, cluster, ballots, clock } = this.#context
+    const { partition, onRow } = this.#motion
+    const others = cluster.ring.replicas(partition).filter((id) => id !== selfId)
+    if (onRow) this.#unheard = { peers: new Set(others), untilMs: clock.monotonic() + reachMs }
+    return new VoteTally(cluster.ring, partition, (id) => ballots.starts.of(id))
   }
 
   #voteHere(tally: VoteTally): void {
@@ -117,11 +129,12 @@ class Gathering {
   #onOutcome(tally: VoteTally, replica: string, outcome: Outcome): void {
     if (reasonOf(outcome) === 'epoch')
       this.#context.peers.gossipMetadata(replica, resend.maxMs, () => {})
+    if (reasonOf(outcome) === 'unreachable') this.#unheard.peers.delete(replica)
     try {
       if (outcome.kind === 'vote') this.#count(tally, replica, outcome)
       else tally.abstain(replica)
     } catch {
-      // The vote is malformed, or this node cannot store the row that came with it.
+      // The vote is malformed.
       tally.abstain(replica)
     }
     if (tally.decision === 'won') this.#noteWait(replica)
@@ -130,19 +143,23 @@ class Gathering {
 
   #count(tally: VoteTally, replica: string, vote: Body<'vote'>): void {
     const { ballots } = this.#context
-    const { partition, isWanted, onGranted } = this.#motion
+    const { partition, onRow } = this.#motion
     const start = ballots.starts.receive(tally.replicas, vote.starts, replica)
     ballots.raisePromise(partition, vote.promise)
     if (vote.refused) return tally.refuse(replica)
-    if (!vote.granted || this.#resolve === null || !isWanted()) return tally.abstain(replica)
-    const counts = onGranted?.(replica, vote) ?? null
-    if (counts === null) return tally.grant(replica, start)
-    const settle = (isCounted: boolean) => {
-      if (isCounted) tally.grant(replica, start)
-      else tally.abstain(replica)
-      this.#decide()
-    }
-    counts.then(settle, () => settle(false))
+    if (this.#resolve === null || tally !== this.#tally) return
+    onRow?.(replica, vote)
+    this.#unheard.peers.delete(replica)
+    if (vote.granted) tally.grant(replica, start)
+    else tally.abstain(replica)
+  }
+
+  /** Rule 2: a majority is not enough for a read, because its only copy of a write may be on a disk that has lost it. */
+  get #awaitsRow(): boolean {
+    const { clock, openReads } = this.#context
+    const { peers, untilMs } = this.#unheard
+    const nowMs = clock.monotonic()
+    return nowMs < untilMs && peers.values().some((id) => !openReads.isOverdue(id, nowMs))
   }
 
   #decide(): void {
@@ -152,8 +169,9 @@ class Gathering {
     const tally = this.#tally
     if (tally.ring === cluster.ring) {
       const { decision } = tally
-      if (decision !== 'open') return this.#end(decision === 'won' ? tally : null)
-      if (tally.unasked.length === 0) return
+      if (decision === 'lost') return this.#end(null)
+      if (decision === 'won' && !this.#awaitsRow) return this.#end(tally)
+      if (decision === 'open' && tally.unasked.length === 0) return
     }
     this.#timer ??= timers.set(() => this.send(), backoffMs(this.#sends, resend, random))
   }

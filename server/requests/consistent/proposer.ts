@@ -149,10 +149,9 @@ export class Proposer implements Terms {
     term.chooseBallot()
     // A node that forgot the ballot in a crash could choose it again.
     await ballots.unsynced
-    term.confirmedMs = clock.monotonic()
     const votes = await gatherVotes(this.#context, {
       partition,
-      deadlineMs: term.confirmedMs + prepareMs,
+      deadlineMs: clock.monotonic() + prepareMs,
       request: (starts) => ({ kind: 'prepare', partition, ballot: term.ballot, starts }),
       ownVote: null,
       commands: [],

@@ -4,6 +4,7 @@ import type { Trace } from '../../../core/trace.ts'
 import { isVotingMajority } from '../../../ring/voting-majority.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
+import { isLater } from '../../../storage/versions/merge.ts'
 import {
   checkForeignContent,
   decodeForeignObject,
@@ -14,7 +15,6 @@ import {
 import { timeMsMax } from '../../../storage/versions/timestamp.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import { isOfIncarnation } from '../../../storage/versions/version-vector.ts'
-import type { Body } from '../../peers/codec/frames.ts'
 import { readAccepted } from '../../replica/voter.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { checkValueSize } from '../write/value-limits.ts'
@@ -28,6 +28,7 @@ import {
   type Value
 } from './command.ts'
 import { gatherVotes, type Motion } from './gather-votes.ts'
+import { type FoundVersions, latestVersion } from './latest-version.ts'
 import { lacksRoom, withheldResult } from './reserved-read.ts'
 import { mayHaveSuccessor } from './successor.ts'
 import type { Term } from './term.ts'
@@ -53,8 +54,6 @@ export class Round {
   readonly #term: Term
   readonly #key: ObjectKey
   #commands: readonly Submission[]
-  /** The content hash of the version that each replica has returned, or null if it has none. */
-  readonly #found = new Map<string, Uint8Array | null>()
 
   constructor(
     context: CoordinatorContext,
@@ -72,7 +71,7 @@ export class Round {
   async run(): Promise<void> {
     let otherwise: CommandOutcome = 'declined'
     try {
-      await this.#withVersion((held) => this.#begin(held))
+      await this.#withVersion((held) => this.#read(held))
     } catch (thrown) {
       otherwise = notApplied(thrown)
     }
@@ -130,61 +129,52 @@ export class Round {
     return true
   }
 
-  #begin(held: Version | null): Promise<void> {
-    const term = this.#term
-    // Rule 2: a write may skip the read only if no replica can have a later chosen version.
-    const isCurrent = term.hasCaughtUp || held?.acceptance?.ballot === term.ballot
-    if (isCurrent && this.#commands.some(({ change }) => !change.isReadOnly) && !term.isInDoubt) {
-      const applied = this.#apply(held)
-      if (applied.writes > 0) return this.#write(applied)
-    }
-    return this.#readFirst(held?.contentHash ?? noBytes)
-  }
-
-  async #readFirst(objectHash: Uint8Array): Promise<void> {
+  /** Rule 2. The commands are applied to a version in memory, because this node's row may vanish or revert at any time. */
+  async #read(own: Version | null): Promise<void> {
     const { ballot, lasts } = this.#term
     const { bucket, key } = this.#key
+    const objectHash = own?.contentHash ?? noBytes
+    const found = new Map<string, Version | null>()
     const votes = await this.#gather({
       request: (starts) => ({ kind: 'readAccepted', bucket, key, ballot, starts, objectHash }),
       ownVote: null,
       isWanted: lasts,
-      onGranted: (replica, vote) => this.#ingest(replica, vote, objectHash)
+      onRow: (replica, { same, object }) => {
+        const [theirs = null] = object.length === 0 ? [] : decodeForeignObject(object)
+        found.set(replica, same ? own : theirs)
+      }
     })
     if (votes === null) return
+    const latest = await latestVersion(this.#context, this.#key, own, found)
+    if (latest === 'undecided') return
     await this.#withVersion((held) => {
-      const applied = this.#apply(held)
-      if (applied.writes > 0 || !this.#isChosen(held, votes)) return this.#write(applied)
+      // The row has changed since the read, so the commands start again.
+      if (held !== null && (latest === null || isLater(held, latest))) return undefined
+      found.set(this.#context.selfId, held)
+      const applied = this.#apply(latest)
+      if (applied.writes > 0 || !this.#isChosen(latest, found, votes)) return this.#write(applied)
       const isShown =
-        held !== null && this.#commands.some(({ change }) => change === readVersion.change)
-      return this.#answer(applied, votes, isShown ? encodeObject([held], 'whole') : noBytes)
+        latest !== null && this.#commands.some(({ change }) => change === readVersion.change)
+      return this.#answer(applied, votes, isShown ? encodeObject([latest], 'whole') : noBytes)
     })
-  }
-
-  #ingest(
-    replica: string,
-    { same, object }: Body<'vote'>,
-    ownHash: Uint8Array
-  ): Promise<boolean> | null {
-    const versions = object.length === 0 ? [] : decodeForeignObject(object)
-    this.#found.set(replica, same ? ownHash : (versions[0]?.contentHash ?? null))
-    if (versions.length === 0) return null
-    return this.#context.local
-      .receive(this.#key, versions, replica, object)
-      .then(({ kind }) => kind !== 'refused')
   }
 
   /** Rule 3. Repair copies versions that no majority has accepted, so equal rows alone prove nothing. */
-  #isChosen(held: Version | null, votes: VoteTally): boolean {
+  #isChosen(latest: Version | null, found: FoundVersions, votes: VoteTally): boolean {
     const { selfId, watermarks } = this.#context
-    if (held === null || held.acceptance?.ballot === this.#term.ballot) return true
+    const { partition, ballot } = this.#term
+    if (latest === null) return true
+    const isProven = watermarks.atOrBelow(partition, latest.dot)
     const agrees = (replica: string) => {
-      const hash = replica === selfId ? held.contentHash : this.#found.get(replica)
+      const theirs = found.get(replica)
+      if (!votes.hasGranted(replica)) return false
       // A replica without a row may have collected the tombstone.
-      return (
-        votes.hasGranted(replica) && (hash ? equalBytes(hash, held.contentHash) : held.tombstone)
-      )
+      return theirs
+        ? equalBytes(theirs.contentHash, latest.contentHash)
+        : latest.tombstone && isProven
     }
-    return watermarks.atOrBelow(this.#term.partition, held.dot) && votes.isMajority(agrees)
+    const wasAccepted = isProven || latest.acceptance?.ballot === ballot
+    return wasAccepted && agrees(selfId) && votes.isMajority(agrees)
   }
 
   #apply(held: Version | null): Applied {
@@ -256,7 +246,7 @@ export class Round {
     else this.#answer(applied, votes, object)
   }
 
-  async #gather(
+  #gather(
     motion: Omit<Motion, 'partition' | 'deadlineMs' | 'commands'>
   ): Promise<VoteTally | null> {
     const term = this.#term
@@ -266,7 +256,7 @@ export class Round {
       (latest, one) => Math.max(latest, one.deadlineMs),
       sentMs + votingMsMin
     )
-    const votes = await gatherVotes(this.#context, {
+    return gatherVotes(this.#context, {
       ...motion,
       // The replicas refuse a dropped bucket for ever. The request starts again in the new generation.
       isWanted: () => motion.isWanted() && !generations.isDropped(this.#key.bucket),
@@ -274,8 +264,6 @@ export class Round {
       commands: this.#commands,
       deadlineMs
     })
-    if (votes !== null) term.confirmedMs = Math.max(term.confirmedMs, sentMs)
-    return votes
   }
 
   /** A `readVersion` takes effect at the end of the round, because the states in between have no version. */

@@ -1,4 +1,3 @@
-import { firstBallot } from '../../../repair/consistent/ballots.ts'
 import { writesPerTermMax } from '../../../storage/versions/acceptance.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
@@ -23,10 +22,6 @@ export class Term {
   ballot = 0
   /** The number of revisions that it has used. */
   writes = 0
-  /** This node has every version that was chosen before the term (rule 2). */
-  hasCaughtUp = false
-  /** When the latest request that a majority has granted was sent, by the monotonic clock. */
-  confirmedMs = 0
   readonly #context: CoordinatorContext
   readonly #tenure: number
 
@@ -62,21 +57,6 @@ export class Term {
   chooseBallot(): void {
     const { ballots } = this.#context
     this.ballot = ballots.rowOf(this.partition).promise + 1
-    this.hasCaughtUp = this.ballot === firstBallot
     ballots.raisePromise(this.partition, this.ballot)
-  }
-
-  /**
-   * Whether this node was paused or cut off since the last vote, so that another replica has probably taken over. A write would
-   * then end with an unknown outcome, while a read finds out without harm.
-   */
-  get isInDoubt(): boolean {
-    const { peers, cluster, clock } = this.#context
-    const ageMs = clock.monotonic() - this.confirmedMs
-    const hasReturned = (id: string) => peers.isUp(id) && peers.upForMs(id) < ageMs
-    return (
-      peers.wasPausedSince(this.confirmedMs) ||
-      cluster.ring.replicas(this.partition).some(hasReturned)
-    )
   }
 }

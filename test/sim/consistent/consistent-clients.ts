@@ -13,9 +13,9 @@ import {
   knowsBucket,
   simulatedChange
 } from './command-history.ts'
+import { reportedFullDisk, unsettledBallots, watchQuarantinedRows } from './replica-checks.ts'
 import { faultsOfRows, RowFaults } from './row-faults.ts'
 import { SilentLosses } from './silent-losses.ts'
-import { reportedFullDisk, unsettledBallots, watchQuarantinedRows } from './replica-checks.ts'
 
 export interface ConsistentClientsOptions {
   readonly cluster: SimCluster
@@ -71,7 +71,10 @@ export class ConsistentClients {
       (_, i) => new CommandHistory(cluster, `c${i}`, 2 * offsetMs + driftMsMax)
     )
     this.#losses = new SilentLosses(cluster, this.#histories, faults.victim)
-    this.#rowFaults = faultsOfRows.includes(parameters.lossyFault) && parameters.faults.lossy > 0 ? new RowFaults(faults, cluster.random.fork('consistent rows')) : null
+    this.#rowFaults =
+      faultsOfRows.includes(parameters.lossyFault) && parameters.faults.lossy > 0
+        ? new RowFaults(faults, cluster.random.fork('consistent rows'))
+        : null
   }
 
   /** Call it when a node has started. */

@@ -3,16 +3,19 @@ import type { LifeReport } from '../life.ts'
 import { operationScripts } from './operation-scripts.ts'
 import { plainScripts } from './plain-scripts.ts'
 import { ruleScripts } from './rule-scripts.ts'
+import { silentDiskScripts } from './silent-disk-scripts.ts'
 import { type Script, Stage } from './stage.ts'
 
 export type ScriptName =
   | keyof typeof ruleScripts
   | keyof typeof operationScripts
+  | keyof typeof silentDiskScripts
   | keyof typeof plainScripts
 
 export const scripts: Readonly<Record<string, Script>> = {
   ...ruleScripts,
   ...operationScripts,
+  ...silentDiskScripts,
   ...plainScripts
 }
 

@@ -2,9 +2,9 @@ import type { Node } from '../../../server/node/node.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { CommandHistory } from './command-history.ts'
 
-/** Reports a consistent row that a sound replica loses to the quarantine. A late version may go there, since it is in no row. */
+/** Reports a consistent row that a replica loses to the quarantine. A late version may go there, since it is in no row. */
 export function watchQuarantinedRows(
-  { id, replica: { quarantine, ballots } }: Node,
+  { id, cluster, replica: { quarantine } }: Node,
   histories: readonly CommandHistory[],
   report: (detail: string, history: CommandHistory) => void
 ): void {
@@ -14,7 +14,9 @@ export function watchQuarantinedRows(
       const history = histories.find((one) => one.key.id === key.id)
       if (history === undefined) continue
       history.note(`${id} quarantines a version from ${from}`)
-      if (from === id && !history.isExcused && ballots.rowOf(history.partition).disk !== 'unsound')
+      // A former or a new replica may have a row that was deleted without it.
+      const isReplica = cluster.ring.inForce[0]?.replicas[history.partition]?.includes(id)
+      if (from === id && !history.isExcused && isReplica)
         report(`${id} has lost its row of ${history.name} to the quarantine`, history)
     }
     return add(entries)

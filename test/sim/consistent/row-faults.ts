@@ -7,8 +7,8 @@ import type { CommandHistory } from './command-history.ts'
 /** The lives in which single rows of the victim go wrong. */
 export const faultsOfRows: readonly LossyFault[] = ['forget', 'rot', 'flip', 'salvage']
 
-const strikesPerCommand = 0.04
-const ballotStrikesPerCommand = 0.005
+const strikesPerCommand = 0.15
+const ballotStrikesPerCommand = 0.003
 
 /** Lets the victim's row of a consistent key vanish or revert just before a command needs it, and its ballot rows too. */
 export class RowFaults {
@@ -25,7 +25,7 @@ export class RowFaults {
   beforeCommand(history: CommandHistory): void {
     const { disk } = this.#faults.victim
     const { id } = history.key
-    const [bytes, earlier] = [disk.peek(id), this.#earlier.get(id) ?? new Set()]
+    const [bytes, earlier] = [disk.peek(id), this.#earlier.get(id) ?? new Set<Buffer>()]
     if (bytes !== undefined) this.#earlier.set(id, earlier.add(bytes))
     if (earlier.size > 0 && this.#random.chance(strikesPerCommand)) {
       const vanishes = bytes !== undefined && this.#random.chance(0.5)

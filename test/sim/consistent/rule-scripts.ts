@@ -32,6 +32,22 @@ async function deliver(
   await s.cluster.sim.settle(store.withRows(s.k.key, wholeRow, arrive))
 }
 
+/** Lets the first of these nodes read `k` from the others, and holds the `accept` of its append back during `meanwhile`. */
+async function appendAround(
+  s: Stage,
+  names: string,
+  meanwhile: () => Promise<void>
+): Promise<void> {
+  const proposer = names.charAt(0)
+  s.only(names)
+  s.hold((from, to, kind) => from === proposer && names.includes(to) && kind === 'accept')
+  const answer = s.k.run(s.node(proposer), { kind: 'append', timeoutMs: 30_000 })
+  await s.wait(300)
+  await meanwhile()
+  s.release()
+  await s.cluster.sim.settle(answer)
+}
+
 /** A and B confirm a write after D and E were filled to replace them. The change has not left its first phase. */
 async function writeAfterFill(s: Stage): Promise<void> {
   await s.run('A', 'put')
@@ -46,40 +62,35 @@ export const ruleScripts = {
   'a promise survives a crash': {
     async play(s) {
       await s.run('A', 'put')
-      s.only('BC')
-      await s.run('B', 'append')
-      await s.cluster.kill(s.id('B'))
-      s.only('AC')
-      await s.restart('C')
-      await s.catchUp('AC', 'antiEntropy')
-      await s.run('A', 'get', s.l)
-      await s.run('A', 'append')
+      await appendAround(s, 'AC', async () => {
+        s.only('BC')
+        await s.run('B', 'append')
+        await s.cluster.kill(s.id('B'))
+        await s.restart('C')
+        await s.catchUp('AC', 'antiEntropy')
+      })
     }
   },
 
   'two proposers cannot win one ballot': {
     async play(s) {
       await s.run('A', 'put')
-      s.only('BC')
-      await s.run('B', 'get', s.l)
-      await s.catchUp('BC')
-      // The failed round ends the term of A, which has not heard of the ballot of B.
-      s.only('A')
-      await s.attempt('A', 'put', s.l)
-      s.only('AC')
-      await s.run('A', 'append')
-      s.only('BC')
-      await s.attempt('B', 'append')
+      await appendAround(s, 'BC', async () => {
+        // A gives up its term without having heard of the ballot of B.
+        await s.node('A').requests.commands.proposer.resign(s.k.partition)
+        s.only('AC')
+        await s.run('A', 'append')
+      })
     }
   },
 
   'a deposed proposer confirms no write': {
     async play(s) {
       await s.run('A', 'put')
-      s.only('BC')
-      await s.run('B', 'append')
-      s.only('AC')
-      await s.attempt('A', 'append')
+      await appendAround(s, 'AC', async () => {
+        s.only('BC')
+        await s.run('B', 'append')
+      })
     }
   },
 
@@ -97,8 +108,8 @@ export const ruleScripts = {
     async play(s) {
       await s.run('A', 'put')
       s.only('BC')
-      await s.run('B', 'append')
-      await s.attempt('A', 'get')
+      await s.run('B', 'put', s.l)
+      await s.attempt('A', 'get', s.l)
     }
   },
 
@@ -117,7 +128,15 @@ export const ruleScripts = {
   'a version of a failed round is not taken for chosen': {
     async play(s) {
       await s.run('A', 'put')
-      await s.strand('A', 'append')
+      const row = s.host('A').disk.peek(s.k.key.id)
+      const rivals = []
+      // A forgets each of two failed writes, so neither is built on the other.
+      for (const holder of 'BC') {
+        await s.strand('A', 'append')
+        rivals.push({ holder, version: s.versionOn('A') })
+        s.revertRow('A', row)
+      }
+      for (const { holder, version } of rivals) await deliver(s, version, 'A', holder)
       s.only('AB')
       await s.run('A', 'get')
       s.only('BC')
@@ -150,15 +169,14 @@ export const ruleScripts = {
       await s.run('A', 'put')
       s.only('BC')
       await s.run('C', 'get', s.l)
-      await s.catchUp('BC')
       s.only('ABC')
       await s.restart('B', new Map())
       await s.catchUp('AB BC', 'prepare')
+      assert.ok(s.votes('B'))
+      assert.ok(s.ballotRow('B').promise >= s.ballotRow('C').promise, 'B has its promise again')
       s.only('AB')
-      await s.run('A', 'get', s.l)
       await s.run('A', 'append')
       s.only('BC')
-      await s.run('C', 'get', s.l)
       await s.run('C', 'append')
     }
   },
@@ -230,6 +248,8 @@ export const ruleScripts = {
 
   'the last holder of a version keeps it': {
     async play(s) {
+      await s.run('A', 'put')
+      await s.repair('ABC')
       await s.strand('CAB', 'put')
       const late = s.versionOn('C')
       await s.restart('C', new Map())
@@ -312,7 +332,7 @@ export const ruleScripts = {
     replicas: 5,
     async play(s) {
       await s.run('A', 'put')
-      s.only('AB')
+      s.only('ABC')
       s.hold((_from, to, kind) => to === 'C' && kind === 'accept')
       const answer = s.k.run(s.node('A'), { kind: 'append', timeoutMs: 30_000 })
       await s.wait(100)

@@ -41,6 +41,8 @@ export class Stage {
   readonly violations: { readonly invariant: string; readonly detail: string }[] = []
   readonly #ids: readonly string[]
   readonly #held: (() => void)[] = []
+  /** The nodes whose rows may belong into the quarantine. */
+  readonly #reverted = new Set<string>()
   #passes: Filter = () => true
   #isHeld: Filter = () => false
 
@@ -132,6 +134,12 @@ export class Stage {
     await this.cluster.startNodes(this.id(name))
   }
 
+  /** Silently removes a node's row of `k`, or puts earlier contents back. */
+  revertRow(name: string, earlier?: Buffer): void {
+    this.#reverted.add(this.id(name))
+    this.host(name).disk.corrupt(this.k.key.id, earlier ? 'old' : 'forget', earlier)
+  }
+
   /** Flips a bit in a node's row of `k`, and lets the node find it. */
   async damage(name: string): Promise<void> {
     this.host(name).disk.corrupt(this.k.key.id, 'flip')
@@ -152,9 +160,9 @@ export class Stage {
     assert.equal(await this.attempt(name, kind, key), true, `${kind} on ${name} succeeds`)
   }
 
-  /** Leaves a version of `k` only on its proposer, the first of these nodes. */
+  /** Leaves a version of `k` only on its proposer, the first of these nodes. If it is named alone, it reads from all. */
   async strand(names: string, kind: CommandRequest['kind']): Promise<void> {
-    this.only(names, 'accept')
+    this.only(names.length === 1 ? letters : names, 'accept')
     assert.equal(await this.attempt(names.charAt(0), kind), 'unknown')
   }
 
@@ -172,8 +180,8 @@ export class Stage {
     }
     node.requests.commands.register([simulatedChange])
     void node.repair.service.pause()
-    watchQuarantinedRows(node, [this.k, this.l], (detail) =>
-      this.violations.push({ invariant: 'quarantine', detail })
-    )
+    watchQuarantinedRows(node, [this.k, this.l], (detail) => {
+      if (!this.#reverted.has(id)) this.violations.push({ invariant: 'quarantine', detail })
+    })
   }
 }

@@ -329,7 +329,7 @@ export class FaultInjector {
         return this.#loseDisk()
       case 'oldDisk':
         return this.#oldDisk(victim, 'an old copy of its disk', (image) =>
-this.#random.chance(0.5) ? victim.rollBackDisk(image) : victim.replaceDisk(image)
+          this.#random.chance(0.5) ? victim.rollBackDisk(image) : victim.replaceDisk(image)
         )
       case 'salvage':
         return this.#oldDisk(victim, 'a salvaged disk', (image) => {

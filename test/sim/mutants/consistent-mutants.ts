@@ -1,8 +1,10 @@
-import { consistentKeys } from '../situations.ts'
+import { consistentKeys, consistentRows } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
 const voter = 'server/replica/voter.ts'
 const round = 'server/requests/consistent/round.ts'
+const gather = 'server/requests/consistent/gather-votes.ts'
+const latest = 'server/requests/consistent/latest-version.ts'
 const apply = 'server/requests/consistent/apply-commands.ts'
 const ballots = 'repair/consistent/ballots.ts'
 const exchange = 'repair/consistent/ballot-exchange.ts'
@@ -45,9 +47,48 @@ export const consistentMutants: readonly Mutant[] = [
     rule: 'Rule 2: a new proposer reads before it writes.',
     caughtBy: ['linearizable'],
     script: 'a new proposer builds on a write that it has missed',
+    edits: [{ file: round, find: 'same ? own : theirs', replace: 'own' }]
+  },
+  {
+    name: 'own-row-trusted',
+    rule: 'Rule 2: a proposer that has caught up still reads before it writes.',
+    caughtBy: ['linearizable'],
+    situation: consistentRows,
     edits: [
-      { file: round, find: 'const isCurrent = term.hasCaughtUp', replace: 'const isCurrent = true' }
+      {
+        file: round,
+        find: 'same ? own : theirs',
+        replace: 'same || this.#context.ballots.isSettled(this.#term.partition) ? own : theirs'
+      }
     ]
+  },
+  {
+    name: 'read-ends-at-majority',
+    rule: 'Rule 2: a read waits for every replica within reach.',
+    caughtBy: ['linearizable'],
+    script: 'a slow replica outvotes a row that has vanished on the proposer',
+    edits: [{ file: gather, find: '&& !this.#awaitsRow', replace: '' }]
+  },
+  {
+    name: 'abstainer-hides-row',
+    rule: 'Rule 2: a replica that does not vote returns its row.',
+    caughtBy: ['linearizable'],
+    script: 'a replica that does not vote yet outvotes a vanished row',
+    edits: [{ file: voter, find: 'vote.refused ||', replace: '!vote.granted ||' }]
+  },
+  {
+    name: 'row-read-twice',
+    rule: 'Rule 2: the commands are applied to the version that was read.',
+    caughtBy: ['linearizable'],
+    script: 'a row vanishes between the read and the write',
+    edits: [{ file: round, find: 'this.#apply(latest)', replace: 'this.#apply(held)' }]
+  },
+  {
+    name: 'silent-replica-awaited',
+    rule: 'Rule 2: a silent replica delays the rounds only once.',
+    caughtBy: ['script'],
+    script: 'a replica with a stalled disk delays commands for one second',
+    edits: [{ file: gather, find: '!openReads.isOverdue(id, nowMs)', replace: 'true' }]
   },
   {
     name: 'read-without-majority',
@@ -56,20 +97,25 @@ export const consistentMutants: readonly Mutant[] = [
     script: 'a deposed proposer answers no read',
     edits: [
       {
-        file: 'server/requests/consistent/gather-votes.ts',
+        file: gather,
         find: 'if (ownVote === null) grant()',
-        replace: 'if (this.#motion.onGranted) this.#end(tally)\nelse if (ownVote === null) grant()'
+        replace: 'if (this.#motion.onRow) this.#end(tally)\nelse if (ownVote === null) grant()'
       }
     ]
+  },
+  {
+    name: 'lone-copy-chosen',
+    rule: 'Rule 3: a read writes back a version that no majority has any more.',
+    caughtBy: ['linearizable'],
+    script: 'a read restores the majority of a version',
+    edits: [{ file: round, find: '&& votes.isMajority(agrees)', replace: '' }]
   },
   {
     name: 'no-write-back',
     rule: 'Rule 3: a read writes back a row that may not be chosen.',
     caughtBy: ['linearizable'],
     script: 'a read writes back a version that repair has spread',
-    edits: [
-      { file: round, find: 'watermarks.atOrBelow(this.#term.partition, held.dot) &&', replace: '' }
-    ]
+    edits: [{ file: round, find: 'wasAccepted &&', replace: '' }]
   },
   {
     name: 'term-outlives-failed-round',
@@ -133,7 +179,7 @@ export const consistentMutants: readonly Mutant[] = [
   {
     name: 'promise-does-not-travel',
     rule: 'Rule 7: the promise travels with the rows.',
-    caughtBy: ['linearizable'],
+    caughtBy: ['script'],
     script: 'a wiped replica gets its promise back',
     edits: [
       {
@@ -192,7 +238,42 @@ export const consistentMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/ingest/resurrection-rule.ts',
-        find: "if (sender === 'has' || sender === 'damaged') return 'take'",
+        find: "if (sender === 'has' || sender === 'damaged') return mayBeCollected",
+        replace: 'if (false) return mayBeCollected'
+      }
+    ]
+  },
+  {
+    name: 'reverted-sender-believed',
+    rule: 'Rule 9: two replicas that have collected a key outvote its holder.',
+    caughtBy: ['linearizable'],
+    script: 'a row that reverts after a collection stays deleted',
+    edits: [
+      {
+        file: 'repair/ingest/resurrection-rule.ts',
+        find: 'mayBeCollected && !inDoubt',
+        replace: 'false'
+      }
+    ]
+  },
+  {
+    name: 'reverted-proposer-believed',
+    rule: 'Rule 9: the proposer checks a value that no other replica has.',
+    caughtBy: ['linearizable'],
+    script: 'a row that reverts after a collection stays deleted',
+    edits: [
+      { file: latest, find: 'await checkLoneValue(context, key, own, found)', replace: 'true' }
+    ]
+  },
+  {
+    name: 'trust-beside-sources',
+    rule: 'Rule 11: a replica that can catch up does not vote on trust.',
+    caughtBy: ['linearizable'],
+    script: 'all replicas restart, one of them from a snapshot of its last run',
+    edits: [
+      {
+        file: goals,
+        find: '!hasCaughtUpToVote({ ...situation, caughtUp: sources }) &&',
         replace: ''
       }
     ]

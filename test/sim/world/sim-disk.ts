@@ -250,8 +250,7 @@ export class SimDisk {
 
   /** Like `tamper`, for the contents of a given row. */
   corrupt(id: string, how: 'forget' | 'flip' | 'old', old = this.#history.get(id)): boolean {
-    const value =
-      how === 'forget' ? null : how === 'flip' ? this.#flipped(id) : old
+    const value = how === 'forget' ? null : how === 'flip' ? this.#flipped(id) : old
     if (value === undefined) return false
     this.onLoss(id, how !== 'flip')
     if (how === 'old') this.#rolledBack.add(id)
