@@ -2,7 +2,6 @@ import { isDeepStrictEqual } from 'node:util'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
 import { joinForRestore } from '../../storage/documents/document-versions.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
-import { withoutTwins } from '../../storage/versions/repeated-writes.ts'
 import { isLive } from '../../storage/versions/version.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
 import { describeGap, isGood, readCatalog } from '../format/catalog.ts'
@@ -237,7 +236,7 @@ export class Restore {
       let expired = 0
       const keys = rows.flatMap(({ bucket, key, versions }) => {
         if ((only ?? bucket) !== bucket || !key.startsWith(prefix)) return []
-        const values = withoutTwins(versions).filter(({ tombstone }) => !tombstone)
+        const values = versions.filter(({ tombstone }) => !tombstone)
         const live = values.filter((version) => isLive(version, this.#startedMs))
         expired += values.length - live.length
         const wanted = joinForRestore(reviveSeconds === undefined ? live : values, versions)

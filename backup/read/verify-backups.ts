@@ -1,4 +1,4 @@
-import { liveVersions } from '../../storage/versions/repeated-writes.ts'
+import { liveVersions } from '../../storage/versions/version.ts'
 import { describeGap } from '../format/catalog.ts'
 import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
 import { backupFailed } from '../target/target.ts'

@@ -1,5 +1,4 @@
-import { isLater } from '../../storage/versions/merge.ts'
-import { isTwin } from '../../storage/versions/repeated-writes.ts'
+import { isKnown } from '../../storage/versions/merge.ts'
 import {
   type ConflictMode,
   deadForMs,
@@ -95,21 +94,12 @@ export function decideIngest(
   return { kind: 'take', versions, quarantined }
 }
 
-/** Whether the row holds or supersedes the version. */
-export function isKnown(held: Versions, version: Version, mode: ConflictMode): boolean {
-  return held.some((other) => {
-    if (compareDots(other.dot, version.dot) === 0 || covers(other.causalContext, version.dot))
-      return true
-    return mode === 'lww' && isLater(other, version)
-  })
-}
-
 /**
  * Classifies a dead version that needs no peer check, because it is proven and supersedes nothing here.
  *
  * The version is `gone` after the grace period, and a younger tombstone is `kept`. A recently expired value is neither:
- * it may have been deleted, and its holder would offer it until it is quarantined. A twin is `gone`, and a version that
- * hides a twin in the resulting row is `kept`. So is the tombstone of a document beside a concurrent version.
+ * it may have been deleted, and its holder would offer it until it is quarantined. The tombstone of a document is
+ * `kept` beside a concurrent version.
  */
 function classifyDead(
   held: Versions,
@@ -117,10 +107,7 @@ function classifyDead(
   version: Version,
   { mode, watermark, nowMs, graceMs }: IngestRules
 ): 'gone' | 'kept' | null {
-  if (isTwin(version, arriving)) return 'gone'
   if (isLive(version, nowMs) || !coversVersion(watermark, version)) return null
-  const staying = [...held, ...arriving.filter(({ dot }) => !isAtOrBelow(watermark, dot))]
-  if (staying.some((other) => isTwin(other, [version]))) return 'kept'
   const supersedes =
     mode === 'lww' ? held.length > 0 : held.some(({ dot }) => covers(version.causalContext, dot))
   if (supersedes) return null

@@ -18,7 +18,6 @@ import {
   type Version,
   withoutExpiredValues
 } from '../../storage/versions/version.ts'
-import { isAttemptActor } from '../../storage/versions/version-vector.ts'
 import { DueBacklog, Wait } from './due-backlog.ts'
 import type { Watermarks } from './watermarks.ts'
 
@@ -283,9 +282,7 @@ export class Collection {
     if (watermarks.collectable(partition, version, nowMs)) return true
     watermarks.reports.noteOrphans(version)
     const past = [...version.causalContext].map(([actor, counter]) => ({ actor, counter }))
-    const unproven = [version.dot, ...past].find(
-      (dot) => !isAttemptActor(dot.actor) && !watermarks.atOrBelow(partition, dot)
-    )
+    const unproven = [version.dot, ...past].find((dot) => !watermarks.atOrBelow(partition, dot))
     if (unproven !== undefined) wait.awaitDot(unproven)
     return false
   }

@@ -1,10 +1,6 @@
 import { vectorEntriesMax } from '../../core/limits.ts'
 import type { Version } from '../../storage/versions/version.ts'
-import {
-  type Incarnation,
-  incarnationOf,
-  isAttemptActor
-} from '../../storage/versions/version-vector.ts'
+import { type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 import type { IncarnationArchives } from './incarnation-archives.ts'
 import { memoize } from './memoize.ts'
 import {
@@ -79,7 +75,7 @@ export class KnownReports {
   }
 
   noteOrphans({ dot, causalContext }: Version): void {
-    const actors = [dot.actor, ...causalContext.keys()].filter((actor) => !isAttemptActor(actor))
+    const actors = [dot.actor, ...causalContext.keys()]
     for (const id of actors.map(incarnationOf)) {
       if (this.upTo(id) === null && this.orphans.size < orphansMax) this.orphans.add(id)
     }

@@ -1,4 +1,5 @@
 import { SequenceMap } from '../../core/sequence-map.ts'
+import type { Deadline } from '../../core/tick.ts'
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 
 /** The least counters that hints hold, by partition and incarnation. */
@@ -23,15 +24,20 @@ class Holder {
  */
 export class RemoteHints {
   /** The counters of the writes in flight, in ascending order. */
-  readonly #inFlight = new Map<Incarnation, SequenceMap<true>>()
+  readonly #inFlight = new Map<Incarnation, SequenceMap<Deadline | true>>()
   readonly #holders = new Map<string, Holder>()
 
-  /** Marks a write as in flight. Until `endWrite`, it may become a hint on any member. */
-  beginWrite({ actor, counter }: Dot): void {
+  /**
+   * Marks a write as in flight. Until `endWrite`, it may become a hint on any member. A write that is only stamped has a
+   * `timer` that ends it, unless it begins a second time to be stored here.
+   */
+  beginWrite({ actor, counter }: Dot, timer?: Deadline): void {
     const id = incarnationOf(actor)
-    const counters = this.#inFlight.get(id) ?? new SequenceMap<true>()
+    const counters = this.#inFlight.get(id) ?? new SequenceMap<Deadline | true>()
     if (counters.size === 0) this.#inFlight.set(id, counters)
-    counters.set(counter, true)
+    const earlier = counters.get(counter)
+    if (earlier !== true) earlier?.cancel()
+    counters.set(counter, timer ?? true)
   }
 
   endWrite({ actor, counter }: Dot): void {

@@ -7,8 +7,7 @@ import {
   type Dot,
   type Incarnation,
   incarnationLength,
-  incarnationOf,
-  isAttemptActor
+  incarnationOf
 } from '../../storage/versions/version-vector.ts'
 import type { IncarnationArchives } from './incarnation-archives.ts'
 import { memoize } from './memoize.ts'
@@ -45,7 +44,7 @@ export function isAtOrBelow(watermark: WatermarkVector, { actor, counter }: Dot)
 /** Whether the version and its whole causal context have reached all replicas. */
 export function coversVersion(watermark: WatermarkVector, version: Version): boolean {
   for (const [actor, counter] of version.causalContext) {
-    if (!isAtOrBelow(watermark, { actor, counter }) && !isAttemptActor(actor)) return false
+    if (!isAtOrBelow(watermark, { actor, counter })) return false
   }
   return isAtOrBelow(watermark, version.dot)
 }

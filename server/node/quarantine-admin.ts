@@ -4,9 +4,8 @@ import { keyText } from '../../core/key-text.ts'
 import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
 import { bucketNameOf, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
-import { liveVersions } from '../../storage/versions/repeated-writes.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
-import { hashContent, type Version } from '../../storage/versions/version.ts'
+import { hashContent, liveVersions, type Version } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { etagOf } from '../requests/data-request.ts'
 import type { Requests } from '../requests/open-requests.ts'
@@ -145,15 +144,12 @@ function hasValueAgain(id: string, key: Quarantined['key']): AnnealError {
 
 /** Whether the live version has the same content and expires no sooner. */
 function isEquivalent(live: Version, other: Version): boolean {
-  const { dot, timeMs, expiresAtMs, attempt, acceptance, contentHash } = live
+  const { dot, timeMs, expiresAtMs, acceptance, contentHash } = live
   const lastsAsLong =
     expiresAtMs === 0 || (other.expiresAtMs !== 0 && expiresAtMs >= other.expiresAtMs)
   return (
     lastsAsLong &&
-    equalBytes(
-      hashContent(dot, { ...other, timeMs, expiresAtMs, attempt, acceptance }),
-      contentHash
-    )
+    equalBytes(hashContent(dot, { ...other, timeMs, expiresAtMs, acceptance }), contentHash)
   )
 }
 

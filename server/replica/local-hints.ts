@@ -84,7 +84,7 @@ export class LocalHints {
     const changes = this.changes(targets, key, result.versions)
     if (changes.length === 0) throw this.#limitReached(targets)
     const durable = this.#announce(targets, key, store.changeSystemRows(changes))
-    return { result, isAdopted: false, object: encodeObject(result.versions, 'whole'), durable }
+    return { result, object: encodeObject(result.versions, 'whole'), durable }
   }
 
   /**

@@ -8,20 +8,12 @@ import { type Needs, rowOnly } from '../../storage/rows/row-loader.ts'
 import { type Change, DamagedRowError, type Store } from '../../storage/rows/store.ts'
 import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
-import {
-  type AppliedWrite,
-  adoptWrite,
-  type CoordinatedWrite,
-  type Held,
-  type Write,
-  type WriteRules
-} from '../../storage/versions/apply-write.ts'
+import type { AppliedWrite, Held } from '../../storage/versions/apply-write.ts'
 import { decodeDots } from '../../storage/versions/dots-codec.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfIngest, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Inspected } from '../peers/codec/frames.ts'
-import { RecentCopies } from './recent-copies.ts'
 
 export interface LocalStore {
   readonly store: Store
@@ -33,9 +25,7 @@ interface LocalReplicaOptions extends LocalStore {
 
 /** A client's write that its coordinator has applied and queued for the disk. */
 export interface StagedWrite {
-  readonly result: CoordinatedWrite
-  /** The version comes from an earlier attempt of the write. Its dot is in the reports of that attempt's coordinator. */
-  readonly isAdopted: boolean
+  readonly result: AppliedWrite
   /** The merged object for the other replicas. The new version alone would cover unseen siblings. */
   readonly object: Buffer
   readonly durable: Promise<void>
@@ -47,38 +37,28 @@ export type CreateVersion = (held: Held) => AppliedWrite
 /** Applies client writes and incoming objects to this node's rows. */
 export class LocalReplica {
   readonly #options: LocalReplicaOptions
-  readonly #copies = new RecentCopies()
 
   constructor(options: LocalReplicaOptions) {
     this.#options = options
   }
 
   /**
-   * Creates a version and merges it into the row, unless an earlier attempt has. The changes from `hintsFor` join the same batch.
+   * Creates a version and merges it into the row. The changes from `hintsFor` join the same batch.
    * The row must be loaded with its values.
    *
    * Errors: `stale`, `too_many_siblings`, and those of `Store.mutate`.
    */
   applyWrite(
     key: ObjectKey,
-    write: Write,
-    rules: WriteRules,
     create: CreateVersion,
     hintsFor?: (merged: Versions) => readonly SystemRowChange[]
   ): StagedWrite {
     const { store } = this.#options
-    const { attempt } = write
-    let isAdopted = false
-    const apply = (row: Pick<Row, 'versions' | 'localActor'> | null): Change<CoordinatedWrite> => {
+    const apply = (row: Pick<Row, 'versions' | 'localActor'> | null): Change<AppliedWrite> => {
       // Large values are loaded first, so that a damaged one throws before a dot is generated.
       const held = row && {
         versions: store.withValues(key, row.versions),
         localActor: row.localActor
-      }
-      if (held !== null && attempt !== undefined && write.context.has(attempt.actor)) {
-        const adopted = adoptWrite(held.versions, write, this.#copies.find(attempt), rules)
-        isAdopted = adopted !== null
-        if (adopted !== null) return { next: null, result: adopted }
       }
       const result = create(held ?? { versions: [], localActor: null })
       return { next: { versions: result.versions, localActor: result.localActor }, result }
@@ -87,7 +67,7 @@ export class LocalReplica {
       store.mutate(key, apply, hintsFor && (({ result }) => hintsFor(result.versions)))
     )
     assert(row !== null, 'a write leaves a row')
-    return { result, isAdopted, object: store.wholeObject(key, row), durable }
+    return { result, object: store.wholeObject(key, row), durable }
   }
 
   /**
@@ -99,10 +79,9 @@ export class LocalReplica {
   receive(key: ObjectKey, versions: Versions, sender: string | null, encoded?: Uint8Array) {
     beforeIngest(this.#options, versions)
     const { store, ingest } = this.#options
-    return store.withRows(key, needsToReceive(versions), () => {
-      this.#copies.note(versions)
-      return ingest.receive(key, versions, sender, encoded)
-    })
+    return store.withRows(key, needsToReceive(versions), () =>
+      ingest.receive(key, versions, sender, encoded)
+    )
   }
 
   /** As `receive` without a sender. Resolves with false on a refusal or an error. */

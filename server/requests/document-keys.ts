@@ -10,9 +10,13 @@ import {
 } from '../../storage/documents/document-versions.ts'
 import { deleteKey, isRemoval } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { liveVersions } from '../../storage/versions/repeated-writes.ts'
 import { nextTimestamp } from '../../storage/versions/timestamp.ts'
-import { isLive, latestTimeOf, type Versions } from '../../storage/versions/version.ts'
+import {
+  isLive,
+  latestTimeOf,
+  liveVersions,
+  type Versions
+} from '../../storage/versions/version.ts'
 import { covers, incarnationOf, makeActor } from '../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import { replacesChecked } from './conditions.ts'

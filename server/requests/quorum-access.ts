@@ -4,12 +4,12 @@ import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import { bytesOf, type Write } from '../../storage/versions/apply-write.ts'
-import { liveVersions } from '../../storage/versions/repeated-writes.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import {
   contextOf,
   isLive,
   latestTimeOf,
+  liveVersions,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'

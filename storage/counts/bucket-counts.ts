@@ -15,7 +15,7 @@ import type { ScannedRow, Store } from '../rows/store.ts'
 import { nameBytesOf } from '../rows/stored-bucket.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
 import type { HashTrees, RowFollower } from '../trees/hash-trees.ts'
-import { liveVersions } from '../versions/repeated-writes.ts'
+import { liveVersions } from '../versions/version.ts'
 import { type Count, CountTable, idOf } from './count-table.ts'
 
 /** The counts of some buckets, summed over some partitions. */

@@ -1,16 +1,11 @@
+import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { bytesOfPatch, type PatchGroup } from '../documents/patch.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { DotGenerator } from './dot-generator.ts'
-import { merge } from './merge.ts'
-import {
-  type Attempt,
-  hasSeenWrite,
-  isTwin,
-  withoutOldAttempts,
-  withoutTwins
-} from './repeated-writes.ts'
+import { isKnown, merge } from './merge.ts'
 import { type CausalContext, contextOfShown } from './shortened-context.ts'
+import type { WriteStamp } from './stamp.ts'
 import { nextTimestamp, timeMsMax } from './timestamp.ts'
 import {
   type ConflictMode,
@@ -32,7 +27,10 @@ import {
   copyOf,
   covers,
   descends,
+  emptyVector,
+  epochOf,
   incarnationOf,
+  isOfIncarnation,
   makeActor,
   type VersionVector,
   without
@@ -71,18 +69,15 @@ export interface Write {
   readonly contextTimeMs: number
   /** A delete without a context supersedes all versions that the coordinator holds. */
   readonly coversAllHeld: boolean
-  /** Set for a forwarded write. Then `context` covers the earlier attempts that may have left a copy. */
-  readonly attempt?: Attempt | undefined
+  /** Set if a replica has stamped the write. The stamp then replaces the context and the times. */
+  readonly stamp?: WriteStamp | undefined
   /** Set for a document. The coordinator computes the value, and `context` names the heads that it must know. */
   readonly group?: PatchGroup | undefined
 }
 
-/** The part of a new version that its client is told about. */
-export type Copy = Pick<Version, 'dot' | 'timeMs' | 'expiresAtMs' | 'contentHash'>
-
 export interface AppliedWrite {
   readonly versions: Versions
-  readonly localActor: Actor
+  readonly localActor: Actor | null
   /** The new version. The versions of `Write.siblings` have higher counters of the same incarnation. */
   readonly version: Version
   /** The client's next causal context, which includes this write. */
@@ -90,11 +85,6 @@ export interface AppliedWrite {
   /** See `CausalContext`. */
   readonly headsOnly: boolean
   readonly contextTimeMs: number
-}
-
-/** The outcome of a write, whether this node has created its version or adopted that of an earlier attempt. */
-export interface CoordinatedWrite extends Omit<AppliedWrite, 'version' | 'localActor'> {
-  readonly version: Copy
 }
 
 /** The coordinator's row before the write. */
@@ -118,7 +108,7 @@ const nothing: Held = { versions: [], localActor: null }
 
 /**
  * Creates a version and merges it into the row. The caller replicates the merged object, because a replica that sees
- * the new counter must also have the lower ones. Every write supersedes tombstones, twins and expired versions, which no
+ * the new counter must also have the lower ones. Every write supersedes tombstones and expired versions, which no
  * client could see and resolve.
  *
  * Errors: `too_many_siblings`; `stale` if the row does not know the heads of the context.
@@ -130,37 +120,81 @@ export function applyWrite(
   dotGenerator: DotGenerator,
   rules: WriteRules
 ): AppliedWrite {
-  let applied = addVersion(key, held, write, dotGenerator, rules)
-  for (const sibling of write.siblings ?? []) {
-    // With the same context, a sibling supersedes nothing that this write has added.
-    const next = { ...write, ...sibling, ttlMs: 0, coversAllHeld: false }
-    const { versions, localActor } = addVersion(key, applied, next, dotGenerator, rules)
-    applied = { ...applied, versions, localActor }
-  }
+  const { applied, added } = addVersions(key, held, write, dotGenerator, rules)
+  for (const version of added) dotGenerator.noteOnRow(key, version, rules.mode)
+  dotGenerator.closeStamps(key, (open) => isKnown(applied.versions, open, rules.mode))
   return applied
 }
 
-/**
- * Adopts the version that an earlier attempt of the write has created, if the row holds or supersedes it. `remembered`
- * is such a version from this replica's memory. Returns null if the write needs a version of its own.
- */
-export function adoptWrite(
-  versions: Versions,
+/** Like `applyWrite`, but the caller stores nothing, and the write needs no values. */
+export function stampWrite(
+  key: ObjectKey,
+  held: Held | null,
   write: Write,
-  remembered: Copy | null,
-  { mode, contextEntriesMax }: WriteRules
-): CoordinatedWrite | null {
-  const held = withoutTwins(versions).find(({ attempt }) => attempt?.actor === write.attempt?.actor)
-  const version = held ?? remembered
-  if (version === null) return null
-  const hasLost = mode === 'lww' && latestTimeOf(versions) > version.timeMs
-  if (!hasLost && !covers(contextOf(versions), version.dot)) return null
-  const { counter } = version.dot
-  const actor = makeActor(incarnationOf(version.dot.actor), counter)
-  const headsOnly = write.headsOnly === true || write.context.size >= contextEntriesMax
-  const context = copyOf(headsOnly ? new Map() : write.context)
-  addDot(context, { actor, counter })
-  return { versions, version, context, headsOnly, contextTimeMs: version.timeMs }
+  dotGenerator: DotGenerator,
+  rules: WriteRules
+): AppliedWrite & { readonly stamp: WriteStamp } {
+  const { applied, added } = addVersions(key, held, write, dotGenerator, rules)
+  dotGenerator.openStamps(key, added)
+  const unseen = applied.versions.filter((one) => !added.includes(one)).map(({ dot }) => dot)
+  return { ...applied, stamp: { versions: added, unseen } }
+}
+
+/**
+ * Merges a stamped write into the row. That changes nothing if the row holds or supersedes an earlier attempt. The result
+ * has no context for the client, which comes with the stamp.
+ *
+ * Errors: `too_many_siblings`.
+ */
+export function applyStamped(
+  key: ObjectKey,
+  held: Held,
+  write: Write,
+  dotGenerator: DotGenerator,
+  rules: WriteRules
+): AppliedWrite {
+  const { mode } = rules
+  const added = [write, ...(write.siblings ?? [])].map((content, i): Version => {
+    const stamp = write.stamp?.versions[i]
+    assert(stamp !== undefined, 'each value of a stamped write has a stamp')
+    const { dot, causalContext, timeMs, expiresAtMs } = stamp
+    const payload = payloadOf({ ...write, ...content, ttlMs: 0, expiresAtMs }, timeMs, 0)
+    return { ...payload, dot, causalContext, contentHash: hashContent(dot, payload) }
+  })
+  const versions = added.reduce((merged, one) => merge(merged, [one], mode), held.versions)
+  checkLimits(held.versions, versions, rules)
+  const [version, last] = [added[0], added.at(-1)]
+  assert(version !== undefined && last !== undefined, 'a write has a version')
+  const row = {
+    ...held,
+    context: contextOf(held.versions),
+    timeMs: latestTimeOf(held.versions),
+    mode
+  }
+  const isOwn = isOfIncarnation(last.dot.actor, dotGenerator.incarnation)
+  const actor = isOwn ? dotGenerator.noteStampOnRow(key, row, last) : null
+  if (actor !== null) dotGenerator.closeStamps(key, (open) => isKnown(versions, open, mode))
+  const localActor = actor ?? held.localActor
+  return { versions, localActor, version, context: emptyVector, headsOnly: false, contextTimeMs: 0 }
+}
+
+function addVersions(
+  key: ObjectKey,
+  held: Held | null,
+  write: Write,
+  dotGenerator: DotGenerator,
+  rules: WriteRules
+): { applied: AppliedWrite; added: Versions } {
+  let applied = addVersion(key, held, write, dotGenerator, rules)
+  const added = [applied.version]
+  for (const sibling of write.siblings ?? []) {
+    // With the same context, a sibling supersedes nothing that this write has added.
+    const next = { ...write, ...sibling, ttlMs: 0, coversAllHeld: false }
+    const { versions, localActor, version } = addVersion(key, applied, next, dotGenerator, rules)
+    applied = { ...applied, versions, localActor }
+    added.push(version)
+  }
+  return { applied, added }
 }
 
 function addVersion(
@@ -186,11 +220,15 @@ function addVersion(
   )
   const { dot } = generated
   addVector(known, write.context)
+  // Stamps that were never stored leave gaps between the intervals. Below the oldest open stamp, the row lacks no write.
+  const [oldest] = dotGenerator.openStampsOf(key)
+  const counter = Math.min(epochOf(dot.actor), oldest?.dot.counter ?? dot.counter) - 1
+  if (counter >= epochOf(generated.localActor))
+    addDot(known, { actor: generated.localActor, counter })
   const unseenDots = unseen.map((version) => version.dot)
-  const causalContext = withoutOldAttempts(without(condensed(known), unseenDots), rules.nowMs)
+  const causalContext = without(condensed(known), unseenDots)
   const timeMs = nextTimestamp(rules.nowMs, Math.max(write.contextTimeMs, rowTimeMs))
-  const content = payloadOf(write, timeMs, rules.nowMs)
-  const payload = write.attempt === undefined ? content : { ...content, attempt: write.attempt }
+  const payload = payloadOf(write, timeMs, rules.nowMs)
   if (Math.max(timeMs, payload.expiresAtMs) > timeMsMax) {
     throw new AnnealError('bad_request', 'the time or expiry of the write is out of range')
   }
@@ -202,15 +240,7 @@ function addVersion(
   }
 
   const merged = merge(versions, [version], mode)
-  if (merged.length > rules.siblingsMax && merged.length > versions.length) {
-    throw new AnnealError(
-      'too_many_siblings',
-      `the key has ${versions.length} siblings and may have ${rules.siblingsMax}: ${howToResolve}`,
-      { siblings: versions.length, siblingsMax: rules.siblingsMax }
-    )
-  }
-  checkBytes(versions, merged, rules.objectBytesMax)
-  dotGenerator.noteOnRow(key, version, mode)
+  checkLimits(versions, merged, rules)
   return {
     versions: merged,
     localActor: generated.localActor,
@@ -247,9 +277,7 @@ function unseenBy(
   { mode, nowMs, expiryMs, siblingsMax, objectBytesMax }: WriteRules
 ): Versions {
   if (coversAllHeld || mode === 'lww') return []
-  const unseen = versions.filter(
-    (one) => !hasSeenWrite(context, one, versions) && !isTwin(one, versions)
-  )
+  const unseen = versions.filter((one) => !covers(context, one.dot))
   if (unseen.every((version) => isLive(version, nowMs))) return unseen
   const bytes = valueBytesOf(versions) + (value?.length ?? 0)
   const hasRoom = versions.length < siblingsMax && bytes <= objectBytesMax
@@ -274,8 +302,7 @@ function contextOfWriter(
 ): CausalContext {
   if (merged.length === 1) return contextOfShown(merged, entriesMax)
   const own = { actor: makeActor(incarnationOf(dot.actor), dot.counter), counter: dot.counter }
-  const hasSeen = (version: Version) =>
-    merged.includes(version) || hasSeenWrite(context, version, held)
+  const hasSeen = (version: Version) => merged.includes(version) || covers(context, version.dot)
   const isWhole = headsOnly !== true && held.every(hasSeen)
   if (isWhole || entriesMax === Number.POSITIVE_INFINITY) {
     const seen = copyOf(isWhole ? context : causalContext)
@@ -285,8 +312,19 @@ function contextOfWriter(
   return { context: new Map([[own.actor, own.counter]]), headsOnly: true }
 }
 
-/** Limits the total size of siblings. A write that does not increase it is always allowed. */
-function checkBytes(held: Versions, merged: Versions, objectBytesMax: number): void {
+/** Limits the number and the total size of siblings. A write that increases neither is always allowed. */
+function checkLimits(
+  held: Versions,
+  merged: Versions,
+  { siblingsMax, objectBytesMax }: WriteRules
+): void {
+  if (merged.length > siblingsMax && merged.length > held.length) {
+    throw new AnnealError(
+      'too_many_siblings',
+      `the key has ${held.length} siblings and may have ${siblingsMax}: ${howToResolve}`,
+      { siblings: held.length, siblingsMax }
+    )
+  }
   if (merged.length < 2) return
   const objectBytes = valueBytesOf(merged)
   if (objectBytes <= objectBytesMax || objectBytes <= valueBytesOf(held)) return

@@ -1,10 +1,12 @@
-import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { ObjectKey } from '../rows/keys.ts'
+import type { Timed } from './merge.ts'
 import type { ConflictMode, Version, Versions } from './version.ts'
 import {
   type Actor,
+  covers,
   type Dot,
   epochOf,
   type Incarnation,
@@ -43,6 +45,8 @@ export interface Generated {
 const format = 1
 // Older writers are in the report table. Any that never got there is ended later as an orphan.
 const writersMax = 16
+/** A node with more open stamps draws a new incarnation, which has none. */
+const openStampsMax = 32_768
 
 /**
  * Generates dots. The counter is never read from a row and never decreases.
@@ -58,6 +62,9 @@ export class DotGenerator {
   readonly #ended: Incarnation[]
   #recorded = ''
   readonly #generated: RecentDots
+  /** By ring position. See `openStampsOf`. */
+  readonly #openStamps = new Map<string, readonly Timed[]>()
+  #openStampCount = 0
 
   /** `last` is the stored identity, or null if there is no readable one. */
   constructor(random: RandomSource, last: Identity | null, generated = new RecentDots()) {
@@ -98,20 +105,22 @@ export class DotGenerator {
     if (this.#counter > 0) this.#ended.push(this.#incarnation)
     this.#incarnation = drawIncarnation(this.#random)
     this.#counter = 0
+    this.#openStamps.clear()
+    this.#openStampCount = 0
   }
 
   /**
    * Generates the next dot for a row. `unseen` lists the siblings that the writer has not seen.
    *
    * A dot stands for the interval of this node's writes to the row from the actor epoch on. The interval starts after
-   * the unseen siblings, so that the dot covers none of them.
+   * the unseen siblings and the open stamps, so that the dot covers none of them.
    */
   generateDot(key: ObjectKey, row: GeneratedOn, unseen: Versions = []): Generated {
     const incarnation = this.#incarnation
     const counter = ++this.#counter
     const localActor = this.#actorOn(key, row) ?? makeActor(incarnation, counter)
     let epoch = epochOf(localActor)
-    for (const { dot } of unseen) {
+    for (const { dot } of [...unseen, ...this.openStampsOf(key)]) {
       if (dot.counter >= epoch && isOfIncarnation(dot.actor, incarnation)) epoch = dot.counter + 1
     }
     const actor = epoch === epochOf(localActor) ? localActor : makeActor(incarnation, epoch)
@@ -137,9 +146,13 @@ export class DotGenerator {
       newest = actor
       counter = last
     }
-    const known = mode === 'lww' ? timeMs : counter
     const last = this.#generated.last(key)
-    if (newest === null || known < last) return null
+    const knowsLast =
+      mode === 'lww'
+        ? timeMs >= last
+        : last === 0 ||
+          covers(context, { actor: makeActor(this.#incarnation, last), counter: last })
+    if (newest === null || !knowsLast) return null
     if (localActor !== null && isOfIncarnation(localActor, this.#incarnation)) return localActor
     return last > 0 ? newest : null
   }
@@ -147,6 +160,43 @@ export class DotGenerator {
   /** Records that a generated dot was applied to its row. */
   noteOnRow(key: ObjectKey, { dot, timeMs }: Version, mode: ConflictMode): void {
     this.#generated.note(key, mode === 'lww' ? timeMs : dot.counter)
+  }
+
+  /**
+   * Like `noteOnRow`, for a stamp of the running incarnation. Returns the row's `localActor` from now on, or null if a
+   * later write has overtaken this one. The stamp must then stay open, because `RecentDots` would not notice its loss.
+   */
+  noteStampOnRow(key: ObjectKey, row: GeneratedOn, version: Version): Actor | null {
+    const { dot, timeMs } = version
+    if ((row.mode === 'lww' ? timeMs : dot.counter) < this.#generated.last(key)) return null
+    const localActor = this.#actorOn(key, row) ?? dot.actor
+    this.noteOnRow(key, version, row.mode)
+    return localActor
+  }
+
+  /**
+   * The stamps that this node has issued for the key and that its row may lack, oldest first. Another replica may have
+   * stored them, so an interval that covered one would delete a write that no client has seen.
+   */
+  openStampsOf({ ringPosition }: ObjectKey): readonly Timed[] {
+    return this.#openStampCount === 0 ? [] : (this.#openStamps.get(toHex(ringPosition)) ?? [])
+  }
+
+  openStamps(key: ObjectKey, versions: Versions): void {
+    const stamps = versions.map(({ dot, timeMs }) => ({ dot, timeMs }))
+    this.#openStamps.set(toHex(key.ringPosition), [...this.openStampsOf(key), ...stamps])
+    this.#openStampCount += stamps.length
+    if (this.#openStampCount > openStampsMax) this.renew()
+  }
+
+  /** Forgets the stamps that the row knows, or that no replica will ever store. */
+  closeStamps(key: ObjectKey, isClosed: (stamp: Timed) => boolean): void {
+    const before = this.openStampsOf(key)
+    if (before.length === 0) return
+    const open = before.filter((stamp) => !isClosed(stamp))
+    this.#openStampCount -= before.length - open.length
+    if (open.length === 0) this.#openStamps.delete(toHex(key.ringPosition))
+    else this.#openStamps.set(toHex(key.ringPosition), open)
   }
 
   /** Whether a vector has a counter of the running incarnation that this node has not used. */

@@ -1,6 +1,5 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { isTwin } from './repeated-writes.ts'
 import { type ConflictMode, keepsState, type Version, type Versions } from './version.ts'
 import {
   type Actor,
@@ -92,6 +91,15 @@ export function isLater(a: Timed, b: Timed): boolean {
   return (rankOf(a) - rankOf(b) || compareDots(a.dot, b.dot)) > 0
 }
 
+/** Whether the row holds or supersedes the version. */
+export function isKnown(held: Versions, version: Timed, mode: ConflictMode): boolean {
+  return held.some((other) => {
+    if (compareDots(other.dot, version.dot) === 0 || covers(other.causalContext, version.dot))
+      return true
+    return mode === 'lww' && isLater(other, version)
+  })
+}
+
 function unionByDot(a: Versions, b: Versions): Version[] {
   const union: Version[] = []
   let i = 0
@@ -118,24 +126,14 @@ function sameVersion(a: Version, b: Version): Version {
   return a.value === null && b.value !== null ? b : a
 }
 
-/**
- * Removes the collectable versions.
- *
- * A twin that only collectable versions hide is removed with them. Those versions wait until the twin has reached all
- * replicas, as a tombstone waits for the versions that it supersedes.
- */
+/** Removes the collectable versions. The tombstone of a document stays as long as another version does. */
 export function withoutCollectable(
   versions: Versions,
   mayGo: (version: Version) => boolean
 ): Versions {
   if (!versions.some(mayGo)) return versions
   const staying = versions.filter((version) => !mayGo(version))
-  if (staying.length > 0 && versions.some(keepsState)) return versions
-  const exposed = staying.filter(
-    (version) => isTwin(version, versions) && !isTwin(version, staying)
-  )
-  if (!exposed.every((twin) => mayGo({ ...twin, tombstone: true, expiresAtMs: 0 }))) return versions
-  return staying.filter((version) => !exposed.includes(version))
+  return staying.length > 0 && versions.some(keepsState) ? versions : staying
 }
 
 /** Finds the first index at which the monotonic predicate holds, or `length`. */

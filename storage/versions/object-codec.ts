@@ -25,7 +25,6 @@ import {
   decodeVector,
   encodeDot,
   encodeVector,
-  isAttemptActor,
   sameDot
 } from './version-vector.ts'
 
@@ -33,7 +32,7 @@ import {
  * The canonical encoding of objects. `row` omits large values, `whole` includes them.
  *
  *   format 1 | count | version*           a version: flags | dot | causal context | time | [logical time] | [expiry]
- *                                                     | [content type] | [meta] | [attempt] | content hash | [size | value, unless omitted]
+ *                                                     | [content type] | [meta] | content hash | [size | value, unless omitted]
  *   format 2 | 1 | version | ballot | revision            the object of a consistent key
  */
 export type ObjectForm = 'row' | 'whole'
@@ -46,7 +45,7 @@ const expiryFlag = 4
 const contentTypeFlag = 8
 const metaFlag = 16
 const logicalFlag = 32
-const attemptFlag = 64
+const unusedFlag = 64
 /** A tombstone that has a size and a value. */
 const stateFlag = 128
 const contentFlags = contentTypeFlag | metaFlag
@@ -92,7 +91,6 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
   const logical = logicalPartOf(version.timeMs)
   writer.uint8(
     (logical > 0 ? logicalFlag : 0) |
-      (version.attempt ? attemptFlag : 0) |
       (version.tombstone ? tombstoneFlag : 0) |
       (keepsState(version) ? stateFlag : 0) |
       (omitted ? omittedFlag : 0) |
@@ -107,7 +105,6 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
   if (version.expiresAtMs > 0) writer.varint(version.expiresAtMs)
   if (version.contentType !== '') writer.string(version.contentType)
   if (version.meta.length > 0) encodeMeta(writer, version.meta)
-  if (version.attempt) encodeDot(writer, version.attempt)
   writer.bytes(version.contentHash)
   if (version.tombstone && version.size === 0) return
   writer.varint(version.size)
@@ -193,6 +190,7 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const flags = reader.uint8()
   const tombstone = (flags & tombstoneFlag) !== 0
   const omitted = (flags & omittedFlag) !== 0
+  if (flags & unusedFlag) throw new DecodeError(`invalid version flags ${flags}`)
   if (tombstone && (flags & contentFlags) !== 0) throw new DecodeError('a tombstone with content')
   const dot = decodeDot(reader)
   const causalContext = decodeVector(reader)
@@ -200,7 +198,6 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const expiresAtMs = flags & expiryFlag ? decodeExpiry(reader) : 0
   const contentType = flags & contentTypeFlag ? decodeContentType(reader) : ''
   const meta = flags & metaFlag ? decodeMeta(reader) : noMeta
-  const attempt = flags & attemptFlag ? decodeAttempt(reader) : undefined
   const contentHash = knownHash ?? reader.bytes(digestBytes)
   if (knownHash !== null) reader.skip(digestBytes)
   const hasValue = !tombstone || (flags & stateFlag) !== 0
@@ -210,7 +207,7 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   }
   if (omitted && !isLargeValue({ size })) throw new DecodeError('a small value is omitted')
   const value = !hasValue || omitted ? null : reader.bytes(size)
-  const version = {
+  return {
     dot,
     causalContext,
     tombstone,
@@ -222,14 +219,6 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
     value,
     contentHash
   }
-  return attempt === undefined ? version : { ...version, attempt }
-}
-
-/** Errors: DecodeError. */
-export function decodeAttempt(reader: ByteReader): Dot {
-  const attempt = decodeDot(reader)
-  if (!isAttemptActor(attempt.actor)) throw new DecodeError('an attempt with the actor of a node')
-  return attempt
 }
 
 const noMeta: Meta = []

@@ -37,15 +37,6 @@ export function makeActor(incarnation: Incarnation, epoch: number): Actor {
   return incarnation + bytes.toString('latin1')
 }
 
-/** The actor of a forwarded write's attempts (`repeated-writes.ts`). No node's actor has the epoch 0. */
-export function attemptActorOf(writeId: Uint8Array): Actor {
-  return makeActor(`\xff${Buffer.from(writeId).toString('latin1')}`, 0)
-}
-
-export function isAttemptActor(actor: Actor): boolean {
-  return actor.charCodeAt(0) === 0xff && epochOf(actor) === 0
-}
-
 export function incarnationOf(actor: Actor): Incarnation {
   return actor.slice(0, incarnationLength)
 }
@@ -113,12 +104,12 @@ export function descends(a: VersionVector, b: VersionVector): boolean {
   return missingFrom(a, b).length === 0
 }
 
-/** The last dot of each entry of `b` that `a` does not fully cover. Attempts are not versions, and do not count. */
+/** The last dot of each entry of `b` that `a` does not fully cover. */
 export function missingFrom(a: VersionVector, b: VersionVector): Dot[] {
   const missing: Dot[] = []
   let whole: VersionVector | null = null
   for (const [actor, counter] of b) {
-    if ((a.get(actor) ?? 0) >= counter || isAttemptActor(actor)) continue
+    if ((a.get(actor) ?? 0) >= counter) continue
     // An interval of `b` may span adjacent intervals of `a`.
     whole ??= condensed(a)
     if (!hasInterval(whole, actor, epochOf(actor), counter)) missing.push({ actor, counter })

@@ -35,8 +35,6 @@ export interface Payload {
   readonly size: number
   /** Null for a plain tombstone, and for a large value that was not read. */
   readonly value: Uint8Array | null
-  /** Set if the write was forwarded to its coordinator. See `repeated-writes.ts`. */
-  readonly attempt?: Dot | undefined
   /** Set exactly in a consistent bucket, where an object has one version. */
   readonly acceptance?: Acceptance | undefined
 }
@@ -57,14 +55,8 @@ export function hashContent(dot: Dot, payload: Payload): Uint8Array {
   const writer = hashed.clear()
   encodeDot(writer, dot)
   const logical = logicalPartOf(payload.timeMs)
-  writer.uint8(
-    (payload.tombstone ? 1 : 0) |
-      (logical > 0 ? 2 : 0) |
-      (payload.attempt ? 4 : 0) |
-      (payload.acceptance ? 8 : 0)
-  )
+  writer.uint8((payload.tombstone ? 1 : 0) | (logical > 0 ? 2 : 0) | (payload.acceptance ? 8 : 0))
   if (payload.acceptance) encodeAcceptance(writer, payload.acceptance)
-  if (payload.attempt) encodeDot(writer, payload.attempt)
   writer.varint(Math.floor(payload.timeMs))
   if (logical > 0) writer.varint(logical)
   writer.varint(payload.expiresAtMs)
@@ -109,6 +101,11 @@ export function latestTimeOf(versions: Versions): number {
 /** Whether the version is neither a tombstone nor expired. */
 export function isLive(version: Version, nowMs: number): boolean {
   return !version.tombstone && (version.expiresAtMs === 0 || version.expiresAtMs > nowMs)
+}
+
+/** The values that a client sees. */
+export function liveVersions(versions: Versions, nowMs: number): Versions {
+  return versions.filter((version) => isLive(version, nowMs))
 }
 
 /**

@@ -1,4 +1,3 @@
-import { isKnown } from '../../repair/ingest/resurrection-rule.ts'
 import type { ReportTable } from '../../repair/tombstones/report-table.ts'
 import {
   coversVersion,
@@ -6,7 +5,7 @@ import {
   joinWatermarks
 } from '../../repair/tombstones/watermark-vector.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
-import { merge } from '../../storage/versions/merge.ts'
+import { isKnown, merge } from '../../storage/versions/merge.ts'
 import {
   type ConflictMode,
   contextOf,

@@ -9,13 +9,7 @@ import { listPage } from '../support/list-page.ts'
 import { changeThatNeverEnds } from './checks/change-ends.ts'
 import { CollectedTombstones } from './checks/collected-tombstones.ts'
 import { dotsWithTwoPayloads, orphanedValues } from './checks/disk-check.ts'
-import {
-  forwardedOnDisk,
-  keyNamed,
-  versionsOf,
-  writesHandedOver,
-  writesOnDisk
-} from './checks/disk-inspection.ts'
+import { keyNamed, versionsOf, writesHandedOver, writesOnDisk } from './checks/disk-inspection.ts'
 import { HealingCheck, treeErrors } from './checks/healing-check.ts'
 import { watchIngest } from './checks/ingest-check.ts'
 import type { KeyHistory, WriteId } from './checks/key-history.ts'
@@ -533,7 +527,6 @@ class Life {
   /** Checks that acknowledged writes would survive a power failure on enough disks. */
   #checkCopies(history: KeyHistory): void {
     const key = keyNamed(history.name, this.#parameters.mode)
-    for (const { disk } of this.#living) history.repeated.note(forwardedOnDisk(disk, key), false)
     if (this.#parameters.durability === 'os') return
     const rows = this.#living.map(({ disk }) => writesOnDisk(disk, key))
     const hints = this.#layouts.hasChanged

@@ -377,6 +377,20 @@ export const forwardedWrites: Situation = (drawn) => ({
   faults: { ...noFaults, crash: 15, cut: 15 }
 })
 
+/** Clients read and overwrite forwarded writes whose coordinators cannot confirm them in time. */
+export const slowCoordinators: Situation = (drawn) => ({
+  ...everyRequest(drawn),
+  nodes: 5,
+  mode: drawn.seed % 2 === 0 ? 'lww' : 'siblings',
+  clients: 32,
+  pauseMs: 100,
+  coldKeys: 0,
+  listers: 0,
+  largeValues: false,
+  latencyMaxMs: 20,
+  faults: { ...noFaults, clog: 60, cut: 30 }
+})
+
 /** Nodes stop cleanly, which writes the checkpoints of their trees, and crash after further writes. */
 export const restartsAndCrashes: Situation = (drawn) => ({
   ...everyRequest(drawn),
@@ -466,6 +480,24 @@ export const relayedWrites: Situation = () => ({
 
 /** Simulates keys written by so many incarnations that every context is truncated. */
 export const oldKeys: Situation = (drawn) => ({ ...laggingReplicas(drawn), contextEntriesMax: 0 })
+
+/** Every context is shortened, and the writes that it names vanish with a disk. */
+export const lostHeads: Situation = (drawn) => {
+  const life = { ...drawn, ...shortOutages(drawn) }
+  return {
+    ...life,
+    durationMs: 60_000,
+    clients: 4,
+    hotKeys: 30,
+    listers: 0,
+    largeValues: false,
+    loseProbability: 0,
+    contextEntriesMax: 0,
+    lossyFault: 'lostDisk',
+    faults: { ...noFaults, split: 3, lossy: 3 },
+    healing: { ...life.healing, intervalMs: 1000 }
+  }
+}
 
 /** Nodes go through thousands of incarnations that write, so that reports are archived all the time. */
 export const crashLoops: Situation = ({ faults, healing }) => ({

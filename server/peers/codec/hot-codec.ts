@@ -220,8 +220,8 @@ function encodeCoordinate(body: CoordinateRequest): Buffer {
   writeString(writer, 16, body.localRegion)
   writeUint(writer, 17, body.notAfterMs)
   writeBool(writer, 18, body.headsOnly)
-  writeBytes(writer, 19, body.attempt)
-  writeUint(writer, 20, body.startWithinMs)
+  writeBytes(writer, 19, body.stamp)
+  writeBool(writer, 20, body.onlyStamp)
   writeUint(writer, 90, body.expiresAtMs)
   for (const sibling of body.siblings) writeMessage(writer, 91, encodeSibling(sibling))
   writeBytes(writer, 92, body.patch)
@@ -267,8 +267,8 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     asFallback: false,
     localRegion: '',
     notAfterMs: 0,
-    attempt: noBytes,
-    startWithinMs: 0,
+    stamp: noBytes,
+    onlyStamp: false,
     headsOnly: false,
     expiresAtMs: 0,
     siblings,
@@ -293,8 +293,8 @@ function decodeCoordinate(fields: FieldReader): CoordinateRequest {
     else if (field === 16) body.localRegion = fields.string()
     else if (field === 17) body.notAfterMs = fields.uint()
     else if (field === 18) body.headsOnly = fields.bool()
-    else if (field === 19) body.attempt = fields.bytes()
-    else if (field === 20) body.startWithinMs = fields.uint()
+    else if (field === 19) body.stamp = fields.bytes()
+    else if (field === 20) body.onlyStamp = fields.bool()
     else if (field === 90) body.expiresAtMs = fields.uint()
     else if (field === 92) body.patch = fields.bytes()
     else if (field === 91)
@@ -336,6 +336,7 @@ function encodeCoordinated(body: Coordinated): Buffer {
   writeUint(writer, 7, body.hinted)
   writeBool(writer, 8, body.headsOnly)
   writeUint(writer, 9, body.expiresAtMs)
+  writeBytes(writer, 10, body.stamp)
   return writer.finish()
 }
 
@@ -349,7 +350,8 @@ function decodeCoordinated(fields: FieldReader): Coordinated {
     object: noBytes,
     hinted: 0,
     headsOnly: false,
-    expiresAtMs: 0
+    expiresAtMs: 0,
+    stamp: noBytes
   }
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === 1) body.context = fields.bytes()
@@ -360,6 +362,7 @@ function decodeCoordinated(fields: FieldReader): Coordinated {
     else if (field === 7) body.hinted = fields.uint()
     else if (field === 8) body.headsOnly = fields.bool()
     else if (field === 9) body.expiresAtMs = fields.uint()
+    else if (field === 10) body.stamp = fields.bytes()
   }
   return body
 }

@@ -2,11 +2,11 @@ import { toHex } from '../../../core/bytes.ts'
 import {
   type Conclusions,
   conclude,
-  concludeUnheld,
-  isKnown
+  concludeUnheld
 } from '../../../repair/ingest/resurrection-rule.ts'
 import { isAtOrBelow, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { isKnown } from '../../../storage/versions/merge.ts'
 import type { ConflictMode, Version, Versions } from '../../../storage/versions/version.ts'
 import { type Dot, formatDot, sameDot } from '../../../storage/versions/version-vector.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'

@@ -1,10 +1,9 @@
+import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import { noteWait } from '../../../core/trace.ts'
 import { bytesOf, type Write } from '../../../storage/versions/apply-write.ts'
-import { type Attempt, firstAttempt } from '../../../storage/versions/repeated-writes.ts'
-import { addDot, copyOf } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import { Cancellation, type Outcome } from '../../peers/peer-link.ts'
@@ -27,41 +26,85 @@ const triesPerNodeMax = 1 + epochRetriesMax
 const localErrors: ReadonlySet<string> = new Set(['overloaded', 'quorum_unavailable', 'timeout'])
 
 /**
- * Forwards a write to one coordinator after another. It moves on if a coordinator refuses or is silent for longer than
- * usual (docs/decisions/0042-silent-nodes.md).
+ * Forwards a write so that it takes effect once, however many coordinators get it. A replica stamps the write first, and
+ * every attempt then stores the same version (docs/decisions/0094-stamped-writes.md).
  *
- * A coordinator may start the write only while this node is waiting for it. So no copy is created after the client has
- * its answer, when it could beat the client's next write.
+ * A patch has no stamp, because its value depends on the row. Neither has a write for a sole replica or a fallback.
  */
-export class ForwardedWrite {
+export async function forwardWrite(
+  context: CoordinatorContext,
+  write: KeyWrite,
+  coordinateHere: Coordinate
+): Promise<WriteResult> {
+  const { change } = write
+  const deadlineMs = context.clock.monotonic() + write.timeoutMs
+  const send = (step: KeyWrite, stamper: string | null = null) =>
+    new ForwardedWrite(context, step, { coordinateHere, deadlineMs, stamper }).run()
+  const needsStamp = () =>
+    change.group === undefined &&
+    context.replicasOf(write.key).length > 1 &&
+    healthyReplicas(context, write).length > 0
+  if (!needsStamp()) return send(write)
+  let stamped: WriteResult
+  try {
+    stamped = await send({ ...write, change: withoutValues(change), onlyStamp: true })
+  } catch (thrown) {
+    if (needsStamp()) throw thrown
+    return send(write)
+  }
+  const { stamp, coordinator, headsOnly, contextTimeMs } = stamped
+  const stored = await send({ ...write, change: { ...change, stamp } }, coordinator)
+  return { ...stored, context: stamped.context, headsOnly, contextTimeMs }
+}
+
+function withoutValues(change: Write): Write {
+  const empty = { value: change.value && noBytes, contentType: '', meta: [] }
+  const siblings = (change.siblings ?? []).map((one) => ({ ...one, ...empty, value: noBytes }))
+  return { ...change, ...empty, siblings }
+}
+
+function healthyReplicas(context: CoordinatorContext, write: KeyWrite): string[] {
+  const { peers, selfId, replicasOf } = context
+  const kind = kindOfWrite(write.change)
+  return replicasOf(write.key).filter((id) =>
+    id === selfId ? mayCoordinate(context, write) : peers.accepts(id, kind)
+  )
+}
+
+interface Forwarding {
+  readonly coordinateHere: Coordinate
+  readonly deadlineMs: number
+  /** The replica that has stamped the write. It is asked first. */
+  readonly stamper: string | null
+}
+
+/**
+ * Sends one step of a write to one coordinator after another. It moves on if a coordinator refuses. A step that is safe to
+ * repeat also moves on if the coordinator is silent for longer than usual (docs/decisions/0042-silent-nodes.md).
+ */
+class ForwardedWrite {
   readonly #context: CoordinatorContext
   readonly #write: KeyWrite
-  readonly #coordinateHere: Coordinate
-  readonly #deadlineMs: number
+  readonly #forwarding: Forwarding
+  readonly #isRepeatable: boolean
   readonly #result = Promise.withResolvers<WriteResult>()
   readonly #tries = new Map<string, number>()
   /** The coordinators that have not answered yet. */
   readonly #open = new Set<string>()
   /** Frees the large requests to silent coordinators once the client has its answer. */
   readonly #cancellation = new Cancellation()
-  /** The next attempt. */
-  #attempt: Attempt
-  /** Runs while the latest coordinator may still start the write. */
+  /** Runs while this node waits for the latest coordinator alone. */
   #patience: TimerHandle | null = null
   /** An attempt has failed with an unknown outcome. */
   #mayBeStored = false
-  /** No further attempt may start. */
-  #isLast = false
   #isOver = false
-  #success: WriteResult | null = null
   #error: AnnealError | null = null
 
-  constructor(context: CoordinatorContext, write: KeyWrite, coordinateHere: Coordinate) {
+  constructor(context: CoordinatorContext, write: KeyWrite, forwarding: Forwarding) {
     this.#context = context
     this.#write = write
-    this.#coordinateHere = coordinateHere
-    this.#deadlineMs = context.clock.monotonic() + write.timeoutMs
-    this.#attempt = firstAttempt(context.random, context.clock.now())
+    this.#forwarding = forwarding
+    this.#isRepeatable = write.onlyStamp === true || write.change.stamp !== undefined
   }
 
   run(): Promise<WriteResult> {
@@ -74,7 +117,6 @@ export class ForwardedWrite {
     if (this.#patience !== null) this.#context.timers.clear(this.#patience)
     this.#patience = null
     try {
-      if (this.#success !== null) return this.#succeed(this.#success)
       const coordinators = this.#mayStart() ? this.#coordinators() : []
       const [target] = coordinators
       if (target !== undefined) this.#offer(target, coordinators)
@@ -86,7 +128,7 @@ export class ForwardedWrite {
 
   #mayStart(): boolean {
     const { peers, selfId } = this.#context
-    if (this.#isLast) return false
+    if (this.#hasCopies && !this.#isRepeatable) return false
     if (this.#leftMs() <= 0) this.#error ??= timedOutBeforeStart(this.#write.timeoutMs)
     else if (peers.wasPausedSince(this.#write.wantedMs)) this.#error = startedTooLate(selfId)
     else return true
@@ -101,17 +143,17 @@ export class ForwardedWrite {
     const context = this.#context
     const { peers, selfId, hints, cluster, slowPeers } = context
     const kind = kindOfWrite(this.#write.change)
-    const isHealthy = (id: string) =>
-      id === selfId ? mayCoordinate(context, this.#write) : peers.accepts(id, kind)
-    let nodes = context.replicasOf(this.#write.key).filter(isHealthy)
-    if (nodes.length === 0 && this.#write.sloppy && hints !== null && !this.#hasCopies) {
-      const accepts = (id: string) => (id === selfId ? context.accepts(kind) : isHealthy(id))
+    let nodes = healthyReplicas(context, this.#write)
+    if (nodes.length === 0 && this.#write.sloppy && hints !== null && !this.#isRepeatable) {
+      const accepts = (id: string) =>
+        id === selfId ? context.accepts(kind) : peers.accepts(id, kind)
       nodes = fallbackCandidates(context, this.#write.key).filter(accepts)
     }
     const triesOf = (id: string) => this.#tries.get(id) ?? 0
     const isSlow = (id: string) => slowPeers.has(id) || (id === selfId && !context.store.hasRoom)
     const costOf = (id: string) =>
-      8 * triesOf(id) +
+      16 * triesOf(id) +
+      8 * Number(id !== this.#forwarding.stamper) +
       4 * Number(isSlow(id)) +
       2 * Number(peers.isStopping(id)) +
       Number(cluster.isFar(id))
@@ -123,48 +165,38 @@ export class ForwardedWrite {
   #offer(target: string, coordinators: readonly string[]): void {
     const context = this.#context
     const { selfId, timers, clock, slowPeers } = context
-    const timeoutMs = this.#leftMs()
-    const attempt = this.#attempt
-    const given = this.#write.change
-    // Two copies of a patch would both count, so a patch moves on only after a refusal.
-    const isRepeatable = given.group === undefined
-    const change = isRepeatable
-      ? { ...given, context: this.#coveringAttempts(given), attempt }
-      : given
-    const write = { ...this.#write, change, timeoutMs }
-    this.#attempt = { actor: attempt.actor, counter: attempt.counter + 1 }
+    const { stamper, coordinateHere } = this.#forwarding
+    // Only the stamper can keep its reports below a hint on a fallback.
+    const sloppy = this.#write.sloppy && (stamper === null || stamper === target)
+    const write = { ...this.#write, sloppy, timeoutMs: this.#leftMs() }
     this.#tries.set(target, (this.#tries.get(target) ?? 0) + 1)
     if (target === selfId) {
       this.#isOver = true
-      this.#coordinateHere(write).then(this.#result.resolve, (thrown: unknown) =>
-        this.#fail(thrown)
-      )
+      coordinateHere(write).then(this.#result.resolve, (thrown: unknown) => this.#fail(thrown))
       return
     }
-    // A fallback's copy may reach the replicas after they have collected the tombstone that hides it.
-    const replicas = context.replicasOf(this.#write.key)
-    const isBounded = isRepeatable && replicas.length > 1 && replicas.includes(target)
-    const patienceMs = isBounded ? this.#patienceMs(target, coordinators) : timeoutMs
     const onLate = () => {
       slowPeers.add(target)
       this.#goOn()
     }
-    const patience = isBounded ? timers.set(onLate, patienceMs) : null
+    const patience = this.#isRepeatable
+      ? timers.set(onLate, this.#patienceMs(target, coordinators))
+      : null
     const sentMs = clock.monotonic()
     this.#patience = patience
     this.#open.add(target)
     // After a silent coordinator, the wait for that one is what has made the write slow.
     if (this.#open.size === 1) noteWait(write.trace, target)
-    void sendWrite(context, target, write, patienceMs, this.#cancellation)
+    void sendWrite(context, target, write, this.#cancellation)
       .then(async (outcome) => {
         if (outcome.kind === 'coordinated') {
-          slowPeers.forwarding.observe(clock.monotonic() - sentMs)
-          this.#success = toResult(outcome, target, write)
-        } else await this.#onFailure(target, outcome, isBounded)
+          if (!write.onlyStamp) slowPeers.forwarding.observe(clock.monotonic() - sentMs)
+          this.#end()
+          return this.#result.resolve(toResult(outcome, target, write))
+        }
+        await this.#onFailure(target, outcome)
         this.#open.delete(target)
-        // After a lost link, the coordinator may still start the write until its time is over.
-        const mayStillStart = reasonOf(outcome) === 'lost'
-        if (this.#patience === null || (this.#patience === patience && !mayStillStart)) this.#goOn()
+        if (this.#patience === null || this.#patience === patience) this.#goOn()
       })
       .catch((thrown: unknown) => {
         this.#mayBeStored = true
@@ -190,7 +222,7 @@ export class ForwardedWrite {
     return Math.ceil(Math.min(leftMs, roundTripMs + Math.max(hastyPatienceMs, workMs)))
   }
 
-  async #onFailure(target: string, outcome: Outcome, isBounded: boolean): Promise<void> {
+  async #onFailure(target: string, outcome: Outcome): Promise<void> {
     const reason = reasonOf(outcome)
     if (reason === 'epoch') {
       const { peers } = this.#context
@@ -201,14 +233,12 @@ export class ForwardedWrite {
     }
     const error = toError(outcome, target, this.#write)
     const isRefusal = error.details['stored'] === false
-    // A coordinator that got the write too late may succeed with a longer deadline.
+    // A coordinator that was paused may succeed at the next try.
     if (!isRefusal || reason !== 'overloaded') this.#tries.set(target, triesPerNodeMax)
     if (!isRefusal || !this.#mayBeStored) this.#error = error
     if (isRefusal) return reason === 'overloaded' ? this.#checkStillWanted() : undefined
-    const isLocal = localErrors.has(error.code)
     this.#mayBeStored = true
-    this.#isLast ||= !isLocal || !isBounded
-    if (!isLocal && this.#success === null) this.#fail(error)
+    if (!localErrors.has(error.code)) this.#fail(error)
   }
 
   /**
@@ -226,30 +256,17 @@ export class ForwardedWrite {
 
   /** Whether an earlier attempt may have created a version. */
   get #hasCopies(): boolean {
-    return this.#mayBeStored || this.#open.size > 0
+    return !this.#write.onlyStamp && (this.#mayBeStored || this.#open.size > 0)
   }
 
-  /** Adds the attempts so far to a causal context, if one of them may have left a copy. */
-  #coveringAttempts({ context }: Pick<Write, 'context'>): Write['context'] {
-    if (!this.#hasCopies) return context
-    const covering = copyOf(context)
-    addDot(covering, { actor: this.#attempt.actor, counter: this.#attempt.counter - 1 })
-    return covering
-  }
-
-  #succeed(result: WriteResult): void {
-    this.#cancellation.cancel()
-    this.#isOver = true
-    const context = this.#coveringAttempts(result)
-    if (context === result.context) return this.#result.resolve(result)
-    const fits = context.size <= this.#context.contextEntriesMax
-    this.#result.resolve(fits ? { ...result, context } : result)
-  }
-
-  #fail(thrown: unknown): void {
+  #end(): void {
     this.#cancellation.cancel()
     this.#isOver = true
     if (this.#patience !== null) this.#context.timers.clear(this.#patience)
+  }
+
+  #fail(thrown: unknown): void {
+    this.#end()
     const error = AnnealError.from(thrown)
     const { stored, ...details } = error.details
     if (stored !== false || !this.#hasCopies) return this.#result.reject(error)
@@ -267,11 +284,15 @@ export class ForwardedWrite {
   }
 
   #leftMs(): number {
-    return Math.ceil(this.#deadlineMs - this.#context.clock.monotonic())
+    return Math.ceil(this.#forwarding.deadlineMs - this.#context.clock.monotonic())
   }
 }
 
-function toError(outcome: Outcome, target: string, { timeoutMs }: KeyWrite): AnnealError {
+function toError(
+  outcome: Outcome,
+  target: string,
+  { timeoutMs, onlyStamp }: KeyWrite
+): AnnealError {
   if (outcome.kind === 'failure' && outcome.code !== 'epoch') {
     return new AnnealError(outcome.code, outcome.message, decodeDetails(outcome.details))
   }
@@ -279,5 +300,7 @@ function toError(outcome: Outcome, target: string, { timeoutMs }: KeyWrite): Ann
   // The link's queue was full, so the request was never sent.
   if (reason === 'overloaded') return startedTooLate(target)
   const what = reason === 'lost' ? 'disconnected' : `did not answer within ${timeoutMs} ms`
-  return new AnnealError('timeout', `the coordinator, node ${target}, ${what}: ${unknownOutcome}`)
+  const effect = onlyStamp ? 'nothing was written; retry' : unknownOutcome
+  const error = new AnnealError('timeout', `the coordinator, node ${target}, ${what}: ${effect}`)
+  return onlyStamp ? notStored(error) : error
 }

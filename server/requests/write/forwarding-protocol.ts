@@ -7,13 +7,12 @@ import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
 import { sampledOnly, type Trace } from '../../../core/trace.ts'
 import { decodePatch, encodePatch } from '../../../storage/documents/patch.ts'
 import { bytesOf, type Write } from '../../../storage/versions/apply-write.ts'
-import { encodeDots } from '../../../storage/versions/dots-codec.ts'
 import {
   checkForeignContent,
-  decodeAttempt,
   decodeForeignObject,
   encodeObject
 } from '../../../storage/versions/object-codec.ts'
+import { decodeStamp, encodeStamp } from '../../../storage/versions/stamp.ts'
 import { decodeTimestamp, encodeTimestamp } from '../../../storage/versions/timestamp.ts'
 import { decodeVector, encodeVector } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
@@ -43,12 +42,11 @@ export function mayCoordinate(
   return !returnObject || standings.may('serve', key)
 }
 
-/** Sends a write to a coordinator, which must start it within `startWithinMs` or not at all. */
+/** Sends a write to a coordinator, which must start it within its timeout or not at all. */
 export function sendWrite(
   { peers, region, replicasOf }: CoordinatorContext,
   target: string,
-  { key, change, w, timeoutMs, sloppy, returnObject, trace }: KeyWrite,
-  startWithinMs: number,
+  { key, change, w, timeoutMs, sloppy, returnObject, onlyStamp = false, trace }: KeyWrite,
   cancellation: Cancellation
 ): Promise<Outcome> {
   const [patch] = change.group?.patches ?? []
@@ -72,10 +70,10 @@ export function sendWrite(
     localRegion: w === 'local_quorum' ? region : '',
     asFallback: !replicasOf(key).includes(target),
     timeoutMs,
-    notAfterMs: Math.ceil(peers.clockOf(target) + startWithinMs),
-    startWithinMs,
+    notAfterMs: Math.ceil(peers.clockOf(target) + timeoutMs),
     patch: patch === undefined ? noBytes : encodePatch(patch),
-    attempt: change.attempt ? encodeDots([change.attempt]) : noBytes
+    stamp: change.stamp ? encodeStamp(change.stamp) : noBytes,
+    onlyStamp
   }
   const channel = returnObject || bytesOf(change) > smallMessageBytesMax ? 'bulk' : 'small'
   const options = channel === 'bulk' ? { cancellation, trace } : sampledOnly(trace)
@@ -93,7 +91,7 @@ export function acceptForwarded(
   const { timeoutMs, writeQuorum } = request
   const nowMs = clock.monotonic()
   // A sender that lost its link to a paused node gave up then, before its timeout.
-  const marginMs = peers.wasPaused ? Math.max(0, request.startWithinMs - ageAfterPauseMsMax) : 0
+  const marginMs = peers.wasPaused ? Math.max(0, timeoutMs - ageAfterPauseMsMax) : 0
   if (nowMs > request.notAfterMs - marginMs) {
     mark('a forwarded write arrives too late')
     throw startedTooLate(selfId)
@@ -104,13 +102,16 @@ export function acceptForwarded(
   }
   for (const sibling of request.siblings) checkForeignContent(sibling)
   const value = request.tombstone ? null : request.value
-  const attempt =
-    request.attempt.length === 0 ? undefined : decodeAttempt(new ByteReader(request.attempt))
+  const stamp =
+    request.stamp.length === 0 ? undefined : decodeStamp(request.stamp, 1 + request.siblings.length)
   const group =
     request.patch.length === 0
       ? undefined
       : { patches: [decodePatch(request.patch)], refusals: new Map() }
-  const change: Write = { ...request, value, attempt, group, ...contextFromBytes(request.context) }
+  if (group && (stamp || request.onlyStamp)) throw new DecodeError('a patch with a stamp')
+  if (request.onlyStamp && bytesOf(request) > 0)
+    throw new DecodeError('a request for a stamp with a value')
+  const change: Write = { ...request, value, stamp, group, ...contextFromBytes(request.context) }
   const w = /^\d+$/.test(writeQuorum) ? Number(writeQuorum) : writeQuorum
   if (!isQuorumSpec(w)) throw new AnnealError('bad_parameter', `"${writeQuorum}" is not a quorum`)
   const key = keyOf(request.bucket, request.key)
@@ -126,6 +127,7 @@ export function acceptForwarded(
     notAfterMs: request.notAfterMs,
     sloppy: !request.strict,
     returnObject: request.returnObject,
+    onlyStamp: request.onlyStamp,
     localRegion: request.localRegion || undefined
   }
   const asFallback = !context.replicasOf(key).includes(selfId)
@@ -136,12 +138,15 @@ export function acceptForwarded(
 
 export function toResponse(result: WriteResult): Coordinated {
   const object = result.versions === null ? noBytes : encodeObject(result.versions, 'whole')
-  return { ...result, kind: 'coordinated', context: contextToBytes(result), object }
+  const stamp = result.stamp ? encodeStamp(result.stamp) : noBytes
+  return { ...result, kind: 'coordinated', context: contextToBytes(result), object, stamp }
 }
 
 export function toResult(reply: Coordinated, coordinator: string, write: KeyWrite) {
-  const versions = write.returnObject ? decodeForeignObject(reply.object) : null
-  return { ...reply, ...contextFromBytes(reply.context), coordinator, versions }
+  const versions = write.returnObject && !write.onlyStamp ? decodeForeignObject(reply.object) : null
+  const count = 1 + (write.change.siblings?.length ?? 0)
+  const stamp = write.onlyStamp ? decodeStamp(reply.stamp, count) : undefined
+  return { ...reply, ...contextFromBytes(reply.context), coordinator, versions, stamp }
 }
 
 type TimedContext = Pick<Write, 'context' | 'contextTimeMs'>

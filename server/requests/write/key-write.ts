@@ -4,6 +4,7 @@ import type { Trace } from '../../../core/trace.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { AppliedWrite, Write } from '../../../storage/versions/apply-write.ts'
+import type { WriteStamp } from '../../../storage/versions/stamp.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import type { WriteKind } from '../../../storage/versions/write-kind.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
@@ -21,13 +22,15 @@ export interface KeyWrite {
   readonly localRegion: string | undefined
   readonly sloppy: boolean
   readonly returnObject: boolean
+  /** The replica returns a stamp for the write, and stores nothing. */
+  readonly onlyStamp?: boolean
   /** The time that is left for the write. */
   readonly timeoutMs: number
   /** The monotonic time at which the caller was last known to be waiting. */
   readonly wantedMs: number
   /** Rejects if the client has left. A forwarded write asks before it is repeated after a refusal. */
   readonly stillWanted: (() => Promise<number>) | undefined
-  /** The monotonic time at which the sender of a forwarded write goes on with another coordinator. Otherwise null. */
+  /** The monotonic time at which the sender of a forwarded write gives up. Otherwise null. */
   readonly notAfterMs: number | null
   /** The memory of the request. Without it, a large object counts as this node's own work. */
   readonly memory: Hold | undefined
@@ -57,6 +60,8 @@ export interface WriteResult
   readonly coordinator: string
   /** The merged object, if `returnObject` was set. */
   readonly versions: Versions | null
+  /** Set exactly if `onlyStamp` was. Beside it, only the context and the coordinator have a meaning. */
+  readonly stamp?: WriteStamp | undefined
 }
 
 /** Carries out a write, on this node or on another. */

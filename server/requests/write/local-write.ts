@@ -3,20 +3,26 @@ import { AnnealError } from '../../../core/errors.ts'
 import { documentBytesMax } from '../../../core/limits.ts'
 import type { Deadline } from '../../../core/tick.ts'
 import { noteWait, traceDisk } from '../../../core/trace.ts'
+import { isAtOrBelow } from '../../../repair/tombstones/watermark-vector.ts'
 import { applyPatches } from '../../../storage/documents/apply-patches.ts'
 import { isRemoval } from '../../../storage/documents/patch.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import type { Needs } from '../../../storage/rows/row-loader.ts'
 import { bucketDropped, bucketNameOf, modeOf } from '../../../storage/rows/stored-bucket.ts'
 import {
+  applyStamped,
   applyWrite,
   checkHeads,
   staleContext,
+  stampWrite,
   type WriteRules
 } from '../../../storage/versions/apply-write.ts'
-import { contextOf } from '../../../storage/versions/version.ts'
+import { isKnown } from '../../../storage/versions/merge.ts'
+import type { WriteStamp } from '../../../storage/versions/stamp.ts'
+import { contextOf, type Versions } from '../../../storage/versions/version.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
-import { addVector, copyOf } from '../../../storage/versions/version-vector.ts'
+import { addVector, copyOf, covers } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'
 import type { CreateVersion, StagedWrite } from '../../replica/local-replica.ts'
@@ -38,7 +44,7 @@ import {
 } from './write-errors.ts'
 
 /** The write in progress, or the reason why it has not started. */
-type Start = ReplicatedWrite | 'unfit' | 'lacks room' | 'lacks heads'
+type Start = Pick<ReplicatedWrite, 'result'> | 'unfit' | 'lacks room' | 'lacks heads'
 
 /** Whether this node can coordinate the write now, as a fallback or as a replica. */
 export function isFit(context: CoordinatorContext, write: KeyWrite, asFallback: boolean): boolean {
@@ -94,7 +100,7 @@ export class LocalWrite {
     try {
       for (let loading = first; ; loading = this.#loadAndStart()) {
         const start = loading instanceof Promise ? await this.#waitForRows(loading) : loading
-        if (start instanceof ReplicatedWrite) return start.result
+        if (typeof start !== 'string') return start.result
         if (start === 'unfit') return this.#giveUp()
         this.#beginWait()
         if (start === 'lacks room') await this.#room.wait(this.#left().timeoutMs)
@@ -114,7 +120,8 @@ export class LocalWrite {
     this.#stopTimer()
     this.#room.memory.release()
     const error = AnnealError.from(thrown)
-    return error.code === 'overloaded' ? notStored(error) : error
+    // After a refusal of a stamped write, its sender must still consider the other attempts.
+    return error.code === 'overloaded' || this.#write.change.stamp ? notStored(error) : error
   }
 
   /** Runs while the rows are in memory. A write that has started owns the memory of its room. */
@@ -129,10 +136,18 @@ export class LocalWrite {
       throw bucketDropped(bucketNameOf(key.bucket))
     const hasWaited = this.#deadlineMs !== null
     if (hasWaited && !isFit(context, write, asFallback)) return 'unfit'
+    // A fallback can neither stamp a write nor tell whether a stamp is still valid.
+    if (asFallback && (write.onlyStamp || change.stamp)) throw ringChanged(context.selfId)
     if (asFallback) room.valuesToLoad(context.hintStore.heldFor(key))
     if (!room.tryTake()) return 'lacks room'
     const route = routeWrite(context, write, asFallback)
+    // A stamp below the watermark has reached this row, or will never be stored.
+    const partition = context.partitionOf(key)
+    context.store.dotGenerator.closeStamps(key, ({ dot }) =>
+      context.watermarks.atOrBelow(partition, dot)
+    )
     try {
+      if (write.onlyStamp) return { result: Promise.resolve(issueStamp(context, write)) }
       const staged = stageWrite(context, write, route)
       return new ReplicatedWrite(context, write, route, staged, room.memory).start()
     } catch (thrown) {
@@ -146,7 +161,8 @@ export class LocalWrite {
   /** A replica reads its row and the hints for the replicas that are down. A fallback reads all hints for the key. */
   #needs(): Needs {
     const { selfId, hints, hintStore, peers, replicasOf } = this.#context
-    const { key, change } = this.#write
+    const { key, change, onlyStamp } = this.#write
+    if (onlyStamp) return { row: true }
     const asFallback = this.#asFallback
     const values = (row: Row) => this.#room.valuesToLoad(row.versions)
     if (hints === null) return { row: true, values }
@@ -261,14 +277,12 @@ function routeWrite(
   return { kind, ring, replicas, quorum, acceptsWrites, asFallback, handoff }
 }
 
-/** Creates the new version and stages it, in one batch with the hints that this node keeps. */
-function stageWrite(
+/** Takes the time of a write. Throws if its client may have given up. */
+function rulesAtStart(
   context: CoordinatorContext,
-  write: KeyWrite,
-  { asFallback, handoff }: WriteRoute
-): StagedWrite {
-  const { key, change, notAfterMs, wantedMs } = write
-  const { local, hints, peers, selfId, config, clock, contextEntriesMax, expiryMsOf } = context
+  { key, notAfterMs, wantedMs }: KeyWrite
+): WriteRules {
+  const { peers, selfId, config, clock, contextEntriesMax, expiryMsOf } = context
   const rules: WriteRules = {
     mode: modeOf(key),
     siblingsMax: config.limits.maxSiblings,
@@ -283,13 +297,62 @@ function stageWrite(
     mark('a write is not started after a pause')
     throw startedTooLate(selfId)
   }
+  return rules
+}
+
+/** Stamps a write. This node's reports stay below the stamp for as long as the write may arrive. */
+function issueStamp(context: CoordinatorContext, write: KeyWrite): WriteResult {
+  const { store, remoteHints, tick, selfId } = context
+  const { key, change, timeoutMs } = write
+  const rules = rulesAtStart(context, write)
+  const { result } = store.mutate(key, (row) => ({
+    next: null,
+    result: stampWrite(key, row, change, store.dotGenerator, rules)
+  }))
+  const { dot, contentHash, expiresAtMs } = result.version
+  remoteHints.beginWrite(
+    dot,
+    tick.deadline(() => remoteHints.endWrite(dot), timeoutMs)
+  )
+  const counts = { answered: 0, asked: 0, hinted: 0 }
+  return { ...result, ...counts, contentHash, expiresAtMs, coordinator: selfId, versions: null }
+}
+
+/**
+ * Whether a row may store a stamped write. Once a report covers the stamp, a proof may have passed it: an earlier attempt
+ * may be deleted and collected, and this one would bring the value back.
+ */
+function mayStore(
+  context: CoordinatorContext,
+  key: ObjectKey,
+  held: Versions,
+  stamp: WriteStamp
+): boolean {
+  const { reports } = context.watermarks
+  const reported = reports.vectorAt(reports.table, context.partitionOf(key))
+  const known = contextOf(held)
+  return (
+    stamp.unseen.every((dot) => covers(known, dot)) &&
+    stamp.versions.every(
+      (one) => !isAtOrBelow(reported, one.dot) || isKnown(held, one, modeOf(key))
+    )
+  )
+}
+
+/** Creates the new version and stages it, in one batch with the hints that this node keeps. */
+function stageWrite(
+  context: CoordinatorContext,
+  write: KeyWrite,
+  { asFallback, handoff }: WriteRoute
+): StagedWrite {
+  const { key } = write
+  const { local, hints } = context
+  const rules = rulesAtStart(context, write)
   const create = creatorOf(context, write, rules, asFallback)
-  if (hints === null || handoff === null) return local.applyWrite(key, change, rules, create)
+  if (hints === null || handoff === null) return local.applyWrite(key, create)
   const { own, kept } = handoff
   if (asFallback) return hints.applyWrite(key, create, own === null ? kept : [own, ...kept])
-  return local.applyWrite(key, change, rules, create, (versions) =>
-    hints.changes(kept, key, versions)
-  )
+  return local.applyWrite(key, create, (versions) => hints.changes(kept, key, versions))
 }
 
 function creatorOf(
@@ -299,7 +362,13 @@ function creatorOf(
   asFallback: boolean
 ): CreateVersion {
   const { store, watermarks, standings, partitionOf, replicasOf, isUp, config } = context
-  const { group } = change
+  const { group, stamp } = change
+  if (stamp !== undefined) {
+    return (held) => {
+      if (!mayStore(context, key, held.versions, stamp)) throw cannotCoordinate(context.selfId)
+      return applyStamped(key, held, change, store.dotGenerator, rules)
+    }
+  }
   if (group === undefined) return (held) => applyWrite(key, held, change, store.dotGenerator, rules)
   if (asFallback && group.patches.some(({ operations }) => operations.some(isRemoval))) {
     const message =

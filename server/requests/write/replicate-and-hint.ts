@@ -113,8 +113,7 @@ export class ReplicatedWrite {
   start(): this {
     const { replicas, handoff } = this.#route
     const tally = this.#tally
-    if (!this.#staged.isAdopted)
-      this.#context.remoteHints.beginWrite(this.#staged.result.version.dot)
+    this.#context.remoteHints.beginWrite(this.#staged.result.version.dot)
     traceDisk(this.#trace, this.#staged.durable).then(
       () => this.#onLocalWrite(tally, 'acknowledged'),
       () => this.#onLocalWrite(tally, 'failed')
@@ -314,7 +313,7 @@ export class ReplicatedWrite {
     // In another region, a relay that failed may have passed the hint on before the attempt that is reported here.
     const mayHaveHint =
       outcome.kind === 'acknowledged' || reasonOf(outcome) === 'timeout' || cluster.isFar(fallback)
-    if (mayHaveHint && !this.#staged.isAdopted) {
+    if (mayHaveHint) {
       remoteHints.noteHint(fallback, partitionOf(this.#write.key), this.#staged.result.version.dot)
     }
     if (tally !== this.#tally) return
@@ -325,7 +324,6 @@ export class ReplicatedWrite {
   #finishStep(): void {
     if (--this.#pending > 0) return
     this.#memory.release()
-    if (this.#staged.isAdopted) return
     this.#context.remoteHints.endWrite(this.#staged.result.version.dot)
   }
 

@@ -6,7 +6,7 @@ import type { CoordinateRequest, Response } from '../../peers/codec/frames.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
-import { ForwardedWrite } from './forwarded-write.ts'
+import { forwardWrite } from './forwarded-write.ts'
 import { acceptForwarded, toResponse } from './forwarding-protocol.ts'
 import type { Coordinate, KeyWrite, WriteResult } from './key-write.ts'
 import { isFit, LocalWrite } from './local-write.ts'
@@ -78,8 +78,7 @@ export class WriteCoordinator {
     })
   }
 
-  readonly #forward: Coordinate = (write) =>
-    new ForwardedWrite(this.#context, write, this.#coordinate).run()
+  readonly #forward: Coordinate = (write) => forwardWrite(this.#context, write, this.#coordinate)
 
   /** Coordinates a write that has been forwarded already, and is refused if this node becomes unfit. */
   readonly #coordinate: Coordinate = (write) =>

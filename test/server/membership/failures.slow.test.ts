@@ -195,7 +195,7 @@ test('rows on a node that is not their replica are handed over without any chang
       expiryMs: () => 1
     }
     const create = (held: Held) => applyWrite(key, held, write, node.store.dotGenerator, rules)
-    atOnce(() => node.replica.local.applyWrite(key, write, rules, create))
+    atOnce(() => node.replica.local.applyWrite(key, create))
   }
   cluster.keys.push(...names)
   await cluster.assertComplete()

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { partitionOf } from '../../../ring/ring-position.ts'
+import type { Node } from '../../../server/node/node.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import { failuresWhileSilent, silences } from '../../sim/faults/silent-node.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
@@ -31,6 +32,30 @@ async function fiveNodes(settings: readonly string[] = []) {
   return { cluster, key, replicas, first, others, outsider, values }
 }
 
+/** Injects a fault when the node has its first stamp, just before it sends the write. */
+function afterStamp({ peers }: Node, fault: () => void): void {
+  const request = peers.request.bind(peers)
+  peers.request = (to, channel, body, ...rest) => {
+    if (body.kind === 'coordinate' && !body.onlyStamp) {
+      peers.request = request
+      fault()
+    }
+    request(to, channel, body, ...rest)
+  }
+}
+
+for (const fault of ['pause', 'crash'] as const) {
+  it(`a write succeeds after a ${fault} of the replica that has stamped it`, async () => {
+    const { cluster, first, outsider, values } = await fiveNodes()
+    afterStamp(outsider, () => first[fault]())
+    await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
+    first.resume()
+    void first.start()
+    await cluster.time.advance(10_000)
+    assert.deepEqual(await values(), ['one'])
+  })
+}
+
 describe('no request through the other nodes fails while one node', () => {
   for (const [what, silence] of Object.entries(silences)) {
     it(what, async () => {
@@ -51,8 +76,10 @@ describe('a write whose first coordinator stores it and cannot say so', () => {
     await cluster.settle(changeBucket(outsider, 'b', properties))
     await cluster.time.advance(100)
     const key = outsider.data.checkKey('b', 'k')
-    for (const { id } of others) cluster.network.cutOneWay(first.id, id)
-    for (const { id } of nodes.replicas.slice(1)) cluster.network.cutOneWay(id, first.id)
+    afterStamp(outsider, () => {
+      for (const { id } of others) cluster.network.cutOneWay(first.id, id)
+      for (const { id } of nodes.replicas.slice(1)) cluster.network.cutOneWay(id, first.id)
+    })
     const receipt = await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
     assert.notEqual(receipt.coordinator, first.id)
     assert.notEqual(
@@ -110,7 +137,7 @@ describe('a write whose first coordinator stores it and cannot say so', () => {
 
   it('does not return if a client overwrote the first copy before the second attempt', async () => {
     const { cluster, first, replicas, outsider, values } = await fiveNodes()
-    cluster.network.cutOneWay(first.id, outsider.id)
+    afterStamp(outsider, () => cluster.network.cutOneWay(first.id, outsider.id))
     const writing = outsider.data.put('b', 'k', putOf('one'))
     await cluster.time.advance(30)
     const { data } = nodeOf(replicas[1])

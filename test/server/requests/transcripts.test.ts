@@ -172,6 +172,7 @@ class Story {
 function showMessage(body: Frame['body']): string | null {
   switch (body.kind) {
     case 'coordinate':
+      if (body.onlyStamp) return 'stamp a write'
       return `coordinate ${Buffer.from(body.value)} w=${body.writeQuorum}`
     case 'replicate':
       return `replicate ${showObject(body.object)}${body.synced ? ', sync first' : ''}`
@@ -198,9 +199,10 @@ function showMessage(body: Frame['body']): string | null {
         ? `granted${row}`
         : `${body.refused ? 'refused, ' : ''}my promise is ${body.promise}`
     }
+    case 'coordinated':
+      return body.stamp.length > 0 ? 'stamped' : body.kind
     case 'resign':
     case 'proposed':
-    case 'coordinated':
     case 'acknowledged':
     case 'failure':
       return body.kind

@@ -1,12 +1,9 @@
 import { parseObjectKey } from '../../../storage/rows/keys.ts'
-import { isTwin } from '../../../storage/versions/repeated-writes.ts'
 import type { Version, Versions } from '../../../storage/versions/version.ts'
 import {
   compareDots,
   covers,
   formatDot,
-  incarnationOf,
-  makeActor,
   type VersionVector
 } from '../../../storage/versions/version-vector.ts'
 import { diesAtMs, versionsOf } from './disk-inspection.ts'
@@ -34,16 +31,10 @@ export class CollectedTombstones {
     const held = versionsOf(rowKey, before)
     const removed = held.filter((version) => !this.#isOverwritten(version, left))
     const gone = removed.filter((version) => diesAtMs(version) !== null)
-    // A twin is collected with the tombstone that hides it, although the tombstone's context does not cover its dot.
-    const twins = removed.filter((version) => !gone.includes(version) && isTwin(version, held))
     const known = this.#byKey.get(name) ?? []
     this.#byKey.set(name, [
       ...known,
-      ...gone.map(({ causalContext, timeMs }) => ({ atMs, causalContext, timeMs })),
-      ...twins.map(({ dot: { actor, counter }, timeMs }) => {
-        const causalContext = new Map([[makeActor(incarnationOf(actor), counter), counter]])
-        return { atMs, causalContext, timeMs }
-      })
+      ...gone.map(({ causalContext, timeMs }) => ({ atMs, causalContext, timeMs }))
     ])
     return gone.map(({ dot }) => [name, `dead version ${formatDot(dot)} is collected`])
   }

@@ -9,7 +9,6 @@ import {
 import { decodeRow, decodeSealed } from '../../../storage/rows/row-codec.ts'
 import { storedBucket } from '../../../storage/rows/stored-bucket.ts'
 import { isLargeValue } from '../../../storage/versions/object-codec.ts'
-import { withoutTwins } from '../../../storage/versions/repeated-writes.ts'
 import type { ConflictMode, Version } from '../../../storage/versions/version.ts'
 import { bucket, idOf } from '../workload/written-values.ts'
 import type { SimDisk } from '../world/sim-disk.ts'
@@ -42,7 +41,7 @@ export function writesOnDisk(disk: SimDisk, key: ObjectKey): readonly WriteId[] 
   if (bytes === undefined) return nothing
   const known = writesOfRow.get(bytes)
   if (known !== undefined) return known
-  const writes = withoutTwins(versionsOnDisk(disk, key.id))
+  const writes = versionsOnDisk(disk, key.id)
     .filter(({ tombstone }) => !tombstone)
     .flatMap((version) => {
       const value = version.value ?? largeValueOnDisk(disk, key, version)
@@ -52,16 +51,9 @@ export function writesOnDisk(disk: SimDisk, key: ObjectKey): readonly WriteId[] 
   return writes
 }
 
-/** The versions of a row that forwarded writes have created, with their values. */
-export function forwardedOnDisk(disk: SimDisk, key: ObjectKey): readonly Version[] {
-  return versionsOnDisk(disk, key.id)
-    .filter(({ attempt, tombstone }) => attempt !== undefined && !tombstone)
-    .map((one) => (one.value === null ? { ...one, value: largeValueOnDisk(disk, key, one) } : one))
-}
-
 /** Like `writesOnDisk`, for a row that a former replica has turned into a hint for itself. */
 export function writesHandedOver({ id, disk }: SimNode, key: ObjectKey): readonly WriteId[] {
-  return withoutTwins(hintOnDisk(disk, id, key)).flatMap(({ tombstone, value }) =>
+  return hintOnDisk(disk, id, key).flatMap(({ tombstone, value }) =>
     tombstone || value === null ? [] : [idOf(value)]
   )
 }

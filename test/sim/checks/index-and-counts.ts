@@ -2,7 +2,6 @@ import { noBytes } from '../../../core/bytes.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { indexRowKey } from '../../../storage/rows/key-index.ts'
 import { parseObjectKey } from '../../../storage/rows/keys.ts'
-import { isTwin } from '../../../storage/versions/repeated-writes.ts'
 import type { SimNode } from '../world/sim-node.ts'
 import { versionsInUse } from './disk-inspection.ts'
 
@@ -26,7 +25,7 @@ export async function derivedErrors({ id, node, disk }: SimNode): Promise<Derive
   const sums = new Map<string, [keys: number, bytes: number]>()
   for (const key of keys) {
     const versions = versionsInUse(disk, key.id)
-    const values = versions.filter((one) => !one.tombstone && !isTwin(one, versions))
+    const values = versions.filter((one) => !one.tombstone)
     if (values.length === 0) continue
     const bucket = Buffer.from(key.bucket).toString('latin1')
     const [count, bytes] = sums.get(bucket) ?? [0, 0]

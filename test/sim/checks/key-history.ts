@@ -1,5 +1,4 @@
 import { type Confirmation, overlaps, type ReadQuorum } from './quorum-overlap.ts'
-import { RepeatedWrites } from './repeated-writes.ts'
 
 /** Identifies a write within a life. The written value contains it. */
 export type WriteId = number
@@ -10,8 +9,6 @@ export interface WriteRecord {
   readonly kind: 'put' | 'delete'
   /** All writes that the client had seen, directly or transitively. */
   readonly seen: ReadonlySet<WriteId>
-  /** The part of `seen` that the write may fail to supersede. See `KeyHistory.knownOnlyThroughLostWrites`. */
-  readonly mayMiss?: ReadonlySet<WriteId>
   /** A delete without a context supersedes every version on the coordinator. */
   readonly takesAll: boolean
   readonly invokedMs: number
@@ -46,7 +43,6 @@ export interface ReadObservation extends ReadQuorum {
 export class KeyHistory {
   readonly name: string
   readonly events: KeyEvent[] = []
-  readonly repeated: RepeatedWrites
   readonly #mode: 'siblings' | 'lww'
   readonly #nowMs: () => number
   readonly #writes = new Map<WriteId, WriteRecord>()
@@ -56,7 +52,6 @@ export class KeyHistory {
   constructor(name: string, mode: 'siblings' | 'lww', nowMs: () => number = () => 0) {
     this.name = name
     this.#mode = mode
-    this.repeated = new RepeatedWrites(mode)
     this.#nowMs = nowMs
   }
 
@@ -131,17 +126,6 @@ export class KeyHistory {
       for (const earlier of this.#writes.get(id)?.seen ?? []) seen.add(earlier)
     }
     return seen
-  }
-
-  /**
-   * Returns the writes in `seen` whose successors there may all have vanished with lost disks. A shortened context names
-   * only those successors, so no node can tell what it stands for (docs/decisions/0026-short-contexts.md).
-   */
-  knownOnlyThroughLostWrites(seen: ReadonlySet<WriteId>, copiesLost: number): Set<WriteId> {
-    const writes = [...seen].flatMap((id) => this.#writes.get(id) ?? [])
-    const pastOf = (some: readonly WriteRecord[]) => new Set(some.flatMap((one) => [...one.seen]))
-    const surviving = writes.filter((write) => mostReplicas(write) > copiesLost)
-    return pastOf(writes).difference(pastOf(surviving))
   }
 
   /**
@@ -236,8 +220,7 @@ export class KeyHistory {
   }
 
   #supersedes(write: WriteRecord | undefined, id: WriteId): boolean {
-    if (write?.mayMiss?.has(id)) return false
-    return write?.seen.has(id) === true && !this.repeated.mayOutliveSuccessor(id)
+    return write?.seen.has(id) === true
   }
 
   #closureOf(held: readonly WriteId[]): ReadonlySet<WriteId> {

@@ -128,12 +128,10 @@ export class ReadCheck {
       copiesMax: copies,
       layout
     }
-    history.repeated.note(view.siblings, false)
     const wrong = [
       ...history.judge(observed, places.total + copiesLost()),
       ...history.judgeNewness(shown, seen, Math.max(copiesLost(), Number(hasDied())))
     ]
-    history.repeated.note(view.siblings, true)
     for (const detail of wrong) violation('read', `${node.id}: ${what} ${detail}`, history)
     if (!this.#conditions.note(history, view.etag, shown))
       violation(

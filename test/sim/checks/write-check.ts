@@ -1,4 +1,3 @@
-import { contextEntriesMax } from '../../../core/limits.ts'
 import { majority } from '../../../ring/replication.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
@@ -50,12 +49,8 @@ export class WriteCheck {
       ttlSeconds === undefined
         ? {}
         : { expiresFromMs: this.#nowMs - 1 + ttlSeconds * 1000 - this.#reads.clocksApartMs }
-    const { copiesLost, hasDied, parameters } = this.#options
-    const lost = Math.max(copiesLost(), Number(hasDied()))
-    const mayLoseHeads = lost > 0 && parameters.contextEntriesMax < contextEntriesMax
     const record: WriteRecord = {
       ...expiresFromMs,
-      ...(mayLoseHeads ? { mayMiss: history.knownOnlyThroughLostWrites(seen, lost) } : {}),
       id,
       kind,
       seen,

@@ -2,17 +2,20 @@ import assert, { AssertionError } from 'node:assert/strict'
 import type { LifeReport } from '../life.ts'
 import { operationScripts } from './operation-scripts.ts'
 import { plainScripts } from './plain-scripts.ts'
+import { plainWriteScripts } from './plain-write-scripts.ts'
 import { ruleScripts } from './rule-scripts.ts'
 import { silentDiskScripts } from './silent-disk-scripts.ts'
 import { type Script, Stage } from './stage.ts'
 
 export type ScriptName =
+  | keyof typeof plainWriteScripts
   | keyof typeof ruleScripts
   | keyof typeof operationScripts
   | keyof typeof silentDiskScripts
   | keyof typeof plainScripts
 
 export const scripts: Readonly<Record<string, Script>> = {
+  ...plainWriteScripts,
   ...ruleScripts,
   ...operationScripts,
   ...silentDiskScripts,

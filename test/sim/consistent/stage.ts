@@ -15,8 +15,11 @@ import { unsettledBallots, watchQuarantinedRows } from './replica-checks.ts'
 
 /** An exact sequence of events. Its histories must be linearizable, beside what it asserts. */
 export interface Script {
-  /** 3 by default. There are as many members. */
+  /** 3 by default. */
   readonly replicas?: number
+  /** As many as replicas by default. */
+  readonly members?: number
+  readonly settings?: readonly string[]
   /** Nodes that wait to join. */
   readonly spares?: number
   play(stage: Stage): Promise<void>
@@ -59,13 +62,15 @@ export class Stage {
     for (const host of sim.nodes) this.#equip(host)
   }
 
-  static async open({ replicas = 3, spares = 0 }: Script): Promise<Stage> {
+  static async open(script: Script): Promise<Stage> {
+    const { replicas = 3, members = replicas, spares = 0 } = script
     const settings = [
       `replication.n=${replicas}`,
       'repair.intervalMs=2000',
-      'storage.rowCacheBytes=0'
+      'storage.rowCacheBytes=0',
+      ...(script.settings ?? [])
     ]
-    const stage = new Stage(await ScriptedCluster.open(replicas, spares, settings))
+    const stage = new Stage(await ScriptedCluster.open(members, spares, settings))
     createBucket(stage.node('A'))
     await stage.cluster.until('all know the bucket', () => stage.cluster.running.every(knowsBucket))
     await stage.untilSettled()

@@ -29,8 +29,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/write/forwarded-write.ts',
-        find: 'const isRepeatable = given.group === undefined',
-        replace: 'const isRepeatable = true'
+        find: 'this.#isRepeatable = write.onlyStamp === true',
+        replace: 'this.#isRepeatable = write.change.group !== undefined || write.onlyStamp === true'
       }
     ]
   },
@@ -111,14 +111,53 @@ export const serverMutants: readonly Mutant[] = [
   },
   {
     name: 'forwarded-twice',
-    rule: 'A write that is forwarded again covers its earlier attempts.',
-    caughtBy: ['read'],
-    situation: forwardedWrites,
+    rule: 'All attempts of a forwarded write store the same version.',
+    caughtBy: ['script'],
+    script: 'an lww value is replaced between two attempts',
     edits: [
       {
-        file: 'server/requests/write/forwarded-write.ts',
-        find: 'if (!this.#hasCopies) return context',
-        replace: 'if (this.#attempt.counter > 0) return context'
+        file: 'server/requests/write/local-write.ts',
+        find: 'if (stamp !== undefined) {',
+        replace: 'if (false) {'
+      }
+    ]
+  },
+  {
+    name: 'dot-covers-open-stamp',
+    rule: 'A dot covers no stamp that the row may lack.',
+    caughtBy: ['script'],
+    script: 'a stamp is stored only by other replicas',
+    edits: [
+      {
+        file: 'storage/versions/dot-generator.ts',
+        find: '[...unseen, ...this.openStampsOf(key)]',
+        replace: 'unseen'
+      }
+    ]
+  },
+  {
+    name: 'stamp-without-siblings',
+    rule: 'Only a row that knows the siblings of a stamp stores it.',
+    caughtBy: ['script'],
+    script: 'a stamp relies on a sibling that only its stamper has',
+    edits: [
+      {
+        file: 'server/requests/write/local-write.ts',
+        find: 'stamp.unseen.every((dot) => covers(known, dot))',
+        replace: 'true'
+      }
+    ]
+  },
+  {
+    name: 'reported-stamp-is-stored',
+    rule: 'A replica refuses an unknown stamp that a report covers.',
+    caughtBy: ['script'],
+    script: 'an attempt arrives after its delete was collected',
+    edits: [
+      {
+        file: 'server/requests/write/local-write.ts',
+        find: '!isAtOrBelow(reported, one.dot)',
+        replace: 'true'
       }
     ]
   },
@@ -130,8 +169,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/requests/write/forwarded-write.ts',
-        find: 'const isBounded = isRepeatable && replicas.length > 1 &&',
-        replace: 'const isBounded = isRepeatable && replicas.length < 0 &&'
+        find: 'const patience = this.#isRepeatable',
+        replace: 'const patience = false'
       }
     ]
   },

@@ -52,7 +52,7 @@ export const storageMutants: readonly Mutant[] = [
     rule: 'An actor does not continue on a row that has lost its last dot.',
     caughtBy: ['read', 'copies', 'whole'],
     situation: oldRows,
-    edits: [{ file: dotGenerator, find: 'known < last)', replace: 'known < 0)' }]
+    edits: [{ file: dotGenerator, find: '|| !knowsLast)', replace: ')' }]
   },
   {
     name: 'context-covers-unseen',

@@ -155,8 +155,8 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       asFallback: bool,
       localRegion: text,
       notAfterMs: uint64,
-      attempt: bytes,
-      startWithinMs: uint32,
+      stamp: bytes,
+      onlyStamp: bool,
       patch: bytes,
       headsOnly: bool,
       expiresAtMs: uint64,
@@ -170,6 +170,7 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record(
     {
       kind: kind('coordinated'),
+      stamp: bytes,
       context: bytes,
       contentHash: bytes,
       answered: uint32,

@@ -187,6 +187,7 @@ describe('a write forwarded right after two nodes connect', () => {
       const { context, coordinator } = await cluster.settle(data.put('b', 'k', old))
       assert.notEqual(coordinator, first.id)
       await cluster.settle(data.delete('b', 'k', { context }))
+      await cluster.time.advance(2000)
       first.resume()
       await cluster.time.advance(20_000)
       cluster.network.setLatency(other.id, first.id, { minMs: 1, maxMs: 1 })
@@ -278,7 +279,7 @@ it('a malformed forwarded write leaves no unreadable row', async () => {
       ...{ kind: 'coordinate', bucket, key, tombstone: false, value: Buffer.from('y'), ttlMs: 0 },
       ...{ context: Buffer.of(0, 0, 0), coversAllHeld: true, writeQuorum: 'one' },
       ...{ timeoutMs: 1000, returnObject: false, strict: false, asFallback: false },
-      ...{ attempt: Buffer.of(), startWithinMs: 1000, patch: Buffer.of() },
+      ...{ stamp: Buffer.of(), onlyStamp: false, patch: Buffer.of() },
       ...{ localRegion: '', notAfterMs: 1e12, headsOnly: false },
       ...{ expiresAtMs: 0, siblings: [], ...content }
     }

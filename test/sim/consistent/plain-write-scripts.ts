@@ -1,0 +1,177 @@
+/** Scripts for keys of `siblings` and `lww` buckets. A, B and C are the replicas, and D forwards its writes to A. */
+import assert from 'node:assert/strict'
+import { partitionOf } from '../../../ring/ring-position.ts'
+import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import type { PutRequest, WriteRequest } from '../../../server/requests/data-request.ts'
+import type { ConflictMode } from '../../../storage/versions/version.ts'
+import { versionsInUse } from '../checks/disk-inspection.ts'
+import type { Script, Stage } from './stage.ts'
+
+const bucket = 'plain'
+const everyNode = 'ABCD'
+const fourNodes = { members: 4, settings: ['tombstones.graceMs=0', 'readRepair.mode=off'] }
+
+/** Returns the requests on a key that has the same replicas as `k`. */
+async function plainKey(stage: Stage, type: ConflictMode = 'siblings') {
+  const { sim } = stage.cluster
+  const properties = { type, ttlSeconds: null, r: null, w: null }
+  await sim.settle(changeBucket(stage.node('A'), bucket, properties))
+  await stage.wait(3000)
+  let name = ''
+  const key = () => stage.node('A').data.checkKey(bucket, name)
+  do name += 'k'
+  while (partitionOf(key().ringPosition, sim.partitions) !== stage.k.partition)
+  const { id } = key()
+  const start = (on: string, text: string, rest: Partial<PutRequest> = {}) => {
+    const put = {
+      value: Buffer.from(text),
+      contentType: 'text/plain',
+      meta: [],
+      sloppy: false,
+      ...rest
+    }
+    return stage.node(on).data.put(bucket, name, put)
+  }
+  const get = async (on: string, r: 1 | 'all') => {
+    const view = await sim.settle(stage.node(on).data.get(bucket, name, { r }))
+    return { ...view, context: view.context ?? undefined }
+  }
+  return {
+    start,
+    get,
+    put: (...args: Parameters<typeof start>) => sim.settle(start(...args)),
+    remove: (on: string, rest: WriteRequest = {}) =>
+      sim.settle(stage.node(on).data.delete(bucket, name, { sloppy: false, ...rest })),
+    startDelete: (on: string) => stage.node(on).data.delete(bucket, name, {}),
+    heldBy: (on: string) => versionsInUse(stage.host(on).disk, id),
+    async expect(...values: readonly string[]) {
+      stage.only(everyNode)
+      await stage.wait(1000)
+      const { siblings } = await get('B', 'all')
+      assert.deepEqual(siblings.map(({ value }) => String(value)).sort(), values)
+    }
+  }
+}
+
+/** A stores a forwarded write and cannot replicate it. The attempts on B and C wait for `release`. */
+function delayAttempts(stage: Stage): void {
+  stage.hold(
+    (from, to, kind) =>
+      (from === 'A' && kind === 'replicate') || (kind === 'coordinate' && to !== 'A')
+  )
+}
+
+/** A stamps a forwarded write, and gets neither that write nor any other copy until `release`. */
+function stampOnly(stage: Stage): void {
+  let requests = 0
+  stage.hold(
+    (_, to, kind) =>
+      to === 'A' && (kind === 'replicate' || (kind === 'coordinate' && ++requests > 1))
+  )
+}
+
+const successors = ['put', 'delete', 'delete without a context'] as const
+
+function replacedBetweenAttempts(type: ConflictMode): Script {
+  return {
+    ...fourNodes,
+    async play(stage) {
+      const key = await plainKey(stage, type)
+      for (const successor of successors) {
+        delayAttempts(stage)
+        const writing = key.start('D', 'first', { ttlSeconds: 600 })
+        await stage.wait(500)
+        const { context, siblings } = await key.get('A', 1)
+        assert.equal(String(siblings[0]?.value), 'first')
+        if (successor === 'put') await key.put('A', 'second', { context, w: 1 })
+        else await key.remove('A', { context: successor === 'delete' ? context : undefined, w: 1 })
+        stage.release()
+        const receipt = await stage.cluster.sim.settle(writing)
+        assert.equal(receipt.expiresAtMs, siblings[0]?.expiresAtMs)
+        await key.expect(...(successor === 'put' ? ['second'] : []))
+        await key.remove('A', { w: 'all' })
+        // D avoids A for a while.
+        await stage.wait(6000)
+      }
+      delayAttempts(stage)
+      const deleting = key.startDelete('D')
+      await stage.wait(500)
+      await key.put('B', 'later')
+      stage.release()
+      await stage.cluster.sim.settle(deleting)
+      await key.expect('later')
+    }
+  }
+}
+
+export const plainWriteScripts = {
+  'a sibling is replaced between two attempts': replacedBetweenAttempts('siblings'),
+  'an lww value is replaced between two attempts': replacedBetweenAttempts('lww'),
+
+  'a stamp is stored only by other replicas': {
+    ...fourNodes,
+    async play(stage) {
+      const key = await plainKey(stage)
+      let { context } = await key.put('A', 'own')
+      stampOnly(stage)
+      assert.notEqual((await key.put('D', 'forwarded')).coordinator, stage.id('A'))
+      for (let i = 0; i < 3; i++) context = (await key.put('A', 'own', { context })).context
+      stage.release()
+      await key.expect('forwarded', 'own')
+    }
+  },
+
+  'a stamp relies on a sibling that only its stamper has': {
+    ...fourNodes,
+    async play(stage) {
+      const key = await plainKey(stage)
+      const { context } = await key.put('A', 'acknowledged', { w: 'all' })
+      stage.only(everyNode, 'replicate')
+      await assert.rejects(key.put('A', 'failed', { context }))
+      stage.only('AD BCD')
+      stampOnly(stage)
+      void key.start('D', 'blind').catch(() => null)
+      await stage.wait(3000)
+      assert.equal(String(key.heldBy('B')[0]?.value), 'acknowledged')
+    }
+  },
+
+  'an attempt arrives after its delete was collected': {
+    ...fourNodes,
+    async play(stage) {
+      const key = await plainKey(stage)
+      delayAttempts(stage)
+      const writing = key.start('D', 'deleted', { timeoutMs: 300_000 }).catch(() => null)
+      await stage.wait(500)
+      stage.hold((_from, _to, kind) => kind === 'coordinate')
+      await stage.restart('A')
+      await stage.repair(everyNode)
+      await key.expect('deleted')
+      await key.remove('A', { w: 'all' })
+      await stage.repair(everyNode)
+      assert.deepEqual(key.heldBy('B'), [])
+      stage.release()
+      await stage.cluster.sim.settle(writing)
+      await key.expect()
+    }
+  },
+
+  'unused stamps leave no gaps in the context': {
+    ...fourNodes,
+    async play(stage) {
+      const key = await plainKey(stage)
+      let { context } = await key.put('A', 'own')
+      for (let i = 0; i < 5; i++) {
+        let requests = 0
+        stage.hold((_from, _to, kind) => kind === 'coordinate' && ++requests > 1)
+        void key.start('D', 'never stored').catch(() => null)
+        await stage.wait(7000)
+        context = (await key.put('A', 'own', { context })).context
+      }
+      assert.ok((key.heldBy('A')[0]?.causalContext.size ?? 0) > 3)
+      await stage.repair(everyNode)
+      for (let i = 0; i < 2; i++) context = (await key.put('A', 'own', { context })).context
+      assert.equal(key.heldBy('A')[0]?.causalContext.size, 1)
+    }
+  }
+} satisfies Record<string, Script>
