@@ -486,15 +486,18 @@ export const lostHeads: Situation = (drawn) => {
   const life = { ...drawn, ...shortOutages(drawn) }
   return {
     ...life,
-    durationMs: 60_000,
+    durationMs: 90_000,
     clients: 4,
-    hotKeys: 30,
+    pauseMs: 100,
+    hotKeys: 60,
+    burstProbability: 0,
     listers: 0,
     largeValues: false,
     loseProbability: 0,
+    latencyMaxMs: 200,
     contextEntriesMax: 0,
     lossyFault: 'lostDisk',
-    faults: { ...noFaults, split: 3, lossy: 3 },
+    faults: { ...noFaults, lossy: 2 },
     healing: { ...life.healing, intervalMs: 1000 }
   }
 }

@@ -28,6 +28,19 @@ export function hintHoldersOf(
   return found.size > 0 ? found : null
 }
 
+/** Whether a node that is no replica may hold a write of the partition. The hints of a member that is down are unknown. */
+export function mayHaveHints(
+  { selfId, cluster, peers }: Pick<CoordinatorContext, 'selfId' | 'cluster' | 'peers'>,
+  partition: number
+): boolean {
+  const { memberIds } = cluster.ring
+  const replicas = cluster.ring.replicas(partition)
+  const isFallback = (id: string) => id !== selfId && !replicas.includes(id)
+  if (memberIds.some((id) => isFallback(id) && !peers.isUp(id))) return true
+  // A fallback announces its first hint, so an old report will do.
+  return replicas.some((id) => peers.hintHolders(id, partition, memberIds).some(isFallback))
+}
+
 /**
  * Whether a request may go on without the hints of a holder that failed this way. A holder that
  * just went down is out of reach for the next request too. Any other failure may hide a write.

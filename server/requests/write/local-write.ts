@@ -9,7 +9,7 @@ import { isRemoval } from '../../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import type { Needs } from '../../../storage/rows/row-loader.ts'
-import { bucketDropped, bucketNameOf, modeOf } from '../../../storage/rows/stored-bucket.ts'
+import { bucketDropped, bucketNameOf, modeOf, typeOf } from '../../../storage/rows/stored-bucket.ts'
 import {
   applyStamped,
   applyWrite,
@@ -22,13 +22,14 @@ import { isKnown } from '../../../storage/versions/merge.ts'
 import type { WriteStamp } from '../../../storage/versions/stamp.ts'
 import { contextOf, type Versions } from '../../../storage/versions/version.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
-import { addVector, copyOf, covers } from '../../../storage/versions/version-vector.ts'
+import { addVector, copyOf, covers, descends } from '../../../storage/versions/version-vector.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'
 import type { CreateVersion, StagedWrite } from '../../replica/local-replica.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { isMetBy } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
+import { mayHaveHints } from '../read/hint-holders.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { type FallbackPlan, Fallbacks, planFallbacks } from '../sloppy-quorum.ts'
 import { mayCoordinate } from './forwarding-protocol.ts'
@@ -202,6 +203,7 @@ export class LocalWrite {
     try {
       const read = { r: 'one', timeoutMs, sloppy, atLeast, memory } as const
       const { versions } = await this.#reads.read(key, read)
+      if (mayOutliveHeads(this.#context, this.#write, versions)) throw staleContext()
       const received =
         versions.length === 0 ? null : await this.#context.local.receive(key, versions, null)
       if (received?.kind === 'refused') throw staleContext()
@@ -247,6 +249,23 @@ export class LocalWrite {
     if (timeoutMs === 0) throw timedOutBeforeStart(this.#write.timeoutMs)
     return { ...this.#write, timeoutMs }
   }
+}
+
+/**
+ * Whether a value that the heads of a context superseded may still exist. Heads that no replica knows were either collected
+ * or lost with a disk, and then any older value may be one that the client has replaced.
+ */
+function mayOutliveHeads(
+  context: CoordinatorContext,
+  { key, change }: KeyWrite,
+  found: Versions
+): boolean {
+  if (typeOf(key) !== 'siblings' || descends(contextOf(found), change.context)) return false
+  const hasOlderValue = found.some(
+    ({ tombstone, timeMs, dot }) =>
+      !tombstone && timeMs < change.contextTimeMs && !covers(change.context, dot)
+  )
+  return hasOlderValue || mayHaveHints(context, context.partitionOf(key))
 }
 
 /** Chooses the targets of a write. Throws before anything is stored if the quorum is out of reach. */

@@ -156,6 +156,27 @@ export const plainWriteScripts = {
     }
   },
 
+  'the head of a shortened context is lost with its disk': {
+    async play(stage) {
+      const key = await plainKey(stage)
+      const old = await key.put('A', 'replaced', { w: 'all' })
+      const other = await key.put('A', 'other', { w: 'all' })
+      await stage.repair(everyNode)
+      stage.only('A')
+      // A write that supersedes an unseen tombstone beside a sibling gets a shortened context.
+      await key.remove('A', { context: other.context, w: 1 })
+      await key.put('A', 'sibling', { w: 1 })
+      await key.remove('A', { context: other.context, w: 1 })
+      const { context } = await key.put('A', 'lost', { context: old.context, w: 1 })
+      stage.only(everyNode)
+      await stage.restart('A', new Map())
+      await stage.repair(everyNode)
+      await assert.rejects(key.remove('B', { context }), { code: 'stale' })
+      await key.remove('B', { context: (await key.get('B', 'all')).context })
+      await key.expect()
+    }
+  },
+
   'unused stamps leave no gaps in the context': {
     ...fourNodes,
     async play(stage) {

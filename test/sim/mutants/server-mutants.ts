@@ -162,6 +162,19 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'lost-heads-count-as-collected',
+    rule: 'A shortened context whose heads are gone is refused while an older value exists.',
+    caughtBy: ['script'],
+    script: 'the head of a shortened context is lost with its disk',
+    edits: [
+      {
+        file: 'server/requests/write/local-write.ts',
+        find: 'return hasOlderValue ||',
+        replace: 'return'
+      }
+    ]
+  },
+  {
     name: 'waits-for-silent-coordinator',
     rule: 'A forwarded write goes on with another replica if the first is silent.',
     caughtBy: ['silent node'],
