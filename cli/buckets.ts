@@ -2,7 +2,7 @@ import { type Command, Option } from 'commander'
 import type { BucketProperties, NamedBucket } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
-import { CliExit, exitCodes } from './common/exit.ts'
+import { confirm } from './common/confirm.ts'
 import { printable, showDuration, table } from './common/format.ts'
 import { quorumOption, timeToLive } from './common/options.ts'
 import type { Terminal } from './common/terminal.ts'
@@ -66,25 +66,11 @@ async function dropBucket(
   { client, options, terminal, print }: Invocation<{ readonly yes?: boolean }>,
   bucket: string
 ) {
-  if (!options.yes) await confirmDrop(terminal, printable(bucket))
+  const name = `bucket ${printable(bucket)}`
+  if (!options.yes)
+    await confirm(terminal, `Drop ${name} with all its keys?`, `${name} was not dropped`)
   await client.dropBucket(bucket)
-  await print({ bucket, dropped: true }, () => `dropped bucket ${printable(bucket)}\n`)
-}
-
-async function confirmDrop(terminal: Terminal, name: string): Promise<void> {
-  if (!terminal.stdinIsInteractive) {
-    throw new CliExit(
-      exitCodes.usage,
-      `bucket ${name} was not dropped: there is no terminal to ask on, so confirm with --yes`
-    )
-  }
-  terminal.err(`Drop bucket ${name} with all its keys? This cannot be undone. [y/N] `)
-  // A terminal delivers its input line by line.
-  for await (const line of terminal.stdin()) {
-    if (/^y(es)?$/i.test(Buffer.from(line).toString().trim())) return
-    break
-  }
-  throw new CliExit(exitCodes.failed, `bucket ${name} was not dropped`)
+  await print({ bucket, dropped: true }, () => `dropped ${name}\n`)
 }
 
 async function showOrChange({ client, options, print }: Invocation<BucketOptions>, bucket: string) {

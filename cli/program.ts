@@ -30,6 +30,7 @@ const commands: Readonly<Record<string, () => Promise<Register>>> = {
   buckets: async () => (await import('./buckets.ts')).registerBuckets,
   bucket: async () => (await import('./buckets.ts')).registerBucket,
   repair: async () => (await import('./repair/repair.ts')).registerRepair,
+  recover: async () => (await import('./recover.ts')).registerRecover,
   hints: async () => (await import('./hints.ts')).registerHints,
   compact: async () => (await import('./compact.ts')).registerCompact,
   quarantine: async () => (await import('./quarantine.ts')).registerQuarantine,

@@ -15,7 +15,13 @@ import type {
 import type { BackupAccess, BackupJob, BackupListing, BackupRequests } from './backup-types.ts'
 import type { Call } from './call.ts'
 import { DataClient } from './data-client.ts'
-import type { ChangePlan, ChangeRequest, ChangeStep, MembershipStatus } from './membership-types.ts'
+import type {
+  ChangePlan,
+  ChangeRequest,
+  ChangeStep,
+  MembershipStatus,
+  Recovery
+} from './membership-types.ts'
 import { call, callLimits, segment, withQuery } from './requests.ts'
 import type {
   CreatedToken,
@@ -222,6 +228,16 @@ export class AnnealClient extends DataClient {
   /** Returns the node's hint backlog for each target. */
   async hints(): Promise<readonly HintBacklog[]> {
     return this.caller.json(call('GET', '/admin/hints'), 'length')
+  }
+
+  /** Returns what `recover` would give up. */
+  async planRecovery(): Promise<Recovery> {
+    return this.caller.json(call('GET', '/admin/recover'), 'partitions', 'warnings')
+  }
+
+  /** Lets the cluster serve again after a majority has lost its disks. This may lose confirmed writes. */
+  async recover(): Promise<Recovery> {
+    return this.caller.json(call('POST', '/admin/recover?force=true'), 'partitions', 'warnings')
   }
 
   /** Makes the node give the space of dead rows back now. `compaction` shows the progress. */

@@ -136,3 +136,16 @@ export interface ChangePlan {
   /** The dangers of the change. If there are any, the commit needs `force`. */
   readonly warnings: readonly string[]
 }
+
+/** What the recovery of a lost majority gives up. */
+export interface Recovery {
+  /** The partitions that go on without a majority of intact disks. */
+  readonly partitions: readonly number[]
+  /** The partitions that stay blocked, because most of their replicas are down. */
+  readonly unreachable: readonly number[]
+  /** The replicas that are no longer waited for. */
+  readonly down: readonly string[]
+  /** The replicas that have lost data. */
+  readonly lost: readonly string[]
+  readonly warnings: readonly string[]
+}

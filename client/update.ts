@@ -125,8 +125,8 @@ function stepAfter(error: AnnealClientError, write: Write | null): 'fail' | 'rea
   const { code, mayBeApplied, isTransient } = error
   if (mayBeApplied && (write?.ifMatch ?? write?.ifNoneMatch) !== undefined) return 'fail'
   if (code === 'precondition_failed') return 'read'
-  // A newer context covers more siblings.
-  if (code === 'too_many_siblings') return mayBeApplied ? 'repeat' : 'read'
+  // A newer context covers more siblings, and names no version that a restore has taken back.
+  if (code === 'too_many_siblings' || code === 'stale') return mayBeApplied ? 'repeat' : 'read'
   return isTransient ? 'repeat' : 'fail'
 }
 

@@ -19,7 +19,7 @@ export function isMajorityOf(
   layout: Placement,
   partition: number,
   passes: (id: string) => boolean,
-  dead: ReadonlySet<string>
+  dead: ReadonlySet<string> = new Set()
 ): boolean {
   const replicas = layout.replicas[partition] ?? []
   let living = 0

@@ -2,6 +2,7 @@ import { isDeepStrictEqual } from 'node:util'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
 import { joinForRestore } from '../../storage/documents/document-versions.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
+import { ballotAt } from '../../storage/versions/acceptance.ts'
 import { isLive } from '../../storage/versions/version.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
 import { describeGap, isGood, readCatalog } from '../format/catalog.ts'
@@ -49,6 +50,8 @@ export interface Destination {
   isInUse(bucket: string, signal: AbortSignal): Promise<boolean>
   /** Errors: `bucket_not_empty` for another type if the bucket has a key; DecodeError for properties that no bucket can have. */
   setProperties(bucket: string, properties: SavedProperties | null): Promise<void>
+  /** Expires the cursors of one bucket or of all, and makes later revisions exceed those of the backup's highest ballot. */
+  beginEra(ballot: number, bucket: string | undefined): Promise<void>
   has(key: BackedUpKey): Promise<boolean>
   /** Writes all siblings at once, and returns whether it wrote. May be repeated after any error. */
   set(key: BackedUpKey, options: SetOptions): Promise<boolean>
@@ -113,13 +116,13 @@ export class Restore {
   /** Reads the whole backup first, so that damage is found before anything is written. Errors: `backup_failed`. */
   async run(): Promise<void> {
     const { archive, job } = this.#options
-    const { dryRun = false, ifAbsent = false } = this.#request
+    const { dryRun = false, ifAbsent = false, bucket, into = bucket } = this.#request
     job.enter('checking')
     const manifest = await this.#choose()
     job.backup = manifest.id
     await this.#checkComplete(manifest)
     const select = this.#selector()
-    const { buckets, checked } = await this.#survey(manifest, select)
+    const { buckets, checked, ballot } = await this.#survey(manifest, select)
     let reader = checked
     const pin = { backup: manifest.id, clusterId: this.#destination.clusterId() }
     if (!dryRun) {
@@ -127,6 +130,7 @@ export class Restore {
       // The target may be read-only.
       await writePin(archive.target, pin).catch(() => {})
       job.enter('restoring')
+      await this.#destination.beginEra(ballot, into)
     }
     for (const [name, saved] of buckets) await this.#restoreProperties(name, saved)
     if (dryRun && !ifAbsent) job.counts.restored = job.counts.keys
@@ -137,7 +141,7 @@ export class Restore {
     if (!dryRun) await removePins(archive.target, isOver).catch(() => {})
   }
 
-  /** Checks and counts. Returns the saved properties of the buckets that the request concerns. */
+  /** Checks and counts. Returns the saved properties of the buckets that the request concerns, and the highest ballot. */
   async #survey(manifest: Manifest, select: Selector) {
     const { job } = this.#options
     const { bucket, prefix, into, skipDamaged, reviveSeconds, dryRun } = this.#request
@@ -151,8 +155,11 @@ export class Restore {
       prefix ? [] : [...saved].filter(([name]) => (bucket ?? name) === name)
     )
     let hasBucket = bucket === undefined || saved.has(bucket)
+    let ballot = ballotAt(manifest.finishedMs)
     const checked = await new BackupReader(this.#options, manifest).read(async (rows) => {
       hasBucket ||= rows.some((row) => row.bucket === bucket)
+      for (const { versions } of rows)
+        ballot = Math.max(ballot, versions[0]?.acceptance?.ballot ?? 0)
       const { keys, expired } = select(rows)
       job.counts.keys += keys.length
       job.counts.expired += expired
@@ -178,7 +185,7 @@ export class Restore {
       job.note(`${values} expired and ${dryRun ? 'would be' : 'will be'} revived`)
     else if (keys === 0)
       job.note('no key matches; if they were deleted, choose an earlier --backup')
-    return { buckets, checked }
+    return { buckets, checked, ballot }
   }
 
   async #checkComplete(manifest: Manifest): Promise<void> {

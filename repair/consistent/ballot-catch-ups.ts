@@ -126,6 +126,13 @@ export class BallotCatchUps {
     this.#wake()
   }
 
+  /** See `Ballots.acceptLoss`. It ignores the partitions that this node does not hold. */
+  acceptLoss(partitions: readonly number[], absent: readonly string[]): void {
+    for (const partition of partitions)
+      if (this.#current().has(partition)) this.#options.ballots.acceptLoss(partition, absent)
+    this.reconsider()
+  }
+
   /** Returns the entries for the session queue. */
   queued(run: OutgoingSessions['run']): QueueEntry[] {
     this.#current()

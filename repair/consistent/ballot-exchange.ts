@@ -2,6 +2,7 @@ import { DecodeError } from '../../core/errors.ts'
 import type { Plain } from '../../core/protobuf.ts'
 import type * as schema from '../../proto/gen/anneal/peer/v1/consistent_pb.ts'
 import type { Ring } from '../../ring/ring.ts'
+import { checkedBallot } from '../../storage/versions/acceptance.ts'
 import { type Ballots, firstBallot } from './ballots.ts'
 import type { PeerBallots } from './catch-up-goals.ts'
 
@@ -49,9 +50,10 @@ export class BallotExchange {
     await ballots.unsynced
     const states = partitions.map((partition) => {
       const { promise, lowBound, disk } = ballots.rowOf(partition)
-      const [isSound, isDamaged] = [disk !== 'unsound', disk === 'damaged']
+      const [isDamaged, isCopy] = [disk === 'damaged', disk === 'copy']
+      const isSound = disk === 'sound' || isDamaged
       const votes = ballots.votes(partition)
-      return { promise, lowBound, isSound, isDamaged, votes, proposes: proposes(partition) }
+      return { promise, lowBound, isSound, isDamaged, isCopy, votes, proposes: proposes(partition) }
     })
     return { states, startCounters: ballots.starts.all, isInUse: ballots.isInUse }
   }
@@ -71,7 +73,11 @@ export class BallotExchange {
     const answer = await request(peer, { partitions, promises, startCounters: ballots.starts.all })
     if (answer?.states.length !== partitions.length) return null
     const { states, startCounters, isInUse } = answer
-    if (states.some(({ promise, lowBound }) => lowBound > Math.max(promise, firstBallot)))
+    if (
+      states.some(
+        ({ promise, lowBound }) => checkedBallot(lowBound) > Math.max(promise, firstBallot)
+      )
+    )
       return null
     this.#learn(startCounters)
     for (const [i, partition] of partitions.entries())

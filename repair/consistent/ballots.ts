@@ -33,13 +33,15 @@ export class Ballots {
   /** Empty after a start. */
   readonly #voting = new Set<number>()
   readonly #tenures: Uint32Array
+  readonly #acceptedLosses = new Map<number, readonly string[]>()
+  #isMarkedAsCopy = false
 
   constructor(options: BallotsOptions, stored: Awaited<ReturnType<BallotStore['load']>>) {
     const { selfId, random, store, partitions } = options
     this.#options = options
     this.#rows = stored.rows
     this.#tenures = new Uint32Array(partitions)
-    const onOldDisk = () => this.#distrustAll()
+    const onOldDisk = () => this.markCopied()
     this.starts = new StartCounters({ selfId, random, store, onOldDisk }, stored.starts)
   }
 
@@ -100,6 +102,7 @@ export class Ballots {
 
   beginVoting(partition: number): void {
     this.#voting.add(partition)
+    this.#acceptedLosses.delete(partition)
     if (this.rowOf(partition).disk !== 'sound') this.#change(partition, { disk: 'sound' })
   }
 
@@ -108,27 +111,54 @@ export class Ballots {
     const { disk, lowBound } = this.rowOf(partition)
     this.#stopVoting(partition)
     if (disk !== 'sound' && lowBound === firstBallot) return
-    this.#change(partition, { disk: disk === 'unsound' ? disk : 'damaged', lowBound: firstBallot })
+    this.#change(partition, { disk: disk !== 'sound' ? disk : 'damaged', lowBound: firstBallot })
     if (this.starts.hasStarted) this.starts.raise()
   }
 
-  /** The disk says nothing about the partition any more, because it is an old copy or this node is no longer a replica. */
+  /** The disk says nothing about the partition any more, because this node is no longer a replica. */
   markUnsound(partition: number): void {
     const { disk, lowBound } = this.rowOf(partition)
     this.#stopVoting(partition)
+    this.#acceptedLosses.delete(partition)
     if (disk === 'unsound' && lowBound === firstBallot) return
     this.#change(partition, { disk: 'unsound', lowBound: firstBallot })
   }
 
-  #distrustAll(): void {
+  /**
+   * The disk may be an old copy. Further evidence of that concerns the same start, so it only repeats the catch-ups. Otherwise
+   * a node that starts late would block the partitions that the other copies have merged.
+   */
+  markCopied(): void {
     const { log, partitions } = this.#options
-    if (this.isInUse && this.#rows.values().some(({ disk }) => disk !== 'unsound')) {
+    const isNews = !this.#isMarkedAsCopy
+    this.#isMarkedAsCopy = true
+    if (isNews && this.isInUse && this.#rows.values().some(({ disk }) => disk !== 'unsound')) {
       log.warn(
         {},
-        'the data directory is an old copy; this node votes on consistent keys once it has caught up'
+        'the data directory may be an old copy; this node votes on consistent keys once it has caught up'
       )
     }
-    for (let partition = 0; partition < partitions; partition++) this.markUnsound(partition)
+    for (let partition = 0; partition < partitions; partition++) {
+      this.markDamaged(partition)
+      if (isNews && this.rowOf(partition).disk === 'damaged')
+        this.#change(partition, { disk: 'copy' })
+    }
+  }
+
+  /** No replica has a better disk than this copy, so it counts once all replicas take part, like a damaged one (rule 14). */
+  markRestored(partition: number): void {
+    this.#change(partition, { disk: 'damaged' })
+  }
+
+  /** Lets this replica catch up with any disks, and without the absent nodes (rule 15). That holds until it votes or stops. */
+  acceptLoss(partition: number, absent: readonly string[]): void {
+    if (!this.votes(partition)) this.#acceptedLosses.set(partition, absent)
+    this.onChange()
+  }
+
+  /** The absent nodes of `acceptLoss`, or null if no loss is accepted. */
+  acceptedLossIn(partition: number): readonly string[] | null {
+    return this.#acceptedLosses.get(partition) ?? null
   }
 
   #stopVoting(partition: number): void {

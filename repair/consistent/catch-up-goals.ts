@@ -1,6 +1,5 @@
 import type { Plain } from '../../core/protobuf.ts'
 import type { BallotState } from '../../proto/gen/anneal/peer/v1/consistent_pb.ts'
-import { majority } from '../../ring/replication.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { isMajorityOf, isVotingMajority } from '../../ring/voting-majority.ts'
 import type { BallotRow } from '../../storage/rows/ballot-store.ts'
@@ -31,6 +30,8 @@ export interface Situation {
   readonly isInUse: boolean
   /** The nodes that an operator has declared dead, even if that layout is not in force yet. */
   readonly declaredDead: ReadonlySet<string>
+  /** See `Ballots.acceptedLossIn`. */
+  readonly acceptedLoss: readonly string[] | null
   readonly isUp: (id: string) => boolean
   /** The latest answer of each peer. */
   readonly heard: ReadonlyMap<string, PeerBallots>
@@ -72,12 +73,12 @@ export function mayHaveRows({ isInUse, promise, isSound }: PeerBallots): boolean
  * brings back would wait for each other for ever.
  */
 export function hasCaughtUpToVote(situation: Situation): boolean {
-  const { selfId, ring, partition, caughtUp, heard, declaredDead, isUp } = situation
+  const { selfId, ring, partition, caughtUp, heard, isUp } = situation
   const isIntact = (id: string) =>
     caughtUp.get(id)?.isSound === true && !caughtUp.get(id)?.isDamaged
   const isUnsound = (id: string) => heard.get(id)?.isSound === false
   const isGone = (id: string) =>
-    ring.dead.has(id) || (declaredDead.has(id) && (!isUp(id) || isUnsound(id)))
+    ring.dead.has(id) || (isGivenUp(situation, id) && (!isUp(id) || isUnsound(id)))
   const hasTakenPart = (id: string) =>
     caughtUp.get(id)?.isSound === true || (caughtUp.has(id) && trustsAnyDisk(situation))
   return ring.inForce.every(
@@ -89,19 +90,22 @@ export function hasCaughtUpToVote(situation: Situation): boolean {
   )
 }
 
-/**
- * The removed nodes that rule 10 would have waited for. If there are any, this replica has lost data and votes without a majority of
- * intact disks, so a confirmed write may be lost.
- */
-export function removedSources(situation: Situation): string[] {
-  const { selfId, ring, partition, row, isInUse, declaredDead, caughtUp } = situation
+/** Rule 14: every replica has been restored from a copy. A peer that has found that out calls its disk damaged. */
+export function areAllRestored({ selfId, ring, partition, row, heard }: Situation): boolean {
+  const isRestored = (id: string) =>
+    id === selfId || ring.dead.has(id) || heard.get(id)?.isCopy || heard.get(id)?.isDamaged
+  return row.disk === 'copy' && ring.replicas(partition).every(isRestored)
+}
+
+/** Whether this replica belongs to a majority whose disks are new or copies, so that confirmed writes may be lost. */
+export function isInLostMajority({ selfId, ring, partition, row, heard }: Situation): boolean {
+  const isLost = (id: string) => id === selfId || heard.get(id)?.isSound === false
   const [oldest] = ring.inForce
-  const replicas = oldest?.replicas[partition] ?? []
-  const hasLostData = isInUse && row.promise > 0 && row.disk !== 'sound'
-  if (!hasLostData || !replicas.includes(selfId)) return []
-  const isSound = (id: string) => caughtUp.get(id)?.isSound === true
-  if (replicas.filter(isSound).length >= majority(replicas.length)) return []
-  return replicas.filter((id) => id !== selfId && declaredDead.has(id) && !isSound(id))
+  return (
+    (row.disk === 'unsound' || row.disk === 'copy') &&
+    oldest?.replicas[partition]?.includes(selfId) === true &&
+    isMajorityOf(oldest, partition, isLost)
+  )
 }
 
 /**
@@ -135,10 +139,18 @@ export function mustLead({ selfId, ring, partition, row, heard }: Situation): bo
   return first === selfId && others.every((id) => waits(heard.get(id)))
 }
 
-/** Whether the partition has nothing to lose, or an operator has accepted the loss by removing one of its replicas. */
-function trustsAnyDisk({ ring, partition, row, isInUse, declaredDead }: Situation): boolean {
-  if (!isInUse || row.promise === 0) return true
-  return ring.inForce.some(({ replicas }) =>
-    replicas[partition]?.some((id) => declaredDead.has(id))
-  )
+/** Whether there are no consistent keys, or an operator has accepted their loss (rule 15). */
+function trustsAnyDisk({ isInUse, acceptedLoss }: Situation): boolean {
+  return acceptedLoss !== null || !isInUse
+}
+
+/** Whether an operator has accepted the loss of this node's writes: by rule 15, or by the forced removal of a majority. */
+function isGivenUp(
+  { ring, partition, isInUse, declaredDead, acceptedLoss }: Situation,
+  id: string
+) {
+  if (acceptedLoss?.includes(id)) return true
+  const isLiving = (other: string) => !declaredDead.has(other)
+  const keepsMajority = ring.inForce.every((layout) => isMajorityOf(layout, partition, isLiving))
+  return declaredDead.has(id) && !(isInUse && keepsMajority)
 }

@@ -2,15 +2,16 @@ import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
 import type { Standings } from '../partition-standing.ts'
 import type { Ballots } from './ballots.ts'
 import {
+  areAllRestored,
   type Goal,
   hasCaughtUpToVote,
   hasCompleted,
+  isInLostMajority,
   isSourceFor,
   mayHaveRows,
   mayVoteOnTrust,
   mustLead,
   type PeerBallots,
-  removedSources,
   type Situation
 } from './catch-up-goals.ts'
 
@@ -18,6 +19,8 @@ import {
 export interface Terms {
   /** The term that a majority has promised, while it lasts. */
   activeIn(partition: number): { readonly ballot: number } | null
+  /** Whether this node has a term, or is preparing one. */
+  proposes(partition: number): boolean
   /** Begins a term, unless this node has one. */
   lead(partition: number): void
 }
@@ -30,8 +33,8 @@ export interface PartitionCatchUpOptions {
   /** False for a peer that is down or stopping. */
   readonly isUp: (id: string) => boolean
   readonly declaredDead: () => ReadonlySet<string>
-  /** Called when this replica begins to vote only because these nodes were removed. See `removedSources`. */
-  readonly onPossibleLoss: (partition: number, removed: readonly string[]) => void
+  /** Called, with the promise, when a partition goes on although it may have lost confirmed writes. */
+  readonly onLoss: (promise: number) => void
 }
 
 /** The progress towards one goal. New evidence against this replica, or a new term, begins another attempt. */
@@ -67,7 +70,7 @@ export class PartitionCatchUp {
   get holdsChangeUp(): boolean {
     const { ballots } = this.#options
     if (!this.#isMoving || this.#ring.phase !== 'filling') return this.#awaitsCompletion
-    return ballots.isInUse && ballots.rowOf(this.partition).disk === 'unsound'
+    return ballots.isInUse && ['unsound', 'copy'].includes(ballots.rowOf(this.partition).disk)
   }
 
   /** The current attempt, or null if there is nothing to do. */
@@ -111,6 +114,10 @@ export class PartitionCatchUp {
       const theirs = attempt.heard.get(peer)
       if (theirs !== undefined && !mayHaveRows(theirs)) attempt.caughtUp.set(peer, theirs)
     }
+    if (areAllRestored(situation)) {
+      this.#options.onLoss(situation.row.promise)
+      ballots.markRestored(partition)
+    }
     if (attempt.goal === 'vote') {
       const isTrusted = hasWaited && standings.may('serve', partition) && mayVoteOnTrust(situation)
       if (isTrusted || hasCaughtUpToVote(situation)) this.#beginVoting(situation)
@@ -123,9 +130,8 @@ export class PartitionCatchUp {
   }
 
   #beginVoting(situation: Situation): void {
-    const removed = removedSources(situation)
+    if (isInLostMajority(situation)) this.#options.onLoss(situation.row.promise)
     this.#options.ballots.beginVoting(this.partition)
-    if (removed.length > 0) this.#options.onPossibleLoss(this.partition, removed)
   }
 
   #concludeTerm({ selfId, ring, partition, caughtUp }: Situation): void {
@@ -150,7 +156,9 @@ export class PartitionCatchUp {
     if (!votes) return 'vote'
     if (!ballots.isInUse || ballots.isSettled(partition)) return null
     if (this.#ring.phase !== 'settled' || !this.#ring.replicas(partition).every(isUp)) return null
-    return terms.activeIn(partition) === null ? 'adopt' : 'term'
+    if (terms.activeIn(partition) !== null) return 'term'
+    // An exchange would bring the new ballot to the peers before its `prepare`, which they would then refuse.
+    return terms.proposes(partition) ? null : 'adopt'
   }
 
   #openSources({ goal, heard, caughtUp }: Attempt, situation: Situation): string[] {
@@ -177,6 +185,7 @@ export class PartitionCatchUp {
       row,
       isInUse,
       declaredDead: declaredDead(),
+      acceptedLoss: ballots.acceptedLossIn(partition),
       isUp,
       heard,
       caughtUp

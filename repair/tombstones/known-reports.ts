@@ -74,7 +74,7 @@ export class KnownReports {
     return missing.flat()
   }
 
-  noteOrphans({ dot, causalContext }: Version): void {
+  noteOrphans({ dot, causalContext }: Pick<Version, 'dot' | 'causalContext'>): void {
     const actors = [dot.actor, ...causalContext.keys()]
     for (const id of actors.map(incarnationOf)) {
       if (this.upTo(id) === null && this.orphans.size < orphansMax) this.orphans.add(id)

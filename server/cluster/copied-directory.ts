@@ -13,6 +13,8 @@ export const restoredNotice =
  * changes when its files are copied.
  */
 export class DataDirectory {
+  /** The files were copied since this node last recorded the directory as its own. */
+  isCopy = false
   readonly #store: Store
   /** Empty if the file system gives none. */
   readonly #mark: string
@@ -35,9 +37,9 @@ export class DataDirectory {
   async recognize(cluster: ClusterState, log: Log): Promise<void> {
     const recorded = this.#store.readMeta(markRow)?.toString()
     if (recorded === this.#mark) return
-    const isCopy = recorded !== undefined && this.#mark !== ''
+    this.isCopy = recorded !== undefined && this.#mark !== ''
     const isAlone = cluster.others.length === 0
-    this.#isUnconfirmed = isCopy && !isAlone
+    this.#isUnconfirmed = this.isCopy && !isAlone
     if (this.#isUnconfirmed) {
       const { id } = cluster
       // A node that has been separated from its cluster cannot be taken for its original any more.
@@ -47,7 +49,7 @@ export class DataDirectory {
       return log.info({}, restoredNotice)
     }
     // A cluster of one has no peer that could refuse the copy, and both may grow later.
-    if (isCopy && cluster.hasOtherAddress) cluster.separate()
+    if (this.isCopy && cluster.hasOtherAddress) cluster.separate()
     await this.confirm()
   }
 

@@ -6,8 +6,8 @@ import { holdsData } from '../../ring/membership/steps.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import { quotasOf, replicaCount } from '../../ring/replication.ts'
 import { hasMajority, type Ring, targetOf } from '../../ring/ring.ts'
-import { isMajorityOf } from '../../ring/voting-majority.ts'
 import { type Answers, hostNamesOf, type MembershipParts } from './progress.ts'
+import { withoutIntactMajority } from './recovery.ts'
 
 interface Receiver {
   readonly id: string
@@ -68,29 +68,29 @@ function lostMajorities(
   ].filter((danger) => typeof danger === 'string')
 }
 
-/**
- * Warns if consistent keys would go on without a majority of intact disks. Once a replica is declared dead, the others vote
- * with whatever they have, so this warning is the only guard. A node that does not answer may have lost its disk too.
- */
+/** The partitions that a removal leaves without a majority of intact disks. A forced commit accepts their loss. */
+export function lostByRemoval(
+  parts: MembershipParts,
+  proposal: Proposal,
+  answers: Answers
+): number[] {
+  const { ring } = parts.cluster
+  const dead = new Set([...ring.dead, ...proposal.dead])
+  return withoutIntactMajority(parts, answers, dead).filter((partition) =>
+    ring.replicas(partition).some((id) => dead.has(id))
+  )
+}
+
 function lostVotes(
-  { cluster: { ring }, ballotCatchUps }: MembershipParts,
+  parts: MembershipParts,
   proposal: Proposal,
   answers: Answers,
   hosts: HostNames
 ): string[] {
-  if (ballotCatchUps.report === null) return []
-  const dead = new Set([...ring.dead, ...proposal.dead])
-  const unsound = new Map([...answers].map(([id, answer]) => [id, new Set(answer.unsound)]))
-  const atRisk = [...proposal.replicas.keys()].filter((partition) => {
-    const isIntact = (id: string) => !dead.has(id) && unsound.get(id)?.has(partition) === false
-    return (
-      ring.replicas(partition).some((id) => dead.has(id)) &&
-      !ring.inForce.every((layout) => isMajorityOf(layout, partition, isIntact, new Set()))
-    )
-  })
+  const atRisk = lostByRemoval(parts, proposal, answers)
   if (atRisk.length === 0) return []
   return [
-    `without ${hosts.shorten(proposal.dead).join(', ')}, consistent keys have no majority of intact disks: in ${atRisk.length} partitions, confirmed writes may be lost, and revisions may repeat`
+    `without ${hosts.shorten(proposal.dead).join(', ')}, consistent keys have no majority of intact disks: in ${atRisk.length} partitions, confirmed writes may be lost`
   ]
 }
 

@@ -7,9 +7,11 @@ import { type Proposal, propose, proposeCancel } from '../../ring/membership/tra
 import { targetOf } from '../../ring/ring.ts'
 import { removedNotice } from '../cluster/own-record.ts'
 import { ChangeDriver } from './change-driver.ts'
+import { lostByRemoval } from './commit-safety-checks.ts'
 import { movedRecords } from './new-addresses.ts'
 import { describePlan } from './plan.ts'
 import { askProgress, type MembershipParts, ownProgress, reachableNodes } from './progress.ts'
+import { acceptLoss, planRecovery } from './recovery.ts'
 import type { stageSchema } from './schemas.ts'
 import { describeMembership } from './status.ts'
 
@@ -118,10 +120,32 @@ export class MembershipAdmin {
       const message = `the plan has dangers, so the commit needs force: ${warnings.join('; ')}`
       throw new AnnealError('plan_has_warnings', message, { warnings })
     }
+    const lost = lostByRemoval(this.#parts, proposal, answers)
     const layout = this.driver.announce(proposal)
     this.#setStaged([])
     await this.#spread()
+    // The commit has succeeded in any case. If a node misses this, the status asks for `anneal recover`.
+    if (lost.length > 0) await acceptLoss(this.#parts, lost, proposal.dead).catch(() => {})
     return { layout }
+  }
+
+  /** Describes what `recover` would give up. */
+  async planRecovery() {
+    await this.#prepare()
+    return planRecovery(this.#parts, await this.#askSizes())
+  }
+
+  /** Lets the partitions without a majority of intact disks serve again. Errors: `plan_has_warnings`, `quorum_unavailable`. */
+  async recover(isConfirmed: boolean) {
+    const plan = await this.planRecovery()
+    const { partitions, down, warnings } = plan
+    if (partitions.length === 0) return plan
+    if (!isConfirmed) {
+      const message = `the recovery needs ?force=true: ${warnings.join('; ')}`
+      throw new AnnealError('plan_has_warnings', message, { warnings })
+    }
+    await acceptLoss(this.#parts, partitions, down)
+    return plan
   }
 
   /** Announces the members from before the running change. The layout is null if no change runs. */

@@ -11,11 +11,13 @@ import type { Store } from '../../storage/rows/store.ts'
 import type { HashTrees } from '../../storage/trees/hash-trees.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
 import { type ClusterState, isPresent } from '../cluster/cluster-state.ts'
+import type { Eras } from '../cluster/eras.ts'
 import { processCount } from '../config/processes.ts'
 import type { Config } from '../config/schema.ts'
 import type { Progress } from '../peers/codec/frames.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { DiskWatch } from '../process/full-disk.ts'
+import type { History } from '../status/history/history.ts'
 
 /** The parts of a node that membership changes depend on. */
 export interface MembershipParts {
@@ -26,6 +28,8 @@ export interface MembershipParts {
   readonly log: Log
   readonly pollMs: number
   readonly cluster: ClusterState
+  readonly eras: Eras
+  readonly history: History
   readonly peers: Peers
   readonly store: Store
   readonly trees: HashTrees

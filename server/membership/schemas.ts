@@ -179,3 +179,15 @@ export const commitSchema = Type.Object(
 export const announcedSchema = Type.Object({
   layout: nullable(count('The announced layout; null if there was no change to cancel'))
 })
+
+export const recoverySchema = Type.Object({
+  partitions: Type.Array(Type.Integer(), {
+    description: 'The partitions that go on without a majority of intact disks'
+  }),
+  unreachable: Type.Array(Type.Integer(), {
+    description: 'The partitions that stay blocked, because most of their replicas are down'
+  }),
+  down: Type.Array(Type.String(), { description: 'The replicas that are no longer waited for' }),
+  lost: Type.Array(Type.String(), { description: 'The replicas that have lost data' }),
+  warnings: Type.Array(Type.String(), { description: 'What may be lost' })
+})

@@ -154,6 +154,7 @@ function coordinatorContext(
     replicasOf: (key) => cluster.ring.replicas(partitionOfKey(key)),
     regionOf: cluster.regionOf,
     isUp: (node) => node === selfId || peers.isUp(node),
+    eras: core.eras,
     relays: core.relays,
     memory: core.memory,
     store: core.store,

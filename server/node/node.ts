@@ -71,6 +71,7 @@ export class Node {
   readonly accepts: NodeCore['accepts']
   readonly fullDisk: NodeCore['fullDisk']
   readonly isSalvaged: NodeCore['isSalvaged']
+  readonly eras: NodeCore['eras']
   readonly mayBeOutdated: NodeCore['mayBeOutdated']
   readonly replica: Replica
   readonly handoff: HintedHandoff
@@ -128,6 +129,7 @@ export class Node {
     this.accepts = core.accepts
     this.fullDisk = core.fullDisk
     this.isSalvaged = core.isSalvaged
+    this.eras = core.eras
     this.mayBeOutdated = core.mayBeOutdated
     this.replica = parts.replica
     this.handoff = parts.handoff

@@ -245,6 +245,7 @@ function destinationOf(node: Parts): Destination {
       data.checkName('bucket', bucket)
       await changeBucket(node, bucket, properties)
     },
+    beginEra: (ballot, bucket) => node.eras.begin(ballot, bucket),
     has: async ({ bucket, key }) => (await data.get(bucket, key, {})).state === 'found',
     async set({ bucket, key, versions }, { ifAbsent, read }) {
       const siblings = versions.map(({ value, contentType, meta, expiresAtMs, timeMs }) => {

@@ -2,11 +2,13 @@ import { regionIn } from '../../ring/ring.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/copied-directory.ts'
+import { Eras } from '../cluster/eras.ts'
 import { openTable } from '../cluster/table/table-rows.ts'
 import { describeReplication, replicationOf } from '../config/replicas-setting.ts'
 import { Peers } from '../peers/peers.ts'
 import { spokenVersions } from '../peers/protocol-versions.ts'
 import { Relays } from '../peers/regions/send-via-relay.ts'
+import { spread } from '../peers/spread-records.ts'
 import { RequestMemory } from '../process/request-memory.ts'
 import type { NodePorts } from './node-ports.ts'
 import type { NodeStorage } from './open-storage.ts'
@@ -15,6 +17,7 @@ import type { NodeStorage } from './open-storage.ts'
 export type NodeCore = Awaited<ReturnType<typeof openCore>>
 
 const processIdBytes = 16
+const toAllNodes = { until: 'all', timeoutMs: 3000 } as const
 const pollMsMin = 1000
 const pollMsMax = 10_000
 
@@ -22,7 +25,11 @@ const pollMsMax = 10_000
 export async function openCore(ports: NodePorts, storage: NodeStorage) {
   const { config } = ports
   const memory = new RequestMemory(config, ports.clock, ports.timers)
-  const { cluster, peers, relays, mayBeOutdated } = await openCluster(ports, storage, memory)
+  const { cluster, peers, relays, eras, directory, mayBeOutdated } = await openCluster(
+    ports,
+    storage,
+    memory
+  )
   return {
     config,
     keys: ports.keys,
@@ -58,6 +65,8 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     cluster,
     peers,
     relays,
+    eras,
+    directory,
     memory,
     selfId: config.node.id,
     partitions: config.cluster.partitions,
@@ -97,7 +106,17 @@ async function openCluster(ports: NodePorts, storage: NodeStorage, memory: Reque
     peers,
     batchMs
   })
-  return { cluster, peers, relays, mayBeOutdated: directory.isUnconfirmed || ports.isSalvaged }
+  const eras = new Eras(cluster.table, ports.clock, (record) =>
+    spread({ cluster, peers, timers: ports.timers }, [record], toAllNodes)
+  )
+  return {
+    cluster,
+    peers,
+    relays,
+    eras,
+    directory,
+    mayBeOutdated: directory.isUnconfirmed || ports.isSalvaged
+  }
 }
 
 function openPeers(

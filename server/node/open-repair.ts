@@ -77,17 +77,13 @@ export function createGovernor(core: NodeCore, replica: Replica): Governor {
 export function openRepair(core: NodeCore, parts: RepairParts) {
   const { replica, governor, handoff } = parts
   const reports = openReports(core, parts)
-  const ballots = openBallotCatchUps(
-    core,
-    replica,
-    parts.requests.commands.proposer,
-    parts.history,
-    (): void => service.wake()
+  const ballots = openBallotCatchUps(core, replica, parts.requests.commands.proposer, (): void =>
+    service.wake()
   )
   const { service, requestFailures } = openAntiEntropy(core, parts, reports, ballots.catchUps)
   const { tasks, collection, droppedRows, scrub } = openMaintenance(core, parts)
   const handover = openHandover(core, parts)
-  const membership = openMembership(core, handoff, handover, service, ballots.catchUps)
+  const membership = openMembership(core, parts, handover, service, ballots.catchUps)
   const entropy = openEntropy(core, handoff, service)
   const backgroundTasks = new BackgroundTasks({
     pollMs: core.pollMs,
@@ -143,12 +139,14 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
 
 function openMembership(
   core: NodeCore,
-  { store: hints, remoteHints }: HintedHandoff,
+  { handoff: { store: hints, remoteHints }, history }: RepairParts,
   handover: Handover,
   { catchUp }: RepairService,
   ballotCatchUps: BallotCatchUps
 ) {
   return new MembershipAdmin({
+    eras: core.eras,
+    history,
     cluster: core.cluster,
     peers: core.peers,
     selfId: core.selfId,

@@ -95,6 +95,7 @@ async function openBallots(core: NodeCore, watermarks: Watermarks): Promise<Ball
     { selfId, partitions, random, log, store, isInUse },
     await store.load()
   )
+  if (core.directory.isCopy) ballots.markCopied()
   watermarks.onBehind = (partition) => ballots.markDamaged(partition)
   return ballots
 }

@@ -88,11 +88,7 @@ function handlersOf(node: Node, service: PeerService): Handlers {
     listKeys: (request, { nodeId }) => node.requests.listings.answer(request, nodeId),
     redisState: (request) => node.requests.redisState.answer(request),
     countBuckets: (request, { nodeId }) => node.requests.countBuckets(request, nodeId),
-    subscribe: (request, { nodeId }) => node.watches.subscriptions.notifier.answer(request, nodeId),
-    notify(request) {
-      node.watches.subscriptions.receive(request)
-      return { kind: 'acknowledged', quarantined: noBytes }
-    },
+    ...watchHandlersOf(node),
     antiEntropy: (request, origin) =>
       new Promise((respond) => node.repair.service.incoming.handle(request, origin, respond)),
     peerCheck: (request) => replica.vote(request),
@@ -109,8 +105,24 @@ function handlersOf(node: Node, service: PeerService): Handlers {
   }
 }
 
+function watchHandlersOf({ watches: { subscriptions } }: Node) {
+  return {
+    subscribe: (request, { nodeId }) => subscriptions.notifier.answer(request, nodeId),
+    checkStamp: (stamp) => ({ kind: 'stampChecked', isKnown: subscriptions.stamps.knows(stamp) }),
+    notify(request) {
+      subscriptions.receive(request)
+      return { kind: 'acknowledged', quarantined: noBytes }
+    }
+  } satisfies Partial<Handlers>
+}
+
 function operatorHandlersOf(node: Node) {
   return {
+    acceptLoss({ partitions, absent }, { nodeId }) {
+      if (node.cluster.isRemoved(nodeId)) throw removedError(nodeId)
+      node.repair.ballots.catchUps.acceptLoss(partitions, absent)
+      return { kind: 'acknowledged', quarantined: noBytes }
+    },
     askStatus: (request) => node.overview.answer(request),
     askLoad: (request) => node.overview.answer(request),
     act(request, { nodeId }) {

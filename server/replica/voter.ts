@@ -6,7 +6,7 @@ import { partitionOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
-import { isWrittenBack } from '../../storage/versions/acceptance.ts'
+import { checkedBallot, isWrittenBack } from '../../storage/versions/acceptance.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Body } from '../peers/codec/frames.ts'
@@ -120,6 +120,7 @@ export class Voter {
   #judge(origin: Origin, ballot: number): Verdict {
     const { ballots } = this.#parts
     const { partition } = origin
+    checkedBallot(ballot)
     if (ballot < ballots.rowOf(partition).promise) return 'refused'
     if (!ballots.votes(partition) || this.#isFromEarlierStart(origin)) return 'abstains'
     ballots.raisePromise(partition, ballot)

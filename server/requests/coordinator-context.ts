@@ -14,6 +14,7 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { Eras } from '../cluster/eras.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
 import type { Relays } from '../peers/regions/send-via-relay.ts'
@@ -35,6 +36,7 @@ export interface CoordinatorContext {
   readonly random: RandomSource
   readonly keys: ClusterKeys
   readonly cluster: ClusterState
+  readonly eras: Eras
   readonly peers: Peers
   readonly relays: Relays
   readonly memory: RequestMemory

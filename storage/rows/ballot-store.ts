@@ -9,11 +9,11 @@ export interface BallotRow {
   readonly promise: number
   /** The replica has every version of a lower ballot, or a later version of the same key. */
   readonly lowBound: number
-  /** `unsound`: the disk is new, salvaged or an old copy. `damaged`: it may have lost single rows. */
+  /** `unsound`: the disk is new or salvaged. `copy`: it may lack its latest writes. `damaged`: it may have lost single rows. */
   readonly disk: (typeof diskStates)[number]
 }
 
-const diskStates = ['unsound', 'damaged', 'sound'] as const
+const diskStates = ['unsound', 'damaged', 'sound', 'copy'] as const
 const prefix = 0x61
 const partitionKind = 0x70
 const startKind = 0x73

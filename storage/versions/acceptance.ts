@@ -10,12 +10,24 @@ export interface Acceptance {
 }
 
 /** With these limits, a revision fits into a signed 64-bit integer. */
-export const ballotMax = 2 ** 31 - 1
-export const writesPerTermMax = 2 ** 32 - 1
+export const ballotMax = 2 ** 39 - 1
+const writeBits = 24
+export const writesPerTermMax = 2 ** writeBits - 1
+
+/** Terms follow each other more slowly than this, so ballots do not outrun the clock. */
+const msPerBallot = 10
+/** The year 2122. The remaining ballots are for clusters whose time is beyond it. */
+const timedBallotMax = 2 ** 39 - 2 ** 36
+
+/** The least ballot of a term that begins at this time. A time that is out of range counts for nothing. */
+export function ballotAt(timeMs: number): number {
+  const ballot = Math.floor(timeMs / msPerBallot)
+  return ballot > 0 && ballot <= timedBallotMax ? ballot : 0
+}
 
 /** The revision of the n-th write of a term. It depends on no row, so it also grows across the collection of a key. */
 export function revisionOf(ballot: number, write: number): bigint {
-  return (BigInt(ballot) << 32n) + BigInt(write)
+  return (BigInt(ballot) << BigInt(writeBits)) + BigInt(write)
 }
 
 /** Whether the version repeats the write of an earlier term. */
@@ -26,8 +38,8 @@ export function isWrittenBack({ ballot, revision }: Acceptance): boolean {
 export function encodeAcceptance(writer: ByteWriter, { ballot, revision }: Acceptance): void {
   writer
     .varint(ballot)
-    .varint(Number(revision >> 32n))
-    .varint(Number(BigInt.asUintN(32, revision)))
+    .varint(Number(revision >> BigInt(writeBits)))
+    .varint(Number(BigInt.asUintN(writeBits, revision)))
 }
 
 /** Errors: DecodeError. */
@@ -43,6 +55,7 @@ export function decodeAcceptance(reader: ByteReader): Acceptance {
 
 /** Returns a ballot that comes from a peer. Errors: DecodeError. */
 export function checkedBallot(ballot: number): number {
-  if (ballot > ballotMax) throw new DecodeError(`the ballot ${ballot} is out of range`)
+  if (!Number.isInteger(ballot) || ballot > ballotMax)
+    throw new DecodeError(`the ballot ${ballot} is out of range`)
   return ballot
 }

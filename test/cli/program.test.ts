@@ -34,6 +34,7 @@ const commands = [
   'buckets',
   'bucket',
   'repair',
+  'recover',
   'hints',
   'compact',
   'quarantine',

@@ -1,10 +1,11 @@
 import { Type } from 'typebox'
-import { json, operation } from '../../../core/schema-parts.ts'
+import { json, operation, optionalFields } from '../../../core/schema-parts.ts'
 import {
   announcedSchema,
   commitSchema,
   membershipSchema,
   planSchema,
+  recoverySchema,
   stagedSchema,
   stageSchema
 } from '../../membership/schemas.ts'
@@ -44,8 +45,22 @@ const cancel = operation(
   announced,
   ...errors
 )
+const recovery = { 200: json('What may be lost', recoverySchema) }
+const planRecovery = operation('admin', 'Show what a recovery would give up', recovery, 'not_ready')
+const recover = {
+  ...operation(
+    'admin',
+    'Serve again after a majority has lost its disks',
+    recovery,
+    'bad_parameter',
+    'not_ready',
+    'plan_has_warnings',
+    'quorum_unavailable'
+  ),
+  querystring: optionalFields({ force: Type.Boolean({ description: 'Accepts the loss' }) })
+}
 
-/** `/admin/init` and `/admin/topology`: founding and membership changes. */
+/** `/admin/init`, `/admin/topology` and `/admin/recover`: founding, membership changes, and the recovery of a lost majority. */
 export function registerMembershipRoutes(app: App, { founding, membership }: Node): void {
   app.post('/admin/init', { schema: init }, async (_request, reply) =>
     reply.code(202).send(await founding.init())
@@ -72,4 +87,12 @@ export function registerMembershipRoutes(app: App, { founding, membership }: Nod
   app.post('/admin/topology/cancel', { schema: cancel }, async (_request, reply) =>
     reply.code(202).send(await membership.cancel())
   )
+
+  app.get('/admin/recover', { schema: planRecovery }, () => membership.planRecovery())
+
+  app.post('/admin/recover', { schema: recover }, async (request) => {
+    const done = await membership.recover(request.query.force === true)
+    Object.assign(request.audited, { subject: { down: done.down, lost: done.lost } })
+    return done
+  })
 }

@@ -281,7 +281,8 @@ export class CommandRouter {
     const replicas = cluster.ring.replicas(partition)
     const down = replicas.filter((id) => !isUp(id))
     const need = `a consistent key needs the votes of a majority of its replicas ${replicas.join(', ')}`
-    const advice = 'nothing was changed; retry, and run `anneal status` if this lasts'
+    const advice =
+      'nothing was changed; retry, and run `anneal status` if this lasts. If a majority has lost its disks, see `anneal recover`'
     if (down.length === 0) {
       return new AnnealError(
         'timeout',

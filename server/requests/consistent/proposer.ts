@@ -116,6 +116,7 @@ export class Proposer implements Terms {
   /** Returns the office with a term that takes commands. Begins one if necessary, and returns null if it may not. */
   #officeIn(partition: number): Office | null {
     const former = this.#offices.get(partition)
+    if (former?.term.state === 'active' && former.term.isSpent) former.term.state = 'resigning'
     if (former !== undefined && this.proposes(partition)) return former
     if (!this.mayPropose(partition) || this.#context.clock.monotonic() < (former?.nextTermMs ?? 0))
       return null

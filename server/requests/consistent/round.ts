@@ -108,7 +108,7 @@ export class Round {
       const held = readAccepted(store, key, load) ?? null
       if (this.#commands.length === 0) return undefined
       const ballot = held?.acceptance?.ballot ?? 0
-      // After a forced removal or the salvage of a sole replica, a row may be ahead of every promise.
+      // After a recovery or the salvage of a sole replica, a row may be ahead of every promise.
       if (
         held !== null &&
         ballot >= term.ballot &&

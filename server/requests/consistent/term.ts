@@ -53,10 +53,16 @@ export class Term {
     )
   }
 
-  /** Takes the ballot above this node's promise, and promises it. */
+  /** Whether a new term must take the next commands. The remaining revisions are for the rounds in flight. */
+  get isSpent(): boolean {
+    const isOfEarlierEra = this.ballot > 0 && this.ballot < this.#context.eras.current
+    return isOfEarlierEra || this.writes > 0.9 * writesPerTermMax
+  }
+
+  /** Takes a ballot above this node's promise, and promises it (rule 6). */
   chooseBallot(): void {
-    const { ballots } = this.#context
-    this.ballot = ballots.rowOf(this.partition).promise + 1
+    const { ballots, eras } = this.#context
+    this.ballot = Math.max(ballots.rowOf(this.partition).promise + 1, eras.leastBallot())
     ballots.raisePromise(this.partition, this.ballot)
   }
 }

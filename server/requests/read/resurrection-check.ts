@@ -8,7 +8,12 @@ import { isAtOrBelow, type WatermarkVector } from '../../../repair/tombstones/wa
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { isKnown } from '../../../storage/versions/merge.ts'
 import type { ConflictMode, Version, Versions } from '../../../storage/versions/version.ts'
-import { type Dot, formatDot, sameDot } from '../../../storage/versions/version-vector.ts'
+import {
+  type Dot,
+  emptyVector,
+  formatDot,
+  sameDot
+} from '../../../storage/versions/version-vector.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
 export interface ReplicaCopy {
@@ -82,6 +87,9 @@ export class ResurrectionCheck {
 
   /** Whether all replicas once had these versions and have since deleted them. */
   async areDeleted(key: ObjectKey, dots: readonly Dot[]): Promise<boolean> {
+    // After a restore, a client may name an incarnation that no node remembers. Once that has ended, its versions count as deleted.
+    for (const dot of dots)
+      this.#context.watermarks.reports.noteOrphans({ dot, causalContext: emptyVector })
     const conclusions = await this.#askReplicas(key, dots, null, null, concludeUnheld)
     return dots.every((dot) => conclusions.get(formatDot(dot)) === 'quarantine')
   }

@@ -1,5 +1,6 @@
 import { ByteReader, ByteWriter, noBytes } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
+import { hash64 } from '../../../core/hash.ts'
 import { acceptedKeys, equalDigests, type SecretKeys } from '../../../core/secrets.ts'
 import {
   decodeWatermark,
@@ -8,11 +9,14 @@ import {
 } from '../../../repair/tombstones/watermark-vector.ts'
 import { bucketTypes, type Generation } from '../../../storage/rows/stored-bucket.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
+import type { Stamp } from './stamps.ts'
 import type { Checkpoint } from './subscriptions.ts'
 
 /** How far a client has followed a prefix. It has the effect of all changes within the checkpoint. */
 export interface WatchCursor extends Checkpoint {
   readonly generation: Generation
+  readonly era: number
+  readonly stamp: Stamp
   /** The client still lacks the present keys after this one. Null once the first scan is complete. */
   readonly presentAfter: Buffer | null
 }
@@ -25,14 +29,15 @@ interface Scope {
 
 type CursorContext = Pick<CoordinatorContext, 'keys' | 'cluster' | 'watermarks'>
 
+const checksumBytes = 8
 const tagBytes = 12
 /** These two limits keep a cursor under 4 KiB. A cursor that is cut to them repeats more events, but skips none. */
 const entriesMax = 160
 const keyBytesMax = 128
 
-/** Encodes a cursor as base64url: a keyed tag, the generation, the time, the position of the first scan and the watermark. */
+/** Encodes a cursor as base64url: a checksum, a keyed tag and its fields. The checksum tells a foreign cursor from a mistaken one. */
 export function encodeCursor(context: CursorContext, scope: Scope, cursor: WatchCursor): string {
-  const { generation, timeMs, presentAfter, watermark } = cursor
+  const { generation, era, stamp, timeMs, presentAfter, watermark } = cursor
   const position = presentAfter?.subarray(0, keyBytesMax) ?? noBytes
   const kept =
     watermark.size <= entriesMax
@@ -41,32 +46,41 @@ export function encodeCursor(context: CursorContext, scope: Scope, cursor: Watch
   const plain = new ByteWriter()
     .varint(generation.number)
     .uint8(bucketTypes.indexOf(generation.type))
+    .varint(era)
+    .varint(stamp.run)
+    .varint(stamp.count)
     .varint(Math.floor(timeMs))
     .varint(presentAfter === null ? 0 : position.length + 1)
     .bytes(position)
     .bytes(encodeWatermark(kept))
     .finish()
-  return Buffer.concat([tagOf(context, context.keys, scope, plain), plain]).toString('base64url')
+  const signed = Buffer.concat([tagOf(context, context.keys, scope, plain), plain])
+  return Buffer.concat([checksumOf(scope, signed), signed]).toString('base64url')
 }
 
-/** Errors: `bad_parameter` unless a stream of this cluster, bucket and prefix has sent the cursor. */
+/** Errors: `bad_parameter` unless a stream of this bucket and prefix has sent the cursor; `cursor_expired` if that was in another cluster. */
 export function decodeCursor(context: CursorContext, scope: Scope, text: string): WatchCursor {
   const bytes = Buffer.from(text, 'base64url')
-  const [tag, plain] = [bytes.subarray(0, tagBytes), bytes.subarray(tagBytes)]
-  const isGenuine = (keys: SecretKeys) => equalDigests(tag, tagOf(context, keys, scope, plain))
-  if (bytes.toString('base64url') !== text || !acceptedKeys(context.keys).some(isGenuine)) {
+  const [checksum, signed] = [bytes.subarray(0, checksumBytes), bytes.subarray(checksumBytes)]
+  if (bytes.toString('base64url') !== text || !checksum.equals(checksumOf(scope, signed)))
     throw badCursor()
+  const [tag, plain] = [signed.subarray(0, tagBytes), signed.subarray(tagBytes)]
+  const isGenuine = (keys: SecretKeys) => equalDigests(tag, tagOf(context, keys, scope, plain))
+  if (!acceptedKeys(context.keys).some(isGenuine)) {
+    throw cursorExpired('its cursor comes from another cluster or an earlier cluster secret')
   }
   // A cluster without a secret has public keys, so even a cursor with a valid tag may be forged.
   try {
     const reader = new ByteReader(plain)
     const [number, type] = [reader.varint(), bucketTypes[reader.uint8()]]
+    const era = reader.varint()
+    const stamp = { run: reader.varint(), count: reader.varint() }
     const [timeMs, length] = [reader.varint(), reader.varint()]
     if (type === undefined) throw badCursor()
     const presentAfter = length === 0 ? null : Buffer.from(reader.bytes(length - 1))
     const { archives } = context.watermarks.reports
     const watermark = decodeWatermark(reader.bytes(reader.remaining), archives)
-    return { generation: { number, type }, timeMs, presentAfter, watermark }
+    return { generation: { number, type }, era, stamp, timeMs, presentAfter, watermark }
   } catch (thrown) {
     throw thrown instanceof DecodeError ? badCursor() : thrown
   }
@@ -75,6 +89,10 @@ export function decodeCursor(context: CursorContext, scope: Scope, text: string)
 function tagOf({ cluster }: CursorContext, keys: SecretKeys, scope: Scope, plain: Uint8Array) {
   const names = JSON.stringify(['watch', cluster.id, scope.bucket, scope.prefix])
   return keys.cursor(Buffer.from(names), plain).subarray(0, tagBytes)
+}
+
+function checksumOf({ bucket, prefix }: Scope, signed: Uint8Array): Uint8Array {
+  return hash64(Buffer.concat([Buffer.from(JSON.stringify([bucket, prefix])), signed]))
 }
 
 function badCursor(): AnnealError {

@@ -10,6 +10,8 @@ import { bytesOf, inMessages, type Topic } from './topics.ts'
 
 export interface FeedOwner {
   readonly notifier: Notifier
+  /** See `Stamp`. */
+  readonly run: number
   isWanted(topic: Topic): boolean
   /** The node sends notices for these topics from now on. */
   onSubscribed(topics: readonly Topic[]): void
@@ -98,6 +100,7 @@ export class Feed {
     const request: Body<'subscribe'> = {
       kind: 'subscribe',
       feed: this.id,
+      run: this.#owner.run,
       isFirst: this.#state === 'new',
       add: add.map(bytesOf),
       remove: remove.map(bytesOf),

@@ -111,8 +111,9 @@ export class PrefixStream implements Watcher {
     const { from, client } = this.#request
     subscriptions.add(this)
     try {
-      if (typeof from === 'object') await this.#checkCursor()
+      if (typeof from === 'object') await this.#checkResume()
       const start = await this.#beginRead()
+      await this.#restamp()
       if (typeof from === 'string') {
         this.#advance(start, from === 'present' ? Buffer.from(noBytes) : null)
       }
@@ -243,6 +244,7 @@ export class PrefixStream implements Watcher {
       const sloppy = context.config.replication.sloppy && this.#sent.isComplete
       const read = (key: string) => reads.read(keyOf(this.#bucket, bytesOf(key)), sloppy)
       const results = await Promise.allSettled(wave.map(read))
+      await this.#restamp()
       this.#check()
       const bytes = wave.reduce((sum, key, i) => sum + this.#handle(key, results[i]), 0)
       results.length = 0
@@ -328,6 +330,19 @@ export class PrefixStream implements Watcher {
     )
   }
 
+  /** Errors: those of `checkCursor`. */
+  async #checkResume(): Promise<void> {
+    await this.#checkCursor()
+    if (await this.#parts.reads.isKnown(this.#cursor.stamp)) return
+    throw cursorExpired('the cluster may have been restored to a state before its cursor')
+  }
+
+  async #restamp(): Promise<void> {
+    const stamp = await this.#parts.reads.stamp()
+    this.#cursor = { ...this.#cursor, stamp }
+    this.#cursorText = null
+  }
+
   /** Errors: `cursor_expired`; `quorum_unavailable` if too few nodes can tell what they have collected. */
   async #checkCursor(): Promise<void> {
     const { reads, context } = this.#parts
@@ -343,16 +358,17 @@ export class PrefixStream implements Watcher {
     const { bucket, client } = this.#request
     this.#alarm.check()
     client.checkAccess()
+    if (this.#parts.context.eras.of(bucket) !== this.#cursor.era)
+      throw cursorExpired('the data was restored')
     const generation = this.#parts.context.cluster.generationOf(bucket)
     if (compareGenerations(generation, this.#cursor.generation) === 0) return
     throw cursorExpired('the bucket was dropped or has a new type')
   }
 
   #advance(reached: Checkpoint, presentAfter: Buffer | null): void {
-    const { generation } = this.#cursor
     const watermark = joinWatermarks(this.#cursor.watermark, reached.watermark)
     const timeMs = Math.max(this.#cursor.timeMs, reached.timeMs)
-    this.#cursor = { generation, watermark, timeMs, presentAfter }
+    this.#cursor = { ...this.#cursor, watermark, timeMs, presentAfter }
     this.#cursorText = null
   }
 

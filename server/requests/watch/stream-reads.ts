@@ -5,6 +5,7 @@ import { spread } from '../../peers/spread-records.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { StableView } from '../data-request.ts'
 import type { Requests } from '../open-requests.ts'
+import type { Stamp } from './stamps.ts'
 import { type Subscriptions, watchQuorum } from './subscriptions.ts'
 
 export type StreamPage = Awaited<ReturnType<Requests['listings']['page']>>
@@ -25,6 +26,7 @@ export class StreamReads {
   readonly #reads
   readonly #pages
   readonly #fetches
+  readonly #stamps
 
   constructor(
     context: CoordinatorContext,
@@ -37,6 +39,7 @@ export class StreamReads {
     this.#reads = new SharedWork<StableView>(concurrentReads)
     this.#pages = new SharedWork<StreamPage>(concurrentPages)
     this.#fetches = new SharedWork<void>(1)
+    this.#stamps = new SharedWork<Stamp>(1)
   }
 
   /** Errors: as `DataService.getStable`. */
@@ -60,6 +63,22 @@ export class StreamReads {
         withDead: true
       })
     )
+  }
+
+  /** Resolves with a stamp that was issued after this call. */
+  stamp(): Promise<Stamp> {
+    return this.#stamps.run('', () => this.#subscriptions.stamps.issue())
+  }
+
+  /** Whether a reachable member knows the stamp. */
+  async isKnown(stamp: Stamp): Promise<boolean> {
+    const { cluster, peers } = this.#context
+    if (this.#subscriptions.stamps.knows(stamp)) return true
+    const request = { kind: 'checkStamp', ...stamp } as const
+    const answers = await Promise.all(
+      cluster.others.map(({ id }) => peers.ask(id, 'small', request, recordsTimeoutMs))
+    )
+    return answers.some((answer) => answer.kind === 'stampChecked' && answer.isKnown)
   }
 
   /**

@@ -47,7 +47,7 @@ export class Watches {
   stream(request: StreamRequest): Promise<never> {
     return this.#counted('prefix', () => {
       const { bucket, prefix, from } = request
-      const { cluster, config } = this.#context
+      const { cluster, config, eras } = this.#context
       this.#data.checkName('bucket', bucket)
       if (Buffer.byteLength(prefix) > config.limits.maxKeyBytes) {
         const message = `the prefix is longer than a key may be: use at most ${config.limits.maxKeyBytes} bytes`
@@ -57,7 +57,14 @@ export class Watches {
       const start =
         typeof from === 'object'
           ? decodeCursor(this.#context, request, from.cursor)
-          : { generation, watermark: noWatermark, timeMs: 0, presentAfter: null }
+          : {
+              generation,
+              era: eras.of(bucket),
+              stamp: { run: 0, count: 0 },
+              watermark: noWatermark,
+              timeMs: 0,
+              presentAfter: null
+            }
       return new PrefixStream(this.#streamParts, request, start).run()
     })
   }

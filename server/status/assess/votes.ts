@@ -68,11 +68,13 @@ function describeBlocked(
 }
 
 function wayOut(down: readonly string[], unsound: readonly string[]): string {
-  const removal = (ids: readonly string[]) =>
-    `run \`anneal node remove ${ids.join(' ')} --now --force\`, which may lose confirmed writes and repeat revisions`
-  if (down.length > 0)
-    return `bring back ${names(down)}. Only if that is impossible, ${removal(down)}`
+  const recovery = 'run `anneal recover`, which may lose confirmed writes'
+  const bringBack = `bring back ${names(down)}`
   const wait = 'wait while the replicas catch up'
-  if (unsound.length === 0) return wait
-  return `${wait}. If the number of partitions does not fall, too few disks are intact: stop ${unsound[0]}, and ${removal(unsound.slice(0, 1))}`
+  if (unsound.length === 0)
+    return down.length === 0
+      ? wait
+      : `${bringBack}. If the disks are lost, use empty ones and ${recovery}`
+  if (down.length > 0) return `${bringBack}. Only if that is impossible, ${recovery}`
+  return `${wait}. If the number of partitions does not fall, too few disks are intact: ${recovery}`
 }

@@ -15,7 +15,7 @@ const append: ChangeFunction = {
     return { next: { bytes, contentType: 'text/plain', meta: [], expiresAtMs: 0 }, result: bytes }
   }
 }
-const loss = /confirmed writes may be lost, and revisions may repeat/
+const loss = /confirmed writes may be lost/
 
 /** Appends to keys in all partitions, and returns their distinct lengths or errors. */
 async function appendToAll(cluster: OperatedCluster) {
@@ -69,7 +69,7 @@ for (const { dead, wiped, cause } of disasters) {
         finding?.text,
         `consistent keys have no voting majority in 8 partitions (0, 1, 2, 3, 4 and 3 more): ${cause}`
       )
-      assert.match(finding.advice, /`anneal node remove n2 --now --force`, which may lose/)
+      assert.match(finding.advice, /`anneal recover`, which may lose/)
       assert.equal(watermarkReport(cluster.node('n3')).awaitingBallots, 8)
       const metrics = await cluster.node('n3').metrics.registry.metrics()
       assert.match(metrics, /^anneal_consistent_partitions_abstaining 8$/m)

@@ -153,7 +153,7 @@ export class CommandHistory {
       operation.kind === 'get'
         ? [revision, textOf(result.length === 0 ? null : decodeForeignObject(result)[0]?.value)]
         : textOf(result).split(' ')
-    const name = `${revision >> 32n}.${BigInt.asUintN(32, revision)}`
+    const name = `${revision >> 24n}.${BigInt.asUintN(24, revision)}`
     const endMs = this.note(`${operation.token} found "${seen}" on ${proposer}; revision ${name}`)
     if (this.collectedExpiries.has(Number(expiry)))
       this.excuse('the clock of the proposer is behind the expiry of a collected value')

@@ -102,6 +102,7 @@ export const operationScripts = {
       s.connect('ABC')
       for (const name of 'ABC') s.node(name).cluster.emptyBucket('consistent')
       assert.equal(await s.cluster.sim.settle(increment), 'unknown')
+      s.host('A').disk.stallMs = 0
       assert.equal(await stateAfterDrop(s), 'none')
     }
   },
@@ -160,7 +161,7 @@ export const operationScripts = {
     }
   },
 
-  'the history tells of a disk that is lost during a removal without force': {
+  'a removal without force does not excuse a disk that is lost meanwhile': {
     spares: 1,
     async play(s) {
       const losses = () =>
@@ -169,15 +170,16 @@ export const operationScripts = {
       await s.cluster.kill(s.id('A'))
       s.connect('ABCD')
       await s.wait(10_000)
+      s.only('ABCD')
       await s.cluster.commit({ replace: { [s.id('A')]: s.id('D') } }, { id: s.id('C') })
-      s.connect('ABCD', 'askProgress')
-      await s.wait(10_000)
-      assert.deepEqual(losses(), [])
       await s.restart('B', new Map())
+      await s.catchUp('ABCD')
+      assert.deepEqual([s.votes('B'), losses()], [false, []])
+      await s.cluster.sim.settle(s.node('C').membership.recover(true))
       s.connect('ABCD')
       await s.cluster.settled()
       await s.untilSettled()
-      assert.deepEqual([...new Set(losses().map(({ node }) => node))], [s.id('B')])
+      assert.deepEqual([...new Set(losses().map(({ node }) => node))], [s.id('C')])
     }
   },
 

@@ -3,6 +3,7 @@ import type { LifeReport } from '../life.ts'
 import { operationScripts } from './operation-scripts.ts'
 import { plainScripts } from './plain-scripts.ts'
 import { plainWriteScripts } from './plain-write-scripts.ts'
+import { restoreScripts } from './restore-scripts.ts'
 import { ruleScripts } from './rule-scripts.ts'
 import { silentDiskScripts } from './silent-disk-scripts.ts'
 import { type Script, Stage } from './stage.ts'
@@ -12,6 +13,7 @@ export type ScriptName =
   | keyof typeof ruleScripts
   | keyof typeof operationScripts
   | keyof typeof silentDiskScripts
+  | keyof typeof restoreScripts
   | keyof typeof plainScripts
 
 export const scripts: Readonly<Record<string, Script>> = {
@@ -19,6 +21,7 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...ruleScripts,
   ...operationScripts,
   ...silentDiskScripts,
+  ...restoreScripts,
   ...plainScripts
 }
 

@@ -126,6 +126,7 @@ export const ruleScripts = {
   },
 
   'a version of a failed round is not taken for chosen': {
+    settings: ['repair.scrubPeriodMs=0'],
     async play(s) {
       await s.run('A', 'put')
       const row = s.host('A').disk.peek(s.k.key.id)

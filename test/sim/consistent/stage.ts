@@ -22,6 +22,8 @@ export interface Script {
   readonly settings?: readonly string[]
   /** Nodes that wait to join. */
   readonly spares?: number
+  /** By default the ballots count up by one, as they do while they are ahead of the time. No rule may depend on a clock. */
+  readonly hasTimedBallots?: boolean
   play(stage: Stage): Promise<void>
 }
 
@@ -43,16 +45,18 @@ export class Stage {
   readonly l: CommandHistory
   readonly violations: { readonly invariant: string; readonly detail: string }[] = []
   readonly #ids: readonly string[]
+  readonly #hasTimedBallots: boolean
   readonly #held: (() => void)[] = []
   /** The nodes whose rows may belong into the quarantine. */
   readonly #reverted = new Set<string>()
   #passes: Filter = () => true
   #isHeld: Filter = () => false
 
-  private constructor(cluster: ScriptedCluster) {
+  private constructor(cluster: ScriptedCluster, hasTimedBallots: boolean) {
     const { sim } = cluster
     const history = (name: string) => new CommandHistory(sim, name, Number.POSITIVE_INFINITY)
     this.cluster = cluster
+    this.#hasTimedBallots = hasTimedBallots
     this.k = history('k')
     this.l = history('l')
     for (let i = 0; this.l.partition !== this.k.partition; i++) this.l = history(`l${i}`)
@@ -63,14 +67,14 @@ export class Stage {
   }
 
   static async open(script: Script): Promise<Stage> {
-    const { replicas = 3, members = replicas, spares = 0 } = script
+    const { replicas = 3, members = replicas, spares = 0, hasTimedBallots = false } = script
     const settings = [
       `replication.n=${replicas}`,
       'repair.intervalMs=2000',
       'storage.rowCacheBytes=0',
       ...(script.settings ?? [])
     ]
-    const stage = new Stage(await ScriptedCluster.open(members, spares, settings))
+    const stage = new Stage(await ScriptedCluster.open(members, spares, settings), hasTimedBallots)
     createBucket(stage.node('A'))
     await stage.cluster.until('all know the bucket', () => stage.cluster.running.every(knowsBucket))
     await stage.untilSettled()
@@ -132,10 +136,10 @@ export class Stage {
     assert.equal(unsettledBallots(sim), null)
   }
 
-  /** Crashes a node and starts it again, with another disk if one is given. */
+  /** Crashes a node and starts it again, with another disk if one is given. The directory does not show that it is a copy. */
   async restart(name: string, disk?: DiskImage): Promise<void> {
     this.host(name).crash()
-    if (disk !== undefined) this.host(name).replaceDisk(disk)
+    if (disk !== undefined) this.host(name).disk.replace(disk)
     await this.cluster.startNodes(this.id(name))
   }
 
@@ -184,6 +188,7 @@ export class Stage {
       else done({ kind: 'noResponse', reason: 'unreachable' })
     }
     node.requests.commands.register([simulatedChange])
+    if (!this.#hasTimedBallots) node.eras.leastBallot = () => node.eras.current
     void node.repair.service.pause()
     watchQuarantinedRows(node, [this.k, this.l], (detail) => {
       if (!this.#reverted.has(id)) this.violations.push({ invariant: 'quarantine', detail })

@@ -1,6 +1,7 @@
 import { consistentMutants } from './consistent-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { repairMutants } from './repair-mutants.ts'
+import { restoreMutants } from './restore-mutants.ts'
 import { serverMutants } from './server-mutants.ts'
 import { storageMutants } from './storage-mutants.ts'
 
@@ -9,5 +10,6 @@ export const mutants: readonly Mutant[] = [
   ...storageMutants,
   ...serverMutants,
   ...repairMutants,
+  ...restoreMutants,
   ...consistentMutants
 ]

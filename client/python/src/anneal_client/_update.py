@@ -110,8 +110,8 @@ def _step_after(
         return "fail"
     if error.code == "precondition_failed":
         return "read"
-    # A newer context covers more siblings.
-    if error.code == "too_many_siblings":
+    # A newer context covers more siblings, and names no version that a restore has taken back.
+    if error.code in ("too_many_siblings", "stale"):
         return "repeat" if may_be_applied else "read"
     return "repeat" if error.is_transient else "fail"
 

@@ -320,6 +320,7 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     {
       kind: kind('subscribe'),
       feed: uint32,
+      run: fc.nat(),
       isFirst: bool,
       add: fc.array(bytes, { maxLength: 4 }),
       remove: fc.array(bytes, { maxLength: 4 }),

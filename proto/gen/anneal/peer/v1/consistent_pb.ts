@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/consistent.proto.
  */
 export const file_anneal_peer_v1_consistent: GenFile = /*@__PURE__*/
-  fileDesc("Ch9hbm5lYWwvcGVlci92MS9jb25zaXN0ZW50LnByb3RvEg5hbm5lYWwucGVlci52MSIbCgZSZXNpZ24SEQoJcGFydGl0aW9uGAEgASgNIjwKB1ByZXBhcmUSEQoJcGFydGl0aW9uGAEgASgNEg4KBmJhbGxvdBgCIAEoDRIOCgZzdGFydHMYAyABKAwiYAoMUmVhZEFjY2VwdGVkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGYmFsbG90GAMgASgNEg4KBnN0YXJ0cxgEIAEoDBITCgtvYmplY3RfaGFzaBgFIAEoDCJFCgZBY2NlcHQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZzdGFydHMYAyABKAwSDgoGb2JqZWN0GAQgASgMImcKBFZvdGUSDwoHZ3JhbnRlZBgBIAEoCBIPCgdyZWZ1c2VkGAIgASgIEg8KB3Byb21pc2UYAyABKA0SDgoGc3RhcnRzGAQgASgMEgwKBHNhbWUYBSABKAgSDgoGb2JqZWN0GAYgASgMImwKB1Byb3Bvc2USDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwidgoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwiaAoKQXNrQmFsbG90cxISCgpwYXJ0aXRpb25zGAEgAygNEhAKCHByb21pc2VzGAIgAygNEjQKDnN0YXJ0X2NvdW50ZXJzGAMgAygLMhwuYW5uZWFsLnBlZXIudjEuU3RhcnRDb3VudGVyIn8KB0JhbGxvdHMSKwoGc3RhdGVzGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQmFsbG90U3RhdGUSNAoOc3RhcnRfY291bnRlcnMYAiADKAsyHC5hbm5lYWwucGVlci52MS5TdGFydENvdW50ZXISEQoJaXNfaW5fdXNlGAMgASgIIngKC0JhbGxvdFN0YXRlEg8KB3Byb21pc2UYASABKA0SEQoJbG93X2JvdW5kGAIgASgNEhAKCGlzX3NvdW5kGAMgASgIEhIKCmlzX2RhbWFnZWQYBCABKAgSDQoFdm90ZXMYBSABKAgSEAoIcHJvcG9zZXMYBiABKAgiKwoMU3RhcnRDb3VudGVyEgwKBG5vZGUYASABKAkSDQoFc3RhcnQYAiABKAEiSAoKUmVkaXNTdGF0ZRIOCgZhY3Rpb24YASABKAkSDQoFdGFibGUYAiABKAkSCgoCaWQYAyABKAkSDwoHY29udGVudBgEIAEoDCI0Cg9SZWRpc1N0YXRlUmVwbHkSEAoIaXNfZm91bmQYASABKAgSDwoHY29udGVudBgCIAEoDGIGcHJvdG8z");
+  fileDesc("Ch9hbm5lYWwvcGVlci92MS9jb25zaXN0ZW50LnByb3RvEg5hbm5lYWwucGVlci52MSIbCgZSZXNpZ24SEQoJcGFydGl0aW9uGAEgASgNIjwKB1ByZXBhcmUSEQoJcGFydGl0aW9uGAEgASgNEg4KBmJhbGxvdBgCIAEoARIOCgZzdGFydHMYAyABKAwiYAoMUmVhZEFjY2VwdGVkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGYmFsbG90GAMgASgBEg4KBnN0YXJ0cxgEIAEoDBITCgtvYmplY3RfaGFzaBgFIAEoDCJFCgZBY2NlcHQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZzdGFydHMYAyABKAwSDgoGb2JqZWN0GAQgASgMImcKBFZvdGUSDwoHZ3JhbnRlZBgBIAEoCBIPCgdyZWZ1c2VkGAIgASgIEg8KB3Byb21pc2UYAyABKAESDgoGc3RhcnRzGAQgASgMEgwKBHNhbWUYBSABKAgSDgoGb2JqZWN0GAYgASgMImwKB1Byb3Bvc2USDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIQCghmdW5jdGlvbhgDIAEoCRIUCgxub3RfYWZ0ZXJfbXMYBCABKAESDAoEaG9wcxgFIAEoDRIOCgZvYmplY3QYBiABKAwidgoIUHJvcG9zZWQSEAoIcHJvcG9zZXIYASABKAkSEAoIcmV2aXNpb24YAiABKAYSFQoNZXhwaXJlc19hdF9tcxgDIAEoARIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwiaAoKQXNrQmFsbG90cxISCgpwYXJ0aXRpb25zGAEgAygNEhAKCHByb21pc2VzGAIgAygBEjQKDnN0YXJ0X2NvdW50ZXJzGAMgAygLMhwuYW5uZWFsLnBlZXIudjEuU3RhcnRDb3VudGVyIn8KB0JhbGxvdHMSKwoGc3RhdGVzGAEgAygLMhsuYW5uZWFsLnBlZXIudjEuQmFsbG90U3RhdGUSNAoOc3RhcnRfY291bnRlcnMYAiADKAsyHC5hbm5lYWwucGVlci52MS5TdGFydENvdW50ZXISEQoJaXNfaW5fdXNlGAMgASgIIokBCgtCYWxsb3RTdGF0ZRIPCgdwcm9taXNlGAEgASgBEhEKCWxvd19ib3VuZBgCIAEoARIQCghpc19zb3VuZBgDIAEoCBISCgppc19kYW1hZ2VkGAQgASgIEg0KBXZvdGVzGAUgASgIEhAKCHByb3Bvc2VzGAYgASgIEg8KB2lzX2NvcHkYByABKAgiMAoKQWNjZXB0TG9zcxISCgpwYXJ0aXRpb25zGAEgAygNEg4KBmFic2VudBgCIAMoCSIrCgxTdGFydENvdW50ZXISDAoEbm9kZRgBIAEoCRINCgVzdGFydBgCIAEoASJICgpSZWRpc1N0YXRlEg4KBmFjdGlvbhgBIAEoCRINCgV0YWJsZRgCIAEoCRIKCgJpZBgDIAEoCRIPCgdjb250ZW50GAQgASgMIjQKD1JlZGlzU3RhdGVSZXBseRIQCghpc19mb3VuZBgBIAEoCBIPCgdjb250ZW50GAIgASgMYgZwcm90bzM");
 
 /**
  * Asks a replica to end its term, if it has one. It answers with a Vote once the rounds of that term have ended.
@@ -43,7 +43,7 @@ export type Prepare = Message<"anneal.peer.v1.Prepare"> & {
   partition: number;
 
   /**
-   * @generated from field: uint32 ballot = 2;
+   * @generated from field: double ballot = 2;
    */
   ballot: number;
 
@@ -77,7 +77,7 @@ export type ReadAccepted = Message<"anneal.peer.v1.ReadAccepted"> & {
   key: Uint8Array;
 
   /**
-   * @generated from field: uint32 ballot = 3;
+   * @generated from field: double ballot = 3;
    */
   ballot: number;
 
@@ -152,7 +152,7 @@ export type Vote = Message<"anneal.peer.v1.Vote"> & {
   refused: boolean;
 
   /**
-   * @generated from field: uint32 promise = 3;
+   * @generated from field: double promise = 3;
    */
   promise: number;
 
@@ -295,7 +295,7 @@ export type AskBallots = Message<"anneal.peer.v1.AskBallots"> & {
   /**
    * The sender's promise for each of the partitions.
    *
-   * @generated from field: repeated uint32 promises = 2;
+   * @generated from field: repeated double promises = 2;
    */
   promises: number[];
 
@@ -348,12 +348,12 @@ export const BallotsSchema: GenMessage<Ballots> = /*@__PURE__*/
  */
 export type BallotState = Message<"anneal.peer.v1.BallotState"> & {
   /**
-   * @generated from field: uint32 promise = 1;
+   * @generated from field: double promise = 1;
    */
   promise: number;
 
   /**
-   * @generated from field: uint32 low_bound = 2;
+   * @generated from field: double low_bound = 2;
    */
   lowBound: number;
 
@@ -378,6 +378,13 @@ export type BallotState = Message<"anneal.peer.v1.BallotState"> & {
    * @generated from field: bool proposes = 6;
    */
   proposes: boolean;
+
+  /**
+   * The disk is not sound, but was so when it was copied.
+   *
+   * @generated from field: bool is_copy = 7;
+   */
+  isCopy: boolean;
 };
 
 /**
@@ -386,6 +393,32 @@ export type BallotState = Message<"anneal.peer.v1.BallotState"> & {
  */
 export const BallotStateSchema: GenMessage<BallotState> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_consistent, 9);
+
+/**
+ * An operator has accepted that these partitions go on without a majority of intact disks. The response is Acknowledged.
+ *
+ * @generated from message anneal.peer.v1.AcceptLoss
+ */
+export type AcceptLoss = Message<"anneal.peer.v1.AcceptLoss"> & {
+  /**
+   * @generated from field: repeated uint32 partitions = 1;
+   */
+  partitions: number[];
+
+  /**
+   * The nodes that the receiver no longer waits for.
+   *
+   * @generated from field: repeated string absent = 2;
+   */
+  absent: string[];
+};
+
+/**
+ * Describes the message anneal.peer.v1.AcceptLoss.
+ * Use `create(AcceptLossSchema)` to create a new message.
+ */
+export const AcceptLossSchema: GenMessage<AcceptLoss> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_consistent, 10);
 
 /**
  * @generated from message anneal.peer.v1.StartCounter
@@ -407,7 +440,7 @@ export type StartCounter = Message<"anneal.peer.v1.StartCounter"> & {
  * Use `create(StartCounterSchema)` to create a new message.
  */
 export const StartCounterSchema: GenMessage<StartCounter> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_consistent, 10);
+  messageDesc(file_anneal_peer_v1_consistent, 11);
 
 /**
  * Reads or changes what a node keeps in memory for Redis clients.
@@ -445,7 +478,7 @@ export type RedisState = Message<"anneal.peer.v1.RedisState"> & {
  * Use `create(RedisStateSchema)` to create a new message.
  */
 export const RedisStateSchema: GenMessage<RedisState> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_consistent, 11);
+  messageDesc(file_anneal_peer_v1_consistent, 12);
 
 /**
  * @generated from message anneal.peer.v1.RedisStateReply
@@ -467,5 +500,5 @@ export type RedisStateReply = Message<"anneal.peer.v1.RedisStateReply"> & {
  * Use `create(RedisStateReplySchema)` to create a new message.
  */
 export const RedisStateReplySchema: GenMessage<RedisStateReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_consistent, 12);
+  messageDesc(file_anneal_peer_v1_consistent, 13);
 

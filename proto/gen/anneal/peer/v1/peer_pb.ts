@@ -8,7 +8,7 @@ import type { AntiEntropyRequest, AntiEntropyResponse } from "./anti_entropy_pb.
 import { file_anneal_peer_v1_anti_entropy } from "./anti_entropy_pb.ts";
 import type { AskSchedule, HintsListed, LeavesRead, LeavesSummed, ListHints, ReadLeaves, ScheduleState, SumLeaves } from "./backup_pb.ts";
 import { file_anneal_peer_v1_backup } from "./backup_pb.ts";
-import type { Accept, AskBallots, Ballots, Prepare, Propose, Proposed, ReadAccepted, RedisState, RedisStateReply, Resign, Vote } from "./consistent_pb.ts";
+import type { Accept, AcceptLoss, AskBallots, Ballots, Prepare, Propose, Proposed, ReadAccepted, RedisState, RedisStateReply, Resign, Vote } from "./consistent_pb.ts";
 import { file_anneal_peer_v1_consistent } from "./consistent_pb.ts";
 import type { Act, Acted, AskLoad, AskStatus, BucketsCounted, CountBuckets, Load, NodeStatus } from "./overview_pb.ts";
 import { file_anneal_peer_v1_overview } from "./overview_pb.ts";
@@ -20,7 +20,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKcAQoLTGlua01lc3NhZ2USJQoGZnJhbWVzGAEgAygLMhUuYW5uZWFsLnBlZXIudjEuRnJhbWUSLAoJaGFuZHNoYWtlGAIgASgLMhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlEiQKBXBpZWNlGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUGllY2USEgoKY29tcHJlc3NlZBgyIAEoDCI6CgVQaWVjZRITCgt0b3RhbF9ieXRlcxgBIAEoDRIOCgZvZmZzZXQYAiABKA0SDAoEZGF0YRgDIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIpECCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJIp8XCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIUCgt0cmFjZXBhcmVudBjIASABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIkCgRyZWFkGAQgASgLMhQuYW5uZWFsLnBlZXIudjEuUmVhZEgAEi4KCXJlcGxpY2F0ZRgFIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0ZUgAEjAKCmNvb3JkaW5hdGUYBiABKAsyGi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlSAASKgoHaW5zcGVjdBgHIAEoCzIXLmFubmVhbC5wZWVyLnYxLkluc3BlY3RIABItCglsaXN0X2tleXMYCCABKAsyGC5hbm5lYWwucGVlci52MS5MaXN0S2V5c0gAEigKBmdvc3NpcBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkdvc3NpcEgAEi8KCnN0b3JlX2hpbnQYCyABKAsyGS5hbm5lYWwucGVlci52MS5TdG9yZUhpbnRIABI2CgpwZWVyX2NoZWNrGAwgASgLMiAuYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVxdWVzdEgAEigKBnJlcG9ydBgNIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlcG9ydEgAEjoKDGFudGlfZW50cm9weRgQIAEoCzIiLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVxdWVzdEgAEjMKDGFza19wcm9ncmVzcxgRIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1Byb2dyZXNzSAASNwoOY29tcGFyZV9sZWF2ZXMYEiABKAsyHS5hbm5lYWwucGVlci52MS5Db21wYXJlTGVhdmVzSAASJAoEaW5pdBgTIAEoCzIULmFubmVhbC5wZWVyLnYxLkluaXRIABIkCgRwb25nGBQgASgLMhQuYW5uZWFsLnBlZXIudjEuUG9uZ0gAEi8KCnJlYWRfcmVwbHkYFSABKAsyGS5hbm5lYWwucGVlci52MS5SZWFkUmVwbHlIABI0CgxhY2tub3dsZWRnZWQYFiABKAsyHC5hbm5lYWwucGVlci52MS5BY2tub3dsZWRnZWRIABIyCgtjb29yZGluYXRlZBgXIAEoCzIbLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVkSAASLgoJaW5zcGVjdGVkGBggASgLMhkuYW5uZWFsLnBlZXIudjEuSW5zcGVjdGVkSAASMQoLa2V5c19saXN0ZWQYGSABKAsyGi5hbm5lYWwucGVlci52MS5LZXlzTGlzdGVkSAASLAoIZ29zc2lwZWQYGiABKAsyGC5hbm5lYWwucGVlci52MS5Hb3NzaXBlZEgAEjoKEHBlZXJfY2hlY2tfcmVwbHkYHCABKAsyHi5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXBseUgAEiwKCHJlcG9ydGVkGB0gASgLMhguYW5uZWFsLnBlZXIudjEuUmVwb3J0ZWRIABIqCgdmYWlsdXJlGB4gASgLMhcuYW5uZWFsLnBlZXIudjEuRmFpbHVyZUgAEkEKEmFudGlfZW50cm9weV9yZXBseRghIAEoCzIjLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVzcG9uc2VIABIsCghwcm9ncmVzcxgiIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb2dyZXNzSAASOQoPbGVhdmVzX2NvbXBhcmVkGCMgASgLMh4uYW5uZWFsLnBlZXIudjEuTGVhdmVzQ29tcGFyZWRIABIvCgphc2tfc3RhdHVzGGQgASgLMhkuYW5uZWFsLnBlZXIudjEuQXNrU3RhdHVzSAASMQoLbm9kZV9zdGF0dXMYZSABKAsyGi5hbm5lYWwucGVlci52MS5Ob2RlU3RhdHVzSAASKwoIYXNrX2xvYWQYaCABKAsyFy5hbm5lYWwucGVlci52MS5Bc2tMb2FkSAASJAoEbG9hZBhpIAEoCzIULmFubmVhbC5wZWVyLnYxLkxvYWRIABI1Cg1jb3VudF9idWNrZXRzGGogASgLMhwuYW5uZWFsLnBlZXIudjEuQ291bnRCdWNrZXRzSAASOQoPYnVja2V0c19jb3VudGVkGGsgASgLMh4uYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWRIABIiCgNhY3QYbCABKAsyEy5hbm5lYWwucGVlci52MS5BY3RIABImCgVhY3RlZBhtIAEoCzIVLmFubmVhbC5wZWVyLnYxLkFjdGVkSAASKgoHcmVzZXJ2ZRg8IAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlc2VydmVIABImCgVyZWxheRgyIAEoCzIVLmFubmVhbC5wZWVyLnYxLlJlbGF5SAASKgoHcmVsYXllZBgzIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRIABIvCgpzdW1fbGVhdmVzGFAgASgLMhkuYW5uZWFsLnBlZXIudjEuU3VtTGVhdmVzSAASMQoLcmVhZF9sZWF2ZXMYUSABKAsyGi5hbm5lYWwucGVlci52MS5SZWFkTGVhdmVzSAASLwoKbGlzdF9oaW50cxhSIAEoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RIaW50c0gAEjMKDGFza19zY2hlZHVsZRhTIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1NjaGVkdWxlSAASNQoNbGVhdmVzX3N1bW1lZBhUIAEoCzIcLmFubmVhbC5wZWVyLnYxLkxlYXZlc1N1bW1lZEgAEjEKC2xlYXZlc19yZWFkGFUgASgLMhouYW5uZWFsLnBlZXIudjEuTGVhdmVzUmVhZEgAEjMKDGhpbnRzX2xpc3RlZBhWIAEoCzIbLmFubmVhbC5wZWVyLnYxLkhpbnRzTGlzdGVkSAASNwoOc2NoZWR1bGVfc3RhdGUYVyABKAsyHS5hbm5lYWwucGVlci52MS5TY2hlZHVsZVN0YXRlSAASLgoJc3Vic2NyaWJlGHggASgLMhkuYW5uZWFsLnBlZXIudjEuU3Vic2NyaWJlSAASMAoKc3Vic2NyaWJlZBh5IAEoCzIaLmFubmVhbC5wZWVyLnYxLlN1YnNjcmliZWRIABIoCgZub3RpZnkYeiABKAsyFi5hbm5lYWwucGVlci52MS5Ob3RpZnlIABIpCgZyZXNpZ24YjAEgASgLMhYuYW5uZWFsLnBlZXIudjEuUmVzaWduSAASKwoHcHJlcGFyZRiNASABKAsyFy5hbm5lYWwucGVlci52MS5QcmVwYXJlSAASNgoNcmVhZF9hY2NlcHRlZBiOASABKAsyHC5hbm5lYWwucGVlci52MS5SZWFkQWNjZXB0ZWRIABIpCgZhY2NlcHQYjwEgASgLMhYuYW5uZWFsLnBlZXIudjEuQWNjZXB0SAASJQoEdm90ZRiQASABKAsyFC5hbm5lYWwucGVlci52MS5Wb3RlSAASKwoHcHJvcG9zZRiRASABKAsyFy5hbm5lYWwucGVlci52MS5Qcm9wb3NlSAASLQoIcHJvcG9zZWQYkgEgASgLMhguYW5uZWFsLnBlZXIudjEuUHJvcG9zZWRIABIyCgthc2tfYmFsbG90cxiTASABKAsyGi5hbm5lYWwucGVlci52MS5Bc2tCYWxsb3RzSAASKwoHYmFsbG90cxiUASABKAsyFy5hbm5lYWwucGVlci52MS5CYWxsb3RzSAASMgoLcmVkaXNfc3RhdGUYoAEgASgLMhouYW5uZWFsLnBlZXIudjEuUmVkaXNTdGF0ZUgAEj0KEXJlZGlzX3N0YXRlX3JlcGx5GKEBIAEoCzIfLmFubmVhbC5wZWVyLnYxLlJlZGlzU3RhdGVSZXBseUgAQgYKBGJvZHkivAEKBFBpbmcSFgoOYWNjZXB0c193cml0ZXMYAiABKAgSDgoGYmVoaW5kGAMgASgIEigKBWhpbnRzGAQgAygLMhkuYW5uZWFsLnBlZXIudjEuSGludENvdW50EhAKCHN0b3BwaW5nGAUgASgIEhQKDHRhYmxlX2RpZ2VzdBgGIAEoDBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzaxINCgVhbGVydBgoIAEoCCJiCglTdWJzY3JpYmUSDAoEZmVlZBgBIAEoDRIQCghpc19maXJzdBgCIAEoCBILCgNhZGQYAyADKAwSDgoGcmVtb3ZlGAQgAygMEhgKEHdhbnRzX2NoZWNrcG9pbnQYBSABKAgiWwoKU3Vic2NyaWJlZBIQCghpc19rbm93bhgBIAEoCBINCgVlcG9jaBgCIAEoCRIRCgl3YXRlcm1hcmsYAyABKAwSGQoRZXhwaXJlZF9iZWZvcmVfbXMYBCABKAEiFwoGTm90aWZ5Eg0KBXBhdGhzGAEgAygMIk8KCEZ1bGxEaXNrEhIKCmZyZWVfYnl0ZXMYASABKAQSFgoObWluX2ZyZWVfYnl0ZXMYAiABKAQSFwoPYWNjZXB0c19kZWxldGVzGAMgASgIIjoKCUhpbnRDb3VudBIOCgZ0YXJnZXQYASABKAkSDQoFY291bnQYAiABKA0SDgoGcGxhY2VzGAMgASgMIr8BCgRQb25nEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghjbG9ja19tcxgFIAEoARIQCghzdG9wcGluZxgGIAEoCBIUCgx0YWJsZV9kaWdlc3QYByABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2sicwoEUmVhZBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhMKC29iamVjdF9oYXNoGAMgASgMEhAKCGZhbGxiYWNrGAQgASgIEhYKDnJlc2VydmVkX2J5dGVzGAUgASgNEg8KB3dhaXRfbXMYBiABKA0iZQoJUmVhZFJlcGx5EgwKBHNhbWUYASABKAgSDgoGb2JqZWN0GAIgASgMEhYKDndpdGhoZWxkX2J5dGVzGAMgASgNEg8KB2RhbWFnZWQYBCABKAgSEQoJd2F0ZXJtYXJrGAUgASgMIj8KB1Jlc2VydmUSDQoFYnl0ZXMYASABKA0SFAoMaXNfZm9yd2FyZGVkGAIgASgIEg8KB3dhaXRfbXMYAyABKA0iWAoJUmVwbGljYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCBIOCgZzZW5kZXIYMiABKAki2wEKBVJlbGF5Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCBIxCglyZWNlaXZlcnMYBSADKAsyHi5hbm5lYWwucGVlci52MS5SZWxheS5SZWNlaXZlchISCgp0aW1lb3V0X21zGAYgASgNEg8KB2F3YWl0ZWQYByABKAgSEQoJbGluZ2VyX21zGAggASgNGioKCFJlY2VpdmVyEgwKBG5vZGUYASABKAkSEAoIaGludF9mb3IYAiABKAkiGQoHUmVsYXllZBIOCgZzdG9yZWQYASABKA0iSAoJU3RvcmVIaW50Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnRhcmdldBgEIAEoCSIjCgxBY2tub3dsZWRnZWQSEwoLcXVhcmFudGluZWQYASABKAwi2QMKCkNvb3JkaW5hdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIRCgl0b21ic3RvbmUYAyABKAgSDQoFdmFsdWUYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEiIKBG1ldGEYBiADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEg4KBnR0bF9tcxgHIAEoBBIPCgdjb250ZXh0GAggASgMEhcKD2NvdmVyc19hbGxfaGVsZBgKIAEoCBIUCgx3cml0ZV9xdW9ydW0YCyABKAkSEgoKdGltZW91dF9tcxgMIAEoDRIVCg1yZXR1cm5fb2JqZWN0GA0gASgIEg4KBnN0cmljdBgOIAEoCBITCgthc19mYWxsYmFjaxgPIAEoCBIUCgxsb2NhbF9yZWdpb24YECABKAkSFAoMbm90X2FmdGVyX21zGBEgASgEEhIKCmhlYWRzX29ubHkYEiABKAgSDQoFc3RhbXAYEyABKAwSEgoKb25seV9zdGFtcBgUIAEoCBIVCg1leHBpcmVzX2F0X21zGFogASgEEikKCHNpYmxpbmdzGFsgAygLMhcuYW5uZWFsLnBlZXIudjEuU2libGluZxINCgVwYXRjaBhcIAEoDCJpCgdTaWJsaW5nEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIiCgRtZXRhGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIVCg1leHBpcmVzX2F0X21zGAQgASgEIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSKvAQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQSDQoFc3RhbXAYCiABKAwiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwijAEKCExpc3RLZXlzEg4KBmJ1Y2tldBgBIAEoDBINCgVzdGFydBgCIAEoDBILCgNlbmQYAyABKAwSDwoHcmV2ZXJzZRgEIAEoCBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgAygJEhEKCXdpdGhfZGVhZBgIIAEoCCJTCgpLZXlzTGlzdGVkEicKBGtleXMYASADKAsyGS5hbm5lYWwucGVlci52MS5MaXN0ZWRLZXkSDAoEbGFzdBgCIAEoDBIOCgZzZXJ2ZWQYAyABKAwiYQoJTGlzdGVkS2V5EgsKA2tleRgBIAEoDBITCgtvYmplY3RfaGFzaBgCIAEoDBIMCgRsaXZlGAMgASgIEhMKC3ZhbHVlX2J5dGVzGAQgASgNEg8KB2hlYWRlcnMYBSABKAwilwEKD0NsdXN0ZXJNZXRhZGF0YRInCgdtZW1iZXJzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuTWVtYmVyEgoKAmlkGAMgASgJEicKB2xheW91dHMYBiADKAsyFi5hbm5lYWwucGVlci52MS5MYXlvdXQSJgoGc3RhZ2VkGAcgASgLMhYuYW5uZWFsLnBlZXIudjEuU3RhZ2VkIqEBCgZNZW1iZXISCgoCaWQYASABKAkSDwoHdmVyc2lvbhgCIAEoBBINCgVzdGF0ZRgDIAEoCRIMCgRodHRwGAQgASgJEgwKBHBlZXIYBSABKAkSDAoEem9uZRgGIAEoCRIOCgZyZWdpb24YByABKAkSDgoGd2VpZ2h0GAggASgNEgwKBGhvc3QYCSABKAkSEwoLc2hhcmVkX2h0dHAYCiABKAkisgEKBkJ1Y2tldBISCgpnZW5lcmF0aW9uGAEgASgEEgwKBHR5cGUYAiABKAkSMgoLdHRsX3NlY29uZHMYAyABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEigKAXIYBCABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEigKAXcYBSABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nIj8KDUJ1Y2tldFNldHRpbmcSDwoHdmVyc2lvbhgBIAEoBBIOCgZ3cml0ZXIYAiABKAkSDQoFdmFsdWUYAyABKAkiNwoLVGFibGVSZWNvcmQSDAoEa2luZBgBIAEoCRILCgNrZXkYAiABKAkSDQoFdmFsdWUYAyABKAwihAEKBkdvc3NpcBISCgpjbHVzdGVyX2lkGAEgASgJEiwKB3JlY29yZHMYAiADKAsyGy5hbm5lYWwucGVlci52MS5UYWJsZVJlY29yZBISCgp3YW50c19wYWdlGAMgASgIEhUKDWdyb3VwX2RpZ2VzdHMYBCABKAwSDQoFYWZ0ZXIYBSABKAkifgoIR29zc2lwZWQSEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSDAoEbmV4dBgDIAEoCRIOCgZkaWdlc3QYBCABKAwSEgoKaXNfcGFydGlhbBgFIAEoCCKtAQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRIMCgRyb2xlGAMgASgJEg8KB2J1Y2tldHMYBCADKAkSDAoEaGFzaBgFIAEoDBISCgpjcmVhdGVkX2J5GAYgASgJEhUKDWNyZWF0ZWRfYXRfbXMYByABKAQSFQoNZXhwaXJlc19hdF9tcxgIIAEoBBIVCg1yZXZva2VkX2F0X21zGAkgASgEIk0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMEg4KBmJhbGxvdBgEIAEoDSIyCg5QZWVyQ2hlY2tSZXBseRINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKjAQoPUmVnaW9uU3RhdGVtZW50Eg8KB3ZlY3RvcnMYASADKAwSNwoHcmVnaW9ucxgCIAMoCzImLmFubmVhbC5wZWVyLnYxLlJlZ2lvblN0YXRlbWVudC5SZWdpb24aRgoGUmVnaW9uEgwKBG5hbWUYASABKAkSFgoOZ2F0aGVyZWRfaW5kZXgYAiABKA0SFgoOY29tcGxldGVfaW5kZXgYAyABKA0iiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_consistent, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKcAQoLTGlua01lc3NhZ2USJQoGZnJhbWVzGAEgAygLMhUuYW5uZWFsLnBlZXIudjEuRnJhbWUSLAoJaGFuZHNoYWtlGAIgASgLMhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlEiQKBXBpZWNlGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUGllY2USEgoKY29tcHJlc3NlZBgyIAEoDCI6CgVQaWVjZRITCgt0b3RhbF9ieXRlcxgBIAEoDRIOCgZvZmZzZXQYAiABKA0SDAoEZGF0YRgDIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIpECCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJIr0YCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIUCgt0cmFjZXBhcmVudBjIASABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIkCgRyZWFkGAQgASgLMhQuYW5uZWFsLnBlZXIudjEuUmVhZEgAEi4KCXJlcGxpY2F0ZRgFIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0ZUgAEjAKCmNvb3JkaW5hdGUYBiABKAsyGi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlSAASKgoHaW5zcGVjdBgHIAEoCzIXLmFubmVhbC5wZWVyLnYxLkluc3BlY3RIABItCglsaXN0X2tleXMYCCABKAsyGC5hbm5lYWwucGVlci52MS5MaXN0S2V5c0gAEigKBmdvc3NpcBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkdvc3NpcEgAEi8KCnN0b3JlX2hpbnQYCyABKAsyGS5hbm5lYWwucGVlci52MS5TdG9yZUhpbnRIABI2CgpwZWVyX2NoZWNrGAwgASgLMiAuYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVxdWVzdEgAEigKBnJlcG9ydBgNIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlcG9ydEgAEjoKDGFudGlfZW50cm9weRgQIAEoCzIiLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVxdWVzdEgAEjMKDGFza19wcm9ncmVzcxgRIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1Byb2dyZXNzSAASNwoOY29tcGFyZV9sZWF2ZXMYEiABKAsyHS5hbm5lYWwucGVlci52MS5Db21wYXJlTGVhdmVzSAASJAoEaW5pdBgTIAEoCzIULmFubmVhbC5wZWVyLnYxLkluaXRIABIkCgRwb25nGBQgASgLMhQuYW5uZWFsLnBlZXIudjEuUG9uZ0gAEi8KCnJlYWRfcmVwbHkYFSABKAsyGS5hbm5lYWwucGVlci52MS5SZWFkUmVwbHlIABI0CgxhY2tub3dsZWRnZWQYFiABKAsyHC5hbm5lYWwucGVlci52MS5BY2tub3dsZWRnZWRIABIyCgtjb29yZGluYXRlZBgXIAEoCzIbLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVkSAASLgoJaW5zcGVjdGVkGBggASgLMhkuYW5uZWFsLnBlZXIudjEuSW5zcGVjdGVkSAASMQoLa2V5c19saXN0ZWQYGSABKAsyGi5hbm5lYWwucGVlci52MS5LZXlzTGlzdGVkSAASLAoIZ29zc2lwZWQYGiABKAsyGC5hbm5lYWwucGVlci52MS5Hb3NzaXBlZEgAEjoKEHBlZXJfY2hlY2tfcmVwbHkYHCABKAsyHi5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXBseUgAEiwKCHJlcG9ydGVkGB0gASgLMhguYW5uZWFsLnBlZXIudjEuUmVwb3J0ZWRIABIqCgdmYWlsdXJlGB4gASgLMhcuYW5uZWFsLnBlZXIudjEuRmFpbHVyZUgAEkEKEmFudGlfZW50cm9weV9yZXBseRghIAEoCzIjLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVzcG9uc2VIABIsCghwcm9ncmVzcxgiIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb2dyZXNzSAASOQoPbGVhdmVzX2NvbXBhcmVkGCMgASgLMh4uYW5uZWFsLnBlZXIudjEuTGVhdmVzQ29tcGFyZWRIABIvCgphc2tfc3RhdHVzGGQgASgLMhkuYW5uZWFsLnBlZXIudjEuQXNrU3RhdHVzSAASMQoLbm9kZV9zdGF0dXMYZSABKAsyGi5hbm5lYWwucGVlci52MS5Ob2RlU3RhdHVzSAASKwoIYXNrX2xvYWQYaCABKAsyFy5hbm5lYWwucGVlci52MS5Bc2tMb2FkSAASJAoEbG9hZBhpIAEoCzIULmFubmVhbC5wZWVyLnYxLkxvYWRIABI1Cg1jb3VudF9idWNrZXRzGGogASgLMhwuYW5uZWFsLnBlZXIudjEuQ291bnRCdWNrZXRzSAASOQoPYnVja2V0c19jb3VudGVkGGsgASgLMh4uYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWRIABIiCgNhY3QYbCABKAsyEy5hbm5lYWwucGVlci52MS5BY3RIABImCgVhY3RlZBhtIAEoCzIVLmFubmVhbC5wZWVyLnYxLkFjdGVkSAASKgoHcmVzZXJ2ZRg8IAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlc2VydmVIABImCgVyZWxheRgyIAEoCzIVLmFubmVhbC5wZWVyLnYxLlJlbGF5SAASKgoHcmVsYXllZBgzIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRIABIvCgpzdW1fbGVhdmVzGFAgASgLMhkuYW5uZWFsLnBlZXIudjEuU3VtTGVhdmVzSAASMQoLcmVhZF9sZWF2ZXMYUSABKAsyGi5hbm5lYWwucGVlci52MS5SZWFkTGVhdmVzSAASLwoKbGlzdF9oaW50cxhSIAEoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RIaW50c0gAEjMKDGFza19zY2hlZHVsZRhTIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1NjaGVkdWxlSAASNQoNbGVhdmVzX3N1bW1lZBhUIAEoCzIcLmFubmVhbC5wZWVyLnYxLkxlYXZlc1N1bW1lZEgAEjEKC2xlYXZlc19yZWFkGFUgASgLMhouYW5uZWFsLnBlZXIudjEuTGVhdmVzUmVhZEgAEjMKDGhpbnRzX2xpc3RlZBhWIAEoCzIbLmFubmVhbC5wZWVyLnYxLkhpbnRzTGlzdGVkSAASNwoOc2NoZWR1bGVfc3RhdGUYVyABKAsyHS5hbm5lYWwucGVlci52MS5TY2hlZHVsZVN0YXRlSAASLgoJc3Vic2NyaWJlGHggASgLMhkuYW5uZWFsLnBlZXIudjEuU3Vic2NyaWJlSAASMAoKc3Vic2NyaWJlZBh5IAEoCzIaLmFubmVhbC5wZWVyLnYxLlN1YnNjcmliZWRIABIoCgZub3RpZnkYeiABKAsyFi5hbm5lYWwucGVlci52MS5Ob3RpZnlIABIxCgtjaGVja19zdGFtcBh7IAEoCzIaLmFubmVhbC5wZWVyLnYxLkNoZWNrU3RhbXBIABI1Cg1zdGFtcF9jaGVja2VkGHwgASgLMhwuYW5uZWFsLnBlZXIudjEuU3RhbXBDaGVja2VkSAASKQoGcmVzaWduGIwBIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlc2lnbkgAEisKB3ByZXBhcmUYjQEgASgLMhcuYW5uZWFsLnBlZXIudjEuUHJlcGFyZUgAEjYKDXJlYWRfYWNjZXB0ZWQYjgEgASgLMhwuYW5uZWFsLnBlZXIudjEuUmVhZEFjY2VwdGVkSAASKQoGYWNjZXB0GI8BIAEoCzIWLmFubmVhbC5wZWVyLnYxLkFjY2VwdEgAEiUKBHZvdGUYkAEgASgLMhQuYW5uZWFsLnBlZXIudjEuVm90ZUgAEisKB3Byb3Bvc2UYkQEgASgLMhcuYW5uZWFsLnBlZXIudjEuUHJvcG9zZUgAEi0KCHByb3Bvc2VkGJIBIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb3Bvc2VkSAASMgoLYXNrX2JhbGxvdHMYkwEgASgLMhouYW5uZWFsLnBlZXIudjEuQXNrQmFsbG90c0gAEisKB2JhbGxvdHMYlAEgASgLMhcuYW5uZWFsLnBlZXIudjEuQmFsbG90c0gAEjIKC2FjY2VwdF9sb3NzGJsBIAEoCzIaLmFubmVhbC5wZWVyLnYxLkFjY2VwdExvc3NIABIyCgtyZWRpc19zdGF0ZRigASABKAsyGi5hbm5lYWwucGVlci52MS5SZWRpc1N0YXRlSAASPQoRcmVkaXNfc3RhdGVfcmVwbHkYoQEgASgLMh8uYW5uZWFsLnBlZXIudjEuUmVkaXNTdGF0ZVJlcGx5SABCBgoEYm9keSK8AQoEUGluZxIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIc3RvcHBpbmcYBSABKAgSFAoMdGFibGVfZGlnZXN0GAYgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEg0KBWFsZXJ0GCggASgIIm8KCVN1YnNjcmliZRIMCgRmZWVkGAEgASgNEhAKCGlzX2ZpcnN0GAIgASgIEgsKA2FkZBgDIAMoDBIOCgZyZW1vdmUYBCADKAwSGAoQd2FudHNfY2hlY2twb2ludBgFIAEoCBILCgNydW4YBiABKAEiKAoKQ2hlY2tTdGFtcBILCgNydW4YASABKAESDQoFY291bnQYAiABKAEiIAoMU3RhbXBDaGVja2VkEhAKCGlzX2tub3duGAEgASgIIlsKClN1YnNjcmliZWQSEAoIaXNfa25vd24YASABKAgSDQoFZXBvY2gYAiABKAkSEQoJd2F0ZXJtYXJrGAMgASgMEhkKEWV4cGlyZWRfYmVmb3JlX21zGAQgASgBIhcKBk5vdGlmeRINCgVwYXRocxgBIAMoDCJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCK/AQoEUG9uZxIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESEAoIc3RvcHBpbmcYBiABKAgSFAoMdGFibGVfZGlnZXN0GAcgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrInMKBFJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtvYmplY3RfaGFzaBgDIAEoDBIQCghmYWxsYmFjaxgEIAEoCBIWCg5yZXNlcnZlZF9ieXRlcxgFIAEoDRIPCgd3YWl0X21zGAYgASgNImUKCVJlYWRSZXBseRIMCgRzYW1lGAEgASgIEg4KBm9iamVjdBgCIAEoDBIWCg53aXRoaGVsZF9ieXRlcxgDIAEoDRIPCgdkYW1hZ2VkGAQgASgIEhEKCXdhdGVybWFyaxgFIAEoDCI/CgdSZXNlcnZlEg0KBWJ5dGVzGAEgASgNEhQKDGlzX2ZvcndhcmRlZBgCIAEoCBIPCgd3YWl0X21zGAMgASgNIlgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSDgoGc2VuZGVyGDIgASgJItsBCgVSZWxheRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSMQoJcmVjZWl2ZXJzGAUgAygLMh4uYW5uZWFsLnBlZXIudjEuUmVsYXkuUmVjZWl2ZXISEgoKdGltZW91dF9tcxgGIAEoDRIPCgdhd2FpdGVkGAcgASgIEhEKCWxpbmdlcl9tcxgIIAEoDRoqCghSZWNlaXZlchIMCgRub2RlGAEgASgJEhAKCGhpbnRfZm9yGAIgASgJIhkKB1JlbGF5ZWQSDgoGc3RvcmVkGAEgASgNIkgKCVN0b3JlSGludBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZ0YXJnZXQYBCABKAkiIwoMQWNrbm93bGVkZ2VkEhMKC3F1YXJhbnRpbmVkGAEgASgMItkDCgpDb29yZGluYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEQoJdG9tYnN0b25lGAMgASgIEg0KBXZhbHVlGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRIiCgRtZXRhGAYgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIOCgZ0dGxfbXMYByABKAQSDwoHY29udGV4dBgIIAEoDBIXCg9jb3ZlcnNfYWxsX2hlbGQYCiABKAgSFAoMd3JpdGVfcXVvcnVtGAsgASgJEhIKCnRpbWVvdXRfbXMYDCABKA0SFQoNcmV0dXJuX29iamVjdBgNIAEoCBIOCgZzdHJpY3QYDiABKAgSEwoLYXNfZmFsbGJhY2sYDyABKAgSFAoMbG9jYWxfcmVnaW9uGBAgASgJEhQKDG5vdF9hZnRlcl9tcxgRIAEoBBISCgpoZWFkc19vbmx5GBIgASgIEg0KBXN0YW1wGBMgASgMEhIKCm9ubHlfc3RhbXAYFCABKAgSFQoNZXhwaXJlc19hdF9tcxhaIAEoBBIpCghzaWJsaW5ncxhbIAMoCzIXLmFubmVhbC5wZWVyLnYxLlNpYmxpbmcSDQoFcGF0Y2gYXCABKAwiaQoHU2libGluZxINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSIgoEbWV0YRgDIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESFQoNZXhwaXJlc19hdF9tcxgEIAEoBCIjCgRNZXRhEgwKBG5hbWUYASABKAkSDQoFdmFsdWUYAiABKAkirwEKC0Nvb3JkaW5hdGVkEg8KB2NvbnRleHQYASABKAwSFAoMY29udGVudF9oYXNoGAMgASgMEhAKCGFuc3dlcmVkGAQgASgNEg0KBWFza2VkGAUgASgNEg4KBm9iamVjdBgGIAEoDBIOCgZoaW50ZWQYByABKA0SEgoKaGVhZHNfb25seRgIIAEoCBIVCg1leHBpcmVzX2F0X21zGAkgASgEEg0KBXN0YW1wGAogASgMIiYKB0luc3BlY3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDCIqCglJbnNwZWN0ZWQSDQoFc3RhdGUYASABKAkSDgoGb2JqZWN0GAIgASgMIowBCghMaXN0S2V5cxIOCgZidWNrZXQYASABKAwSDQoFc3RhcnQYAiABKAwSCwoDZW5kGAMgASgMEg8KB3JldmVyc2UYBCABKAgSDQoFbGltaXQYBSABKA0SDgoGbm93X21zGAYgASgBEhEKCWhpbnRzX2ZvchgHIAMoCRIRCgl3aXRoX2RlYWQYCCABKAgiUwoKS2V5c0xpc3RlZBInCgRrZXlzGAEgAygLMhkuYW5uZWFsLnBlZXIudjEuTGlzdGVkS2V5EgwKBGxhc3QYAiABKAwSDgoGc2VydmVkGAMgASgMImEKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBITCgt2YWx1ZV9ieXRlcxgEIAEoDRIPCgdoZWFkZXJzGAUgASgMIpcBCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchIKCgJpZBgDIAEoCRInCgdsYXlvdXRzGAYgAygLMhYuYW5uZWFsLnBlZXIudjEuTGF5b3V0EiYKBnN0YWdlZBgHIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN0YWdlZCKhAQoGTWVtYmVyEgoKAmlkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDQoFc3RhdGUYAyABKAkSDAoEaHR0cBgEIAEoCRIMCgRwZWVyGAUgASgJEgwKBHpvbmUYBiABKAkSDgoGcmVnaW9uGAcgASgJEg4KBndlaWdodBgIIAEoDRIMCgRob3N0GAkgASgJEhMKC3NoYXJlZF9odHRwGAogASgJIrIBCgZCdWNrZXQSEgoKZ2VuZXJhdGlvbhgBIAEoBBIMCgR0eXBlGAIgASgJEjIKC3R0bF9zZWNvbmRzGAMgASgLMh0uYW5uZWFsLnBlZXIudjEuQnVja2V0U2V0dGluZxIoCgFyGAQgASgLMh0uYW5uZWFsLnBlZXIudjEuQnVja2V0U2V0dGluZxIoCgF3GAUgASgLMh0uYW5uZWFsLnBlZXIudjEuQnVja2V0U2V0dGluZyI/Cg1CdWNrZXRTZXR0aW5nEg8KB3ZlcnNpb24YASABKAQSDgoGd3JpdGVyGAIgASgJEg0KBXZhbHVlGAMgASgJIjcKC1RhYmxlUmVjb3JkEgwKBGtpbmQYASABKAkSCwoDa2V5GAIgASgJEg0KBXZhbHVlGAMgASgMIoQBCgZHb3NzaXASEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSEgoKd2FudHNfcGFnZRgDIAEoCBIVCg1ncm91cF9kaWdlc3RzGAQgASgMEg0KBWFmdGVyGAUgASgJIn4KCEdvc3NpcGVkEhIKCmNsdXN0ZXJfaWQYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLmFubmVhbC5wZWVyLnYxLlRhYmxlUmVjb3JkEgwKBG5leHQYAyABKAkSDgoGZGlnZXN0GAQgASgMEhIKCmlzX3BhcnRpYWwYBSABKAgirQEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIPCgdidWNrZXRzGAQgAygJEgwKBGhhc2gYBSABKAwSEgoKY3JlYXRlZF9ieRgGIAEoCRIVCg1jcmVhdGVkX2F0X21zGAcgASgEEhUKDWV4cGlyZXNfYXRfbXMYCCABKAQSFQoNcmV2b2tlZF9hdF9tcxgJIAEoBCJNChBQZWVyQ2hlY2tSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDAoEZG90cxgDIAEoDBIOCgZiYWxsb3QYBCABKAEiMgoOUGVlckNoZWNrUmVwbHkSDQoFdm90ZXMYASABKAwSEQoJd2F0ZXJtYXJrGAIgASgMIpsBCgZSZXBvcnQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg4KBndhbnRlZBgFIAEoDBINCgVhYm91dBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwinwEKCFJlcG9ydGVkEgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIPCgdjb250ZW50GAUgASgMEg4KBmhpbnRlZBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwiowEKD1JlZ2lvblN0YXRlbWVudBIPCgd2ZWN0b3JzGAEgAygMEjcKB3JlZ2lvbnMYAiADKAsyJi5hbm5lYWwucGVlci52MS5SZWdpb25TdGF0ZW1lbnQuUmVnaW9uGkYKBlJlZ2lvbhIMCgRuYW1lGAEgASgJEhYKDmdhdGhlcmVkX2luZGV4GAIgASgNEhYKDmNvbXBsZXRlX2luZGV4GAMgASgNIogBCg1SZWxheWVkUHJvb2ZzEg4KBnRhYmxlcxgBIAMoDBIzCgZwcm9vZnMYAiADKAsyIy5hbm5lYWwucGVlci52MS5SZWxheWVkUHJvb2ZzLlByb29mGjIKBVByb29mEgkKAWEYASABKAkSCQoBYhgCIAEoCRITCgt0YWJsZV9pbmRleBgDIAEoDSI5CgdGYWlsdXJlEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIPCgdkZXRhaWxzGAMgASgJMlQKCFBlZXJMaW5rEkgKCEV4Y2hhbmdlEhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UaGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZSgBMAFiBnByb3RvMw", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_consistent, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
 
 /**
  * @generated from message anneal.peer.v1.LinkMessage
@@ -646,6 +646,18 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "notify";
   } | {
     /**
+     * @generated from field: anneal.peer.v1.CheckStamp check_stamp = 123;
+     */
+    value: CheckStamp;
+    case: "checkStamp";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.StampChecked stamp_checked = 124;
+     */
+    value: StampChecked;
+    case: "stampChecked";
+  } | {
+    /**
      * @generated from field: anneal.peer.v1.Resign resign = 140;
      */
     value: Resign;
@@ -698,6 +710,12 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: Ballots;
     case: "ballots";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.AcceptLoss accept_loss = 155;
+     */
+    value: AcceptLoss;
+    case: "acceptLoss";
   } | {
     /**
      * @generated from field: anneal.peer.v1.RedisState redis_state = 160;
@@ -818,6 +836,13 @@ export type Subscribe = Message<"anneal.peer.v1.Subscribe"> & {
    * @generated from field: bool wants_checkpoint = 5;
    */
   wantsCheckpoint: boolean;
+
+  /**
+   * Names the sender's process in the stamps of its cursors.
+   *
+   * @generated from field: double run = 6;
+   */
+  run: number;
 };
 
 /**
@@ -826,6 +851,47 @@ export type Subscribe = Message<"anneal.peer.v1.Subscribe"> & {
  */
 export const SubscribeSchema: GenMessage<Subscribe> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 10);
+
+/**
+ * Asks whether the cluster has kept its data since a watching node gave a cursor this stamp.
+ *
+ * @generated from message anneal.peer.v1.CheckStamp
+ */
+export type CheckStamp = Message<"anneal.peer.v1.CheckStamp"> & {
+  /**
+   * @generated from field: double run = 1;
+   */
+  run: number;
+
+  /**
+   * @generated from field: double count = 2;
+   */
+  count: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.CheckStamp.
+ * Use `create(CheckStampSchema)` to create a new message.
+ */
+export const CheckStampSchema: GenMessage<CheckStamp> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 11);
+
+/**
+ * @generated from message anneal.peer.v1.StampChecked
+ */
+export type StampChecked = Message<"anneal.peer.v1.StampChecked"> & {
+  /**
+   * @generated from field: bool is_known = 1;
+   */
+  isKnown: boolean;
+};
+
+/**
+ * Describes the message anneal.peer.v1.StampChecked.
+ * Use `create(StampCheckedSchema)` to create a new message.
+ */
+export const StampCheckedSchema: GenMessage<StampChecked> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 12);
 
 /**
  * @generated from message anneal.peer.v1.Subscribed
@@ -865,7 +931,7 @@ export type Subscribed = Message<"anneal.peer.v1.Subscribed"> & {
  * Use `create(SubscribedSchema)` to create a new message.
  */
 export const SubscribedSchema: GenMessage<Subscribed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 11);
+  messageDesc(file_anneal_peer_v1_peer, 13);
 
 /**
  * The paths of keys that have changed. The response is Acknowledged.
@@ -884,7 +950,7 @@ export type Notify = Message<"anneal.peer.v1.Notify"> & {
  * Use `create(NotifySchema)` to create a new message.
  */
 export const NotifySchema: GenMessage<Notify> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 12);
+  messageDesc(file_anneal_peer_v1_peer, 14);
 
 /**
  * @generated from message anneal.peer.v1.FullDisk
@@ -915,7 +981,7 @@ export type FullDisk = Message<"anneal.peer.v1.FullDisk"> & {
  * Use `create(FullDiskSchema)` to create a new message.
  */
 export const FullDiskSchema: GenMessage<FullDisk> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 13);
+  messageDesc(file_anneal_peer_v1_peer, 15);
 
 /**
  * @generated from message anneal.peer.v1.HintCount
@@ -944,7 +1010,7 @@ export type HintCount = Message<"anneal.peer.v1.HintCount"> & {
  * Use `create(HintCountSchema)` to create a new message.
  */
 export const HintCountSchema: GenMessage<HintCount> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 14);
+  messageDesc(file_anneal_peer_v1_peer, 16);
 
 /**
  * @generated from message anneal.peer.v1.Pong
@@ -995,7 +1061,7 @@ export type Pong = Message<"anneal.peer.v1.Pong"> & {
  * Use `create(PongSchema)` to create a new message.
  */
 export const PongSchema: GenMessage<Pong> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 15);
+  messageDesc(file_anneal_peer_v1_peer, 17);
 
 /**
  * @generated from message anneal.peer.v1.Read
@@ -1045,7 +1111,7 @@ export type Read = Message<"anneal.peer.v1.Read"> & {
  * Use `create(ReadSchema)` to create a new message.
  */
 export const ReadSchema: GenMessage<Read> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 16);
+  messageDesc(file_anneal_peer_v1_peer, 18);
 
 /**
  * @generated from message anneal.peer.v1.ReadReply
@@ -1093,7 +1159,7 @@ export type ReadReply = Message<"anneal.peer.v1.ReadReply"> & {
  * Use `create(ReadReplySchema)` to create a new message.
  */
 export const ReadReplySchema: GenMessage<ReadReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 17);
+  messageDesc(file_anneal_peer_v1_peer, 19);
 
 /**
  * Asks for memory before a request of more than 256 KiB is sent on the same stream. The response is Acknowledged.
@@ -1126,7 +1192,7 @@ export type Reserve = Message<"anneal.peer.v1.Reserve"> & {
  * Use `create(ReserveSchema)` to create a new message.
  */
 export const ReserveSchema: GenMessage<Reserve> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 18);
+  messageDesc(file_anneal_peer_v1_peer, 20);
 
 /**
  * @generated from message anneal.peer.v1.Replicate
@@ -1169,7 +1235,7 @@ export type Replicate = Message<"anneal.peer.v1.Replicate"> & {
  * Use `create(ReplicateSchema)` to create a new message.
  */
 export const ReplicateSchema: GenMessage<Replicate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 19);
+  messageDesc(file_anneal_peer_v1_peer, 21);
 
 /**
  * Carries an object to another region once. The node that gets it passes it on to each receiver, as Replicate or
@@ -1234,7 +1300,7 @@ export type Relay = Message<"anneal.peer.v1.Relay"> & {
  * Use `create(RelaySchema)` to create a new message.
  */
 export const RelaySchema: GenMessage<Relay> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 20);
+  messageDesc(file_anneal_peer_v1_peer, 22);
 
 /**
  * @generated from message anneal.peer.v1.Relay.Receiver
@@ -1258,7 +1324,7 @@ export type Relay_Receiver = Message<"anneal.peer.v1.Relay.Receiver"> & {
  * Use `create(Relay_ReceiverSchema)` to create a new message.
  */
 export const Relay_ReceiverSchema: GenMessage<Relay_Receiver> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 20, 0);
+  messageDesc(file_anneal_peer_v1_peer, 22, 0);
 
 /**
  * @generated from message anneal.peer.v1.Relayed
@@ -1277,7 +1343,7 @@ export type Relayed = Message<"anneal.peer.v1.Relayed"> & {
  * Use `create(RelayedSchema)` to create a new message.
  */
 export const RelayedSchema: GenMessage<Relayed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 21);
+  messageDesc(file_anneal_peer_v1_peer, 23);
 
 /**
  * Stores a hint for an unreachable replica.
@@ -1315,7 +1381,7 @@ export type StoreHint = Message<"anneal.peer.v1.StoreHint"> & {
  * Use `create(StoreHintSchema)` to create a new message.
  */
 export const StoreHintSchema: GenMessage<StoreHint> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 22);
+  messageDesc(file_anneal_peer_v1_peer, 24);
 
 /**
  * The receiver has stored the object.
@@ -1336,7 +1402,7 @@ export type Acknowledged = Message<"anneal.peer.v1.Acknowledged"> & {
  * Use `create(AcknowledgedSchema)` to create a new message.
  */
 export const AcknowledgedSchema: GenMessage<Acknowledged> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 23);
+  messageDesc(file_anneal_peer_v1_peer, 25);
 
 /**
  * Forwards a write to its coordinator, which never forwards it again.
@@ -1482,7 +1548,7 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
  * Use `create(CoordinateSchema)` to create a new message.
  */
 export const CoordinateSchema: GenMessage<Coordinate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 24);
+  messageDesc(file_anneal_peer_v1_peer, 26);
 
 /**
  * @generated from message anneal.peer.v1.Sibling
@@ -1516,7 +1582,7 @@ export type Sibling = Message<"anneal.peer.v1.Sibling"> & {
  * Use `create(SiblingSchema)` to create a new message.
  */
 export const SiblingSchema: GenMessage<Sibling> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 25);
+  messageDesc(file_anneal_peer_v1_peer, 27);
 
 /**
  * @generated from message anneal.peer.v1.Meta
@@ -1538,7 +1604,7 @@ export type Meta = Message<"anneal.peer.v1.Meta"> & {
  * Use `create(MetaSchema)` to create a new message.
  */
 export const MetaSchema: GenMessage<Meta> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 26);
+  messageDesc(file_anneal_peer_v1_peer, 28);
 
 /**
  * @generated from message anneal.peer.v1.Coordinated
@@ -1607,7 +1673,7 @@ export type Coordinated = Message<"anneal.peer.v1.Coordinated"> & {
  * Use `create(CoordinatedSchema)` to create a new message.
  */
 export const CoordinatedSchema: GenMessage<Coordinated> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 27);
+  messageDesc(file_anneal_peer_v1_peer, 29);
 
 /**
  * @generated from message anneal.peer.v1.Inspect
@@ -1629,7 +1695,7 @@ export type Inspect = Message<"anneal.peer.v1.Inspect"> & {
  * Use `create(InspectSchema)` to create a new message.
  */
 export const InspectSchema: GenMessage<Inspect> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 28);
+  messageDesc(file_anneal_peer_v1_peer, 30);
 
 /**
  * @generated from message anneal.peer.v1.Inspected
@@ -1653,7 +1719,7 @@ export type Inspected = Message<"anneal.peer.v1.Inspected"> & {
  * Use `create(InspectedSchema)` to create a new message.
  */
 export const InspectedSchema: GenMessage<Inspected> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 29);
+  messageDesc(file_anneal_peer_v1_peer, 31);
 
 /**
  * Asks for the first keys of a range, from all partitions that the receiver may serve.
@@ -1721,7 +1787,7 @@ export type ListKeys = Message<"anneal.peer.v1.ListKeys"> & {
  * Use `create(ListKeysSchema)` to create a new message.
  */
 export const ListKeysSchema: GenMessage<ListKeys> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 30);
+  messageDesc(file_anneal_peer_v1_peer, 32);
 
 /**
  * @generated from message anneal.peer.v1.KeysListed
@@ -1754,7 +1820,7 @@ export type KeysListed = Message<"anneal.peer.v1.KeysListed"> & {
  * Use `create(KeysListedSchema)` to create a new message.
  */
 export const KeysListedSchema: GenMessage<KeysListed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 31);
+  messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
  * @generated from message anneal.peer.v1.ListedKey
@@ -1797,7 +1863,7 @@ export type ListedKey = Message<"anneal.peer.v1.ListedKey"> & {
  * Use `create(ListedKeySchema)` to create a new message.
  */
 export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 32);
+  messageDesc(file_anneal_peer_v1_peer, 34);
 
 /**
  * The value of the record of the kind "cluster". Its key is empty, and the members are sorted by id.
@@ -1833,7 +1899,7 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
  * Use `create(ClusterMetadataSchema)` to create a new message.
  */
 export const ClusterMetadataSchema: GenMessage<ClusterMetadata> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 33);
+  messageDesc(file_anneal_peer_v1_peer, 35);
 
 /**
  * @generated from message anneal.peer.v1.Member
@@ -1897,7 +1963,7 @@ export type Member = Message<"anneal.peer.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 34);
+  messageDesc(file_anneal_peer_v1_peer, 36);
 
 /**
  * The value of a record of the kind "bucket". Its key is the name of the bucket.
@@ -1940,7 +2006,7 @@ export type Bucket = Message<"anneal.peer.v1.Bucket"> & {
  * Use `create(BucketSchema)` to create a new message.
  */
 export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 35);
+  messageDesc(file_anneal_peer_v1_peer, 37);
 
 /**
  * The latest change of one property of a bucket.
@@ -1971,7 +2037,7 @@ export type BucketSetting = Message<"anneal.peer.v1.BucketSetting"> & {
  * Use `create(BucketSettingSchema)` to create a new message.
  */
 export const BucketSettingSchema: GenMessage<BucketSetting> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * One record of the gossiped table. The value is a ClusterMetadata, a Bucket, an AccessToken, a HistoryEntry and so on, by the kind.
@@ -2000,7 +2066,7 @@ export type TableRecord = Message<"anneal.peer.v1.TableRecord"> & {
  * Use `create(TableRecordSchema)` to create a new message.
  */
 export const TableRecordSchema: GenMessage<TableRecord> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * Sends records of the gossiped table, or asks for a page of it. The response follows once the sent records are durable.
@@ -2046,7 +2112,7 @@ export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
  * Use `create(GossipSchema)` to create a new message.
  */
 export const GossipSchema: GenMessage<Gossip> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * @generated from message anneal.peer.v1.Gossiped
@@ -2093,7 +2159,7 @@ export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
  * Use `create(GossipedSchema)` to create a new message.
  */
 export const GossipedSchema: GenMessage<Gossiped> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * An access token, without its secret. Of two records with one id, a revoked one wins.
@@ -2164,7 +2230,7 @@ export type AccessToken = Message<"anneal.peer.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 42);
 
 /**
  * Asks a replica to vote on versions that may be resurrected.
@@ -2192,7 +2258,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
   /**
    * For a consistent key, the ballot of the one version. Otherwise 0.
    *
-   * @generated from field: uint32 ballot = 4;
+   * @generated from field: double ballot = 4;
    */
   ballot: number;
 };
@@ -2202,7 +2268,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
  * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
 export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41);
+  messageDesc(file_anneal_peer_v1_peer, 43);
 
 /**
  * @generated from message anneal.peer.v1.PeerCheckReply
@@ -2229,7 +2295,7 @@ export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
  * Use `create(PeerCheckReplySchema)` to create a new message.
  */
 export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42);
+  messageDesc(file_anneal_peer_v1_peer, 44);
 
 /**
  * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
@@ -2305,7 +2371,7 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43);
+  messageDesc(file_anneal_peer_v1_peer, 45);
 
 /**
  * The receiver's state after merging a Report. Fields of the same name have the same meaning.
@@ -2365,7 +2431,7 @@ export type Reported = Message<"anneal.peer.v1.Reported"> & {
  * Use `create(ReportedSchema)` to create a new message.
  */
 export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 44);
+  messageDesc(file_anneal_peer_v1_peer, 46);
 
 /**
  * The content of a `regions` fact in an anti-entropy session.
@@ -2391,7 +2457,7 @@ export type RegionStatement = Message<"anneal.peer.v1.RegionStatement"> & {
  * Use `create(RegionStatementSchema)` to create a new message.
  */
 export const RegionStatementSchema: GenMessage<RegionStatement> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 45);
+  messageDesc(file_anneal_peer_v1_peer, 47);
 
 /**
  * @generated from message anneal.peer.v1.RegionStatement.Region
@@ -2422,7 +2488,7 @@ export type RegionStatement_Region = Message<"anneal.peer.v1.RegionStatement.Reg
  * Use `create(RegionStatement_RegionSchema)` to create a new message.
  */
 export const RegionStatement_RegionSchema: GenMessage<RegionStatement_Region> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 45, 0);
+  messageDesc(file_anneal_peer_v1_peer, 47, 0);
 
 /**
  * The content of a `proofs` fact in an anti-entropy session.
@@ -2448,7 +2514,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 46);
+  messageDesc(file_anneal_peer_v1_peer, 48);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -2477,7 +2543,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 46, 0);
+  messageDesc(file_anneal_peer_v1_peer, 48, 0);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -2509,7 +2575,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 47);
+  messageDesc(file_anneal_peer_v1_peer, 49);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one

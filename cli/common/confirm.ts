@@ -1,0 +1,21 @@
+import { CliExit, exitCodes } from './exit.ts'
+import type { Terminal } from './terminal.ts'
+
+/** Asks the user a question. Unless the answer is yes, it ends the command with the message `otherwise`. */
+export async function confirm(
+  terminal: Terminal,
+  question: string,
+  otherwise: string
+): Promise<void> {
+  if (!terminal.stdinIsInteractive) {
+    const message = `${otherwise}: there is no terminal to ask on, so confirm with --yes`
+    throw new CliExit(exitCodes.usage, message)
+  }
+  terminal.err(`${question} This cannot be undone. [y/N] `)
+  // A terminal delivers its input line by line.
+  for await (const line of terminal.stdin()) {
+    if (/^y(es)?$/i.test(Buffer.from(line).toString().trim())) return
+    break
+  }
+  throw new CliExit(exitCodes.failed, otherwise)
+}

@@ -1,0 +1,38 @@
+import type { Command } from 'commander'
+import { addCommand, clusterAction, type Invocation } from './common/command.ts'
+import { confirm } from './common/confirm.ts'
+import { CliExit, exitCodes } from './common/exit.ts'
+import { printable } from './common/format.ts'
+import type { Terminal } from './common/terminal.ts'
+import { showWarnings } from './node/wording.ts'
+
+export function registerRecover(program: Command, terminal: Terminal): void {
+  const command = addCommand(program, 'recover', {
+    summary: 'serve again after a majority has lost its disks',
+    details:
+      'The command says which confirmed writes may be lost, and asks. The running replicas then merge what they have, and go on. No node is removed. The exit code is 3 if some partitions stay blocked because most of their replicas are down.',
+    examples: ['recover', 'recover --yes']
+  }).option('-y, --yes', 'do not ask')
+  clusterAction(command, terminal, recover)
+}
+
+async function recover({
+  client,
+  options,
+  terminal,
+  print
+}: Invocation<{ readonly yes?: boolean }>) {
+  const plan = await client.planRecovery()
+  const isNeeded = plan.partitions.length > 0
+  if (isNeeded && !options.yes) {
+    for (const warning of plan.warnings) terminal.err(`warning: ${printable(warning)}\n`)
+    await confirm(terminal, 'Go on without those writes?', 'nothing was changed')
+  }
+  const done = isNeeded ? await client.recover() : plan
+  const outcome =
+    done.partitions.length > 0
+      ? 'the replicas are merging what they have; `anneal status` shows when they serve\n'
+      : 'there is nothing to recover, and nothing was changed\n'
+  await print(done, (paint) => showWarnings(done.warnings, paint) + outcome)
+  if (done.unreachable.length > 0) throw new CliExit(exitCodes.degraded)
+}

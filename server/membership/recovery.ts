@@ -1,0 +1,80 @@
+import { AnnealError } from '../../core/errors.ts'
+import { isMajorityOf } from '../../ring/voting-majority.ts'
+import { amount, names } from '../status/wording.ts'
+import { type Answers, type MembershipParts, reachableNodes } from './progress.ts'
+
+const timeoutMs = 5000
+
+/** The partitions whose consistent keys have no majority of intact disks. A node that does not answer may have lost its disk. */
+export function withoutIntactMajority(
+  { cluster: { ring }, ballotCatchUps }: MembershipParts,
+  answers: Answers,
+  dead: ReadonlySet<string>
+): number[] {
+  if (ballotCatchUps.report === null) return []
+  const unsound = new Map([...answers].map(([id, answer]) => [id, new Set(answer.unsound)]))
+  return [...Array(ring.partitions).keys()].filter((partition) => {
+    const isIntact = (id: string) => !dead.has(id) && unsound.get(id)?.has(partition) === false
+    return !ring.inForce.every((layout) => isMajorityOf(layout, partition, isIntact))
+  })
+}
+
+/** Describes what `anneal recover` would give up. `recoverySchema` explains the fields. */
+export function planRecovery(parts: MembershipParts, answers: Answers) {
+  const { ring, metadata } = parts.cluster
+  const dead = new Set([...ring.dead, ...(metadata.layouts.at(-1)?.dead ?? [])])
+  const isUp = (id: string) => answers.has(id)
+  const { partitions = [], unreachable = [] } = Object.groupBy(
+    withoutIntactMajority(parts, answers, dead),
+    (one) =>
+      ring.inForce.every((layout) => isMajorityOf(layout, one, isUp, dead))
+        ? 'partitions'
+        : 'unreachable'
+  )
+  const replicas = [...new Set(partitions.flatMap((one) => ring.replicas(one)))].sort()
+  const down = replicas.filter((id) => !isUp(id))
+  const lost = replicas.filter((id) => answers.get(id)?.unsound.length)
+  const warnings = [
+    partitions.length > 0 &&
+      `in ${amount(partitions.length, 'partition')}, confirmed writes that reached only ${names([...down, ...lost].sort())} may be lost: a counter may go back, a deleted key may return, and a held lock may be free`,
+    down.length > 0 && `those writes may be intact on ${names(down)}: try to start that first`,
+    unreachable.length > 0 &&
+      `most replicas of ${amount(unreachable.length, 'partition')} are down, which this cannot mend: start them, with empty directories if their disks are lost`
+  ].filter((warning) => typeof warning === 'string')
+  return { partitions, unreachable, down, lost, warnings }
+}
+
+/**
+ * Lets the partitions go on with what their replicas have, without the absent nodes (rule 15 of docs/internals/consistent.md).
+ * The new era comes first, because a remaining proposer may have a lower ballot than the lost writes had.
+ *
+ * Errors: `quorum_unavailable` if a node that is up does not answer.
+ */
+export async function acceptLoss(
+  parts: MembershipParts,
+  partitions: readonly number[],
+  absent: readonly string[]
+): Promise<void> {
+  const { selfId, peers, eras, ballotCatchUps, history, log } = parts
+  const detail = `confirmed writes may be lost in ${amount(partitions.length, 'partition')}`
+  log.warn({ partitions, absent }, `an operator has accepted that ${detail}`)
+  history.record({
+    kind: 'repair',
+    subject: 'recovery of a lost majority',
+    outcome: 'done',
+    detail
+  })
+  await eras.begin(0)
+  ballotCatchUps.acceptLoss(partitions, absent)
+  const tell = async (id: string) => {
+    const request = { kind: 'acceptLoss', partitions, absent } as const
+    if ((await peers.ask(id, 'small', request, timeoutMs)).kind === 'acknowledged') return
+    const message = `node ${id} did not confirm the recovery: run \`anneal recover\` again`
+    throw new AnnealError('quorum_unavailable', message)
+  }
+  await Promise.all(
+    reachableNodes(parts)
+      .filter((id) => id !== selfId)
+      .map(tell)
+  )
+}
