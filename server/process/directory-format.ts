@@ -1,13 +1,14 @@
 import { open, readdir, readFile, rename, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { crc32 } from 'node:zlib'
 import { AnnealError, messageOf } from '../../core/errors.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 
 /** Raise this number whenever a stored row or file changes its meaning. Format 1 had no format file. */
 export const directoryFormat = 4
 
-const formatFile = 'format'
-const formatPattern = /^anneal data format (\d{1,9})\n$/
+/** Either file is enough, so that damage to one does not keep the node from starting. */
+const formatFiles = ['format', 'format.copy']
 /** The database, and the copies that a salvage leaves beside it. */
 const databasePattern = /^db(\.|$)/
 
@@ -32,24 +33,48 @@ export async function claimDirectory(directory: string): Promise<void> {
 async function formatProblem(directory: string): Promise<string | null> {
   await makeDirectory(directory)
   const names = await readdir(directory)
-  if (names.includes(formatFile)) {
-    const [, format] = formatPattern.exec(await readFile(join(directory, formatFile), 'utf8')) ?? []
-    if (format === undefined) return `has an unreadable file "${formatFile}"`
-    return Number(format) === directoryFormat ? null : `has format ${format}`
+  const texts = await Promise.all(formatFiles.map((name) => readUnlessLost(join(directory, name))))
+  const formats = texts.map(parseFormat)
+  const other = formats.find((format) => format !== null && format !== directoryFormat)
+  if (other !== undefined) return `has format ${other}`
+  if (!formats.includes(directoryFormat)) {
+    if (names.includes('format')) return 'has an unreadable file "format"'
+    if (names.some((name) => databasePattern.test(name))) return 'has the earlier format 1'
   }
-  if (names.some((name) => databasePattern.test(name))) return 'has the earlier format 1'
-  await recordFormat(directory)
+  for (const [i, name] of formatFiles.entries()) {
+    if (texts[i] !== formatText(directoryFormat)) await recordFormat(directory, name)
+  }
   return null
 }
 
+function readUnlessLost(path: string): Promise<string> {
+  return readFile(path, 'utf8').catch((thrown: NodeJS.ErrnoException) => {
+    if (thrown.code === 'ENOENT' || thrown.code === 'EIO') return ''
+    throw thrown
+  })
+}
+
+/** Returns null for a damaged text. Earlier formats had only the first line. */
+function parseFormat(text: string): number | null {
+  const [line, digits] = /^anneal data format (\d{1,9})\n/.exec(text) ?? []
+  const format = Number(digits)
+  return text === line || text === formatText(format) ? format : null
+}
+
+/** The checksum tells a flipped digit from another format. */
+function formatText(format: number): string {
+  const line = `anneal data format ${format}\n`
+  return `${line}checksum ${crc32(line)}\n`
+}
+
 /**
- * Writes the format file durably, before the database exists. Otherwise a crash could leave a directory that looks like
+ * Writes a format file durably, before the database exists. Otherwise a crash could leave a directory that looks like
  * an earlier format.
  */
-async function recordFormat(directory: string): Promise<void> {
-  const partial = join(directory, `${formatFile}.part`)
-  await writeFile(partial, `anneal data format ${directoryFormat}\n`, { flush: true, mode: 0o600 })
-  await rename(partial, join(directory, formatFile))
+async function recordFormat(directory: string, name: string): Promise<void> {
+  const partial = join(directory, `${name}.part`)
+  await writeFile(partial, formatText(directoryFormat), { flush: true, mode: 0o600 })
+  await rename(partial, join(directory, name))
   const handle = await open(directory, 'r')
   await handle.sync().finally(() => handle.close())
 }

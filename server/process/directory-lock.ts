@@ -1,4 +1,4 @@
-import { chmod, readdir, stat } from 'node:fs/promises'
+import { chmod, readdir, rm, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { AnnealError } from '../../core/errors.ts'
 import { isLocked, openFiles } from '../../storage/leveldb/level.ts'
@@ -27,7 +27,7 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   const path = join(directory, 'lock')
   await makePrivate(directory)
   try {
-    const level = await openFiles(path, smallest)
+    const level = await openLock(path)
     return { mark: await markOf(path), release: () => level.close() }
   } catch (thrown) {
     if (!isLocked(thrown)) return { mark: '', release: async () => {} }
@@ -37,6 +37,17 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
       {},
       thrown
     )
+  }
+}
+
+/** The database holds nothing, so its files are replaced if they are damaged. Another process may hold the file LOCK. */
+async function openLock(path: string) {
+  try {
+    return await openFiles(path, smallest)
+  } catch (thrown) {
+    if (isLocked(thrown)) throw thrown
+    for (const name of await readdir(path)) if (name !== 'LOCK') await rm(join(path, name))
+    return openFiles(path, smallest)
   }
 }
 

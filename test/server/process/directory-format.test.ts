@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises'
+import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
@@ -32,5 +32,24 @@ test('a directory is usable after a crash during its first start, and at later s
   await claimDirectory(directory)
   await mkdir(join(directory, 'db'))
   await claimDirectory(directory)
-  assert.deepEqual((await readdir(directory)).sort(), ['db', 'format'])
+  assert.deepEqual((await readdir(directory)).sort(), ['db', 'format', 'format.copy'])
+})
+
+test('a format file is restored after a flip or a truncation at any byte, and after its loss', async (t) => {
+  const directory = await temporaryDirectory(t)
+  await claimDirectory(directory)
+  await mkdir(join(directory, 'db'))
+  const path = join(directory, 'format')
+  const intact = await readFile(path)
+  const damaged = [...intact].flatMap((byte, at) => [
+    intact.with(at, byte ^ 1),
+    intact.subarray(0, at)
+  ])
+  for (const bytes of [...damaged, null]) {
+    await (bytes === null ? rm(path) : writeFile(path, bytes))
+    await claimDirectory(directory)
+    assert.deepEqual(await readFile(path), intact)
+  }
+  await writeFile(path, 'anneal data format 3\n')
+  await assert.rejects(claimDirectory(directory), /has format 3/)
 })

@@ -24,3 +24,15 @@ test('a directory that cannot be locked raises no error here', async (t) => {
   await writeFile(file, '')
   await (await lockDirectory(file)).release()
 })
+
+test('a lock with damaged files still locks, and keeps its mark', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'anneal-lock-'))
+  t.after(() => rm(directory, { recursive: true, force: true }))
+  const first = await lockDirectory(directory)
+  await first.release()
+  await writeFile(join(directory, 'lock', 'CURRENT'), 'noise')
+  const second = await lockDirectory(directory)
+  assert.equal(second.mark, first.mark)
+  await assert.rejects(lockDirectory(directory), /in use/)
+  await second.release()
+})
