@@ -18,7 +18,7 @@ export interface NodePorts {
   readonly random: RandomSource
   readonly transport: Transport
   readonly database: Database
-  /** The database was salvaged from damaged files: any row may be missing or stale. */
+  /** The database was salvaged, or has lost synced batches: any row may be missing or stale. */
   readonly isSalvaged: boolean
   readonly log: Log
   /** The log for audit events. Unlike `log`, it is not rate-limited. */

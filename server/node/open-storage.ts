@@ -1,4 +1,4 @@
-import type { AnnealError } from '../../core/errors.ts'
+import { AnnealError } from '../../core/errors.ts'
 import type { Timers } from '../../core/ports.ts'
 import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
@@ -6,6 +6,7 @@ import { BucketCounts } from '../../storage/counts/bucket-counts.ts'
 import { stackDatabase } from '../../storage/leveldb/database-stack.ts'
 import { SpaceCounters } from '../../storage/leveldb/space-counters.ts'
 import { WriteThrottle } from '../../storage/leveldb/write-throttle.ts'
+import { areFilesDamaged } from '../../storage/rows/damage.ts'
 import { readsInFlightMaxOf } from '../../storage/rows/disk-reads.ts'
 import {
   countsRange,
@@ -169,9 +170,21 @@ async function openTreeKeeper(
     log: ports.log,
     store,
     trees,
+    checkTables: tableCheck(ports),
     events: { onLeafMismatch: (partition) => marks.damaged(partition) }
   })
   return { keeper, indexCheck }
+}
+
+/** A damaged table ends this run of the node, which then salvages its database. */
+function tableCheck({ database: { levels }, onFailure }: StoragePorts) {
+  if (levels === null) return undefined
+  return (passes: number) =>
+    levels.checkTables(passes).catch((thrown: unknown) => {
+      const error = AnnealError.from(thrown)
+      if (areFilesDamaged(error)) onFailure(error)
+      throw error
+    })
 }
 
 /** Watches the free space of the data directory. Returns null if there is no disk to watch. */

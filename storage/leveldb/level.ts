@@ -15,6 +15,7 @@ import {
 } from '../rows/database.ts'
 import { readEach } from '../rows/disk-reads.ts'
 import { fenceRowKeys, objectsRange, type RowRange, rowAfter } from '../rows/keys.ts'
+import { TableScrub } from './files/table-scrub.ts'
 import { type LevelOptions, levelZeroTablesMax } from './level-options.ts'
 import { syncLogs, withSyncBarrier } from './sync-barrier.ts'
 
@@ -94,6 +95,7 @@ async function prepare(level: LevelDb, options: LevelOptions): Promise<Database>
     levels: {
       workingBytes: levelZeroTablesMax * writeBufferBytes,
       stats,
+      checkTables: new TableScrub(level.location).check,
       sizeOf: ({ from, to }) => level.approximateSize(from, to),
       compact: (range, freeBytes) => {
         compacting = compact(range, freeBytes)
@@ -287,7 +289,7 @@ async function readAll(iterator: RowIterator, limit: number): Promise<[Buffer, B
 
 /** Lists the tables and logs in a directory, which need not exist. */
 export async function dataFiles(directory: string): Promise<readonly string[]> {
-  const files = await readdir(directory).catch(() => [])
+  const files = existsSync(directory) ? await readdir(directory) : []
   return files.filter((file) => /\.(ldb|log)$/.test(file)).sort()
 }
 

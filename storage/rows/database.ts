@@ -1,4 +1,5 @@
-import type { RowRange } from './keys.ts'
+import { sliceRowsMax } from '../../core/limits.ts'
+import { type RowRange, rowAfter } from './keys.ts'
 
 /** An ordered key-value database. No method reads the disk synchronously. `storage/leveldb/level.ts` opens the real one. */
 export interface Database {
@@ -52,6 +53,11 @@ export interface Levels {
    * the write buffer and deletes obsolete tables.
    */
   compact(range: RowRange, freeBytes: number): Promise<boolean>
+  /**
+   * Verifies the checksums of the next tables, and returns their bytes. `passes` is a fraction or multiple of all tables.
+   * Rejects if files are damaged.
+   */
+  checkTables(passes: number): Promise<number>
 }
 
 /** Sizes are in bytes; those of tables are rounded to MiB. The totals count from the opening of the database. */
@@ -94,6 +100,18 @@ export const sliceBytesMax = 4 * 1024 * 1024
 /** Whether a slice stopped at `sliceBytesMax`. */
 export function isCutShort(rows: readonly (readonly [Buffer, Buffer])[]): boolean {
   return rows.length > 0 && bytesOf(rows) >= sliceBytesMax
+}
+
+/** Yields all rows of a range, in slices that are not empty. */
+export async function* slicesOf(database: Database, range: RowRange) {
+  for (let { from } = range; ; ) {
+    const rows = await database.slice(from, range.to, sliceRowsMax)
+    const last = rows.at(-1)
+    if (last === undefined) return
+    yield rows
+    if (rows.length < sliceRowsMax && !isCutShort(rows)) return
+    from = rowAfter(last[0])
+  }
 }
 
 export function bytesOf(rows: readonly (readonly [Buffer, Buffer])[]): number {

@@ -7,6 +7,7 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  * Frequently written system rows sort before the objects: an empty replica receives objects in
  * key order, and LevelDB need not compact tables that overlap no others.
  *
+ *   # | number 6                                                                the last batch, see batch-chain.ts
  *   a | …                                                                       promises, see ballot-store.ts
  *   b | kind / key                                                              a record of the gossiped table
  *   o | position 8 | bucket length 2 | bucket | key                                an object
@@ -45,6 +46,7 @@ export const hintEntryPrefix = 0x6c
 export const quarantinePrefix = 0x71
 const spacePrefix = 0x6e
 const tablePrefix = 0x62
+const chainPrefix = 0x23
 
 const positionOffset = 1
 const positionLength = 8
@@ -282,6 +284,7 @@ export function hashOfRowKey(bytes: Buffer, start = 0): number {
 export const objectsRange: RowRange = kindRange(objectPrefix)
 export const spaceRange: RowRange = kindRange(spacePrefix)
 export const metaRange: RowRange = kindRange(metaPrefix)
+export const chainRange: RowRange = kindRange(chainPrefix)
 export const tableRange: RowRange = kindRange(tablePrefix)
 export const checkpointsRange: RowRange = kindRange(checkpointPrefix)
 export const filtersRange: RowRange = kindRange(filterPrefix)

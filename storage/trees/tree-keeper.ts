@@ -17,13 +17,15 @@ export interface TreeKeeperOptions {
   readonly clock: Clock
   readonly timers: Timers
   readonly log: Log
+  /** See `Levels.checkTables`. Missing if the database has no tables. */
+  readonly checkTables?: ((passes: number) => Promise<number>) | undefined
   /** Rows of a leaf have vanished or reverted. The tree matches the rows again, so anti-entropy finds the difference. */
   readonly events: { onLeafMismatch(partition: number, leaf: number): void }
 }
 
 export interface ScrubStep {
   rows: number
-  /** The size of the rows and their large values. */
+  /** The size of the rows, their large values and the verified tables. */
   bytes: number
   faultyLeaves: number
   /** The position at which to continue; null after the last leaf. */
@@ -140,7 +142,7 @@ export class TreeKeeper {
       while (end < leavesPerPartition && planned < rowsMax) planned += leaves.count(end++)
       const { rows, bytes, faulty } = await this.#scrub({ partition, first, end })
       step.rows += rows
-      step.bytes += bytes
+      step.bytes += bytes + (await this.#checkTables(rows, end - first, 1))
       step.faultyLeaves += faulty.size
       const next: number = partition * leavesPerPartition + end
       step.next = next < this.#trees.partitions * leavesPerPartition ? next : null
@@ -178,7 +180,9 @@ export class TreeKeeper {
   }
 
   async #verify(partition: number): Promise<readonly number[]> {
-    const { faulty } = await this.#scrub({ partition, first: 0, end: leavesPerPartition })
+    const { rows, faulty } = await this.#scrub({ partition, first: 0, end: leavesPerPartition })
+    // The running pass may have checked a table before its damage, so a whole pass must follow it.
+    await this.#checkTables(rows, leavesPerPartition, 2)
     await this.ready(partition)
     return [...faulty].sort((a, b) => a - b)
   }
@@ -188,6 +192,20 @@ export class TreeKeeper {
     const scrub = new RowScrub(this.#store, this.#options)
     const { rows, faulty } = await recountLeaves(this.#context, range, scrub)
     return { rows, faulty, bytes: scrub.bytes }
+  }
+
+  /**
+   * Verifies tables in step with the scrubbed rows, `passes` times for all rows. A scan uses neither the filters nor the
+   * index keys of a table, so only their checksums show that a lookup would miss a row.
+   */
+  async #checkTables(rows: number, leaves: number, passes: number): Promise<number> {
+    const { checkTables, trees } = this.#options
+    if (checkTables === undefined) return 0
+    let allRows = 0
+    for (let partition = 0; partition < trees.partitions; partition++)
+      allRows += trees.keysIn(partition)
+    const share = allRows > 0 ? rows / allRows : leaves / (trees.partitions * leavesPerPartition)
+    return checkTables(passes * Math.min(share, 1))
   }
 
   #noteMismatch(partition: number, leaves: readonly number[]): void {

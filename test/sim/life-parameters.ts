@@ -10,7 +10,8 @@ export const lossyFaults = [
   'rot',
   'oldDisk',
   'lostDisk',
-  'salvage'
+  'salvage',
+  'shortLog'
 ] as const
 export type LossyFault = (typeof lossyFaults)[number]
 
@@ -146,7 +147,7 @@ export function drawParameters(seed: number): LifeParameters {
   const lossyFault = random.chance(0.5) ? 'none' : random.pick(lossyFaults)
   const nodesAtMost = random.pick([3, 3, 3, 4, 4, 5, 5, 6, 7])
   // A node that lost its disk joins the first cluster it meets.
-  const mayMeet = !['oldDisk', 'lostDisk', 'salvage'].includes(lossyFault)
+  const mayMeet = !['oldDisk', 'lostDisk', 'salvage', 'shortLog'].includes(lossyFault)
   return {
     seed,
     nodes: drawNodes(new SeededRandom(seed).fork('nodes'), nodesAtMost),

@@ -423,6 +423,8 @@ class Life {
   #watchLog(): Log {
     const ignore = () => {}
     const error: Log['error'] = (fields, message) => {
+      if (message.startsWith('the database is damaged') && !this.#faults.lostSynced)
+        this.#violate('evidence', `a node takes a torn log for damage: ${JSON.stringify(fields)}`)
       if (!message.startsWith('rows do not match the hash tree') || !this.#areDisksSound) return
       this.#violate('trees', `a node with a sound disk logged ${JSON.stringify(fields)} ${message}`)
     }

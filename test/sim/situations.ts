@@ -601,6 +601,21 @@ export const consistentRows: Situation = (drawn) => ({
   faults: { ...noFaults, cut: 2, lossy: 1 }
 })
 
+/** Like `consistentKeys` on three nodes, while one keeps losing synced batches of its log. */
+export const shortLogs: Situation = (drawn) => ({
+  ...consistentKeys(drawn),
+  nodes: 3,
+  replicas: [3],
+  lossyFault: 'shortLog',
+  meetingsPerMinute: 0,
+  changesPerMinute: 0,
+  pausesPerMinute: 0,
+  scarcePerMinute: 0,
+  loseProbability: 0,
+  latencyMaxMs: 10,
+  faults: { ...noFaults, lossy: 5 }
+})
+
 /** Like `consistentKeys`, while the members change all the time. */
 export const consistentChanges: Situation = (drawn) => ({
   ...consistentKeys(drawn),

@@ -3,7 +3,8 @@ import { join } from 'node:path'
 import { Level } from 'level'
 import { assert } from '../../../core/assert.ts'
 import { isDamage } from '../../rows/damage.ts'
-import { type LevelDb, newestOf, openFiles } from '../level.ts'
+import { readManifest } from '../files/manifest.ts'
+import { dataFiles, type LevelDb, newestOf, openFiles } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 import { syncLogs } from '../sync-barrier.ts'
 import { survivesSalvage } from './salvaged-rows.ts'
@@ -29,6 +30,7 @@ export async function salvageLevel(
   await rm(tables, { recursive: true, force: true })
   try {
     if (way === 'tables') await gatherTables(directory, tables, leftOut)
+    else await refuseOutdatedManifest(directory)
     const source = await openFiles(way === 'tables' ? tables : directory, options)
     const target = await openFiles(into, options)
     try {
@@ -40,6 +42,14 @@ export async function salvageLevel(
   } finally {
     await rm(tables, { recursive: true, force: true })
   }
+}
+
+/** If the log that the manifest names has since become a table, LevelDB would delete that table as it opens. */
+async function refuseOutdatedManifest(directory: string): Promise<void> {
+  const { log, tables } = await readManifest(directory)
+  const files = await dataFiles(directory)
+  const omitsTable = files.some((name) => name.endsWith('.ldb') && !tables.has(name))
+  if (omitsTable && !files.includes(log ?? '')) throw new Error('the manifest is outdated')
 }
 
 /** Builds a database of all tables that LevelDB can read but not compact. */
@@ -69,11 +79,11 @@ async function copyReadable(source: LevelDb, target: LevelDb): Promise<number> {
   for await (const entries of readableEntries(source)) {
     const batch = target.batch()
     const kept = entries.filter(([key]) => survivesSalvage(key))
-    // If a table's first key is damaged, only an iterator finds its rows.
-    const values = await Promise.all(kept.map(([key, shown]) => newestOf(source, key, shown)))
-    for (const [i, [key]] of kept.entries()) {
-      const value = values[i] ?? null
-      if (value === null) continue
+    // The lookups only tell whether a newer copy is unreadable. With a damaged filter or without the manifest, they may
+    // find an older copy than the iterator.
+    const found = await Promise.all(kept.map(([key, shown]) => newestOf(source, key, shown)))
+    for (const [i, [key, value]] of kept.entries()) {
+      if (found[i] === null) continue
       batch.put(key, value)
       rows++
     }
@@ -87,7 +97,7 @@ async function copyReadable(source: LevelDb, target: LevelDb): Promise<number> {
  * Yields all readable rows. An iterator skips unreadable blocks and fails its last read, so the tail is read again row
  * by row.
  */
-export async function* readableEntries(
+async function* readableEntries(
   level: LevelDb
 ): AsyncGenerator<readonly (readonly [Buffer, Buffer])[]> {
   let last: Buffer | null = null

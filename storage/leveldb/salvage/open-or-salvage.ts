@@ -3,27 +3,20 @@ import { join } from 'node:path'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../../rows/damage.ts'
-import type { Database } from '../../rows/database.ts'
+import type { OpenedDatabase } from '../batch-chain.ts'
 import { explainFirstReads } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 import { DatabaseDirectory } from './salvage-database.ts'
-
-/** The database for one start of the node. */
-export interface OpenedDatabase {
-  readonly database: Database
-  /** Rows of any partition may be missing or outdated. */
-  readonly isSalvaged: boolean
-}
 
 /** Runs the node. Closes the database, then resolves with null after a stop or with the storage error that ended the node. */
 type Serve = (opened: OpenedDatabase, onServing: () => void) => Promise<AnnealError | null>
 
 /** A disk that keeps corrupting data must be replaced. */
 const salvagesMax = 3
-/** LevelDB has finished its initial compactions by then. */
-const openingMs = 15_000
-/** A read probe is slow, and most processes that end unexpectedly were killed. */
-const crashesPerReadProbe = 3
+/** A process that ends within this time may have been aborted by LevelDB at a damaged table. */
+const openingMs = 300_000
+/** A start verifies this much of the tables, and leaves the rest to the scrub. After repeated crashes it verifies all. */
+const checkedBytesMax = 512 * 1024 * 1024
 
 /**
  * Opens the database and calls `serve`. If files turn out to be damaged, salvages the database and calls `serve` again.
@@ -42,15 +35,17 @@ export async function runWithDatabase(
 ): Promise<void> {
   const files = new DatabaseDirectory(data, level, log)
   const { directory } = files
-  const onServing = () => setTimeout(() => removeOpeningMark(data), openingMs).unref()
-  const serveOnce = async (isSalvaged: boolean): Promise<AnnealError | null> => {
-    let opened: Database | null = null
+  const serveOnce = async (bytesMax: number): Promise<AnnealError | null> => {
+    let opened: OpenedDatabase | null = null
+    const onServing = () => {
+      opened?.onStarted()
+      setTimeout(() => removeOpeningMark(data), openingMs).unref()
+    }
     try {
-      const { database, isComplete } = await files.open()
-      opened = database
-      return await serve({ database, isSalvaged: isSalvaged || !isComplete }, onServing)
+      opened = await files.open(bytesMax, signal)
+      return await serve(opened, onServing)
     } catch (thrown) {
-      await opened?.close().catch(() => {})
+      await opened?.database.close().catch(() => {})
       const explained = explainFirstReads(directory, thrown)
       if (areFilesDamaged(explained) && !signal.aborted) return AnnealError.from(explained)
       throw explained
@@ -60,10 +55,9 @@ export async function runWithDatabase(
     const times = await leaveOpeningMark(data)
     if (times === 1) log.info({ directory }, crashedOnce)
     if (times > 1) log.warn({ directory, times }, crashedRepeatedly)
-    if (times > 0 && (await files.wasCompacting())) await files.probe('compact', signal)
-    if (times > 0 && times % crashesPerReadProbe === 0) await files.probe('read', signal)
     for (let salvages = 0; ; ) {
-      const failure = await serveOnce(await files.recover(signal))
+      await files.recover(signal)
+      const failure = await serveOnce(times > 1 ? Infinity : checkedBytesMax)
       if (failure === null) return
       if (hasMetFullDisk(failure)) continue
       if (salvages++ === salvagesMax) throw failure

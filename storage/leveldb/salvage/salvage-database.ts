@@ -1,79 +1,56 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { readFile, rename, rm, writeFile } from 'node:fs/promises'
+import { rename, rm, writeFile } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
 import { rootMessage } from '../../rows/damage.ts'
-import type { Database } from '../../rows/database.ts'
+import { type OpenedDatabase, openBatchChain } from '../batch-chain.ts'
+import { checkFiles } from '../files/check-files.ts'
+import { openSyncedFile } from '../files/synced-file.ts'
 import { dataFiles, openLevel } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 import type { SalvageWay } from './copy-readable-rows.ts'
 import type { SalvageRequest } from './salvage-process.ts'
-import { deleteDerivedRows } from './salvaged-rows.ts'
 
-/** A node's LevelDB directory, and the marker files beside it that let a salvage resume after a crash. */
+/** A node's LevelDB directory, and the marker file beside it that lets a salvage resume after a crash. */
 export class DatabaseDirectory {
   readonly directory: string
-  /** Exists while the database is opening. Holds the bytes of log that earlier attempts dropped. */
-  readonly #droppedMark: string
+  readonly #data: string
   readonly #corruptMark: string
   readonly #options: LevelOptions
   readonly #log: Log
 
   constructor(data: string, options: LevelOptions, log: Log) {
     this.directory = join(data, 'db')
-    this.#droppedMark = join(data, 'dropped')
+    this.#data = data
     this.#corruptMark = join(data, 'salvaging')
     this.#options = options
     this.#log = log
   }
 
-  /** Opens the database. `isComplete` is false if its write-ahead log was damaged. Errors: as `openLevel`. */
-  async open(): Promise<{ database: Database; isComplete: boolean }> {
+  /** Checks the files, opens the database, and tells whether it has lost rows. Errors: as `checkFiles` and `openLevel`. */
+  async open(checkedBytesMax = Infinity, signal?: AbortSignal): Promise<OpenedDatabase> {
     const { directory } = this
-    const before = await this.#recordDropped()
-    const database = await openLevel(directory, this.#options)
-    const bytes = before + (await this.#bytesDropped())
-    if (bytes > 0) {
-      this.#log.error(
-        { directory, bytes },
-        'the log of the database is damaged: fetching the lost rows from the other replicas'
-      )
-      await deleteDerivedRows(database).catch(async (thrown) => {
-        await database.close()
-        throw thrown
-      })
-    }
-    await remove(this.#droppedMark)
-    return { database, isComplete: bytes === 0 }
+    if (await holdsRows(directory)) await checkFiles(directory, checkedBytesMax, signal)
+    const level = await openLevel(directory, this.#options)
+    const mark = await openSyncedFile(this.#data, this.#log)
+    const close = () => level.close().finally(mark.close)
+    return openBatchChain({ ...level, close }, mark, this.#log).catch(async (thrown) => {
+      await close()
+      throw thrown
+    })
   }
 
-  /** Schedules a salvage of the closed database. Errors: `damage` if no file is left to salvage. */
+  /** Schedules a salvage of the closed database. */
   async markCorrupt(damage: AnnealError): Promise<void> {
     const { directory } = this
-    if (!(await holdsRows(directory))) throw damage
     this.#log.error(
       { directory, reason: rootMessage(damage) },
       'files of the database are damaged: copying the readable rows and fetching the rest from the other replicas'
     )
     await writeFile(this.#corruptMark, '', { flush: true })
-  }
-
-  /** Whether the last process ended during a compaction. */
-  async wasCompacting(): Promise<boolean> {
-    const log = await this.#infoLog()
-    const ended = Math.max(log.lastIndexOf('compacted to'), log.lastIndexOf('Compaction error'))
-    return log.lastIndexOf('Compacting ') > ended
-  }
-
-  /** Compacts or reads the database in a child process, and marks it corrupt if the child crashes. */
-  async probe(kind: 'compact' | 'read', signal: AbortSignal): Promise<void> {
-    if (!(await holdsRows(this.directory))) return
-    await this.#recordDropped()
-    if ((await this.#inChild({ kind }, signal)) !== crashed) return
-    await this.markCorrupt(new AnnealError('internal', crashed))
   }
 
   /**
@@ -94,8 +71,9 @@ export class DatabaseDirectory {
       await remove(damaged)
       await rename(directory, damaged)
     }
+    // A database without tables and logs starts empty.
+    await remove(directory)
     if (hasOriginal || hasCopy) {
-      await remove(directory)
       await rename(salvaged, directory)
       const seconds = Math.round(performance.now() - beganMs) / 1000
       this.#log.warn(
@@ -111,8 +89,8 @@ export class DatabaseDirectory {
     const { directory } = this
     const into = `${salvaged}.part`
     const failures: string[] = []
-    const copy = async (kind: SalvageWay, leftOut: readonly string[] = []): Promise<boolean> => {
-      const failure = await this.#inChild({ kind, into, leftOut }, signal)
+    const copy = async (way: SalvageWay, leftOut: readonly string[] = []): Promise<boolean> => {
+      const failure = await this.#inChild({ way, into, leftOut }, signal)
       if (failure === null) return true
       failures.push(failure)
       await remove(into)
@@ -139,7 +117,7 @@ export class DatabaseDirectory {
     const files: string[] = []
     for (const file of all) {
       const leftOut = all.filter((other) => other !== file)
-      const failure = await this.#inChild({ kind: 'tables', into, leftOut }, signal)
+      const failure = await this.#inChild({ way: 'tables', into, leftOut }, signal)
       if (failure === crashed) files.push(file)
     }
     this.#log.warn({ directory: this.directory, files }, 'skipping files that crash LevelDB')
@@ -147,7 +125,10 @@ export class DatabaseDirectory {
   }
 
   /** Returns why the task failed, or null on success. */
-  async #inChild(task: SalvageRequest['task'], signal: AbortSignal): Promise<string | null> {
+  async #inChild(
+    task: Omit<SalvageRequest, 'directory' | 'options'>,
+    signal: AbortSignal
+  ): Promise<string | null> {
     signal.throwIfAborted()
     // The extension differs between the source and the bundle.
     const program = new URL(`./salvage-process${extname(import.meta.url)}`, import.meta.url)
@@ -158,29 +139,15 @@ export class DatabaseDirectory {
       failure = reply.failure
     })
     signal.addEventListener('abort', kill)
-    child.send({ directory: this.directory, options: this.#options, task } satisfies SalvageRequest)
+    child.send({
+      directory: this.directory,
+      options: this.#options,
+      ...task
+    } satisfies SalvageRequest)
     await once(child, 'close')
     signal.removeEventListener('abort', kill)
     signal.throwIfAborted()
     return failure
-  }
-
-  /** LevelDB reports dropped log records only once. This carries the count over a probe or a crash during `open`. */
-  async #recordDropped(): Promise<number> {
-    const mark = await readFile(this.#droppedMark, 'latin1').catch(() => null)
-    const bytes = mark === null ? 0 : Number(mark) + (await this.#bytesDropped())
-    // A full disk must not prevent the start.
-    await writeFile(this.#droppedMark, String(bytes), { flush: true }).catch(() => {})
-    return bytes
-  }
-
-  async #bytesDropped(): Promise<number> {
-    const drops = (await this.#infoLog()).matchAll(/: dropping (\d+) bytes/g)
-    return [...drops].reduce((sum, [, bytes]) => sum + Number(bytes), 0)
-  }
-
-  #infoLog(): Promise<string> {
-    return readFile(join(this.directory, 'LOG'), 'latin1').catch(() => '')
   }
 }
 

@@ -1,6 +1,7 @@
 import { ballotRows } from '../../rows/ballot-store.ts'
-import type { Database } from '../../rows/database.ts'
+import { type Database, slicesOf } from '../../rows/database.ts'
 import {
+  chainRange,
   checkpointsRange,
   countChangesRange,
   countsRange,
@@ -18,19 +19,20 @@ const derivedRows = [
   countChangesRange,
   watermarkRows
 ]
-const rowsAtOnce = 1024
+const droppedBySalvage = [...derivedRows, chainRange]
 
-/** A salvage drops checkpoints, counts, proofs and ballot rows, because the rows they describe may be lost or old. */
+/**
+ * A salvage drops checkpoints, counts, proofs and ballot rows, because the rows they describe may be lost or old. It also
+ * drops the numbers of the batches, so that `openBatchChain` reports the loss.
+ */
 export function survivesSalvage(rowKey: Buffer): boolean {
-  return !derivedRows.some(({ from }) => from[0] === rowKey[0])
+  return !droppedBySalvage.some(({ from }) => from[0] === rowKey[0])
 }
 
-/** Deletes the rows that a salvage would drop. */
+/** Deletes the rows that describe other rows. */
 export async function deleteDerivedRows(database: Database): Promise<void> {
-  for (const { from, to } of derivedRows) {
-    for (;;) {
-      const rows = await database.slice(from, to, rowsAtOnce)
-      if (rows.length === 0) break
+  for (const range of derivedRows) {
+    for await (const rows of slicesOf(database, range)) {
       await database.batch(
         rows.map(([key]) => ({ type: 'del', key })),
         { sync: true }

@@ -1,13 +1,15 @@
 import assert from 'node:assert/strict'
-import { open, readdir, rename, stat } from 'node:fs/promises'
+import { open, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, beforeEach, test } from 'node:test'
 import { Level } from 'level'
+import { checkTable } from '../../../storage/leveldb/files/check-table.ts'
+import { readManifest } from '../../../storage/leveldb/files/manifest.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { ClusterProcess } from '../../support/cluster-process.ts'
-import { call, contextOf, describe, get, problemOf, put } from '../../support/kv-client.ts'
+import { call, describe, get, put } from '../../support/kv-client.ts'
 import { treesOf } from '../../support/repair-calls.ts'
-import type { Ending, ServerProcess } from '../../support/server-process.ts'
+import type { ServerProcess } from '../../support/server-process.ts'
 
 // Small tables, so that there are some to damage beside the log.
 const settings = ['storage.writeBufferBytes=64KiB', 'readRepair.probability=1']
@@ -97,7 +99,7 @@ for (const [what, value] of Object.entries(values)) {
   })
 }
 
-test('whatever bits of its files flip, a node serves no wrong value, and heals, or stops and says what to do', async (t) => {
+test('whatever bits of its files flip, a node serves no wrong value, and heals', async () => {
   const random = new SeededRandom(process.env['ANNEAL_TEST_SEED'] ?? '4')
   const keys = Array.from({ length: 300 }, (_, i) => `/kv/flips/${i}`)
   const textOf = (key: string) => `${key} `.repeat(20)
@@ -110,34 +112,8 @@ test('whatever bits of its files flip, a node serves no wrong value, and heals, 
   )
   for (const file of files) await flipBits(join(database, file), random)
   const from = victim.log.length
-  victim.spawn()
-  const isUp = (await endingOf(victim)) === null
-  for (const key of isUp ? keys : []) {
-    const read = await get(victim.url, key)
-    const isRight = read.status === 200 && read.body.toString() === textOf(key)
-    // The node does not listen during a salvage.
-    const isAway = read.status === 0 || problemOf(read)['code'] === 'not_ready'
-    assert.ok(isRight || isAway, `${key}: ${describe(read)}`)
-    // Writes trigger compactions, which may hit the damage.
-    if (isRight) await put(victim.url, key, textOf(key), contextOf(read))
-  }
-  const ending = await endingOf(victim)
-  const said = victim.log.slice(from).map(({ msg, ...rest }) => msg + JSON.stringify(rest))
-  t.diagnostic(
-    `${files.length} damaged files; the node is ${ending === null ? 'running' : 'gone'}, ${said.filter((line) => /the database was salvaged/.test(line)).length} salvages`
-  )
-  let last = ending
-  // LevelDB may crash the process before the damage is detected. After three crashes the node probes for it.
-  for (let again = 0; again < 3 && last === 'SIGABRT'; again++) {
-    victim.spawn()
-    last = await endingOf(victim)
-  }
-  if (last !== null) {
-    assert.equal(last, 1, victim.lastLines())
-    assert.match(victim.lastLines(), /move the (data )?directory away/i)
-    await rename(database, `${database}.damaged`)
-    await victim.start()
-  }
+  await victim.start()
+  await victim.logged(/the database was salvaged/, from)
   await cluster.settled()
   for (const key of keys) {
     const read = await get(victim.url, key)
@@ -160,17 +136,9 @@ test('a node that meets blocks that cannot be read salvages its database, and he
     await file.close()
   }
   const from = victim.log.length
-  await victim.start()
+  victim.spawn()
   const { pid } = victim
-  // The damage surfaces in a compaction.
-  let isMet = false
-  const met = victim.logged(/the database was salvaged/, from).then(() => {
-    isMet = true
-  })
-  for (let i = 0; !isMet && i < 20_000; i++) {
-    await put(cluster.node(2).url, keys[i % keys.length] ?? '', textOf(keys[i % keys.length] ?? ''))
-  }
-  await met
+  await victim.logged(/the database was salvaged/, from)
   await victim.waitReady()
   await cluster.settled()
   await victim.until(
@@ -189,12 +157,28 @@ test('a node that meets blocks that cannot be read salvages its database, and he
   )
 })
 
-/** Resolves with how the process ended, or with null once it is ready. */
-function endingOf(node: ServerProcess): Promise<Ending | null> {
-  return node.waitReady().then(
-    () => null,
-    () => node.ended
-  )
+for (const finder of ['the scrub', 'a verification']) {
+  test(`${finder} finds a filter that goes bad under a running node`, async () => {
+    await victim.end('SIGTERM')
+    // Nothing is flushed, so no compaction replaces the tables.
+    const pace = finder === 'the scrub' ? 'repair.scrubPeriodMs=1000' : 'repair.scrubPeriodMs=0'
+    await victim.start([pace, 'storage.writeBufferBytes=16MiB'])
+    assert.equal((await put(victim.url, '/kv/filters/k?w=all', 'v')).status, 204)
+    const database = join(victim.settings.data, 'db')
+    const from = victim.log.length
+    victim.signal('SIGSTOP')
+    for (const [name, bytes] of (await readManifest(database)).tables) {
+      const [filter = assert.fail()] = (await checkTable(join(database, name), bytes)).filter
+      const file = await open(join(database, name), 'r+')
+      await file.write(Buffer.alloc(8), { position: filter.offset })
+      await file.close()
+    }
+    victim.signal('SIGCONT')
+    if (finder === 'a verification') await call(victim.url, '/admin/trees?verify=true')
+    const found = await victim.logged(/files of the database are damaged/, from)
+    assert.match(String(found['reason']), /fails its checksum/)
+    await cluster.settled()
+  })
 }
 
 async function flipBits(path: string, random: SeededRandom): Promise<void> {

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { cp, mkdtemp, readdir, rename, rm, truncate, writeFile } from 'node:fs/promises'
+import { cp, mkdtemp, readdir, rm, truncate, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
@@ -193,7 +193,7 @@ test('the node repeatedly recovers all data after damage to MANIFEST and CURRENT
   assert.equal(await node.end('SIGTERM'), 0)
 })
 
-test('an unsalvageable database fails the start with advice that works', async () => {
+test('a node whose tables and logs are all gone reports it, and starts empty', async () => {
   const data = join(directory, 'nothing-left')
   const database = join(data, 'db')
   await cp(stopped.settings.data, data, { recursive: true })
@@ -201,10 +201,9 @@ test('an unsalvageable database fails the start with advice that works', async (
     if (/\.(ldb|log)$/.test(name)) await rm(join(database, name))
   }
   await writeFile(join(database, 'CURRENT'), 'garbage\n')
-  await assertRefused({ id: 'stopped', data }, data, /move the directory away/i, /replicas/)
-  await rename(database, `${database}.damaged`)
   const node = new ServerProcess({ ...stopped.settings, data })
   await node.start()
+  await node.logged(/the database is damaged/)
   assert.equal((await get(node.url, keys[0] ?? '')).status, 404)
   assert.equal(await node.end('SIGTERM'), 0)
 })

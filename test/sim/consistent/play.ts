@@ -1,5 +1,6 @@
 import assert, { AssertionError } from 'node:assert/strict'
 import type { LifeReport } from '../life.ts'
+import { logScripts } from './log-scripts.ts'
 import { operationScripts } from './operation-scripts.ts'
 import { plainScripts } from './plain-scripts.ts'
 import { plainWriteScripts } from './plain-write-scripts.ts'
@@ -10,6 +11,7 @@ import { type Script, Stage } from './stage.ts'
 
 export type ScriptName =
   | keyof typeof plainWriteScripts
+  | keyof typeof logScripts
   | keyof typeof ruleScripts
   | keyof typeof operationScripts
   | keyof typeof silentDiskScripts
@@ -19,6 +21,7 @@ export type ScriptName =
 export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
   ...ruleScripts,
+  ...logScripts,
   ...operationScripts,
   ...silentDiskScripts,
   ...restoreScripts,

@@ -325,6 +325,8 @@ export class FaultInjector {
         return this.#tamper('flip', 'is damaged')
       case 'rot':
         return this.#tamper('old', 'is rolled back')
+      case 'shortLog':
+        return this.#shortenLogInOutage(victim)
       case 'lostDisk':
         return this.#loseDisk()
       case 'oldDisk':
@@ -337,6 +339,32 @@ export class FaultInjector {
           victim.salvageDisk(image)
         })
     }
+  }
+
+  /** One node misses writes. It returns when the victim has lost them from its log, and another node is down. */
+  #shortenLogInOutage(victim: SimNode): void {
+    const others = this.#cluster.nodes.filter((node) => node !== victim)
+    if (victim.state !== 'up' || others.length === 0) return
+    const [absent, holder] = [this.#random.pick(others), this.#random.pick(others)]
+    this.#crash(absent)
+    this.#after(500, 4000, () => {
+      if (this.#stopped || victim.state !== 'up') return
+      this.#crash(holder)
+      this.#shortenLog(victim)
+      for (const node of [absent, victim]) void node.start()
+    })
+  }
+
+  /** The victim crashes, and loses the end or the middle of its log. */
+  #shortenLog(victim: SimNode): void {
+    this.#crash(victim)
+    const { logLength } = victim.disk
+    const from = logLength - Math.ceil(logLength * this.#random.fraction() ** 2)
+    const to = this.#random.chance(0.5) ? logLength : from + 1 + this.#random.int(logLength - from)
+    this.note(`the log of ${victim.id} loses the batches ${from + 1} to ${to} of ${logLength}`)
+    this.lostSynced = true
+    this.tampered++
+    victim.disk.loseBatches(from, to)
   }
 
   #tamper(how: 'forget' | 'flip' | 'old', what: string): void {

@@ -1,4 +1,5 @@
 import { consistentMutants } from './consistent-mutants.ts'
+import { logMutants } from './log-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { repairMutants } from './repair-mutants.ts'
 import { restoreMutants } from './restore-mutants.ts'
@@ -7,6 +8,7 @@ import { storageMutants } from './storage-mutants.ts'
 
 /** Every mutant; names are unique. */
 export const mutants: readonly Mutant[] = [
+  ...logMutants,
   ...storageMutants,
   ...serverMutants,
   ...repairMutants,

@@ -1,5 +1,6 @@
 import type { Timers } from '../../../core/ports.ts'
 import { isHintRowKey } from '../../../storage/hints/hint-row.ts'
+import type { SyncedMark } from '../../../storage/leveldb/batch-chain.ts'
 import { survivesSalvage } from '../../../storage/leveldb/salvage/salvaged-rows.ts'
 import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
 import { isDueRowKey, isMalformed, parseDueRowKey } from '../../../storage/rows/keys.ts'
@@ -64,7 +65,11 @@ export class SimDisk {
   #full = false
   #freeBytes = emptyDiskBytes
   #holed = false
-  #isSalvaged = false
+  /** The content of the file `synced`. */
+  #marked = 0
+  /** The image from before the log, and the durable batches since. A start turns the log into a table. */
+  #tables: DiskImage
+  #log: (readonly DatabaseOperation[])[] = []
   /** A power cut has lost a batch and kept a later one. */
   hasReordered = false
   /** Each batch takes this much longer. */
@@ -80,6 +85,7 @@ export class SimDisk {
 
   constructor(options: SimDiskOptions) {
     this.#image = new Map(options.image)
+    this.#tables = this.copy()
     this.#hintRows = hintRowsIn(options.image)
     this.#random = options.random
     this.#writeMs = options.writeMs
@@ -90,7 +96,7 @@ export class SimDisk {
   /** Opens the database for one node process. Batches wait on its timers. */
   async open(timers: Timers): Promise<Database> {
     const session = ++this.#session
-    this.#isSalvaged = false
+    this.#flushLog()
     this.#holed = false
     const rows = new SortedRows(this.#image)
     this.#rows = rows
@@ -122,9 +128,9 @@ export class SimDisk {
    * Cuts the power. Unsynced batches are lost from some point on, and in half of the cuts some earlier ones too, because
    * pages reach the disk in any order. A synced batch in flight survives only with all batches before it.
    */
-  crash(): void {
+  crash(reachedMax = this.#unsynced.length): void {
     this.#session++
-    const reached = this.#unsynced.slice(0, this.#random.int(this.#unsynced.length + 1))
+    const reached = this.#unsynced.slice(0, this.#random.int(reachedMax + 1))
     const reorders =
       reached.length > 1 && !reached.some(({ sync }) => sync) && this.#random.chance(0.5)
     this.hasReordered ||= reorders
@@ -178,6 +184,8 @@ export class SimDisk {
     this.#image = new Map(image)
     this.#hintRows = hintRowsIn(image)
     this.#unsynced = []
+    this.#marked = 0
+    this.#flushLog()
   }
 
   /**
@@ -192,13 +200,42 @@ export class SimDisk {
       const value = from?.get(id)
       if (value !== undefined && survivesSalvage(Buffer.from(id, 'latin1'))) image.set(id, value)
     }
-    this.replace(image)
-    this.#isSalvaged = true
+    this.#replaceDatabase(image)
   }
 
-  /** Whether the database has not been opened since it was salvaged. */
-  get isSalvaged(): boolean {
-    return this.#isSalvaged
+  /** The number of durable batches since the start. */
+  get logLength(): number {
+    return this.#log.length
+  }
+
+  /** Drops the batches [from, to) of the log, as damage to its file does. The node must be down. */
+  loseBatches(from: number, to = this.logLength): void {
+    const image = new Map(this.#tables)
+    for (const operation of this.#log.toSpliced(from, to - from).flat()) {
+      const id = operation.key.toString('latin1')
+      if (operation.type === 'put') image.set(id, operation.value)
+      else image.delete(id)
+    }
+    this.#replaceDatabase(image)
+  }
+
+  get syncedMark(): SyncedMark {
+    const record = async (number: number) => {
+      this.#marked = number
+    }
+    return { number: this.#marked, record }
+  }
+
+  /** Keeps the file `synced`, which lies beside the database. */
+  #replaceDatabase(image: DiskImage): void {
+    const marked = this.#marked
+    this.replace(image)
+    this.#marked = marked
+  }
+
+  #flushLog(): void {
+    this.#tables = this.copy()
+    this.#log = []
   }
 
   failNextBatch(): void {
@@ -335,6 +372,7 @@ export class SimDisk {
   }
 
   #apply(operations: readonly DatabaseOperation[]): void {
+    this.#log.push(operations)
     const gone = operations.flatMap(({ type, key }) => {
       if (type !== 'del' || !isDueRowKey(key) || isMalformed(key)) return []
       const rowId = parseDueRowKey(key).key.id

@@ -5,6 +5,7 @@ import type { Config } from '../../../server/config/schema.ts'
 import { createNode } from '../../../server/node/create-node.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { noTls } from '../../../server/tls/node-tls.ts'
+import { openBatchChain } from '../../../storage/leveldb/batch-chain.ts'
 import { NodeTime } from './node-time.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import type { DiskImage, SimDisk } from './sim-disk.ts'
@@ -97,9 +98,13 @@ export class SimNode {
     const transport = network.transportFor(this.host)
     const lifeRandom = random.fork(`${this.id}/${life}`)
     const seeds = this.#config.seeds.filter((seed) => !this.#options.isWithheld(seed))
-    const { isSalvaged } = this.disk
-    const database = await this.disk.open(nodeTime.timers)
+    const disk = await this.disk.open(nodeTime.timers)
     try {
+      const { database, isSalvaged, onStarted } = await openBatchChain(
+        disk,
+        this.disk.syncedMark,
+        log
+      )
       const node = await createNode({
         keys: simulatedKeys,
         tls: noTls,
@@ -129,6 +134,7 @@ export class SimNode {
       this.#node = node
       await node.start()
       if (life !== this.#lives) return
+      onStarted()
       this.#state = 'up'
       this.#options.onUp(this)
     } catch (thrown) {

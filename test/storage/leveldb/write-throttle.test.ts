@@ -21,7 +21,13 @@ function statsOf(levelZeroTables: number, deeperMib: readonly number[]): LevelSt
 }
 
 function levelsWith(stats: () => LevelStats): Levels {
-  return { workingBytes: 0, stats, sizeOf: async () => 0, compact: async () => true }
+  return {
+    workingBytes: 0,
+    stats,
+    sizeOf: async () => 0,
+    checkTables: async () => 0,
+    compact: async () => true
+  }
 }
 
 test('the debt counts the excess of each level and the tables that it overlaps', () => {

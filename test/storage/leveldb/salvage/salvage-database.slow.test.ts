@@ -8,7 +8,8 @@ import { join } from 'node:path'
 import { describe, type TestContext, test } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
 import { DatabaseDirectory } from '../../../../storage/leveldb/salvage/salvage-database.ts'
-import { fenceRowKeys } from '../../../../storage/rows/keys.ts'
+import { areFilesDamaged } from '../../../../storage/rows/damage.ts'
+import { chainRange, fenceRowKeys } from '../../../../storage/rows/keys.ts'
 
 const options = {
   cacheBytes: 1024 * 1024,
@@ -41,10 +42,15 @@ async function markedCorrupt(t: TestContext) {
 
 async function rowsIn(database: DatabaseDirectory): Promise<string[]> {
   const { database: level } = await database.open()
-  const rows = await level.slice(Buffer.of(0), Buffer.of(0xff), 20)
+  const rows = await level.slice(chainRange.to, Buffer.of(0xff), 20)
   await level.close()
   const isFence = (row: Buffer) => fenceRowKeys.some((fence) => fence.equals(row))
   return rows.flatMap(([row]) => (isFence(row) ? [] : row.toString()))
+}
+
+async function findDamage(database: DatabaseDirectory): Promise<void> {
+  await assert.rejects(database.open(), areFilesDamaged)
+  await database.markCorrupt(damage)
 }
 
 describe('a database that is marked corrupt', () => {
@@ -53,7 +59,7 @@ describe('a database that is marked corrupt', () => {
     const next = new DatabaseDirectory(data, options, silent)
     assert.equal(await next.recover(never), true)
     assert.deepEqual(await rowsIn(next), [String(key)])
-    assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
+    assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage', 'synced'])
     assert.equal(await database.recover(never), false)
   })
 
@@ -64,7 +70,7 @@ describe('a database that is marked corrupt', () => {
       if (isGone) await rename(join(data, 'db'), join(data, 'db.before-salvage'))
       assert.equal(await database.recover(never), true)
       assert.deepEqual(await rowsIn(database), [String(known), String(key)])
-      assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
+      assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage', 'synced'])
     })
   }
 
@@ -73,7 +79,7 @@ describe('a database that is marked corrupt', () => {
     await rename(join(data, 'db'), join(data, 'elsewhere'))
     assert.equal(await database.recover(never), false)
     assert.deepEqual(await rowsIn(database), [])
-    assert.deepEqual((await readdir(data)).sort(), ['db', 'elsewhere'])
+    assert.deepEqual((await readdir(data)).sort(), ['db', 'elsewhere', 'synced'])
   })
 
   test('is salvaged by the next process after an abort', async (t) => {
@@ -92,7 +98,7 @@ async function withDamagedLog(t: TestContext) {
   const { data, database } = await markedCorrupt(t)
   await rm(join(data, 'salvaging'))
   const sound = await database.open()
-  assert.equal(sound.isComplete, true)
+  assert.equal(sound.isSalvaged, false)
   const late = Buffer.from('m late')
   await sound.database.batch([{ type: 'put', key: late, value: late }], { sync: true })
   await sound.database.close()
@@ -122,34 +128,30 @@ for (const deaths of [0, 2]) {
     const { data, database } = await withDamagedLog(t)
     for (let i = 0; i < deaths; i++) await openAndDie(data)
     const damaged = await database.open()
-    assert.equal(damaged.isComplete, false)
+    assert.equal(damaged.isSalvaged, true)
+    damaged.onStarted()
+    await damaged.database.batch([], { sync: true })
     await damaged.database.close()
     assert.deepEqual(await rowsIn(database), [String(key)])
     const again = await database.open()
-    assert.equal(again.isComplete, true)
+    assert.equal(again.isSalvaged, false)
     await again.database.close()
-    assert.deepEqual(await readdir(data), ['db'])
+    assert.deepEqual(await readdir(data), ['db', 'synced'])
   })
 }
 
-test('dropped log records are still reported after a probe', async (t) => {
-  const { data, database } = await withDamagedLog(t)
-  await database.probe('compact', never)
-  const damaged = await database.open()
-  await damaged.database.close()
-  assert.equal(damaged.isComplete, false)
-  assert.deepEqual(await rowsIn(database), [String(key)])
-  assert.deepEqual(await readdir(data), ['db'])
-})
-
-test('a database without tables or logs cannot be marked corrupt', async (t) => {
+test('a database without tables or logs starts empty, and knows of its loss', async (t) => {
   const { data, database } = await markedCorrupt(t)
   await database.recover(never)
   for (const name of await readdir(join(data, 'db'))) {
     if (/\.(ldb|log)$/.test(name)) await rm(join(data, 'db', name))
   }
-  await assert.rejects(database.markCorrupt(damage), (thrown) => thrown === damage)
-  assert.ok(!(await readdir(data)).includes('salvaging'))
+  await writeFile(join(data, 'db', 'CURRENT'), 'garbage')
+  await findDamage(database)
+  await database.recover(never)
+  const opened = await database.open()
+  await opened.database.close()
+  assert.equal(opened.isSalvaged, true)
 })
 
 test('a log is enough to salvage a database from', async (t) => {
@@ -169,7 +171,7 @@ test('if nothing is readable, the files stay and the error gives advice', async 
     code: 'internal',
     message: /could not be salvaged: .*; .*Move the directory away/
   })
-  assert.deepEqual(await readdir(data), ['db'])
+  assert.deepEqual(await readdir(data), ['db', 'synced'])
   assert.deepEqual(await readdir(join(data, 'db')), ['000003.log'])
 })
 
@@ -206,9 +208,9 @@ async function outOfOrder(t: TestContext, hasBrokenBlock = false) {
 }
 
 describe('a database that crashes LevelDB', () => {
-  test('is detected by a compaction probe and salvaged', async (t) => {
+  test('is detected before it is opened, and salvaged', async (t) => {
     const { data, database } = await outOfOrder(t)
-    await database.probe('compact', never)
+    await findDamage(database)
     assert.ok((await readdir(data)).includes('salvaging'))
     assert.equal(await database.recover(never), true)
     const { database: level } = await database.open()
@@ -217,7 +219,7 @@ describe('a database that crashes LevelDB', () => {
     assert.ok(rows.length >= 150, `${rows.length} of 200 rows`)
   })
 
-  test('is detected by a read probe if only reading crashes', async (t) => {
+  test('is detected if only reading crashes', async (t) => {
     const { data, database } = await markedCorrupt(t)
     assert.equal(await database.recover(never), true)
     for (const name of ['m 100', 'm 101']) {
@@ -239,9 +241,7 @@ describe('a database that crashes LevelDB', () => {
     assert.equal(bytes[length], 5 + 8)
     bytes[length] = 3
     await writeFile(file, bytes)
-    await database.probe('compact', never)
-    assert.ok(!(await readdir(data)).includes('salvaging'))
-    await database.probe('read', never)
+    await findDamage(database)
     assert.ok((await readdir(data)).includes('salvaging'))
     assert.equal(await database.recover(never), true)
     assert.deepEqual(await rowsIn(database), ['m 100', String(key)])
@@ -252,7 +252,7 @@ describe('a database that crashes LevelDB', () => {
     await rm(join(data, 'db', 'CURRENT'))
     await database.markCorrupt(damage)
     assert.equal(await database.recover(never), true)
-    assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
+    assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage', 'synced'])
     const { database: level } = await database.open()
     t.after(() => level.close())
     const rows = await level.slice(Buffer.from('m'), Buffer.from('n'), 1000)
@@ -262,9 +262,8 @@ describe('a database that crashes LevelDB', () => {
   test('is not confused with a healthy one', async (t) => {
     const { data, database } = await markedCorrupt(t)
     assert.equal(await database.recover(never), true)
-    await database.probe('compact', never)
     assert.equal(await database.recover(never), false)
     assert.deepEqual(await rowsIn(database), [String(key)])
-    assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage'])
+    assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage', 'synced'])
   })
 })

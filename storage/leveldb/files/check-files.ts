@@ -1,0 +1,29 @@
+import { existsSync } from 'node:fs'
+import { stat, truncate } from 'node:fs/promises'
+import { join } from 'node:path'
+import { checkTable } from './check-table.ts'
+import { corruption, rethrowAsCorruption } from './checksum.ts'
+import { readManifest } from './manifest.ts'
+
+/**
+ * Checks the files of a closed database, and the blocks of its newest tables up to `bytesMax`. This must precede the
+ * opening: LevelDB deletes the tables that an outdated manifest omits, and a compaction gives damaged rows new checksums.
+ *
+ * Errors: a corruption; the reason of the aborted signal.
+ */
+export async function checkFiles(directory: string, bytesMax: number, signal?: AbortSignal) {
+  const { path: manifest, intactBytes, log, tables } = await readManifest(directory)
+  if (log !== null && !existsSync(join(directory, log)))
+    throw corruption(directory, `the log ${log} is missing`)
+  let checkedBytes = 0
+  for (const [name, size] of [...tables].reverse()) {
+    signal?.throwIfAborted()
+    const path = join(directory, name)
+    const found = await stat(path).catch((thrown) => rethrowAsCorruption(path, thrown))
+    if (found.size < size) throw corruption(path, 'it is truncated')
+    if (checkedBytes < bytesMax) await checkTable(path, size)
+    checkedBytes += size
+  }
+  // LevelDB refuses a manifest with a torn record. All files from before that record exist, so it is not needed.
+  if ((await stat(manifest)).size > intactBytes) await truncate(manifest, intactBytes)
+}

@@ -1,0 +1,24 @@
+import { createCRC32 } from 'hash-wasm'
+import { asBuffer } from '../../../core/bytes.ts'
+import { DecodeError, messageOf } from '../../../core/errors.ts'
+
+const castagnoli = 0x82f63b78
+const maskDelta = 0xa282ead8
+const crc32c = await createCRC32(castagnoli)
+
+/** The checksum that LevelDB stores with a block or a record: a CRC-32C, rotated and offset. */
+export function levelChecksum(bytes: Buffer): number {
+  const crc = asBuffer(crc32c.init().update(bytes).digest('binary')).readUInt32BE()
+  return (((crc >>> 15) | (crc << 17)) + maskDelta) >>> 0
+}
+
+/** Words damage as LevelDB does, so that `areFilesDamaged` recognises it. */
+export function corruption(path: string, reason: string): Error {
+  return new Error(`Corruption: ${path}: ${reason}`)
+}
+
+/** Rethrows the failure of a read, as a corruption if the file is malformed, missing or on a bad sector. */
+export function rethrowAsCorruption(path: string, thrown: unknown): never {
+  const isDamaged = thrown instanceof DecodeError || ['ENOENT', 'EIO'].includes(Object(thrown).code)
+  throw isDamaged ? corruption(path, messageOf(thrown)) : thrown
+}

@@ -1,0 +1,46 @@
+import { constants, open, readFile } from 'node:fs/promises'
+import { join } from 'node:path'
+import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
+import { messageOf } from '../../../core/errors.ts'
+import type { Log } from '../../../core/ports.ts'
+import { decodeSealed, encodeSealed } from '../../rows/row-codec.ts'
+import type { SyncedMark } from '../batch-chain.ts'
+
+const fileName = 'synced'
+const sealKey = Buffer.from(fileName)
+const encode = (number: number) => encodeSealed(sealKey, new ByteWriter(8).uint48(number).finish())
+
+/**
+ * Opens the file of a data directory that holds the `SyncedMark`. The file is overwritten in place and never synced. A
+ * power cut may tear it, so a missing or damaged file counts as 0.
+ */
+export async function openSyncedFile(
+  data: string,
+  log: Log
+): Promise<SyncedMark & { close(): Promise<void> }> {
+  const path = join(data, fileName)
+  let hasWarned = false
+  const warn = (thrown: unknown): null => {
+    const message = 'cannot record the last synced batch: a shortened log may go unnoticed'
+    if (!hasWarned) log.warn({ path, reason: messageOf(thrown) }, message)
+    hasWarned = true
+    return null
+  }
+  const number = await readFile(path)
+    .then((bytes) => decodeSealed(sealKey, bytes.subarray(0, encode(0).length)))
+    .then((content) => new ByteReader(content).uint48())
+    .catch((thrown: NodeJS.ErrnoException) => {
+      if (thrown.code !== 'ENOENT')
+        log.warn({ path, reason: thrown.message }, 'replacing an unreadable file')
+      return 0
+    })
+  // A full disk must not prevent the start.
+  const file = await open(path, constants.O_WRONLY | constants.O_CREAT, 0o600).catch(warn)
+  return {
+    number,
+    async record(synced) {
+      await file?.write(encode(synced), { position: 0 }).catch(warn)
+    },
+    close: async () => file?.close()
+  }
+}

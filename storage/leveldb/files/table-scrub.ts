@@ -1,0 +1,52 @@
+import { randomInt } from 'node:crypto'
+import { join } from 'node:path'
+import { checkTable } from './check-table.ts'
+import { readManifest } from './manifest.ts'
+
+/** Verifies the tables of an open database in turn. */
+export class TableScrub {
+  readonly #directory: string
+  /** The names and sizes of the tables that this pass has yet to check. */
+  #queue: [string, number][] = []
+  #tablesInPass = 0
+  #owedPasses = 0
+
+  constructor(directory: string) {
+    this.#directory = directory
+  }
+
+  /** See `Levels.checkTables`. */
+  readonly check = async (passes: number): Promise<number> => {
+    let bytes = 0
+    this.#owedPasses += passes
+    while (this.#owedPasses > 0) {
+      if (this.#queue.length === 0) await this.#beginPass()
+      this.#owedPasses -= 1 / Math.max(1, this.#tablesInPass)
+      const table = this.#queue.pop()
+      if (table !== undefined) bytes += await this.#checkUnlessCompacted(...table)
+    }
+    return bytes
+  }
+
+  async #beginPass(): Promise<void> {
+    const tables = [...(await readManifest(this.#directory)).tables]
+    // With a fixed start, a node that restarts often would never reach some tables.
+    const start = randomInt(tables.length + 1)
+    this.#queue = [...tables.slice(start), ...tables.slice(0, start)]
+    this.#tablesInPass = tables.length
+  }
+
+  async #checkUnlessCompacted(name: string, size: number): Promise<number> {
+    const path = join(this.#directory, name)
+    try {
+      await checkTable(path, size)
+      return size
+    } catch (thrown) {
+      // A compaction changes the manifest before it deletes its tables.
+      const { tables } = await readManifest(this.#directory)
+      if (tables.has(name)) throw thrown
+      this.#queue = this.#queue.filter(([queued]) => tables.has(queued))
+      return 0
+    }
+  }
+}
