@@ -129,13 +129,15 @@ export const ruleScripts = {
     settings: ['repair.scrubPeriodMs=0'],
     async play(s) {
       await s.run('A', 'put')
-      const row = s.host('A').disk.peek(s.k.key.id)
+      const { store } = s.node('A')
+      const next = { versions: [s.versionOn('A') ?? assert.fail()], localActor: null }
+      const forget = () => store.mutate(s.k.key, () => ({ next, result: null })).durable
       const rivals = []
       // A forgets each of two failed writes, so neither is built on the other.
       for (const holder of 'BC') {
         await s.strand('A', 'append')
         rivals.push({ holder, version: s.versionOn('A') })
-        s.revertRow('A', row)
+        await s.cluster.sim.settle(store.withRows(s.k.key, wholeRow, forget))
       }
       for (const { holder, version } of rivals) await deliver(s, version, 'A', holder)
       s.only('AB')
@@ -242,7 +244,7 @@ export const ruleScripts = {
       await s.repair('ABC')
       assert.equal(s.versionOn('B'), undefined)
       await s.run('B', 'get')
-      await deliver(s, late, 'A', 'B')
+      for (const name of 'BC') await deliver(s, late, 'A', name)
       await s.run('B', 'get')
     }
   },

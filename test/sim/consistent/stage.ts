@@ -146,6 +146,8 @@ export class Stage {
   /** Silently removes a node's row of `k`, or puts earlier contents back. */
   revertRow(name: string, earlier?: Buffer): void {
     this.#reverted.add(this.id(name))
+    // A key filter that was built after a collection would hide the row.
+    this.node(name).trees.filters.discard(this.k.partition)
     this.host(name).disk.corrupt(this.k.key.id, earlier ? 'old' : 'forget', earlier)
   }
 
