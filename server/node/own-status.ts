@@ -114,6 +114,7 @@ export class OwnStatus {
       strangers: peers.foreignRefusals,
       behind: partitions.filter((id) => replica.standings.standingOf(id) === 'behind'),
       unfilled: partitions.filter((id) => replica.standings.standingOf(id) === 'unfilled'),
+      unrepaired: partitions.filter((id) => replica.standings.standingOf(id) === 'damaged').length,
       quarantined: replica.quarantine.count,
       isDamaged: this.#isDamaged,
       repairState: background.state,

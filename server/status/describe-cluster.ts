@@ -40,7 +40,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   const map = mapOf(view, states)
   const owned = Map.groupBy(view.ring.owners, (id) => id)
   const overview = {
-    health: healthOf(availability, findings, liveness.hosts.hostsOf(lacks)),
+    health: healthOf(availability, findings, liveness.hosts.hostsOf(catchingUp(liveness, lacks))),
     replicas,
     // Several members may report the same.
     findings: [...new Map(findings.map((each) => [each.text, each])).values()],
@@ -57,6 +57,14 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     history: historyOf(view, liveness)
   }
   return { overview, map }
+}
+
+/** Adds the members that do not vote or have unrepaired damage. Until they have caught up, a fault of another node does harm. */
+function catchingUp({ answered }: Liveness, lacks: readonly string[]): string[] {
+  const impaired = answered.filter(
+    ({ answer: { facts } }) => facts.unrepaired > 0 || (facts.votes?.abstentions.length ?? 0) > 0
+  )
+  return [...new Set([...lacks, ...impaired.map(({ id }) => id)])].sort()
 }
 
 function healthOf(

@@ -84,3 +84,12 @@ test('the replicas count as verified only if none is down, differs or has hints 
   }
   assert.equal(overviewOf({ figures: { hints } }, {}, {}).replicas.verifiedAt, null)
 })
+
+test('a cluster is not healthy while a replica does not vote or has unrepaired damage', () => {
+  const votes = { abstentions: [1], unsound: [], unsettled: 1 }
+  for (const facts of [{ votes }, { votes: { ...votes, unsound: [1] } }, { unrepaired: 1 }]) {
+    const { health } = overviewOf({}, { facts }, {})
+    assert.equal(health.state, 'recovering')
+    assert.match(health.summary, /n2 is catching up$/)
+  }
+})

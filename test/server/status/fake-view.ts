@@ -45,7 +45,7 @@ export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> 
   ): Answer => ({
     facts: {
       ...{ release: '1.0.0', state: 'ready', unreadiness: '', startedMs: nowMs - 61_000, down },
-      ...{ epoch: ring.epoch, diskRefusal: '', quarantined: 0, isDamaged: false },
+      ...{ epoch: ring.epoch, diskRefusal: '', quarantined: 0, isDamaged: false, unrepaired: 0 },
       ...{
         refusals: [],
         strangers: [],
