@@ -153,6 +153,7 @@ class Life {
     })
     this.#buckets = new BucketChanges({
       cluster: this.#cluster,
+      faults: this.#faults,
       perMinute: parameters.bucketChangesPerMinute,
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
@@ -203,7 +204,8 @@ class Life {
     return new BucketDrops({
       cluster: this.#cluster,
       perMinute: this.#parameters.dropsPerMinute,
-      hasLostCopies: () => this.#copiesGone > 0 || this.#faults.lostSynced,
+      faults: this.#faults,
+      hasLostMajority: () => this.#copiesGone > (Math.min(...this.#parameters.replicas) < 3 ? 0 : 1),
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
   }

@@ -446,6 +446,26 @@ export const droppedBuckets: Situation = ({ faults }) => ({
   faults: { ...faults, crash: 4, cut: 6, lossy: 0 }
 })
 
+/** Three nodes do little but drop buckets and change their types, and crash inside those calls. */
+export const interruptedDrops: Situation = (drawn) => ({
+  ...longAndBusy,
+  ...droppedBuckets(drawn),
+  nodes: 3,
+  partitions: 8,
+  clients: 1,
+  coldKeys: 2,
+  listers: 0,
+  watchers: 0,
+  patchesPerMinute: 0,
+  operatorsPerMinute: 0,
+  pausesPerMinute: 0,
+  scarcePerMinute: 0,
+  dropsPerMinute: 100,
+  latencyMaxMs: 20,
+  heartbeatMs: 1000,
+  faults: { ...noFaults, crash: 0.1, cut: 2, clog: 4 }
+})
+
 /** Replicas in two regions fail one by one, and many requests go to non-replicas. */
 export const regionsThatFail: Situation = ({ faults, healing }) => ({
   replicas: [1, 1],

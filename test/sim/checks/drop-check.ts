@@ -1,42 +1,51 @@
 import type { Node } from '../../../server/node/node.ts'
 import { parseIndexRowKey } from '../../../storage/rows/key-index.ts'
 import { isMalformed, parseObjectKey } from '../../../storage/rows/keys.ts'
-import {
-  bucketNameOf,
-  compareGenerations,
-  firstGeneration,
-  type Generation
-} from '../../../storage/rows/stored-bucket.ts'
+import { bucketNameOf } from '../../../storage/rows/stored-bucket.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 
-/** A put that a strict majority has acknowledged. Each key is written once, and never deleted. */
+/** The time of an event that has not happened. */
+export const never = Number.POSITIVE_INFINITY
+
+/** A put. Each key is written once, and never deleted. */
 export interface TenantWrite {
   readonly key: string
-  readonly acknowledgedMs: number
-  /** The generation that the coordinator had when it answered. */
-  readonly generation: Generation
+  readonly calledMs: number
+  /** When a strict majority acknowledged it. */
+  acknowledgedMs: number
+  /** When a client first knew that it had taken effect, from any acknowledgement or from a read. */
+  seenMs: number
 }
 
-/** What the clients of one bucket were promised. */
+/** A call that drops the keys. A change of the type is not one, so it excuses no loss. */
+export interface TenantDrop {
+  readonly calledMs: number
+  /** When the call returned, failed, or lost its node. */
+  endedMs: number
+  isAcknowledged: boolean
+}
+
+/** What the clients of one bucket have seen, and when. It knows nothing of generations. */
 export class TenantHistory {
   readonly bucket: string
   readonly writes: TenantWrite[] = []
-  /** The greatest generation that a drop or a change of the type has acknowledged. */
-  generation = firstGeneration
-  /** When the latest acknowledged drop was called. */
-  droppedBeforeMs = 0
+  readonly drops: TenantDrop[] = []
 
   constructor(bucket: string) {
     this.bucket = bucket
   }
 
-  noteGeneration(generation: Generation): void {
-    if (compareGenerations(generation, this.generation) > 0) this.generation = generation
+  /** Whether a read that began at `readMs` must not find the write. */
+  mustBeGone({ seenMs }: TenantWrite, readMs: number): boolean {
+    return this.drops.some(
+      ({ isAcknowledged, calledMs, endedMs }) =>
+        isAcknowledged && seenMs < calledMs && endedMs < readMs
+    )
   }
 
-  /** Whether a read that begins now must not find the write. */
-  isDropped({ acknowledgedMs }: TenantWrite): boolean {
-    return acknowledgedMs < this.droppedBeforeMs
+  /** Whether a read that began at `readMs` and ends now must find the write. A failed drop comes before later writes, or never. */
+  mustBeThere({ calledMs, acknowledgedMs }: TenantWrite, readMs: number): boolean {
+    return acknowledgedMs < readMs && this.drops.every(({ endedMs }) => endedMs < calledMs)
   }
 }
 
@@ -71,24 +80,4 @@ export function droppedRowLeft({ present }: SimCluster): string | null {
       return `${id} keeps ${left.key} of the dropped ${bucketNameOf(left.bucket)}`
   }
   return null
-}
-
-/** After healing, checks that exactly the writes of the last generation are there. */
-export async function wrongTenantKeys(
-  cluster: SimCluster,
-  node: Node,
-  history: TenantHistory
-): Promise<string[]> {
-  const { bucket, writes } = history
-  const last = node.cluster.generationOf(bucket)
-  if (compareGenerations(last, history.generation) < 0) return [`a drop of ${bucket} was undone`]
-  const reads = writes.map(async (write) => {
-    const { state } = await node.data.get(bucket, write.key, { r: 'all', timeoutMs: 30_000 })
-    if (state === 'found')
-      return history.isDropped(write) ? [`${write.key} of ${bucket} has survived a drop`] : []
-    return compareGenerations(write.generation, last) === 0
-      ? [`${write.key} of ${bucket} is lost`]
-      : []
-  })
-  return (await cluster.settle(Promise.all(reads))).flat()
 }

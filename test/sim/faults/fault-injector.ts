@@ -25,6 +25,7 @@ export class FaultInjector {
   readonly #random: SeededRandom
   readonly #settings: SeededRandom
   readonly #space: SeededRandom
+  readonly #calls: SeededRandom
   readonly #victim: SimNode
   #oldImage: DiskImage | null = null
   #stopped = false
@@ -42,6 +43,7 @@ export class FaultInjector {
     this.#random = cluster.random.fork('faults')
     this.#settings = cluster.random.fork('settings')
     this.#space = cluster.random.fork('space')
+    this.#calls = cluster.random.fork('calls')
     this.#victim = this.#random.pick(cluster.nodes)
   }
 
@@ -129,6 +131,32 @@ export class FaultInjector {
 
   crashVictim(): void {
     this.#crash(this.#victim)
+  }
+
+  /** Draws a delay that usually ends within an administrative call, which takes a few round trips and syncs. */
+  momentInCall(): number {
+    return this.#calls.between(0, 5 * (this.#parameters.latencyMaxMs + 3))
+  }
+
+  /**
+   * In a life with crashes, sometimes kills a node inside the administrative call that it begins now. The node is cut off
+   * first, so its last messages are lost while its last writes reach the disk.
+   */
+  interrupt(node: SimNode): void {
+    if (this.#parameters.faults.crash === 0 || !this.#calls.chance(0.3)) return
+    const { network, nodes, time } = this.#cluster
+    const others = nodes.filter((other) => other !== node)
+    time.schedule(() => {
+      if (this.#stopped || node.state !== 'up') return
+      this.note(`${node.id} crashes inside a call`)
+      this.#mayLoseUnsynced()
+      for (const { id } of others) network.cut(node.id, id)
+      time.schedule(() => {
+        node.crash()
+        for (const { id } of others) network.heal(node.id, id)
+        time.schedule(() => void node.start(), this.#calls.between(50, 5000))
+      }, this.#calls.between(0, 10))
+    }, this.momentInCall())
   }
 
   #crashHost(): void {

@@ -3,11 +3,13 @@ import {
   mergeBucketRecords
 } from '../../../server/cluster/buckets/bucket-record.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import type { FaultInjector } from '../faults/fault-injector.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 
 export interface BucketChangesOptions {
   readonly cluster: SimCluster
+  readonly faults: FaultInjector
   /** Mean changes per virtual minute. */
   readonly perMinute: number
   readonly violation: (invariant: string, detail: string) => void
@@ -74,10 +76,12 @@ export class BucketChanges {
   }
 
   async #change(): Promise<void> {
-    const { node, isPaused } = this.#random.pick(this.#options.cluster.nodes)
+    const host = this.#random.pick(this.#options.cluster.nodes)
+    const { node, isPaused } = host
     const name = `other-${this.#random.int(names)}`
     const isReset = this.#random.chance(0.3)
     if (node === null || isPaused) return
+    if (this.#random.chance(0.2)) this.#options.faults.interrupt(host)
     const ttlSeconds = ++this.#changes
     const properties = { type: 'siblings', ttlSeconds, r: null, w: null } as const
     const record = await changeBucket(

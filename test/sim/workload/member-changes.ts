@@ -224,6 +224,8 @@ export class MemberChanges {
       if (!isSafe || plan.changes.length === 0) return
       const text = plan.changes.map((step) => Object.values(step).join(' ')).join(', ')
       this.#options.faults.note(`${node.id} is asked to commit: ${text}`)
+      const host = this.#options.cluster.nodes.find((one) => one.node === node)
+      if (host !== undefined) this.#options.faults.interrupt(host)
       await membership.commit({ digest: plan.digest, force: true })
       if (killed.length > 0 && this.#random.chance(0.5)) this.#returnLater()
     })
