@@ -11,6 +11,8 @@ interface BallotsOptions {
   readonly store: BallotStore
   /** Whether this node knows of a consistent bucket. */
   readonly isInUse: () => boolean
+  /** Called when a peer knows a start of this node that its disk does not. */
+  readonly onOldDisk: () => void
 }
 
 /** No version has a lower ballot, so this low bound holds for every disk, and the first term has nothing to catch up with. */
@@ -41,7 +43,10 @@ export class Ballots {
     this.#options = options
     this.#rows = stored.rows
     this.#tenures = new Uint32Array(partitions)
-    const onOldDisk = () => this.markCopied()
+    const onOldDisk = () => {
+      this.markCopied()
+      options.onOldDisk()
+    }
     this.starts = new StartCounters({ selfId, random, store, onOldDisk }, stored.starts)
   }
 

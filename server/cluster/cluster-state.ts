@@ -29,6 +29,7 @@ import {
 import { OwnRecord } from './own-record.ts'
 import type { GossipedTable } from './table/gossiped-table.ts'
 import { type EncodedRecord, isMetadata, type Records } from './table/records.ts'
+import { TableStanding } from './table/table-standing.ts'
 
 interface ClusterStateOptions {
   readonly self: Omit<Member, 'version' | 'state'>
@@ -46,6 +47,7 @@ interface Sender {
 /** This node's copy of the gossiped table, and the members and the ring that follow from it. */
 export class ClusterState {
   readonly table: GossipedTable
+  readonly standing: TableStanding
   readonly buckets: Records<BucketRecord>
   readonly generations: KnownGenerations
   readonly tokens: Records<TokenRecord>
@@ -72,6 +74,7 @@ export class ClusterState {
     this.#ring = ringOf(this.#metadata, options.ring)
     this.#members = this.#describeMembers()
     this.#ownRecord = new OwnRecord(options, this)
+    this.standing = new TableStanding(options.self.id, this)
   }
 
   /** Calls the listener after every change of the metadata. */
@@ -216,10 +219,12 @@ export class ClusterState {
    */
   async found(metadata: ClusterMetadata): Promise<void> {
     assert(this.id === null, 'only an empty node founds a cluster')
+    await this.standing.noteFounding(this.#options.self.id)
+    if (this.id !== null) return
     await this.table.writeAhead(this.#records.encode('', metadata))
     // If this node has adopted a cluster meanwhile, that write has replaced this one.
     if (this.id !== null) return
-    this.table.noteCaughtUp()
+    this.standing.trust()
     this.merge(metadata)
   }
 
@@ -238,6 +243,7 @@ export class ClusterState {
     const id = toHex(hash128(Buffer.from(`copy of ${original}`)))
     const unplaced = new Map(members.values().map((one) => [one.id, { ...one, peer: '' }]))
     this.#records.overwrite('', { id, members: unplaced, layouts, staged })
+    this.standing.trust()
     this.announceSelf()
     this.#options.log.warn({ original, cluster: id }, 'this node now belongs to a separate cluster')
   }
@@ -248,30 +254,25 @@ export class ClusterState {
     if (record !== null) this.putMember(record)
   }
 
+  /** Returns the record of a bucket, or the one that a bucket without a record stands for. */
+  bucketRecord(bucket: string): BucketRecord {
+    return this.buckets.get(bucket) ?? recordOf(firstGeneration)
+  }
+
+  /** Sets the named properties on this node alone, so a new type must go through `Transitions`. Errors: as `checkBucketLimits`. */
+  setBucket(bucket: string, change: Partial<BucketProperties>): BucketRecord {
+    const record = changedRecord(this.bucketRecord(bucket), change, this.#options.self.id)
+    this.checkBucketLimits(bucket, record)
+    this.buckets.put(bucket, record)
+    return record
+  }
+
   /**
-   * Sets the named properties on this node. Another type starts the next generation, which drops the bucket's keys.
+   * Checks that there is room for a record. Concurrent additions on other nodes are always merged.
    *
    * Errors: `bad_parameter` if there are too many buckets.
    */
-  setBucket(bucket: string, change: Partial<BucketProperties>): BucketRecord {
-    const known = this.buckets.get(bucket) ?? recordOf(firstGeneration)
-    return this.#putBucket(bucket, changedRecord(known, change, this.#options.self.id))
-  }
-
-  /** Starts the bucket's next generation on this node, with the default properties. Errors: as `setBucket`. */
-  dropBucket(bucket: string): BucketRecord {
-    const number = nextVersion(this.generationOf(bucket).number)
-    return this.#putBucket(bucket, recordOf({ number, type: 'siblings' }))
-  }
-
-  /** Starts the next generation of a bucket with the same properties. Errors: as `dropBucket`. */
-  emptyBucket(bucket: string): BucketRecord {
-    const known = this.buckets.get(bucket) ?? recordOf(this.generationOf(bucket))
-    return this.#putBucket(bucket, { ...known, generation: nextVersion(known.generation) })
-  }
-
-  /** The limits apply only to local additions. Concurrent additions on other nodes are always merged. */
-  #putBucket(bucket: string, record: BucketRecord): BucketRecord {
+  checkBucketLimits(bucket: string, record: BucketRecord): void {
     const { size } = this.buckets
     if (size >= bucketRecordsMax && this.buckets.get(bucket) === undefined) {
       const problem = `${size} buckets have been dropped or have had properties, which is the limit: reuse the name of one, or delete the keys of this bucket one by one`
@@ -285,8 +286,6 @@ export class ClusterState {
         throw new AnnealError('bad_parameter', problem)
       }
     }
-    this.buckets.put(bucket, record)
-    return record
   }
 
   /** Stores the next version of a member's record. */

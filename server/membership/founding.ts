@@ -116,7 +116,10 @@ export class Founding {
       )
     }
     if (met[0]?.id === selfId) await this.#found(met, origin)
-    else this.#agreedWith.add(sender)
+    else {
+      this.#agreedWith.add(sender)
+      await this.#parts.cluster.standing.noteFounding(sender)
+    }
     return { kind: 'acknowledged', quarantined: noBytes }
   }
 

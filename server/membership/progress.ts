@@ -1,10 +1,11 @@
-import type { Clock, Log, RandomSource } from '../../core/ports.ts'
+import type { Clock, Log, RandomSource, Timers } from '../../core/ports.ts'
 import type { BallotCatchUps } from '../../repair/consistent/ballot-catch-ups.ts'
 import type { CatchUp } from '../../repair/membership/fill-and-catch-up.ts'
 import type { Handover } from '../../repair/membership/handover.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
-import { targetOf } from '../../ring/ring.ts'
+import { type Ring, targetOf } from '../../ring/ring.ts'
+import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import { partitionRange } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
@@ -16,6 +17,7 @@ import { processCount } from '../config/processes.ts'
 import type { Config } from '../config/schema.ts'
 import type { Progress } from '../peers/codec/frames.ts'
 import type { Peers } from '../peers/peers.ts'
+import { spread } from '../peers/spread-records.ts'
 import type { DiskWatch } from '../process/full-disk.ts'
 import type { History } from '../status/history/history.ts'
 
@@ -24,6 +26,7 @@ export interface MembershipParts {
   readonly selfId: string
   readonly config: Config
   readonly clock: Clock
+  readonly timers: Timers
   readonly random: RandomSource
   readonly log: Log
   readonly pollMs: number
@@ -47,6 +50,8 @@ export type Answers = ReadonlyMap<string, Progress>
 const timeoutMs = 3000
 const sampledPartitions = 8
 const sampledRows = 32
+/** The joint rings in which their node has fetched the gossiped table. */
+const fetchedIn = new WeakSet<Ring>()
 
 /** Describes how far this node is in the present ring epoch. Resolves once those facts are on disk. */
 export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): Promise<Progress> {
@@ -54,11 +59,14 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
   const { phase, partitions } = cluster.ring
   const { rows: rowsMoved, bytes: bytesMoved } = catchUp.moved
   const rows = Array.from({ length: partitions }, (_, i) => Math.max(0, trees.keysIn(i)))
-  const waiting = [...new Set([...catchUp.waiting, ...parts.ballotCatchUps.holdups])]
+  const waiting = [
+    ...new Set([...catchUp.waiting, ...parts.ballotCatchUps.holdups, ...tableHoldups(parts)])
+  ]
   const facts = {
     waiting: phase === 'handover' ? handover.leftovers : waiting,
     reason: phase === 'handover' ? handoverProblem(parts) : catchUp.problem || ballotProblem(parts),
     unsound: parts.ballotCatchUps.unsound,
+    lacksRecords: !cluster.standing.isWhole,
     hasHandedOver: hasHandedOver(parts),
     ...(disk?.space && { freeBytes: disk.space.freeBytes }),
     reservedBytes: disk?.minFreeBytes ?? 0,
@@ -70,6 +78,19 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
   // A node that forgot the epoch in a crash would confirm writes by the old layout again.
   if (phase !== 'settled') await (parts.disk?.unlessFull(parts.store.sync()) ?? parts.store.sync())
   return { kind: 'progress', ...facts, rowsMoved, bytesMoved, rows, rowBytes }
+}
+
+/**
+ * Returns all partitions of this node until it has fetched the gossiped table in a joint ring, and starts that fetch.
+ * Otherwise the new members could miss a generation, or a fence, that only the old members have stored.
+ */
+function tableHoldups(parts: MembershipParts): number[] {
+  const { ring } = parts.cluster
+  if (ring.phase !== 'joint' || fetchedIn.has(ring)) return []
+  void spread(parts, [], { until: isDecidingQuorum, timeoutMs }).then(({ isEnough }) => {
+    if (isEnough) fetchedIn.add(ring)
+  })
+  return [...ring.owners.keys()].filter((partition) => ring.holds(partition, parts.selfId))
 }
 
 /**

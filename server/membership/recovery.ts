@@ -1,5 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
-import { isMajorityOf } from '../../ring/voting-majority.ts'
+import { isMajorityOf, isVotingMajority } from '../../ring/voting-majority.ts'
 import { amount, names } from '../status/wording.ts'
 import { type Answers, type MembershipParts, reachableNodes } from './progress.ts'
 
@@ -19,13 +19,23 @@ export function withoutIntactMajority(
   })
 }
 
+/** The partitions without a majority of serving replicas, if some member waits for the records of the others. */
+function withoutWholeMajority({ cluster: { ring } }: MembershipParts, answers: Answers): number[] {
+  if (!ring.memberIds.some((id) => answers.get(id)?.lacksRecords)) return []
+  const isWhole = (id: string) => answers.get(id)?.lacksRecords === false
+  return [...Array(ring.partitions).keys()].filter((one) => !isVotingMajority(ring, one, isWhole))
+}
+
 /** Describes what `anneal recover` would give up. `recoverySchema` explains the fields. */
 export function planRecovery(parts: MembershipParts, answers: Answers) {
   const { ring, metadata } = parts.cluster
   const dead = new Set([...ring.dead, ...(metadata.layouts.at(-1)?.dead ?? [])])
   const isUp = (id: string) => answers.has(id)
   const { partitions = [], unreachable = [] } = Object.groupBy(
-    withoutIntactMajority(parts, answers, dead),
+    new Set([
+      ...withoutIntactMajority(parts, answers, dead),
+      ...withoutWholeMajority(parts, answers)
+    ]),
     (one) =>
       ring.inForce.every((layout) => isMajorityOf(layout, one, isUp, dead))
         ? 'partitions'
@@ -33,10 +43,12 @@ export function planRecovery(parts: MembershipParts, answers: Answers) {
   )
   const replicas = [...new Set(partitions.flatMap((one) => ring.replicas(one)))].sort()
   const down = replicas.filter((id) => !isUp(id))
-  const lost = replicas.filter((id) => answers.get(id)?.unsound.length)
+  const lost = replicas.filter(
+    (id) => answers.get(id)?.unsound.length || answers.get(id)?.lacksRecords
+  )
   const warnings = [
     partitions.length > 0 &&
-      `in ${amount(partitions.length, 'partition')}, confirmed writes that reached only ${names([...down, ...lost].sort())} may be lost: a counter may go back, a deleted key may return, and a held lock may be free`,
+      `in ${amount(partitions.length, 'partition')}, confirmed writes that reached only ${names([...down, ...lost].sort())} may be lost: a counter may go back, a deleted key may return, a bucket may have an earlier type, and a held lock may be free`,
     down.length > 0 && `those writes may be intact on ${names(down)}: try to start that first`,
     unreachable.length > 0 &&
       `most replicas of ${amount(unreachable.length, 'partition')} are down, which this cannot mend: start them, with empty directories if their disks are lost`
@@ -65,6 +77,7 @@ export async function acceptLoss(
     detail
   })
   await eras.begin(0)
+  parts.cluster.standing.trust()
   ballotCatchUps.acceptLoss(partitions, absent)
   const tell = async (id: string) => {
     const request = { kind: 'acceptLoss', partitions, absent } as const

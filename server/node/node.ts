@@ -72,7 +72,6 @@ export class Node {
   readonly fullDisk: NodeCore['fullDisk']
   readonly isSalvaged: NodeCore['isSalvaged']
   readonly eras: NodeCore['eras']
-  readonly mayBeOutdated: NodeCore['mayBeOutdated']
   readonly replica: Replica
   readonly handoff: HintedHandoff
   readonly requests: Requests
@@ -130,7 +129,6 @@ export class Node {
     this.fullDisk = core.fullDisk
     this.isSalvaged = core.isSalvaged
     this.eras = core.eras
-    this.mayBeOutdated = core.mayBeOutdated
     this.replica = parts.replica
     this.handoff = parts.handoff
     this.requests = parts.requests
@@ -157,6 +155,7 @@ export class Node {
     peers.start()
     cluster.onChange(() => this.#startRepair())
     this.#startRepair()
+    this.requests.transitions.start()
     this.overview.start()
     this.backup.start()
     this.reclaim.start()
@@ -188,6 +187,7 @@ export class Node {
     const { founding, disk, repair, peers, store } = this
     this.#isStopping = true
     this.watches.subscriptions.stop()
+    this.requests.transitions.stop()
     founding.stop()
     repair.ballots.catchUps.stop()
     // A backup may be waiting for the budget, which ends with repair.

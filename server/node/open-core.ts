@@ -25,11 +25,7 @@ const pollMsMax = 10_000
 export async function openCore(ports: NodePorts, storage: NodeStorage) {
   const { config } = ports
   const memory = new RequestMemory(config, ports.clock, ports.timers)
-  const { cluster, peers, relays, eras, directory, mayBeOutdated } = await openCluster(
-    ports,
-    storage,
-    memory
-  )
+  const { cluster, peers, relays, eras, directory } = await openCluster(ports, storage, memory)
   return {
     config,
     keys: ports.keys,
@@ -70,8 +66,6 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     memory,
     selfId: config.node.id,
     partitions: config.cluster.partitions,
-    /** The data directory was restored or salvaged, so it may lack what this node once knew. */
-    mayBeOutdated,
     /** How often background work checks for something to do. */
     pollMs: Math.min(Math.max(config.cluster.heartbeatMs, pollMsMin), pollMsMax),
     ring: () => cluster.ring,
@@ -95,8 +89,10 @@ async function openCluster(ports: NodePorts, storage: NodeStorage, memory: Reque
     },
     await openTable(store, () => !storage.accepts('value'))
   )
+  cluster.standing.load(store)
   const directory = new DataDirectory(store, ports.directoryMark)
   await directory.recognize(cluster, log)
+  if (directory.isUnconfirmed || ports.isSalvaged) cluster.standing.noteOutdated()
   const peers = openPeers(ports, storage, cluster, directory, memory)
   const relays = new Relays({
     clock: ports.clock,
@@ -114,8 +110,7 @@ async function openCluster(ports: NodePorts, storage: NodeStorage, memory: Reque
     peers,
     relays,
     eras,
-    directory,
-    mayBeOutdated: directory.isUnconfirmed || ports.isSalvaged
+    directory
   }
 }
 

@@ -147,6 +147,7 @@ function openMembership(
   return new MembershipAdmin({
     eras: core.eras,
     history,
+    timers: core.timers,
     cluster: core.cluster,
     peers: core.peers,
     selfId: core.selfId,

@@ -92,7 +92,15 @@ async function openBallots(core: NodeCore, watermarks: Watermarks): Promise<Ball
   const store = new BallotStore(core.store)
   const isInUse = () => cluster.generations.hasConsistent
   const ballots = new Ballots(
-    { selfId, partitions, random, log, store, isInUse },
+    {
+      selfId,
+      partitions,
+      random,
+      log,
+      store,
+      isInUse,
+      onOldDisk: () => cluster.standing.noteOutdated()
+    },
     await store.load()
   )
   if (core.directory.isCopy) ballots.markCopied()

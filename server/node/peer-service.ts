@@ -3,6 +3,7 @@ import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { type Tracer, traceDisk } from '../../core/trace.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
 import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
+import type { Fence } from '../cluster/buckets/transition.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body, NodeCondition, Request, Response } from '../peers/codec/frames.ts'
 import { type RequestKind, requestTable } from '../peers/codec/request-table.ts'
@@ -14,6 +15,7 @@ import { outOfMemory } from '../process/request-memory.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
 import { Voter } from '../replica/voter.ts'
+import { notStored } from '../requests/write/write-errors.ts'
 import { answerAction } from './member-actions.ts'
 import type { Node } from './node.ts'
 import { needsRepair } from './open-repair.ts'
@@ -29,7 +31,11 @@ type Handler<Kind extends RequestKind> = (
 type Handlers = { readonly [Kind in RequestKind]: Handler<Kind> }
 
 const servedWhileEmpty = new Set<RequestKind>(['ping', 'gossip', 'init', 'askStatus', 'askLoad'])
-const writes = new Set<RequestKind>([
+/** The requests that read or write keys for a client. */
+const keyRequests = new Set<RequestKind>([
+  'read',
+  'listKeys',
+  'readAccepted',
   'replicate',
   'relay',
   'coordinate',
@@ -37,6 +43,8 @@ const writes = new Set<RequestKind>([
   'propose',
   'accept'
 ])
+/** The requests whose answers count towards the quorum of a write. */
+const confirmations = new Set<RequestKind>(['replicate', 'storeHint', 'accept'])
 const learnTimeoutMs = 2000
 
 /** Maps each request of the request table to the part of the node that answers it. */
@@ -120,6 +128,7 @@ function operatorHandlersOf(node: Node) {
   return {
     acceptLoss({ partitions, absent }, { nodeId }) {
       if (node.cluster.isRemoved(nodeId)) throw removedError(nodeId)
+      node.cluster.standing.trust()
       node.repair.ballots.catchUps.acceptLoss(partitions, absent)
       return { kind: 'acknowledged', quarantined: noBytes }
     },
@@ -197,10 +206,17 @@ export class PeerService implements PeerHandler {
 
   readonly handle = (request: Request, origin: RequestOrigin, respond: Respond): void => {
     if (origin.traceparent !== undefined) return this.#handleSampled(request, origin, respond)
-    if (!this.#writesUnknownGeneration(request)) return this.#answer(request, origin, respond)
-    this.#node.peers.gossipMetadata(origin.nodeId, learnTimeoutMs, () =>
-      this.#answer(request, origin, respond)
-    )
+    if (!('bucket' in request && keyRequests.has(request.kind)))
+      return this.#answer(request, origin, respond)
+    const { cluster, peers } = this.#node
+    const fail = (thrown: unknown) => respond(this.#failure(request, origin, notStored(thrown)))
+    const answer = () => {
+      const fence = this.#passFence(request.bucket, 'reads')
+      if (fence === null) this.#answer(request, origin, respond)
+      else fence.then(() => this.#answer(request, origin, respond), fail)
+    }
+    if (!cluster.generations.isUnknown(request.bucket)) return answer()
+    peers.gossipMetadata(origin.nodeId, learnTimeoutMs, answer)
   }
 
   #handleSampled(
@@ -215,13 +231,36 @@ export class PeerService implements PeerHandler {
     })
   }
 
+  #passFence(bucket: Uint8Array, fence: Fence): Promise<void> | null {
+    const { requests, config } = this.#node
+    return requests.transitions.passFence(bucketNameOf(bucket), fence, config.http.defaultTimeoutMs)
+  }
+
   /**
-   * A node stores a row only after the record of its generation. If the only node with that record lost its disk, the row
-   * would be invisible, and would return when a later drop starts the same generation.
+   * A node serves a key only in the generation that it knows. So after a majority has answered in a new generation, no
+   * majority answers in the old one.
    */
-  #writesUnknownGeneration(request: Request): boolean {
-    const { generations } = this.#node.cluster
-    return 'bucket' in request && generations.isUnknown(request.bucket) && writes.has(request.kind)
+  #checkGeneration(kind: RequestKind, bucket: Uint8Array): void {
+    const { generations, standing } = this.#node.cluster
+    if (generations.isDropped(bucket)) throw notStored(bucketDropped(bucketNameOf(bucket)))
+    if (!keyRequests.has(kind) || (standing.isWhole && !generations.isUnknown(bucket))) return
+    throw new AnnealError(
+      'not_ready',
+      `node ${this.#node.id} has not heard of the bucket's generation`
+    )
+  }
+
+  /** Holds back the confirmation of a stored write during a transition, whose search for keys may have missed the write. */
+  async #confirm(
+    kind: RequestKind,
+    bucket: Uint8Array,
+    stored: Response | Promise<Response>
+  ): Promise<Response> {
+    const response = await stored
+    const fence = this.#passFence(bucket, 'confirmations')
+    if (fence !== null) await fence
+    this.#checkGeneration(kind, bucket)
+    return response
   }
 
   #answer(request: Request, origin: RequestOrigin, respond: Respond): void {
@@ -242,16 +281,10 @@ export class PeerService implements PeerHandler {
       if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
       if (cluster.isRemoved(origin.nodeId)) throw removedError(origin.nodeId)
     }
-    if ('bucket' in request && cluster.generations.isDropped(request.bucket)) {
-      throw bucketDropped(bucketNameOf(request.bucket))
-    }
-    if (this.#writesUnknownGeneration(request)) {
-      throw new AnnealError(
-        'not_ready',
-        `node ${this.#node.id} has not heard of the bucket's generation`
-      )
-    }
-    const response = callHandler(this.#handlers, request.kind, request, origin)
+    if ('bucket' in request) this.#checkGeneration(request.kind, request.bucket)
+    let response = callHandler(this.#handlers, request.kind, request, origin)
+    if ('bucket' in request && confirmations.has(request.kind))
+      response = this.#confirm(request.kind, request.bucket, response)
     if (!(response instanceof Promise)) return respond(response)
     const isFenced = epoch === 'throughout'
     response.then(

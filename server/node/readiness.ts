@@ -63,6 +63,8 @@ export class Readiness {
 
   get #peerProblem(): string | null {
     const { awaited, isolationReason } = this.#sources.peers
+    const { id, standing } = this.#sources.cluster
+    if (id !== null && !standing.isWhole) return isolationReason ?? standing.notice
     return awaited.length > 0 ? `waiting for ${awaited.join(', ')}` : isolationReason
   }
 }

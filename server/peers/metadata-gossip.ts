@@ -52,7 +52,7 @@ export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {
 /** Starts a round if the digest in a heartbeat reply differs from this node's, or if this node may still lack records. */
 export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, digest: Uint8Array) {
   if (remote.nextGossip !== null) return
-  const isCurrent = remote.hasGossiped && cluster.table.hasCaughtUp
+  const isCurrent = remote.hasGossiped && cluster.table.hasCaughtUp && cluster.standing.isWhole
   if (!isCurrent || !equalBytes(digest, cluster.table.digest)) gossip(cluster, remote)
 }
 
@@ -104,6 +104,7 @@ export async function pullRecords(
   const { table, id: clusterId } = cluster
   let metadata = cluster.metadataRecord.value
   let isPartial = false
+  let loss = ''
   const { digest } = table
   for (let after = ''; ; ) {
     const request = { records: [], wantsPage: true, groupDigests: table.groupDigests, after }
@@ -114,9 +115,11 @@ export async function pullRecords(
     if (comparesFirst && !equalBytes(page.digest, digest)) return pullRecords(cluster, peer)
     metadata = page.records.find(isMetadata)?.value ?? metadata
     isPartial ||= page.isPartial
+    loss ||= page.loss
     if (page.next === '') {
       const isWhole = page.clusterId === clusterId && cluster.self?.state !== 'removed'
-      if (isWhole && !isPartial) table.noteCaughtUp()
+      if (isWhole && !isPartial && loss === '') table.noteCaughtUp()
+      if (isWhole) cluster.standing.noteFetched(peer.id, loss)
       return { isWhole, metadata }
     }
     // A peer that repeats a page would keep this round open for ever.
@@ -156,7 +159,8 @@ export async function answerGossip(
     kind: 'gossiped',
     clusterId: cluster.id ?? '',
     digest: table.digest,
-    isPartial: table.isCleared
+    isPartial: table.isCleared,
+    loss: cluster.standing.loss
   } as const
   return cluster.sharesTableWith(sender)
     ? { ...response, records, next }

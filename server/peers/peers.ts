@@ -390,11 +390,12 @@ export class Peers {
    */
   get awaited(): readonly string[] {
     if (this.#awaitUntilMs === null) return []
-    const { table, others, id: clusterId } = this.#cluster
+    const { table, standing, others, id: clusterId } = this.#cluster
     const lacksTable = clusterId !== null && !table.hasCaughtUp
     const isOverdue = this.#nowMs >= this.#awaitUntilMs
     const awaited = others.filter((member) => {
-      if (table.isCleared) return true
+      // A node that has lost records waits by its standing, which an operator can overrule.
+      if (table.isCleared && standing.isWhole) return true
       return isOverdue ? lacksTable && this.isUp(member.id) : this.#isConnecting(member)
     })
     if (awaited.length === 0 && clusterId !== null) this.#awaitUntilMs = null

@@ -2,6 +2,7 @@ import { equalBytes } from '../../core/bytes.ts'
 import type { TimerHandle, Timers } from '../../core/ports.ts'
 import { countHosts } from '../../ring/hosts.ts'
 import { majority } from '../../ring/replication.ts'
+import type { TableQuorum } from '../../ring/table-quorums.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { EncodedRecord } from '../cluster/table/records.ts'
 import { type GossipPeer, pullRecords, pushRecords } from './metadata-gossip.ts'
@@ -11,9 +12,9 @@ interface SpreadOptions {
   /**
    * - `majority`: until a majority of the hosts has the records on disk. See `countHosts`.
    * - `all`: until every node has them on disk or has failed to answer. This node then also holds all that they hold.
-   * - a function: like `majority`, and also until it accepts the ids of the nodes that lack the records.
+   * - a quorum: until such nodes have them on disk, in one ring epoch. Only nodes with a whole table count.
    */
-  readonly until: 'majority' | 'all' | ((unreached: ReadonlySet<string>) => boolean)
+  readonly until: 'majority' | 'all' | TableQuorum
   /** How long to wait for the other nodes once enough have the records. Default: 0. */
   readonly stragglersMs?: number
   readonly timeoutMs: number
@@ -24,7 +25,7 @@ export interface Reach {
   readonly asked: number
   readonly needed: number
   readonly answered: number
-  /** Whether a majority has the records, and the function in `until` is satisfied. */
+  /** Whether the majority, or the quorum in `until`, has the records. */
   readonly isEnough: boolean
   /** Whether that would be so with the nodes that are up, but did not respond in time. */
   readonly mayBeEnough: boolean
@@ -55,13 +56,20 @@ export function spread(
   const unreached = new Set(others)
   const failed = new Set<string>()
   const awaited = new Set(until === 'all' ? others : others.filter((id) => memberIds.includes(id)))
+  const isQuorum = typeof until === 'function'
+  // With the metadata, the peer learns this node's ring, and answers with a newer one if it has that.
+  const sent = isQuorum ? [cluster.metadataRecord, ...records] : records
   const countWithout = (ids: ReadonlySet<string>) =>
     countHosts(ring, memberIds, (id) => !ids.has(id)).passing
   const isEnoughWithout = (ids: ReadonlySet<string>) =>
-    countWithout(ids) >= needed && (typeof until !== 'function' || until(ids))
+    isQuorum
+      ? cluster.ring === ring && cluster.standing.isWhole && until(ring, (id) => !ids.has(id))
+      : countWithout(ids) >= needed
   const deliver = async (peer: GossipPeer) => {
-    const pushed = await pushRecords(cluster, peer, records)
-    if (typeof pushed === 'string' || (until !== 'all' && records.length > 0)) return pushed
+    const pushed = await pushRecords(cluster, peer, sent)
+    if (typeof pushed === 'string') return pushed
+    if (isQuorum && pushed.loss !== '') return 'refused'
+    if (until !== 'all' && records.length > 0) return pushed
     return equalBytes(pushed.digest, cluster.table.digest) ? pushed : pullRecords(cluster, peer)
   }
   const { promise, resolve } = Promise.withResolvers<Reach>()

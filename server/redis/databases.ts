@@ -1,4 +1,5 @@
 import { setImmediate } from 'node:timers/promises'
+import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { bucketDropped } from '../../storage/rows/stored-bucket.ts'
@@ -33,6 +34,10 @@ function keyOfStored(stored: Buffer): string {
   return escapedKey.test(key) ? key.slice(1) : key
 }
 
+interface Client {
+  readonly mayWrite: boolean
+}
+
 export interface KeysPage {
   readonly keys: string[]
   /** Null after the last page. */
@@ -46,7 +51,7 @@ export interface KeysQuery {
   readonly limit: number
 }
 
-/** The consistent buckets behind the numbered databases. Keys are byte strings. Any use creates a missing bucket. */
+/** The consistent buckets behind the numbered databases. Keys are byte strings. Any use by a client that may write creates a missing bucket. */
 export class Databases {
   readonly #node: Node
   readonly #creations = new Map<string, Promise<unknown>>()
@@ -56,21 +61,29 @@ export class Databases {
   }
 
   /** Errors: `wrong_type`, and those of `changeBucket` and `CommandRouter.run`. */
-  run(database: number, key: string, command: Command): Promise<CommandReply> {
+  run(client: Client, database: number, key: string, command: Command): Promise<CommandReply> {
     const { requests, config } = this.#node
     const timeoutMs = config.http.defaultTimeoutMs + transferMs(command.argument.length)
-    return this.#inBucket(database, 'inCurrentGeneration', (bucket) =>
-      requests.commands.run(keyOf(bucket, storedKeyOf(key)), command, timeoutMs)
+    return this.#inBucket(client, database, 'inCurrentGeneration', (bucket) =>
+      bucket === null
+        ? this.#readMissing(storedKeyOf(key), command)
+        : requests.commands.run(keyOf(bucket, storedKeyOf(key)), command, timeoutMs)
     )
   }
 
   /** Lists keys in the order of their bytes. Errors: `wrong_type`, and those of `Listings.page`. */
-  async list(database: number, { prefix, after, limit }: KeysQuery): Promise<KeysPage> {
+  async list(
+    client: Client,
+    database: number,
+    { prefix, after, limit }: KeysQuery
+  ): Promise<KeysPage> {
     const { requests, config } = this.#node
     const { entries, last } = await this.#inBucket(
+      client,
       database,
       'listInCurrentGeneration',
-      (bucket) => {
+      async (bucket) => {
+        if (bucket === null) return { entries: [], last: null }
         const whole = keysWithPrefix(bucket, Buffer.from(prefix, 'latin1'))
         const range =
           after === null || after.compare(whole.start) < 0 ? whole : keysAfter(whole, after)
@@ -98,22 +111,27 @@ export class Databases {
   }
 
   /**
-   * Runs `work` on the stored bucket, and creates the bucket first if it is missing. After a concurrent flush, a listing starts
-   * again, and a command does so only if it was not applied.
+   * Runs `work` on the stored bucket, and creates the bucket first if it is missing. A client that may only read
+   * creates nothing, and `work` then gets null. After a concurrent flush, a listing starts again, and a command does so
+   * only if it was not applied.
    */
   async #inBucket<T>(
+    client: Client,
     database: number,
     follow: 'inCurrentGeneration' | 'listInCurrentGeneration',
-    work: (stored: Buffer) => Promise<T>
+    work: (stored: Buffer | null) => Promise<T>
   ): Promise<T> {
     const { data, clock, config } = this.#node
     const bucket = bucketOf(database)
     const deadlineMs = clock.monotonic() + config.http.defaultTimeoutMs
     for (;;) {
       try {
-        if (!this.#exists(bucket) || this.#creations.has(bucket)) await this.#create(bucket)
+        if (!this.#exists(bucket) || this.#creations.has(bucket)) {
+          if (client.mayWrite) await this.#create(bucket)
+          else if (await this.#isMissing(bucket)) return await work(null)
+        }
         return await data[follow](bucket, () => {
-          if (!this.#exists(bucket)) throw bucketDropped(bucket)
+          if (!this.#exists(bucket)) throw notApplied(bucketDropped(bucket))
           return work(data.checkBucket(bucket))
         })
       } catch (thrown) {
@@ -122,6 +140,32 @@ export class Databases {
         await setImmediate()
       }
     }
+  }
+
+  /** Asks the replicas, because this node may not have heard of the bucket. Errors: `wrong_type`, and those of a listing. */
+  #isMissing(bucket: string): Promise<boolean> {
+    const { data, cluster, requests, config } = this.#node
+    const options = { r: 'quorum', sloppy: false, timeoutMs: config.http.defaultTimeoutMs } as const
+    return data.listInCurrentGeneration(bucket, async () => {
+      const { type } = cluster.propertiesOf(bucket)
+      if (type === 'consistent') return false
+      const hasKeys = await requests.listings.hasLiveKey(data.checkBucket(bucket), options)
+      if (hasKeys || type !== 'siblings') throw wrongType(bucket, type)
+      return true
+    })
+  }
+
+  /** Runs a command that only reads on a key of a missing bucket. */
+  async #readMissing(key: Buffer, { change, argument }: Command): Promise<CommandReply> {
+    const { id: proposer, clock } = this.#node
+    const circumstances = { key, nowMs: Math.floor(clock.now()), revision: 0n, modifiedMs: 0 }
+    const { next, result = noBytes } = change.apply(null, argument, circumstances)
+    // The connection may have changed to a read token since it queued the command.
+    if (next !== undefined)
+      throw new AnnealError('forbidden', 'a read token cannot create a database', {
+        applied: false
+      })
+    return { result, revision: 0n, expiresAtMs: 0, proposer, answered: 0, asked: 0 }
   }
 
   #exists(bucket: string): boolean {

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
 import { AnnealError } from '../../core/errors.ts'
-import type { Grant, Role } from '../cluster/access/permissions.ts'
+import { type Grant, hasRole, type Role } from '../cluster/access/permissions.ts'
 import type { Node } from '../node/node.ts'
 import type { Hold } from '../process/fair-share.ts'
 import { type Caller, type Scope, Ticket } from '../requests/gateway/admission-ticket.ts'
@@ -57,6 +57,8 @@ export class Session implements Caller {
   /** The name of the latest known command. */
   command = 'NULL'
   isClosing = false
+  /** Whether the token of the latest authorised command may write. */
+  mayWrite = false
   /** This ticket never starts. It holds the connection's identity and memory. */
   #access: Ticket
 
@@ -112,7 +114,10 @@ export class Session implements Caller {
   /** Checks the access token again, so a revocation applies to the next command. Errors: ReplyError. */
   authorize(role: Role, scope: Scope): void {
     const refusal = this.#access.reauthenticate() ?? this.#access.refusal(role, scope)
-    if (refusal === null) return
+    if (refusal === null) {
+      this.mayWrite = hasRole(this.grant, 'write')
+      return
+    }
     const why = asByteString(refusal.message)
     if (refusal.code === 'not_ready') throw new ReplyError(`LOADING ${why}`)
     const isMissing = this.credential === null

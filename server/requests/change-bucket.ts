@@ -1,15 +1,23 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
-import { majority } from '../../ring/replication.ts'
-import type { Ring } from '../../ring/ring.ts'
-import type { BucketProperties, BucketRecord } from '../cluster/buckets/bucket-record.ts'
+import { isFencingQuorum, type TableQuorum } from '../../ring/table-quorums.ts'
+import {
+  type BucketProperties,
+  type BucketRecord,
+  changedRecord,
+  droppedRecord,
+  emptiedRecord,
+  isDefault
+} from '../cluster/buckets/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { EncodedRecord } from '../cluster/table/records.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
-import { type Reach, spread } from '../peers/spread-records.ts'
+import { spread } from '../peers/spread-records.ts'
 import type { Requests } from './open-requests.ts'
 
 interface Coordinator {
+  readonly selfId: string
   readonly cluster: ClusterState
   readonly peers: Peers
   readonly config: Config
@@ -23,139 +31,239 @@ interface Coordinator {
 
 /** A new generation also waits this long for the nodes that it does not need, so that `r=1` on them finds nothing old. */
 const stragglersMs = 1000
-const unchanged = 'the bucket was not changed; retry'
+/** A call takes several steps, each of which has the default timeout. */
+const timeoutsPerCall = 3
 
 /**
  * Sets the named properties of a bucket, and resolves with the record that enough nodes now have on disk. Another type
  * starts a new generation, and is refused if the bucket has a key.
  *
- * Errors: `bucket_not_empty`, `not_ready`, `quorum_unavailable`, `overloaded`, `timeout`, `disk_full`, `bad_parameter`.
+ * Errors: `bucket_not_empty`, and those of `dropBucket`.
  */
-export async function changeBucket(
+export function changeBucket(
   node: Coordinator,
   bucket: string,
   change: Partial<BucketProperties>
 ): Promise<BucketRecord> {
-  const { cluster } = node
-  const startedMs = node.clock.monotonic()
-  const changesType = () => (change.type ?? typeNow()) !== typeNow()
-  const typeNow = () => cluster.propertiesOf(bucket).type
-  await catchUp(node, changesType())
-  // If another client gives the bucket this type meanwhile, its first keys must be neither refused nor dropped.
-  await node.requests.data.listInCurrentGeneration(bucket, async () => {
-    if (!changesType() || !(await hasKeys(node, bucket))) return
-    const message = `bucket ${JSON.stringify(bucket)} has keys of the type ${typeNow()}, so it cannot become ${change.type}: drop the bucket first, or use another one`
-    throw new AnnealError('bucket_not_empty', message)
-  })
-  checkMayWrite(node, startedMs)
-  const isNewGeneration = changesType()
-  return replicate(node, bucket, cluster.setBucket(bucket, change), isNewGeneration)
+  const call = new BucketCall(node, bucket)
+  return call.run(() => call.change(change))
 }
 
 /**
  * Drops the keys and properties of a bucket by starting its next generation. Each node deletes its rows in the background.
  *
- * Errors: `not_ready`, `quorum_unavailable`, `overloaded`, `disk_full`, `bad_parameter`.
+ * Errors: `not_ready`, `quorum_unavailable`, `overloaded`, `timeout`, `disk_full`, `bad_parameter`. Each has the detail
+ * `applied`. If that is `"unknown"`, the call takes effect before the next write with a majority, or never.
  */
-export async function dropBucket(node: Coordinator, bucket: string): Promise<BucketRecord> {
-  const startedMs = node.clock.monotonic()
-  await catchUp(node, true)
-  checkMayWrite(node, startedMs)
-  return replicate(node, bucket, node.cluster.dropBucket(bucket), true)
+export function dropBucket(node: Coordinator, bucket: string): Promise<BucketRecord> {
+  const call = new BucketCall(node, bucket)
+  return call.run(() => call.drop())
 }
 
-/**
- * Drops the keys of those buckets that have this type, and keeps their properties.
- *
- * Errors: as `dropBucket`, with `applied: "unknown"` once a new generation has begun.
- */
+/** Drops the keys of those buckets that have this type, and keeps their properties. Errors: as `dropBucket`. */
 export async function emptyBuckets(
   node: Coordinator,
   buckets: readonly string[],
   type: BucketProperties['type']
 ): Promise<void> {
-  const { cluster, clock } = node
-  const startedMs = clock.monotonic()
-  await catchUp(node, true)
-  checkMayWrite(node, startedMs)
-  const ofType = buckets.filter((bucket) => cluster.propertiesOf(bucket).type === type)
-  try {
-    await Promise.all(
-      ofType.map((bucket) => replicate(node, bucket, cluster.emptyBucket(bucket), true))
+  const calls = buckets.map((bucket) => new BucketCall(node, bucket))
+  // No call may go on after the client has its error.
+  const results = await Promise.allSettled(calls.map((call) => call.run(() => call.empty(type))))
+  const failure = results.find((result) => result.status === 'rejected')
+  if (failure !== undefined)
+    throw withOutcome(
+      failure.reason,
+      calls.some((call) => call.mayHaveEffect)
     )
-  } catch (thrown) {
-    const { code, message } = AnnealError.from(thrown)
-    throw new AnnealError(code, message, { applied: 'unknown' })
+}
+
+/** One administrative call on one bucket. */
+class BucketCall {
+  mayHaveEffect = false
+  readonly #node: Coordinator
+  readonly #bucket: string
+  readonly #startedMs: number
+  /** The call proposes nothing after this monotonic time, which has passed once the client has its answer. */
+  #deadlineMs: number
+
+  constructor(node: Coordinator, bucket: string) {
+    this.#node = node
+    this.#bucket = bucket
+    this.#startedMs = node.clock.monotonic()
+    this.#deadlineMs = this.#startedMs + timeoutsPerCall * node.config.http.defaultTimeoutMs
+  }
+
+  async run(work: () => Promise<void>): Promise<BucketRecord> {
+    try {
+      if (!this.#node.servesData) throw new AnnealError('not_ready', 'the node is not ready; retry')
+      await work()
+      return this.#record
+    } catch (thrown) {
+      throw withOutcome(thrown, this.mayHaveEffect)
+    } finally {
+      this.#deadlineMs = Number.NEGATIVE_INFINITY
+    }
+  }
+
+  async change(change: Partial<BucketProperties>): Promise<void> {
+    const { cluster, selfId } = this.#node
+    const { type, ...settings } = change
+    const hasType = () => type === undefined || type === this.#record.properties.type
+    await this.#catchUp(hasType() ? 'majority' : isFencingQuorum)
+    const isNew = !hasType()
+    const checkEmpty = async (unfenced: readonly string[]) => {
+      if (hasType() || !(await this.#hasKeys(unfenced))) return
+      const message = `bucket ${JSON.stringify(this.#bucket)} has keys of the type ${this.#record.properties.type}, so it cannot become ${type}: drop the bucket first, or use another one`
+      throw new AnnealError('bucket_not_empty', message)
+    }
+    // A bucket in use is refused before its writes are fenced.
+    await this.#node.requests.data.listInCurrentGeneration(this.#bucket, () => checkEmpty([]))
+    await this.#endGenerations(
+      hasType,
+      (record) => changedRecord(record, change, selfId),
+      checkEmpty
+    )
+    // Another call may have given the bucket this type, with other settings.
+    this.#checkMayWrite()
+    cluster.setBucket(this.#bucket, settings)
+    this.mayHaveEffect = true
+    await this.#publish(isNew ? isFencingQuorum : 'majority')
+  }
+
+  async drop(): Promise<void> {
+    await this.#catchUp(isFencingQuorum)
+    const { generation } = this.#record
+    // A concurrent drop serves this call too. A proposal that may have been chosen is never made a second time.
+    const isDone = () =>
+      this.#record.generation > generation &&
+      (this.mayHaveEffect || isDefault(this.#record.properties))
+    await this.#endGenerations(isDone, droppedRecord)
+    await this.#publish(isFencingQuorum)
+  }
+
+  async empty(type: BucketProperties['type']): Promise<void> {
+    await this.#catchUp(isFencingQuorum)
+    const { generation, properties } = this.#record
+    if (properties.type !== type) return
+    await this.#endGenerations(() => this.#record.generation > generation, emptiedRecord)
+    await this.#publish(isFencingQuorum)
+  }
+
+  get #record(): BucketRecord {
+    return this.#node.cluster.bucketRecord(this.#bucket)
+  }
+
+  get #leftMs(): number {
+    return this.#deadlineMs - this.#node.clock.monotonic()
+  }
+
+  /**
+   * Learns every generation that was chosen before the call. It asks the nodes that the change will need, so a change that
+   * cannot succeed fences nothing.
+   */
+  async #catchUp(until: 'majority' | TableQuorum): Promise<void> {
+    await this.#exchange([], until, 0)
+    await this.#node.requests.transitions.passFence(this.#bucket, 'reads', this.#leftMs)
+  }
+
+  /** Starts transitions until the record is the wanted one. `check` runs behind the fence, and throws to keep the generation. */
+  async #endGenerations(
+    isDone: () => boolean,
+    successorOf: (record: BucketRecord) => BucketRecord,
+    check?: (unfenced: readonly string[]) => Promise<void>
+  ): Promise<void> {
+    const { cluster, requests } = this.#node
+    const next = async (unfenced: readonly string[]) => {
+      await check?.(unfenced)
+      this.#checkMayWrite()
+      this.mayHaveEffect = true
+      return successorOf(this.#record)
+    }
+    const intent = { next, stragglersMs: check === undefined ? 0 : stragglersMs }
+    while (!isDone()) {
+      this.#checkMayWrite()
+      cluster.checkBucketLimits(this.#bucket, successorOf(this.#record))
+      await (requests.transitions.passFence(this.#bucket, 'newWrites', this.#leftMs) ??
+        this.#node.written(requests.transitions.attempt(this.#bucket, intent)))
+      if (!isDone()) await this.#catchUp(isFencingQuorum)
+    }
+  }
+
+  /** After a pause the client may have given up, repeated the call elsewhere, and written keys that this call would drop. */
+  #checkMayWrite(): void {
+    this.#node.checkDisk()
+    if (this.#node.peers.wasPausedSince(this.#startedMs))
+      throw new AnnealError('overloaded', `the node was paused: ${this.#outcome}`)
+    if (this.#leftMs <= 0)
+      throw new AnnealError('timeout', `the nodes did not agree in time: ${this.#outcome}`)
+  }
+
+  /**
+   * Asks all replicas if it can, because a key that was written with `w=1` may be on one of them only. Otherwise only fenced
+   * replicas count, because another one may still complete the majority of a write.
+   */
+  #hasKeys(without: readonly string[]): Promise<boolean> {
+    const { cluster, config, requests } = this.#node
+    const timeoutMs = config.http.defaultTimeoutMs
+    const stored = cluster.storedBucketOf(this.#bucket)
+    return requests.listings
+      .hasLiveKey(stored, {
+        r: 'all',
+        sloppy: false,
+        timeoutMs: Math.min(timeoutMs, stragglersMs),
+        without
+      })
+      .catch(() =>
+        requests.listings.hasLiveKey(stored, {
+          r: 'each_quorum',
+          sloppy: false,
+          timeoutMs,
+          without
+        })
+      )
+  }
+
+  async #publish(until: 'majority' | TableQuorum): Promise<void> {
+    const { table, buckets } = this.#node.cluster
+    await this.#node.written(table.persisted)
+    // A second client that asks for the same type must not return before the first one's generation has spread.
+    const mayBeNew = until !== 'majority' || this.#record.properties.type !== 'siblings'
+    await this.#exchange(
+      [buckets.encode(this.#bucket, this.#record)],
+      until,
+      mayBeNew ? stragglersMs : 0
+    )
+  }
+
+  async #exchange(
+    records: readonly EncodedRecord[],
+    until: 'majority' | TableQuorum,
+    stragglersMs: number
+  ): Promise<void> {
+    const { cluster, peers, config } = this.#node
+    const { ring } = cluster
+    const timeoutMs = config.http.defaultTimeoutMs
+    const reach = await spread(this.#node, records, { until, stragglersMs, timeoutMs })
+    if (reach.isEnough) return
+    if (cluster.ring !== ring) return this.#exchange(records, until, stragglersMs)
+    const { asked, needed, answered, unreached, mayBeEnough } = reach
+    const need =
+      until === 'majority'
+        ? `a change of a bucket needs ${needed}`
+        : "a drop or a new type needs a majority of the nodes and of each partition's replicas"
+    const message = `${answered} of ${asked} nodes answered (missing: ${unreached.join(', ')}), and ${need}: ${this.#outcome}`
+    const code = mayBeEnough || peers.wasPaused ? 'overloaded' : 'quorum_unavailable'
+    throw new AnnealError(code, message, { needed, answered, asked })
+  }
+
+  get #outcome(): string {
+    return this.mayHaveEffect
+      ? 'the change may still spread; retry to be sure'
+      : 'the bucket was not changed; retry'
   }
 }
 
-/**
- * Fetches the changes that this node has missed. Otherwise a drop could start a generation that already exists, and would
- * leave its keys. It asks the nodes that the change will need, so a change that cannot succeed is not begun.
- */
-async function catchUp(node: Coordinator, isNewGeneration: boolean): Promise<void> {
-  // A member with a new disk knows no other members yet, and would be a majority by itself.
-  if (!node.servesData) throw new AnnealError('not_ready', `the node is not ready: ${unchanged}`)
-  const until = isNewGeneration ? meetsEveryMajority(node.cluster.ring) : 'majority'
-  const reach = await spread(node, [], { until, timeoutMs: node.config.http.defaultTimeoutMs })
-  if (!reach.isEnough) throw tooFew(node, reach, isNewGeneration, unchanged)
-}
-
-/** During a pause the client may have given up, repeated the call elsewhere, and written keys that this call would drop. */
-function checkMayWrite(node: Coordinator, startedMs: number): void {
-  node.checkDisk()
-  if (!node.peers.wasPausedSince(startedMs)) return
-  throw new AnnealError('overloaded', `the node was paused: ${unchanged}`)
-}
-
-/** Asks all replicas if it can, because a key that was written with `w=1` may be on one of them only. */
-function hasKeys({ cluster, config, requests }: Coordinator, bucket: string): Promise<boolean> {
-  const timeoutMs = config.http.defaultTimeoutMs
-  const stored = cluster.storedBucketOf(bucket)
-  return requests.listings
-    .hasLiveKey(stored, { r: 'all', sloppy: false, timeoutMs: Math.min(timeoutMs, stragglersMs) })
-    .catch(() => requests.listings.hasLiveKey(stored, { r: 'quorum', sloppy: false, timeoutMs }))
-}
-
-async function replicate(
-  node: Coordinator,
-  bucket: string,
-  record: BucketRecord,
-  isNewGeneration: boolean
-): Promise<BucketRecord> {
-  const { cluster, config } = node
-  await node.written(cluster.table.persisted)
-  const reach = await spread(node, [cluster.buckets.encode(bucket, record)], {
-    until: isNewGeneration ? meetsEveryMajority(cluster.ring) : 'majority',
-    // A second client that asks for the same type must not return before the first one's generation has spread.
-    stragglersMs: isNewGeneration || record.properties.type !== 'siblings' ? stragglersMs : 0,
-    timeoutMs: config.http.defaultTimeoutMs
-  })
-  if (reach.isEnough) return cluster.buckets.get(bucket) ?? record
-  throw tooFew(node, reach, isNewGeneration, 'the change may still spread; retry to be sure')
-}
-
-/**
- * Returns the test for the nodes that have a new generation: the others form no majority of any partition's replicas, not
- * even within one region. A write with a majority then meets a replica that refuses the old generation.
- */
-function meetsEveryMajority(ring: Ring): (unreached: ReadonlySet<string>) => boolean {
-  const layouts = [...ring.inForce, ...(ring.filling === null ? [] : [ring.filling])]
-  const groups = layouts.flatMap(({ members, replication, replicas }) => {
-    const regions = new Map(members.map(({ id, region }) => [id, region]))
-    const regionOf = (id: string) => ('n' in replication ? '' : regions.get(id))
-    return replicas.flatMap((ids) => [...Map.groupBy(ids, regionOf).values()])
-  })
-  return (unreached) =>
-    groups.every((ids) => ids.filter((id) => unreached.has(id)).length < majority(ids.length))
-}
-
-function tooFew(node: Coordinator, reach: Reach, isNewGeneration: boolean, outcome: string) {
-  const { asked, needed, answered, unreached, mayBeEnough } = reach
-  const need = isNewGeneration
-    ? "a drop or a new type needs a majority of the nodes and of each partition's replicas"
-    : `a change of a bucket needs ${needed}`
-  const message = `${answered} of ${asked} nodes answered (missing: ${unreached.join(', ')}), and ${need}: ${outcome}`
-  const code = mayBeEnough || node.peers.wasPaused ? 'overloaded' : 'quorum_unavailable'
-  return new AnnealError(code, message, { needed, answered, asked })
+function withOutcome(thrown: unknown, mayHaveEffect: boolean): AnnealError {
+  const { code, message, details, cause } = AnnealError.from(thrown)
+  return new AnnealError(code, message, { ...details, applied: mayHaveEffect && 'unknown' }, cause)
 }

@@ -12,6 +12,8 @@ import {
 } from '../../storage/rows/stored-bucket.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import { keyOf } from '../replica/object-key.ts'
+import type { Transitions } from './bucket-transitions.ts'
+import { notApplied } from './consistent/command.ts'
 import type { ConsistentKeys } from './consistent/consistent-keys.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 import type {
@@ -33,6 +35,7 @@ import { PlainKeys } from './plain-keys.ts'
 import type { QuorumAccess } from './quorum-access.ts'
 import { type SetReceipt, survivorsOf } from './write/set-siblings.ts'
 import { checkContentType, checkSiblings, checkValueSize } from './write/value-limits.ts'
+import { notStored } from './write/write-errors.ts'
 
 const specialties = { crdt: 'documents', consistent: 'increment and touch' }
 const generationsPerRequestMax = 4
@@ -41,14 +44,21 @@ const generationsPerRequestMax = 4
 export class DataService {
   readonly #context: CoordinatorContext
   readonly #quorum: QuorumAccess
+  readonly #transitions: Transitions
   readonly #services
   /** The bucket of the previous request, which the next one usually names too. */
   #lastBucket: { name: string; generation: Generation; stored: Buffer } | null = null
 
-  constructor(context: CoordinatorContext, quorum: QuorumAccess, consistent: ConsistentKeys) {
+  constructor(
+    context: CoordinatorContext,
+    quorum: QuorumAccess,
+    consistent: ConsistentKeys,
+    transitions: Transitions
+  ) {
     const plain = new PlainKeys(context, quorum)
     this.#context = context
     this.#quorum = quorum
+    this.#transitions = transitions
     this.#services = {
       siblings: plain,
       lww: plain,
@@ -59,7 +69,7 @@ export class DataService {
 
   /** Reads a key. Errors: `bad_key`, `bad_context`, and the errors of `ReadCoordinator.read` or `CommandRouter.run`. */
   get(bucket: string, name: string, request: RequestOptions): Promise<KeyView> {
-    return this.inCurrentGeneration(bucket, () => {
+    return this.#follow(bucket, 'read', request, () => {
       const key = this.checkKey(bucket, name)
       return this.#serviceOf(key).get(bucket, key, request)
     })
@@ -75,7 +85,7 @@ export class DataService {
    * `WriteCoordinator.write` or `CommandRouter.run`.
    */
   put(bucket: string, name: string, request: PutRequest): Promise<WriteReceipt> {
-    return this.inCurrentGeneration(bucket, () => {
+    return this.#follow(bucket, 'write', request, () => {
       checkValueSize(request, this.#context.config.limits)
       const key = this.checkKey(bucket, name)
       checkContentType(request.contentType)
@@ -88,7 +98,7 @@ export class DataService {
    * `put` and `get`.
    */
   delete(bucket: string, name: string, request: WriteRequest): Promise<WriteReceipt> {
-    return this.inCurrentGeneration(bucket, () => {
+    return this.#follow(bucket, 'write', request, () => {
       const key = this.checkKey(bucket, name)
       return this.#serviceOf(key).delete(bucket, key, request)
     })
@@ -127,7 +137,7 @@ export class DataService {
    * Errors: those of `get`, `put` and `checkSiblings`.
    */
   set(bucket: string, name: string, request: SetRequest): Promise<SetReceipt> {
-    return this.inCurrentGeneration(bucket, async () => {
+    return this.#follow(bucket, 'write', request, async () => {
       const { config, clock } = this.#context
       const key = this.checkKey(bucket, name)
       const siblings = survivorsOf(request.siblings, modeOf(key), clock.now())
@@ -138,21 +148,18 @@ export class DataService {
   }
 
   /**
-   * Runs a request, and starts it again if this node learns meanwhile that the bucket has a new generation. `attempt` must look
-   * up the generation itself.
+   * Runs a write or a command. It starts again in a new generation only if it has certainly had no effect. Otherwise a client
+   * could read its value before a drop, and again afterwards. `attempt` must look up the generation itself.
    *
-   * A command on a consistent key starts again only if it was not applied. Otherwise a client could read its effect before the
-   * drop, and a second time afterwards. Its majority shows that it came before the drop.
-   *
-   * Errors: those of `attempt`; `bucket_dropped` if the generation keeps changing.
+   * Errors: those of `attempt` and `Transitions.passFence`; `bucket_dropped` if the generation keeps changing.
    */
   inCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
-    return this.#followGenerations(bucket, attempt, 'consistent')
+    return this.#follow(bucket, 'write', {}, attempt)
   }
 
-  /** Like `inCurrentGeneration`, for a listing. No majority confirms a listing, so it starts again in every type of bucket. */
+  /** Like `inCurrentGeneration`, for a read. It starts again whenever this node learns of a new generation meanwhile. */
   listInCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
-    return this.#followGenerations(bucket, attempt, null)
+    return this.#follow(bucket, 'read', {}, attempt)
   }
 
   readQuorum(bucket: string, request: RequestOptions): QuorumSpec {
@@ -191,29 +198,35 @@ export class DataService {
     throw new AnnealError('bad_key', `the ${what} is not well-formed Unicode`)
   }
 
-  /** In a bucket of the type `finalIn`, the first result counts even if the generation has changed. */
-  async #followGenerations<T>(
+  async #follow<T>(
     bucket: string,
-    attempt: () => Promise<T>,
-    finalIn: 'consistent' | null
+    access: 'read' | 'write',
+    request: RequestOptions,
+    attempt: () => Promise<T>
   ): Promise<T> {
-    const { cluster } = this.#context
+    const { cluster, config } = this.#context
+    const { timeoutMs = config.http.defaultTimeoutMs } = request
+    const isRead = access === 'read'
+    const refuse = (thrown: unknown): never => {
+      const isCommand = cluster.generationOf(bucket).type === 'consistent'
+      throw isCommand ? notApplied(thrown) : notStored(thrown)
+    }
     for (let attempts = 0; attempts < generationsPerRequestMax; attempts++) {
+      const fence = this.#transitions.passFence(bucket, isRead ? 'reads' : 'newWrites', timeoutMs)
+      if (fence !== null) await fence.catch(refuse)
       const generation = cluster.generationOf(bucket)
+      const isCurrent = () => compareGenerations(generation, cluster.generationOf(bucket)) === 0
       try {
         const result = await attempt()
-        if (
-          compareGenerations(generation, cluster.generationOf(bucket)) === 0 ||
-          generation.type === finalIn
-        )
-          return result
+        if (!isRead || isCurrent()) return result
       } catch (thrown) {
-        const isCurrent = compareGenerations(generation, cluster.generationOf(bucket)) === 0
-        const { code, details } = AnnealError.from(thrown)
-        if (isCurrent || code === 'timeout' || details['applied'] === 'unknown') throw thrown
+        const error = AnnealError.from(thrown)
+        const isOvertaken = error.code === 'bucket_dropped' || !isCurrent()
+        const mayRepeat = isRead || hadNoEffect(error)
+        if (!isOvertaken || !mayRepeat || error.code === 'timeout') throw thrown
       }
     }
-    throw bucketDropped(bucket)
+    return refuse(bucketDropped(bucket))
   }
 
   #serviceOf(key: ObjectKey): KeyService {
@@ -228,7 +241,7 @@ export class DataService {
     request: RequestOptions,
     run: (key: ObjectKey) => Promise<T>
   ): Promise<T> {
-    return this.inCurrentGeneration(bucket, async () => {
+    return this.#follow(bucket, 'write', request, async () => {
       const key = this.checkKey(bucket, name)
       if (typeOf(key) === type) return run(key)
       // This node may not have heard of the bucket's type yet. A replica that has refuses the read, and the request starts again.
@@ -239,4 +252,9 @@ export class DataService {
       throw new AnnealError('wrong_type', message)
     })
   }
+}
+
+function hadNoEffect({ code, details }: AnnealError): boolean {
+  const isRefusal = code === 'precondition_failed' || code === 'wrong_type'
+  return isRefusal || details['stored'] === false || details['applied'] === false
 }

@@ -1,6 +1,7 @@
 import type { NameRange } from '../../storage/counts/bucket-counts.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { CountBucketsRequest } from '../peers/codec/frames.ts'
+import { Transitions } from './bucket-transitions.ts'
 import { CommandRouter } from './consistent/command-router.ts'
 import { ConsistentKeys } from './consistent/consistent-keys.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
@@ -25,12 +26,19 @@ export function openRequests(context: CoordinatorContext) {
   const writes = new WriteCoordinator(context, reads)
   const commands = new CommandRouter(context)
   const consistentKeys = new ConsistentKeys(context, commands)
+  const transitions = new Transitions(context)
   return {
+    transitions,
     reads,
     writes,
     commands,
     consistentKeys,
-    data: new DataService(context, new QuorumAccess(context, reads, writes), consistentKeys),
+    data: new DataService(
+      context,
+      new QuorumAccess(context, reads, writes),
+      consistentKeys,
+      transitions
+    ),
     listings: new Listings(context, reads),
     redisState: new RedisState(context),
     bucketSizes: (names: NameRange, isLacking: IsLacking) =>

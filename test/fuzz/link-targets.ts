@@ -88,6 +88,7 @@ function answerTo(request: Request): Response {
           kind: 'gossiped',
           next: '',
           isPartial: false,
+          loss: '',
           digest: new Uint8Array()
         }
       break

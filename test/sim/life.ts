@@ -205,7 +205,8 @@ class Life {
       cluster: this.#cluster,
       perMinute: this.#parameters.dropsPerMinute,
       faults: this.#faults,
-      hasLostMajority: () => this.#copiesGone > (Math.min(...this.#parameters.replicas) < 3 ? 0 : 1),
+      hasLostMajority: () =>
+        this.#copiesGone > (Math.min(...this.#parameters.replicas) < 3 ? 0 : 1),
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
   }

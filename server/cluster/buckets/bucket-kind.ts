@@ -16,38 +16,57 @@ import {
 export const bucketKind: RecordKind<BucketRecord> = {
   name: 'bucket',
   recordsMax: metadataBucketsMax,
-  encode({ generation, properties, stamps }) {
-    const { type } = properties
-    const message = create(schema.BucketSchema, { generation: BigInt(generation), type })
-    for (const name of settingNames) {
-      const stamp = stamps[name]
-      if (stamp === undefined) continue
-      const value = String(properties[name] ?? '')
-      const setting = { version: BigInt(stamp.version), writer: stamp.writer, value }
-      message[name] = create(schema.BucketSettingSchema, setting)
-    }
-    return toBinary(schema.BucketSchema, message)
-  },
+  encode: (record) => toBinary(schema.BucketSchema, messageOf(record)),
   decode(bytes, bucket) {
     const message = decodeMessage(schema.BucketSchema, bytes)
-    const stamps: Record<string, Stamp> = {}
-    for (const name of settingNames) {
-      const setting = message[name]
-      if (setting) stamps[name] = { version: Number(setting.version), writer: setting.writer }
-    }
-    const { type, ttlSeconds, r, w } = message
-    // The validation below refuses what this cast lets through.
-    const properties = {
-      type,
-      ttlSeconds: settingFrom(ttlSeconds),
-      r: settingFrom(r),
-      w: settingFrom(w)
-    } as BucketProperties
-    const record = { generation: Number(message.generation), properties, stamps }
-    validateBucketRecord(bucket, record)
-    return record
+    const record = decidedPartOf(message, bucket)
+    const { promise, proposedBy: ballot, proposed } = message
+    if (promise === undefined) return record
+    const proposal = ballot && proposed && { ballot, outcome: decidedPartOf(proposed, bucket) }
+    return { ...record, transition: { promise, ...(proposal && { proposal }) } }
   },
   merge: mergeBucketRecords
+}
+
+function messageOf(record: BucketRecord): schema.Bucket {
+  const { generation, properties, stamps, aborts = 0, transition } = record
+  const proposal = transition?.proposal
+  const message = create(schema.BucketSchema, {
+    generation: BigInt(generation),
+    type: properties.type,
+    aborts: BigInt(aborts),
+    ...(transition && { promise: transition.promise }),
+    ...(proposal && { proposedBy: proposal.ballot, proposed: messageOf(proposal.outcome) })
+  })
+  for (const name of settingNames) {
+    const stamp = stamps[name]
+    if (stamp === undefined) continue
+    const value = String(properties[name] ?? '')
+    const setting = { version: BigInt(stamp.version), writer: stamp.writer, value }
+    message[name] = create(schema.BucketSettingSchema, setting)
+  }
+  return message
+}
+
+/** Decodes all of a record but its transition. Errors: DecodeError. */
+function decidedPartOf(message: schema.Bucket, bucket: string): BucketRecord {
+  const stamps: Record<string, Stamp> = {}
+  for (const name of settingNames) {
+    const setting = message[name]
+    if (setting) stamps[name] = { version: Number(setting.version), writer: setting.writer }
+  }
+  const { type, ttlSeconds, r, w } = message
+  // The validation below refuses what this cast lets through.
+  const properties = {
+    type,
+    ttlSeconds: settingFrom(ttlSeconds),
+    r: settingFrom(r),
+    w: settingFrom(w)
+  } as BucketProperties
+  const [generation, aborts] = [Number(message.generation), Number(message.aborts)]
+  const record = { generation, properties, stamps, ...(aborts > 0 && { aborts }) }
+  validateBucketRecord(bucket, record)
+  return record
 }
 
 function settingFrom(setting: schema.BucketSetting | undefined): string | number | null {

@@ -9,6 +9,7 @@ import {
   firstGeneration,
   type Generation
 } from '../../../storage/rows/stored-bucket.ts'
+import { mergeTransitions, type Transition } from './transition.ts'
 
 export interface BucketProperties {
   readonly type: BucketType
@@ -38,6 +39,9 @@ export interface BucketRecord {
   readonly properties: BucketProperties
   /** A property that was never set in this generation has no stamp. */
   readonly stamps: { readonly [Name in SettingName]?: Stamp }
+  /** The number of transitions that were decided against in this generation. Absent means 0. */
+  readonly aborts?: number
+  readonly transition?: Transition<BucketRecord>
 }
 
 export const defaultProperties: BucketProperties = {
@@ -77,9 +81,28 @@ export function changedRecord(
   const stamps = { ...known.stamps }
   for (const name of settingNames) if (change[name] !== undefined) stamps[name] = stamp
   const properties = { ...known.properties, ...change }
-  const isNew = properties.type !== known.properties.type
-  const generation = isNew ? nextVersion(known.generation) : known.generation
-  return { generation, properties, stamps }
+  const changed = { ...known, properties, stamps }
+  return properties.type === known.properties.type ? changed : emptiedRecord(changed)
+}
+
+/** Returns the record of the next generation, with the same properties. */
+export function emptiedRecord({ generation, properties, stamps }: BucketRecord): BucketRecord {
+  return { generation: nextVersion(generation), properties, stamps }
+}
+
+/** Returns the record of the next generation, with the default properties. */
+export function droppedRecord({ generation }: BucketRecord): BucketRecord {
+  return recordOf({ number: nextVersion(generation), type: 'siblings' })
+}
+
+/** Returns the record that ends a transition and keeps the generation. */
+export function abortedRecord({
+  generation,
+  properties,
+  stamps,
+  aborts = 0
+}: BucketRecord): BucketRecord {
+  return { generation, properties, stamps, aborts: nextVersion(aborts) }
 }
 
 /**
@@ -89,11 +112,15 @@ export function changedRecord(
 export function mergeBucketRecords(a: BucketRecord, b: BucketRecord): BucketRecord {
   const order = compareGenerations(generationIn(a), generationIn(b))
   if (order !== 0) return order > 0 ? a : b
+  if ((b.aborts ?? 0) > (a.aborts ?? 0)) return mergeBucketRecords(b, a)
   let merged = a
+  if (b.transition !== undefined && a.aborts === b.aborts) {
+    merged = { ...a, transition: mergeTransitions(a.transition ?? b.transition, b.transition) }
+  }
   for (const name of settingNames) {
     if (!hasLaterChange(b, a, name)) continue
     merged = {
-      generation: a.generation,
+      ...merged,
       properties: { ...merged.properties, [name]: b.properties[name] },
       stamps: { ...merged.stamps, [name]: b.stamps[name] }
     }
@@ -121,6 +148,7 @@ export function validateBucketRecord(name: string, record: BucketRecord): void {
     throw new DecodeError(`bucket ${JSON.stringify(name)}: ${problem}`)
   }
   if (!Number.isSafeInteger(generation)) refuse(`its generation, ${generation}, is too large`)
+  if (!Number.isSafeInteger(record.aborts ?? 0)) refuse('its number of aborts is too large')
   for (const { version, writer } of Object.values(stamps)) {
     if (!Number.isSafeInteger(version)) refuse(`its version, ${version}, is too large`)
     if (!isMemberId(writer)) refuse(`its writer, ${JSON.stringify(writer)}, is not a member id`)

@@ -1,6 +1,7 @@
 import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import {
+  bucketNameOf,
   bucketTypes,
   compareGenerations,
   type Generation,
@@ -9,6 +10,7 @@ import {
 } from '../../../storage/rows/stored-bucket.ts'
 import type { Records } from '../table/records.ts'
 import { type BucketRecord, generationIn } from './bucket-record.ts'
+import { type Fence, hasFence } from './transition.ts'
 
 /** Compares the generation of a row or a request with the bucket's record on this node. */
 export class KnownGenerations implements Generations {
@@ -33,6 +35,10 @@ export class KnownGenerations implements Generations {
 
   isUnknown(bucket: Uint8Array): boolean {
     return this.#compare(bucket) > 0
+  }
+
+  isFenced(bucket: Uint8Array, fence: Fence): boolean {
+    return hasFence(this.#records.get(bucketNameOf(bucket))?.transition, fence)
   }
 
   get drops(): number {

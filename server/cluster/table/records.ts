@@ -45,7 +45,7 @@ export class Records<Value> implements Iterable<readonly [string, Value]> {
   readonly kind: RecordKind<Value>
   readonly #values: Map<string, Value>
   readonly #commit: Commit
-  readonly #listeners: (() => void)[] = []
+  readonly #listeners: ((keys: Iterable<string>) => void)[] = []
   readonly #earlyListeners: (() => void)[] = []
   #sorted: readonly (readonly [string, Value])[] | null = null
 
@@ -68,6 +68,11 @@ export class Records<Value> implements Iterable<readonly [string, Value]> {
     return this.#values.values()
   }
 
+  /** Iterates in no particular order. */
+  keys(): MapIterator<string> {
+    return this.#values.keys()
+  }
+
   get(key: string): Value | undefined {
     return this.#values.get(key)
   }
@@ -77,7 +82,7 @@ export class Records<Value> implements Iterable<readonly [string, Value]> {
     return this.#sorted.values()
   }
 
-  onChange(listener: () => void): void {
+  onChange(listener: (keys: Iterable<string>) => void): void {
     this.#listeners.push(listener)
   }
 
@@ -142,6 +147,6 @@ export class Records<Value> implements Iterable<readonly [string, Value]> {
     this.#sorted = null
     for (const listener of this.#earlyListeners) listener()
     this.#commit(changes)
-    for (const listener of this.#listeners) listener()
+    for (const listener of this.#listeners) listener(changes.keys())
   }
 }

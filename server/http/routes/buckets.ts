@@ -16,6 +16,7 @@ import {
   ttlSecondsMax
 } from '../../cluster/buckets/bucket-record.ts'
 import type { Node } from '../../node/node.ts'
+import { spread } from '../../peers/spread-records.ts'
 import { changeBucket, dropBucket } from '../../requests/change-bucket.ts'
 import { quorumOf } from '../kv/request-options.ts'
 import type { App } from '../response.ts'
@@ -53,6 +54,7 @@ const page = Type.Object({
 const all = { 200: json('The buckets, in the order of their bytes', page) }
 /** All buckets with properties fit on one page. */
 const pageBucketsMax = 20_000
+const catchUpMs = 500
 const pageQuery = optionalFields({
   limit: Type.Integer({
     minimum: 1,
@@ -68,9 +70,10 @@ const errors = [
   'not_ready',
   'overloaded',
   'quorum_unavailable',
+  'timeout',
   'disk_full'
 ] as const
-const putErrors = [...errors, 'bad_body', 'value_too_large', 'bucket_not_empty', 'timeout'] as const
+const putErrors = [...errors, 'bad_body', 'value_too_large', 'bucket_not_empty'] as const
 
 const bucketSchemas = {
   list: operation('buckets', 'List the buckets that have keys or properties', all, 'bad_parameter'),
@@ -95,9 +98,12 @@ const bucketSchemas = {
 export function registerBucketRoutes(app: App, node: Node): void {
   const { cluster } = node
   const { list, get, put, patch, drop, body } = bucketSchemas
+  // This node may have missed a drop. If it is cut off, it shows what it has.
+  const catchUp = () => spread(node, [], { until: 'majority', timeoutMs: catchUpMs })
 
   app.get('/buckets', { schema: { ...list, querystring: pageQuery } }, async ({ grant, query }) => {
     const { limit = pageBucketsMax, cursor = '' } = query
+    await catchUp()
     const configured = [...cluster.buckets].flatMap(([name, { properties }]) =>
       isDefault(properties) ? [] : name
     )
@@ -115,6 +121,7 @@ export function registerBucketRoutes(app: App, node: Node): void {
   app.get('/buckets/:bucket', { schema: { ...get, params } }, async (request) => {
     const { bucket } = request.params
     node.data.checkName('bucket', bucket)
+    await catchUp()
     const size = await sizeOfBucket(node, bucket)
     return { ...describe(bucket, cluster.propertiesOf(bucket)), ...size }
   })

@@ -213,6 +213,7 @@ export class KeyQueues {
   async #send({ first: { work }, hasScripts }: List, command: Command): Promise<Turn<Uint8Array>> {
     const { databases } = this.#session.server
     const reply = await databases.run(
+      this.#session,
       work.database,
       work.key,
       hasScripts ? inTurn(command) : command

@@ -39,16 +39,17 @@ export const keyspaceHandlers: readonly Handler[] = [
 ]
 
 async function matchingPage(
-  { server, database }: Session,
+  session: Session,
   pattern: string,
   after: Buffer | null,
   limit: number
 ) {
+  const { server, database } = session
   const { clock, config } = server.node
   if (pattern.length > 4 * config.limits.maxKeyBytes)
     fail('the pattern is much longer than any key: use a shorter one')
   const [prefix = ''] = pattern.slice(0, config.limits.maxKeyBytes).split(/[*?[\\]/, 1)
-  const page = await server.databases.list(database, { prefix, after, limit })
+  const page = await server.databases.list(session, database, { prefix, after, limit })
   if (pattern === `${prefix}*`)
     return { keys: page.keys.filter((key) => key.startsWith(prefix)), last: page.last }
   const keys: string[] = []

@@ -102,19 +102,20 @@ function rename({ session }: Call, [from = '', to = '']: readonly string[]): Pro
   const { database, server } = session
   // Batches take turns, which bounds the values that renames hold.
   return session.admit('batch', async (ticket) => {
-    const { result, revision } = await server.databases.run(database, from, readVersion)
+    const { result, revision } = await server.databases.run(session, database, from, readVersion)
     const [found] = result.length === 0 ? [] : decodeObject(result)
     if (!found?.value) fail('no such key')
     if (from === to) return ok
     const { value: bytes, contentType, meta, expiresAtMs } = found
     await ticket.checkStillWanted()
     await server.databases.run(
+      session,
       database,
       to,
       putCommand({ bytes, contentType, meta, expiresAtMs }, 0)
     )
     await server.databases
-      .run(database, from, deleteCommand({ ifMatch: String(revision) }))
+      .run(session, database, from, deleteCommand({ ifMatch: String(revision) }))
       .catch((thrown: unknown) => {
         throw partlyApplied(thrown)
       })

@@ -94,7 +94,8 @@ async function watch({ session }: Call, [key = '', ...others]: readonly string[]
   if (watched === 'failed') fail('an earlier WATCH has failed: send UNWATCH first')
   const read = listCommand([], { protocol: 2, valueBytesMax: 0, isTransaction: false })
   const { revision } =
-    earlier ?? (await session.admit('redisRead', () => server.databases.run(database, key, read)))
+    earlier ??
+    (await session.admit('redisRead', () => server.databases.run(session, database, key, read)))
   session.watched = { database, key, revision }
   return ok
 }

@@ -4,6 +4,7 @@ import type { Trace } from '../../../core/trace.ts'
 import { isVotingMajority } from '../../../ring/voting-majority.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
+import { bucketDropped, bucketNameOf } from '../../../storage/rows/stored-bucket.ts'
 import { isLater } from '../../../storage/versions/merge.ts'
 import {
   checkForeignContent,
@@ -198,6 +199,8 @@ export class Round {
   /** Refuses a write that the replicas would refuse, while its outcome is still known. */
   #admit(next: Value | null): void {
     const { selfId, config, cluster, peers, accepts } = this.#context
+    const { bucket } = this.#key
+    if (cluster.generations.isFenced(bucket, 'newWrites')) throw bucketDropped(bucketNameOf(bucket))
     const kind = next === null ? 'delete' : 'value'
     const hasRoom = (id: string) =>
       id === selfId || peers.fullDisk(id) === null || peers.accepts(id, kind)

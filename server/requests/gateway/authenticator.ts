@@ -16,7 +16,6 @@ export interface AuthenticatorParts {
   readonly metrics: GatewayMetrics
   readonly cluster: ClusterState
   readonly peers: Peers
-  readonly mayBeOutdated: boolean
 }
 
 /** Why a request has no grant. */
@@ -114,9 +113,9 @@ export class Authenticator {
    */
   get #knowsTokens(): boolean {
     if (this.#isCurrent) return true
-    const { peers, cluster, mayBeOutdated } = this.#node
+    const { peers, cluster } = this.#node
     if (peers.awaited.length > 0) return false
-    const mustAsk = cluster.others.some(({ id }) => mayBeOutdated || peers.isUp(id))
+    const mustAsk = cluster.others.some(({ id }) => !cluster.standing.isWhole || peers.isUp(id))
     this.#isCurrent = cluster.table.hasCaughtUp || !mustAsk
     return this.#isCurrent
   }

@@ -19,6 +19,8 @@ export interface RoundRequest {
   readonly limit: number
   readonly withDead: boolean
   readonly r: QuorumSpec
+  /** Nodes that count as unreachable. */
+  readonly without?: readonly string[]
   readonly timeoutMs: number
   /** The monotonic time at which the page's `timeoutMs` ends. */
   readonly deadlineMs: number
@@ -81,7 +83,7 @@ export class ListingRound {
     this.#context = context
     this.#request = request
     this.#usesFallbacks = failed !== null
-    this.unreachable = new Set(failed?.unreachable)
+    this.unreachable = new Set(failed?.unreachable ?? request.without)
     const { partitions } = context.cluster.ring
     this.#parts = Array.from({ length: partitions }, (_, partition) => this.#plan(partition))
   }

@@ -1,6 +1,9 @@
 import { asBuffer, equalBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { listLimitMax } from '../../../core/limits.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
+import { modeOf } from '../../../storage/rows/stored-bucket.ts'
+import { merge } from '../../../storage/versions/merge.ts'
 import { decodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import { liveVersions } from '../../../storage/versions/version.ts'
@@ -18,6 +21,8 @@ export interface ListOptions {
   readonly sloppy: boolean
   /** The time limit of one page. */
   readonly timeoutMs: number
+  /** Nodes that do not count towards the quorum. */
+  readonly without?: readonly string[]
 }
 
 export interface PageRequest extends ListOptions {
@@ -48,6 +53,8 @@ export interface KeyPage {
 interface Candidate {
   readonly key: Buffer
   readonly agreed: ListedKey | null
+  /** The rows of the quorum, if they differ. */
+  readonly rows?: readonly (ListedKey | undefined)[]
 }
 
 type Paging = PageRequest & { readonly deadlineMs: number }
@@ -108,10 +115,18 @@ export class Listings {
   }
 
   /** Whether a stored bucket has a key with a value. Errors: as `page`. */
-  async hasLiveKey(bucket: Uint8Array, { r, sloppy, timeoutMs }: ListOptions): Promise<boolean> {
+  async hasLiveKey(bucket: Uint8Array, options: ListOptions): Promise<boolean> {
+    // Only a listing with tombstones carries the versions that `without` needs.
+    const withDead = Boolean(options.without?.length)
     for (let range = keysWithPrefix(bucket); ; ) {
-      const page = await this.page({ range, limit: 1, withDead: false, r, sloppy, timeoutMs })
-      if (page.entries.length > 0 || page.last === null) return page.entries.length > 0
+      const page = await this.page({
+        ...options,
+        range,
+        limit: withDead ? listLimitMax : 1,
+        withDead
+      })
+      const isFound = page.entries.some(({ isLive }) => isLive)
+      if (isFound || page.last === null) return isFound
       range = keysAfter(range, page.last)
     }
   }
@@ -182,7 +197,8 @@ export class Listings {
       const [first, ...others] = quorum.map((answer) => copies.get(answer))
       const isHinted = hints.some((answer) => copies.has(answer))
       const isAgreed = !isHinted && others.every((other) => isSameRow(first, other))
-      if (!isAgreed || first?.objectHash.length === 0) candidates.push({ key, agreed: null })
+      if (!isAgreed || first?.objectHash.length === 0)
+        candidates.push({ key, agreed: null, rows: [first, ...others] })
       else if (first !== undefined && (first.live || withDead))
         candidates.push({ key, agreed: first })
     }
@@ -190,14 +206,18 @@ export class Listings {
   }
 
   /** Returns the entry of a key, or null if the page omits it. */
-  async #decide(paging: Paging, { key, agreed }: Candidate): Promise<PageEntry | null> {
+  async #decide(paging: Paging, { key, agreed, rows = [] }: Candidate): Promise<PageEntry | null> {
     const { range, r, sloppy, withDead } = paging
     if (agreed !== null) {
       const versions = withDead ? decodeObject(agreed.headers) : []
       return { key, isLive: agreed.live, bytes: agreed.valueBytes, versions }
     }
     const options = { r, sloppy, timeoutMs: this.#leftMs(paging), atLeast: null }
-    const { versions } = await this.#reads.read(keyOf(range.bucket, key), options)
+    let { versions } = await this.#reads.read(keyOf(range.bucket, key), options)
+    // The read may have asked a node that does not count, in place of one that has listed a version.
+    for (const row of paging.without?.length ? rows : []) {
+      if (row?.headers.length) versions = merge(versions, decodeObject(row.headers), modeOf(range))
+    }
     const live = liveVersions(versions, this.#context.clock.now())
     if ((withDead ? versions : live).length === 0) return null
     const headers = withDead ? headersOf(versions) : []

@@ -127,6 +127,7 @@ class ForwardedWrite {
   }
 
   #mayStart(): boolean {
+    if (this.#error?.code === 'bucket_dropped') return false
     const { peers, selfId } = this.#context
     if (this.#hasCopies && !this.#isRepeatable) return false
     if (this.#leftMs() <= 0) this.#error ??= timedOutBeforeStart(this.#write.timeoutMs)

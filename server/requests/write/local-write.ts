@@ -133,8 +133,9 @@ export class LocalWrite {
     this.#stopTimer()
     const write = this.#left()
     const { key, change } = write
-    if (context.cluster.generations.isDropped(key.bucket))
-      throw bucketDropped(bucketNameOf(key.bucket))
+    const { generations } = context.cluster
+    if (generations.isDropped(key.bucket) || generations.isFenced(key.bucket, 'newWrites'))
+      throw notStored(bucketDropped(bucketNameOf(key.bucket)))
     const hasWaited = this.#deadlineMs !== null
     if (hasWaited && !isFit(context, write, asFallback)) return 'unfit'
     // A fallback can neither stamp a write nor tell whether a stamp is still valid.

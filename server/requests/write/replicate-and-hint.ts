@@ -234,11 +234,17 @@ export class ReplicatedWrite {
     this.#tally = tally
     this.#unused = null
     this.#retries = null
+    const { generations } = cluster
     const storeHere = async () => {
       await this.#staged.durable
       if (!replicas.includes(selfId)) return tally.addCoordinatorHints()
       const isStored = await local.tryReceive(key, this.#staged.result.versions)
-      return tally.add(selfId, isStored && cluster.ring === this.#ring ? 'acknowledged' : 'failed')
+      const isOpen =
+        !generations.isDropped(key.bucket) && !generations.isFenced(key.bucket, 'confirmations')
+      return tally.add(
+        selfId,
+        isStored && isOpen && cluster.ring === this.#ring ? 'acknowledged' : 'failed'
+      )
     }
     storeHere().then(
       (decision) => tally === this.#tally && this.#advance(decision),

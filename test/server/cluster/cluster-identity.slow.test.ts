@@ -146,6 +146,6 @@ describe('an empty node that a cluster dials', () => {
       await cluster.settle(node.stop())
       node.replaceDisk(new Map())
     }
-    assert.ok(await cluster.start())
+    assert.ok(await cluster.startAfterLoss())
   })
 })

@@ -155,7 +155,7 @@ test('a restored node is not ready if it reaches peers that do not dial it', asy
   }
   for (const node of cluster.nodes.slice(0, 2)) await cluster.settle(node.stop())
   await later(cluster, 30_000)
-  assert.ok(copy.node?.isReady, 'like any node whose peers are all down')
+  assert.match(copy.node?.unreadiness ?? '', /is a copy or has lost data.*start n1, n2/)
 })
 
 test('a cluster whose directories are all restored in place comes back', async () => {
@@ -216,6 +216,7 @@ test('a restored node adopts the empty replacements whose seeds do not lead to i
     node.changeSettings([`seeds=${cluster.nodes[0]?.address}`])
   }
   for (const node of [restored, ...cluster.nodes.slice(0, 2)]) await run(cluster, node)
+  assert.ok(await cluster.startAfterLoss())
   assertMembers(cluster)
   assert.equal((await cluster.settle(cluster.nodeAt(0).data.get('b', 'k', {}))).state, 'found')
 })

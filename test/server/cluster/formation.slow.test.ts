@@ -128,8 +128,9 @@ describe('nodes that concurrently take the last free bucket record', () => {
   test('drop only the buckets that have a record once the records reach their limit', async (t) => {
     const { cluster: state } = (await clusterWith(bucketsOf(1))).nodeAt(0)
     t.mock.getter(state.buckets, 'size', () => bucketRecordsMax)
-    assert.throws(() => state.dropBucket('one more'), { code: 'bad_parameter' })
-    assert.equal(state.dropBucket('bucket-0').generation, 2)
+    const check = (name: string) => state.checkBucketLimits(name, state.bucketRecord(name))
+    assert.throws(() => check('one more'), { code: 'bad_parameter' })
+    check('bucket-0')
   })
 
   test('have room again after other buckets are reset', async () => {

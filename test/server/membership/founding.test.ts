@@ -97,7 +97,7 @@ test('wiped nodes found no second cluster while a seed is unreachable, and rejoi
   const silentSeed = /the seed 10.0.0.3:9801 of node n1 has not answered/
   assert.match(cluster.nodeAt(0).unreadiness, silentSeed)
   await assert.rejects(cluster.settle(cluster.nodeAt(0).founding.init()), silentSeed)
-  assert.ok(await cluster.start())
+  assert.ok(await cluster.startAfterLoss())
   assert.deepEqual(idsOf(cluster), before)
   const key = cluster.nodeAt(0).data.checkKey('b', 'k')
   const isFilled = () => cluster.nodes.every(({ node }) => atOnce(() => node?.store.read(key)))
@@ -124,7 +124,7 @@ for (const survivor of [0, 2]) {
     const silentSeed = new RegExp(`the seed 10.0.0.${survivor + 1}:9801 .* has not answered`)
     for (const { node } of empty) assert.match(node?.unreadiness ?? '', silentSeed)
     await assert.rejects(cluster.settle(cluster.nodeAt(3).founding.init()), silentSeed)
-    assert.ok(await cluster.start())
+    assert.ok(await cluster.startAfterLoss())
     assert.deepEqual(idsOf(cluster), [id, id, id, id])
   })
 }

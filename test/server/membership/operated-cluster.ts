@@ -67,8 +67,13 @@ export class OperatedCluster {
       this.running.every(
         (other) => other.id === id || (other.peers.isUp(id) && this.node(id).peers.isUp(other.id))
       )
+    // A node that has lost data is not ready while a majority of the others is missing.
+    const hasStarted = (node: Node | null) =>
+      node !== null &&
+      (node.isReady ||
+        (node.cluster.id !== null && !node.cluster.standing.isWhole && node.uptimeMs > 2000))
     await this.until(`${ids} are ready`, () =>
-      ids.every((id) => this.host(id).node?.isReady && isLinked(id))
+      ids.every((id) => hasStarted(this.host(id).node) && isLinked(id))
     )
   }
 

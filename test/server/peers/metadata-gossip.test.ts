@@ -69,13 +69,22 @@ test('a foreign or removed node neither changes the metadata, nor gives or gets 
 test('a pull counts only if it comes to its end with valid records of this cluster', async () => {
   const catchesUpWith = async (fields: Partial<Body<'gossiped'>>) => {
     const cluster = nodeOf('n1', clusterId)
-    const page = { clusterId, records, next: '', digest: noBytes, isPartial: false, ...fields }
+    const page = {
+      clusterId,
+      records,
+      next: '',
+      digest: noBytes,
+      isPartial: false,
+      loss: '',
+      ...fields
+    }
     await pullRecords(cluster, { id: 'n2', ask: async () => ({ kind: 'gossiped', ...page }) })
     return cluster.table.hasCaughtUp
   }
   assert.equal(await catchesUpWith({}), true)
   assert.equal(await catchesUpWith({ clusterId: otherId }), false)
   assert.equal(await catchesUpWith({ isPartial: true }), false)
+  assert.equal(await catchesUpWith({ loss: 'emptied' }), false)
   assert.equal(await catchesUpWith({ clusterId: '' }), false)
   assert.equal(await catchesUpWith({ next: 'the same page again' }), false)
   assert.equal(await catchesUpWith({ records: [{ kind: 'bucket', key: '', value }] }), false)

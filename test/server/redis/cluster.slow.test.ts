@@ -70,6 +70,15 @@ test('a bucket of another type is refused and left alone', async (t) => {
   assert.equal(await http('GET', '/kv/redis-2/a'), '1')
 })
 
+test('a read token finds a missing database empty, and does not create it', async (t) => {
+  const reader = await client(t, 1, 13, await newToken('visitor', 'read', 'redis-13'))
+  const replies = await reader('GET a', 'TTL a', 'DBSIZE', 'KEYS *', 'WATCH a')
+  assert.deepEqual(replies, ['$-1', ':-2', ':0', '*0', '+OK'])
+  assert.match(await http('GET', '/buckets/redis-13'), /"type":"siblings"/)
+  assert.equal(await reply(await client(t, 2, 13), 'SET a 1'), '+OK')
+  assert.equal(await reply(reader, 'EXISTS a'), ':1')
+})
+
 test('a token has its role and its buckets, until it is revoked', async (t) => {
   const reader = await client(t, 1, 0, await newToken('reader', 'read', 'redis-0'))
   const writer = await client(t, 1, 0, await newToken('writer', 'write', 'redis-0'))

@@ -3,6 +3,7 @@ import { it } from 'node:test'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { changeBucket, dropBucket } from '../../../server/requests/change-bucket.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { learnDrop } from '../cluster/decided-records.ts'
 
 const text = (value: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(value) })
 
@@ -122,13 +123,17 @@ it('sessions ship no dropped rows, and prove replicas that have deleted differen
   }
 })
 
-it('a node that has not heard of a drop learns of it from a read or a write, and starts again', async () => {
+it('a node that has not heard of a drop learns of it from a read, and from a write that fails', async () => {
   const cluster = await TenantCluster.with(1, rareHeartbeats)
-  const drop = () => cluster.withoutThird((i) => cluster.nodeAt(i).cluster.dropBucket('b'))
+  const drop = () => cluster.withoutThird((i) => learnDrop(cluster.nodeAt(i).cluster, 'b'))
   await drop()
   assert.deepEqual(await cluster.valuesAt(2, 'k0'), [])
   await drop()
   await cluster.withoutThird((i) => cluster.nodeAt(i).cluster.setBucket('b', { ttlSeconds: 60 }))
+  await assert.rejects(cluster.settle(cluster.nodeAt(2).data.put('b', 'k0', text('lost'))), {
+    code: 'bucket_dropped',
+    details: {}
+  })
   const { expiresAtMs } = await cluster.settle(cluster.nodeAt(2).data.put('b', 'k0', text('new')))
   assert.notEqual(expiresAtMs, 0, 'the write has the properties of the new generation')
   assert.deepEqual(await cluster.valuesAt(0, 'k0'), ['new'])
@@ -139,7 +144,6 @@ it('a node that has not heard that a bucket is consistent applies its request on
   const { data } = cluster.nodeAt(2)
   for (const [bucket, write] of [
     ['x', () => data.put('x', 'k', { ...text('1'), conditions: { ifNoneMatch: '*' } })],
-    ['y', () => data.put('y', 'k', text('1'))],
     ['z', () => data.increment('z', 'k', { by: 1n })]
   ] as const) {
     const change = { type: 'consistent' } as const
@@ -149,7 +153,7 @@ it('a node that has not heard that a bucket is consistent applies its request on
   }
 })
 
-it('a forwarded write of an earlier generation starts again, and no fallback confirms it', async () => {
+it('no fallback confirms a forwarded write of an earlier generation', async () => {
   const cluster = await TenantCluster.with(0, rareHeartbeats, 5)
   for (let i = 0; i < 16; i++) {
     // All nodes know the previous drop, and only two replicas hear of this one.
@@ -161,9 +165,10 @@ it('a forwarded write of an earlier generation starts again, and no fallback con
     const { ringPosition } = cluster.nodeAt(0).data.checkKey('b', `k${i}`)
     const [, ...informed] = ring.replicas(partitionOf(ringPosition, ring.partitions))
     const nodes = cluster.nodes.map((_, index) => cluster.nodeAt(index))
-    for (const node of nodes) if (informed.includes(node.id)) node.cluster.dropBucket('b')
+    for (const node of nodes) if (informed.includes(node.id)) learnDrop(node.cluster, 'b')
     const stale = nodes.filter(({ id }) => !informed.includes(id))[i % 3] ?? assert.fail()
-    await cluster.settle(stale.data.put('b', `k${i}`, text('new')))
+    const put = () => cluster.settle(stale.data.put('b', `k${i}`, text('new')))
+    await put().catch(({ code }) => (code === 'bucket_dropped' ? put() : assert.fail(code)))
     assert.deepEqual(await cluster.valuesAt(0, `k${i}`), ['new'])
     await cluster.time.advance(1000)
   }
@@ -178,7 +183,7 @@ it('a replica fetches a generation that it does not know before it stores a row 
 
 it('a drop through a node that has missed the previous one drops the keys written since', async () => {
   const cluster = await TenantCluster.with(0, rareHeartbeats)
-  await cluster.withoutThird((i) => cluster.nodeAt(i).cluster.dropBucket('b'))
+  await cluster.withoutThird((i) => learnDrop(cluster.nodeAt(i).cluster, 'b'))
   const dropped = await cluster.settle(dropBucket(cluster.nodeAt(2), 'b'))
   assert.equal(dropped.generation, 2)
 })

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { AnnealError } from '../../../core/errors.ts'
+import { learnFlush } from '../../server/cluster/decided-records.ts'
 import { CommandHistory } from './command-history.ts'
 import type { Script, Stage } from './stage.ts'
 
@@ -77,7 +78,7 @@ export const operationScripts = {
       await s.wait(100)
       // Only C hears of the drop, so A and B confirm the write and would show it.
       s.hold((from, to) => from === 'C' || to === 'C')
-      s.node('C').cluster.emptyBucket('consistent')
+      learnFlush(s.node('C').cluster, 'consistent')
       await s.wait(1500)
       s.release()
       assert.equal(await s.cluster.sim.settle(increment), true)
@@ -100,7 +101,7 @@ export const operationScripts = {
         'found'
       )
       s.connect('ABC')
-      for (const name of 'ABC') s.node(name).cluster.emptyBucket('consistent')
+      for (const name of 'ABC') learnFlush(s.node(name).cluster, 'consistent')
       assert.equal(await s.cluster.sim.settle(increment), 'unknown')
       s.host('A').disk.stallMs = 0
       assert.equal(await stateAfterDrop(s), 'none')
@@ -111,7 +112,7 @@ export const operationScripts = {
     async play(s) {
       await s.run('A', 'put')
       s.connect('ABC')
-      for (const name of 'BC') s.node(name).cluster.emptyBucket('consistent')
+      for (const name of 'BC') learnFlush(s.node(name).cluster, 'consistent')
       assert.equal(await s.cluster.sim.settle(incrementThrough(s, 'A')), true)
       assert.equal(await stateAfterDrop(s), 'found')
     }

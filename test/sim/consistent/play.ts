@@ -1,5 +1,6 @@
 import assert, { AssertionError } from 'node:assert/strict'
 import type { LifeReport } from '../life.ts'
+import { bucketScripts } from './bucket-scripts.ts'
 import { logScripts } from './log-scripts.ts'
 import { operationScripts } from './operation-scripts.ts'
 import { plainScripts } from './plain-scripts.ts'
@@ -12,6 +13,7 @@ import { type Script, Stage } from './stage.ts'
 export type ScriptName =
   | keyof typeof plainWriteScripts
   | keyof typeof logScripts
+  | keyof typeof bucketScripts
   | keyof typeof ruleScripts
   | keyof typeof operationScripts
   | keyof typeof silentDiskScripts
@@ -20,6 +22,7 @@ export type ScriptName =
 
 export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
+  ...bucketScripts,
   ...ruleScripts,
   ...logScripts,
   ...operationScripts,

@@ -141,6 +141,8 @@ export class Stage {
     this.host(name).crash()
     if (disk !== undefined) this.host(name).disk.replace(disk)
     await this.cluster.startNodes(this.id(name))
+    // The rules for ballots must hold by themselves: in a larger cluster, other members supply the table.
+    this.node(name).cluster.standing.trust()
   }
 
   /** Silently removes a node's row of `k`, or puts earlier contents back. */

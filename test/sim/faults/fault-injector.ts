@@ -151,11 +151,14 @@ export class FaultInjector {
       this.note(`${node.id} crashes inside a call`)
       this.#mayLoseUnsynced()
       for (const { id } of others) network.cut(node.id, id)
-      time.schedule(() => {
-        node.crash()
-        for (const { id } of others) network.heal(node.id, id)
-        time.schedule(() => void node.start(), this.#calls.between(50, 5000))
-      }, this.#calls.between(0, 10))
+      time.schedule(
+        () => {
+          node.crash()
+          for (const { id } of others) network.heal(node.id, id)
+          time.schedule(() => void node.start(), this.#calls.between(50, 5000))
+        },
+        this.#calls.between(0, 10)
+      )
     }, this.momentInCall())
   }
 

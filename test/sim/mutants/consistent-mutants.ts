@@ -319,7 +319,13 @@ export const consistentMutants: readonly Mutant[] = [
     rule: 'Rule 11: a start counter that a disk has not issued makes it unsound.',
     caughtBy: ['linearizable'],
     script: 'a start counter reveals an old copy',
-    edits: [{ file: ballots, find: '() => this.markCopied()', replace: '() => {}' }]
+    edits: [
+      {
+        file: ballots,
+        find: '() => { this.markCopied() options.onOldDisk() }',
+        replace: '() => {}'
+      }
+    ]
   },
   {
     name: 'damaged-disk-trusted',

@@ -1,3 +1,4 @@
+import { bucketMutants } from './bucket-mutants.ts'
 import { consistentMutants } from './consistent-mutants.ts'
 import { logMutants } from './log-mutants.ts'
 import type { Mutant } from './mutant.ts'
@@ -10,6 +11,7 @@ import { storageMutants } from './storage-mutants.ts'
 export const mutants: readonly Mutant[] = [
   ...logMutants,
   ...storageMutants,
+  ...bucketMutants,
   ...serverMutants,
   ...repairMutants,
   ...restoreMutants,

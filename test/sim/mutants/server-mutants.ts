@@ -2,7 +2,6 @@ import {
   absentWatchers,
   bucketsThatChange,
   deletedKeys,
-  droppedBuckets,
   everyRequest,
   exactClocks,
   forwardedWrites,
@@ -62,19 +61,6 @@ export const serverMutants: readonly Mutant[] = [
         file: 'server/peers/metadata-gossip.ts',
         find: '!equalBytes(digest, cluster.table.digest)',
         replace: 'digest.length === 0'
-      }
-    ]
-  },
-  {
-    name: 'drop-does-not-wait',
-    rule: 'A drop returns only when every majority of replicas includes a node that knows it.',
-    caughtBy: ['drops'],
-    situation: droppedBuckets,
-    edits: [
-      {
-        file: 'server/requests/change-bucket.ts',
-        find: 'return replicate(node, bucket, node.cluster.dropBucket(bucket), true)',
-        replace: 'return node.cluster.dropBucket(bucket)'
       }
     ]
   },

@@ -167,12 +167,18 @@ export class BucketDrops {
     if (!isWeak) write.acknowledgedMs = this.#nowMs
   }
 
-  async #get(node: Node, tenant: TenantHistory, write: TenantWrite, r: 'quorum' | 'all' = 'quorum') {
+  async #get(
+    node: Node,
+    tenant: TenantHistory,
+    write: TenantWrite,
+    r: 'quorum' | 'all' = 'quorum'
+  ) {
     const readMs = this.#nowMs
     const options = { ...strict, r, timeoutMs: 30_000 }
     const { state } = await node.data.get(tenant.bucket, write.key, options)
     if (state === 'found') this.#found(node, tenant, write, readMs)
-    else if (r === 'all' || !this.#options.faults.forgotten) this.#missed(node, tenant, write, readMs)
+    else if (r === 'all' || !this.#options.faults.forgotten)
+      this.#missed(node, tenant, write, readMs)
   }
 
   async #list(node: Node, tenant: TenantHistory): Promise<void> {

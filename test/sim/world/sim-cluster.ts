@@ -137,6 +137,13 @@ export class SimCluster {
     return this.untilReady(limitMs)
   }
 
+  /** Like `start`, after a majority has lost its disks. The nodes must refuse to serve until an operator accepts the loss. */
+  async startAfterLoss(): Promise<boolean> {
+    assert.equal(await this.start(15_000), false, 'the emptied nodes wait')
+    await this.settle(this.nodeAt(0).membership.recover(true))
+    return this.untilReady(60_000)
+  }
+
   /** The nodes that run on the same machine, the given one included. */
   processesBeside({ machine }: SimNode): SimNode[] {
     return this.nodes.filter((node) => node.machine === machine)

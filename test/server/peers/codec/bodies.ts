@@ -347,7 +347,14 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     plain
   ),
   fc.record(
-    { kind: kind('gossiped'), ...tablePage, next: text, digest: bytes, isPartial: bool },
+    {
+      kind: kind('gossiped'),
+      ...tablePage,
+      next: text,
+      digest: bytes,
+      isPartial: bool,
+      loss: text
+    },
     plain
   )
 )
