@@ -301,7 +301,7 @@ export class DataClient {
    * Yields a `put` for each present key, then `synced`, then a `put` or `delete` for each key that changes or expires. An
    * event may repeat, and intermediate values may be skipped. If its node fails, the watch continues on another one.
    *
-   * Throws AnnealClientError with the code `cursor_expired` if it may have missed a delete, or the bucket was dropped. The
+   * Throws AnnealClientError with the code `cursor_expired` if it may have missed a delete, or the bucket was dropped or restored. The
    * caller then discards what it has built from the events, and starts a new watch.
    */
   watch(bucket: string, options: WatchOptions = {}): AsyncGenerator<WatchEvent, void> {
