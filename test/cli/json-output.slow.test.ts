@@ -109,6 +109,7 @@ test('every command prints with --json the fields that the reference names', asy
   await assertAsDocumented('bucket', 'limits', '--type', 'consistent')
   await assertAsDocumented('increment', 'limits', 'ada')
   await assertAsDocumented('touch', 'limits', 'ada', '--ttl', '1h')
+  await assertAsDocumented('recover')
   await assertAsDocumented('hints')
   await assertAsDocumented('compact')
   // This cluster is founded already, so init.slow.test.ts checks the output of `init`.
