@@ -116,7 +116,10 @@ function handlersOf(node: Node, service: PeerService): Handlers {
 function watchHandlersOf({ watches: { subscriptions } }: Node) {
   return {
     subscribe: (request, { nodeId }) => subscriptions.notifier.answer(request, nodeId),
-    checkStamp: (stamp) => ({ kind: 'stampChecked', isKnown: subscriptions.stamps.knows(stamp) }),
+    checkBookmark: (bookmark) => ({
+      kind: 'bookmarkChecked',
+      isKnown: subscriptions.bookmarks.knows(bookmark)
+    }),
     notify(request) {
       subscriptions.receive(request)
       return { kind: 'acknowledged', quarantined: noBytes }

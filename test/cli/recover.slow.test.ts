@@ -60,5 +60,7 @@ test('an application goes on after `anneal recover`, and after a restore into a 
   assert.ok(before && after && after.token > before.token)
   assert.equal(await before.renew(), false)
   assert.ok(await client.waitForChange('locks', 'cached', etag, { seconds: 30 }))
-  await assert.rejects(client.put('locks', 'cached', 'third', { ifMatch: etag }), { code: 'precondition_failed' })
+  await assert.rejects(client.put('locks', 'cached', 'third', { ifMatch: etag }), {
+    code: 'precondition_failed'
+  })
 })

@@ -54,7 +54,7 @@ export const requestTable = {
   countBuckets:    { response: 'bucketsCounted',   channel: 'bulk',   epoch: 'throughout', cause: 'admin' },
   subscribe:       { response: 'subscribed',       channel: 'small',  epoch: 'any',        cause: 'watch' },
   notify:          { response: 'acknowledged',     channel: 'small',  epoch: 'any',        cause: 'watch' },
-  checkStamp:      { response: 'stampChecked',     channel: 'small',  epoch: 'any',        cause: 'watch' },
+  checkBookmark:   { response: 'bookmarkChecked',  channel: 'small',  epoch: 'any',        cause: 'watch' },
   antiEntropy:     { response: 'antiEntropyReply', channel: 'either', epoch: 'onArrival',  cause: 'anti_entropy' },
   peerCheck:       { response: 'peerCheckReply',   channel: 'small',  epoch: 'throughout', cause: 'peer_check' },
   report:          { response: 'reported',         channel: 'bulk',   epoch: 'throughout', cause: 'watermark' },

@@ -9,14 +9,14 @@ import {
 } from '../../../repair/tombstones/watermark-vector.ts'
 import { bucketTypes, type Generation } from '../../../storage/rows/stored-bucket.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import type { Stamp } from './stamps.ts'
+import type { Bookmark } from './bookmarks.ts'
 import type { Checkpoint } from './subscriptions.ts'
 
 /** How far a client has followed a prefix. It has the effect of all changes within the checkpoint. */
 export interface WatchCursor extends Checkpoint {
   readonly generation: Generation
   readonly era: number
-  readonly stamp: Stamp
+  readonly bookmark: Bookmark
   /** The client still lacks the present keys after this one. Null once the first scan is complete. */
   readonly presentAfter: Buffer | null
 }
@@ -37,7 +37,7 @@ const keyBytesMax = 128
 
 /** Encodes a cursor as base64url: a checksum, a keyed tag and its fields. The checksum tells a foreign cursor from a mistaken one. */
 export function encodeCursor(context: CursorContext, scope: Scope, cursor: WatchCursor): string {
-  const { generation, era, stamp, timeMs, presentAfter, watermark } = cursor
+  const { generation, era, bookmark, timeMs, presentAfter, watermark } = cursor
   const position = presentAfter?.subarray(0, keyBytesMax) ?? noBytes
   const kept =
     watermark.size <= entriesMax
@@ -47,8 +47,8 @@ export function encodeCursor(context: CursorContext, scope: Scope, cursor: Watch
     .varint(generation.number)
     .uint8(bucketTypes.indexOf(generation.type))
     .varint(era)
-    .varint(stamp.run)
-    .varint(stamp.count)
+    .varint(bookmark.run)
+    .varint(bookmark.count)
     .varint(Math.floor(timeMs))
     .varint(presentAfter === null ? 0 : position.length + 1)
     .bytes(position)
@@ -74,13 +74,13 @@ export function decodeCursor(context: CursorContext, scope: Scope, text: string)
     const reader = new ByteReader(plain)
     const [number, type] = [reader.varint(), bucketTypes[reader.uint8()]]
     const era = reader.varint()
-    const stamp = { run: reader.varint(), count: reader.varint() }
+    const bookmark = { run: reader.varint(), count: reader.varint() }
     const [timeMs, length] = [reader.varint(), reader.varint()]
     if (type === undefined) throw badCursor()
     const presentAfter = length === 0 ? null : Buffer.from(reader.bytes(length - 1))
     const { archives } = context.watermarks.reports
     const watermark = decodeWatermark(reader.bytes(reader.remaining), archives)
-    return { generation: { number, type }, era, stamp, timeMs, presentAfter, watermark }
+    return { generation: { number, type }, era, bookmark, timeMs, presentAfter, watermark }
   } catch (thrown) {
     throw thrown instanceof DecodeError ? badCursor() : thrown
   }

@@ -10,7 +10,7 @@ import { bytesOf, inMessages, type Topic } from './topics.ts'
 
 export interface FeedOwner {
   readonly notifier: Notifier
-  /** See `Stamp`. */
+  /** See `Bookmark`. */
   readonly run: number
   isWanted(topic: Topic): boolean
   /** The node sends notices for these topics from now on. */

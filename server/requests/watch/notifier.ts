@@ -10,7 +10,7 @@ import type { Row } from '../../../storage/rows/row-codec.ts'
 import { hasDot } from '../../../storage/versions/version.ts'
 import type { Body } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import type { Stamps } from './stamps.ts'
+import type { Bookmarks } from './bookmarks.ts'
 import {
   bytesOf,
   decodeTopic,
@@ -22,7 +22,7 @@ import {
 } from './topics.ts'
 
 export interface NotifierParts {
-  readonly stamps: Stamps
+  readonly bookmarks: Bookmarks
   /** See `Collection.expiredBeforeMs`. */
   readonly expiredBeforeMs: () => number
   /** Passes notices to the watchers on this node. */
@@ -82,7 +82,7 @@ export class Notifier {
   async answer(request: Body<'subscribe'>, node: string): Promise<Body<'subscribed'>> {
     const { timers, cluster } = this.#context
     const [added, removed] = [request.add.map(decodeTopic), request.remove.map(decodeTopic)]
-    this.#parts.stamps.meet(request.run)
+    this.#parts.bookmarks.meet(request.run)
     if (request.isFirst) this.#open(node, request.feed)
     const subscriber = this.#subscribers.get(node)
     if (subscriber?.feed !== request.feed) return unknownFeed

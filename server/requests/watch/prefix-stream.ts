@@ -113,7 +113,7 @@ export class PrefixStream implements Watcher {
     try {
       if (typeof from === 'object') await this.#checkResume()
       const start = await this.#beginRead()
-      await this.#restamp()
+      await this.#renewBookmark()
       if (typeof from === 'string') {
         this.#advance(start, from === 'present' ? Buffer.from(noBytes) : null)
       }
@@ -244,7 +244,7 @@ export class PrefixStream implements Watcher {
       const sloppy = context.config.replication.sloppy && this.#sent.isComplete
       const read = (key: string) => reads.read(keyOf(this.#bucket, bytesOf(key)), sloppy)
       const results = await Promise.allSettled(wave.map(read))
-      await this.#restamp()
+      await this.#renewBookmark()
       this.#check()
       const bytes = wave.reduce((sum, key, i) => sum + this.#handle(key, results[i]), 0)
       results.length = 0
@@ -333,13 +333,13 @@ export class PrefixStream implements Watcher {
   /** Errors: those of `checkCursor`. */
   async #checkResume(): Promise<void> {
     await this.#checkCursor()
-    if (await this.#parts.reads.isKnown(this.#cursor.stamp)) return
+    if (await this.#parts.reads.isKnown(this.#cursor.bookmark)) return
     throw cursorExpired('the cluster may have been restored to a state before its cursor')
   }
 
-  async #restamp(): Promise<void> {
-    const stamp = await this.#parts.reads.stamp()
-    this.#cursor = { ...this.#cursor, stamp }
+  async #renewBookmark(): Promise<void> {
+    const bookmark = await this.#parts.reads.bookmark()
+    this.#cursor = { ...this.#cursor, bookmark }
     this.#cursorText = null
   }
 

@@ -5,7 +5,7 @@ import { spread } from '../../peers/spread-records.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { StableView } from '../data-request.ts'
 import type { Requests } from '../open-requests.ts'
-import type { Stamp } from './stamps.ts'
+import type { Bookmark } from './bookmarks.ts'
 import { type Subscriptions, watchQuorum } from './subscriptions.ts'
 
 export type StreamPage = Awaited<ReturnType<Requests['listings']['page']>>
@@ -26,7 +26,7 @@ export class StreamReads {
   readonly #reads
   readonly #pages
   readonly #fetches
-  readonly #stamps
+  readonly #bookmarks
 
   constructor(
     context: CoordinatorContext,
@@ -39,7 +39,7 @@ export class StreamReads {
     this.#reads = new SharedWork<StableView>(concurrentReads)
     this.#pages = new SharedWork<StreamPage>(concurrentPages)
     this.#fetches = new SharedWork<void>(1)
-    this.#stamps = new SharedWork<Stamp>(1)
+    this.#bookmarks = new SharedWork<Bookmark>(1)
   }
 
   /** Errors: as `DataService.getStable`. */
@@ -65,20 +65,20 @@ export class StreamReads {
     )
   }
 
-  /** Resolves with a stamp that was issued after this call. */
-  stamp(): Promise<Stamp> {
-    return this.#stamps.run('', () => this.#subscriptions.stamps.issue())
+  /** Resolves with a bookmark that was issued after this call. */
+  bookmark(): Promise<Bookmark> {
+    return this.#bookmarks.run('', () => this.#subscriptions.bookmarks.issue())
   }
 
-  /** Whether a reachable member knows the stamp. */
-  async isKnown(stamp: Stamp): Promise<boolean> {
+  /** Whether a reachable member knows the bookmark. */
+  async isKnown(bookmark: Bookmark): Promise<boolean> {
     const { cluster, peers } = this.#context
-    if (this.#subscriptions.stamps.knows(stamp)) return true
-    const request = { kind: 'checkStamp', ...stamp } as const
+    if (this.#subscriptions.bookmarks.knows(bookmark)) return true
+    const request = { kind: 'checkBookmark', ...bookmark } as const
     const answers = await Promise.all(
       cluster.others.map(({ id }) => peers.ask(id, 'small', request, recordsTimeoutMs))
     )
-    return answers.some((answer) => answer.kind === 'stampChecked' && answer.isKnown)
+    return answers.some((answer) => answer.kind === 'bookmarkChecked' && answer.isKnown)
   }
 
   /**

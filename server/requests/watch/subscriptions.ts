@@ -13,9 +13,9 @@ import type { Ring } from '../../../ring/ring.ts'
 import type { Body } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { isMetBy, quorumOf } from '../quorum.ts'
+import { Bookmarks } from './bookmarks.ts'
 import { Feed, type FeedOwner, type FeedReport } from './feed.ts'
 import { Notifier } from './notifier.ts'
-import { Stamps } from './stamps.ts'
 import { keyIn, type Topic, TopicIndex } from './topics.ts'
 
 /** A bound on the changes of a bucket: the writes at or below a watermark, and the expiries up to a time. */
@@ -64,7 +64,7 @@ const knownNodeSetsMax = 256
  */
 export class Subscriptions {
   readonly notifier: Notifier
-  readonly stamps: Stamps
+  readonly bookmarks: Bookmarks
   readonly #context: CoordinatorContext
   readonly #owner: FeedOwner
   readonly #index = new TopicIndex<Watcher>()
@@ -85,15 +85,15 @@ export class Subscriptions {
     const { cluster } = context
     this.#context = context
     this.#ring = cluster.ring
-    this.stamps = new Stamps(context)
+    this.bookmarks = new Bookmarks(context)
     this.notifier = new Notifier(context, {
-      stamps: this.stamps,
+      bookmarks: this.bookmarks,
       expiredBeforeMs,
       notifySelf: (request) => this.receive(request)
     })
     this.#owner = {
       notifier: this.notifier,
-      run: this.stamps.run,
+      run: this.bookmarks.run,
       isWanted: (topic) => this.#index.has(topic),
       onSubscribed: (topics) => {
         for (const topic of topics) this.#findGaps(this.#index.followersOf(topic))

@@ -60,7 +60,7 @@ export class Watches {
           : {
               generation,
               era: eras.of(bucket),
-              stamp: { run: 0, count: 0 },
+              bookmark: { run: 0, count: 0 },
               watermark: noWatermark,
               timeMs: 0,
               presentAfter: null

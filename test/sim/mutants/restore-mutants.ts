@@ -72,14 +72,14 @@ export const restoreMutants: readonly Mutant[] = [
     ]
   },
   {
-    name: 'events-keep-an-old-stamp',
-    rule: 'The stamp of a cursor is later than the reads of its events.',
+    name: 'events-keep-an-old-bookmark',
+    rule: 'The bookmark of a cursor is later than the reads of its events.',
     caughtBy: ['script'],
     script: 'clients can tell a rollback that one node cannot',
     edits: [
       {
         file: 'server/requests/watch/prefix-stream.ts',
-        find: 'wave.map(read)) await this.#restamp()',
+        find: 'wave.map(read)) await this.#renewBookmark()',
         replace: 'wave.map(read))'
       }
     ]
