@@ -424,6 +424,27 @@ export const patchedDocuments: Situation = () => ({
   incarnationsPerMinute: 20
 })
 
+/** Documents on three nodes that are often cut off. Their writers retire quickly, and one disk loses rows or goes back. */
+export const documentsOnBadDisks: Situation = ({ seed, faults, healing }) => ({
+  durationMs: 40_000,
+  nodes: 3,
+  replicas: [3],
+  pauseMs: 10_000,
+  calm: 1,
+  heartbeatMs: 1000,
+  clockOffsetMaxMs: 0,
+  patchesPerMinute: 300,
+  incarnationsPerMinute: 20,
+  commandsPerMinute: 0,
+  changesPerMinute: 0,
+  meetingsPerMinute: 0,
+  dropsPerMinute: 0,
+  rowCacheBytes: 0,
+  lossyFault: (['oldDisk', 'forget', 'rot'] as const)[seed % 3] ?? 'none',
+  faults: { ...faults, split: 2, clockJump: 0, lossy: seed % 3 === 0 ? 6 : 20 },
+  healing: { ...healing, intervalMs: 1000, graceMs: 0 }
+})
+
 /** Frequent bucket changes under network cuts and message loss. */
 export const bucketsThatChange: Situation = ({ faults }) => ({
   durationMs: 30_000,

@@ -8,10 +8,10 @@ import { SimCluster } from '../../sim/world/sim-cluster.ts'
 const settings = ['repair.intervalMs=1000', 'tombstones.graceMs=0', 'cluster.heartbeatMs=500']
 const increment = (by = 1) => ({ op: 'increment', path: '/n', by })
 
-async function start(nodes = 3, regions?: readonly string[]) {
+async function start(nodes = 3, regions?: readonly string[], more: string[] = []) {
   const placement = regions
     ? { regions, settings: [...settings, 'replication.regions=eu=2,us=2'] }
-    : { settings }
+    : { settings: [...settings, ...more] }
   const cluster = new SimCluster({ seed: 1, nodes, ...placement })
   assert.ok(await cluster.start())
   cluster.nodeAt(0).cluster.setBucket('d', { type: 'crdt', ttlSeconds: null, r: null, w: null })
@@ -199,6 +199,22 @@ describe('documents in a cluster', () => {
     await cluster.time.advance(30_000)
     assert.deepEqual(await read(cluster), { n: 20 })
   })
+
+  for (const deleted of ['their object', 'the key']) {
+    it(`takes new counters at once after a delete of ${deleted} has made room`, async () => {
+      const cluster = await start(3, undefined, ['limits.maxValueBytes=16384'])
+      const node = cluster.nodeAt(0)
+      for (let turn = 0; turn < 5; turn++) {
+        const ops = Array.from({ length: 150 }, (_, i) => [
+          { op: 'increment', path: `/o/${turn}-${i}/n` },
+          { op: 'add', path: '/o/s', value: `${turn}-${i}` }
+        ])
+        await cluster.settle(patch(node, ops.flat()))
+        if (deleted === 'the key') await cluster.settle(node.data.delete('d', 'k', {}))
+        else await cluster.settle(patch(node, [{ op: 'delete', path: '/o' }]))
+      }
+    })
+  }
 
   const restarts = Number(process.env['DOCUMENT_RESTARTS'] ?? 24)
   it(`does not grow with ${restarts} restarts`, async (t) => {

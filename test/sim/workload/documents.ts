@@ -2,7 +2,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { KeyView } from '../../../server/requests/data-request.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
-import { DocumentHistory } from '../checks/document-history.ts'
+import { DocumentHistory, type PatchIntent } from '../checks/document-history.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 
@@ -14,14 +14,19 @@ export interface DocumentsOptions {
 }
 
 const bucket = 'documents'
-const keys = ['a', 'b', 'c']
+const ttlSeconds = 4
 const limitMs = 60_000
 
-/** Patches a few documents through random nodes. Each patch increments a counter and adds its own number to two sets. */
+/**
+ * Patches documents through random nodes. One document loses single elements, one is deleted again and again, and many
+ * short-lived ones get or lose a time to live while other patches are under way.
+ */
 export class Documents {
   readonly #options: DocumentsOptions
   readonly #random: SeededRandom
-  readonly #histories = keys.map((key) => new DocumentHistory(key))
+  readonly #edited = new DocumentHistory('edited')
+  readonly #deleted = new DocumentHistory('deleted')
+  readonly #histories = [this.#edited, this.#deleted]
   #stopped = false
 
   constructor(options: DocumentsOptions) {
@@ -49,6 +54,7 @@ export class Documents {
     const { cluster, perMinute, violation } = this.#options
     const node = cluster.present[0]?.node
     if (perMinute === 0 || !node) return
+    await cluster.time.advance(ttlSeconds * 1000)
     for (const history of this.#histories) {
       const read = node.data.get(bucket, history.key, { r: 'all' })
       // The final checks of the other keys report a cluster that cannot answer.
@@ -63,30 +69,60 @@ export class Documents {
     const meanMs = 60_000 / this.#options.perMinute
     const next = () => {
       if (this.#stopped) return
-      const history = this.#random.pick(this.#histories)
-      const { node } = this.#random.pick(this.#options.cluster.present)
-      for (let left = this.#random.pick([1, 1, 3]); node && left > 0; left--)
-        void this.#patch(node, history)
+      this.#act()
       this.#later()
     }
     this.#options.cluster.time.schedule(next, -Math.log(1 - this.#random.fraction()) * meanMs)
   }
 
-  async #patch(node: Node, history: DocumentHistory): Promise<void> {
-    const patch = history.begin(this.#random.chance(0.3))
-    const { id, removes } = patch
+  #act(): void {
+    const random = this.#random
+    if (random.chance(0.1)) return void this.#changeExpiry()
+    const history = random.pick([this.#edited, this.#deleted])
+    const host = random.pick(this.#options.cluster.present)
+    const { acknowledged } = history
+    for (let left = random.pick([1, 1, 3]); left > 0; left--) {
+      // Some contexts are so old that their writers are retired.
+      const after = acknowledged.at(-1 - random.int(random.pick([1, 40])))
+      const removal =
+        history === this.#edited
+          ? { after }
+          : { deletesKey: true, after: random.chance(0.8) ? after : undefined }
+      void this.#send(history, random.chance(0.2) ? removal : {}, host)
+    }
+  }
+
+  /** Creates a document, and then removes or sets its expiry. Other patches race with the change and with the expiry. */
+  async #changeExpiry(): Promise<void> {
+    const history = new DocumentHistory(`expiring-${this.#histories.length}`)
+    this.#histories.push(history)
+    const isKept = this.#random.chance(0.6)
+    await this.#send(history, isKept ? { ttlSeconds } : {})
+    void this.#send(history, { ttlSeconds: isKept ? 0 : ttlSeconds })
+    void this.#send(history, {})
+    const delayMs = this.#random.int(3 * ttlSeconds * 1000)
+    this.#options.cluster.time.schedule(() => void this.#send(history, {}), delayMs)
+  }
+
+  async #send(
+    history: DocumentHistory,
+    intent: PatchIntent,
+    { node } = this.#random.pick(this.#options.cluster.present)
+  ): Promise<void> {
+    if (node === null || this.#stopped) return
+    const patch = history.begin(intent)
+    const { id, after } = patch
     const operations = parseOperations([
       { op: 'increment', path: '/count' },
       { op: 'add', path: '/all', value: id },
       { op: 'add', path: '/kept', value: id },
-      ...(removes ? [{ op: 'remove', path: '/kept', value: removes.id }] : [])
+      ...(after ? [{ op: 'remove', path: '/kept', value: after.id }] : [])
     ])
     const w = this.#random.pick([1, 'quorum', 'quorum'] as const)
     try {
-      const request = { operations, w, context: removes?.context }
-      const { view, answered, context } = await node.data.patch(bucket, history.key, request)
-      patch.copies = answered
-      patch.context = context
+      const request = { operations, w, context: after?.context, ttlSeconds: intent.ttlSeconds }
+      const { view, answered, context } = await node.data[intent.deletesKey ? 'delete' : 'patch'](bucket, history.key, request)
+      history.acknowledge(patch, answered, context, view)
       if (view !== null) this.#judge(history, view)
     } catch (thrown) {
       const { code, message, details } = AnnealError.from(thrown)
