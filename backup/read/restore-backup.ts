@@ -3,7 +3,8 @@ import { AnnealError, type ErrorCode } from '../../core/errors.ts'
 import { joinForRestore } from '../../storage/documents/document-versions.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { ballotAt } from '../../storage/versions/acceptance.ts'
-import { isLive } from '../../storage/versions/version.ts'
+import { expiryOf, isState, sharedExpiries } from '../../storage/versions/lifetime.ts'
+import { isLive, type Versions } from '../../storage/versions/version.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
 import { describeGap, isGood, readCatalog } from '../format/catalog.ts'
 import type { Manifest, SavedProperties } from '../format/manifest.ts'
@@ -243,10 +244,10 @@ export class Restore {
       let expired = 0
       const keys = rows.flatMap(({ bucket, key, versions }) => {
         if ((only ?? bucket) !== bucket || !key.startsWith(prefix)) return []
-        const values = versions.filter(({ tombstone }) => !tombstone)
+        const values = valuesOf(versions, this.#startedMs)
         const live = values.filter((version) => isLive(version, this.#startedMs))
         expired += values.length - live.length
-        const wanted = joinForRestore(reviveSeconds === undefined ? live : values, versions)
+        const wanted = reviveSeconds === undefined ? live : values
         return wanted.length === 0 ? [] : [{ bucket: into ?? bucket, key, versions: wanted }]
       })
       return { keys, expired }
@@ -365,4 +366,11 @@ function effectOfType(bucket: string, type: BucketType, saved: BucketType): stri
   throw backupFailed(
     `${bucket} has the type ${type} and cannot take keys of the type ${saved}; no key was restored. Drop the bucket first, or choose another one with --into`
   )
+}
+
+/** The values of a row, including expired ones. A document is one value, as it is now or as it was just before its expiry. */
+function valuesOf(row: Versions, nowMs: number): Versions {
+  if (!row.some(isState)) return row.filter(({ tombstone }) => !tombstone)
+  const endMs = Math.max(...sharedExpiries(row).values().map(expiryOf))
+  return joinForRestore(row, Math.min(nowMs, endMs - 1))
 }

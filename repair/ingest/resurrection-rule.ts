@@ -3,7 +3,6 @@ import {
   type ConflictMode,
   deadForMs,
   isLive,
-  keepsState,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
@@ -81,7 +80,7 @@ export function decideIngest(
     const { dot } = version
     const isDead = rules.inDoubt === true && !isLive(version, rules.nowMs)
     const isNew = isDead || !wasHere(version) || isKnown(held, version, rules.mode)
-    const dead = isNew ? null : classifyDead(held, arriving, version, rules)
+    const dead = isNew ? null : classifyDead(held, version, rules)
     const conclusion = isNew || dead === 'kept' ? 'take' : conclusions.get(formatDot(dot))
     if (conclusion === 'take') versions.push(version)
     else if (dead === 'gone') continue
@@ -98,12 +97,10 @@ export function decideIngest(
  * Classifies a dead version that needs no peer check, because it is proven and supersedes nothing here.
  *
  * The version is `gone` after the grace period, and a younger tombstone is `kept`. A recently expired value is neither:
- * it may have been deleted, and its holder would offer it until it is quarantined. The tombstone of a document is
- * `kept` beside a concurrent version.
+ * it may have been deleted, and its holder would offer it until it is quarantined.
  */
 function classifyDead(
   held: Versions,
-  arriving: Versions,
   version: Version,
   { mode, watermark, nowMs, graceMs }: IngestRules
 ): 'gone' | 'kept' | null {
@@ -111,7 +108,6 @@ function classifyDead(
   const supersedes =
     mode === 'lww' ? held.length > 0 : held.some(({ dot }) => covers(version.causalContext, dot))
   if (supersedes) return null
-  if (keepsState(version) && held.length + arriving.length > 1) return 'kept'
   if (deadForMs(version, nowMs) >= graceMs) return 'gone'
   return version.tombstone ? 'kept' : null
 }

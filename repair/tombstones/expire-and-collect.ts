@@ -1,5 +1,5 @@
 import { partitionOf } from '../../ring/ring-position.ts'
-import { dueTimeOf } from '../../storage/rows/due-index.ts'
+import { documentDueMs, dueTimeOf } from '../../storage/rows/due-index.ts'
 import {
   type DueEntry,
   type DueKind,
@@ -32,6 +32,8 @@ export interface CollectionOptions {
   readonly isReplica: (partition: number) => boolean
   /** Called for each dead version, before its removal is staged. */
   readonly onCollect: (key: ObjectKey, partition: number, version: Version) => void
+  /** Tries to supersede the states of a deleted or expired document with a plain tombstone. */
+  readonly endDocument: (key: ObjectKey) => Promise<void>
 }
 
 /** The progress in one index. */
@@ -56,6 +58,9 @@ interface Visit {
 
 /** The rows of this many entries are read at once. Reads are served in order, so a client's read may wait for them. */
 const entriesAtOnceMax = 4096
+const documentsAtOnceMax = 32
+/** A document that could not be ended waits for a quarter of the time that it has been due, within these bounds. */
+const documentRetryMs = { min: 1000, max: 600_000 }
 
 /**
  * Turns expired values into tombstones, and deletes the tombstones that are past their grace period and covered by the
@@ -71,6 +76,8 @@ export class Collection {
   /** The value of `expiredBeforeMs` when the round began. */
   #roundFromMs = 0
   #isChangingRow = false
+  /** The due documents of the slice that is being visited. */
+  readonly #documents: ObjectKey[] = []
 
   constructor(options: CollectionOptions) {
     this.#options = options
@@ -184,6 +191,10 @@ export class Collection {
       .map(({ key }) => parseDueRowKey(key))
       .filter((entry) => visit.partitions?.has(this.#partitionOf(entry)) ?? true)
     const outcomes = await Promise.allSettled(entries.map((entry) => this.#visit(entry)))
+    while (this.#documents.length > 0) {
+      const keys = this.#documents.splice(0, documentsAtOnceMax)
+      await Promise.allSettled(keys.map(this.#options.endDocument))
+    }
     if (!store.hasRoom) await store.written()
     for (const outcome of outcomes) if (outcome.status === 'rejected') throw outcome.reason
     return Math.max(1, rows.length)
@@ -256,6 +267,7 @@ export class Collection {
   /** Removes from a row what may go, and adds to `wait` what the rest needs. */
   #reduce(entry: DueEntry, row: Row, nowMs: number, wait: Wait): NewRow | null {
     const held = row.versions
+    this.#noteDocument(entry, row, nowMs, wait)
     const mayGo = (version: Version) => this.#mayGo(this.#partitionOf(entry), version, nowMs, wait)
     const staying = withoutCollectable(held, mayGo)
     const versions = withoutExpiredValues(staying, nowMs)
@@ -269,6 +281,13 @@ export class Collection {
     }
     // After a collection, the next write needs a new actor, or its interval would cover the collected dots.
     return { versions, localActor: staying === held ? row.localActor : null }
+  }
+
+  #noteDocument({ kind, key }: DueEntry, { versions }: Row, nowMs: number, wait: Wait): void {
+    const dueMs = documentDueMs(kind, versions) + this.#queues[kind].delayMs
+    const { min, max } = documentRetryMs
+    wait.untilMs = Math.max(dueMs, nowMs + Math.min(max, Math.max(min, (nowMs - dueMs) / 4)))
+    if (dueMs <= nowMs) this.#documents.push(key)
   }
 
   #mayGo(partition: number, version: Version, nowMs: number, wait: Wait): boolean {

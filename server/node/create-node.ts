@@ -105,6 +105,7 @@ async function assemble(core: NodeCore, { database, tracer }: NodePorts): Promis
       config: core.config,
       expiryMsOf: replica.expiryMsOf,
       quarantine: replica.quarantine,
+      data: requests.data,
       reads: requests.reads,
       consistentKeys: requests.consistentKeys,
       writes: requests.writes

@@ -336,6 +336,7 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
     watermarks: replica.watermarks,
     nowMsOf: replica.nowMsOf,
     graceMs: config.tombstones.graceMs,
+    endDocument: requests.endDocument,
     onCollect: ({ bucket }, partition, version) =>
       replica.collected.note(bucket, version, replica.watermarks.vector(partition))
   })

@@ -1,6 +1,7 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
+import { joinForRestore } from '../../storage/documents/document-versions.ts'
 import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
 import { bucketNameOf, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
@@ -14,7 +15,7 @@ import type { Replica } from './open-replica.ts'
 
 type QuarantineParts = Pick<NodeCore, 'selfId' | 'clock' | 'config' | 'disk' | 'cluster'> &
   Pick<Replica, 'quarantine' | 'expiryMsOf'> &
-  Pick<Requests, 'reads' | 'writes' | 'consistentKeys'>
+  Pick<Requests, 'reads' | 'writes' | 'consistentKeys' | 'data'>
 
 /** A quarantined version as the admin API shows it. */
 export type QuarantineEntry = ReturnType<typeof describe>
@@ -47,7 +48,7 @@ export class QuarantineAdmin {
    * one id share a single write.
    *
    * Rejects with `not_found`, `disk_full`, a quorum error, `bad_request` if the value has expired, or
-   * `precondition_failed` if it would supersede a newer value in an `lww` or consistent bucket.
+   * `precondition_failed` if it would supersede a newer value in an `lww`, `crdt` or consistent bucket.
    */
   restore(id: string): Promise<void> {
     const running = this.#restoring.get(id)
@@ -69,6 +70,7 @@ export class QuarantineAdmin {
     // Without room to drop the entry, the value could be restored twice.
     disk?.checkRoom()
     if (typeOf(entry.key) === 'consistent') await this.#restoreConsistent(entry)
+    else if (entry.version.lifetime) await this.#restoreDocument(entry)
     else if (!(await this.#isRestored(entry))) {
       await writes.write({
         key: entry.key,
@@ -101,6 +103,19 @@ export class QuarantineAdmin {
     if (live.some((one) => isEquivalent(one, version))) return true
     if (modeOf(key) !== 'lww' || live.length === 0) return false
     throw hasValueAgain(id, key)
+  }
+
+  /** Imports the fields of a state, and only if the key has no document. That one may have counted the same patches. */
+  async #restoreDocument({ id, key, version }: Quarantined): Promise<void> {
+    const { data } = this.#options
+    const [exported] = joinForRestore([version], 0)
+    if (!exported?.value) return
+    const request = {
+      siblings: [{ ...exported, value: exported.value }],
+      ifPresent: 'keep'
+    } as const
+    const { outcome } = await data.set(bucketNameOf(key.bucket), String(key.key), request)
+    if (outcome === 'kept') throw hasValueAgain(id, key)
   }
 
   /** Writes the value through its proposer, and only if the key has none. */

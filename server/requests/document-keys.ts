@@ -2,21 +2,12 @@ import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { contextEntriesMax } from '../../core/limits.ts'
 import { emptyDocument } from '../../storage/documents/document.ts'
-import { encodeDocument, stateContentType } from '../../storage/documents/document-codec.ts'
-import {
-  copyDocument,
-  observationOf,
-  showDocument
-} from '../../storage/documents/document-versions.ts'
-import { deleteKey, isRemoval } from '../../storage/documents/patch.ts'
+import { stateContentType } from '../../storage/documents/document-codec.ts'
+import { asExported, importOf, showDocument } from '../../storage/documents/document-versions.ts'
+import { deleteKey, isRemoval, type Patch } from '../../storage/documents/patch.ts'
+import { observationOf } from '../../storage/documents/sight.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { nextTimestamp } from '../../storage/versions/timestamp.ts'
-import {
-  isLive,
-  latestTimeOf,
-  liveVersions,
-  type Versions
-} from '../../storage/versions/version.ts'
+import { latestTimeOf, liveVersions, type Versions } from '../../storage/versions/version.ts'
 import { covers, incarnationOf, makeActor } from '../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import { replacesChecked } from './conditions.ts'
@@ -43,7 +34,7 @@ import {
 } from './quorum-access.ts'
 import type { ReadResult } from './read/read-operation.ts'
 import { type ClientContext, encodeContext } from './signed-context.ts'
-import type { GivenSibling, SetReceipt } from './write/set-siblings.ts'
+import type { SetReceipt } from './write/set-siblings.ts'
 import { notStored } from './write/write-errors.ts'
 
 type ShownKey = Omit<KeyView, keyof ReplicaCounts>
@@ -84,10 +75,35 @@ export class DocumentKeys implements KeyService {
     return this.patch(bucket, key, { ...request, operations: [deleteKey] })
   }
 
-  set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
-    return this.#quorum.set(bucket, key, request, (versions, nowMs) =>
-      documentToWrite(bucket, request.siblings, versions, request, nowMs)
-    )
+  /** Imports a document as a patch. Two documents cannot be siblings, so `add` keeps a present one. */
+  async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
+    const { clock, cluster } = this.#context
+    const { siblings, ifPresent, isKnownAbsent } = request
+    if (siblings.some(({ contentType }) => contentType !== stateContentType))
+      throw notADocument(bucket)
+    const startedMs = clock.monotonic()
+    const found = isKnownAbsent
+      ? []
+      : (await this.#quorum.readBeforeWrite(bucket, key, request)).versions
+    const nowMs = clock.now()
+    const isPresent = liveVersions(found, nowMs).length > 0
+    if (isPresent && ifPresent !== 'replace') return { outcome: 'kept', written: 0 }
+    const { ttlSeconds } = cluster.propertiesOf(bucket)
+    const expiresAtMs = siblings[0]?.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
+    const patch = {
+      operations: isPresent ? [deleteKey] : [],
+      ttlMs: null,
+      defaultTtlMs: 0,
+      observed: isPresent ? wholeObservationOf(found, nowMs) : null,
+      imported: importOf(
+        siblings.map(({ value }) => value),
+        found,
+        expiresAtMs
+      )
+    }
+    const terms = { ...request, returnObject: true }
+    await this.#quorum.coordinate(bucket, key, writeOfPatch(patch, found), terms, startedMs)
+    return { outcome: 'written', written: 1 }
   }
 
   async patch(bucket: string, key: ObjectKey, request: PatchRequest): Promise<WriteReceipt> {
@@ -104,7 +120,7 @@ export class DocumentKeys implements KeyService {
         : found.length > 0 && sameHeads(seen, found)
     const observed =
       removes && isUnchanged
-        ? encodeDocument(showDocument(found, clock.now()).state)
+        ? wholeObservationOf(found, clock.now())
         : seen && (seen.observed ?? nothingObserved)
     const patch = {
       operations,
@@ -112,12 +128,7 @@ export class DocumentKeys implements KeyService {
       defaultTtlMs: (cluster.propertiesOf(bucket).ttlSeconds ?? 0) * 1000,
       observed: (removes && observed) || null
     }
-    const content = { ...tombstone, value: operations.includes(deleteKey) ? null : noBytes }
-    const heads = removes ? headsOf(found) : null
-    const write = {
-      ...writeOf(content, 0, heads),
-      group: { patches: [patch], refusals: new Map() }
-    }
+    const write = writeOfPatch(patch, found)
     const terms = { ...request, returnObject: true }
     const result = await this.#quorum.coordinate(bucket, key, write, terms, startedMs)
     const { answered, asked, hinted, coordinator, expiresAtMs } = result
@@ -130,7 +141,7 @@ export class DocumentKeys implements KeyService {
       answered,
       asked,
       hinted,
-      view: content.value === null ? null : view
+      view: write.value === null ? null : view
     }
   }
 
@@ -175,14 +186,12 @@ export class DocumentKeys implements KeyService {
   #documentOf(key: ObjectKey, versions: Versions, asState: boolean): ShownKey {
     const { clock, keys } = this.#context
     const atMs = clock.now()
-    const id = `${asState} ${versions.map((one) => etagOf(one) + isLive(one, atMs))} ${key.id}`
+    const id = `${asState} ${versions.map(etagOf)} ${liveVersions(versions, atMs).length} ${key.id}`
     if (this.#lastShown?.id === id) return this.#lastShown.shown
     const { version, state } = showDocument(versions, atMs)
-    const siblings = (version === null ? [] : [version]).map(asShownAt(atMs)).map((one) => {
-      if (!asState) return one
-      const value = encodeDocument(state)
-      return { ...one, value, size: value.length, contentType: stateContentType }
-    })
+    const siblings = (version === null ? [] : [version])
+      .map(asShownAt(atMs))
+      .map((one) => (asState ? asExported(one, state) : one))
     const context = encodeContext(keys, key, {
       ...headsOf(versions),
       observed: observationOf(state)
@@ -201,6 +210,21 @@ export class DocumentKeys implements KeyService {
 /** What a context from another generation of the bucket has seen. */
 const nothingObserved = observationOf(emptyDocument())
 
+function wholeObservationOf(versions: Versions, nowMs: number): Buffer {
+  return observationOf(showDocument(versions, nowMs).state, Number.POSITIVE_INFINITY)
+}
+
+/** The coordinator of a removal must know the versions that were `found` before it. */
+function writeOfPatch(patch: Patch, found: Versions) {
+  const { operations, imported } = patch
+  const value = operations.includes(deleteKey) && !imported ? null : noBytes
+  const heads = operations.some(isRemoval) ? headsOf(found) : null
+  return {
+    ...writeOf({ ...tombstone, value }, 0, heads),
+    group: { patches: [patch], refusals: new Map() }
+  }
+}
+
 /** A context that names only these versions. */
 function headsOf(versions: Versions): ClientContext {
   const dots = versions.slice(0, contextEntriesMax).map(({ dot }) => dot)
@@ -217,19 +241,4 @@ function sameHeads({ context }: ClientContext, versions: Versions): boolean {
 function notADocument(bucket: string): AnnealError {
   const message = `bucket ${JSON.stringify(bucket)} has the type crdt, so its keys are documents and take no plain value: change them with PATCH`
   return new AnnealError('wrong_type', message)
-}
-
-/** The sibling that a `set` writes to a document. Two documents cannot be siblings, so `add` keeps a present one. */
-function documentToWrite(
-  bucket: string,
-  given: readonly GivenSibling[],
-  held: Versions,
-  { ifPresent }: SetRequest,
-  nowMs: number
-): GivenSibling[] {
-  if (given.some(({ contentType }) => contentType !== stateContentType)) throw notADocument(bucket)
-  if (ifPresent !== 'replace' && liveVersions(held, nowMs).length > 0) return []
-  const states = given.map(({ value }) => value)
-  const value = copyDocument(states, held, nowMs, nextTimestamp(nowMs, latestTimeOf(held)))
-  return [{ value, contentType: stateContentType, meta: [], expiresAtMs: given[0]?.expiresAtMs }]
 }

@@ -15,6 +15,7 @@ import { memberShortage } from './quorum-errors.ts'
 import { hintHoldersOf } from './read/hint-holders.ts'
 import { ReadCoordinator } from './read/read-coordinator.ts'
 import { RedisState } from './redis-state.ts'
+import { endDocument } from './write/end-document.ts'
 import { WriteCoordinator } from './write/write-coordinator.ts'
 
 export type Requests = ReturnType<typeof openRequests>
@@ -27,24 +28,21 @@ export function openRequests(context: CoordinatorContext) {
   const commands = new CommandRouter(context)
   const consistentKeys = new ConsistentKeys(context, commands)
   const transitions = new Transitions(context)
+  const quorum = new QuorumAccess(context, reads, writes)
   return {
     transitions,
     reads,
     writes,
     commands,
     consistentKeys,
-    data: new DataService(
-      context,
-      new QuorumAccess(context, reads, writes),
-      consistentKeys,
-      transitions
-    ),
+    data: new DataService(context, quorum, consistentKeys, transitions),
     listings: new Listings(context, reads),
     redisState: new RedisState(context),
     bucketSizes: (names: NameRange, isLacking: IsLacking) =>
       sumBucketSizes(context, names, isLacking),
     countBuckets: (request: CountBucketsRequest, peer: string) =>
       countBuckets(context, request, peer),
+    endDocument: (key: ObjectKey) => endDocument(context, quorum, key),
     inspectKey: (key: ObjectKey, localOnly: boolean) => inspectKey(context, key, localOnly),
     defaultQuorum(name: 'r' | 'w', partition: number, region: string) {
       const replicas = cluster.ring.replicas(partition)

@@ -2,7 +2,6 @@ import { toHex } from '../../core/bytes.ts'
 import { expectedError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import { bytesOf, type Write } from '../../storage/versions/apply-write.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import {
@@ -170,7 +169,7 @@ export class QuorumAccess {
       ...writeOf(first, ttlMs, null),
       expiresAtMs,
       siblings,
-      coversAllHeld: isReplacing && typeOf(key) !== 'crdt'
+      coversAllHeld: isReplacing
     }
     await this.coordinate(bucket, key, superseding(write, seen), request, startedMs)
     return { outcome: 'written', written: 1 + siblings.length }

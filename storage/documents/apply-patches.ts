@@ -1,199 +1,163 @@
 /** Turns patches into a version of a document's row. */
 import { AnnealError } from '../../core/errors.ts'
+import { siblingsCeiling } from '../../core/limits.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { AppliedWrite, Held, WriteRules } from '../versions/apply-write.ts'
-import type { DotGenerator, Generated } from '../versions/dot-generator.ts'
+import type { DotGenerator } from '../versions/dot-generator.ts'
+import { expiredStates, isState } from '../versions/lifetime.ts'
 import { merge } from '../versions/merge.ts'
-import { nextTimestamp } from '../versions/timestamp.ts'
+import { valueBytesOf } from '../versions/object-codec.ts'
 import {
   contextOf,
+  hasDot,
   hashContent,
-  isLive,
   latestTimeOf,
-  type Payload,
+  type Version,
   type Versions
 } from '../versions/version.ts'
 import {
   condensed,
-  type Dot,
+  covers,
   emptyVector,
   epochOf,
-  incarnationOf,
   isOfIncarnation,
-  makeActor,
-  type VersionVector,
-  without
+  makeActor
 } from '../versions/version-vector.ts'
-import { type Document, type Field, join, latestMsOf, type Writer } from './document.ts'
-import { decodeDocument, encodeDocument, stateContentType } from './document-codec.ts'
-import { type Author, DocumentEdit } from './document-edit.ts'
-import { typeOfField } from './document-json.ts'
-import { expiryOf, type StoredState, statesOf } from './document-versions.ts'
-import { deletesKey, type Patch, type PatchGroup } from './patch.ts'
-import { retire } from './retirement.ts'
-import { StateSize } from './state-size.ts'
+import { type JoinedRow, joinRow, type StoredState } from './document-versions.ts'
+import { Draft } from './draft.ts'
+import type { PatchGroup } from './patch.ts'
+import { beginRound, type IsProven, withoutRetired } from './retirement.ts'
+import { isSameDocument } from './writers.ts'
+
+/** What a coordinator has learned from other replicas just before a patch. */
+export interface Confirmation {
+  /** Its own versions before it asked. */
+  readonly held: Versions
+  /** The result of its read, which leaves out resurrected versions. */
+  readonly found: Versions
+  /** The read has found every extension of the TTL up to this time, so an earlier expiry is final. */
+  readonly finalMs: number
+  /** The round that the patch may begin, or null. */
+  readonly round: number | null
+}
 
 export interface PatchRules {
-  /** Whether the write has reached all replicas. Null on a fallback, which joins only the states of its own patches. */
-  readonly isProven: ((dot: Dot) => boolean) | null
-  /** Whether the coordinator reaches all replicas and has no doubt about its rows. Otherwise a new writer is detached. */
-  readonly isConnected: boolean
+  readonly isProven: IsProven
+  /** Null on a fallback, and on a replica that no other replica has answered. */
+  readonly confirmation: Confirmation | null
   readonly stateBytesMax: number
 }
 
-/** A coordinator continues as a new writer once it has this many deleted shares, so that they can be retired. */
-const deletedSharesMax = 16
+/** The deltas of several nodes must fit into one row when they meet. */
+const statesMax = siblingsCeiling / 2
 
 /**
- * Joins the row's states, applies the patches, and merges a version with the result into the row. The row must be
- * loaded with its values.
+ * Applies the patches to the join of the row's states, and merges a new version into the row. If the row is confirmed,
+ * that is a full state which supersedes the others. Otherwise it is a delta. The row must be loaded with its values.
  *
- * Errors: the error of the first patch if all are refused; `too_many_siblings` on a fallback.
+ * Errors: the error of the first patch if there is nothing to write; `too_many_siblings` for a delta.
  */
 export function applyPatches(
   key: ObjectKey,
-  { versions, localActor }: Held,
+  held: Held,
   group: PatchGroup,
   dotGenerator: DotGenerator,
   rules: WriteRules,
-  { isProven, isConnected, stateBytesMax }: PatchRules
+  patchRules: PatchRules
 ): AppliedWrite {
-  const known = contextOf(versions)
-  if (dotGenerator.isAheadOfMe(known)) dotGenerator.renew()
-  const { folded, unseen } = select(versions, rules, isProven ? null : dotGenerator.incarnation)
-  const state = join(folded.map((one) => one.state))
-  const rowTimeMs = latestTimeOf(versions)
-  const row = { localActor, context: known, timeMs: rowTimeMs, mode: rules.mode }
-  const generated = dotGenerator.generateDot(key, row, unseen)
-  const { dot } = generated
-  const writer = chooseWriter(state, known, generated)
-  // Before its first round, a state may be a new start beside a lost row or a tombstone that is not collected everywhere.
-  const isDetached = state.writers.get(writer)?.isDetached ?? (!isConnected || state.round === 0)
-  const author = { writer, counter: dot.counter, isDetached }
-  const draft = new Draft(state, folded, Math.max(rowTimeMs, latestMsOf(state)), stateBytesMax)
-  for (const patch of group.patches) {
-    try {
-      draft.apply(patch, author, rules.nowMs)
-    } catch (thrown) {
-      group.refusals.set(patch, AnnealError.from(thrown))
-    }
-  }
-  if (group.refusals.size === group.patches.length) throw group.refusals.values().next().value
-  const past = without(
-    condensed(known),
-    unseen.map((version) => version.dot)
-  )
-  const causalContext = isProven ? retire(state, dot, past, versions, isProven) : past
+  const { versions } = held
+  const { isProven, confirmation, stateBytesMax } = patchRules
+  const { dot: next, localActor, last } = generate(key, held, dotGenerator)
+  const fresh = makeActor(dotGenerator.incarnation, next.counter)
+  const row = joinRow(versions, rules.nowMs)
+  const { state } = row
+  const isFull = isConfirmed(versions, rules.nowMs, patchRules)
+  const beginsRound = isFull && confirmation?.round === state.round + 1
+  if (beginsRound) beginRound(state, next)
+  if (isFull) state.roundDot ??= next
+  if (state.founders.length === 0) state.founders = [fresh]
+  const isOpen = (writer: string) =>
+    isOfIncarnation(writer, dotGenerator.incarnation) &&
+    state.writers.get(writer)?.counter === last &&
+    state.writers.get(writer)?.closedIn === 0
+  const open = state.writers.keys().find(isOpen)
+  const earlier = isFull ? undefined : deltaToContinue(row, open, isProven)
+  const writer = (isFull ? open : earlier?.version.dot.actor) ?? fresh
+  const dot = isFull ? next : { actor: writer, counter: next.counter }
+  const draft = new Draft(row, {
+    ...rules,
+    writer,
+    counter: dot.counter,
+    isFull,
+    earlier,
+    stateBytesMax
+  })
+  const refusal = draft.applyAll(group)
+  // Only rounds make room in a document that is full of deleted counters, so a refusal must not hold them up.
+  if (refusal !== null && !(beginsRound && refusal.code === 'value_too_large')) throw refusal
+  const causalContext = isFull
+    ? withoutRetired(condensed(contextOf(versions)), state, versions, isProven)
+    : contextOf(earlier ? [earlier.version] : [])
   const payload = draft.payload()
   const version = { ...payload, dot, causalContext, contentHash: hashContent(dot, payload) }
   const merged = merge(versions, [version], rules.mode)
-  if (merged.length > rules.siblingsMax && merged.length > versions.length) {
-    const message = `no replica of the document is reachable, and this node holds ${versions.length} states of it that it may not join: retry when a replica is back`
-    throw new AnnealError('too_many_siblings', message, { siblingsMax: rules.siblingsMax })
+  if (!isFull && (merged.length > statesMax || valueBytesOf(merged) > rules.objectBytesMax)) {
+    const message = `this node holds ${versions.length} states of the document, and needs another replica to join them: nothing was written; retry when one is reachable`
+    throw new AnnealError('too_many_siblings', message, { siblingsMax: statesMax, stored: false })
   }
   dotGenerator.noteOnRow(key, version, rules.mode)
+  // The node that answers the client derives the context from the object.
   return {
     versions: merged,
-    localActor: generated.localActor,
+    localActor,
     version,
-    // The node that answers the client derives the context from the object.
     context: emptyVector,
     headsOnly: false,
     contextTimeMs: version.timeMs
   }
 }
 
-/**
- * Selects the states to join, and the versions that stay as siblings. A fallback names its `incarnation`. Its hints may
- * hold a deleted state, which must not get a new dot: the quarantine recognises a state by its dot.
- */
-function select(versions: Versions, { nowMs, expiryMs }: WriteRules, incarnation: string | null) {
-  const isOwn = ({ state }: StoredState) =>
-    incarnation === null ||
-    (state.round === 0 && state.writers.keys().every((one) => isOfIncarnation(one, incarnation)))
-  const folded = statesOf(versions, nowMs).filter(isOwn)
-  const unseen = versions.filter(
-    (version) =>
-      !folded.some((one) => one.version === version) &&
-      (incarnation !== null || isLive(version, expiryMs()))
+/** Generates a dot. `last` is the counter of this node's last write of the key, or null if the row may lack that write. */
+function generate(key: ObjectKey, { versions, localActor }: Held, dotGenerator: DotGenerator) {
+  const context = contextOf(versions)
+  if (dotGenerator.isAheadOfMe(context)) dotGenerator.renew()
+  const generated = dotGenerator.generateDot(key, {
+    localActor,
+    context,
+    timeMs: latestTimeOf(versions),
+    mode: 'siblings'
+  })
+  const own = [...context].filter(([actor]) => isOfIncarnation(actor, dotGenerator.incarnation))
+  const last = Math.max(0, ...own.map(([, counter]) => counter))
+  return { ...generated, last: epochOf(generated.localActor) > last ? null : last }
+}
+
+/** Whether the row has all that the read has found, and beyond that only new writes that have arrived since. */
+function isConfirmed(
+  versions: Versions,
+  nowMs: number,
+  { confirmation, isProven }: PatchRules
+): boolean {
+  if (confirmation === null) return false
+  const { held, found, finalMs } = confirmation
+  const inRow = contextOf(versions)
+  const inRead = contextOf(found)
+  const isSound = ({ dot }: Version) => covers(inRead, dot) || !(hasDot(held, dot) || isProven(dot))
+  return (
+    found.filter(isState).every(({ dot }) => covers(inRow, dot)) &&
+    versions.filter(isState).every(isSound) &&
+    expiredStates(versions, nowMs).length <= expiredStates(versions, finalMs).length
   )
-  return { folded, unseen }
 }
 
-/** Continues this node's last writer if the state certainly has its last patch. Otherwise starts a new writer. */
-function chooseWriter(
-  state: Document,
-  known: VersionVector,
-  { dot, localActor }: Generated
-): Writer {
-  const incarnation = incarnationOf(dot.actor)
-  let last = 0
-  for (const [actor, counter] of known) {
-    if (isOfIncarnation(actor, incarnation)) last = Math.max(last, counter)
-  }
-  const own = [...state.writers].filter(([writer]) => isOfIncarnation(writer, incarnation))
-  const [writer] = own.find(([, { counter }]) => counter === last) ?? []
-  const fresh = makeActor(incarnation, dot.counter)
-  if (writer === undefined || epochOf(localActor) > last) return fresh
-  return own.length === 1 && deletedShares(state.root, writer) >= deletedSharesMax ? fresh : writer
-}
-
-function deletedShares({ counter, children }: Field, writer: Writer): number {
-  const share = counter?.shares.get(writer)
-  let count = share !== undefined && share.removed.count === share.added.count ? 1 : 0
-  for (const child of children.values()) count += deletedShares(child, writer)
-  return count
-}
-
-/** The next version of a document, while patches are applied to it. */
-class Draft {
-  readonly #state: Document
-  readonly #size: StateSize
-  #timeMs: number
-  /** Null while the document does not exist. 0 means never. */
-  #expiresAtMs: number | null
-
-  constructor(state: Document, folded: readonly StoredState[], timeMs: number, bytesMax: number) {
-    this.#state = state
-    this.#timeMs = timeMs
-    this.#expiresAtMs = expiryOf(folded)
-    const bytes = folded.reduce((sum, { version }) => sum + version.size, 0)
-    this.#size = new StateSize(state, bytes, bytesMax)
-  }
-
-  /** Applies all operations or none. Errors: `wrong_type`, `bad_body`, `value_too_large`, `overloaded`. */
-  apply(patch: Patch, author: Author, nowMs: number): void {
-    const state = this.#state
-    const timeMs = nextTimestamp(nowMs, this.#timeMs)
-    const observed = patch.observed && decodeDocument(patch.observed)
-    const edit = new DocumentEdit(state, author, timeMs, observed)
-    try {
-      for (const operation of patch.operations) edit.apply(operation)
-      this.#size.admit(patch)
-    } catch (thrown) {
-      edit.rollBack()
-      throw thrown
-    }
-    this.#timeMs = timeMs
-    const ttlMs = patch.ttlMs ?? (this.#expiresAtMs === null ? patch.defaultTtlMs : null)
-    if (ttlMs !== null) this.#expiresAtMs = ttlMs === 0 ? 0 : nowMs + ttlMs
-    if (patch.ttlMs !== null) state.expirySetMs = timeMs
-    if (deletesKey(patch) && !state.root.children.values().some(typeOfField))
-      this.#expiresAtMs = null
-  }
-
-  /** A deleted document is a tombstone that keeps the state, which says what the delete has seen. */
-  payload(): Payload {
-    const value = encodeDocument(this.#state)
-    const tombstone = this.#expiresAtMs === null
-    return {
-      tombstone,
-      contentType: tombstone ? '' : stateContentType,
-      meta: [],
-      timeMs: this.#timeMs,
-      expiresAtMs: this.#expiresAtMs ?? 0,
-      size: value.length,
-      value
-    }
-  }
+/** Finds the delta of this node's open writer. A proven delta is left as it is, because it may be a resurrected one. */
+function deltaToContinue(
+  row: JoinedRow,
+  writer: string | undefined,
+  isProven: IsProven
+): StoredState | undefined {
+  const [own, ...others] = row.stored.filter(({ state }) => state.writers.has(writer ?? ''))
+  if (own?.state.kind !== 'delta' || others.length > 0 || isProven(own.version.dot)) return
+  const isCurrent = own.version.tombstone || row.live.includes(own.version)
+  return isCurrent && isSameDocument(own.state, row.state) ? own : undefined
 }

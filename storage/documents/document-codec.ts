@@ -1,55 +1,48 @@
 /**
  * The encoding of a document's state, which is the value of its versions.
  *
- *   format 2 | round | [round's dot] | horizon | expiry set | writers | forgotten | remembered writers | field
- *   a field: facts with their tags | [counter] | children with their names
+ *   format 3 | kind | round | [round's dot] | founders | writers | deleted counters | shortened state | field
+ *   a field: facts with their tags | [added and removed increments] | children with their names
  *
  * A tag refers to a listed writer by its position from 1 on. The position 0 is followed by a retired writer.
  */
-import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { documentDepthMax } from '../../core/limits.ts'
+import { decodeDots, encodeDots } from '../versions/dots-codec.ts'
 import { decodeTimestamp, encodeTimestamp } from '../versions/timestamp.ts'
-import { decodeActor, decodeDot, encodeDot } from '../versions/version-vector.ts'
-import {
-  type Counter,
-  type Document,
-  emptyField,
-  type Field,
-  type Progress,
-  type Share,
-  type Tag,
-  type Tally,
-  type Writer
-} from './document.ts'
+import { decodeActor } from '../versions/version-vector.ts'
+import { noTally, type Share, type Tally } from './counter.ts'
+import { type Document, emptyField, type Field, liveCounterOf, stateKinds } from './document.ts'
+import type { Progress, Tag, Writer } from './writers.ts'
 
 /** The content type of a version that holds a state. */
 export const stateContentType = 'application/vnd.anneal.document'
 
-const format = 2
+const format = 3
 
 type Positions = ReadonlyMap<Writer, number>
 
 export function encodeDocument(state: Document): Buffer {
   const out = new ByteWriter(512)
-  out.uint8(format).varint(state.round)
-  if (state.roundDot !== null) encodeDot(out, state.roundDot)
-  encodeTimestamp(out, state.horizonMs)
-  encodeTimestamp(out, state.expirySetMs)
+  out.uint8(format).uint8(stateKinds.indexOf(state.kind)).varint(state.round)
+  out.lengthPrefixed(encodeDots(state.roundDot === null ? [] : [state.roundDot]))
+  out.varint(state.founders.length).latin1(state.founders.join(''))
   out.varint(state.writers.size)
   const positions = new Map<Writer, number>()
-  for (const [writer, { timeMs, counter, endedIn, isDetached }] of state.writers) {
+  for (const [writer, { timeMs, counter, closedIn }] of state.writers) {
     positions.set(writer, positions.size + 1)
-    encodeTimestamp(
-      out.latin1(writer).varint(counter).varint(endedIn).uint8(Number(isDetached)),
-      timeMs
-    )
+    encodeTimestamp(out.latin1(writer).varint(counter).varint(closedIn), timeMs)
   }
-  encodeTimestamp(out, state.forgottenMs)
-  out.varint(state.remembered.size)
-  for (const [writer, timeMs] of state.remembered) encodeTimestamp(out.latin1(writer), timeMs)
+  out.varint(deletedCountersOf(state.root)).lengthPrefixed(state.shortened ?? noBytes)
   encodeField(out, state.root, positions)
   return out.finish()
+}
+
+function deletedCountersOf(field: Field): number {
+  let count = field.counter === liveCounterOf(field) ? 0 : 1
+  for (const child of field.children.values()) count += deletedCountersOf(child)
+  return count
 }
 
 function encodeField(out: ByteWriter, { facts, counter, children }: Field, positions: Positions) {
@@ -58,49 +51,56 @@ function encodeField(out: ByteWriter, { facts, counter, children }: Field, posit
     out.string(fact).varint(tags.length)
     for (const tag of tags) encodeTag(out, tag, positions)
   }
-  out.varint(counter === null ? 0 : counter.shares.size + 1)
-  if (counter !== null) {
-    encodeTimestamp(out.string(String(counter.base)), counter.clearedMs)
-    for (const [writer, { timeMs, added, removed }] of counter.shares) {
-      encodeTag(out, { writer, timeMs }, positions)
-      for (const { count, sum } of [added, removed]) out.varint(count).string(String(sum))
+  out.uint8(counter === null ? 0 : 1)
+  for (const { round, base, shares } of counter === null ? [] : [counter.added, counter.removed]) {
+    out.varint(round).varint(shares.size)
+    if (round > 0) out.string(String(base))
+    for (const share of shares.values()) {
+      encodeTag(out, share, positions)
+      out.varint(share.count).string(String(share.sum))
     }
   }
   out.varint(children.size)
   for (const [name, child] of children) encodeField(out.string(name), child, positions)
 }
 
-function encodeTag(out: ByteWriter, { writer, timeMs }: Tag, positions: Positions): void {
+function encodeTag(out: ByteWriter, { writer, timeMs, closedIn }: Tag, positions: Positions): void {
   const position = positions.get(writer) ?? 0
   out.varint(position)
   if (position === 0) out.latin1(writer)
-  encodeTimestamp(out, timeMs)
+  encodeTimestamp(out.varint(closedIn), timeMs)
 }
 
 /** Errors: DecodeError, also if the state has more than `fieldsMax` fields. */
 export function decodeDocument(bytes: Uint8Array, fieldsMax = Number.POSITIVE_INFINITY): Document {
   const reader = new ByteReader(bytes)
+  const { deletedCounters: _, ...head } = decodeStateHead(reader)
+  const shortened = reader.lengthPrefixed()
+  const root = decodeField(reader, [...head.writers.keys()], 0, { fields: fieldsMax })
+  reader.finish()
+  return { ...head, root, shortened: shortened.length === 0 ? null : shortened }
+}
+
+/** Decodes a state up to its fields. Errors: DecodeError. */
+export function decodeStateHead(state: Uint8Array | ByteReader) {
+  const reader = state instanceof ByteReader ? state : new ByteReader(state)
   reader.expectFormat('document', format)
+  const kind = stateKinds[reader.uint8()]
+  if (kind === undefined) throw new DecodeError('a state has an unknown kind')
   const round = reader.varint()
-  const roundDot = round === 0 ? null : decodeDot(reader)
-  const horizonMs = decodeTimestamp(reader)
-  const expirySetMs = decodeTimestamp(reader)
+  const [roundDot = null] = decodeDots(reader.lengthPrefixed())
+  const founders: Writer[] = []
+  for (let left = reader.varint(); left > 0; left--) founders.push(decodeActor(reader))
   const writers = new Map<Writer, Progress>()
   for (let left = reader.varint(); left > 0; left--) {
     const writer = decodeActor(reader)
-    const counter = reader.varint()
-    const endedIn = reader.varint()
-    const isDetached = reader.uint8() !== 0
-    writers.set(writer, { timeMs: decodeTimestamp(reader), counter, endedIn, isDetached })
+    writers.set(writer, {
+      counter: reader.varint(),
+      closedIn: reader.varint(),
+      timeMs: decodeTimestamp(reader)
+    })
   }
-  const forgottenMs = decodeTimestamp(reader)
-  const remembered = new Map<Writer, number>()
-  for (let left = reader.varint(); left > 0; left--) {
-    remembered.set(decodeActor(reader), decodeTimestamp(reader))
-  }
-  const root = decodeField(reader, [...writers.keys()], 0, { fields: fieldsMax })
-  reader.finish()
-  return { root, writers, round, roundDot, horizonMs, remembered, forgottenMs, expirySetMs }
+  return { kind, round, roundDot, founders, writers, deletedCounters: reader.varint() }
 }
 
 function decodeField(
@@ -117,7 +117,9 @@ function decodeField(
     for (let left = reader.varint(); left > 0; left--) tags.push(decodeTag(reader, listed))
     field.facts.set(fact, tags)
   }
-  field.counter = decodeCounter(reader, listed)
+  if (reader.uint8() !== 0) {
+    field.counter = { added: decodeTally(reader, listed), removed: decodeTally(reader, listed) }
+  }
   for (let left = reader.varint(); left > 0; left--) {
     if (--room.fields < 0) throw new DecodeError('a document has too many fields')
     field.children.set(reader.string(), decodeField(reader, listed, depth + 1, room))
@@ -125,18 +127,17 @@ function decodeField(
   return field
 }
 
-function decodeCounter(reader: ByteReader, listed: readonly Writer[]): Counter | null {
-  const size = reader.varint() - 1
-  if (size < 0) return null
-  const base = decodeSum(reader)
-  const clearedMs = decodeTimestamp(reader)
+function decodeTally(reader: ByteReader, listed: readonly Writer[]): Tally {
+  const round = reader.varint()
+  const size = reader.varint()
+  if (round === 0 && size === 0) return noTally
+  const base = round === 0 ? 0n : decodeSum(reader)
   const shares = new Map<Writer, Share>()
-  const tally = (): Tally => ({ count: reader.varint(), sum: decodeSum(reader) })
   for (let left = size; left > 0; left--) {
-    const { writer, timeMs } = decodeTag(reader, listed)
-    shares.set(writer, { timeMs, added: tally(), removed: tally() })
+    const { writer, closedIn, timeMs } = decodeTag(reader, listed)
+    shares.set(writer, { writer, closedIn, timeMs, count: reader.varint(), sum: decodeSum(reader) })
   }
-  return { shares, base, clearedMs }
+  return { shares, base, round }
 }
 
 function decodeSum(reader: ByteReader): bigint {
@@ -149,5 +150,5 @@ function decodeTag(reader: ByteReader, listed: readonly Writer[]): Tag {
   const position = reader.varint()
   const writer = position === 0 ? decodeActor(reader) : listed[position - 1]
   if (writer === undefined) throw new DecodeError('a tag has an unknown writer')
-  return { writer, timeMs: decodeTimestamp(reader) }
+  return { writer, closedIn: reader.varint(), timeMs: decodeTimestamp(reader) }
 }

@@ -1,28 +1,25 @@
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { incremented, valueOfCounter } from './counter.ts'
+import { type Document, emptyField, type Field, facts, isVacant } from './document.ts'
 import {
-  type Counter,
-  type Document,
-  emptyField,
-  type Field,
-  facts,
-  hasSeen,
-  isVacant,
-  noTally,
-  type Progress,
-  type Sight,
-  type Tag,
-  valueOfCounter,
-  withoutSeen
-} from './document.ts'
-import { type FieldType, typeOfField } from './document-json.ts'
+  canonicalJson,
+  elementsOf,
+  type FieldType,
+  registerOf,
+  typeOfField
+} from './document-json.ts'
 import { formatPointer, type Operation } from './patch.ts'
+import { Sight } from './sight.ts'
+import type { Progress, Tag } from './writers.ts'
 
 const counterMax = BigInt(Number.MAX_SAFE_INTEGER)
+/** Concurrent increments can take a counter beyond its range, and its export must still be accepted. */
+const copiedCounterMax = 2n ** 64n
 /** A delete copies the entries that it leaves. Without a limit, a thousand deletes of one large field exhaust the heap. */
 const copiedEntriesMax = 100_000
 
 /** The writer of a patch. `counter` is that of the new version. */
-export type Author = Pick<Tag, 'writer'> & Pick<Progress, 'counter' | 'isDetached'>
+export type Author = Pick<Tag, 'writer'> & Pick<Progress, 'counter'>
 
 /** Applies the operations of one patch to a state, in place, and can take them back. */
 export class DocumentEdit {
@@ -34,18 +31,14 @@ export class DocumentEdit {
 
   /** `observed` is the state that the client has read, if it named one. */
   constructor(state: Document, author: Author, timeMs: number, observed: Document | null) {
-    const { writer, counter, isDetached } = author
+    const { writer, counter } = author
     this.#state = state
-    this.#tag = { writer, timeMs }
-    const sees = (other: Tag) =>
-      observed === null ||
-      (other.writer === writer && other.timeMs === timeMs) ||
-      hasSeen(observed, other, state)
-    this.#sight = { state: observed ?? state, sees }
-    this.#put(state.writers, writer, { timeMs, counter, endedIn: 0, isDetached })
+    this.#tag = { writer, timeMs, closedIn: 0 }
+    this.#sight = new Sight(state, observed ?? state, this.#tag)
+    this.#put(state.writers, writer, { timeMs, counter, closedIn: 0 })
   }
 
-  /** Errors: `wrong_type`; `bad_body` if a counter would leave its range, or the deletes cost too much. Call `rollBack` after an error. */
+  /** Errors: `wrong_type`; `bad_body` if a counter would leave its range, or the deletes cost too much; those of `Sight`. Call `rollBack` after an error. */
   apply({ op, path, argument }: Operation): void {
     if (op === 'delete') return this.#delete(path)
     if (op === 'remove') return this.#remove(path, facts.element + argument)
@@ -60,24 +53,44 @@ export class DocumentEdit {
     this.#record(register, facts.register + argument)
   }
 
+  /** Adds the fields of another document. Errors: DecodeError or SyntaxError if that is forged. */
+  copy(from: Field, to = this.#state.root): void {
+    const checked = (json: string) => canonicalJson(JSON.parse(json))
+    for (const [name, source] of from.children) {
+      const type = typeOfField(source)
+      if (type === null) continue
+      const field = to.children.get(name) ?? emptyField()
+      this.#put(to.children, name, field)
+      this.#record(field, facts[type] + (type === 'register' ? checked(registerOf(source)) : ''))
+      if (type === 'object') this.copy(source, field)
+      else if (type === 'set') {
+        for (const json of elementsOf(source)) this.#record(field, facts.element + checked(json))
+      } else if (type === 'counter') {
+        const value = valueOfCounter(source.counter)
+        if (value > copiedCounterMax || value < -copiedCounterMax)
+          throw new DecodeError('a counter is out of range')
+        this.#addToCounter(field, value)
+      }
+    }
+  }
+
   rollBack(): void {
     for (const undo of this.#undo.splice(0).reverse()) undo()
   }
 
   #increment(path: readonly string[], by: bigint): void {
     const field = this.#reach(path, 'counter')
-    const before = field.counter
-    const value = valueOfCounter(before) + by
+    const value = valueOfCounter(field.counter) + by
     if ((by > 0n && value > counterMax) || (by < 0n && value < -counterMax)) {
       const message = `the counter ${shown(path)} would be ${value} and must stay within ±${counterMax}: nothing was written`
       throw new AnnealError('bad_body', message)
     }
-    const { writer, timeMs } = this.#tag
-    const shares = new Map(before?.shares)
-    const { added = noTally, removed = noTally } = shares.get(writer) ?? {}
-    shares.set(writer, { timeMs, added: { count: added.count + 1, sum: added.sum + by }, removed })
-    const counter: Counter = { shares, base: before?.base ?? 0n, clearedMs: before?.clearedMs ?? 0 }
-    field.counter = counter
+    this.#addToCounter(field, by)
+  }
+
+  #addToCounter(field: Field, by: bigint): void {
+    const before = field.counter
+    field.counter = incremented(before, this.#tag, by)
     this.#undo.push(() => {
       field.counter = before
     })
@@ -100,12 +113,9 @@ export class DocumentEdit {
       throw new AnnealError('bad_body', message)
     }
     const parent = this.#find(path.slice(0, -1)) ?? field
-    const seenParent = path
-      .slice(0, -1)
-      .reduce<Field | undefined>((at, name) => at?.children.get(name), this.#sight.state.root)
     for (const name of path.length === 0 ? [...field.children.keys()] : path.slice(-1)) {
       const child = parent.children.get(name) ?? emptyField()
-      const rest = withoutSeen(child, seenParent?.children.get(name), this.#sight, this.#state)
+      const rest = this.#sight.restOf(child, [...path.slice(0, -1), name])
       this.#copiedEntries += entriesOf(rest)
       this.#put(parent.children, name, isVacant(rest) ? undefined : rest)
     }

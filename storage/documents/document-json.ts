@@ -1,7 +1,8 @@
 /** The JSON of documents: the canonical text of values, the type of a field, and the document as a client sees it. */
 import { AnnealError } from '../../core/errors.ts'
 import { documentDepthMax } from '../../core/limits.ts'
-import { type Field, facts, type Tag, valueOfCounter } from './document.ts'
+import { valueOfCounter } from './counter.ts'
+import { type Field, facts } from './document.ts'
 
 export type FieldType = 'object' | 'set' | 'counter' | 'register'
 
@@ -44,7 +45,7 @@ export function elementsOf(field: Field): string[] {
 
 /** Returns the JSON of the latest write to a register. */
 export function registerOf(field: Field): string {
-  let winner: Tag = { writer: '', timeMs: -1 }
+  let winner = { writer: '', timeMs: -1 }
   let json = 'null'
   for (const [fact, tags] of field.facts) {
     for (const tag of fact.startsWith(facts.register) ? tags : []) {

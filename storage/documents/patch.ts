@@ -2,7 +2,9 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { documentDepthMax, patchOperationsMax } from '../../core/limits.ts'
+import { decodeActor } from '../versions/version-vector.ts'
 import { canonicalJson } from './document-json.ts'
+import type { Writer } from './writers.ts'
 
 const operationNames = ['increment', 'add', 'remove', 'set', 'delete'] as const
 
@@ -23,6 +25,15 @@ export interface Patch {
   readonly defaultTtlMs: number
   /** The encoded state that the client has read, which limits what the patch removes. Null: no limit. */
   readonly observed: Uint8Array | null
+  /** A document whose fields the patch adds after its operations. */
+  readonly imported?: ImportedDocument | undefined
+}
+
+export interface ImportedDocument {
+  readonly writer: Writer
+  readonly state: Uint8Array
+  /** 0 means never. */
+  readonly expiresAtMs: number
 }
 
 /** The patches that share one version. */
@@ -43,10 +54,10 @@ export function isRemoval({ op }: Operation): boolean {
 }
 
 /** Roughly the bytes of a patch in a message. */
-export function bytesOfPatch({ operations }: Patch): number {
+export function bytesOfPatch({ operations, imported }: Patch): number {
   return operations.reduce(
     (sum, { path, argument }) => sum + path.join().length + argument.length,
-    0
+    imported?.state.length ?? 0
   )
 }
 
@@ -106,7 +117,13 @@ function refuse(message: string): AnnealError {
   return new AnnealError('bad_body', message)
 }
 
-export function encodePatch({ operations, ttlMs, defaultTtlMs, observed }: Patch): Buffer {
+export function encodePatch({
+  operations,
+  ttlMs,
+  defaultTtlMs,
+  observed,
+  imported
+}: Patch): Buffer {
   const out = new ByteWriter()
   out.varint(ttlMs === null ? 0 : ttlMs + 1).varint(defaultTtlMs)
   out.lengthPrefixed(observed ?? new Uint8Array()).varint(operations.length)
@@ -114,6 +131,8 @@ export function encodePatch({ operations, ttlMs, defaultTtlMs, observed }: Patch
     out.uint8(operationNames.indexOf(op)).string(argument).varint(path.length)
     for (const name of path) out.string(name)
   }
+  if (imported)
+    out.latin1(imported.writer).lengthPrefixed(imported.state).varint(imported.expiresAtMs)
   return out.finish()
 }
 
@@ -132,8 +151,17 @@ export function decodePatch(bytes: Uint8Array): Patch {
     if (op === undefined || length > documentDepthMax) throw new DecodeError('an invalid operation')
     return { op, argument, path: Array.from({ length }, () => reader.string()) }
   })
+  const imported =
+    reader.remaining === 0
+      ? undefined
+      : {
+          writer: decodeActor(reader),
+          state: reader.lengthPrefixed(),
+          expiresAtMs: reader.varint()
+        }
   reader.finish()
   return {
+    imported,
     operations,
     ttlMs: ttlMs < 0 ? null : ttlMs,
     defaultTtlMs,

@@ -1,4 +1,6 @@
-/** Removes ended writers from a state, so that restarts do not make a document grow. See docs/internals/documents.md. */
+/** Removes old writers and deleted counters from a state, so that a document does not grow. See docs/internals/documents.md. */
+
+import { isState } from '../versions/lifetime.ts'
 import type { Versions } from '../versions/version.ts'
 import {
   counterMax,
@@ -7,81 +9,74 @@ import {
   incarnationOf,
   type VersionVector
 } from '../versions/version-vector.ts'
-import {
-  type Document,
-  type Field,
-  isVacant,
-  orNull,
-  roundsToRetire,
-  valueOfCounter,
-  type Writer
-} from './document.ts'
+import { type Tally, withLargerBase } from './counter.ts'
+import { type Document, liveCounterOf, mapFields } from './document.ts'
+import { decodeStateHead } from './document-codec.ts'
+import { stateBytesOf } from './document-versions.ts'
+import { hasRetired, retiredThrough, type Tag, type Writer } from './writers.ts'
 
-/** A state remembers this many retired writers that were detached. Each takes about 21 bytes. */
-const rememberedMax = 64
+/** Whether a write has reached all replicas. */
+export type IsProven = (dot: Dot) => boolean
 
-/** Begins a round of retirement if one is due, and returns the causal context without the retired incarnations. */
-export function retire(
-  state: Document,
-  dot: Dot,
-  past: VersionVector,
-  held: Versions,
-  isProven: (dot: Dot) => boolean
-): VersionVector {
-  if (state.roundDot !== null && !isProven(state.roundDot)) return past
-  const isOver = (actor: string) => isProven({ actor, counter: counterMax })
-  const byIncarnation = Map.groupBy(state.writers.keys(), incarnationOf)
-  const hasSuccessor = (writer: Writer) =>
-    byIncarnation
-      .get(incarnationOf(writer))
-      ?.some((actor) => actor > writer && isProven({ actor, counter: epochOf(actor) })) === true
+/** A state may keep this many deleted counters, and this many open writers, without a round. */
+const untidyMax = 16
+
+/** Returns the round that should begin, or null. A patch may begin it after a read from all replicas that starts later. */
+export function dueRound(versions: Versions, isProven: IsProven): number | null {
+  const [head] = versions
+    .filter(isState)
+    .map((version) => decodeStateHead(stateBytesOf(version)))
+    .filter(({ kind }) => kind === 'full')
+    .sort((a, b) => b.round - a.round)
+  if (!head?.roundDot || !isProven(head.roundDot)) return null
+  const open = [...head.writers.values()].filter(({ closedIn }) => closedIn === 0)
   // The writer of an imported document has the epoch 0, and makes only one patch.
-  const hasEnded = (writer: Writer) =>
-    epochOf(writer) === 0 || isOver(writer) || hasSuccessor(writer)
-  if (!beginRound(state, dot, hasEnded) || state.horizonMs === 0) return past
-  const needed = [...state.writers.keys(), ...held.map((version) => version.dot.actor)]
-  const kept = new Set(needed.map(incarnationOf))
-  return new Map([...past].filter(([actor]) => kept.has(incarnationOf(actor)) || !isOver(actor)))
+  const hasEnded = (actor: Writer) =>
+    epochOf(actor) === 0 || isProven({ actor, counter: counterMax })
+  const isDue =
+    Math.max(open.length, head.deletedCounters) > untidyMax || head.writers.keys().some(hasEnded)
+  return isDue ? head.round + 1 : null
 }
 
-/**
- * Begins a round with the version `dot`, if a writer has ended. Returns whether it did. The caller must know that the
- * previous round has reached all replicas. `hasEnded` means that the state has the last patch of that writer.
- */
-function beginRound(state: Document, dot: Dot, hasEnded: (writer: Writer) => boolean): boolean {
-  const ended = [...state.writers].filter(
-    ([writer, { endedIn }]) => endedIn > 0 || hasEnded(writer)
-  )
-  if (ended.length === 0) return false
-  const round = ++state.round
+/** Begins the next round with the version `dot`. It closes all open writers, and retires those whose time has come. */
+export function beginRound(state: Document, dot: Dot): void {
+  const { writers } = state
+  state.round++
   state.roundDot = dot
-  for (const [writer, progress] of ended) {
-    const endedIn = progress.endedIn || round
-    if (endedIn + roundsToRetire > round) state.writers.set(writer, { ...progress, endedIn })
-    else {
-      state.writers.delete(writer)
-      state.horizonMs = Math.max(state.horizonMs, progress.timeMs)
-      if (progress.isDetached) remember(state, writer, progress.timeMs)
-    }
+  for (const [writer, progress] of writers) {
+    writers.set(writer, { ...progress, closedIn: progress.closedIn || state.round })
   }
-  addRetiredToBases(state.root, state)
-  return true
+  const closed = <T extends Tag>(tag: T): T => ({
+    ...tag,
+    closedIn: (writers.get(tag.writer) ?? tag).closedIn
+  })
+  const closedTally = (tally: Tally): Tally => ({
+    ...tally,
+    shares: new Map([...tally.shares].map(([writer, share]) => [writer, closed(share)]))
+  })
+  state.root = mapFields(state.root, (field) => {
+    const facts = new Map([...field.facts].map(([fact, tags]) => [fact, tags.map(closed)]))
+    // A deleted counter goes one round after its last share. The gap tells its writers from those of its successor.
+    const counter = field.counter?.added.shares.size === 0 ? liveCounterOf(field) : field.counter
+    if (counter === null) return { facts, counter }
+    const added = withLargerBase(closedTally(counter.added), state)
+    return { facts, counter: { added, removed: closedTally(counter.removed) } }
+  })
+  for (const [writer, progress] of writers) if (hasRetired(state, progress)) writers.delete(writer)
 }
 
-function remember(state: Document, writer: Writer, timeMs: number): void {
-  const latest = [...state.remembered, [writer, timeMs] as const].sort(([, a], [, b]) => b - a)
-  state.remembered = new Map(latest.slice(0, rememberedMax))
-  state.forgottenMs = Math.max(state.forgottenMs, latest[rememberedMax]?.[1] ?? 0)
-}
-
-function addRetiredToBases(field: Field, state: Document): void {
-  for (const [name, child] of field.children) {
-    addRetiredToBases(child, state)
-    if (isVacant(child)) field.children.delete(name)
-  }
-  if (field.counter === null) return
-  const shares = new Map([...field.counter.shares].filter(([writer]) => state.writers.has(writer)))
-  const base = valueOfCounter(field.counter) - valueOfCounter({ shares, base: 0n, clearedMs: 0 })
-  const clearedMs = field.counter.clearedMs < state.horizonMs ? 0 : field.counter.clearedMs
-  field.counter = orNull({ shares, base, clearedMs })
+/** Returns a causal context without the ended incarnations whose writers are all retired. */
+export function withoutRetired(
+  context: VersionVector,
+  state: Document,
+  held: Versions,
+  isProven: IsProven
+): VersionVector {
+  if (retiredThrough(state) === 0) return context
+  const needed = new Set(
+    [...state.writers.keys(), ...held.map(({ dot }) => dot.actor)].map(incarnationOf)
+  )
+  const isKept = (actor: Writer) =>
+    needed.has(incarnationOf(actor)) || !isProven({ actor, counter: counterMax })
+  return new Map([...context].filter(([actor]) => isKept(actor)))
 }

@@ -1,5 +1,6 @@
 import { noBytes } from '../../core/bytes.ts'
-import { deadSinceMs } from '../versions/version.ts'
+import { expiryOf, isState, sharedExpiries } from '../versions/lifetime.ts'
+import { deadSinceMs, latestTimeOf, type Versions } from '../versions/version.ts'
 import { type DueEntry, type DueKind, dueRowKey, metaRowKey, type ObjectKey } from './keys.ts'
 import type { Row } from './row-codec.ts'
 import type { StoredRow } from './row-operations.ts'
@@ -19,13 +20,22 @@ const timeMsMax = 2 ** 48 - 2
  * tombstones died. Null if the row has no such version. The grace period is not included, because it can be changed.
  */
 export function dueTimeOf(kind: DueKind, row: Row | null): number | null {
-  let earliestMs = Number.POSITIVE_INFINITY
-  for (const version of row?.versions ?? []) {
-    if (version.tombstone !== (kind === 'tombstone')) continue
+  const versions = row?.versions ?? []
+  let earliestMs = documentDueMs(kind, versions)
+  for (const version of versions) {
+    if (isState(version) || version.tombstone !== (kind === 'tombstone')) continue
     if (version.tombstone) earliestMs = Math.min(earliestMs, deadSinceMs(version))
     else if (version.expiresAtMs > 0) earliestMs = Math.min(earliestMs, version.expiresAtMs)
   }
   return earliestMs === Number.POSITIVE_INFINITY ? null : Math.min(earliestMs, timeMsMax)
+}
+
+/** The time at which the last state of a document expires, or at which the document was deleted. Otherwise infinite. */
+export function documentDueMs(kind: DueKind, versions: Versions): number {
+  if (!versions.some(isState)) return Number.POSITIVE_INFINITY
+  const expiries = [...sharedExpiries(versions).values()].map(expiryOf)
+  if (expiries.length > 0 !== (kind === 'expiry')) return Number.POSITIVE_INFINITY
+  return kind === 'expiry' ? Math.max(...expiries) : Math.floor(latestTimeOf(versions))
 }
 
 /** Maintains the two indexes that order expiring values and tombstones by time. The caller stages the returned changes. */

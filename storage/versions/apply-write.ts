@@ -12,7 +12,6 @@ import {
   contextOf,
   hashContent,
   isLive,
-  keepsState,
   latestTimeOf,
   type Meta,
   type Payload,
@@ -283,9 +282,7 @@ function unseenBy(
   const hasRoom = versions.length < siblingsMax && bytes <= objectBytesMax
   return unseen.filter(
     (version) =>
-      isLive(version, nowMs) ||
-      keepsState(version) ||
-      (!version.tombstone && hasRoom && isLive(version, expiryMs()))
+      isLive(version, nowMs) || (!version.tombstone && hasRoom && isLive(version, expiryMs()))
   )
 }
 

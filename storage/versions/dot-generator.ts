@@ -157,6 +157,11 @@ export class DotGenerator {
     return last > 0 ? newest : null
   }
 
+  /** Whether this node would notice that the row lacks its last write of the key. */
+  remembers(key: ObjectKey): boolean {
+    return this.#generated.last(key) > 0
+  }
+
   /** Records that a generated dot was applied to its row. */
   noteOnRow(key: ObjectKey, { dot, timeMs }: Version, mode: ConflictMode): void {
     this.#generated.note(key, mode === 'lww' ? timeMs : dot.counter)

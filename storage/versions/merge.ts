@@ -1,6 +1,6 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import { type ConflictMode, keepsState, type Version, type Versions } from './version.ts'
+import type { ConflictMode, Version, Versions } from './version.ts'
 import {
   type Actor,
   compareDots,
@@ -126,14 +126,12 @@ function sameVersion(a: Version, b: Version): Version {
   return a.value === null && b.value !== null ? b : a
 }
 
-/** Removes the collectable versions. The tombstone of a document stays as long as another version does. */
+/** Removes the collectable versions. */
 export function withoutCollectable(
   versions: Versions,
   mayGo: (version: Version) => boolean
 ): Versions {
-  if (!versions.some(mayGo)) return versions
-  const staying = versions.filter((version) => !mayGo(version))
-  return staying.length > 0 && versions.some(keepsState) ? versions : staying
+  return versions.some(mayGo) ? versions.filter((version) => !mayGo(version)) : versions
 }
 
 /** Finds the first index at which the monotonic predicate holds, or `length`. */

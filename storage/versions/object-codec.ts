@@ -8,11 +8,11 @@ import {
   storedMetaBytesMax
 } from '../../core/limits.ts'
 import { decodeAcceptance, encodeAcceptance } from './acceptance.ts'
+import { decodeLifetime, encodeLifetime } from './lifetime.ts'
 import { logicalPartOf, timestampOf } from './timestamp.ts'
 import {
   hashContent,
   isExpiredRemnant,
-  keepsState,
   lacksValue,
   type Meta,
   type Version,
@@ -32,7 +32,7 @@ import {
  * The canonical encoding of objects. `row` omits large values, `whole` includes them.
  *
  *   format 1 | count | version*           a version: flags | dot | causal context | time | [logical time] | [expiry]
- *                                                     | [content type] | [meta] | content hash | [size | value, unless omitted]
+ *                                                     | [content type] | [meta] | [lifetime] | content hash | [size | value, unless omitted]
  *   format 2 | 1 | version | ballot | revision            the object of a consistent key
  */
 export type ObjectForm = 'row' | 'whole'
@@ -46,7 +46,7 @@ const contentTypeFlag = 8
 const metaFlag = 16
 const logicalFlag = 32
 const unusedFlag = 64
-/** A tombstone that has a size and a value. */
+/** The state of a document has a lifetime, and a size and a value even if it is a tombstone. */
 const stateFlag = 128
 const contentFlags = contentTypeFlag | metaFlag
 
@@ -92,7 +92,7 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
   writer.uint8(
     (logical > 0 ? logicalFlag : 0) |
       (version.tombstone ? tombstoneFlag : 0) |
-      (keepsState(version) ? stateFlag : 0) |
+      (version.lifetime ? stateFlag : 0) |
       (omitted ? omittedFlag : 0) |
       (version.expiresAtMs > 0 ? expiryFlag : 0) |
       (version.contentType !== '' ? contentTypeFlag : 0) |
@@ -105,8 +105,9 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
   if (version.expiresAtMs > 0) writer.varint(version.expiresAtMs)
   if (version.contentType !== '') writer.string(version.contentType)
   if (version.meta.length > 0) encodeMeta(writer, version.meta)
+  if (version.lifetime) encodeLifetime(writer, version.lifetime)
   writer.bytes(version.contentHash)
-  if (version.tombstone && version.size === 0) return
+  if (version.tombstone && !version.lifetime) return
   writer.varint(version.size)
   if (omitted) return
   if (version.value === null) throw new DecodeError('a value was not read before it was encoded')
@@ -198,16 +199,17 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const expiresAtMs = flags & expiryFlag ? decodeExpiry(reader) : 0
   const contentType = flags & contentTypeFlag ? decodeContentType(reader) : ''
   const meta = flags & metaFlag ? decodeMeta(reader) : noMeta
+  const lifetime = flags & stateFlag ? decodeLifetime(reader) : undefined
   const contentHash = knownHash ?? reader.bytes(digestBytes)
   if (knownHash !== null) reader.skip(digestBytes)
   const hasValue = !tombstone || (flags & stateFlag) !== 0
   const size = hasValue ? reader.varint() : 0
-  if (flags & stateFlag && (!tombstone || size === 0 || expiresAtMs > 0)) {
+  if (lifetime && tombstone && expiresAtMs > 0) {
     throw new DecodeError(`invalid version flags ${flags}`)
   }
   if (omitted && !isLargeValue({ size })) throw new DecodeError('a small value is omitted')
   const value = !hasValue || omitted ? null : reader.bytes(size)
-  return {
+  const version = {
     dot,
     causalContext,
     tombstone,
@@ -219,6 +221,7 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
     value,
     contentHash
   }
+  return lifetime === undefined ? version : { ...version, lifetime }
 }
 
 const noMeta: Meta = []

@@ -2,6 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { ByteWriter } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import { type Acceptance, encodeAcceptance } from './acceptance.ts'
+import { encodeLifetime, isState, type Lifetime, liveStates } from './lifetime.ts'
 import { logicalPartOf } from './timestamp.ts'
 import {
   type Actor,
@@ -19,7 +20,7 @@ export type ConflictMode = 'siblings' | 'lww'
 /** The metadata of a value. The names are in lower case, sorted and unique. */
 export type Meta = readonly (readonly [name: string, value: string])[]
 
-/** The content of a write. A tombstone has no content type or meta, and a value only if it `keepsState`. */
+/** The content of a write. A tombstone has no content type or meta, and a value only if it is the state of a document. */
 export interface Payload {
   readonly tombstone: boolean
   readonly contentType: string
@@ -37,6 +38,8 @@ export interface Payload {
   readonly value: Uint8Array | null
   /** Set exactly in a consistent bucket, where an object has one version. */
   readonly acceptance?: Acceptance | undefined
+  /** Set exactly if the value is the state of a document. */
+  readonly lifetime?: Lifetime | undefined
 }
 
 /** One write. A dot has the same payload on every node, until `withoutExpiredValues` reduces it. */
@@ -55,7 +58,13 @@ export function hashContent(dot: Dot, payload: Payload): Uint8Array {
   const writer = hashed.clear()
   encodeDot(writer, dot)
   const logical = logicalPartOf(payload.timeMs)
-  writer.uint8((payload.tombstone ? 1 : 0) | (logical > 0 ? 2 : 0) | (payload.acceptance ? 8 : 0))
+  writer.uint8(
+    (payload.tombstone ? 1 : 0) |
+      (logical > 0 ? 2 : 0) |
+      (payload.acceptance ? 8 : 0) |
+      (payload.lifetime ? 16 : 0)
+  )
+  if (payload.lifetime) encodeLifetime(writer, payload.lifetime)
   if (payload.acceptance) encodeAcceptance(writer, payload.acceptance)
   writer.varint(Math.floor(payload.timeMs))
   if (logical > 0) writer.varint(logical)
@@ -98,13 +107,18 @@ export function latestTimeOf(versions: Versions): number {
   return latest
 }
 
-/** Whether the version is neither a tombstone nor expired. */
+/**
+ * Whether the version is neither a tombstone nor expired. The state of a document affects its siblings, so it counts as
+ * live until it is superseded. `liveVersions` tells whether the document exists.
+ */
 export function isLive(version: Version, nowMs: number): boolean {
+  if (version.lifetime !== undefined) return true
   return !version.tombstone && (version.expiresAtMs === 0 || version.expiresAtMs > nowMs)
 }
 
 /** The values that a client sees. */
 export function liveVersions(versions: Versions, nowMs: number): Versions {
+  if (versions.some(isState)) return liveStates(versions, nowMs)
   return versions.filter((version) => isLive(version, nowMs))
 }
 
@@ -113,8 +127,8 @@ export function liveVersions(versions: Versions, nowMs: number): Versions {
  * future delays the result. Otherwise the version could be collected here and still beat the next write on the replicas
  * that hold it.
  */
-export function deadSinceMs({ tombstone, timeMs, expiresAtMs }: Version): number {
-  if (!tombstone && expiresAtMs === 0) return Number.POSITIVE_INFINITY
+export function deadSinceMs({ tombstone, timeMs, expiresAtMs, lifetime }: Version): number {
+  if (lifetime !== undefined || (!tombstone && expiresAtMs === 0)) return Number.POSITIVE_INFINITY
   return Math.max(Math.floor(timeMs), expiresAtMs)
 }
 
@@ -159,14 +173,6 @@ export function sameVersions(a: Versions, b: Versions): boolean {
 /** Whether the version has a large value that was not read. */
 export function lacksValue(version: Version): boolean {
   return version.value === null && (!version.tombstone || version.size > 0)
-}
-
-/**
- * Whether the version is the tombstone of a document. Its value says what the delete has seen, and is subtracted from
- * the concurrent versions. So it stays as long as its row has another version.
- */
-export function keepsState({ tombstone, size }: Version): boolean {
-  return tombstone && size > 0
 }
 
 /** Returns a version that keeps neither its value nor the buffer of its object in memory. */

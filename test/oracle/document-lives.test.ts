@@ -3,15 +3,18 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { AnnealError } from '../../core/errors.ts'
 import { keyOf } from '../../server/replica/object-key.ts'
-import { applyPatches } from '../../storage/documents/apply-patches.ts'
+import { applyPatches, type Confirmation } from '../../storage/documents/apply-patches.ts'
 import { type Document, join } from '../../storage/documents/document.ts'
+import { decodeDocument } from '../../storage/documents/document-codec.ts'
 import { objectJson } from '../../storage/documents/document-json.ts'
-import { observationOf, showDocument, statesOf } from '../../storage/documents/document-versions.ts'
+import { joinRow, showDocument } from '../../storage/documents/document-versions.ts'
 import { deleteKey, isRemoval, type Operation } from '../../storage/documents/patch.ts'
+import { dueRound } from '../../storage/documents/retirement.ts'
+import { observationOf } from '../../storage/documents/sight.ts'
 import { DotGenerator, RecentDots } from '../../storage/versions/dot-generator.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
-import type { Versions } from '../../storage/versions/version.ts'
+import type { Version, Versions } from '../../storage/versions/version.ts'
 import {
   type Actor,
   counterMax,
@@ -34,6 +37,8 @@ const noRow: Row = { versions: [], history: new Set() }
 class Replica {
   row = noRow
   localActor: Actor | null = null
+  /** The result of the read before the next patch. */
+  confirmation: Confirmation | null = null
   watermark: ReadonlyMap<string, number> = new Map()
   readonly dots: DotGenerator
   readonly offsetMs: number
@@ -67,6 +72,8 @@ class Life {
   readonly restored: Replica
   /** Messages are lost, repeated and reordered. */
   #messages: Row[] = []
+  #table: ReadonlyMap<string, number> = new Map()
+  objectBytesMax = 1e9
   #nowMs = 1_000_000
 
   constructor(seed: number, skewMs: number) {
@@ -78,12 +85,30 @@ class Life {
     this.restored = new Replica(random, -skewMs)
   }
 
+  /** Reads from another replica, and from all if a round is due. Other nodes go on `meanwhile`. */
+  confirm(node: Replica, meanwhile = () => {}): void {
+    const held = node.row.versions
+    const others = this.replicas.filter((other) => other !== node)
+    node.receive(this.random.pick(others).row)
+    const round = this.fallback.row === noRow ? dueRound(node.row.versions, node.isProven) : null
+    for (const other of round === null ? [] : others) {
+      node.receive(other.row)
+      meanwhile()
+    }
+    node.confirmation = { held, found: node.row.versions, finalMs: 0, round }
+  }
+
+  confirmAndPatch(node: Replica, operation: Operation, read: Row | null = null): void {
+    this.confirm(node)
+    this.patch(node, operation, read)
+  }
+
   /** `read` is an earlier row whose context the client sends. */
   patch(node: Replica, operation: Operation, read: Row | null = null): void {
     const nowMs = ++this.#nowMs + node.offsetMs
     const observed = read && observationOf(showDocument(read.versions, 0).state)
     const patches = [{ operations: [operation], ttlMs: null, defaultTtlMs: 0, observed }]
-    const limits = { siblingsMax: 1000, contextEntriesMax: 36, objectBytesMax: 1e9 }
+    const limits = { siblingsMax: 1000, contextEntriesMax: 36, objectBytesMax: this.objectBytesMax }
     const { versions, version, localActor } = applyPatches(
       key,
       { versions: node.row.versions, localActor: node.localActor },
@@ -91,16 +116,17 @@ class Life {
       node.dots,
       { ...limits, mode: 'siblings', nowMs, expiryMs: () => nowMs },
       {
-        isProven: node === this.fallback ? null : node.isProven,
-        isConnected: this.replicas.includes(node),
-        stateBytesMax: 1e9
+        isProven: node.isProven,
+        confirmation: node.confirmation,
+        stateBytesMax: this.objectBytesMax / 6
       }
     )
+    node.confirmation = null
     const saw = (read ?? node.row).history
     const event: Event = { ...operation, saw, timeMs: version.timeMs, writer: version.dot.actor }
     node.row = { versions, history: new Set(node.row.history).add(event) }
     node.localActor = node === this.fallback ? null : localActor
-    this.#messages.push(node.row)
+    if (node !== this.restored) this.#messages.push(node.row)
   }
 
   deliver(to: Replica): void {
@@ -121,6 +147,7 @@ class Life {
     this.#messages = []
     meanwhile()
     for (const to of this.replicas) for (const row of reported) to.receive(row)
+    this.#table = table
     for (const one of this.replicas) if (this.random.chance(0.8)) one.watermark = table
   }
 
@@ -132,14 +159,17 @@ class Life {
       restored.dots.renew()
       this.patch(restored, operation)
     }
-    this.replicas[0].receive(restored.row)
+    // The resurrection rule stops the proven versions of the old disk.
+    const isNew = ({ dot }: Version) =>
+      (this.#table.get(incarnationOf(dot.actor)) ?? 0) < dot.counter
+    this.replicas[0].receive({ ...restored.row, versions: restored.row.versions.filter(isNew) })
   }
 
   /** Restarts the first replica and increments the counter, so that the earlier writers retire. */
   restart(times: number): void {
     for (let i = 0; i < times; i++) {
       this.replicas[0].dots.renew()
-      this.patch(this.replicas[0], increment)
+      this.confirmAndPatch(this.replicas[0], increment)
       this.prove(() => {})
     }
   }
@@ -173,29 +203,35 @@ function checkLaws(states: readonly Document[]): void {
 function live(seed: number): number {
   const life = new Life(seed, [0, 50, 100_000][seed % 3] ?? 0)
   const { random, replicas, fallback } = life
+  const disks = [emptyDisk]
+  const reads = [noRow]
+  const removeWithContext = (node: Replica, operation: Operation) => {
+    const read = random.pick(reads.filter(({ history }) => history.isSubsetOf(node.row.history)))
+    try {
+      life.patch(node, operation, read)
+    } catch (thrown) {
+      if (AnnealError.from(thrown).code !== 'precondition_failed') throw thrown
+      const { kind } = decodeDocument(observationOf(showDocument(read.versions, 0).state))
+      assert.notEqual(kind, 'full', 'the context of a confirmed state is never refused')
+    }
+  }
   const step = () => {
     const node = random.pick(replicas)
     const operation = life.anyOperation()
-    const before = node.row
-    if (random.chance(0.45)) life.deliver(node)
+    if (random.chance(0.6)) life.confirm(node, () => random.chance(0.4) && step())
+    if (random.chance(0.3)) life.deliver(node)
     else if (random.chance(0.2)) random.pick([node, node, fallback]).dots.renew()
-    else if (random.chance(0.15) && !isRemoval(operation)) life.patch(fallback, operation)
-    else if (random.chance(0.3) && isRemoval(operation)) {
-      life.patch(node, life.anyOperation())
-      life.patch(node, operation, before)
-    } else life.patch(node, operation)
-  }
-  const disks = [emptyDisk]
-  const restore = () => {
-    // A delete by an outdated state leaves the bases of counters, which the model does not describe.
-    const some = [life.anyOperation(), life.anyOperation()].filter(({ op }) => op !== 'delete')
-    life.patchOldDisk(random.pick(disks), [...some, increment])
+    else if (random.chance(0.1) && !isRemoval(operation)) life.patch(fallback, operation)
+    else if (random.chance(0.6) && isRemoval(operation)) removeWithContext(node, operation)
+    else life.patch(node, operation)
   }
   for (let i = 0; i < 120; i++) {
-    if (random.chance(0.15)) life.prove(step)
-    else if (random.chance(0.05)) restore()
-    else step()
+    if (random.chance(0.25)) life.prove(step)
+    else if (random.chance(0.08)) {
+      life.patchOldDisk(random.pick(disks), [life.anyOperation(), life.anyOperation(), increment])
+    } else step()
     if (random.chance(0.1)) disks.push({ ...random.pick([...replicas, life.restored]) })
+    reads.push(random.pick([...replicas, fallback, life.restored]).row)
     for (const { row } of replicas)
       assert.deepEqual(shown(row), valueAt(row.history), `seed ${seed}, step ${i}`)
     checkLaws(replicas.map(({ row }) => showDocument(row.versions, 0).state))
@@ -216,7 +252,7 @@ describe('a document', () => {
     const sizes = Array.from({ length: 1000 }, (_, i) => {
       const node = life.replicas[i % 3] ?? life.fallback
       node.dots.renew()
-      life.patch(node, increment)
+      life.confirmAndPatch(node, increment)
       life.prove(() => {})
       return encodeObject(node.row.versions, 'whole').length
     })
@@ -228,11 +264,38 @@ describe('a document', () => {
     const life = new Life(1, 0)
     const [node] = life.replicas
     for (let i = 0; i < 500; i++) {
-      life.patch(node, { ...increment, path: [`n${i}`] })
-      life.patch(node, { op: 'delete', path: [`n${i}`], argument: '' })
+      life.confirmAndPatch(node, { ...increment, path: [`n${i}`] })
+      life.confirmAndPatch(node, { op: 'delete', path: [`n${i}`], argument: '' })
       life.prove(() => {})
     }
     assert.ok(encodeObject(node.row.versions, 'whole').length < 3000)
+  })
+
+  it('makes room although its deleted counters cause every patch to be refused', () => {
+    const life = new Life(1, 0)
+    const [node] = life.replicas
+    for (let i = 0; i < 100; i++) life.confirmAndPatch(node, { ...increment, path: [`n${i}`] })
+    life.confirmAndPatch(node, deleteKey)
+    life.objectBytesMax = 6000
+    assert.throws(() => life.confirmAndPatch(node, increment), { code: 'value_too_large' })
+    for (let i = 0; i < 5; i++) {
+      life.prove(() => {})
+      node.watermark = new Map([[node.dots.incarnation, node.dots.counter]])
+      life.confirmAndPatch(node, { op: 'add', path: ['s'], argument: '1' })
+    }
+    assert.deepEqual(shown(node.row), { s: [1] })
+  })
+
+  it('refuses a delete whose context had no room for a counter that has changed', () => {
+    const life = new Life(1, 0)
+    const [node] = life.replicas
+    for (let i = 0; i < 100; i++) life.confirmAndPatch(node, { ...increment, path: [`n${i}`] })
+    const read = node.row
+    life.confirmAndPatch(node, { ...increment, path: ['n0'] })
+    life.confirmAndPatch(node, { op: 'delete', path: ['n1'], argument: '' }, read)
+    assert.throws(() => life.confirmAndPatch(node, deleteKey, read), {
+      code: 'precondition_failed'
+    })
   })
 
   it('counts each patch of an old disk once, although its clock is behind and its writers are retired', () => {
@@ -273,6 +336,21 @@ describe('a document', () => {
     assert.deepEqual(shown(node.row), { n: 30, s: [3] })
   })
 
+  it('deletes exactly the increments of contexts that are many rounds old, in any order', () => {
+    const life = new Life(1, 0)
+    const [node] = life.replicas
+    const reads = [1, 2, 3].map(() => {
+      life.restart(10)
+      return node.row
+    })
+    life.restart(10)
+    const left = [1, 0, 1, 2].map((i) => {
+      life.confirmAndPatch(node, deleteKey, reads[i])
+      return shown(node.row)
+    })
+    assert.deepEqual(left, [{ n: 20 }, { n: 20 }, { n: 20 }, { n: 10 }])
+  })
+
   it('stays exact and bounded through 300 starts of a node that is cut off and has a clock that is behind', () => {
     const life = new Life(1, 100_000)
     const [node] = life.replicas
@@ -289,7 +367,7 @@ describe('a document', () => {
     life.patch(life.replicas[0], increment)
     life.fallback.receive(life.replicas[0].row)
     for (let i = 0; i < 3; i++) life.patch(life.fallback, increment)
-    const states = statesOf(life.fallback.row.versions, 0)
+    const states = joinRow(life.fallback.row.versions, 0).stored
     assert.deepEqual(states.map(({ state }) => objectJson(state.root)).sort(), [
       '{"n":1}',
       '{"n":3}'

@@ -304,6 +304,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
     checkRows: async () => true
   })
   const collection = new Collection({
+    endDocument: () => Promise.resolve(),
     ...common,
     watermarks: life.rules.collectOnlyBelowWatermark
       ? watermarks

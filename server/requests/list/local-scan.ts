@@ -118,7 +118,7 @@ function describeRow(
 /** Returns the versions with empty values and without metadata. */
 export function headersOf(versions: Versions): Versions {
   return versions.map((version) => {
-    const value = version.tombstone ? null : noBytes
+    const value = version.tombstone && !version.lifetime ? null : noBytes
     return { ...version, contentType: '', meta: [], size: 0, value }
   })
 }

@@ -7,7 +7,7 @@ import {
   joinWatermarks
 } from '../../../repair/tombstones/watermark-vector.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../../storage/rows/stored-bucket.ts'
-import { isLive, type Versions } from '../../../storage/versions/version.ts'
+import { liveVersions, type Versions } from '../../../storage/versions/version.ts'
 import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { KeyView, StableView } from '../data-request.ts'
@@ -212,7 +212,7 @@ export class PrefixStream implements Watcher {
       const page: StreamPage = await this.#persist(() => reads.page(this.#bucket, prefix, previous))
       const nowMs = context.clock.now()
       const wanted = page.entries.filter(({ key, versions }) => {
-        const isPresent = this.#isOwed(key) && versions.some((version) => isLive(version, nowMs))
+        const isPresent = this.#isOwed(key) && liveVersions(versions, nowMs).length > 0
         return isPresent || (!this.#isFirstScan && this.#isAfterCursor(versions))
       })
       await this.#deliverAll(wanted.map(({ key }) => key.toString('latin1')))
@@ -326,7 +326,7 @@ export class PrefixStream implements Watcher {
     return versions.some(
       (version) =>
         !isAtOrBelow(watermark, version.dot) ||
-        (version.expiresAtMs > timeMs && !isLive(version, nowMs))
+        (version.expiresAtMs > timeMs && (version.tombstone || version.expiresAtMs <= nowMs))
     )
   }
 
@@ -374,10 +374,8 @@ export class PrefixStream implements Watcher {
 
   /** A node with a faster clock may have moved the cursor past the expiry of a value that this node is about to send. */
   #stayBeforeExpiry(versions: Versions, nowMs: number): void {
-    for (const version of versions) {
-      const { expiresAtMs } = version
-      if (expiresAtMs === 0 || expiresAtMs > this.#cursor.timeMs || !isLive(version, nowMs))
-        continue
+    for (const { expiresAtMs } of liveVersions(versions, nowMs)) {
+      if (expiresAtMs <= nowMs || expiresAtMs > this.#cursor.timeMs) continue
       this.#cursor = { ...this.#cursor, timeMs: expiresAtMs - 1 }
       this.#cursorText = null
     }

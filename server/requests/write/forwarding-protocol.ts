@@ -30,7 +30,7 @@ const ageAfterPauseMsMax = 1000
 
 /**
  * Whether this node may coordinate a forwarded write. A replica that is behind may hold deleted versions, so it must
- * not return its object, or join it for a patch. A fallback joins only its own patches. A replica that is not filled yet coordinates nothing.
+ * not return its object, or join it for a patch. A fallback writes only deltas. A replica that is not filled yet coordinates nothing.
  */
 export function mayCoordinate(
   { accepts, standings, partitionOf }: CoordinatorContext,

@@ -2,6 +2,7 @@
 
 import type { Trace } from '../../../core/trace.ts'
 import type { Ring } from '../../../ring/ring.ts'
+import type { Confirmation } from '../../../storage/documents/apply-patches.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { AppliedWrite, Write } from '../../../storage/versions/apply-write.ts'
 import type { WriteStamp } from '../../../storage/versions/stamp.ts'
@@ -34,6 +35,8 @@ export interface KeyWrite {
   readonly notAfterMs: number | null
   /** The memory of the request. Without it, a large object counts as this node's own work. */
   readonly memory: Hold | undefined
+  /** Set by the coordinator of a patch, if other replicas have answered its read. */
+  readonly confirmation?: Confirmation | null
   readonly trace?: Trace | undefined
 }
 

@@ -32,6 +32,7 @@ import { writeUnavailable } from '../quorum-errors.ts'
 import { mayHaveHints } from '../read/hint-holders.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { type FallbackPlan, Fallbacks, planFallbacks } from '../sloppy-quorum.ts'
+import { confirmDocument } from './confirm-document.ts'
 import { mayCoordinate } from './forwarding-protocol.ts'
 import type { Coordinate, KeyWrite, WriteResult, WriteRoute } from './key-write.ts'
 import { ReplicatedWrite } from './replicate-and-hint.ts'
@@ -88,6 +89,18 @@ export class LocalWrite {
 
   /** Errors: those of `WriteCoordinator.write`. */
   run(): Promise<WriteResult> {
+    if (this.#write.change.group !== undefined && !this.#asFallback) return this.#confirmAndStart()
+    return this.#start()
+  }
+
+  async #confirmAndStart(): Promise<WriteResult> {
+    this.#beginWait()
+    const confirmation = await confirmDocument(this.#context, this.#reads, this.#write)
+    this.#write = { ...this.#write, confirmation }
+    return this.#start()
+  }
+
+  #start(): Promise<WriteResult> {
     try {
       const start = this.#loadAndStart()
       // Most writes start at once, and need no promise of their own.
@@ -377,11 +390,11 @@ function stageWrite(
 
 function creatorOf(
   context: CoordinatorContext,
-  { key, change }: KeyWrite,
+  { key, change, confirmation = null }: KeyWrite,
   rules: WriteRules,
   asFallback: boolean
 ): CreateVersion {
-  const { store, watermarks, standings, partitionOf, replicasOf, isUp, config } = context
+  const { store, watermarks, partitionOf, config } = context
   const { group, stamp } = change
   if (stamp !== undefined) {
     return (held) => {
@@ -395,10 +408,9 @@ function creatorOf(
       'no replica of the document is reachable, and a fallback cannot remove what it does not hold: nothing was written; retry when a replica is back'
     throw new AnnealError('quorum_unavailable', message, { stored: false })
   }
-  const isProven = asFallback ? null : (dot: Dot) => watermarks.atOrBelow(partitionOf(key), dot)
-  const isConnected = standings.may('vouch', key) && replicasOf(key).every(isUp)
+  const isProven = (dot: Dot) => watermarks.atOrBelow(partitionOf(key), dot)
   const stateBytesMax = Math.min(documentBytesMax, config.limits.maxValueBytes)
-  const patchRules = { isProven, isConnected, stateBytesMax }
+  const patchRules = { isProven, confirmation, stateBytesMax }
   return (held) => {
     checkHeads(contextOf(held.versions), change)
     return applyPatches(key, held, group, store.dotGenerator, rules, patchRules)

@@ -32,15 +32,15 @@ export class PatchGroups {
   /** Coordinates a write of one patch on this node. Errors: those of the patch, and those of its group's write. */
   write(write: KeyWrite): Promise<WriteResult> {
     const { key, change, w, sloppy, localRegion, timeoutMs } = write
-    // A patch that needs certain versions may have to fetch them, or fail for lack of them.
-    if (change.context.size > 0) return this.#coordinate(write)
     // A group has the shortest timeout of its members, so only similar timeouts share one.
     const terms = [w, sloppy, localRegion, Math.round(Math.log2(timeoutMs)), change.value === null]
     const id = `${terms.join()} ${Buffer.from(key.row).toString('latin1')}`
     const deadlineMs = this.#context.clock.monotonic() + timeoutMs
     const waiting = { write, deadlineMs, result: Promise.withResolvers<WriteResult>() }
     const queue = this.#waiting.get(id)
-    if (queue !== undefined) queue.push(waiting)
+    // A patch that needs certain versions may have to fetch them, or fail for lack of them.
+    if (change.context.size > 0) void this.#run(write, [waiting])
+    else if (queue !== undefined) queue.push(waiting)
     else {
       this.#waiting.set(id, [waiting])
       this.#startNext(id)

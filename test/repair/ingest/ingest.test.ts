@@ -270,6 +270,7 @@ describe('collection', () => {
     const disk = database ?? (await memoryDatabase())
     const replica = await openReplica(disk, undefined, undefined, scheduleSave)
     const collection = new Collection({
+      endDocument: () => Promise.resolve(),
       store: replica.store,
       watermarks: replica.watermarks,
       nowMsOf: () => replica.clock.nowMs,

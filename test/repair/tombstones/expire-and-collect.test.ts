@@ -223,6 +223,7 @@ function proving(isProven: (dot: Dot) => boolean): CollectionOptions['watermarks
 /** The collection of a sole replica. By default, nothing is collectable. */
 function collectionOf(store: Store, given: Partial<CollectionOptions> = {}): Collection {
   return new Collection({
+    endDocument: () => Promise.resolve(),
     store,
     watermarks: proving(() => false),
     nowMsOf: () => Date.now(),

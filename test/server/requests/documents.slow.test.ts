@@ -4,6 +4,7 @@ import type { Node } from '../../../server/node/node.ts'
 import type { WriteRequest } from '../../../server/requests/data-request.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import type { SimNode } from '../../sim/world/sim-node.ts'
 
 const settings = ['repair.intervalMs=1000', 'tombstones.graceMs=0', 'cluster.heartbeatMs=500']
 const increment = (by = 1) => ({ op: 'increment', path: '/n', by })
@@ -145,6 +146,36 @@ describe('documents in a cluster', () => {
       (await rowsOf(cluster)).map(({ length }) => length),
       [1, 1, 1]
     )
+  })
+
+  it('keeps a tombstone for a concurrent state whose only copy is a hint on a node that is down', async () => {
+    const cluster = await start(4)
+    const { requests, data } = cluster.nodeAt(0)
+    const key = data.checkKey('d', 'k')
+    const { replicas } = await cluster.settle(requests.inspectKey(key, false))
+    const isReplica = ({ id }: SimNode) => replicas.some(({ node }) => node === id)
+    const [a, b, c] = cluster.nodes.filter(isReplica)
+    const holder = cluster.nodes.find((host) => !isReplica(host))
+    assert.ok(a?.node && b?.node && c && holder)
+    await cluster.settle(patch(a.node, [increment(5)], { w: 'all' }))
+    c.crash()
+    await cluster.time.advance(10_000)
+    // The second replica confirms the row, and misses the write.
+    const { peers } = a.node
+    const request = peers.request.bind(peers)
+    peers.request = (to, channel, body, ...rest) => {
+      if (to !== b.id || body.kind === 'read') request(to, channel, body, ...rest)
+    }
+    await cluster.settle(patch(a.node, [increment(3)], { w: 2 }))
+    for (const host of [a, holder]) host.crash()
+    a.disk.corrupt(key.id, 'old')
+    for (const id of a.disk.rowsOf('h')) a.disk.corrupt(id, 'forget')
+    for (const host of [a, c]) void host.start()
+    await cluster.time.advance(10_000)
+    await cluster.settle(b.node.data.delete('d', 'k', {}))
+    await cluster.time.advance(20_000)
+    await startAll(cluster)
+    assert.deepEqual(await read(cluster), { n: 3 })
   })
 
   it('keeps the expiry unless a patch names one', async () => {

@@ -41,8 +41,8 @@ export async function emptyQuarantine(cluster: SimCluster): Promise<Emptied> {
     if (node === null) continue
     for (const { id, key } of await cluster.settle(node.quarantine.list(entriesMax))) {
       const version = (await cluster.settle(node.replica.quarantine.get(id)))?.version
-      // The history of a consistent key has no place for a restored value.
-      const value = version?.acceptance ? null : (version?.value ?? null)
+      // The history of a consistent key or a document has no place for a restored value.
+      const value = version?.acceptance || version?.lifetime ? null : (version?.value ?? null)
       const isWanted = value !== null && !restored.has(id)
       const failure = isWanted ? await restore(cluster, node, id) : null
       if (isWanted && failure === null) restored.set(id, [node, key, idOf(value)])

@@ -1,6 +1,7 @@
 import assert, { AssertionError } from 'node:assert/strict'
 import type { LifeReport } from '../life.ts'
 import { bucketScripts } from './bucket-scripts.ts'
+import { documentScripts } from './document-scripts.ts'
 import { logScripts } from './log-scripts.ts'
 import { operationScripts } from './operation-scripts.ts'
 import { plainScripts } from './plain-scripts.ts'
@@ -14,6 +15,7 @@ export type ScriptName =
   | keyof typeof plainWriteScripts
   | keyof typeof logScripts
   | keyof typeof bucketScripts
+  | keyof typeof documentScripts
   | keyof typeof ruleScripts
   | keyof typeof operationScripts
   | keyof typeof silentDiskScripts
@@ -23,6 +25,7 @@ export type ScriptName =
 export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
   ...bucketScripts,
+  ...documentScripts,
   ...ruleScripts,
   ...logScripts,
   ...operationScripts,

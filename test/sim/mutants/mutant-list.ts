@@ -1,5 +1,6 @@
 import { bucketMutants } from './bucket-mutants.ts'
 import { consistentMutants } from './consistent-mutants.ts'
+import { documentMutants } from './document-mutants.ts'
 import { logMutants } from './log-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { repairMutants } from './repair-mutants.ts'
@@ -12,6 +13,7 @@ export const mutants: readonly Mutant[] = [
   ...logMutants,
   ...storageMutants,
   ...bucketMutants,
+  ...documentMutants,
   ...serverMutants,
   ...repairMutants,
   ...restoreMutants,

@@ -121,7 +121,11 @@ export class Documents {
     const w = this.#random.pick([1, 'quorum', 'quorum'] as const)
     try {
       const request = { operations, w, context: after?.context, ttlSeconds: intent.ttlSeconds }
-      const { view, answered, context } = await node.data[intent.deletesKey ? 'delete' : 'patch'](bucket, history.key, request)
+      const { view, answered, context } = await node.data[intent.deletesKey ? 'delete' : 'patch'](
+        bucket,
+        history.key,
+        request
+      )
       history.acknowledge(patch, answered, context, view)
       if (view !== null) this.#judge(history, view)
     } catch (thrown) {

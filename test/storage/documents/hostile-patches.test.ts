@@ -2,9 +2,10 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { applyPatches } from '../../../storage/documents/apply-patches.ts'
+import { noTally } from '../../../storage/documents/counter.ts'
 import { emptyDocument, emptyField, type Field } from '../../../storage/documents/document.ts'
 import { encodeDocument } from '../../../storage/documents/document-codec.ts'
-import { copyDocument } from '../../../storage/documents/document-versions.ts'
+import { importOf } from '../../../storage/documents/document-versions.ts'
 import { type PatchGroup, parseOperations } from '../../../storage/documents/patch.ts'
 import { DotGenerator } from '../../../storage/versions/dot-generator.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
@@ -21,7 +22,7 @@ function outcomesOf(...lists: object[][]): string[] {
     group,
     new DotGenerator(new SeededRandom(1), null),
     { ...limits, mode: 'siblings', nowMs: 1, expiryMs: () => 1 },
-    { isProven: () => false, isConnected: true, stateBytesMax: 2 ** 20 }
+    { isProven: () => false, confirmation: null, stateBytesMax: 2 ** 20 }
   )
   return patches.map((patch) => group.refusals.get(patch)?.code ?? 'ok')
 }
@@ -63,12 +64,12 @@ test('an import refuses forged states', () => {
   const counter = (base: bigint): Field => ({
     facts: new Map([['c', []]]),
     children: new Map(),
-    counter: { shares: new Map(), base, clearedMs: 0 }
+    counter: { added: { ...noTally, base, round: 1 }, removed: noTally }
   })
   const copy =
     (...given: Buffer[]) =>
     () =>
-      copyDocument(given, [], 1, 1)
+      importOf(given, [], 0)
   const valid = stateOf([counter(2n ** 54n)])
   assert.doesNotThrow(copy(valid))
   assert.throws(copy(stateOf([counter(10n ** 39n)])), { code: 'bad_body' })
