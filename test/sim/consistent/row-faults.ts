@@ -23,14 +23,18 @@ export class RowFaults {
   }
 
   beforeCommand(history: CommandHistory): void {
-    const { disk } = this.#faults.victim
+    const { disk, node } = this.#faults.victim
     const { id } = history.key
     const [bytes, earlier] = [disk.peek(id), this.#earlier.get(id) ?? new Set<Buffer>()]
     if (bytes !== undefined) this.#earlier.set(id, earlier.add(bytes))
     if (earlier.size > 0 && this.#random.chance(strikesPerCommand)) {
-      const vanishes = bytes !== undefined && this.#random.chance(0.5)
-      this.#faults.noteTampering(`the row of ${history.name} ${vanishes ? 'vanishes' : 'reverts'}`)
-      disk.corrupt(id, vanishes ? 'forget' : 'old', this.#random.pick([...earlier]))
+      // It takes two other replicas to outvote a value that returns after a collection.
+      const mayRevert = node?.cluster.ring.inForce.every(({ replicas }) => Number(replicas[history.partition]?.length) >= 3)
+      const reverts = mayRevert && (bytes === undefined || this.#random.chance(0.5))
+      this.#faults.noteTampering(`the row of ${history.name} ${reverts ? 'reverts' : 'vanishes'}`)
+      disk.corrupt(id, reverts ? 'old' : 'forget', this.#random.pick([...earlier]))
+      // A key filter that was built after the collection would hide the row.
+      if (reverts && bytes === undefined) node?.trees.filters.discard(history.partition)
     }
     if (this.#random.chance(ballotStrikesPerCommand)) this.#strikeBallots()
   }
