@@ -29,7 +29,9 @@ export class RowFaults {
     if (bytes !== undefined) this.#earlier.set(id, earlier.add(bytes))
     if (earlier.size > 0 && this.#random.chance(strikesPerCommand)) {
       // It takes two other replicas to outvote a value that returns after a collection.
-      const mayRevert = node?.cluster.ring.inForce.every(({ replicas }) => Number(replicas[history.partition]?.length) >= 3)
+      const mayRevert = node?.cluster.ring.inForce.every(
+        ({ replicas }) => Number(replicas[history.partition]?.length) >= 3
+      )
       const reverts = mayRevert && (bytes === undefined || this.#random.chance(0.5))
       this.#faults.noteTampering(`the row of ${history.name} ${reverts ? 'reverts' : 'vanishes'}`)
       disk.corrupt(id, reverts ? 'old' : 'forget', this.#random.pick([...earlier]))

@@ -71,6 +71,8 @@ export class Stage {
     const settings = [
       `replication.n=${replicas}`,
       'repair.intervalMs=2000',
+      // The scrub would find a silent fault at a random time.
+      'repair.scrubPeriodMs=0',
       'storage.rowCacheBytes=0',
       ...(script.settings ?? [])
     ]
