@@ -1,4 +1,3 @@
-import { setImmediate } from 'node:timers/promises'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
@@ -137,7 +136,7 @@ export class Databases {
       } catch (thrown) {
         if (AnnealError.from(thrown).code !== 'bucket_dropped' || clock.monotonic() > deadlineMs)
           throw thrown
-        await setImmediate()
+        await new Promise<void>((resume) => this.#node.timers.set(resume, 1))
       }
     }
   }

@@ -104,7 +104,7 @@ export interface LifeParameters {
   readonly bucketChangesPerMinute: number
   /** The rate of patches of documents. */
   readonly patchesPerMinute: number
-  /** The rate of commands on consistent keys. Zero means that there is no consistent bucket. */
+  /** The rate of commands on consistent keys. Redis clients add half as many. Zero means that there is no consistent bucket. */
   readonly commandsPerMinute: number
   /** The rate at which two further buckets are dropped. Their types change about as often. */
   readonly dropsPerMinute: number

@@ -37,6 +37,7 @@ import { BucketDrops, tenantPrefix } from './workload/bucket-drops.ts'
 import { Documents } from './workload/documents.ts'
 import { MemberChanges } from './workload/member-changes.ts'
 import { Operators } from './workload/operators.ts'
+import { RedisClients } from './workload/redis-clients.ts'
 import { ReplicaPlacement } from './workload/replica-placement.ts'
 import { faultlessMs, Workload } from './workload/workload.ts'
 import { bucket, idOf } from './workload/written-values.ts'
@@ -107,6 +108,7 @@ class Life {
   readonly #documents: Documents
   readonly #consistent: ConsistentClients
   readonly #drops: BucketDrops
+  readonly #redis: RedisClients
   readonly #members: MemberChanges
   readonly #layouts: LayoutHistory
   readonly #workload: Workload
@@ -158,6 +160,7 @@ class Life {
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
     this.#drops = this.#createDrops()
+    this.#redis = new RedisClients(this.#cluster, parameters, (...what) => this.#violate(...what))
     const Other = parameters.meets === 'copies' ? DirectoryCopies : OtherCluster
     this.#other =
       parameters.meetingsPerMinute === 0
@@ -261,6 +264,7 @@ class Life {
     this.#operators.start()
     this.#buckets.start()
     this.#drops.start()
+    this.#redis.start()
     this.#members.start()
     this.#watchBounds()
     this.#watchWatermarks()
@@ -271,6 +275,7 @@ class Life {
     this.#documents.stop()
     this.#consistent.stop()
     this.#drops.stop()
+    this.#redis.stop()
     this.#members.stop()
     this.#faults.heal()
     this.#other?.heal()
@@ -337,6 +342,7 @@ class Life {
     if (!keptTo)
       this.#violate('snapshots', 'a node accepted an anti-entropy request for the wrong snapshot')
     await this.#consistent.checkEnd()
+    await this.#redis.check()
     this.#checkAllCopies()
     for (const history of this.#workload.histories.values()) {
       if (this.#hasEnded) return

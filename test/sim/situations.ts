@@ -62,6 +62,15 @@ export const everyRequest: Situation = ({ healing }) => ({
   healing: { ...healing, intervalMs: 5000, bytesPerSecondMax: 16 * mebi, scrubPeriodMs: 600_000 }
 })
 
+/** Like `everyRequest`, with so many Redis commands that they overlap. */
+export const redisCommands: Situation = (drawn) => ({
+  ...everyRequest(drawn),
+  clients: 1,
+  listers: 0,
+  latencyMaxMs: 100,
+  commandsPerMinute: 3000
+})
+
 /** Like `everyRequest`, with watchers that stay away while their keys are deleted and the tombstones are collected. */
 export const absentWatchers: Situation = (drawn) => {
   const life = { ...drawn, ...everyRequest(drawn) }

@@ -3,6 +3,7 @@ import { consistentMutants } from './consistent-mutants.ts'
 import { documentMutants } from './document-mutants.ts'
 import { logMutants } from './log-mutants.ts'
 import type { Mutant } from './mutant.ts'
+import { redisMutants } from './redis-mutants.ts'
 import { repairMutants } from './repair-mutants.ts'
 import { restoreMutants } from './restore-mutants.ts'
 import { serverMutants } from './server-mutants.ts'
@@ -11,6 +12,7 @@ import { storageMutants } from './storage-mutants.ts'
 /** Every mutant; names are unique. */
 export const mutants: readonly Mutant[] = [
   ...logMutants,
+  ...redisMutants,
   ...storageMutants,
   ...bucketMutants,
   ...documentMutants,
