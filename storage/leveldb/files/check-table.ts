@@ -1,8 +1,8 @@
 import { type FileHandle, open } from 'node:fs/promises'
+import { uncompress } from 'snappyjs'
 import { ByteReader, noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { levelChecksum, rethrowAsCorruption } from './checksum.ts'
-import { uncompressSnappy } from './snappy.ts'
 
 /** The place of a block in its table, without its trailer. */
 export interface BlockHandle {
@@ -56,7 +56,7 @@ class TableReader {
   /** Reads a block whose values are handles. Its entries are followed by restart points and their number. */
   async #handlesIn(handle: BlockHandle): Promise<BlockHandle[]> {
     const { bytes, isCompressed } = await this.#block(handle)
-    const block = isCompressed ? uncompressSnappy(bytes) : bytes
+    const block = isCompressed ? uncompress(bytes) : bytes
     const restartBytes = 4 * (1 + block.readUInt32LE(block.length - 4))
     const entries = new ByteReader(block, 0, block.length - restartBytes)
     const handles: BlockHandle[] = []
