@@ -78,18 +78,14 @@ interface Update {
 }
 
 /**
- * Runs one update. A failed write is sent again with the same bytes and context, which at worst leaves two equal
- * siblings. Merging again would be wrong: a write of 5 + 1 times out but is stored, the next read finds 6, and the next
- * write stores 7.
- *
- * A compare-and-set with an unknown outcome is not sent again, because a 412 would not tell which client was first.
+ * Runs one update, and retries only while nothing can have been stored. After an unknown outcome, a second write could
+ * bring back a value that another client has since replaced, and a second merge would count twice.
  */
 async function update(
   keys: Keys,
   { bucket, key, merge, options, deadlineMs }: Update
 ): Promise<UpdateResult> {
   let write: Write | null = null
-  let mayBeApplied = false
   for (let attempt = 0; ; attempt++) {
     let read: GetResult | null = null
     try {
@@ -102,9 +98,7 @@ async function update(
     } catch (thrown) {
       const isFromMerge = read !== null && write === null
       if (isFromMerge || !(thrown instanceof AnnealClientError)) throw thrown
-      mayBeApplied ||= thrown.mayBeApplied
-      thrown.mayBeApplied = mayBeApplied
-      const step = stepAfter(thrown, write)
+      const step = stepAfter(thrown)
       if (step === 'fail' || performance.now() >= deadlineMs) throw thrown
       if (step === 'read') write = null
     }
@@ -121,12 +115,13 @@ function basisOf(read: GetResult): PutOptions {
   return read.kind === 'value' ? { ifMatch: read.etag } : { ifNoneMatch: '*' }
 }
 
-function stepAfter(error: AnnealClientError, write: Write | null): 'fail' | 'read' | 'repeat' {
-  const { code, mayBeApplied, isTransient } = error
-  if (mayBeApplied && (write?.ifMatch ?? write?.ifNoneMatch) !== undefined) return 'fail'
-  if (code === 'precondition_failed') return 'read'
-  // A newer context covers more siblings, and names no version that a restore has taken back.
-  if (code === 'too_many_siblings' || code === 'stale') return mayBeApplied ? 'repeat' : 'read'
+function stepAfter({
+  code,
+  mayBeApplied,
+  isTransient
+}: AnnealClientError): 'fail' | 'read' | 'repeat' {
+  if (mayBeApplied) return 'fail'
+  if (['precondition_failed', 'too_many_siblings', 'stale'].includes(code)) return 'read'
   return isTransient ? 'repeat' : 'fail'
 }
 

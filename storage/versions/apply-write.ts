@@ -262,7 +262,8 @@ export function checkHeads(known: VersionVector, write: Write): void {
 export function staleContext(): AnnealError {
   return new AnnealError(
     'stale',
-    'no reachable replica has the writes in this Causal-Context, and nothing was written: try again, or read the key and use its new Causal-Context'
+    'no reachable replica has the writes in this Causal-Context, and nothing was written: try again, or read the key and use its new Causal-Context',
+    { stored: false }
   )
 }
 

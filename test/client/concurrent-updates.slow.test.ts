@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import http from 'node:http'
 import { test } from 'node:test'
 import { AnnealClient } from '../../client/index.ts'
+import { retry } from '../../examples/anneal.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
 
 const writers = 12
@@ -32,11 +33,14 @@ test('concurrent writers lose nothing, although responses are lost and a node is
     })
     const options = { retryForMs: 60_000 }
     for (let round = 1; round <= rounds; round++) {
-      await client.update(
-        'b',
-        'set',
-        (values) => JSON.stringify([...union(values).add(`${writer} ${round}`)]),
-        options
+      // A union may run twice, so the application repeats it after an unknown outcome.
+      await retry(() =>
+        client.update(
+          'b',
+          'set',
+          (values) => JSON.stringify([...union(values).add(`${writer} ${round}`)]),
+          options
+        )
       )
       if (writer === 0 && round === rounds / 4) await cluster.node(1).end('SIGKILL')
     }

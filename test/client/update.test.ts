@@ -3,7 +3,13 @@ import { type TestContext, test } from 'node:test'
 import { AnnealClient, type Merge } from '../../client/index.ts'
 import { sendProblem, sendValue, startFakeNode } from '../cli/fake-node.ts'
 
-const statuses = { timeout: 504, too_many_siblings: 409, disk_full: 507, value_too_large: 413 }
+const statuses = {
+  timeout: 504,
+  not_ready: 503,
+  too_many_siblings: 409,
+  disk_full: 507,
+  value_too_large: 413
+}
 
 /** Each read finds a higher number. Writes fail as listed, and then succeed. */
 async function startNode(t: TestContext, failures: (keyof typeof statuses | 'reset')[]) {
@@ -24,11 +30,19 @@ async function startNode(t: TestContext, failures: (keyof typeof statuses | 'res
 
 const plusOne: Merge = ([first]) => String(Number(Buffer.from(first?.value ?? [])) + 1)
 
-test('after an unknown outcome, update repeats the same write and never merges again', async (t) => {
-  const { client, writes } = await startNode(t, ['timeout', 'reset', 'too_many_siblings'])
+test('after an unknown outcome, update does not write again', async (t) => {
+  for (const failure of ['timeout', 'reset'] as const) {
+    const { client, writes } = await startNode(t, [failure])
+    await assert.rejects(client.update('b', 'k', plusOne), { mayBeApplied: true })
+    assert.deepEqual(writes(), ['11 c1'])
+  }
+})
+
+test('after a refusal, update repeats the same write', async (t) => {
+  const { client, writes } = await startNode(t, ['not_ready'])
   const { value, context } = await client.update('b', 'k', plusOne)
   assert.deepEqual([Buffer.from(value).toString(), context], ['11', 'written'])
-  assert.deepEqual(writes(), ['11 c1', '11 c1', '11 c1', '11 c1'])
+  assert.deepEqual(writes(), ['11 c1', '11 c1'])
 })
 
 test('update reads again if the key had too many siblings', async (t) => {
@@ -37,24 +51,15 @@ test('update reads again if the key had too many siblings', async (t) => {
   assert.deepEqual(writes(), ['11 c1', '21 c2'])
 })
 
-test('an error says whether any attempt may have been applied', async (t) => {
-  const { client } = await startNode(t, [
-    'value_too_large',
-    'timeout',
-    'value_too_large',
-    'timeout'
-  ])
+test('update gives up after a lasting error, or when its time is over', async (t) => {
+  const { client } = await startNode(t, ['value_too_large', 'not_ready'])
   await assert.rejects(client.update('b', 'k', plusOne), {
     code: 'value_too_large',
     mayBeApplied: false
   })
-  await assert.rejects(client.update('b', 'k', plusOne), {
-    code: 'value_too_large',
-    mayBeApplied: true
-  })
   await assert.rejects(client.update('b', 'k', plusOne, { retryForMs: 0 }), {
-    code: 'timeout',
-    mayBeApplied: true
+    code: 'not_ready',
+    mayBeApplied: false
   })
 })
 
@@ -72,7 +77,7 @@ test('updates of one key take turns, and one that throws writes nothing', async 
 })
 
 test('a signal ends the retries', async (t) => {
-  const { client } = await startNode(t, Array(1000).fill('timeout'))
+  const { client } = await startNode(t, Array(1000).fill('not_ready'))
   const options = { signal: AbortSignal.timeout(100), retryForMs: 60_000 }
   await assert.rejects(client.update('b', 'k', plusOne, options), { code: 'aborted' })
 })

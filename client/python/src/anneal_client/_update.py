@@ -55,8 +55,9 @@ def update(
     it raises, nothing is written. It may run again, but only if its earlier result was certainly not stored.
 
     In a consistent bucket this is a compare-and-set, which starts again if another client was first.
-    Transient errors are retried for `retry_for` seconds. Updates of one key by one client run one after the
-    other, so `merge` must not update its own key. The earlier expiry and metadata are not carried over.
+    Transient errors are retried for `retry_for` seconds, but an unknown outcome is not. Updates of one key by
+    one client run one after the other, so `merge` must not update its own key.
+    The earlier expiry and metadata are not carried over.
     """
     yield TakeTurn(key_path(bucket, key))
     retries = Retries(retry_for)
@@ -87,32 +88,24 @@ def _write(
 ) -> Steps[Written | None]:
     """Returns None if the write was certainly not stored, and needs a newer read.
 
-    A failed write is sent again with the same bytes and context, which at worst leaves two equal siblings.
-    Merging again would be wrong: a write of 5 + 1 times out but is stored, the next read finds 6, and the
-    next write stores 7.
+    It retries only while nothing can have been stored. After an unknown outcome, a second write could bring
+    back a value that another client has since replaced, and a second merge would count twice.
     """
     while True:
         try:
             return (yield from put(caller, bucket, key, value, **options))
         except AnnealError as error:
-            may_be_applied = retries.may_be_applied or error.may_be_applied
-            step = _step_after(error, may_be_applied, is_conditional="context" not in options)
+            step = _step_after(error)
             yield Sleep(retries.pause_after(error, may_retry=step != "fail"))
         if step == "read":
             return None
 
 
-def _step_after(
-    error: AnnealError, may_be_applied: bool, *, is_conditional: bool
-) -> Literal["fail", "read", "repeat"]:
-    # If a compare-and-set were sent again, a 412 would not tell which client was first.
-    if may_be_applied and is_conditional:
+def _step_after(error: AnnealError) -> Literal["fail", "read", "repeat"]:
+    if error.may_be_applied:
         return "fail"
-    if error.code == "precondition_failed":
+    if error.code in ("precondition_failed", "too_many_siblings", "stale"):
         return "read"
-    # A newer context covers more siblings, and names no version that a restore has taken back.
-    if error.code in ("too_many_siblings", "stale"):
-        return "repeat" if may_be_applied else "read"
     return "repeat" if error.is_transient else "fail"
 
 
