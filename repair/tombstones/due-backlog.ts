@@ -6,6 +6,8 @@ export class Wait {
   count = 0
   /** Some entries have not been judged. They wait until the partition's clock has passed the span. */
   hasUnjudged = false
+  /** Some entries wait until no fallback may hold a hint in the partition. */
+  awaitsHints = false
   /** The earliest time at which the grace period of another version of their rows ends. */
   untilMs = Number.POSITIVE_INFINITY
   /** For each incarnation, the least dot that the watermark has to cover. */
@@ -20,6 +22,7 @@ export class Wait {
   include(other: Wait): void {
     this.count += other.count
     this.hasUnjudged ||= other.hasUnjudged
+    this.awaitsHints ||= other.awaitsHints
     this.untilMs = Math.min(this.untilMs, other.untilMs)
     for (const dot of other.dots.values()) this.awaitDot(dot)
   }

@@ -11,6 +11,7 @@ import {
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { rowUncached } from '../../storage/rows/row-loader.ts'
 import type { NewRow, Store } from '../../storage/rows/store.ts'
+import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import {
   deadSinceMs,
@@ -30,6 +31,8 @@ export interface CollectionOptions {
   /** The minimum age of a collected tombstone. Safety does not depend on it. */
   readonly graceMs: number
   readonly isReplica: (partition: number) => boolean
+  /** Whether a fallback may hold a write of the partition. */
+  readonly mayHaveHints: (partition: number) => boolean
   /** Called for each dead version, before its removal is staged. */
   readonly onCollect: (key: ObjectKey, partition: number, version: Version) => void
   /** Tries to supersede the states of a deleted or expired document with a plain tombstone. */
@@ -148,12 +151,15 @@ export class Collection {
     const { kind, delayMs, backlog } = queue
     if (backlog.isEmpty && queue.nextMs === Number.POSITIVE_INFINITY) return { queue, visits: [] }
     const clocks = Array.from({ length: partitions }, (_, i) => this.#nowMsOf(i))
-    const released = backlog.release((partition, { hasUnjudged, untilMs, dots }, lastMs) => {
-      const nowMs = clocks[partition] ?? 0
-      if (nowMs === 0) return false
-      if (nowMs >= untilMs || (hasUnjudged && nowMs >= lastMs + delayMs)) return true
-      return dots.values().some((dot) => watermarks.atOrBelow(partition, dot))
-    })
+    const released = backlog.release(
+      (partition, { hasUnjudged, awaitsHints, untilMs, dots }, lastMs) => {
+        const nowMs = clocks[partition] ?? 0
+        if (nowMs === 0) return false
+        if (nowMs >= untilMs || (hasUnjudged && nowMs >= lastMs + delayMs)) return true
+        if (awaitsHints && !this.#options.mayHaveHints(partition)) return true
+        return dots.values().some((dot) => watermarks.atOrBelow(partition, dot))
+      }
+    )
     const visits = released.map(({ firstMs, lastMs, partitions }): Visit => {
       const { from, to } = dueRange(kind, firstMs, lastMs + 1)
       return { from, to, partitions }
@@ -268,7 +274,8 @@ export class Collection {
   #reduce(entry: DueEntry, row: Row, nowMs: number, wait: Wait): NewRow | null {
     const held = row.versions
     this.#noteDocument(entry, row, nowMs, wait)
-    const mayGo = (version: Version) => this.#mayGo(this.#partitionOf(entry), version, nowMs, wait)
+    const mayGo = (version: Version) =>
+      this.#mayGo(this.#partitionOf(entry), version, nowMs, wait) && !this.#awaitsHints(entry, wait)
     const staying = withoutCollectable(held, mayGo)
     const versions = withoutExpiredValues(staying, nowMs)
     if (versions === held) return null
@@ -304,6 +311,16 @@ export class Collection {
     const unproven = [version.dot, ...past].find((dot) => !watermarks.atOrBelow(partition, dot))
     if (unproven !== undefined) wait.awaitDot(unproven)
     return false
+  }
+
+  /**
+   * In an `lww` bucket, a dead version also beats older writes that it does not name, so the watermark says nothing about
+   * them. Such a write would count as new if its hint arrived after the collection.
+   */
+  #awaitsHints(entry: DueEntry, wait: Wait): boolean {
+    wait.awaitsHints =
+      typeOf(entry.key) === 'lww' && this.#options.mayHaveHints(this.#partitionOf(entry))
+    return wait.awaitsHints
   }
 
   #waitOf(entry: DueEntry): Wait {

@@ -22,6 +22,7 @@ import type { Incarnation } from '../../storage/versions/version-vector.ts'
 import { MembershipAdmin } from '../membership/membership-admin.ts'
 import { AntiEntropyReplica } from '../replica/anti-entropy-replica.ts'
 import type { Requests } from '../requests/open-requests.ts'
+import { mayHaveHints } from '../requests/read/hint-holders.ts'
 import type { History } from '../status/history/history.ts'
 import { repairEvents } from '../status/history/repair-events.ts'
 import { openBallotCatchUps } from './open-ballot-catch-ups.ts'
@@ -337,6 +338,7 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
     nowMsOf: replica.nowMsOf,
     graceMs: config.tombstones.graceMs,
     endDocument: requests.endDocument,
+    mayHaveHints: (partition) => mayHaveHints(core, partition),
     onCollect: ({ bucket }, partition, version) =>
       replica.collected.note(bucket, version, replica.watermarks.vector(partition))
   })

@@ -305,6 +305,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
   })
   const collection = new Collection({
     endDocument: () => Promise.resolve(),
+    mayHaveHints: () => false,
     ...common,
     watermarks: life.rules.collectOnlyBelowWatermark
       ? watermarks

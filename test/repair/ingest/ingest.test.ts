@@ -271,6 +271,7 @@ describe('collection', () => {
     const replica = await openReplica(disk, undefined, undefined, scheduleSave)
     const collection = new Collection({
       endDocument: () => Promise.resolve(),
+      mayHaveHints: () => false,
       store: replica.store,
       watermarks: replica.watermarks,
       nowMsOf: () => replica.clock.nowMs,

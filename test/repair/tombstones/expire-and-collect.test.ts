@@ -224,6 +224,7 @@ function proving(isProven: (dot: Dot) => boolean): CollectionOptions['watermarks
 function collectionOf(store: Store, given: Partial<CollectionOptions> = {}): Collection {
   return new Collection({
     endDocument: () => Promise.resolve(),
+    mayHaveHints: () => false,
     store,
     watermarks: proving(() => false),
     nowMsOf: () => Date.now(),
