@@ -56,7 +56,9 @@ export function allows(standing: Standing, right: Right): boolean {
 interface StandingsOptions {
   readonly partitions: number
   readonly roleIn: (partition: number) => Role
-  readonly watermarks: Pick<Watermarks, 'isBehind' | 'doubt' | 'partitionsAhead'>
+  readonly watermarks: Pick<Watermarks, 'isBehind' | 'doubt' | 'partitionsAhead' | 'mayLackWrites'>
+  /** Whether this process has found its data directory empty, outdated or damaged. */
+  readonly hadLoss: () => boolean
   readonly startupGate: Pick<StartupReadGate, 'isClosed' | 'opened'>
   /** False while a crash may have lost rows that the partition's tree cannot reveal. */
   readonly isConfirmed: (partition: number) => boolean
@@ -108,6 +110,11 @@ export class Standings {
   async mayServeAfterStartup(partition: number, asking: string | null): Promise<boolean> {
     await this.startupWait(partition, asking)
     return this.may('serve', partition, asking)
+  }
+
+  /** Whether this node has evidence that it may lack writes of the key that it has acknowledged. */
+  mayLackWrites(key: ObjectKey): boolean {
+    return this.#options.watermarks.mayLackWrites(this.#partitionOf(key), this.#options.hadLoss())
   }
 
   get partitionsBehind(): number {

@@ -64,6 +64,7 @@ export class Watermarks {
   readonly #chain: RegionChain
   /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
   readonly #ahead = new Map<number, WatermarkVector>()
+  readonly #wereBehind = new Set<number>()
   readonly #voidCount = new Map<number, number>()
   /** The partitions that were found damaged while the ring was unknown. */
   readonly #deferredDamage = new Set<number>()
@@ -182,6 +183,19 @@ export class Watermarks {
     return this.#equalWith.get(partition)?.has(peer) === true
   }
 
+  /**
+   * Whether the partition has lost data, and has not been equal with every other replica since. One session is not enough,
+   * because that peer may have missed a write too. `hadLoss` is evidence against the whole directory.
+   */
+  mayLackWrites(partition: number, hadLoss: boolean): boolean {
+    if (!hadLoss && !this.#wereBehind.has(partition) && !this.#isInDoubt(partition)) return false
+    const { replicasOf, selfId, regionOf } = this.#options
+    // In a chain of proofs, most replicas never compare with another region.
+    const isPartner = (id: string) =>
+      id !== selfId && (regionOf(id) === regionOf(selfId) || !this.#isChained(partition))
+    return replicasOf(partition).some((id) => isPartner(id) && !this.isProvenWith(id, partition))
+  }
+
   /** Records a relayed proof. For its own pairs, a node trusts only its disk. */
   hearProof(proof: PairProof): void {
     const isReadable = this.reports.missingArchives(proof.table).length === 0
@@ -261,7 +275,9 @@ export class Watermarks {
     const heard = this.#vectors.intern(vector)
     this.#ahead.set(partition, joinWatermarks(this.#ahead.get(partition) ?? noWatermark, heard))
     this.#catchUp(partition)
-    if (!wasBehind && this.isBehind(partition)) this.onBehind(partition)
+    if (wasBehind || !this.isBehind(partition)) return
+    this.#wereBehind.add(partition)
+    this.onBehind(partition)
   }
 
   /**

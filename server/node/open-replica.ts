@@ -115,6 +115,7 @@ function createStandings(
   startupGate: StartupReadGate
 ) {
   return new Standings({
+    hadLoss: () => core.cluster.standing.hadLoss,
     partitions: core.partitions,
     roleIn: filled.roleIn,
     watermarks,

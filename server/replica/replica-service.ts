@@ -50,6 +50,7 @@ const notFound = {
   object: noBytes,
   withheldBytes: 0,
   damaged: false,
+  mayLackWrites: false,
   watermark: noBytes
 } as const
 
@@ -149,12 +150,13 @@ export class ReplicaService {
     if (!standings.may('serve', key, origin.nodeId)) throw behindError()
     try {
       const row = store.read(key)
+      const mayLackWrites = standings.mayLackWrites(key)
       if (row !== null && equalBytes(row.objectHash, request.objectHash))
-        return { ...notFound, same: true }
+        return { ...notFound, same: true, mayLackWrites }
       const withheldBytes = unreservedBytes(row?.versions ?? [], request.reservedBytes)
       if (withheldBytes > 0) return { ...notFound, withheldBytes }
       const object = row === null ? noBytes : store.wholeObject(key, row)
-      return { ...notFound, object, watermark: ingest.watermarkName(key) }
+      return { ...notFound, object, watermark: ingest.watermarkName(key), mayLackWrites }
     } catch (thrown) {
       if (thrown instanceof DamagedRowError) return { ...notFound, damaged: true }
       throw thrown

@@ -32,6 +32,7 @@ export interface OpenedReplica {
 /** The standings of a filled replica that has heard its peers. */
 export function standingsOf(watermarks: Watermarks, isConfirmed = () => true): Standings {
   return new Standings({
+    hadLoss: () => false,
     partitions: 1,
     roleIn: () => 'filled',
     watermarks,

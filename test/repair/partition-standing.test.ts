@@ -12,9 +12,11 @@ const cases = (['none', 'unfilled', 'filled'] as Role[]).flatMap((role) =>
   Array.from({ length: 2 ** doubts.length }, (_, bits) => {
     const has = (doubt: Doubt) => (bits & (1 << doubts.indexOf(doubt))) !== 0
     const standings = new Standings({
+      hadLoss: () => false,
       partitions: 1,
       roleIn: () => role,
       watermarks: {
+        mayLackWrites: () => false,
         isBehind: () => has('isBehind'),
         doubt: () => (has('isDamaged') ? noWatermark : null),
         partitionsAhead: [0]

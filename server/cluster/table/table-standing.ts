@@ -32,6 +32,7 @@ export class TableStanding {
   readonly #sources = new Map<string, string>()
   #store: Store | null = null
   #loss: TableLoss = ''
+  #hadLoss = false
   /** The node that this empty one has allowed to found a cluster. */
   #founder = ''
   /** This process has made up for a loss, which further evidence does not undo. */
@@ -45,6 +46,11 @@ export class TableStanding {
 
   get loss(): TableLoss {
     return this.#loss
+  }
+
+  /** Whether this process has made up for a loss. Its rows take longer to recover than its table. */
+  get hadLoss(): boolean {
+    return this.#hadLoss
   }
 
   get isWhole(): boolean {
@@ -92,6 +98,7 @@ export class TableStanding {
 
   /** Declares the present records complete. */
   trust(): void {
+    this.#hadLoss ||= !this.isWhole && this.#cluster.id !== null
     this.#isTrusted = true
     this.#cluster.table.noteCaughtUp()
     this.#set('')

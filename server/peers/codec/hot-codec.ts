@@ -152,6 +152,7 @@ function encodeReadReply(body: ReadReply): Buffer {
   writeUint(writer, 3, body.withheldBytes)
   writeBool(writer, 4, body.damaged)
   writeBytes(writer, 5, body.watermark)
+  writeBool(writer, 6, body.mayLackWrites)
   return writer.finish()
 }
 
@@ -161,14 +162,16 @@ function decodeReadReply(fields: FieldReader): ReadReply {
   let withheldBytes = 0
   let damaged = false
   let watermark = noBytes
+  let mayLackWrites = false
   for (let field = fields.next(); field !== 0; field = fields.next()) {
     if (field === 1) same = fields.bool()
     else if (field === 2) object = fields.bytes()
     else if (field === 3) withheldBytes = fields.uint()
     else if (field === 4) damaged = fields.bool()
     else if (field === 5) watermark = fields.bytes()
+    else if (field === 6) mayLackWrites = fields.bool()
   }
-  return { kind: 'readReply', same, object, withheldBytes, damaged, watermark }
+  return { kind: 'readReply', same, object, withheldBytes, damaged, watermark, mayLackWrites }
 }
 
 function encodeReplicate(body: ReplicateRequest): Buffer {

@@ -25,6 +25,7 @@ import type { Config } from '../../config/schema.ts'
 import { ShapeKeeper } from '../../process/object-shapes.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReplicaCounts } from '../quorum.ts'
+import { isMetBy, type ReplicaFilter } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable, readOverloaded } from '../quorum-errors.ts'
 import type { ClientContext } from '../signed-context.ts'
 import { awaitHolder, maySkipHolder } from './hint-holders.ts'
@@ -80,6 +81,8 @@ export class ReadOperation {
   static readonly #shape = new ShapeKeeper()
   readonly #context: CoordinatorContext
   readonly #parts: ReadParts
+  /** The replicas that have answered although they have lost data. Null while there is none. */
+  #lossy: string[] | null = null
   readonly #key: ObjectKey
   readonly #options: ReadOptions
   readonly #deadline: ReadDeadline
@@ -286,8 +289,13 @@ export class ReadOperation {
 
   #onAnswer(replica: string, answer: ReadAnswer): void {
     if (this.#state === 'verifying') mark('an answer arrives during the peer check of a read')
-    const { selfId, isUp } = this.#context
+    const { selfId, isUp, standings } = this.#context
     if (replica === selfId) this.#nodes.noteOwnRow(answer)
+    if (
+      answer.kind === 'versions' &&
+      (replica === selfId ? standings.mayLackWrites(this.#key) : answer.mayLackWrites)
+    )
+      this.#lossy = [...(this.#lossy ?? []), replica]
     // A fallback is the last resort: any replica that is up knows more.
     const needsFallback =
       answer.kind === 'unreachable' && this.#isUndecided && !this.#tally.spares().some(isUp)
@@ -298,7 +306,9 @@ export class ReadOperation {
   #count(replica: string, answer: ReadAnswer): void {
     try {
       const decision = this.#tally.add(replica, answer, this.#plan.hasFallback(replica))
-      if (decision.kind === 'answer') this.#onQuorum(decision.versions)
+      const more = decision.kind === 'answer' && this.#reliesOnLossy() ? this.#tally.widen() : null
+      if (more !== null) this.#askIfInTime(more)
+      else if (decision.kind === 'answer') this.#onQuorum(decision.versions)
       else if (decision.kind === 'fail') this.#failQuorum(decision.timedOut)
       else if (decision.kind === 'ask') this.#askIfInTime(decision.replicas)
       this.#repairIfComplete()
@@ -306,6 +316,20 @@ export class ReadOperation {
       // Two answers that are each valid may contradict each other, and then cannot be merged.
       this.#fail(thrown)
     }
+  }
+
+  /**
+   * Whether the quorum counts a replica that has lost data, although another could take its place. A and B confirm a write,
+   * A loses its disk, and A and C would answer "not found". A read of one replica promises no overlap anyway.
+   */
+  #reliesOnLossy(): boolean {
+    const lossy = this.#lossy
+    if (lossy === null || this.#tally.answered === 1) return false
+    const { quorum } = this.#plan
+    const answered = this.#tally.replicasWith('versions')
+    const isMet = (counts: ReplicaFilter) =>
+      isMetBy(quorum, (id) => counts(id) && !lossy.includes(id))
+    return !isMet((id) => answered.includes(id)) && isMet(this.#context.isUp)
   }
 
   #onQuorum(versions: Versions, atLeast = this.#options.atLeast): void {

@@ -24,6 +24,8 @@ export interface VersionsAnswer {
   readonly objectHash: Uint8Array
   /** The name of the peer's watermark. Absent for the coordinator's own copy. */
   readonly watermark?: Uint8Array
+  /** The peer has lost data. Absent for the coordinator's own copy. */
+  readonly mayLackWrites?: boolean
 }
 
 /** Versions found for a replica: in its own row, or in a hint on another node. */

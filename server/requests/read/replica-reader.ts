@@ -157,14 +157,20 @@ export class ReplicaReader {
 
 function toAnswer(outcome: Outcome, own: VersionsAnswer | null): NodeAnswer {
   if (outcome.kind !== 'readReply') return { kind: failureOf(outcome) }
-  const { object, watermark } = outcome
+  const { object, watermark, mayLackWrites } = outcome
   if (outcome.damaged) return { kind: 'damaged' }
   if (outcome.withheldBytes > 0) return { kind: 'withheld', bytes: outcome.withheldBytes }
-  if (outcome.same) return own ?? { kind: 'failed' }
-  if (object.length === 0) return { ...absent, watermark }
+  if (outcome.same) return own ? { ...own, mayLackWrites } : { kind: 'failed' }
+  if (object.length === 0) return { ...absent, watermark, mayLackWrites }
   try {
     const versions = decodeForeignObject(object)
-    return { kind: 'versions', versions, objectHash: hashObject(versions), watermark }
+    return {
+      kind: 'versions',
+      versions,
+      objectHash: hashObject(versions),
+      watermark,
+      mayLackWrites
+    }
   } catch (thrown) {
     if (thrown instanceof DecodeError) return { kind: 'failed' }
     throw thrown

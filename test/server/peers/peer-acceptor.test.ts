@@ -39,7 +39,13 @@ class Stalled implements Connection {
 
   constructor(responseBytes: number) {
     const object = Buffer.alloc(responseBytes)
-    const read = { kind: 'readReply', same: false, withheldBytes: 0, damaged: false } as const
+    const read = {
+      kind: 'readReply',
+      same: false,
+      withheldBytes: 0,
+      damaged: false,
+      mayLackWrites: false
+    } as const
     const response: Response = { ...read, object, watermark: nothing }
     this.#acceptor = new PeerAcceptor(this, {
       routeTo: () => null,

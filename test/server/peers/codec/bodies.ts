@@ -97,6 +97,7 @@ export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record(
     {
       kind: kind('readReply'),
+      mayLackWrites: bool,
       same: bool,
       object: bytes,
       withheldBytes: uint32,
