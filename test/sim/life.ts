@@ -215,6 +215,10 @@ class Life {
   }
 
   #watchNodes(): void {
+    for (const history of this.#workload.histories.values()) {
+      const isOneDisk = () => this.#copiesLost === 1 && this.#members.dead === null
+      history.lastLossMs = () => (isOneDisk() ? this.#faults.lastLossMs : Number.POSITIVE_INFINITY)
+    }
     this.#cluster.onNodeUp = (node) => {
       this.#layouts.follow(node)
       this.#watchIngest(node)
@@ -371,10 +375,10 @@ class Life {
 
   /** Checks that replicas converge and go quiet without client traffic. */
   async #heal(): Promise<void> {
-    const { forgotten: hasForgotten, clocksSet } = this.#faults
-    const wrong = await this.#healing.judge({ hasForgotten, clocksSet })
+    const { clocksSet } = this.#faults
+    const wrong = await this.#healing.judge({ clocksSet })
     for (const { invariant, detail } of wrong) this.#violate(invariant, detail)
-    if (wrong.length === 0 && !hasForgotten) await this.#checkQuarantine()
+    if (wrong.length === 0) await this.#checkQuarantine()
   }
 
   async #checkMembership(): Promise<void> {
@@ -399,16 +403,19 @@ class Life {
       this.#workload.requests.writes.restore(node, this.#workload.histories.get(name), id)
   }
 
-  /** Checks that only superseded versions are quarantined, unless a disk has lost data. */
+  /** Checks that only superseded versions are quarantined, or those whose acknowledged copies were all lost. */
   async #checkQuarantine(): Promise<void> {
     for (const { id, replica } of this.#nodes) {
       const quarantined = await this.#cluster.settle(replica.quarantine.list(100))
       for (const { id: entry, key } of quarantined) {
         if (typeOf(key) === 'consistent') continue
+        // The other buckets have no history here, and their own checks find a lost write.
+        if (this.#faults.forgotten && bucketNameOf(key.bucket) !== bucket) continue
         const history = this.#workload.histories.get(Buffer.from(key.key).toString())
         const value =
           (await this.#cluster.settle(replica.quarantine.get(entry)))?.version.value ?? null
         if (value === null || history?.mayBeOverwritten(idOf(value))) continue
+        if (history?.mayBeLost(idOf(value), this.#copiesLost)) continue
         this.#violate('quarantine', `${id} quarantined a version that was not superseded`, history)
       }
     }

@@ -531,27 +531,6 @@ export const relayedWrites: Situation = () => ({
 /** Simulates keys written by so many incarnations that every context is truncated. */
 export const oldKeys: Situation = (drawn) => ({ ...laggingReplicas(drawn), contextEntriesMax: 0 })
 
-/** Every context is shortened, and the writes that it names vanish with a disk. */
-export const lostHeads: Situation = (drawn) => {
-  const life = { ...drawn, ...shortOutages(drawn) }
-  return {
-    ...life,
-    durationMs: 90_000,
-    clients: 4,
-    pauseMs: 100,
-    hotKeys: 60,
-    burstProbability: 0,
-    listers: 0,
-    largeValues: false,
-    loseProbability: 0,
-    latencyMaxMs: 200,
-    contextEntriesMax: 0,
-    lossyFault: 'lostDisk',
-    faults: { ...noFaults, lossy: 2 },
-    healing: { ...life.healing, intervalMs: 1000 }
-  }
-}
-
 /** Nodes go through thousands of incarnations that write, so that reports are archived all the time. */
 export const crashLoops: Situation = ({ faults, healing }) => ({
   incarnationsPerMinute: 1000,

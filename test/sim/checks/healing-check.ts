@@ -25,8 +25,6 @@ export interface HealingCheckOptions {
 }
 
 interface Ended {
-  /** A disk has lost data. */
-  readonly hasForgotten: boolean
   /** A clock has jumped, so a value collected as expired may be live again. One more round resolves this. */
   readonly clocksSet: boolean
 }
@@ -48,7 +46,7 @@ export class HealingCheck {
   }
 
   /** Runs until the cluster has healed, and reports the conditions that were not met in time. */
-  async judge({ hasForgotten, clocksSet }: Ended): Promise<readonly NotHealed[]> {
+  async judge({ clocksSet }: Ended): Promise<readonly NotHealed[]> {
     const { cluster, intervalMs } = this.#options
     const limitMs = healthyAfterMs + healthyAfterIntervals * intervalMs
     // Coordinators store hints for unanswered writes up to one request timeout later.
@@ -56,8 +54,7 @@ export class HealingCheck {
     if (clocksSet) await cluster.time.advance(intervalMs * roundIntervals)
     const obstacle = await this.#within(limitMs, () => this.#obstacle())
     if (obstacle !== null) return [{ invariant: 'convergence', detail: obstacle }]
-    // After data loss, some tombstones may never be proven.
-    const left = hasForgotten ? null : await this.#within(limitMs, () => this.#dueTombstone())
+    const left = await this.#within(limitMs, () => this.#dueTombstone())
     if (left !== null) return [{ invariant: 'collection', detail: left }]
     const stuck = await this.#within(limitMs, this.#watchRunningSessions())
     if (stuck !== null) return [{ invariant: 'convergence', detail: stuck }]

@@ -43,6 +43,8 @@ export interface ReadObservation extends ReadQuorum {
 export class KeyHistory {
   readonly name: string
   readonly events: KeyEvent[] = []
+  /** If one node has lost data, when it last did. That loss excuses nothing about later writes. */
+  lastLossMs = () => Number.POSITIVE_INFINITY
   readonly #mode: 'siblings' | 'lww'
   readonly #nowMs: () => number
   readonly #writes = new Map<WriteId, WriteRecord>()
@@ -171,10 +173,14 @@ export class KeyHistory {
   /** Whether the write may have been superseded or has expired. */
   mayBeOverwritten(id: WriteId): boolean {
     if (this.#mode === 'lww' || this.mayBeExpired(id)) return true
-    for (const { seen, kind, takesAll } of this.#writes.values()) {
-      if (seen.has(id) || (kind === 'delete' && takesAll)) return true
-    }
-    return false
+    const write = this.#writes.get(id)
+    return write !== undefined && this.#writes.values().some((other) => mayReplace(other, write))
+  }
+
+  /** Whether every replica that acknowledged the write may have lost it. */
+  mayBeLost(id: WriteId, copiesLost: number): boolean {
+    const write = this.#writes.get(id)
+    return write !== undefined && copiesLost > 0 && mostReplicas(write) <= copiesLost
   }
 
   /**
@@ -183,11 +189,10 @@ export class KeyHistory {
    */
   judgeNewness(shown: readonly WriteId[], seen: Iterable<WriteId>, copiesLost: number): string[] {
     const known = this.closure(shown)
-    const mayBeLost = (write: WriteRecord) => copiesLost > 0 && mostReplicas(write) <= copiesLost
     const isThere = (write: WriteRecord) =>
       write.kind === 'delete' ||
       known.has(write.id) ||
-      mayBeLost(write) ||
+      this.mayBeLost(write.id, copiesLost) ||
       this.#mayBeGone(write, shown)
     return [...seen]
       .flatMap((id) => this.#writes.get(id) ?? [])
@@ -199,7 +204,7 @@ export class KeyHistory {
   judgeCopies(disks: readonly (readonly WriteId[])[], copiesLost: number): string[] {
     const wrong: string[] = []
     for (const write of this.#writes.values()) {
-      const needed = mostReplicas(write) - copiesLost
+      const needed = mostReplicas(write) - copiesLost + this.#spared(write)
       if (needed <= 0) continue
       const copies = disks.filter((held) => this.#hasSeen(held, write))
       if (copies.length >= needed) continue
@@ -274,9 +279,16 @@ export class KeyHistory {
   }
 
   #mustHaveSeen(read: ReadObservation, n: number): WriteRecord[] {
-    return [...this.#writes.values()].filter(({ confirmations }) =>
-      confirmations.some((write) => write.atMs < read.invokedMs && overlaps(write, read, n))
+    return [...this.#writes.values()].filter((record) =>
+      record.confirmations.some(
+        (write) => write.atMs < read.invokedMs && overlaps(write, read, n - this.#spared(record))
+      )
     )
+  }
+
+  /** How many of the lost copies cannot have been copies of this write. */
+  #spared({ invokedMs }: WriteRecord): number {
+    return Number(invokedMs > this.lastLossMs())
   }
 
   /** Reads omit dead versions, so a dead successor explains the absence of a write. */
@@ -284,7 +296,7 @@ export class KeyHistory {
     if (this.#mayBeExpired(write)) return true
     if (this.#mode === 'lww') return this.#mayHaveLaterWinner(write, shown)
     for (const other of this.#writes.values()) {
-      if (this.#mayBeDead(other) && (other.takesAll || other.seen.has(write.id))) return true
+      if (this.#mayBeDead(other) && mayReplace(other, write)) return true
     }
     return false
   }
@@ -303,6 +315,12 @@ export class KeyHistory {
     for (const other of this.#writes.values()) if (this.#mayBeDead(other)) return true
     return false
   }
+}
+
+/** A delete without a context may remove any write that began before the delete was acknowledged. */
+function mayReplace({ seen, takesAll, confirmations }: WriteRecord, write: WriteRecord): boolean {
+  const endedMs = confirmations[0]?.atMs ?? Number.POSITIVE_INFINITY
+  return seen.has(write.id) || (takesAll && write.invokedMs <= endedMs)
 }
 
 /** Returns the largest replica count among the write's confirmations, as far as later layouts had to keep it. */

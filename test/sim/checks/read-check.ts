@@ -151,9 +151,11 @@ export class ReadCheck {
     view: KeyView,
     { invokedMs, isAnyAlone }: Asked
   ): void {
-    const { collected, violation } = this.#options
+    const { collected, violation, copiesLost, parameters } = this.#options
     // A single replica cannot detect a rolled-back row before the scrub, or an old disk while it is isolated.
-    if (view.answered <= 1 && (this.#wasRolledBack(history.name) || isAnyAlone())) return
+    const hasOldDisk = copiesLost() > 0 && parameters.lossyFault !== 'lostDisk'
+    const mayBeIsolated = hasOldDisk && hasOutages(parameters) && isAnyAlone()
+    if (view.answered <= 1 && (this.#wasRolledBack(history.name) || mayBeIsolated)) return
     for (const { value } of collected.resurrected(history.name, view.siblings, invokedMs)) {
       const id = value === null ? 'a value' : idOf(value)
       violation('resurrection', `${node.id} shows ${id}, whose tombstone was collected`, history)
@@ -238,6 +240,18 @@ export function watchUp({ id: own, peers, clock }: Node, nodes: readonly SimNode
     const elapsedMs = clock.monotonic() - startedMs
     return wereUp && others.every(({ id }) => peers.upForMs(id) >= elapsedMs)
   }
+}
+
+/** Whether the life injects any fault that can keep the victim from its peers. */
+function hasOutages(life: LifeParameters): boolean {
+  const { lossy: _lossy, clockJump: _clockJump, ...outages } = life.faults
+  const { loseProbability, pausesPerMinute, meetingsPerMinute, changesPerMinute } = life
+  const rates = [loseProbability, pausesPerMinute, meetingsPerMinute, changesPerMinute]
+  return (
+    life.replicas.length > 1 ||
+    life.replicas[0] === 1 ||
+    [...Object.values(outages), ...rates].some((rate) => rate > 0)
+  )
 }
 
 function isAlone({ id, replica, peers }: Node, replicas: readonly string[]): boolean {

@@ -1,6 +1,7 @@
 /** Scripts for keys of `siblings` and `lww` buckets. A, B and C are the replicas, and D forwards its writes to A. */
 import assert from 'node:assert/strict'
 import { partitionOf } from '../../../ring/ring-position.ts'
+import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import type { PutRequest, WriteRequest } from '../../../server/requests/data-request.ts'
 import type { ConflictMode } from '../../../storage/versions/version.ts'
@@ -32,7 +33,7 @@ async function plainKey(stage: Stage, type: ConflictMode = 'siblings') {
     }
     return stage.node(on).data.put(bucket, name, put)
   }
-  const get = async (on: string, r: 1 | 'all') => {
+  const get = async (on: string, r: QuorumSpec) => {
     const view = await sim.settle(stage.node(on).data.get(bucket, name, { r }))
     return { ...view, context: view.context ?? undefined }
   }
@@ -174,6 +175,34 @@ export const plainWriteScripts = {
       await assert.rejects(key.remove('B', { context }), { code: 'stale' })
       await key.remove('B', { context: (await key.get('B', 'all')).context })
       await key.expect()
+    }
+  },
+
+  'a hint arrives long after an lww delete': {
+    ...fourNodes,
+    async play(stage) {
+      const key = await plainKey(stage, 'lww')
+      await stage.cluster.cut([stage.id('D')], [...'ABC'].map(stage.id))
+      await key.put('D', 'deleted', { w: 1, sloppy: true })
+      await stage.wait(1000)
+      await key.remove('A', { w: 'all' })
+      await stage.repair('ABC')
+      stage.cluster.sim.network.healAll()
+      await stage.repair(everyNode)
+      await key.expect()
+      assert.deepEqual(key.heldBy('A'), [])
+    }
+  },
+
+  'a wiped replica and a stale one make a quorum': {
+    settings: ['readRepair.mode=off'],
+    async play(stage) {
+      const key = await plainKey(stage)
+      stage.only('AC')
+      await key.put('A', 'acknowledged')
+      stage.only(everyNode)
+      await stage.restart('A', new Map())
+      for (const on of 'AB') assert.equal((await key.get(on, 'quorum')).state, 'found')
     }
   },
 

@@ -32,6 +32,8 @@ export class FaultInjector {
   #lostUnsynced = false
   /** A disk has lost data that was synced. */
   lostSynced = false
+  /** The victim has lost no data after this time. */
+  lastLossMs = 0
   /** A clock has jumped. Peers use its earlier readings until their next session with that node. */
   clocksSet = false
   /** The number of silently corrupted rows. */
@@ -68,7 +70,7 @@ export class FaultInjector {
     this.#repeat(faults.clockJump, () => this.#jumpClock())
     this.#repeat(faults.diskError, () => this.#breakDisk())
     this.#repeat(faults.diskFull, () => this.#fillDisk())
-    this.#repeat(faults.lossy, () => this.#forget())
+    this.#repeat(faults.lossy, () => this.#isolateAndForget())
     this.#repeat(scarcePerMinute, () => this.#fillSome(), this.#space)
     this.#repeat(this.#parameters.incarnationsPerMinute, () => this.#renewIncarnation())
     this.#repeat(pausesPerMinute, () => this.#pause(this.#anyNode()))
@@ -344,8 +346,21 @@ export class FaultInjector {
     })
   }
 
+  /** A victim that is cut off before it loses its disk takes the only copies of some writes along. */
+  #isolateAndForget(): void {
+    const { lossyFault, faults } = this.#parameters
+    if (lossyFault !== 'lostDisk' || faults.split === 0) return this.#forget()
+    this.note(`${this.#victim.id} is cut off`)
+    this.cutBetween(
+      [this.#victim],
+      this.#cluster.nodes.filter((node) => node !== this.#victim)
+    )
+    this.#after(0, 8000, () => this.#stopped || this.#forget())
+  }
+
   /** Makes the victim lose synced data. */
   #forget(): void {
+    this.lastLossMs = this.#cluster.time.nowMs
     const victim = this.#victim
     switch (this.#parameters.lossyFault) {
       case 'none':
@@ -405,6 +420,7 @@ export class FaultInjector {
 
   /** Call it before a row of the victim is corrupted. */
   noteTampering(what: string): void {
+    this.lastLossMs = this.#cluster.time.nowMs
     this.note(`on ${this.#victim.id}, ${what}`)
     this.lostSynced = true
     this.tampered++

@@ -161,6 +161,32 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'lww-tombstone-ignores-hints',
+    rule: 'An lww tombstone waits while a fallback may hold a hint.',
+    caughtBy: ['script'],
+    script: 'a hint arrives long after an lww delete',
+    edits: [
+      {
+        file: 'repair/tombstones/expire-and-collect.ts',
+        find: 'return wait.awaitsHints',
+        replace: 'return false'
+      }
+    ]
+  },
+  {
+    name: 'wiped-replica-makes-a-quorum',
+    rule: 'A read asks another replica beside one that has lost data.',
+    caughtBy: ['script'],
+    script: 'a wiped replica and a stale one make a quorum',
+    edits: [
+      {
+        file: 'server/requests/read/read-operation.ts',
+        find: 'if (lossy === null ||',
+        replace: 'if (true ||'
+      }
+    ]
+  },
+  {
     name: 'waits-for-silent-coordinator',
     rule: 'A forwarded write goes on with another replica if the first is silent.',
     caughtBy: ['silent node'],
