@@ -126,7 +126,6 @@ export const ruleScripts = {
   },
 
   'a version of a failed round is not taken for chosen': {
-    settings: ['repair.scrubPeriodMs=0'],
     async play(s) {
       await s.run('A', 'put')
       const { store } = s.node('A')
