@@ -1,3 +1,4 @@
+import { clockOffsetMsMaxOf } from './faults/wrong-clocks.ts'
 import { ReplicaPlacement } from './workload/replica-placement.ts'
 import { SeededRandom } from './world/seeded-random.ts'
 import type { SimClusterOptions } from './world/sim-cluster.ts'
@@ -168,7 +169,7 @@ export function drawParameters(seed: number): LifeParameters {
     latencyMaxMs: random.pick([2, 10, 50, 200]),
     diskMaxMs: random.pick([0.5, 5, 50]),
     rowCacheBytes: new SeededRandom(seed).fork('row cache').pick([0, 2048, 16_384]),
-    clockOffsetMaxMs: random.pick([0, 100, 60_000]),
+    clockOffsetMaxMs: random.pick([0, 0, 0, 100, 100, 60_000]),
     driftPpmMax: random.pick([0, 200]),
     contextEntriesMax: new SeededRandom(seed).fork('contexts').pick([36, 36, 36, 3, 1, 0]),
     loseProbability: sometimes(random, 0.3, 0.02),
@@ -210,7 +211,7 @@ function drawFaults(random: SeededRandom, lossyFault: LossyFault): FaultRates {
     cut: sometimes(random, 0.5, 3),
     split: sometimes(random, 0.3, 1),
     clog: sometimes(random, 0.3, 2),
-    clockJump: sometimes(random, 0.3, 1),
+    clockJump: sometimes(random, 0.6, 8),
     diskError: sometimes(random, 0.2, 1),
     diskFull: sometimes(random, 0.2, 1),
     lossy: lossyFault === 'none' ? 0 : random.between(0.5, 4)
@@ -326,7 +327,7 @@ export function clusterOptionsOf(parameters: LifeParameters): SimClusterOptions 
     latencyMs: { minMs: Math.min(0.2, latencyMaxMs / 10), maxMs: latencyMaxMs },
     diskMs: { min: 0.05, max: diskMaxMs },
     readMsMax: diskMaxMs / 4,
-    clockOffsetMsMax: parameters.clockOffsetMaxMs,
+    clockOffsetMsMax: clockOffsetMsMaxOf(parameters),
     driftPpmMax: parameters.driftPpmMax,
     contextEntriesMax: parameters.contextEntriesMax
   }

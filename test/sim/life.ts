@@ -189,7 +189,7 @@ class Life {
       cluster: this.#cluster,
       watchers: this.#parameters.watchers,
       keys: [...histories.keys()],
-      hasLostData: () => this.#faults.forgotten || this.#faults.clocksSet,
+      hasLostData: () => this.#faults.forgotten || this.#faults.clocks.haveMovedTime,
       violation: (detail, key = '') => this.#violate('watch', detail, histories.get(key))
     })
   }
@@ -367,16 +367,15 @@ class Life {
 
   /** A damaged disk or a second cluster would be a second fault. */
   async #brokenPromise() {
-    const { clockOffsetMaxMs, driftPpmMax } = this.#parameters
+    const { clockOffsetMaxMs, driftPpmMax, faults } = this.#parameters
     if (this.#faults.lostSynced || this.#faults.tampered > 0 || this.#other !== null) return null
-    const hasExactClocks = clockOffsetMaxMs === 0 && driftPpmMax === 0 && !this.#faults.clocksSet
+    const hasExactClocks = clockOffsetMaxMs === 0 && driftPpmMax === 0 && faults.clockJump === 0
     return brokenPromise(this.#cluster, hasExactClocks)
   }
 
   /** Checks that replicas converge and go quiet without client traffic. */
   async #heal(): Promise<void> {
-    const { clocksSet } = this.#faults
-    const wrong = await this.#healing.judge({ clocksSet })
+    const wrong = await this.#healing.judge({ clocksSet: this.#faults.clocks.haveMovedTime })
     for (const { invariant, detail } of wrong) this.#violate(invariant, detail)
     if (wrong.length === 0) await this.#checkQuarantine()
   }

@@ -338,6 +338,30 @@ export const skewedClocks: Situation = (drawn) => ({
   clockOffsetMaxMs: 60_000
 })
 
+/** The clock of one node of three is wrong. Values and leases expire, and replicas miss writes under last-write-wins. */
+export const oneWrongClock: Situation = () => ({
+  ...longAndBusy,
+  durationMs: 20_000,
+  nodes: 3,
+  replicas: [3],
+  partitions: 8,
+  mode: 'lww',
+  hotKeys: 2,
+  coldKeys: 8,
+  clients: 3,
+  pauseMs: 400,
+  expiring: 0.5,
+  ttlSecondsMax: 5,
+  commandsPerMinute: 400,
+  patchesPerMinute: 0,
+  meetingsPerMinute: 0,
+  heartbeatMs: 1000,
+  latencyMaxMs: 10,
+  clockOffsetMaxMs: 0,
+  lossyFault: 'none',
+  faults: { ...noFaults, clockJump: 30, split: 3, crash: 6 }
+})
+
 /** Like `deletedKeys`, but replicas miss deletes, whose tombstones have no grace period. */
 export const missedDeletes: Situation = (drawn) => {
   const life = { ...drawn, ...deletedKeys(drawn) }

@@ -25,7 +25,7 @@ export interface HealingCheckOptions {
 }
 
 interface Ended {
-  /** A clock has jumped, so a value collected as expired may be live again. One more round resolves this. */
+  /** Several clocks have jumped, so a value collected as expired may be live again. One more round resolves this. */
   readonly clocksSet: boolean
 }
 

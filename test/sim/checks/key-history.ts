@@ -12,8 +12,8 @@ export interface WriteRecord {
   /** A delete without a context supersedes every version on the coordinator. */
   readonly takesAll: boolean
   readonly invokedMs: number
-  /** The earliest expiry by any node's clock. Absent if the write never expires. */
-  readonly expiresFromMs?: number
+  /** Absent if the write never expires. */
+  readonly ttlMs?: number
   readonly node: string
   /** Starts with the write's own acknowledgement. Empty if the outcome is unknown. */
   readonly confirmations: Confirmation[]
@@ -47,14 +47,17 @@ export class KeyHistory {
   lastLossMs = () => Number.POSITIVE_INFINITY
   readonly #mode: 'siblings' | 'lww'
   readonly #nowMs: () => number
+  readonly #toleranceMs: number
+  readonly #restored = new Set<WriteId>()
   readonly #writes = new Map<WriteId, WriteRecord>()
   readonly #closures = new WeakMap<readonly WriteId[], ReadonlySet<WriteId>>()
 
-  /** `nowMs` is needed only for expiring writes. */
-  constructor(name: string, mode: 'siblings' | 'lww', nowMs: () => number = () => 0) {
+  /** `nowMs` is the true time. Expiry and the winner under last-write-wins may differ from it by `toleranceMs`. */
+  constructor(name: string, mode: 'siblings' | 'lww', nowMs: () => number = () => 0, toleranceMs = Number.POSITIVE_INFINITY) {
     this.name = name
     this.#mode = mode
     this.#nowMs = nowMs
+    this.#toleranceMs = toleranceMs
   }
 
   get writes(): Iterable<WriteRecord> {
@@ -68,7 +71,7 @@ export class KeyHistory {
   begin(record: WriteRecord): void {
     this.#writes.set(record.id, record)
     const what = record.takesAll ? 'delete all' : record.kind
-    const expiry = record.expiresFromMs === undefined ? '' : ', which expires'
+    const expiry = record.ttlMs === undefined ? '' : ', which expires'
     this.note(
       record.invokedMs,
       `${record.node}: ${what} ${record.id}${expiry}, having seen ${list(record.seen)}`
@@ -110,6 +113,7 @@ export class KeyHistory {
   /** Records that a quarantined value was restored with a quorum. Its former successors have not seen the new write. */
   restore(id: WriteId, confirmation: Confirmation): void {
     this.note(confirmation.atMs, `${id} is restored`)
+    this.#restored.add(id)
     for (const [later, write] of this.#writes) {
       const seen = new Set(write.seen)
       if (seen.delete(id)) this.#writes.set(later, { ...write, seen })
@@ -139,6 +143,7 @@ export class KeyHistory {
       ...this.#phantomWrites(read),
       ...this.#overwrittenBeside(read),
       ...this.#missing(read, n),
+      ...this.#outlived(read),
       ...this.#resurrected(read, n)
     ]
   }
@@ -149,7 +154,7 @@ export class KeyHistory {
     if (!isNamed) return this.#missing(observed, n)
     const met = this.#mustHaveSeen(observed, n)
     const mayBeShown = ({ id, kind }: WriteRecord) =>
-      kind === 'put' && !met.some((write) => this.#supersedes(write, id))
+      kind === 'put' && !this.#hasExpired(id, read.invokedMs) && !met.some((write) => this.#supersedes(write, id))
     return [...this.#writes.values()].some(mayBeShown) ? [] : ['is listed but has no value']
   }
 
@@ -164,7 +169,7 @@ export class KeyHistory {
     return this.judge(read, replicas + copiesLost)
   }
 
-  /** Whether the write may have expired by any node's clock. */
+  /** Whether the write may have expired. */
   mayBeExpired(id: WriteId): boolean {
     const write = this.#writes.get(id)
     return write !== undefined && this.#mayBeExpired(write)
@@ -271,11 +276,33 @@ export class KeyHistory {
     const wrong: string[] = []
     for (const write of this.#mustHaveSeen(read, n)) {
       for (const id of read.shown) {
-        if (this.#supersedes(write, id))
+        if (this.#supersedes(write, id) || this.#isClearlyLater(write, id))
           wrong.push(`shows ${id}, which ${write.kind} ${write.id} had overwritten`)
       }
     }
     return wrong
+  }
+
+  #outlived({ shown, invokedMs }: ReadObservation): string[] {
+    return shown
+      .filter((id) => Number.isFinite(invokedMs) && this.#hasExpired(id, invokedMs))
+      .map((id) => `shows ${id}, which has expired`)
+  }
+
+  #hasExpired(id: WriteId, atMs: number): boolean {
+    const ttlMs = this.#writes.get(id)?.ttlMs
+    return ttlMs !== undefined && this.#latestTimeOf(id) + ttlMs < atMs
+  }
+
+  /** Whether `write` must win under last-write-wins, because it began well after `id` was acknowledged. */
+  #isClearlyLater(write: WriteRecord, id: WriteId): boolean {
+    return this.#mode === 'lww' && this.#latestTimeOf(id) < write.invokedMs
+  }
+
+  /** The latest time that the cluster may have given a write. A restore writes the value anew. */
+  #latestTimeOf(id: WriteId): number {
+    const acknowledged = this.#restored.has(id) ? undefined : this.#writes.get(id)?.confirmations[0]
+    return (acknowledged?.atMs ?? Number.POSITIVE_INFINITY) + this.#toleranceMs
   }
 
   #mustHaveSeen(read: ReadObservation, n: number): WriteRecord[] {
@@ -305,14 +332,14 @@ export class KeyHistory {
     return write.kind === 'delete' || this.#mayBeExpired(write)
   }
 
-  #mayBeExpired({ expiresFromMs }: WriteRecord): boolean {
-    return expiresFromMs !== undefined && expiresFromMs <= this.#nowMs()
+  #mayBeExpired({ invokedMs, ttlMs }: WriteRecord): boolean {
+    return ttlMs !== undefined && invokedMs + ttlMs - this.#toleranceMs <= this.#nowMs()
   }
 
-  /** Under last-write-wins, clocks pick the winner. The read must return a value unless the winner may be dead. */
+  /** Under last-write-wins, a write loses only to one that is not clearly earlier. The read omits a dead winner. */
   #mayHaveLaterWinner(write: WriteRecord, shown: readonly WriteId[]): boolean {
-    if (shown.some((id) => !this.#supersedes(write, id))) return true
-    for (const other of this.#writes.values()) if (this.#mayBeDead(other)) return true
+    if (shown.some((id) => !this.#supersedes(write, id) && !this.#isClearlyLater(write, id))) return true
+    for (const other of this.#writes.values()) if (this.#mayBeDead(other) && !this.#isClearlyLater(write, other.id)) return true
     return false
   }
 }

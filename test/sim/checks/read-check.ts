@@ -1,3 +1,4 @@
+import { hasTrueTime, timeToleranceMs } from '../faults/wrong-clocks.ts'
 import { majority } from '../../../ring/replication.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
@@ -17,8 +18,6 @@ import type { LayoutHistory, RequestLayouts } from './layout-history.ts'
 
 /** The longest transit time of a request between nodes. */
 const transitMsMax = 2000
-/** Longer than any life. */
-const driftingMs = 3_600_000
 
 /** The state at the start of a request. */
 export interface Asked {
@@ -47,8 +46,6 @@ export interface CheckOptions {
 
 /** Checks each answer that shows a key against the key's history. */
 export class ReadCheck {
-  /** The maximum clock skew between two nodes. */
-  readonly clocksApartMs: number
   readonly #options: CheckOptions
   readonly #conditions: Conditions
 
@@ -56,10 +53,6 @@ export class ReadCheck {
   constructor(options: CheckOptions, conditions: Conditions) {
     this.#options = options
     this.#conditions = conditions
-    const { clockOffsetMaxMs, driftPpmMax, faults } = options.parameters
-    const driftMs = (2 * driftPpmMax * driftingMs) / 1e6
-    this.clocksApartMs =
-      faults.clockJump > 0 ? Number.POSITIVE_INFINITY : 2 * clockOffsetMaxMs + driftMs
   }
 
   /** Records the state at the start of a request. */
@@ -162,14 +155,14 @@ export class ReadCheck {
     }
   }
 
-  /** Checks that a node returns no value expired by its own clock, unless clocks jump. */
+  /** Checks that a node returns no value that has expired by its own time. `KeyHistory` judges by the true time. */
   #checkExpired(
     { id }: Node,
     history: KeyHistory,
     { siblings }: KeyView,
     { clockMs }: Asked
   ): void {
-    if (this.#options.parameters.faults.clockJump > 0) return
+    if (!hasTrueTime(this.#options.parameters)) return
     for (const { expiresAtMs } of siblings) {
       if (expiresAtMs === 0 || expiresAtMs > clockMs) continue
       const detail = `${id} shows a value that expired ${clockMs - expiresAtMs} ms before the request`
@@ -184,7 +177,7 @@ export class ReadCheck {
       const givenUpMs = history.givenUpMs(id)
       if (givenUpMs === null) continue
       const lateMs = timeMs - wallClockStartMs - givenUpMs
-      if (lateMs <= this.clocksApartMs + transitMsMax) continue
+      if (lateMs <= timeToleranceMs(this.#options.parameters) + transitMsMax) continue
       const detail = `${node} shows ${id}, which was applied ${lateMs} ms after its client gave up`
       this.#options.violation('late', detail, history)
     }

@@ -44,13 +44,8 @@ export class WriteCheck {
     ttlSeconds?: number,
     id = this.nextId()
   ): WriteRecord {
-    // The clocks of nodes count whole milliseconds.
-    const expiresFromMs =
-      ttlSeconds === undefined
-        ? {}
-        : { expiresFromMs: this.#nowMs - 1 + ttlSeconds * 1000 - this.#reads.clocksApartMs }
     const record: WriteRecord = {
-      ...expiresFromMs,
+      ...(ttlSeconds !== undefined && { ttlMs: ttlSeconds * 1000 }),
       id,
       kind,
       seen,

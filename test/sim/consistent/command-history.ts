@@ -64,19 +64,21 @@ export class CommandHistory {
   readonly events: FaultEvent[] = []
   /** The value after the latest answer. A `swap` expects it. */
   lastValue = ''
-  /** The expiry of each value that a replica has collected without a tombstone, in a life with wrong clocks. */
+  /** The expiry of each value that a replica has collected without a tombstone, in a life with several wrong clocks. */
   readonly collectedExpiries = new Set<number>()
   /** Called when a command starts, and before its answer is recorded. */
   onBusy: () => void = () => {}
   readonly #cluster: SimCluster
   readonly #skewMs: number
   readonly #operations: Operation[] = []
+  /** By token: when an acknowledged lease must have ended. */
+  readonly #leaseEndsMs = new Map<string, number>()
   #lastMs = 0
   #isExcused = false
   /** When the timeout of each command without a result ends. */
   readonly #deadlinesMs = new Map<Operation, number>()
 
-  /** Two clocks differ by no more than `skewMs`. */
+  /** A lease may end up to `skewMs` before or after its true end. */
   constructor(cluster: SimCluster, name: string, skewMs: number) {
     const bucket = storedBucket(consistentBucket, { number: 1, type: 'consistent' })
     this.name = name
@@ -118,6 +120,7 @@ export class CommandHistory {
     const command = kind === 'get' ? readVersion : { change: simulatedChange, argument }
     try {
       this.#record(operation, await node.requests.commands.run(this.key, command, timeoutMs))
+      if (kind === 'lease') this.#leaseEndsMs.set(token, this.#lastMs + ttlMs + this.#skewMs)
       return null
     } catch (thrown) {
       const error = AnnealError.from(thrown)
@@ -135,7 +138,7 @@ export class CommandHistory {
 
   /** Says what is wrong with the history so far, or returns null. */
   judge(): string | null {
-    const wrong = whyNotLinearizable(this.#operations)
+    const wrong = whyNotLinearizable(this.#operations) ?? this.#overdueLease()
     return wrong && `${this.name} in partition ${this.partition}: ${wrong}`
   }
 
@@ -144,6 +147,15 @@ export class CommandHistory {
     this.#lastMs = Math.max(this.#lastMs + 1e-6, this.#cluster.time.nowMs)
     this.events.push({ atMs: this.#lastMs, text })
     return this.#lastMs
+  }
+
+  #overdueLease(): string | null {
+    for (const { token, startMs, outcome } of this.#operations) {
+      const first = typeof outcome === 'string' ? '' : `${outcome.seen.split(',')[0]},`
+      const lateMs = startMs - (this.#leaseEndsMs.get(first) ?? startMs)
+      if (lateMs > 0) return `${token} has found the lease ${first} ${lateMs} ms after its end`
+    }
+    return null
   }
 
   #record(operation: Operation, { result, revision, expiresAtMs, proposer }: CommandReply): void {

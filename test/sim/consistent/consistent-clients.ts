@@ -1,3 +1,4 @@
+import { hasTrueTime, timeToleranceMs } from '../faults/wrong-clocks.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { versionsOf } from '../checks/disk-inspection.ts'
 import type { FaultInjector } from '../faults/fault-injector.ts'
@@ -42,7 +43,6 @@ const hotCommands = 30
 const timeoutsMs = [20, 300, 2000, 5000, 5000, 5000]
 /** How far an answer may exceed its timeout. Each hop waits a little for a late answer. */
 const lateMsMax = 250
-const driftMsMax = 500
 const largeBytes = 6000
 const settleMs = 120_000
 const patientMs = 30_000
@@ -64,11 +64,9 @@ export class ConsistentClients {
     const { cluster, parameters, faults } = options
     this.#options = options
     this.#random = cluster.random.fork('commands')
-    const offsetMs =
-      parameters.faults.clockJump > 0 ? Number.POSITIVE_INFINITY : parameters.clockOffsetMaxMs
     this.#histories = Array.from(
       { length: parameters.commandsPerMinute > 0 ? keys : 0 },
-      (_, i) => new CommandHistory(cluster, `c${i}`, 2 * offsetMs + driftMsMax)
+      (_, i) => new CommandHistory(cluster, `c${i}`, timeToleranceMs(parameters))
     )
     this.#losses = new SilentLosses(cluster, this.#histories, faults.victim)
     this.#rowFaults =
@@ -94,7 +92,7 @@ export class ConsistentClients {
     const history = this.#histories.find(({ key }) => key.id === rowId)
     if (history === undefined) return
     history.note('a replica collects the row')
-    if (parameters.faults.clockJump === 0 && parameters.clockOffsetMaxMs === 0) return
+    if (hasTrueTime(parameters)) return
     for (const { expiresAtMs } of versionsOf(history.key.row, before))
       if (expiresAtMs > 0) history.collectedExpiries.add(expiresAtMs)
   }

@@ -11,7 +11,7 @@ export interface Operation {
   readonly token: string
   readonly expected: string
   readonly startMs: number
-  /** Before this time, no clock can show that the operation's value has expired. */
+  /** The operation's value must not expire before this time. */
   readonly lastsUntilMs: number
   outcome: Answer | 'unknown' | 'not applied'
 }

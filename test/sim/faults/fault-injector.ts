@@ -1,3 +1,4 @@
+import { WrongClocks } from './wrong-clocks.ts'
 import { keyOf, newRow } from '../../storage/open-store.ts'
 import { drawSettings, type LifeParameters } from '../life-parameters.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
@@ -34,8 +35,7 @@ export class FaultInjector {
   lostSynced = false
   /** The victim has lost no data after this time. */
   lastLossMs = 0
-  /** A clock has jumped. Peers use its earlier readings until their next session with that node. */
-  clocksSet = false
+  readonly clocks: WrongClocks
   /** The number of silently corrupted rows. */
   tampered = 0
 
@@ -47,6 +47,7 @@ export class FaultInjector {
     this.#space = cluster.random.fork('space')
     this.#calls = cluster.random.fork('calls')
     this.#victim = this.#random.pick(cluster.nodes)
+    this.clocks = new WrongClocks(cluster, parameters, (text) => this.note(text))
   }
 
   /** The only node whose disk loses synced data. A lost disk takes the other processes of its host along. */
@@ -67,7 +68,7 @@ export class FaultInjector {
     this.#repeat(faults.cut, () => this.#cut())
     this.#repeat(faults.split, () => this.#split())
     this.#repeat(faults.clog, () => this.#clog())
-    this.#repeat(faults.clockJump, () => this.#jumpClock())
+    this.#repeat(faults.clockJump, () => this.clocks.strike())
     this.#repeat(faults.diskError, () => this.#breakDisk())
     this.#repeat(faults.diskFull, () => this.#fillDisk())
     this.#repeat(faults.lossy, () => this.#isolateAndForget())
@@ -84,6 +85,7 @@ export class FaultInjector {
     const { network, nodes } = this.#cluster
     network.faults.lose = 0
     network.healAll()
+    this.clocks.heal()
     for (const a of nodes) {
       a.resume()
       a.disk.heal()
@@ -280,14 +282,6 @@ export class FaultInjector {
   #latency(factor: number) {
     const maxMs = this.#parameters.latencyMaxMs * factor
     return { minMs: Math.min(0.2, maxMs / 10), maxMs }
-  }
-
-  #jumpClock(): void {
-    const node = this.#anyNode()
-    const byMs = Math.floor(this.#random.between(-120_000, 120_000))
-    this.note(`the clock of ${node.id} jumps by ${byMs} ms`)
-    node.jumpClock(byMs)
-    this.clocksSet = true
   }
 
   #breakDisk(): void {

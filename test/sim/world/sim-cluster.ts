@@ -73,7 +73,6 @@ export class SimCluster {
     this.network = beside?.network ?? new SimNetwork({ time, random, ...latency })
     const network = this.network
     const peerAddress = (index: number) => addressOf(this.place, index, 9801)
-    const draw = random.fork('nodes')
     const { seedNames = [] } = options
     const named = Map.groupBy(seedNames.keys(), (i) => seedNames[i] ?? '')
     for (const [name, indices] of named) network.alias(name, ...indices.map(peerAddress))
@@ -101,6 +100,8 @@ export class SimCluster {
         writeMs: diskMs,
         readMsMax: options.readMsMax ?? 0
       })
+      // The processes of a host share its clock.
+      const draw = random.fork(`clock/${options.hosts?.[i] ?? i}`)
       const offsetMs = Math.floor(draw.between(-1, 1) * (options.clockOffsetMsMax ?? 0))
       const driftPpm = Math.floor(draw.between(-1, 1) * (options.driftPpmMax ?? 0))
       const configWith = (changed: readonly string[]) => {
