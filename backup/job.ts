@@ -18,7 +18,9 @@ const estimateAfterMs = 1000
 export class Job {
   readonly id = randomBytes(8).toString('hex')
   readonly action: Action
-  readonly startedMs = Date.now()
+  /** The cluster's time, if the job runs on a node. */
+  readonly nowMs: () => number
+  readonly startedMs: number
   target = ''
   /** The id of the backup, once it is known. A create sets it when the manifest is written. */
   backup: string | null = null
@@ -47,8 +49,10 @@ export class Job {
   #phaseStartedMs = 0
   #finishedMs: number | null = null
 
-  constructor(action: Action, bytesPerSecondMax = Number.POSITIVE_INFINITY) {
+  constructor(action: Action, nowMs: () => number, bytesPerSecondMax = Number.POSITIVE_INFINITY) {
     this.action = action
+    this.nowMs = nowMs
+    this.startedMs = nowMs()
     this.#bytesPerSecondMax = bytesPerSecondMax
   }
 
@@ -72,7 +76,7 @@ export class Job {
       this.reason = messageOf(this.signal.aborted ? this.signal.reason : thrown)
       if (this.#phase === 'restoring') this.reason += `; ${this.#restoredSoFar}`
     }
-    this.#finishedMs = Date.now()
+    this.#finishedMs = this.nowMs()
   }
 
   get #restoredSoFar(): string {

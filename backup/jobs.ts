@@ -188,7 +188,7 @@ export class Jobs {
         `${runningMax} backup jobs run on this node; wait for one`
       )
     }
-    const job = new Job(action, request.maxBytesPerSecond)
+    const job = new Job(action, this.#options.destination.nowMs, request.maxBytesPerSecond)
     const archive = this.#open(action, request, job.signal)
     job.target = archive.target.name
     if (!archive.envelope.isEncrypted && this.#options.settings.key !== null) {

@@ -60,14 +60,15 @@ export class Schedule {
 
   constructor(options: ScheduleOptions) {
     this.#options = options
-    this.#startedMs = options.clock.now()
+    this.#startedMs = options.clock.monotonic()
   }
 
   /** The time since the latest complete backup began. Without one, the uptime if there is a schedule, or else null. */
   get ageMs(): number | null {
     const { clock, plan } = this.#options
-    const sinceMs = this.#lastMs('latest') || (plan === null ? null : this.#startedMs)
-    return sinceMs === null ? null : Math.max(0, clock.now() - sinceMs)
+    const sinceMs = this.#lastMs('latest')
+    if (sinceMs > 0) return Math.max(0, clock.now() - sinceMs)
+    return plan === null ? null : clock.monotonic() - this.#startedMs
   }
 
   start(): void {

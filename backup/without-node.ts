@@ -13,7 +13,7 @@ export function listHere(access: Access): Promise<BackupList> {
 export function verifyHere(
   request: Access & { readonly backup?: string; readonly maxBytesPerSecond?: number }
 ): Job {
-  const job = new Job('verify', request.maxBytesPerSecond)
+  const job = new Job('verify', Date.now, request.maxBytesPerSecond)
   const archive = openArchive(request, job.signal)
   job.target = archive.target.name
   void job.run(() => verifyBackups({ archive, job, courtesy: noCourtesy }, request.backup))

@@ -1,10 +1,17 @@
 /** The ports through which a node gets time, randomness and the network. The simulator substitutes its own. */
 
 export interface Clock {
-  /** Wall-clock time in milliseconds since 1970; may jump in both directions. */
+  /** Milliseconds since 1970; may jump in both directions. The parts of a node get the cluster's time here. */
   now(): number
   /** Milliseconds since an arbitrary start; never goes back. */
   monotonic(): number
+}
+
+/** One run of the machine, during which all processes share a monotonic clock. */
+export interface Boot {
+  readonly id: string
+  /** The machine's monotonic clock at the zero of `Clock.monotonic`. */
+  readonly uptimeMs: number
 }
 
 export type TimerHandle = object

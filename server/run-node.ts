@@ -34,7 +34,7 @@ import { readAheadOf } from './process/read-ahead.ts'
 import { reloadCache, saveCache } from './process/saved-cache.ts'
 import { onReloadSignal, stopOnSignals } from './process/signals.ts'
 import type { SupervisorLink } from './process/supervisor-link.ts'
-import { systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
+import { systemBoot, systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
 import { openTracing, type Tracing } from './process/tracing.ts'
 import { type UsageProbe, usageProbe } from './process/usage.ts'
 import { RedisListener } from './redis/redis-server.ts'
@@ -202,6 +202,7 @@ function portsOf(
     eventLoopDelayMs: parts.eventLoopDelayMs,
     transport: createGrpcTransport({ messageBytesMax, keepaliveMs, tls: parts.tls.peer }),
     clock: systemClock,
+    boot: systemBoot(),
     timers: systemTimers,
     random: systemRandom,
     release: packageVersion,

@@ -51,7 +51,7 @@ async function expiredAmong(
 ) {
   const spare = new Set(notKept(own.filter(isGood), keep))
   const expired = notKept(own, keep).filter((one) => spare.has(one) || !isGood(one))
-  const pinned = new Set((await readPins(target)).map(({ backup }) => backup))
+  const pinned = new Set((await readPins(target, job.nowMs())).map(({ backup }) => backup))
   for (const { id } of expired.filter(({ id }) => pinned.has(id))) {
     job.note(
       `backup ${id} is kept for up to ${pinDays} days, because a restore of it is unfinished`

@@ -117,7 +117,7 @@ async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
   }
   // The id has the current time, not the job's start. Otherwise a stalled run that began in the same second would
   // overwrite this manifest, and then delete it.
-  const id = backupId(backupNumber, Date.now())
+  const id = backupId(backupNumber, job.nowMs())
   const stored = new StoredLeaves(partitions)
   await stored.load(archive, run.full ? null : await previousOf(run, catalog), backupNumber, job)
   const beforeWrite = () => lock.confirm()
@@ -145,7 +145,7 @@ async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
     content.packs.filter(({ name }) => numberOf(name) === backupNumber)
   )
   job.counts.rows = content.rows
-  const times = { startedMs: job.startedMs, finishedMs: Date.now() }
+  const times = { startedMs: job.startedMs, finishedMs: job.nowMs() }
   const missingNodes = [...missing].sort().slice(0, missingNodesMax)
   return {
     format: 1,

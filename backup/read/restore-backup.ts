@@ -127,9 +127,11 @@ export class Restore {
     let reader = checked
     const pin = { backup: manifest.id, clusterId: this.#destination.clusterId() }
     if (!dryRun) {
-      this.#isRepeat = (await readPins(archive.target)).some((other) => this.#isOwn(other))
+      this.#isRepeat = (await readPins(archive.target, this.#destination.nowMs())).some((other) =>
+        this.#isOwn(other)
+      )
       // The target may be read-only.
-      await writePin(archive.target, pin).catch(() => {})
+      await writePin(archive.target, this.#destination.nowMs(), pin).catch(() => {})
       job.enter('restoring')
       await this.#destination.beginEra(ballot, into)
     }
@@ -139,7 +141,7 @@ export class Restore {
     this.#checkIntact(manifest, reader)
     if (job.counts.failed > 0) throw backupFailed(`this cluster refused ${job.counts.failed} keys`)
     const isOver = (other: Pin) => other.backup === pin.backup && this.#isOwn(other)
-    if (!dryRun) await removePins(archive.target, isOver).catch(() => {})
+    if (!dryRun) await removePins(archive.target, this.#destination.nowMs(), isOver).catch(() => {})
   }
 
   /** Checks and counts. Returns the saved properties of the buckets that the request concerns, and the highest ballot. */
@@ -207,7 +209,7 @@ export class Restore {
     const manifest = await openBackup(archive, ids.at(-1) ?? '')
     if (this.#request.backup !== undefined) return manifest
     // The schedule may have backed up what an interrupted restore had written so far.
-    const pins = await readPins(archive.target)
+    const pins = await readPins(archive.target, this.#destination.nowMs())
     const unfinished = pins.find((pin) => this.#isOwn(pin) && pin.backup !== manifest.id)
     if (unfinished !== undefined) {
       throw backupFailed(

@@ -19,26 +19,30 @@ export interface Pin {
 }
 
 /** Writes a pin. Errors, also of the other functions: `backup_failed`. */
-export function writePin(target: Target, { backup, clusterId }: Pin): Promise<void> {
-  return target.write(`locks/restore.${backup}.${clusterId}.${Date.now()}`)
+export function writePin(target: Target, nowMs: number, { backup, clusterId }: Pin): Promise<void> {
+  return target.write(`locks/restore.${backup}.${clusterId}.${nowMs}`)
 }
 
 /** Returns the pins that have not expired. */
-export async function readPins(target: Target): Promise<Pin[]> {
-  return (await allPins(target)).filter(({ isExpired }) => !isExpired)
+export async function readPins(target: Target, nowMs: number): Promise<Pin[]> {
+  return (await allPins(target, nowMs)).filter(({ isExpired }) => !isExpired)
 }
 
 /** Deletes these pins, and the expired ones. */
-export async function removePins(target: Target, isOver: (pin: Pin) => boolean): Promise<void> {
-  for (const pin of await allPins(target)) {
+export async function removePins(
+  target: Target,
+  nowMs: number,
+  isOver: (pin: Pin) => boolean
+): Promise<void> {
+  for (const pin of await allPins(target, nowMs)) {
     if (pin.isExpired || isOver(pin)) await target.remove(`locks/${pin.name}`)
   }
 }
 
-async function allPins(target: Target) {
+async function allPins(target: Target, nowMs: number) {
   return [...(await target.list('locks')).keys()].flatMap((name) => {
     const [, backup, clusterId = '', timeMs] = namePattern.exec(name) ?? []
-    const isExpired = Math.abs(Date.now() - Number(timeMs)) > pinMs
+    const isExpired = Math.abs(nowMs - Number(timeMs)) > pinMs
     return backup === undefined ? [] : [{ name, backup, clusterId, isExpired }]
   })
 }

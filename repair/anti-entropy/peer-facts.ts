@@ -48,7 +48,6 @@ export class PeerFacts {
       const names = kind === 'watermark' ? this.#watermarkOf : this.#doubtOf
       for (const partition of partitions) names.set(partition, name)
     }
-    this.#replica.heardClock(this.#peer, Number(open.nowMs))
     this.#age = {
       nowMs: Math.min(nowMs, Number(open.nowMs)),
       graceMs: Math.min(this.#replica.graceMs, Number(open.graceMs))

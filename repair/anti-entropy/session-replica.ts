@@ -131,8 +131,6 @@ export interface SessionReplica {
   slice(request: SliceRequest): Promise<RowSlice>
   /** Whether the row belongs to an earlier generation of its bucket. It then counts as absent. */
   isDropped(key: ObjectKey): boolean
-  /** Records the peer's wall clock. */
-  heardClock(peer: string, nowMs: number): void
 
   /**
    * Ingests rows from the peer. Resolves when they are staged; they are durable after `sync`. The outcome of a row that

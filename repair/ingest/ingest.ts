@@ -47,8 +47,8 @@ interface IngestOptions {
   readonly selfId: string
   readonly store: Store
   readonly clock: Clock
-  /** The time by which collection judges the partition's versions. */
-  readonly nowMsOf: (partition: number) => number
+  /** The cluster's time, or 0 while it is unconfirmed. */
+  readonly agreedMs: () => number
   readonly graceMs: number
   readonly log: Log
   readonly partitions: number
@@ -288,11 +288,9 @@ export class Ingest {
     watermark: WatermarkVector,
     conclusions: Conclusions = noConclusions
   ): Mutation<Judged> {
-    const { store, quarantine, nowMsOf, graceMs } = this.#options
+    const { store, quarantine, agreedMs, graceMs } = this.#options
     const mode = modeOf(key)
-    // Computing the time is costly, and only dead versions need it.
-    const mayBeDead = arriving.versions.some((one) => one.tombstone || one.expiresAtMs > 0)
-    const nowMs = mayBeDead ? nowMsOf(this.#partitionOf(key)) : 0
+    const nowMs = agreedMs()
     const ballot = ballotOf(key, arriving.versions)
     const isBelowLowBound = this.#isBelowLowBound(key, ballot)
     const rules = {

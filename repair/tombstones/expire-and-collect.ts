@@ -25,8 +25,8 @@ import type { Watermarks } from './watermarks.ts'
 export interface CollectionOptions {
   readonly store: Store
   readonly watermarks: Pick<Watermarks, 'collectable' | 'atOrBelow' | 'flush' | 'reports'>
-  /** The earliest clock among the partition's replicas; 0 until all of them are known. */
-  readonly nowMsOf: (partition: number) => number
+  /** The cluster's time, or 0 while it is unconfirmed. */
+  readonly agreedMs: () => number
   readonly partitions: number
   /** The minimum age of a collected tombstone. Safety does not depend on it. */
   readonly graceMs: number
@@ -95,7 +95,7 @@ export class Collection {
   get counts() {
     const { store, isReplica, partitions } = this.#options
     const held = store.dueIndex.tombstones
-    // Until the replicas' clocks are known, no entry is visited, and every tombstone waits for those replicas.
+    // Until the time is confirmed, no entry is visited, and every tombstone waits for other nodes.
     const hasClock = Array.from({ length: partitions }).some((_, i) => this.#nowMsOf(i) > 0)
     const unproven = hasClock ? this.#queues.tombstone.backlog.count(isReplica) : held
     const notProven = Math.min(held, unproven)
@@ -329,7 +329,7 @@ export class Collection {
 
   /** 0 if nothing may be collected in the partition. */
   #nowMsOf(partition: number): number {
-    return this.#options.isReplica(partition) ? this.#options.nowMsOf(partition) : 0
+    return this.#options.isReplica(partition) ? this.#options.agreedMs() : 0
   }
 
   #partitionOf({ key }: DueEntry): number {

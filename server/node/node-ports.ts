@@ -1,5 +1,5 @@
 import type { AnnealError } from '../../core/errors.ts'
-import type { Clock, Log, RandomSource, Timers, Transport } from '../../core/ports.ts'
+import type { Boot, Clock, Log, RandomSource, Timers, Transport } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Tracer } from '../../core/trace.ts'
 import type { Database } from '../../storage/rows/database.ts'
@@ -13,7 +13,9 @@ export interface NodePorts {
   /** `deriveKeys` of the cluster's name and secret. */
   readonly keys: ClusterKeys
   readonly tls: NodeTls
+  /** The clocks of this machine. Only `ClusterClock` may rely on the wall clock. */
   readonly clock: Clock
+  readonly boot: Boot | null
   readonly timers: Timers
   readonly random: RandomSource
   readonly transport: Transport

@@ -64,7 +64,8 @@ export function openBackup(node: Parts): NodeBackup {
       const subject = `backup ${action} ${target}`
       const detail = state === 'done' ? (backup ?? '') : (reason ?? '')
       node.history.record({ kind: 'backup', id, subject, outcome: state, detail })
-      if (action === 'create' && state === 'done') void schedule.record(Date.now() - startedMs)
+      if (action === 'create' && state === 'done')
+        void schedule.record(node.clock.now() - startedMs)
     }
   })
   const schedule = openSchedule(node, jobs)
@@ -89,7 +90,7 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
     log: node.log,
     selfId: node.selfId,
     plan: target === null ? null : { intervalMs, at },
-    canRun: () => node.isReady,
+    canRun: () => node.isReady && node.clock.isAgreed,
     async run() {
       // One incomplete backup in each interval saves what can be read. The retries wait for a complete one.
       const hasSaved = jobs.all.some(
@@ -97,7 +98,7 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
           job.action === 'create' &&
           job.state === 'failed' &&
           job.backup !== null &&
-          Date.now() - job.startedMs < intervalMs
+          node.clock.now() - job.startedMs < intervalMs
       )
       const job = jobs.create({
         verify,

@@ -11,6 +11,7 @@ import { Relays } from '../peers/regions/send-via-relay.ts'
 import { spread } from '../peers/spread-records.ts'
 import { RequestMemory } from '../process/request-memory.ts'
 import type { NodePorts } from './node-ports.ts'
+import { openClock } from './open-clock.ts'
 import type { NodeStorage } from './open-storage.ts'
 
 /** The parts that all others build on: the ports, the storage, the cluster and the peer links. */
@@ -30,7 +31,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     config,
     keys: ports.keys,
     tls: ports.tls,
-    clock: ports.clock,
+    clock: openClock(ports, storage.store, cluster, peers),
     timers: ports.timers,
     random: ports.random,
     log: ports.log,

@@ -207,7 +207,6 @@ function openSessions(core: NodeCore, { replica, governor }: RepairParts) {
     generations: core.cluster.generations,
     facts: replica.facts,
     ballots: replica.ballots,
-    clocks: replica.clocks,
     standings: replica.standings,
     graceMs: config.tombstones.graceMs
   })
@@ -335,7 +334,7 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
     isReplica: core.isReplica,
     store: core.store,
     watermarks: replica.watermarks,
-    nowMsOf: replica.nowMsOf,
+    agreedMs: () => core.clock.agreedMs(),
     graceMs: config.tombstones.graceMs,
     endDocument: requests.endDocument,
     mayHaveHints: (partition) => mayHaveHints(core, partition),

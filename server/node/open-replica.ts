@@ -5,7 +5,6 @@ import { FilledPartitions } from '../../repair/membership/filled-partitions.ts'
 import { Standings } from '../../repair/partition-standing.ts'
 import { CollectedDeletes, collectedKind } from '../../repair/tombstones/collected-deletes.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
-import { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import { ReportGossip, type ReportGossipOptions } from '../../repair/tombstones/report-gossip.ts'
 import { StartupReadGate } from '../../repair/tombstones/startup-read-gate.ts'
 import { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
@@ -16,7 +15,6 @@ import type { Member } from '../../ring/member.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { BallotStore } from '../../storage/rows/ballot-store.ts'
-import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
 import { LocalReplica } from '../replica/local-replica.ts'
@@ -31,7 +29,6 @@ const gossipTimeoutMs = 3000
 /** Loads the watermarks and the quarantine, and builds the local replica on them. */
 export async function openReplica(core: NodeCore) {
   const { selfId, store, clock, cluster, peers } = core
-  const { partitions } = cluster.ring
   const replicasOf = (partition: number) => cluster.ring.replicas(partition)
   const isReachable = (id: string) => peers.isUp(id) || peers.awaited.includes(id)
   const startupGate = new StartupReadGate({ selfId, timers: core.timers, replicasOf, isReachable })
@@ -45,11 +42,6 @@ export async function openReplica(core: NodeCore) {
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
   await quarantine.load()
   const peerCheck = createPeerCheck(core, watermarks)
-  const clocks = new PeerClocks(clock)
-  const othersOf = (partition: number) => replicasOf(partition).filter((id) => id !== selfId)
-  const nowMsOf = (partition: number) => clocks.earliestOf(othersOf(partition))
-  const expiryMsOf = ({ ringPosition }: ObjectKey) =>
-    clocks.earliestHeard(othersOf(partitionOf(ringPosition, partitions)))
   const ingest = new Ingest({
     selfId: core.selfId,
     partitions: core.partitions,
@@ -62,7 +54,7 @@ export async function openReplica(core: NodeCore) {
     quarantine,
     peerCheck,
     generations: cluster.generations,
-    nowMsOf,
+    agreedMs: () => clock.agreedMs(),
     standings,
     checkRows: (key) => core.keeper.check(key)
   })
@@ -74,14 +66,11 @@ export async function openReplica(core: NodeCore) {
     startupGate,
     quarantine,
     peerCheck,
-    nowMsOf,
     standings,
     filled,
     local,
     ingest,
     facts,
-    clocks,
-    expiryMsOf,
     watermarkAges,
     collected: new CollectedDeletes(cluster.table.register(collectedKind), clock)
   }

@@ -15,13 +15,12 @@ const startMs = 5000
 export class OwnStatus {
   readonly #node: Omit<Node, 'overview' | 'backup'>
   readonly #repairs: OwnRepairs
-  readonly #startedMs: number
+  #startedMs = 0
   #usage = { dataBytes: 0, memoryBytes: 0, openFiles: 0, openFilesMax: 0 }
 
   constructor(node: Omit<Node, 'overview' | 'backup'>) {
     this.#node = node
     this.#repairs = new OwnRepairs(node.id, node.repair.service, node.clock)
-    this.#startedMs = node.clock.now()
   }
 
   readonly measure = async (): Promise<void> => {
@@ -39,6 +38,7 @@ export class OwnStatus {
       ...this.#usage,
       ...load,
       ...storageReport(this.#node),
+      ...clock.report,
       nowMs: clock.now(),
       diskFreeBytes: disk?.space?.freeBytes ?? 0,
       diskBytes: disk?.space?.totalBytes ?? 0,
@@ -98,6 +98,9 @@ export class OwnStatus {
     const { watermarks } = replica
     const partitions = [...Array(node.partitions).keys()].filter(node.isReplica)
     const background = backgroundReport(repair.service, repair.governor)
+    // The time may have been corrected since the start. Otherwise the facts stay equal, and need not be sent again.
+    const startedMs = Math.floor(node.clock.now() - node.uptimeMs)
+    if (Math.abs(startedMs - this.#startedMs) > 1000) this.#startedMs = startedMs
     const votes = repair.ballots.catchUps.report
     return {
       release: node.release,

@@ -5,7 +5,7 @@ import { compareLeaves } from '../../repair/membership/handover.ts'
 import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import type { Fence } from '../cluster/buckets/transition.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
-import type { Body, NodeCondition, Request, Response } from '../peers/codec/frames.ts'
+import type { Body, NodeCondition, Pong, Request, Response } from '../peers/codec/frames.ts'
 import { type RequestKind, requestTable } from '../peers/codec/request-table.ts'
 import { answerGossip } from '../peers/metadata-gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
@@ -67,6 +67,7 @@ function handlersOf(node: Node, service: PeerService): Handlers {
         kind: 'pong',
         tableDigest: node.cluster.table.digest,
         clockMs: node.clock.monotonic(),
+        ...node.clock.report,
         ...service.condition()
       }
     },
@@ -190,6 +191,9 @@ export class PeerService implements PeerHandler {
     service.cameUp(id)
     this.#node.repair.ballots.catchUps.reconsider()
   }
+
+  readonly onPong = (id: string, pong: Pong, askedMs: number): void =>
+    this.#node.clock.heard(id, pong, askedMs)
 
   readonly condition = (): NodeCondition => {
     const node = this.#node

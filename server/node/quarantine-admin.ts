@@ -14,7 +14,7 @@ import type { NodeCore } from './open-core.ts'
 import type { Replica } from './open-replica.ts'
 
 type QuarantineParts = Pick<NodeCore, 'selfId' | 'clock' | 'config' | 'disk' | 'cluster'> &
-  Pick<Replica, 'quarantine' | 'expiryMsOf'> &
+  Pick<Replica, 'quarantine'> &
   Pick<Requests, 'reads' | 'writes' | 'consistentKeys' | 'data'>
 
 /** A quarantined version as the admin API shows it. */
@@ -94,12 +94,11 @@ export class QuarantineAdmin {
    * each would create identical siblings.
    */
   async #isRestored({ id, key, version }: Quarantined): Promise<boolean> {
-    const { reads, expiryMsOf, config } = this.#options
+    const { reads, clock, config } = this.#options
     const timeoutMs = config.http.defaultTimeoutMs
     const read = { r: 'quorum', timeoutMs, sloppy: false, atLeast: null } as const
     const { versions } = await reads.read(key, read)
-    const expiryMs = expiryMsOf(key)
-    const live = liveVersions(versions, expiryMs)
+    const live = liveVersions(versions, clock.agreedMs())
     if (live.some((one) => isEquivalent(one, version))) return true
     if (modeOf(key) !== 'lww' || live.length === 0) return false
     throw hasValueAgain(id, key)

@@ -9,15 +9,20 @@ export interface ReadinessCheck {
   readonly detail: string
 }
 
-type Sources = Pick<NodeCore, 'cluster' | 'peers' | 'failure'>
+type Sources = Pick<NodeCore, 'cluster' | 'peers' | 'clock' | 'failure'>
+
+/** A node that has only its own clock gives its peers this long to connect, even if its first attempts have failed. */
+const guessAfterMs = 2000
 
 /** Decides whether a node may serve data, and explains why not. */
 export class Readiness {
   readonly #sources: Sources
   readonly #founding: Founding
+  readonly #guessFromMs: number
 
   constructor(sources: Sources, founding: Founding) {
     this.#sources = sources
+    this.#guessFromMs = sources.clock.monotonic() + guessAfterMs
     this.#founding = founding
   }
 
@@ -65,6 +70,14 @@ export class Readiness {
     const { awaited, isolationReason } = this.#sources.peers
     const { id, standing } = this.#sources.cluster
     if (id !== null && !standing.isWhole) return isolationReason ?? standing.notice
-    return awaited.length > 0 ? `waiting for ${awaited.join(', ')}` : isolationReason
+    if (awaited.length > 0) return `waiting for ${awaited.join(', ')}`
+    return (
+      isolationReason ?? (id !== null && this.#awaitsTime ? "waiting for the cluster's time" : null)
+    )
+  }
+
+  get #awaitsTime(): boolean {
+    const { clock, peers } = this.#sources
+    return clock.isGuessed && (clock.monotonic() < this.#guessFromMs || peers.expectsFirstPong)
   }
 }

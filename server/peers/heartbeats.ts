@@ -1,7 +1,7 @@
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { NodeCondition } from './codec/frames.ts'
+import type { NodeCondition, Pong } from './codec/frames.ts'
 import { gossipIfDifferent } from './metadata-gossip.ts'
 import { PauseDetector } from './pause-detector.ts'
 import type { Outcome } from './peer-link.ts'
@@ -16,6 +16,7 @@ interface HeartbeatsOptions {
   readonly timers: Timers
   readonly random: RandomSource
   readonly condition: () => NodeCondition
+  readonly onPong: (id: string, pong: Pong, askedMs: number) => void
   readonly roundTripMsTo: (id: string) => number
 }
 
@@ -25,6 +26,8 @@ const inUseIntervals = 10
 const idlePingMs = 30_000
 /** The first nodes of two regions ping each other once in this many intervals, because that traffic costs money. */
 const regionWatchIntervals = 3
+/** Alerts between two beats are gathered for this long, which bounds their rate. */
+const alertDelayMs = 20
 
 /**
  * Pings the linked peers and records the replies. A link is pinged at each beat while it is in use, and otherwise every
@@ -35,6 +38,7 @@ export class Heartbeats {
   readonly pauses = new PauseDetector()
   readonly #options: HeartbeatsOptions
   #timer: TimerHandle | null = null
+  #alertTimer: TimerHandle | null = null
   /** The monotonic time of the latest beat. It dates each use, which saves a request from reading the clock. */
   #beatMs = 0
   #usedAtMs = Number.NEGATIVE_INFINITY
@@ -85,7 +89,7 @@ export class Heartbeats {
   }
 
   ping(remote: RemoteNode, done?: (outcome: Outcome) => void, alert = false): void {
-    const { cluster, condition, silenceMs, clock } = this.#options
+    const { cluster, condition, silenceMs, clock, onPong } = this.#options
     const askedMs = clock.monotonic()
     remote.pingedAtMs = askedMs
     remote.awaitsPongSinceMs ??= askedMs
@@ -97,11 +101,22 @@ export class Heartbeats {
       remote.awaitsPongSinceMs = null
       remote.hints.answered(outcome.hints, askedMs)
       remote.clock.update(outcome.clockMs, askedMs, clock.monotonic())
+      if (remote.small.peer !== null) onPong(remote.small.peer.nodeId, outcome, askedMs)
       gossipIfDifferent(cluster, remote, outcome.tableDigest)
     })
   }
 
+  alertAll(): void {
+    const { linked, timers } = this.#options
+    this.#alertTimer ??= timers.set(() => {
+      this.#alertTimer = null
+      this.useAll()
+      for (const remote of linked.values()) this.ping(remote, undefined, true)
+    }, alertDelayMs)
+  }
+
   stop(): void {
+    if (this.#alertTimer !== null) this.#options.timers.clear(this.#alertTimer)
     if (this.#timer !== null) this.#options.timers.clear(this.#timer)
   }
 

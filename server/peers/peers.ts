@@ -11,7 +11,7 @@ import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type DataDirectory, restoredNotice } from '../cluster/copied-directory.ts'
 import type { FullDisk } from '../process/full-disk.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
-import type { NodeCondition, Ping, Request } from './codec/frames.ts'
+import type { NodeCondition, Ping, Pong, Request } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import type { ChannelOf } from './codec/request-table.ts'
 import { Discovery, refusedNow, type SeedState } from './discovery.ts'
@@ -55,6 +55,7 @@ interface PeersOptions {
 export interface PeerHandler {
   readonly handle: RequestHandler
   readonly onUp: (id: string) => void
+  readonly onPong: (id: string, pong: Pong, askedMs: number) => void
   readonly condition: () => NodeCondition
 }
 
@@ -137,6 +138,7 @@ export class Peers {
       random,
       linked: this.#linked,
       condition,
+      onPong: (...answer) => this.#handler?.onPong(...answer),
       roundTripMsTo
     })
     this.polls = new PollTimers(options.timers, () => this.#heartbeats.isIdle)
@@ -278,6 +280,11 @@ export class Peers {
     await Promise.all(announcements)
   }
 
+  /** Pings all peers in a moment, and makes them ping theirs. */
+  alertAll(): void {
+    this.#heartbeats.alertAll()
+  }
+
   /** Records a peer's ping. Pings back on a change, since an older pong may still be in transit. */
   receivePing(id: string, { stopping, hints, alert }: Ping): void {
     if (alert) this.#heartbeats.useAll()
@@ -411,6 +418,14 @@ export class Peers {
     const isReplaced =
       peer === this.#cluster.self?.peer || (this.#discovery.nodeAt(peer) ?? id) !== id
     return !this.#isFullyLinked(id) && !isGone && !isReplaced
+  }
+
+  /** Whether a member has accepted a connection, but has yet to answer its first ping. */
+  get expectsFirstPong(): boolean {
+    return this.#cluster.others.some(({ peer }) => {
+      const remote = this.#discovery.dialed.get(peer)
+      return remote?.small.isReady === true && remote.pong === null
+    })
   }
 
   /** What this empty node knows of its seeds. */

@@ -1,9 +1,20 @@
 import { randomBytes, randomFillSync } from 'node:crypto'
-import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
+import { readFileSync } from 'node:fs'
+import type { Boot, Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 
 export const systemClock: Clock = {
   now: () => Date.now(),
   monotonic: () => performance.now()
+}
+
+/** Returns null on systems other than Linux. */
+export function systemBoot(): Boot | null {
+  try {
+    const id = readFileSync('/proc/sys/kernel/random/boot_id', 'utf8').trim()
+    return { id, uptimeMs: Number(process.hrtime.bigint()) / 1e6 - performance.now() }
+  } catch {
+    return null
+  }
 }
 
 // Node.js fires a timer with a longer delay immediately.

@@ -23,7 +23,6 @@ import type {
 import type { Ballots } from '../../repair/consistent/ballots.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { Standing, Standings } from '../../repair/partition-standing.ts'
-import type { PeerClocks } from '../../repair/tombstones/peer-clocks.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import { lacksValues } from '../../storage/rows/row-codec.ts'
@@ -48,7 +47,6 @@ export interface AntiEntropyReplicaOptions {
   readonly generations: Generations
   readonly facts: WatermarkFacts
   readonly ballots: Pick<Ballots, 'proofStampOf'>
-  readonly clocks: PeerClocks
   readonly standings: Pick<Standings, 'standingOf' | 'may'>
   /** Returns the error for writes of this kind, or null if the node accepts them. */
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
@@ -75,10 +73,6 @@ export class AntiEntropyReplica implements SessionReplica {
     this.#options = options
     this.partitionCount = options.trees.partitions
     this.graceMs = options.graceMs
-  }
-
-  heardClock(peer: string, nowMs: number): void {
-    this.#options.clocks.heard(peer, nowMs)
   }
 
   async snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]> {

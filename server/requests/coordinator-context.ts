@@ -1,4 +1,4 @@
-import type { Clock, RandomSource, Timers } from '../../core/ports.ts'
+import type { RandomSource, Timers } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Tick } from '../../core/tick.ts'
 import type { Ballots } from '../../repair/consistent/ballots.ts'
@@ -13,6 +13,7 @@ import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Eras } from '../cluster/eras.ts'
 import type { Config } from '../config/schema.ts'
@@ -30,7 +31,7 @@ import type { SpareReplicas } from './spare-replicas.ts'
 /** The parts of a node that all its coordinators share. The functions answer from the current ring. */
 export interface CoordinatorContext {
   readonly config: Config
-  readonly clock: Clock
+  readonly clock: ClusterClock
   readonly timers: Timers
   readonly tick: Tick
   readonly random: RandomSource
@@ -63,8 +64,6 @@ export interface CoordinatorContext {
   readonly accepts: (kind: WriteKind) => boolean
   /** Null while this node's disk has room for values. */
   readonly fullDisk: () => FullDisk | null
-  /** The earliest wall clock among the key's replicas. It decides what has expired for writers. */
-  readonly expiryMsOf: (key: ObjectKey) => number
   readonly selfId: string
   readonly region: string
   readonly routes: Routes

@@ -94,7 +94,7 @@ export class PlainKeys implements KeyService {
     if (request.context !== undefined || (write.value !== null && !replaces)) return write
     // A delete that names a version must not remove versions that the check did not see.
     const coversAllHeld = write.coversAllHeld && !replaces
-    return { ...superseding(write, this.#quorum.seenByClient(key, found.versions)), coversAllHeld }
+    return { ...superseding(write, this.#quorum.seenByClient(found.versions)), coversAllHeld }
   }
 
   /**
@@ -140,7 +140,7 @@ export class PlainKeys implements KeyService {
     const siblings = liveVersions(versions, nowMs).map(asShownAt(nowMs))
     const state = siblings.length > 0 ? 'found' : versions.length > 0 ? 'deleted' : 'none'
     const seen =
-      siblings.length === versions.length ? versions : this.#quorum.seenByClient(key, versions)
+      siblings.length === versions.length ? versions : this.#quorum.seenByClient(versions)
     const { context: vector, headsOnly } = contextOfShown(seen, contextEntriesMax)
     const shown = { context: vector, headsOnly, timeMs: latestTimeOf(versions) }
     const context = state === 'none' ? null : this.#encodeContext(key, shown)

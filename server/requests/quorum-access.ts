@@ -129,14 +129,12 @@ export class QuorumAccess {
 
   /**
    * Returns the versions that the client's next write may supersede. A value that has expired only
-   * by this node's clock is excluded: the client never saw it, and the clock may be wrong.
+   * by an unconfirmed time is excluded: the client never saw it, and the time may be wrong.
    */
-  seenByClient(key: ObjectKey, versions: Versions): Versions {
-    const nowMs = this.#context.clock.now()
-    const hasExpired = (version: Version) => !version.tombstone && !isLive(version, nowMs)
-    if (!versions.some(hasExpired)) return versions
-    const expiryMs = this.#context.expiryMsOf(key)
-    return versions.filter((version) => !hasExpired(version) || !isLive(version, expiryMs))
+  seenByClient(versions: Versions): Versions {
+    const { clock } = this.#context
+    if (clock.isAgreed) return versions
+    return versions.filter((version) => version.tombstone || isLive(version, clock.now()))
   }
 
   /** Runs a `set`. `choose` gets the versions of the key, and returns the siblings to write. */
@@ -163,7 +161,7 @@ export class QuorumAccess {
     const { expiresAtMs } = first
     const ttlMs = expiresAtMs === 0 ? 0 : Math.max(1, expiresAtMs - nowMs)
     const isReplacing = request.ifPresent === 'replace'
-    const seen = isReplacing || held.length === 0 ? this.seenByClient(key, versions) : []
+    const seen = isReplacing || held.length === 0 ? this.seenByClient(versions) : []
     // An earlier attempt may have reached only the coordinator, where the read did not find it.
     const write = {
       ...writeOf(first, ttlMs, null),

@@ -23,7 +23,7 @@ export interface NodeStatus {
 }
 
 export interface Answer extends NodeStatus {
-  /** The node's clock minus this node's, by Cristian's algorithm. */
+  /** The wall clock of the node's machine minus the cluster's time, by Cristian's algorithm. */
   readonly clock: { readonly offsetMs: number; readonly errorMs: number }
 }
 

@@ -127,8 +127,9 @@ export class OverviewService {
 
   #viewOf(answers: ReadonlyMap<string, Answer>): ClusterView {
     const { selfId, status, view, history } = this.#sources
-    const own = { ...status(this.#currentLoad), clock: { offsetMs: 0, errorMs: 0 } }
-    const all = new Map(answers).set(selfId, own)
+    const own = status(this.#currentLoad)
+    const clock = { offsetMs: own.figures.wallMs - own.figures.nowMs, errorMs: 0 }
+    const all = new Map(answers).set(selfId, { ...own, clock })
     return { ...view(all), history: history.entries, change: null, hasAskedAll: false }
   }
 

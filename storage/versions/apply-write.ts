@@ -98,7 +98,7 @@ export interface WriteRules {
   readonly contextEntriesMax: number
   readonly objectBytesMax: number
   readonly nowMs: number
-  /** A conservative time for expiry. Superseding is final, so one clock must not decide it. */
+  /** The time for expiry, or 0 if it is unconfirmed. Superseding is final, so a guess must not decide it. */
   readonly expiryMs: () => number
 }
 

@@ -46,7 +46,7 @@ export function create(cluster: OperatedCluster, request: CreateRequest, node = 
 
 /** The values of each key in the newest backup. Asserts that it is intact and has each key once. */
 export async function contentOf(target: string): Promise<Map<string, string[]>> {
-  const job = new Job('verify')
+  const job = new Job('verify', Date.now)
   const archive = openArchive({ target }, job.signal)
   const manifest = await openBackup(archive, (await findBackups(archive)).at(-1) ?? '')
   const content = new Map<string, string[]>()

@@ -9,9 +9,11 @@ const lastsMs = 2500
 const sawtoothSteps = 12
 const victimNumber = 1
 const lwwShare = 0.4
-const graceMs = 2 * 365 * 24 * 3600 * 1000
+const types = ['siblings', 'lww', 'consistent']
+/** Enough keys that each node proposes for some. */
+const timedKeys = 18
 
-/** The wall clock of one node is set back and forth while it serves. */
+/** The wall clock of one node is set back and forth while it serves. Values must expire by the true time all the same. */
 export const clockScenario: Scenario = {
   name: 'clock',
   what: 'the clock of one node set back and forth, by up to 400 days',
@@ -22,16 +24,16 @@ export const clockScenario: Scenario = {
     const offsetFile = `${arena.directory}/offset`
     setClock(offsetFile, '+0')
     await arena.plan({
-      // No clock may consider a tombstone old enough to collect.
-      set: [`tombstones.graceMs=${graceMs}`],
       launcherOf: (node) => (node === victimNumber ? fakeTime(offsetFile) : null)
     })
-    // With `lww` the clock decides, but never against causality.
     await arena.begin(lwwShare)
+    for (const type of types) await send(arena, 2, `/buckets/timed-${type}`, { type })
+    await expectOfAll(arena, 'session', '?ttl=3600', 'ok')
     while (arena.roundsDone < arena.rounds) {
       const offset = offsets[arena.roundsDone]
       if (offset === undefined) await sawtooth(arena, offsetFile)
       else await moveClock(arena, offsetFile, offset)
+      await checkExpiry(arena)
       await arena.judge()
       arena.roundDone(`the clock of n${victimNumber} ${offset ?? 'back and forth quickly'}`)
     }
@@ -49,6 +51,46 @@ async function sawtooth(arena: Arena, offsetFile: string): Promise<void> {
     setClock(offsetFile, arena.random.pick(offsets))
     await arena.pass(100, 400)
   }
+}
+
+async function checkExpiry(arena: Arena): Promise<void> {
+  const lease = `lease-${arena.roundsDone}`
+  await expectOfAll(arena, lease, '?ttl=1', 'ok')
+  await arena.pass(1500)
+  await expectOfAll(arena, lease, null, 404)
+  await expectOfAll(arena, 'session', null, 'ok')
+}
+
+/** Puts keys of all types through all nodes, or gets them through other nodes if `putQuery` is null. */
+async function expectOfAll(
+  arena: Arena,
+  prefix: string,
+  putQuery: string | null,
+  expected: 'ok' | number
+): Promise<void> {
+  for (const type of types) {
+    for (let i = 0; i < timedKeys; i++) {
+      const path = `/kv/timed-${type}/${prefix}-${i}${putQuery ?? ''}`
+      const status = await (putQuery === null
+        ? send(arena, 1 + ((i + 1) % 3), path)
+        : send(arena, 1 + (i % 3), path, {}))
+      arena.expect(
+        status === expected,
+        `${path} was answered with ${status} instead of ${expected}`
+      )
+    }
+  }
+}
+
+async function send(arena: Arena, node: number, path: string, json?: object) {
+  const put = {
+    method: 'PUT',
+    headers: { 'Content-Type': 'application/json' },
+    body: JSON.stringify(json)
+  }
+  const answer = await fetch(`${arena.cluster.node(node).url}${path}`, json && put)
+  await answer.body?.cancel()
+  return answer.ok ? 'ok' : answer.status
 }
 
 /** Proves that libfaketime was loaded. */

@@ -71,7 +71,9 @@ function answerTo(request: Request): Response {
         ...request,
         kind: 'pong',
         acceptsWrites: true,
-        clockMs: 0
+        clockMs: 0,
+        wallMs: 1,
+        agreedMs: 0
       }
     case 'replicate':
       try {

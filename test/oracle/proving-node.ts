@@ -278,7 +278,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
     log: silent,
     partitions: 1,
     graceMs: life.graceMs,
-    nowMsOf: life.nowMs,
+    agreedMs: life.nowMs,
     replicasOf: () => life.replicaIds
   }
   const watermarks = await openWatermarks({

@@ -102,7 +102,7 @@ export async function openReplica(
     selfId: 'n1',
     store,
     clock: { now: () => clock.nowMs, monotonic: () => clock.nowMs },
-    nowMsOf: () => clock.nowMs,
+    agreedMs: () => clock.nowMs,
     graceMs: 0,
     log: silent,
     partitions: 1,

@@ -331,11 +331,12 @@ export const laggingReplicas: Situation = (drawn) => {
   }
 }
 
-/** Like `laggingReplicas`, with last-write-wins and clocks that differ by up to two minutes. */
+/** Like `laggingReplicas`, with last-write-wins and clocks that all jump, so that the cluster's time goes back. */
 export const skewedClocks: Situation = (drawn) => ({
   ...laggingReplicas(drawn),
   mode: 'lww',
-  clockOffsetMaxMs: 60_000
+  clockOffsetMaxMs: 60_000,
+  faults: { ...noFaults, cut: 10, clockJump: 60 }
 })
 
 /** The clock of one node of three is wrong. Values and leases expire, and replicas miss writes under last-write-wins. */

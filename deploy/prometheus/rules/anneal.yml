@@ -202,6 +202,26 @@ groups:
           description: 'The node fetches the damaged rows from the other replicas. Check the disk before more copies are lost.'
           runbook: docs/how-to/alerts.md#annealdamagefound
 
+      - alert: AnnealClockWrong
+        expr: max by (job, instance) (label_replace(abs(anneal_clock_offset_seconds), "instance", "$1", "host", "(.+)")) > 2
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'the clock of {{ $labels.instance }} is wrong'
+          description: 'Correct it. A second wrong clock could make values and locks expire early.'
+          runbook: docs/how-to/alerts.md#annealclockwrong
+
+      - alert: AnnealTimeUnknown
+        expr: min by (job, instance) (label_replace(anneal_clock_agreed, "instance", "$1", "host", "(.+)")) == 0
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'no other host confirms the time of {{ $labels.instance }}'
+          description: 'The node neither proposes for consistent keys nor collects. Correct the clocks, or start another member.'
+          runbook: docs/how-to/alerts.md#annealtimeunknown
+
       - alert: AnnealDiskNearlyFull
         expr: min without (node) (label_replace(anneal_disk_free_bytes / anneal_disk_size_bytes, "instance", "$1", "host", "(.+)")) < 0.15
         for: 5m

@@ -301,6 +301,39 @@ tests:
         alertname: AnnealDamageFound
         exp_alerts: []
 
+  # The clock of node a falls an hour behind while it is cut off. That of b is nearly right.
+  - interval: 1m
+    input_series:
+      - series: 'anneal_clock_offset_seconds{job="anneal", instance="a"}'
+        values: '0x5 -3600x10'
+      - series: 'anneal_clock_offset_seconds{job="anneal", instance="b"}'
+        values: '0.5x15'
+      - series: 'anneal_clock_agreed{job="anneal", instance="a"}'
+        values: '1x5 0x10'
+    alert_rule_test:
+      - eval_time: 6m
+        alertname: AnnealClockWrong
+        exp_alerts: []
+      - eval_time: 9m
+        alertname: AnnealClockWrong
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal, instance: a }
+            exp_annotations:
+              summary: 'the clock of a is wrong'
+              description: 'Correct it. A second wrong clock could make values and locks expire early.'
+              runbook: docs/how-to/alerts.md#annealclockwrong
+      - eval_time: 6m
+        alertname: AnnealTimeUnknown
+        exp_alerts: []
+      - eval_time: 9m
+        alertname: AnnealTimeUnknown
+        exp_alerts:
+          - exp_labels: { severity: warning, job: anneal, instance: a }
+            exp_annotations:
+              summary: 'no other host confirms the time of a'
+              description: 'The node neither proposes for consistent keys nor collects. Correct the clocks, or start another member.'
+              runbook: docs/how-to/alerts.md#annealtimeunknown
+
   # A node salvages its database twice. The test clock starts at 0.
   - interval: 1m
     input_series:

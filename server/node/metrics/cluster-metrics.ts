@@ -20,6 +20,11 @@ export function clusterMetrics({ overview, clock }: Node): MetricTable {
   const problems = (kind: string) =>
     read().findings.filter((each) => each.kind === kind && each.severity === 'problem').length
   return {
+    anneal_clock_offset_seconds: [
+      "The wall clock of this machine minus the cluster's time",
+      () => (clock.report.wallMs - clock.now()) / 1000
+    ],
+    anneal_clock_agreed: ["1 if this node knows the cluster's time", () => Number(clock.isAgreed)],
     anneal_cluster_health: [
       '1 for the health of the cluster, as far as this node knows it',
       () => healthStates.map((state) => [state, Number(read().health.state === state)]),

@@ -6,12 +6,12 @@ import type { MetricTable } from './node-metrics.ts'
 export function storageMetrics(node: Node): MetricTable {
   const { store, repair, disk, isSalvaged, clock } = node
   const scrubbed = repair.scrub.counters
-  const salvagedSeconds = isSalvaged ? clock.now() / 1000 : 0
+  const salvagedSeconds = () => (isSalvaged ? Math.floor((clock.now() - node.uptimeMs) / 1000) : 0)
   return {
     anneal_storage_pending_bytes: ['Bytes waiting to be written', () => store.pendingBytes],
     anneal_storage_salvaged_timestamp_seconds: [
       'When the node salvaged its database; 0 if it did not',
-      () => salvagedSeconds
+      salvagedSeconds
     ],
     anneal_scrub_rows_total: ['Rows checked by the scrub', () => scrubbed.rows],
     anneal_scrub_damaged_leaves_total: ['Damaged leaves found by the scrub', () => scrubbed.leaves],

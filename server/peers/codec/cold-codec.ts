@@ -5,7 +5,7 @@ import { decodeMessage } from '../../../core/protobuf.ts'
 import { type Frame, FrameSchema, type Ping } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { FullDisk } from '../../process/full-disk.ts'
 import type { Request, Response } from './frames.ts'
-import { clockFrom } from './handshake-codec.ts'
+import { checkClock } from './handshake-codec.ts'
 
 type HotKind =
   | 'read'
@@ -59,7 +59,8 @@ function fromGenerated(body: Generated): ColdBody {
     case 'ping':
       return { ...body, fullDisk: decodeFullDisk(body.fullDisk) }
     case 'pong':
-      return { ...body, fullDisk: decodeFullDisk(body.fullDisk), clockMs: clockFrom(body) }
+      for (const clockMs of [body.clockMs, body.wallMs, body.agreedMs]) checkClock(clockMs)
+      return { ...body, fullDisk: decodeFullDisk(body.fullDisk) }
     case 'failure':
       return { ...body, code: failureCodes.find((code) => code === body.code) ?? 'internal' }
     default:

@@ -52,7 +52,7 @@ export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
     case 'proof':
       return { step: 'proof', proof: step.value.proof }
     case 'accepted':
-      return { step: 'accepted', clockMs: clockFrom(step.value) }
+      return { step: 'accepted', clockMs: checkClock(step.value.clockMs) }
     case 'refused':
       return { step: 'refused', code: step.value.code, detail: step.value.detail }
     default:
@@ -69,8 +69,8 @@ function parse(bytes: Uint8Array) {
   }
 }
 
-/** Returns the sender's monotonic clock. Errors: DecodeError if no deadline could be derived from it. */
-export function clockFrom({ clockMs }: { readonly clockMs: number }): number {
+/** Returns a clock reading of the sender. Errors: DecodeError if it is out of range. */
+export function checkClock(clockMs: number): number {
   if (clockMs >= 0 && clockMs <= timeMsMax) return clockMs
   throw new DecodeError(`a clock of ${clockMs} ms is out of range`)
 }

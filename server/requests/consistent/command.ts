@@ -17,12 +17,12 @@ export interface CurrentValue extends Value {
 
 /** What a change function may know beside the value and its argument. */
 export interface Circumstances {
-  /** The proposer's wall clock. It is the same for all commands of a round. */
+  /** The cluster's time. It is the same for all commands of a round. */
   readonly nowMs: number
   readonly key: Uint8Array
   /** The revision of the key's last write, which may be a delete. 0 if the key has no row. */
   readonly revision: bigint
-  /** The wall clock at that write. */
+  /** The cluster's time at that write. */
   readonly modifiedMs: number
 }
 

@@ -44,11 +44,12 @@ export class Proposer implements Terms {
     this.#context = context
   }
 
-  /** Whether this node votes in the partition, and reaches a majority of its replicas. */
+  /** Whether this node knows the cluster's time, votes in the partition, and reaches a majority of its replicas. */
   mayPropose(partition: number): boolean {
     const { selfId, ballots, cluster, isUp } = this.#context
     const { ring } = cluster
     return (
+      this.#context.clock.isAgreed &&
       ballots.votes(partition) &&
       ring.replicas(partition).includes(selfId) &&
       isVotingMajority(ring, partition, isUp)

@@ -183,9 +183,9 @@ export class Round {
     const { ballot, writes: writesBefore } = this.#term
     const monotonicMs = clock.monotonic()
     for (const command of this.#commands)
-      if (monotonicMs >= command.deadlineMs) command.answer('declined')
+      if (monotonicMs >= command.deadlineMs || !clock.isAgreed) command.answer('declined')
     this.#commands = this.#commands.filter(({ state }) => state === 'waiting')
-    const nowMs = Math.max(0, Math.floor(clock.now()))
+    const nowMs = clock.now()
     const admit = (next: Value | null) => this.#admit(next)
     return applyCommands(held, this.#commands, {
       key: this.#key.key,

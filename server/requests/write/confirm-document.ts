@@ -36,7 +36,7 @@ export async function confirmDocument(
   reads: ReadCoordinator,
   write: KeyWrite
 ): Promise<Confirmation | null> {
-  const { store, clock, local, watermarks, partitionOf, expiryMsOf } = context
+  const { store, clock, local, watermarks, partitionOf } = context
   const { key } = write
   const startedMs = clock.monotonic()
   const memory = context.memory.partOf(write.memory)
@@ -60,7 +60,7 @@ export async function confirmDocument(
     }
     const found = await read(witnessesOf(context, key, held))
     confirmation = { held, found, finalMs: 0, round: null }
-    const finalMs = expiryMsOf(key)
+    const finalMs = clock.agreedMs()
     const round = dueRound(found, (dot) => watermarks.atOrBelow(partitionOf(key), dot))
     if (round === null && expiredStates(found, finalMs).length === 0) return confirmation
     if (canReadAllCopies(context, key)) return { held, found: await read('all'), finalMs, round }

@@ -18,9 +18,9 @@ export async function endDocument(
   quorum: QuorumAccess,
   key: ObjectKey
 ): Promise<void> {
-  const { selfId, replicasOf, expiryMsOf, clock } = context
+  const { selfId, replicasOf, clock } = context
   if (replicasOf(key)[0] !== selfId || !canReadAllCopies(context, key)) return
-  const nowMs = expiryMsOf(key)
+  const nowMs = clock.agreedMs()
   const { versions } = await quorum.readStable(key, 'all', false)
   if (!versions.some(isState) || liveStates(versions, nowMs).length > 0) return
   const again = await quorum.readStable(key, 'all', false)

@@ -315,14 +315,14 @@ function rulesAtStart(
   context: CoordinatorContext,
   { key, notAfterMs, wantedMs }: KeyWrite
 ): WriteRules {
-  const { peers, selfId, config, clock, contextEntriesMax, expiryMsOf } = context
+  const { peers, selfId, config, clock, contextEntriesMax } = context
   const rules: WriteRules = {
     mode: modeOf(key),
     siblingsMax: config.limits.maxSiblings,
     contextEntriesMax,
     objectBytesMax: objectBytesOf(config.limits),
     nowMs: clock.now(),
-    expiryMs: () => expiryMsOf(key)
+    expiryMs: () => clock.agreedMs()
   }
   // Check after taking the timestamp: a later pause cannot make the write look newer than it is.
   const isLate = notAfterMs !== null && clock.monotonic() > notAfterMs

@@ -183,23 +183,29 @@ function versions({ members }: ClusterView): Finding[] {
   return releases.size > 1 ? [finding('warning', 'versions', text, advice)] : []
 }
 
-/** Reports clock skew, and names the host whose clock is farthest from the median. */
+/** Names the hosts whose clocks are far from the cluster's time, or that cannot establish that time. */
 function clocks(machines: readonly Machine[]): Finding[] {
-  const probes = machines
-    .map(([id, nodes]) => ({ id, ...least(nodes, ({ clock }) => clock.errorMs).clock }))
-    .sort((a, b) => a.offsetMs - b.offsetMs)
-  const [slowest, median, fastest] = [probes[0], probes[probes.length >> 1], probes.at(-1)]
-  if (slowest === undefined || median === undefined || fastest === undefined) return []
-  const spreadMs = fastest.offsetMs - slowest.offsetMs
-  if (spreadMs - fastest.errorMs - slowest.errorMs <= skewMs.warning) return []
-  const seconds = `${Math.round(spreadMs / 1000)} s`
-  const text =
-    probes.length > 2 && median.offsetMs - slowest.offsetMs > spreadMs / 2
-      ? `the clock of ${slowest.id} is ${seconds} behind`
-      : `the clock of ${fastest.id} is ${seconds} ahead`
-  const advice =
-    'synchronize the clocks (chrony, systemd-timesyncd): `lww` buckets, expiry and Last-Modified depend on them'
-  return [finding(spreadMs > skewMs.problem ? 'problem' : 'warning', 'clocks', text, advice)]
+  const advice = 'synchronize the clocks (chrony, systemd-timesyncd)'
+  const unsure = machines.filter(([, nodes]) =>
+    nodes.every(({ answer }) => answer.figures.agreedMs === 0)
+  )
+  if (unsure.length > 1 && unsure.length === machines.length) {
+    const text = `the clocks of ${unsure.map(([id]) => id).join(' and ')} disagree, so consistent keys are unavailable`
+    return [finding('problem', 'clocks', text, `${advice}, or start another member`)]
+  }
+  return machines.flatMap(([id, nodes]) => {
+    const { offsetMs, errorMs } = least(nodes, ({ clock }) => clock.errorMs).clock
+    const apartMs = Math.abs(offsetMs)
+    if (apartMs - errorMs <= skewMs.warning) return []
+    const text = `the clock of ${id} is ${Math.round(apartMs / 1000)} s ${offsetMs > 0 ? 'ahead' : 'behind'}`
+    const severity = apartMs > skewMs.problem ? 'problem' : 'warning'
+    return finding(
+      severity,
+      'clocks',
+      text,
+      `${advice}: a second wrong clock could make values and locks expire early`
+    )
+  })
 }
 
 /** Reports the disk that the processes of a host share. */

@@ -60,6 +60,6 @@ export class StatusExchange {
     if (!facts || !ledger || !keys || !figures) return null
     const status = { facts, ledger, keys, figures, repairs: reply.repairs }
     this.#known.set(peer, { ...status, digests: reply.digests })
-    return { ...status, clock: { offsetMs: figures.nowMs - sentMs - errorMs, errorMs } }
+    return { ...status, clock: { offsetMs: figures.wallMs - sentMs - errorMs, errorMs } }
   }
 }

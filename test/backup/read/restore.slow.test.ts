@@ -120,6 +120,7 @@ test('a restore selects by bucket and prefix, renames, fills gaps, and can be a 
 test('a value that has expired since the backup stays away', async () => {
   const cluster = await empty()
   for (const id of ['n1', 'n2']) cluster.host(id).jumpClock(3 * 3_600_000)
+  await cluster.sim.time.advance(3000)
   assert.equal((await succeed(cluster, restore(cluster, { bucket: 'timed' }))).keys, 1)
   assert.deepEqual(await textsOf(cluster, 'timed/own'), [])
 })
@@ -213,6 +214,7 @@ test('a repeated restore supersedes what reached only one replica', async (t) =>
 test('expired values are counted, and come back on request', async () => {
   const cluster = await empty()
   for (const id of ['n1', 'n2']) cluster.host(id).jumpClock(3 * 3_600_000)
+  await cluster.sim.time.advance(3000)
   const left = await succeed(cluster, restore(cluster, { bucket: 'timed' }))
   assert.equal(left.expired, 1)
   assert.match(left.notes.join(), /1 value has expired.*--revive/)

@@ -230,8 +230,6 @@ export class BulkReplica implements SessionReplica {
     return false
   }
 
-  heardClock(): void {}
-
   standingOf() {
     return 'trusted' as const
   }

@@ -209,8 +209,6 @@ export class MemoryReplica implements SessionReplica {
     return false
   }
 
-  heardClock(): void {}
-
   standingOf() {
     return 'trusted' as const
   }

@@ -274,7 +274,7 @@ describe('collection', () => {
       mayHaveHints: () => false,
       store: replica.store,
       watermarks: replica.watermarks,
-      nowMsOf: () => replica.clock.nowMs,
+      agreedMs: () => replica.clock.nowMs,
       partitions: 1,
       graceMs: 100,
       isReplica: () => true,

@@ -35,7 +35,7 @@ test('reads only the rows that are due, and no index before the next one is', as
     put(store, keyOf(`key ${i}`), writeOf('v', { ttlMs: 1000 * (i + 1) }))
   await settle()
   let nowMs = writtenMs + 10_000
-  const collection = collectionOf(store, { watermarks: proving(() => true), nowMsOf: () => nowMs })
+  const collection = collectionOf(store, { watermarks: proving(() => true), agreedMs: () => nowMs })
   await collection.collectSome(Infinity)
   assert.deepEqual(collection.counters, { added: 0, visited: 10, expired: 10, collected: 10 })
   const slice = t.mock.method(database, 'slice')
@@ -56,7 +56,7 @@ test('tombstones that wait for a proof are not read again, and delay no others',
   const proven = new Set([store.dotGenerator.incarnation])
   let nowMs = writtenMs + 1_000_000
   const watermarks = proving(({ actor }) => proven.has(incarnationOf(actor)))
-  const collection = collectionOf(store, { watermarks, nowMsOf: () => nowMs, partitions: 4 })
+  const collection = collectionOf(store, { watermarks, agreedMs: () => nowMs, partitions: 4 })
   for (let round = 0; round < 10; round++) {
     nowMs += 5000
     put(store, keyOf(`flowing ${round}`), writeOf(null), 64, nowMs)
@@ -99,20 +99,22 @@ test('an old tombstone that arrives late is collected', async () => {
   }
 })
 
-test('each partition follows its own clock, and waits while it has none or is foreign', async () => {
+test('a partition waits while the time is unconfirmed, or while it is foreign', async () => {
   const { store } = await openStore(await memoryDatabase())
   for (const i of [0, 1, 2, 3])
     put(store, keyAtPosition(i * 2 ** 30, 'k'), writeOf('v', { ttlMs: 9 }))
-  const clocks = [writtenMs + 9, writtenMs + 8, 0, writtenMs + 9]
+  let nowMs = 0
   let foreign = 3
   const collection = collectionOf(store, {
     partitions: 4,
-    nowMsOf: (partition) => clocks[partition] ?? 0,
+    agreedMs: () => nowMs,
     isReplica: (partition) => partition !== foreign
   })
   await collection.collectSome(Infinity)
-  assert.equal(collection.counters.expired, 1)
-  clocks.fill(writtenMs + 9)
+  assert.equal(collection.counters.expired, 0)
+  nowMs = writtenMs + 9
+  await collection.collectSome(Infinity)
+  assert.equal(collection.counters.expired, 3)
   foreign = -1
   await collection.collectSome(Infinity)
   assert.equal(collection.counters.expired, 4)
@@ -166,7 +168,7 @@ test('a damaged expiring value returns to the index when it is repaired', async 
   let nowMs = 0
   const collection = collectionOf(store, {
     watermarks: proving(() => true),
-    nowMsOf: () => nowMs
+    agreedMs: () => nowMs
   })
   await collection.collectSome(Infinity)
   take(store, key, versions)
@@ -186,7 +188,7 @@ test('collecting an expired value does not resurrect the value that it supersede
   const nowMs = Date.now() + 3_600_000
   const collection = collectionOf(a, {
     watermarks: proving(() => true),
-    nowMsOf: () => nowMs
+    agreedMs: () => nowMs
   })
   await collection.collectSome(Infinity)
   assert.deepEqual(valuesOf(a, key), ['first', 'last'])
@@ -227,7 +229,7 @@ function collectionOf(store: Store, given: Partial<CollectionOptions> = {}): Col
     mayHaveHints: () => false,
     store,
     watermarks: proving(() => false),
-    nowMsOf: () => Date.now(),
+    agreedMs: () => Date.now(),
     partitions: 1,
     graceMs: 0,
     isReplica: () => true,

@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
-import { PeerClocks } from '../../../repair/tombstones/peer-clocks.ts'
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import {
@@ -33,7 +32,6 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
   const side = new AntiEntropyReplica({
     ballots: noBallots,
     generations: noDrops,
-    clocks: new PeerClocks({ now: () => 0, monotonic: () => 0 }),
     store,
     trees: new MemoryReplica(1).trees,
     keeper: { isReady: notAsked, verify: notAsked, listAll: notAsked },

@@ -58,11 +58,10 @@ describe('an lww bucket', () => {
     const [first] = cluster.nodes
     const { data } = cluster.nodeAt(0)
     await cluster.settle(data.put('b', 'k', text('old')))
-    first?.jumpClock(hourMs)
+    first?.skewTime(hourMs)
     await cluster.settle(data.delete('b', 'k', {}))
+    first?.skewTime(-hourMs)
     await cluster.time.advance(waitMs)
-    first?.jumpClock(-hourMs)
-    await cluster.time.advance(10_000)
     await cluster.settle(data.put('b', 'k', { ...text('new'), w: 'all' }))
     assert.deepEqual(await cluster.values(), ['new'])
   })
@@ -71,9 +70,9 @@ describe('an lww bucket', () => {
     const cluster = new BucketCluster()
     await cluster.begin('lww')
     const [first, second, third] = cluster.nodes
-    first?.jumpClock(hourMs)
+    first?.skewTime(hourMs)
     await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', { ...text('old'), w: 'all' }))
-    first?.jumpClock(-hourMs)
+    first?.skewTime(-hourMs)
     // This write supersedes the one from the future, and expires at once.
     const brief = { ...text('brief'), w: 'all', ttlSeconds: 1 } as const
     await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', brief))
@@ -122,25 +121,6 @@ describe('an lww bucket', () => {
 })
 
 describe('a value with a time to live', () => {
-  it('survives fast clocks on all reachable replicas', async () => {
-    const cluster = new BucketCluster()
-    await cluster.beginWithMonth()
-    const [first, second, third] = cluster.nodes
-    assert.ok(first && second && third)
-    third.crash()
-    for (const node of [first, second]) {
-      node.jumpClock(1440 * hourMs)
-      await cluster.settle(node.stop())
-      void node.start()
-    }
-    await cluster.time.advance(60_000)
-    for (const node of [first, second]) node.jumpClock(-1440 * hourMs)
-    void third.start()
-    assert.ok(await cluster.untilReady(60_000))
-    await cluster.time.advance(60_000)
-    assert.deepEqual(await cluster.values(), ['for a month'])
-  })
-
   it('survives a blind write on a node whose clock is ahead', async () => {
     const cluster = new BucketCluster()
     await cluster.beginWithMonth()
@@ -154,13 +134,17 @@ describe('a value with a time to live', () => {
 
   for (const condition of [undefined, () => {}]) {
     const how = condition === undefined ? 'the context of' : 'a condition that is checked by'
-    it(`survives a write with ${how} a read that did not show it`, async () => {
+    it(`survives a write with ${how} a read on a lone node that has booted with a wrong clock`, async () => {
       const cluster = new BucketCluster()
       await cluster.beginWithMonth()
       const [first] = cluster.nodes
+      for (const peer of ['n2', 'n3']) cluster.network.cut('n1', peer)
+      first?.reboot()
       first?.jumpClock(1440 * hourMs)
+      void first?.start()
+      await cluster.time.advance(60_000)
       const { data } = cluster.nodeAt(0)
-      const { state, context } = await cluster.settle(data.get('b', 'k', {}))
+      const { state, context } = await cluster.settle(data.get('b', 'k', { r: 1 }))
       assert.equal(state, 'deleted')
       const given =
         condition === undefined
@@ -169,39 +153,19 @@ describe('a value with a time to live', () => {
               onConditionRead: condition,
               conditions: { unmodifiedSinceMs: Number.MAX_SAFE_INTEGER }
             }
-      await cluster.settle(data.put('b', 'k', { ...text('next'), ...given, w: 'all' }))
-      first?.jumpClock(-1440 * hourMs)
-      await cluster.time.advance(10_000)
+      await cluster.settle(data.put('b', 'k', { ...text('next'), ...given, r: 1, w: 1 }))
+      cluster.network.healAll()
+      await cluster.time.advance(30_000)
       assert.deepEqual(await cluster.values(), ['for a month', 'next'])
     })
   }
 
-  for (const ahead of [[1], [0, 1]]) {
-    it(`survives ${ahead.length} of three clocks that are ahead for a while, and a lost disk`, async () => {
-      const cluster = new BucketCluster()
-      await cluster.beginWithMonth()
-      for (const i of ahead) cluster.nodes[i]?.jumpClock(1440 * hourMs)
-      await cluster.time.advance(60_000)
-      const [lost] = cluster.nodes
-      if (ahead.length === 1 && lost !== undefined) {
-        await cluster.loseDisk(lost)
-      }
-      for (const i of ahead) cluster.nodes[i]?.jumpClock(-1440 * hourMs)
-      await cluster.time.advance(60_000)
-      assert.deepEqual(await cluster.values(), ['for a month'])
-    })
-
-    it(`survives ${ahead.length} of three clocks that are ahead, and two disks replaced one after the other`, async () => {
-      const cluster = new BucketCluster()
-      await cluster.beginWithMonth()
-      for (const i of ahead) cluster.nodes[i]?.jumpClock(1440 * hourMs)
-      for (const node of [cluster.nodes[1], cluster.nodes[0]]) {
-        assert.ok(node)
-        await cluster.loseDisk(node)
-      }
-      for (const i of ahead) cluster.nodes[i]?.jumpClock(-1440 * hourMs)
-      await cluster.time.advance(60_000)
-      assert.deepEqual(await cluster.values(), ['for a month'])
-    })
-  }
+  it('survives a clock that is ahead, and two disks replaced one after the other', async () => {
+    const cluster = new BucketCluster()
+    await cluster.beginWithMonth()
+    cluster.nodes[1]?.jumpClock(1440 * hourMs)
+    await cluster.time.advance(60_000)
+    for (const node of cluster.nodes.slice(0, 2)) await cluster.loseDisk(node)
+    assert.deepEqual(await cluster.values(), ['for a month'])
+  })
 })

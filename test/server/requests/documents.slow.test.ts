@@ -218,7 +218,7 @@ describe('documents in a cluster', () => {
     const oldDisk = host.disk.copy()
     await restartAndIncrement(cluster, 12)
     for (const peer of ['n2', 'n3']) cluster.network.cut('n1', peer)
-    host.crash()
+    host.reboot()
     host.replaceDisk(oldDisk)
     host.jumpClock(-3_600_000)
     for (let i = 0; i < 2; i++) {

@@ -70,6 +70,8 @@ export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> 
     figures: {
       ...{ liveBytes: 1024, deadBytes: 512, compactionDebtBytes: 0, writeAmplification: 2 },
       ...{ nowMs, dataBytes: 2048, diskFreeBytes: 50 * gibi, diskBytes: 100 * gibi, hints: [] },
+      wallMs: nowMs,
+      agreedMs: nowMs,
       entropy: [],
       hotKeys: [],
       ...{ memoryBytes: gibi, openFiles: 90, openFilesMax: 65_536, cpu: 0, requestsPerSecond: 0 },

@@ -53,7 +53,12 @@ export class KeyHistory {
   readonly #closures = new WeakMap<readonly WriteId[], ReadonlySet<WriteId>>()
 
   /** `nowMs` is the true time. Expiry and the winner under last-write-wins may differ from it by `toleranceMs`. */
-  constructor(name: string, mode: 'siblings' | 'lww', nowMs: () => number = () => 0, toleranceMs = Number.POSITIVE_INFINITY) {
+  constructor(
+    name: string,
+    mode: 'siblings' | 'lww',
+    nowMs: () => number = () => 0,
+    toleranceMs = Number.POSITIVE_INFINITY
+  ) {
     this.name = name
     this.#mode = mode
     this.#nowMs = nowMs
@@ -154,7 +159,9 @@ export class KeyHistory {
     if (!isNamed) return this.#missing(observed, n)
     const met = this.#mustHaveSeen(observed, n)
     const mayBeShown = ({ id, kind }: WriteRecord) =>
-      kind === 'put' && !this.#hasExpired(id, read.invokedMs) && !met.some((write) => this.#supersedes(write, id))
+      kind === 'put' &&
+      !this.#hasExpired(id, read.invokedMs) &&
+      !met.some((write) => this.#supersedes(write, id))
     return [...this.#writes.values()].some(mayBeShown) ? [] : ['is listed but has no value']
   }
 
@@ -338,8 +345,10 @@ export class KeyHistory {
 
   /** Under last-write-wins, a write loses only to one that is not clearly earlier. The read omits a dead winner. */
   #mayHaveLaterWinner(write: WriteRecord, shown: readonly WriteId[]): boolean {
-    if (shown.some((id) => !this.#supersedes(write, id) && !this.#isClearlyLater(write, id))) return true
-    for (const other of this.#writes.values()) if (this.#mayBeDead(other) && !this.#isClearlyLater(write, other.id)) return true
+    if (shown.some((id) => !this.#supersedes(write, id) && !this.#isClearlyLater(write, id)))
+      return true
+    for (const other of this.#writes.values())
+      if (this.#mayBeDead(other) && !this.#isClearlyLater(write, other.id)) return true
     return false
   }
 }

@@ -1,7 +1,7 @@
-import { hasTrueTime, timeToleranceMs } from '../faults/wrong-clocks.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { versionsOf } from '../checks/disk-inspection.ts'
 import type { FaultInjector } from '../faults/fault-injector.ts'
+import { hasTrueTime, timeToleranceMs } from '../faults/wrong-clocks.ts'
 import type { LifeParameters } from '../life-parameters.ts'
 import { answerInTime } from '../workload/timeouts.ts'
 import { faultlessMs } from '../workload/workload.ts'

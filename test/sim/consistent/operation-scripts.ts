@@ -316,9 +316,9 @@ export const operationScripts = {
     async play(s) {
       await s.run('A', 'put')
       await s.run('A', 'delete')
-      s.host('C').jumpClock(-30_000)
+      s.host('C').skewTime(-30_000)
       await s.repair('ABC')
-      s.host('C').jumpClock(-600_000)
+      s.host('C').skewTime(-600_000)
       await s.repair('AB')
       assert.deepEqual([...'ABC'].filter(s.versionOn), ['C'])
       await s.damage('C')

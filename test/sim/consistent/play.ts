@@ -1,6 +1,7 @@
 import assert, { AssertionError } from 'node:assert/strict'
 import type { LifeReport } from '../life.ts'
 import { bucketScripts } from './bucket-scripts.ts'
+import { clockScripts } from './clock-scripts.ts'
 import { documentScripts } from './document-scripts.ts'
 import { logScripts } from './log-scripts.ts'
 import { operationScripts } from './operation-scripts.ts'
@@ -16,6 +17,7 @@ export type ScriptName =
   | keyof typeof logScripts
   | keyof typeof bucketScripts
   | keyof typeof documentScripts
+  | keyof typeof clockScripts
   | keyof typeof ruleScripts
   | keyof typeof operationScripts
   | keyof typeof silentDiskScripts
@@ -26,6 +28,7 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
   ...bucketScripts,
   ...documentScripts,
+  ...clockScripts,
   ...ruleScripts,
   ...logScripts,
   ...operationScripts,

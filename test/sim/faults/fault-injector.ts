@@ -1,10 +1,10 @@
-import { WrongClocks } from './wrong-clocks.ts'
 import { keyOf, newRow } from '../../storage/open-store.ts'
 import { drawSettings, type LifeParameters } from '../life-parameters.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { DiskImage } from '../world/sim-disk.ts'
 import type { SimNode } from '../world/sim-node.ts'
+import { WrongClocks } from './wrong-clocks.ts'
 
 /** An injected fault, as shown in the report. */
 export interface FaultEvent {
@@ -129,7 +129,8 @@ export class FaultInjector {
     if (node.state === 'down') return
     this.note(`${node.id} crashes`)
     this.#mayLoseUnsynced()
-    node.crash()
+    if (this.clocks.mayReboot(node)) node.reboot()
+    else node.crash()
     this.#startLater(node)
   }
 

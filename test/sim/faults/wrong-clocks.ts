@@ -70,6 +70,11 @@ export class WrongClocks {
     return this.#wrong === null && this.#errorsMs.size > 0
   }
 
+  /** A machine that boots with a wrong clock and reaches no peer cannot know the time. Scripted tests cover that. */
+  mayReboot({ machine }: SimNode): boolean {
+    return machine !== this.#wrong?.machine
+  }
+
   strike(): void {
     const random = this.#random
     const node = this.#wrong ?? random.pick(this.#cluster.nodes)

@@ -1,4 +1,5 @@
 import { bucketMutants } from './bucket-mutants.ts'
+import { clockMutants } from './clock-mutants.ts'
 import { consistentMutants } from './consistent-mutants.ts'
 import { documentMutants } from './document-mutants.ts'
 import { logMutants } from './log-mutants.ts'
@@ -16,6 +17,7 @@ export const mutants: readonly Mutant[] = [
   ...storageMutants,
   ...bucketMutants,
   ...documentMutants,
+  ...clockMutants,
   ...serverMutants,
   ...repairMutants,
   ...restoreMutants,

@@ -1,7 +1,7 @@
-import { timeToleranceMs } from '../faults/wrong-clocks.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { KeyHistory } from '../checks/key-history.ts'
 import { copiesMax, watchUp } from '../checks/read-check.ts'
+import { timeToleranceMs } from '../faults/wrong-clocks.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimNode } from '../world/sim-node.ts'
 import { ClientRequests, lateMsMax, type WorkloadOptions } from './client-requests.ts'
@@ -38,7 +38,12 @@ export class Workload {
     const { hotKeys, coldKeys } = options.parameters
     for (let i = 0; i < hotKeys + coldKeys; i++) {
       const name = `${i % 2 === 0 ? 'even' : 'odd'}/${i}`
-      const history = new KeyHistory(name, options.parameters.mode, () => this.#nowMs, timeToleranceMs(options.parameters))
+      const history = new KeyHistory(
+        name,
+        options.parameters.mode,
+        () => this.#nowMs,
+        timeToleranceMs(options.parameters)
+      )
       this.histories.set(name, history)
       this.#keys.push(history)
     }

@@ -13,7 +13,7 @@ export interface NodeTimeOptions {
 export class NodeTime {
   readonly #time: VirtualTime
   readonly #rate: number
-  readonly #startMs: number
+  readonly startMs: number
   #offsetMs: number
   #isStopped = false
   #isPaused = false
@@ -24,12 +24,12 @@ export class NodeTime {
     assert(driftPpm > -1e6, 'the clock rate must be positive')
     this.#time = time
     this.#rate = 1 + driftPpm / 1e6
-    this.#startMs = time.nowMs
+    this.startMs = time.nowMs
     this.#offsetMs = offsetMs
   }
 
   readonly clock: Clock = {
-    now: () => wallClockStartMs + Math.floor(this.#startMs + this.#monotonicMs() + this.#offsetMs),
+    now: () => wallClockStartMs + Math.floor(this.startMs + this.#monotonicMs() + this.#offsetMs),
     monotonic: () => this.#monotonicMs()
   }
 
@@ -71,7 +71,7 @@ export class NodeTime {
   }
 
   #monotonicMs(): number {
-    return (this.#time.nowMs - this.#startMs) * this.#rate
+    return (this.#time.nowMs - this.startMs) * this.#rate
   }
 
   #set(callback: () => void, delayMs: number): TimerHandle {

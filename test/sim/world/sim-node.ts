@@ -51,6 +51,7 @@ export class SimNode {
   #nodeTime: NodeTime | null = null
   #state: SimNodeState = 'down'
   #lives = 0
+  #boots = 0
   #offsetMs: number
   #pausedMs = Number.NEGATIVE_INFINITY
   /** The fatal errors that have stopped the node. */
@@ -109,6 +110,7 @@ export class SimNode {
         keys: simulatedKeys,
         tls: noTls,
         clock: nodeTime.clock,
+        boot: { id: `${this.host}/${this.#boots}`, uptimeMs: nodeTime.startMs },
         timers: nodeTime.timers,
         random: lifeRandom,
         transport,
@@ -212,6 +214,21 @@ export class SimNode {
     this.disk.salvage(older)
   }
 
+  /** Crashes the machine. The next process cannot continue the monotonic clock. */
+  reboot(): void {
+    this.crash()
+    this.#boots++
+  }
+
+  /** Shifts the cluster's time in this process alone. It magnifies the small differences that remain between nodes. */
+  skewTime(byMs: number): void {
+    const clock = this.node?.clock
+    if (clock === undefined) throw new Error('the node must be up to skew its time')
+    const now = clock.now.bind(clock)
+    clock.now = () => now() + byMs
+  }
+
+  /** Steps the machine's wall clock. */
   jumpClock(byMs: number): void {
     this.#offsetMs += byMs
     this.#nodeTime?.jump(byMs)

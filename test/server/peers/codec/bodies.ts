@@ -227,6 +227,8 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
     {
       kind: kind('pong'),
       ...heartbeat,
+      wallMs: fc.double({ min: 0, max: 1e15 }),
+      agreedMs: fc.double({ min: 0, max: 1e15 }),
       clockMs: fc.double({ min: 0, max: 1e15 })
     },
     plain

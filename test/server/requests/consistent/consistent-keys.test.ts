@@ -28,7 +28,7 @@ async function start(value: string, settings: readonly string[] = []) {
 
 test("only the proposer's clock ends the bucket's time to live", async () => {
   const { cluster, other, get } = await start('v')
-  other.jumpClock(120_000)
+  other.skewTime(120_000)
   assert.equal((await get()).state, 'found')
   await cluster.time.advance(61_000)
   assert.notEqual((await get()).state, 'found')

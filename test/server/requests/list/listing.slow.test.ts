@@ -311,7 +311,7 @@ describe('a listing in a simulated cluster', () => {
     for (const key of keys) {
       await cluster.settle(data.put('bucket', key, { ...put, ttlSeconds: 3600 }))
     }
-    for (const node of cluster.nodes.slice(1)) node.jumpClock(7_200_000)
+    for (const node of cluster.nodes.slice(1)) node.skewTime(7_200_000)
     for (const key of keys) {
       assert.equal((await cluster.settle(data.get('bucket', key, {}))).state, 'found')
     }

@@ -118,7 +118,7 @@ describe('a stream', () => {
 
   it('reports the expiry of a value that a node with a slow clock has sent', async () => {
     const { cluster, put, connect } = await start(3, ['repair.intervalMs=1000'])
-    cluster.nodes[0]?.jumpClock(300_000)
+    cluster.nodes[0]?.skewTime(300_000)
     const watcher = await connect(new Watcher('b'), 0)
     watcher.disconnect()
     await put('k', 60)

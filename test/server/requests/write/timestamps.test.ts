@@ -43,7 +43,7 @@ it('the later of two writes through different nodes wins, however fast they are'
 
 it('a version from a clock that is ahead is not shown as modified in the future', async () => {
   const cluster = await lwwCluster()
-  cluster.nodes[0]?.jumpClock(3_600_000)
+  cluster.nodes[0]?.skewTime(3_600_000)
   await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', { ...putOf('x'), w: 'all' }))
   const { data, clock } = cluster.nodeAt(1)
   const { siblings } = await cluster.settle(data.get('b', 'k', {}))

@@ -102,6 +102,12 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     'healthy',
     /^warning versions .*1\.0\.0, 2\.0\.0/
   ],
+  [
+    'clocks that disagree',
+    Array(3).fill({ figures: { agreedMs: 0 } }),
+    'degraded',
+    /^problem clocks .*disagree/
+  ],
   ['a clock far ahead', [{}, clock(3_600_000)], 'degraded', /^problem clocks .*n2 is 3600 s ahead/],
   [
     'a clock a little behind',

@@ -1,0 +1,197 @@
+import type { Clock } from '../../core/ports.ts'
+import { majority } from '../../ring/replication.ts'
+import { timeMsMax } from '../../storage/versions/timestamp.ts'
+
+/** What a node tells its peers about the time. */
+export interface TimeReport {
+  readonly wallMs: number
+  /** The cluster's time, or 0 if the node does not know it. */
+  readonly agreedMs: number
+}
+
+export interface ClusterClockOptions {
+  /** The clocks of this machine. */
+  readonly system: Clock
+  /** The offset that an earlier process on this machine has left, or null. */
+  readonly savedOffsetMs: number | null
+  readonly saveOffset: (offsetMs: number) => void
+  /** Whether all members run on this host, so that the cluster has only one clock. */
+  readonly isOnlyHost: () => boolean
+  /** The peers that are up, grouped by host, without this host. */
+  readonly otherHosts: () => readonly (readonly string[])[]
+  /** Asks all peers for new reports. */
+  readonly askPeers: () => void
+}
+
+/** The bounds of a clock's offset. An offset is a time minus this process's monotonic clock, so no jump changes it. */
+interface Reading {
+  readonly minMs: number
+  readonly maxMs: number
+}
+
+/** A larger change of a clock is a step, which the peers must confirm. */
+const stepMs = 250
+/** Two clocks that differ by more than this cannot establish the time without a third. */
+const pairSkewMsMax = 1000
+/** A wall clock this close to the cluster's time is used as it is, so that exact clocks stay exact. */
+const resolutionMs = 2
+
+/**
+ * The cluster's time: the median of the hosts' wall clocks. It runs on the monotonic clock, and moves only when the
+ * clocks of two or more hosts contradict it. See docs/decisions/0092-cluster-time.md.
+ */
+export class ClusterClock implements Clock {
+  readonly #options: ClusterClockOptions
+  readonly #readings = new Map<string, Reading & { readonly isAgreed: boolean }>()
+  /** A `guessed` time is this machine's wall clock. A `held` time was agreed earlier, and awaits confirmation. */
+  #state: 'guessed' | 'held' | 'agreed' = 'guessed'
+  #isOnlyHost = false
+  #offsetMs: number
+  #savedOffsetMs: number | null
+  /** The offset of this machine's wall clock after its last step. */
+  #wallOffsetMs: number
+  /** Reports that were requested before this monotonic time do not count. */
+  #doubtedMs = 0
+  #latestMs = 0
+
+  constructor(options: ClusterClockOptions) {
+    const { system, savedOffsetMs } = options
+    this.#options = options
+    this.#wallOffsetMs = system.now() - system.monotonic()
+    this.#offsetMs = this.#wallOffsetMs
+    this.#savedOffsetMs = savedOffsetMs
+    if (savedOffsetMs === null) return
+    this.#state = 'held'
+    if (isStep(savedOffsetMs, this.#wallOffsetMs)) this.#offsetMs = savedOffsetMs
+  }
+
+  monotonic(): number {
+    return this.#options.system.monotonic()
+  }
+
+  /** The best estimate of the cluster's time. It waits out a small correction instead of going back. */
+  now(): number {
+    const wallMs = this.#options.system.now()
+    const monotonicMs = this.monotonic()
+    if (isStep(wallMs - monotonicMs, this.#wallOffsetMs)) {
+      this.#wallOffsetMs = wallMs - monotonicMs
+      // Either the wall clock is wrong, or the machine was suspended and its monotonic clock has stood still.
+      this.#doubt()
+    }
+    const heldMs = Math.floor(monotonicMs + this.#offsetMs)
+    const nowMs = this.#followsWall || Math.abs(wallMs - heldMs) <= resolutionMs ? wallMs : heldMs
+    if (nowMs > this.#latestMs || isStep(nowMs, this.#latestMs)) this.#latestMs = inRange(nowMs)
+    return this.#latestMs
+  }
+
+  /** The cluster's time, or 0 while it is unconfirmed. Use it to destroy what has expired: by 0, nothing has. */
+  agreedMs(): number {
+    const nowMs = this.now()
+    return this.#isOnlyHost || this.#state === 'agreed' ? nowMs : 0
+  }
+
+  get isAgreed(): boolean {
+    return this.agreedMs() > 0
+  }
+
+  get isGuessed(): boolean {
+    return this.#state === 'guessed'
+  }
+
+  get report(): TimeReport {
+    return { wallMs: inRange(this.#options.system.now()), agreedMs: this.agreedMs() }
+  }
+
+  /** Records a peer's answer to a request that was sent at `askedMs` of the monotonic clock. */
+  heard(peer: string, { wallMs, agreedMs }: TimeReport, askedMs: number): void {
+    const isAgreed = agreedMs > 0
+    if (!this.isAgreed && isAgreed) {
+      this.#offsetMs = corrected(this.#currentOffsetMs, this.#readingOf(agreedMs, askedMs))
+      this.#state = 'held'
+    }
+    if (askedMs < this.#doubtedMs) return
+    this.#readings.set(peer, { ...this.#readingOf(wallMs, askedMs), isAgreed })
+    this.reconsider()
+  }
+
+  /** Compares the time with the hosts' clocks. Call it at the start, and when the members have changed. */
+  reconsider(): void {
+    const { system, isOnlyHost, otherHosts } = this.#options
+    this.#offsetMs = this.#currentOffsetMs
+    this.#isOnlyHost = isOnlyHost()
+    if (this.#isOnlyHost) return this.#agree(this.#currentOffsetMs)
+    const hosts = otherHosts()
+    const heard = hosts.flatMap((ids) => ids.flatMap((id) => this.#readings.get(id) ?? [])[0] ?? [])
+    const askedMs = this.monotonic()
+    const readings = [this.#readingOf(system.now(), askedMs), ...heard]
+    const votes = readings.map((one) => corrected(this.#offsetMs, one)).sort((a, b) => a - b)
+    // Whatever the silent hosts say, the median lies between these two votes. It takes two hosts to move the time.
+    const minMs = votes.at(-Math.max(2, majority(hosts.length + 1)))
+    const maxMs = votes[Math.max(1, Math.floor(hosts.length / 2))]
+    if (minMs === undefined || maxMs === undefined) return
+    const isSplit = maxMs - minMs > pairSkewMsMax
+    // Of two clocks that disagree, the one that matches the held time is right.
+    const matchingMs =
+      isSplit && !this.isGuessed
+        ? [minMs, maxMs].find((voteMs) => !isStep(voteMs, this.#offsetMs))
+        : undefined
+    const offsetMs = matchingMs ?? nearest(this.#offsetMs, { minMs, maxMs })
+    if (this.#state === 'agreed') {
+      // An old reading of a clock that has been corrected since must not form a majority with the next wrong clock.
+      return isStep(offsetMs, this.#offsetMs) ? this.#doubt() : this.#agree(offsetMs)
+    }
+    const hasTieBreaker = matchingMs !== undefined || heard.some(({ isAgreed }) => isAgreed)
+    const hasHeardAll = heard.length === hosts.length
+    if (hasHeardAll ? !isSplit || hasTieBreaker : !isStep(minMs, maxMs)) this.#agree(offsetMs)
+  }
+
+  get #followsWall(): boolean {
+    return this.#isOnlyHost || this.isGuessed
+  }
+
+  get #currentOffsetMs(): number {
+    return this.#followsWall ? this.#options.system.now() - this.monotonic() : this.#offsetMs
+  }
+
+  /** The clock was read at some moment since `askedMs`, and counts whole milliseconds. */
+  #readingOf(timeMs: number, askedMs: number): Reading {
+    return { minMs: timeMs - this.monotonic(), maxMs: timeMs + 1 - askedMs }
+  }
+
+  #agree(offsetMs: number): void {
+    this.#state = 'agreed'
+    this.#offsetMs = offsetMs
+    if (this.#savedOffsetMs !== null && !isStep(offsetMs, this.#savedOffsetMs)) return
+    this.#savedOffsetMs = offsetMs
+    this.#options.saveOffset(offsetMs)
+  }
+
+  #doubt(): void {
+    if (this.#state === 'agreed') this.#state = 'held'
+    this.#doubtedMs = this.monotonic()
+    this.#readings.clear()
+    this.#options.askPeers()
+  }
+}
+
+/**
+ * The offset for which a reading votes. A reading that allows the present offset votes for it, so that a slow link moves
+ * nothing. A distant reading votes for its middle.
+ */
+function corrected(offsetMs: number, reading: Reading): number {
+  const { minMs, maxMs } = reading
+  const nearestMs = nearest(offsetMs, reading)
+  return Math.abs(nearestMs - offsetMs) > maxMs - minMs ? (minMs + maxMs) / 2 : nearestMs
+}
+
+function nearest(ms: number, { minMs, maxMs }: Reading): number {
+  return Math.min(Math.max(ms, minMs), maxMs)
+}
+
+function inRange(timeMs: number): number {
+  return nearest(timeMs, { minMs: 1, maxMs: timeMsMax })
+}
+
+function isStep(aMs: number, bMs: number): boolean {
+  return Math.abs(aMs - bMs) > stepMs
+}
