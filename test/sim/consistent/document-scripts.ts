@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { PatchRequest } from '../../../server/requests/data-request.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
+import { keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import { versionsInUse } from '../checks/disk-inspection.ts'
 import type { Script, Stage } from './stage.ts'
 
@@ -61,6 +62,10 @@ class Cart {
       const value = (await stage.cluster.sim.settle(read)).siblings[0]?.value
       assert.deepEqual(value ? JSON.parse(Buffer.from(value).toString()) : null, expected)
     }
+    const range = keysWithPrefix(this.key.bucket)
+    const listing = { range, limit: 10, withDead: false, r: 2, sloppy: false, timeoutMs: 3000 }
+    const page = await stage.cluster.sim.settle(stage.node('A').requests.listings.page(listing))
+    assert.equal(page.entries.length, expected === null ? 0 : 1, 'a listing agrees with the reads')
     if (expected !== null) return
     await stage.repair('ABC')
     assert.ok(this.isCollected, 'the document is collected')
@@ -145,6 +150,17 @@ export const documentScripts = {
       await cart.add('C', 'milk')
       stage.cluster.sim.network.healAll()
       await cart.endsAs({ milk: 1 })
+
+      const { sim } = stage.cluster
+      const { quarantine } = stage.node('C')
+      const [entry] = await sim.settle(quarantine.list(1))
+      assert.ok(entry, 'the old state is in the quarantine')
+      await assert.rejects(sim.settle(quarantine.restore(entry.id)), {
+        code: 'precondition_failed'
+      })
+      await cart.delete('ABC')
+      await sim.settle(quarantine.restore(entry.id))
+      await cart.endsAs({ n: 1 })
     }
   },
   'a delete on an old disk removes what it saw of a retired writer': {
