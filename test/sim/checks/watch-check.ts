@@ -10,7 +10,7 @@ export interface WatchCheckOptions {
   readonly cluster: SimCluster
   readonly watchers: number
   readonly keys: readonly string[]
-  /** Whether a disk has lost data, so that the cluster itself may have gone back. */
+  /** Whether more copies are lost than a majority tolerates, so that the cluster itself may have gone back. */
   readonly hasLostData: () => boolean
   readonly violation: (detail: string, key?: string) => void
 }
