@@ -24,6 +24,7 @@ import { ConsistentClients } from './consistent/consistent-clients.ts'
 import { DirectoryCopies } from './faults/directory-copies.ts'
 import { FaultInjector } from './faults/fault-injector.ts'
 import { OtherCluster } from './faults/other-cluster.ts'
+import { timeToleranceMs } from './faults/wrong-clocks.ts'
 import {
   clusterOptionsOf,
   describeParameters,
@@ -176,6 +177,7 @@ class Life {
     this.#documents = new Documents({
       cluster: this.#cluster,
       perMinute: parameters.patchesPerMinute,
+      toleranceMs: timeToleranceMs(parameters),
       violation: (invariant, detail) => this.#violate(invariant, detail)
     })
     this.#watchers = this.#createWatchers()

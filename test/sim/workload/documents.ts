@@ -10,12 +10,16 @@ export interface DocumentsOptions {
   readonly cluster: SimCluster
   /** Mean patches per virtual minute. */
   readonly perMinute: number
+  /** How far an expiry may differ from the true time. */
+  readonly toleranceMs: number
   readonly violation: (invariant: string, detail: string) => void
 }
 
 const bucket = 'documents'
 const ttlSeconds = 4
 const limitMs = 60_000
+/** Several wrong clocks set the cluster's time back by no more than this. */
+const setBackMsMax = 360_000
 
 /**
  * Patches documents through random nodes. One document loses single elements, one is deleted again and again, and many
@@ -54,7 +58,9 @@ export class Documents {
     const { cluster, perMinute, violation } = this.#options
     const node = cluster.present[0]?.node
     if (perMinute === 0 || !node) return
-    await cluster.time.advance(ttlSeconds * 1000)
+    await cluster.time.advance(
+      ttlSeconds * 1000 + Math.min(this.#options.toleranceMs, setBackMsMax)
+    )
     for (const history of this.#histories) {
       const read = node.data.get(bucket, history.key, { r: 'all' })
       // The final checks of the other keys report a cluster that cannot answer.
@@ -78,6 +84,7 @@ export class Documents {
   #act(): void {
     const random = this.#random
     if (random.chance(0.1)) return void this.#changeExpiry()
+    if (random.chance(0.05)) return void this.#timeExpiry()
     const history = random.pick([this.#edited, this.#deleted])
     const host = random.pick(this.#options.cluster.present)
     const { acknowledged } = history
@@ -102,6 +109,28 @@ export class Documents {
     void this.#send(history, {})
     const delayMs = this.#random.int(3 * ttlSeconds * 1000)
     this.#options.cluster.time.schedule(() => void this.#send(history, {}), delayMs)
+  }
+
+  /** Creates a document with a time to live, and checks by the true time that it ends neither early nor late. */
+  async #timeExpiry(): Promise<void> {
+    const { cluster, toleranceMs, violation } = this.#options
+    const { time } = cluster
+    const history = new DocumentHistory(`timed-${time.nowMs}`)
+    const earliestMs = time.nowMs + ttlSeconds * 1000 - toleranceMs
+    await this.#send(history, { ttlSeconds })
+    if (history.acknowledged.length === 0) return
+    const latestMs = time.nowMs + ttlSeconds * 1000 + toleranceMs
+    await new Promise<void>((resume) =>
+      time.schedule(resume, this.#random.int(2 * ttlSeconds * 1000))
+    )
+    const isOverdue = time.nowMs > latestMs
+    const { node } = this.#random.pick(cluster.present)
+    if (node === null || this.#stopped) return
+    const view = await node.data.get(bucket, history.key, {}).catch(() => null)
+    if (view?.state === 'found' && isOverdue)
+      violation('documents', `${history.key} has outlived its expiry`)
+    if (view?.state === 'deleted' && time.nowMs < earliestMs)
+      violation('documents', `${history.key} has expired early`)
   }
 
   async #send(
