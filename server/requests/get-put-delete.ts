@@ -11,6 +11,9 @@ import {
   typeOf
 } from '../../storage/rows/stored-bucket.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
+import { isDecidingQuorum } from '../../ring/table-quorums.ts'
+import { spread } from '../peers/spread-records.ts'
+import { badContext, LaterGenerationError } from './signed-context.ts'
 import { keyOf } from '../replica/object-key.ts'
 import type { Transitions } from './bucket-transitions.ts'
 import { notApplied } from './consistent/command.ts'
@@ -221,6 +224,10 @@ export class DataService {
         if (!isRead || isCurrent()) return result
       } catch (thrown) {
         const error = AnnealError.from(thrown)
+        if (error instanceof LaterGenerationError) {
+          const { isEnough } = await spread(this.#context, [], { until: isDecidingQuorum, timeoutMs })
+          if (isEnough && isCurrent()) throw badContext('a restore has taken back its generation of the bucket')
+        }
         const isOvertaken = error.code === 'bucket_dropped' || !isCurrent()
         const mayRepeat = isRead || hadNoEffect(error)
         if (!isOvertaken || !mayRepeat || error.code === 'timeout') throw thrown

@@ -24,6 +24,9 @@ export interface ClientContext extends CausalContext {
   readonly observed?: Uint8Array | undefined
 }
 
+/** A context belongs to a later generation of its bucket than this node knows. */
+export class LaterGenerationError extends AnnealError {}
+
 const wholeFormat = 1
 const headsFormat = 2
 /** Added to the format of a context that has a MAC for each of two secrets. */
@@ -84,15 +87,15 @@ const written = new ByteWriter(1024)
  * this node has not heard of.
  */
 export function decodeContext(keys: ClusterKeys, key: ObjectKey, text: string): ClientContext {
-  if (text.length > givenContextCharactersMax) throw refuse('it is too long')
+  if (text.length > givenContextCharactersMax) throw badContext('it is too long')
   const bytes = Buffer.from(text, 'base64url')
   if (bytes.length <= digestBytes || bytes.toString('base64url') !== text) {
-    throw refuse('it is not base64url')
+    throw badContext('it is not base64url')
   }
   const hasTwoMacs = (bytes.readUInt8(0) & twoMacsFlag) !== 0
   const content = bytes.subarray(0, hasTwoMacs ? -twoMacsBytes : -digestBytes)
   if (!isAuthentic(keys, key, content, bytes.subarray(content.length))) {
-    throw refuse(
+    throw badContext(
       'it was altered, belongs to another key, or comes from another cluster or an earlier cluster secret'
     )
   }
@@ -111,7 +114,7 @@ export function decodeContext(keys: ClusterKeys, key: ObjectKey, text: string): 
     reader.finish()
     return observed === null ? seen : { ...seen, observed }
   } catch (thrown) {
-    if (thrown instanceof DecodeError) throw refuse(`its format is unknown (${thrown.message})`)
+    if (thrown instanceof DecodeError) throw badContext(`its format is unknown (${thrown.message})`)
     throw thrown
   }
 }
@@ -122,7 +125,7 @@ function ofOtherGeneration(generation: Uint8Array, { bucket }: ObjectKey): Clien
     return { context: emptyVector, headsOnly: false, timeMs: 0 }
   }
   const message = `the Causal-Context is from after a drop of bucket ${JSON.stringify(current.name)} that this node has not heard of; retry`
-  throw new AnnealError('stale', message, { stored: false })
+  throw new LaterGenerationError('stale', message, { stored: false })
 }
 
 function isAuthentic(keys: ClusterKeys, key: ObjectKey, content: Buffer, rest: Buffer): boolean {
@@ -157,7 +160,7 @@ function authenticate(hasher: Hasher, key: ObjectKey, content: Uint8Array): Uint
   return hasher(head, bucket, key.key, content)
 }
 
-function refuse(why: string): AnnealError {
+export function badContext(why: string): AnnealError {
   return new AnnealError(
     'bad_context',
     `the Causal-Context cannot be used: ${why}. Read the key again and use the Causal-Context of that answer`

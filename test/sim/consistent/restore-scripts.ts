@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { dropBucket } from '../../../server/requests/change-bucket.ts'
 import { ballotAt, writesPerTermMax } from '../../../storage/versions/acceptance.ts'
 import { Watcher } from '../workload/watcher.ts'
 import type { DiskImage } from '../world/sim-disk.ts'
@@ -229,6 +230,16 @@ export const restoreScripts = {
     })
     await s.cluster.sim.settle(Promise.all(appends))
     assert.ok(s.ballotRow('A').promise > term.ballot)
+  }),
+
+  'a causal context of a lost generation is refused for good': timed(async (s) => {
+    const { sim } = s.cluster
+    const copies = copiesOf(s, 'ABC')
+    await sim.settle(dropBucket(s.node('A'), 'plain'))
+    const { context } = await sim.settle(s.node('A').data.put('plain', 'k', requestOf('v')))
+    await restore(s, copies)
+    const read = s.node('A').data.get('plain', 'k', { context: context ?? '' })
+    await assert.rejects(sim.settle(read), { code: 'bad_context' })
   }),
 
   'a causal context of a lost write blocks no client for ever': timed(async (s) => {
