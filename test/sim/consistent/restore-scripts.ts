@@ -168,6 +168,33 @@ export const restoreScripts = {
     }
   ),
 
+  'five members with three replicas are restored, and then recovered': {
+    members: 5,
+    hasTimedBallots: true,
+    async play(s) {
+      const abstentions = () =>
+        s.cluster.running.flatMap(({ repair }) => repair.ballots.catchUps.abstentions)
+      const copies = new Map<string, DiskImage>()
+      await put(s, 'A', 'kept')
+      for (const name of 'ABCDE') {
+        copies.set(name, s.host(name).disk.copy())
+        await s.restart(name)
+        await s.untilSettled()
+      }
+      // E starts late, and is the only node that knows the last start of D.
+      s.host('E').crash()
+      await restore(s, new Map([...copies].slice(0, 4)))
+      await restore(s, new Map([...copies].slice(4)))
+      assert.deepEqual([await get(s, 'E'), abstentions()], ['kept', []])
+      s.host('A').crash()
+      await restore(s, emptyDisks('B'))
+      assert.equal(await get(s, 'E'), 'refused')
+      await recover(s, 'E')
+      await s.wait(8000)
+      assert.deepEqual([await get(s, 'E'), abstentions()], ['kept', []])
+    }
+  },
+
   'a copy from the last run waits for a replica that is down': timed(async (s) => {
     await put(s, 'A', 'old')
     const copy = copiesOf(s, 'B')
