@@ -133,7 +133,7 @@ export class Restore {
       // The target may be read-only.
       await writePin(archive.target, this.#destination.nowMs(), pin).catch(() => {})
       job.enter('restoring')
-      await this.#destination.beginEra(ballot, into)
+      await this.#retry(() => this.#destination.beginEra(ballot, into))
     }
     for (const [name, saved] of buckets) await this.#restoreProperties(name, saved)
     if (dryRun && !ifAbsent) job.counts.restored = job.counts.keys

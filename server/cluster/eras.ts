@@ -1,7 +1,8 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
-import type { Clock } from '../../core/ports.ts'
 import { ballotAt, ballotMax, checkedBallot } from '../../storage/versions/acceptance.ts'
+import type { ClusterClock } from './cluster-clock.ts'
 import type { GossipedTable } from './table/gossiped-table.ts'
 import type { EncodedRecord, RecordKind, Records } from './table/records.ts'
 
@@ -26,13 +27,13 @@ const eraKind: RecordKind<number> = {
  */
 export class Eras {
   readonly #records: Records<number>
-  readonly #clock: Clock
+  readonly #clock: ClusterClock
   readonly #spread: (record: EncodedRecord) => Promise<unknown>
   readonly #startedMs: number
 
   constructor(
     table: GossipedTable,
-    clock: Clock,
+    clock: ClusterClock,
     spread: (record: EncodedRecord) => Promise<unknown>
   ) {
     this.#records = table.register(eraKind)
@@ -58,8 +59,15 @@ export class Eras {
   /**
    * Begins an era in one bucket or in all, and resolves when the reachable nodes know of it. `restoredBallot` is the
    * highest ballot of the restored data.
+   *
+   * Errors: `not_ready` while this node does not know the cluster's time.
    */
   async begin(restoredBallot: number, bucket?: string): Promise<void> {
+    if (!this.#clock.isAgreed) {
+      const message =
+        "this node does not know the cluster's time, which new revisions need: check the clocks, and retry"
+      throw new AnnealError('not_ready', message)
+    }
     const isAhead = this.#isAhead(restoredBallot)
     const least = Math.max(this.leastBallot(), restoredBallot + (isAhead ? lostBallots : 0))
     const era = Math.min(Math.max(least, ...this.#records.values()) + 1, ballotMax)
@@ -70,6 +78,8 @@ export class Eras {
   /** Begins an era because this node has started on a lost or restored disk. The nodes and partitions of one restore share it. */
   noteLoss(restoredBallot: number): void {
     const clock = this.#clock
+    // Without the time, the era is left to the other nodes. The bookmarks still expire the cursors of a restored cluster.
+    if (!clock.isAgreed) return
     const atStart = ballotAt(clock.now() - (clock.monotonic() - this.#startedMs))
     if (this.current <= atStart || this.#isAhead(restoredBallot)) void this.begin(restoredBallot)
   }

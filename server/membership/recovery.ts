@@ -60,7 +60,7 @@ export function planRecovery(parts: MembershipParts, answers: Answers) {
  * Lets the partitions go on with what their replicas have, without the absent nodes (rule 15 of docs/internals/consistent.md).
  * The new era comes first, because a remaining proposer may have a lower ballot than the lost writes had.
  *
- * Errors: `quorum_unavailable` if a node that is up does not answer.
+ * Errors: `quorum_unavailable` if a node that is up does not answer; those of `Eras.begin`.
  */
 export async function acceptLoss(
   parts: MembershipParts,
@@ -68,6 +68,7 @@ export async function acceptLoss(
   absent: readonly string[]
 ): Promise<void> {
   const { selfId, peers, eras, ballotCatchUps, history, log } = parts
+  await eras.begin(0)
   const detail = `confirmed writes may be lost in ${amount(partitions.length, 'partition')}`
   log.warn({ partitions, absent }, `an operator has accepted that ${detail}`)
   history.record({
@@ -76,7 +77,6 @@ export async function acceptLoss(
     outcome: 'done',
     detail
   })
-  await eras.begin(0)
   parts.cluster.standing.trust()
   ballotCatchUps.acceptLoss(partitions, absent)
   const tell = async (id: string) => {

@@ -1,4 +1,5 @@
 import { regionIn } from '../../ring/ring.ts'
+import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/copied-directory.ts'
@@ -26,12 +27,14 @@ const pollMsMax = 10_000
 export async function openCore(ports: NodePorts, storage: NodeStorage) {
   const { config } = ports
   const memory = new RequestMemory(config, ports.clock, ports.timers)
-  const { cluster, peers, relays, eras, directory } = await openCluster(ports, storage, memory)
+  const { cluster, peers, relays, directory } = await openCluster(ports, storage, memory)
+  const clock = openClock(ports, storage.store, cluster, peers)
   return {
     config,
     keys: ports.keys,
     tls: ports.tls,
-    clock: openClock(ports, storage.store, cluster, peers),
+    clock,
+    eras: openEras({ cluster, peers, timers: ports.timers }, clock),
     timers: ports.timers,
     random: ports.random,
     log: ports.log,
@@ -62,7 +65,6 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     cluster,
     peers,
     relays,
-    eras,
     directory,
     memory,
     selfId: config.node.id,
@@ -103,16 +105,16 @@ async function openCluster(ports: NodePorts, storage: NodeStorage, memory: Reque
     peers,
     batchMs
   })
-  const eras = new Eras(cluster.table, ports.clock, (record) =>
-    spread({ cluster, peers, timers: ports.timers }, [record], toAllNodes)
-  )
   return {
     cluster,
     peers,
     relays,
-    eras,
     directory
   }
+}
+
+function openEras(sender: Parameters<typeof spread>[0], clock: ClusterClock): Eras {
+  return new Eras(sender.cluster.table, clock, (record) => spread(sender, [record], toAllNodes))
 }
 
 function openPeers(

@@ -1,6 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { keyBytes, keyText } from '../../core/key-text.ts'
 import { keyBytesCeiling } from '../../core/limits.ts'
+import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import {
   bucketDropped,
@@ -11,9 +12,7 @@ import {
   typeOf
 } from '../../storage/rows/stored-bucket.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
-import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import { spread } from '../peers/spread-records.ts'
-import { badContext, LaterGenerationError } from './signed-context.ts'
 import { keyOf } from '../replica/object-key.ts'
 import type { Transitions } from './bucket-transitions.ts'
 import { notApplied } from './consistent/command.ts'
@@ -36,6 +35,7 @@ import type {
 import { DocumentKeys } from './document-keys.ts'
 import { PlainKeys } from './plain-keys.ts'
 import type { QuorumAccess } from './quorum-access.ts'
+import { badContext, LaterGenerationError } from './signed-context.ts'
 import { type SetReceipt, survivorsOf } from './write/set-siblings.ts'
 import { checkContentType, checkSiblings, checkValueSize } from './write/value-limits.ts'
 import { notStored } from './write/write-errors.ts'
@@ -225,8 +225,12 @@ export class DataService {
       } catch (thrown) {
         const error = AnnealError.from(thrown)
         if (error instanceof LaterGenerationError) {
-          const { isEnough } = await spread(this.#context, [], { until: isDecidingQuorum, timeoutMs })
-          if (isEnough && isCurrent()) throw badContext('a restore has taken back its generation of the bucket')
+          const { isEnough } = await spread(this.#context, [], {
+            until: isDecidingQuorum,
+            timeoutMs
+          })
+          if (isEnough && isCurrent())
+            throw badContext('a restore has taken back its generation of the bucket')
         }
         const isOvertaken = error.code === 'bucket_dropped' || !isCurrent()
         const mayRepeat = isRead || hadNoEffect(error)

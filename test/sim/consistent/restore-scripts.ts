@@ -238,6 +238,20 @@ export const restoreScripts = {
     assert.ok((await put(s, 'A', 'next')) > lost, 'the revision grows')
   }, 1),
 
+  'one wrong clock of three does not move the ballots': timed(async (s) => {
+    let last = await put(s, 'A', 'kept')
+    const copies = copiesOf(s, 'ABC')
+    for (const years of [30, -60, 30]) {
+      for (const name of 'ABC') s.host(name).reboot()
+      s.host('A').jumpClock(years * 365 * dayMs)
+      await restore(s, copies)
+      const next = await put(s, 'A', 'lost')
+      assert.ok(next > last, 'the revision grows')
+      assert.ok(s.ballotRow('A').promise < ballotAt(s.node('B').clock.now() + 1000))
+      last = next
+    }
+  }),
+
   'a time beyond all ballots does not exhaust them': timed(async (s) => {
     const before = await put(s, 'A', 'one')
     s.host('A').jumpClock(200 * 365 * dayMs)

@@ -45,6 +45,19 @@ export const restoreMutants: readonly Mutant[] = [
     edits: [{ file: 'server/cluster/eras.ts', find: 'ballotAt(this.#clock.now())', replace: '0' }]
   },
   {
+    name: 'ballots-follow-one-clock',
+    rule: "Rule 6: the time of a ballot is the cluster's.",
+    caughtBy: ['script'],
+    script: 'one wrong clock of three does not move the ballots',
+    edits: [
+      {
+        file: 'server/cluster/eras.ts',
+        find: 'this.#clock.now()',
+        replace: 'this.#clock.report.wallMs'
+      }
+    ]
+  },
+  {
     name: 'era-trusts-a-slow-clock',
     rule: 'An era begins far above restored ballots that are ahead of the time.',
     caughtBy: ['script'],
