@@ -26,7 +26,8 @@ export const bucketMutants: readonly Mutant[] = [
       {
         file: 'server/requests/bucket-transitions.ts',
         find: 'const transition = { promise: ballot,',
-        replace: 'cluster.buckets.put(bucket, outcome)\nconst transition = { promise: ballot,'
+        replace:
+          'if (wanted) return void cluster.buckets.put(bucket, outcome)\nconst transition = { promise: ballot,'
       }
     ]
   },

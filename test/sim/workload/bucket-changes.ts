@@ -3,6 +3,7 @@ import {
   mergeBucketRecords
 } from '../../../server/cluster/buckets/bucket-record.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { addToken, revokeTokens } from '../../../server/requests/change-tokens.ts'
 import type { FaultInjector } from '../faults/fault-injector.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
@@ -20,13 +21,16 @@ const agreedLimitMs = 60_000
 
 /**
  * Changes bucket properties through random nodes during faults. Clients do not use these buckets. A unique time to live
- * identifies each change.
+ * identifies each change. It also creates and revokes access tokens, which are records of the same table.
  */
 export class BucketChanges {
   readonly #options: BucketChangesOptions
   readonly #random: SeededRandom
   /** The greatest acknowledged record of each bucket. */
   readonly #acknowledged = new Map<string, BucketRecord>()
+  /** The ids of the tokens whose creation, or revocation, was acknowledged. */
+  readonly #created: string[] = []
+  readonly #revoked = new Set<string>()
   #changes = 0
   #stopped = false
 
@@ -54,6 +58,11 @@ export class BucketChanges {
     }
     // A majority may be just two disks.
     if (copiesLost > 1) return
+    for (const id of this.#created) {
+      const token = cluster.present[0]?.node?.cluster.tokens.get(id)
+      if (token === undefined || (this.#revoked.has(id) && token.revokedAtMs === 0))
+        violation('buckets', `an acknowledged change of the token ${id} is lost`)
+    }
     const buckets = cluster.present[0]?.node?.cluster.buckets
     for (const [name, acknowledged] of this.#acknowledged) {
       const found = buckets?.get(name)
@@ -68,11 +77,29 @@ export class BucketChanges {
     this.#options.cluster.time.schedule(
       () => {
         if (this.#stopped) return
-        void this.#change()
+        if (this.#random.chance(0.8)) void this.#change()
+        else this.#changeToken().catch(() => {})
         this.#later()
       },
       -Math.log(1 - this.#random.fraction()) * meanMs
     )
+  }
+
+  async #changeToken(): Promise<void> {
+    const host = this.#random.pick(this.#options.cluster.nodes)
+    const { node, isPaused } = host
+    if (node === null || isPaused || !node.isReady) return
+    this.#options.faults.interrupt(host)
+    const valid = this.#created.find((id) => !this.#revoked.has(id))
+    if (valid !== undefined) {
+      await revokeTokens(node, valid)
+      return void this.#revoked.add(valid)
+    }
+    const id = String(++this.#changes).padStart(16, '0')
+    const times = { createdAtMs: 1, expiresAtMs: 0, revokedAtMs: 0 }
+    const grant = { name: `t${id}`, role: 'read', buckets: ['*'] } as const
+    await addToken(node, { id, hash: new Uint8Array(32), createdBy: '', ...grant, ...times })
+    this.#created.push(id)
   }
 
   async #change(): Promise<void> {
