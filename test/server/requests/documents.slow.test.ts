@@ -219,7 +219,7 @@ describe('documents in a cluster', () => {
     await restartAndIncrement(cluster, 12)
     for (const peer of ['n2', 'n3']) cluster.network.cut('n1', peer)
     host.reboot()
-    host.replaceDisk(oldDisk)
+    host.rollBackDisk(oldDisk)
     host.jumpClock(-3_600_000)
     for (let i = 0; i < 2; i++) {
       host.crash()
