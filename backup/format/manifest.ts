@@ -12,7 +12,7 @@ import { compress, decompress } from './compression.ts'
 import { KeyMismatch } from './encryption.ts'
 import { type Archive, numberOf, packBytesMax, packNamePattern, showNumber } from './pack.ts'
 
-const format = 1
+const format = 2
 const partitionsMax = 4096
 /** A summary has room for about 300,000 packs. */
 const summaryBytesMax = 20 * 1024 * 1024

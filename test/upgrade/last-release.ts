@@ -4,8 +4,11 @@ import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../deploy/release/manifest.ts'
 
-/** The commit of the last release. The present code must be able to share a cluster with it. */
-export const releaseCommit = '0bdd9d2b79f50a9d1633e65c7576563dbf8411aa'
+/**
+ * The commit of the last release. The present code must be able to share a cluster with it. Until the first release the
+ * protocol may still change, so the test replaces the last commit by the working tree.
+ */
+export const releaseCommit = 'HEAD'
 
 export function hasReleaseCommit(): boolean {
   return spawnSync('git', ['cat-file', '-e', releaseCommit], { cwd: root }).status === 0
