@@ -1,6 +1,7 @@
 import { messageOf } from '../../core/errors.ts'
 import { type Catalog, describeGap, readCatalog } from '../format/catalog.ts'
 import {
+  backupFormat,
   backupId,
   backupNumberMax,
   bytesOfPacks,
@@ -148,7 +149,7 @@ async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
   const times = { startedMs: job.startedMs, finishedMs: job.nowMs() }
   const missingNodes = [...missing].sort().slice(0, missingNodesMax)
   return {
-    format: 1,
+    format: backupFormat,
     id,
     // Described last, or the backup would keep a part of a bucket that was dropped meanwhile.
     ...source.describe(),

@@ -12,7 +12,7 @@ import { compress, decompress } from './compression.ts'
 import { KeyMismatch } from './encryption.ts'
 import { type Archive, numberOf, packBytesMax, packNamePattern, showNumber } from './pack.ts'
 
-const format = 2
+export const backupFormat = 2
 const partitionsMax = 4096
 /** A summary has room for about 300,000 packs. */
 const summaryBytesMax = 20 * 1024 * 1024
@@ -41,7 +41,7 @@ const propertiesSchema = Type.Object(
 )
 
 const summarySchema = Type.Object({
-  format: Type.Literal(format),
+  format: Type.Literal(backupFormat),
   release: word,
   cluster: Type.Object({ name: word, id: word }, closed),
   startedMs: time,
@@ -105,7 +105,7 @@ export async function writeManifest(
   { target, envelope }: Archive,
   { id, packOfLeaf, ...summary }: Omit<Manifest, 'format'>
 ): Promise<number> {
-  const json = Buffer.from(JSON.stringify({ format, ...summary }))
+  const json = Buffer.from(JSON.stringify({ format: backupFormat, ...summary }))
   const leaves = littleEndian(Buffer.from(packOfLeaf.slice().buffer))
   const content = new ByteWriter().lengthPrefixed(json).bytes(leaves).finish()
   const path = `manifests/${id}` as const
@@ -157,7 +157,7 @@ function decodeManifest(content: Buffer): Omit<Manifest, 'id'> {
   const reader = new ByteReader(content)
   const summary = parseJson(reader.lengthPrefixed())
   if (!summaryValidator.Check(summary)) {
-    throw new DecodeError('it is malformed, or was written by a later release')
+    throw new DecodeError('it is malformed, or was written by a release with another format')
   }
   if (new Set(summary.packs.map(({ name }) => name)).size < summary.packs.length) {
     throw new DecodeError('it names a pack twice')
