@@ -2,6 +2,7 @@ import { noBytes } from '../../../core/bytes.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { indexRowKey } from '../../../storage/rows/key-index.ts'
 import { parseObjectKey } from '../../../storage/rows/keys.ts'
+import { sameDot } from '../../../storage/versions/version-vector.ts'
 import type { SimNode } from '../world/sim-node.ts'
 import { versionsInUse } from './disk-inspection.ts'
 
@@ -25,7 +26,11 @@ export async function derivedErrors({ id, node, disk }: SimNode): Promise<Derive
   const sums = new Map<string, [keys: number, bytes: number]>()
   for (const key of keys) {
     const versions = versionsInUse(disk, key.id)
-    const values = versions.filter((one) => !one.tombstone)
+    // The delta of a document deletes the states that it names, and leaves them in the row.
+    const deleted = versions.flatMap(({ lifetime }) => lifetime?.deleted ?? [])
+    const values = versions.filter(
+      ({ tombstone, dot }) => !tombstone && !deleted.some((other) => sameDot(other, dot))
+    )
     if (values.length === 0) continue
     const bucket = Buffer.from(key.bucket).toString('latin1')
     const [count, bytes] = sums.get(bucket) ?? [0, 0]
