@@ -38,6 +38,7 @@ async function plainKey(stage: Stage, type: ConflictMode = 'siblings') {
     return { ...view, context: view.context ?? undefined }
   }
   return {
+    id,
     start,
     get,
     put: (...args: Parameters<typeof start>) => sim.settle(start(...args)),
@@ -203,6 +204,19 @@ export const plainWriteScripts = {
       stage.only(everyNode)
       await stage.restart('A', new Map())
       for (const on of 'AB') assert.equal((await key.get(on, 'quorum')).state, 'found')
+    }
+  },
+
+  'a row reverts on its coordinator': {
+    async play(stage) {
+      const key = await plainKey(stage)
+      const { disk } = stage.host('A')
+      let { context } = await key.put('A', 'own', { w: 'all' })
+      const earlier = disk.peek(key.id)
+      await key.put('A', 'forgotten', { w: 'all' })
+      disk.corrupt(key.id, 'old', earlier)
+      for (let i = 0; i < 2; i++) context = (await key.put('A', 'own', { context })).context
+      await key.expect('forgotten', 'own')
     }
   },
 

@@ -5,7 +5,6 @@ import {
   forgottenRows,
   laggingReplicas,
   oldKeys,
-  oldRows,
   skewedClocks
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
@@ -50,8 +49,8 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'epoch-of-an-old-row',
     rule: 'An actor does not continue on a row that has lost its last dot.',
-    caughtBy: ['read', 'copies', 'whole'],
-    situation: oldRows,
+    caughtBy: ['script'],
+    script: 'a row reverts on its coordinator',
     edits: [{ file: dotGenerator, find: '|| !knowsLast)', replace: ')' }]
   },
   {
