@@ -667,7 +667,7 @@ export const shortLogs: Situation = (drawn) => ({
   scarcePerMinute: 0,
   loseProbability: 0,
   latencyMaxMs: 10,
-  faults: { ...noFaults, lossy: 5 }
+  faults: { ...noFaults, lossy: 3 }
 })
 
 /** Like `consistentKeys`, while the members change all the time. */

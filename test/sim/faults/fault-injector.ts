@@ -386,21 +386,25 @@ export class FaultInjector {
   #shortenLogInOutage(victim: SimNode): void {
     const others = this.#cluster.nodes.filter((node) => node !== victim)
     if (victim.state !== 'up' || others.length === 0) return
-    const [absent, holder] = [this.#random.pick(others), this.#random.pick(others)]
+    const absent = this.#random.pick(others)
+    const holder = others.find((node) => node !== absent) ?? absent
+    const { lives, disk } = victim
+    const keptBatches = this.#random.chance(0.8) ? disk.logLength : 0
     this.#crash(absent)
-    this.#after(500, 4000, () => {
-      if (this.#stopped || victim.state !== 'up') return
+    this.#after(1000, 5000, () => {
+      if (this.#stopped || victim.lives !== lives) return
       this.#crash(holder)
-      this.#shortenLog(victim)
+      this.#shortenLog(victim, keptBatches)
       for (const node of [absent, victim]) void node.start()
     })
   }
 
   /** The victim crashes, and loses the end or the middle of its log. */
-  #shortenLog(victim: SimNode): void {
+  #shortenLog(victim: SimNode, keptBatches: number): void {
     this.#crash(victim)
     const { logLength } = victim.disk
-    const from = logLength - Math.ceil(logLength * this.#random.fraction() ** 2)
+    if (logLength === keptBatches) return
+    const from = keptBatches + this.#random.int(logLength - keptBatches)
     const to = this.#random.chance(0.5) ? logLength : from + 1 + this.#random.int(logLength - from)
     this.note(`the log of ${victim.id} loses the batches ${from + 1} to ${to} of ${logLength}`)
     this.lostSynced = true
