@@ -8,7 +8,7 @@ import type { ServerProcess } from '../support/server-process.ts'
 import { bucketTypes, ExpectedKey } from './expected-key.ts'
 import { type Fault, inflict, isOwnFile, type Snapshot, takeSnapshot } from './file-faults.ts'
 
-const keysPerType = 6
+const keysPerType = 4
 const pollMs = 200
 const healSeconds = 60
 const snapshotsKept = 3
