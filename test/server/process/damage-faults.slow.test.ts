@@ -7,6 +7,7 @@ import { checkTable } from '../../../storage/leveldb/files/check-table.ts'
 import { readManifest } from '../../../storage/leveldb/files/manifest.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { ClusterProcess } from '../../support/cluster-process.ts'
+import { sendJson } from '../../support/http-request.ts'
 import { call, describe, get, put } from '../../support/kv-client.ts'
 import { treesOf } from '../../support/repair-calls.ts'
 import type { ServerProcess } from '../../support/server-process.ts'
@@ -157,27 +158,29 @@ test('a node that meets blocks that cannot be read salvages its database, and he
   )
 })
 
-for (const finder of ['the scrub', 'a verification']) {
-  test(`${finder} finds a filter that goes bad under a running node`, async () => {
-    await victim.end('SIGTERM')
-    // Nothing is flushed, so no compaction replaces the tables.
-    const pace = finder === 'the scrub' ? 'repair.scrubPeriodMs=1000' : 'repair.scrubPeriodMs=0'
-    await victim.start([pace, 'storage.writeBufferBytes=16MiB'])
-    assert.equal((await put(victim.url, '/kv/filters/k?w=all', 'v')).status, 204)
-    const database = join(victim.settings.data, 'db')
-    const from = victim.log.length
-    victim.signal('SIGSTOP')
-    for (const [name, bytes] of (await readManifest(database)).tables) {
-      const [filter = assert.fail()] = (await checkTable(join(database, name), bytes)).filter
-      const file = await open(join(database, name), 'r+')
-      await file.write(Buffer.alloc(8), { position: filter.offset })
-      await file.close()
-    }
-    victim.signal('SIGCONT')
-    if (finder === 'a verification') await call(victim.url, '/admin/trees?verify=true')
-    const found = await victim.logged(/files of the database are damaged/, from)
+for (const [finder, periodMs] of Object.entries({ 'the scrub': 1000, 'a verification': 0 })) {
+  test(`${finder} finds a filter that goes bad under a running node, and no row is lost`, async (t) => {
+    const set = ['replication.n=1', `repair.scrubPeriodMs=${periodMs}`]
+    const alone = await ClusterProcess.start({ nodes: 1, set })
+    t.after(() => alone.stop())
+    const node = alone.node(1)
+    await sendJson(node.url, 'PUT', '/buckets/counters', { type: 'consistent' })
+    assert.equal((await put(node.url, '/kv/counters/k', '1000')).status, 204)
+    // A start turns the log into a table.
+    await node.end('SIGKILL')
+    await node.start()
+    const database = join(node.settings.data, 'db')
+    const [name, bytes] = [...(await readManifest(database)).tables].at(-1) ?? assert.fail()
+    const [filter = assert.fail()] = (await checkTable(join(database, name), bytes)).filter
+    const file = await open(join(database, name), 'r+')
+    await file.write(Buffer.alloc(filter.size >> 1), { position: filter.offset })
+    await file.close()
+    if (periodMs === 0) await call(node.url, '/admin/trees?verify=true')
+    const found = await node.logged(/files of the database are damaged/)
     assert.match(String(found['reason']), /fails its checksum/)
-    await cluster.settled()
+    await node.waitReady()
+    const answer = await call(node.url, '/kv/counters/k/increment', { method: 'POST' })
+    assert.equal(answer.body.toString(), '1001', describe(answer))
   })
 }
 
