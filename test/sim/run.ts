@@ -59,7 +59,9 @@ async function main(): Promise<number> {
   const pool = new LifePool(workers)
   try {
     if (values.seed !== undefined) {
-      return await replay(pool, { seed: wholeNumber('seed', values.seed), override }, values.json)
+      const seed = wholeNumber('seed', values.seed)
+      const task = { seed, override: { ...situation(drawParameters(seed)), ...override } }
+      return await replay(pool, task, values.json)
     }
     const { seeds = String(seedsDefault), minutes, shrink, json } = values
     const limit =
@@ -107,7 +109,8 @@ async function lives(pool: LifePool, options: LivesOptions): Promise<Failure[]> 
       if (report.violations.length === 0) continue
       failed.push({ task, report })
       progress.clear()
-      process.stderr.write(`seed ${task.seed} violates "${report.violations[0]?.invariant}"\n`)
+      const [first] = report.violations
+      process.stderr.write(`seed ${task.seed} violates "${first?.invariant}": ${first?.detail}\n`)
     }
   }
   await Promise.all(Array.from({ length: pool.workers }, liveOn))
