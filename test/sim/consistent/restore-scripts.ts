@@ -195,19 +195,23 @@ export const restoreScripts = {
     }
   },
 
-  'a copy from the last run waits for a replica that is down': timed(async (s) => {
-    await put(s, 'A', 'old')
-    const copy = copiesOf(s, 'B')
-    s.only('AB')
-    await put(s, 'A', 'new')
-    s.host('A').crash()
-    await restore(s, copy)
-    await restore(s, copiesOf(s, 'B'), 'snapshot')
-    assert.equal(await get(s, 'C'), 'refused')
-    await s.restart('A')
-    await s.untilSettled()
-    assert.deepEqual([await get(s, 'C'), s.node('C').eras.current], ['new', 0])
-  }),
+  'a copy from the last run waits for a replica that is down': {
+    // The two further members give B the table of buckets, so only its vote is in question.
+    members: 5,
+    async play(s) {
+      await put(s, 'A', 'old')
+      const copy = copiesOf(s, 'B')
+      s.only('AB')
+      await put(s, 'A', 'new')
+      s.host('A').crash()
+      await restore(s, copy)
+      await restore(s, copiesOf(s, 'B'), 'snapshot')
+      assert.equal(await get(s, 'C'), 'refused')
+      await s.restart('A')
+      await s.untilSettled()
+      assert.deepEqual([await get(s, 'C'), s.node('C').eras.current], ['new', 0])
+    }
+  },
 
   'a cursor outlives a power cut, a lost disk and a needless recovery': timed(async (s) => {
     const watcher = await watch(s, 'A')
