@@ -38,7 +38,11 @@ export class Bookmarks {
     const writer = new ByteWriter()
     for (const [run, count] of [...this.#counts].slice(-storedRunsMax))
       writer.varint(run).varint(count)
-    if (accepts('value')) await store.writeMeta(rowName, writer.finish())
+    try {
+      if (accepts('value')) await store.writeMeta(rowName, writer.finish())
+    } catch {
+      // The store reports its own failure, which stops the node.
+    }
     return bookmark
   }
 
