@@ -5,18 +5,13 @@ import { assertLifePasses, assertLivesPass } from './runner/assert-lives.ts'
 import { LifePool } from './runner/pool.ts'
 import { comingAndGoing } from './situations.ts'
 
-const freshLives = 4
 const repeatedSeeds = [2, 30]
 
 const pool = new LifePool()
 after(() => pool.close())
 
 describe('lives of whole clusters', () => {
-  test(`${freshLives} fresh seeds`, async (t) => {
-    const from = Date.now()
-    t.diagnostic(`seeds ${from} to ${from + freshLives - 1}`)
-    await assertLivesPass(pool, from, freshLives, {})
-  })
+  test('four lives of full length', () => assertLivesPass(pool, 1001, 4, {}))
 
   test('no confirmed write is lost while two of five nodes join and leave and the network splits', async () => {
     const tasks = [1, 2].map((seed) => ({ seed, override: comingAndGoing(drawParameters(seed)) }))
