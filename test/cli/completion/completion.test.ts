@@ -16,7 +16,7 @@ for (const shell of ['bash', 'zsh', 'fish'] as const) {
     for (const name of ['demo', 'get', 'repair', 'completion', 'bench', 'help']) {
       assert.ok(all.includes(name), `${name} in ${all}`)
     }
-    assert.deepEqual(candidates('anneal re'), ['repair'])
+    assert.deepEqual(candidates('anneal re'), ['recover', 'repair'])
     assert.deepEqual(candidates('anneal repair '), ['cancel', 'pause', 'resume', 'status'])
     assert.deepEqual(candidates('anneal repair --node http://127.0.0.1:8801 p'), ['pause'])
     assert.deepEqual(long('anneal ring --'), clusterOptions)
