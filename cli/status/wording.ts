@@ -1,5 +1,5 @@
+import { amount, names, repairName } from '../../core/wording.ts'
 import type { Overview } from '../../server/status/schemas.ts'
-import { amount, names, repairName } from '../../server/status/wording.ts'
 import { printable, showDuration, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 import { showProgress, showSteps } from '../node/wording.ts'

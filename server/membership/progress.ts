@@ -19,7 +19,6 @@ import type { Progress } from '../peers/codec/frames.ts'
 import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
 import type { DiskWatch } from '../process/full-disk.ts'
-import type { History } from '../status/history/history.ts'
 
 /** The parts of a node that membership changes depend on. */
 export interface MembershipParts {
@@ -32,7 +31,8 @@ export interface MembershipParts {
   readonly pollMs: number
   readonly cluster: ClusterState
   readonly eras: Eras
-  readonly history: History
+  /** Records in the cluster's history that an operator has accepted a loss. */
+  readonly onRecovery: (detail: string) => void
   readonly peers: Peers
   readonly store: Store
   readonly trees: HashTrees

@@ -1,6 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
+import { amount, names } from '../../core/wording.ts'
 import { isMajorityOf, isVotingMajority } from '../../ring/voting-majority.ts'
-import { amount, names } from '../status/wording.ts'
 import { type Answers, type MembershipParts, reachableNodes } from './progress.ts'
 
 const timeoutMs = 5000
@@ -67,16 +67,11 @@ export async function acceptLoss(
   partitions: readonly number[],
   absent: readonly string[]
 ): Promise<void> {
-  const { selfId, peers, eras, ballotCatchUps, history, log } = parts
+  const { selfId, peers, eras, ballotCatchUps, onRecovery, log } = parts
   await eras.begin(0)
   const detail = `confirmed writes may be lost in ${amount(partitions.length, 'partition')}`
   log.warn({ partitions, absent }, `an operator has accepted that ${detail}`)
-  history.record({
-    kind: 'repair',
-    subject: 'recovery of a lost majority',
-    outcome: 'done',
-    detail
-  })
+  onRecovery(detail)
   parts.cluster.standing.trust()
   ballotCatchUps.acceptLoss(partitions, absent)
   const tell = async (id: string) => {

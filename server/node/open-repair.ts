@@ -147,7 +147,13 @@ function openMembership(
 ) {
   return new MembershipAdmin({
     eras: core.eras,
-    history,
+    onRecovery: (detail) =>
+      history.record({
+        kind: 'repair',
+        subject: 'recovery of a lost majority',
+        outcome: 'done',
+        detail
+      }),
     timers: core.timers,
     cluster: core.cluster,
     peers: core.peers,

@@ -1,4 +1,5 @@
 import { sum } from '../../core/sum.ts'
+import { namesThat } from '../../core/wording.ts'
 import { historyOf, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'
 import { assessCopies, type PartitionState } from './assess/copies.ts'
@@ -11,7 +12,6 @@ import { assessVotes } from './assess/votes.ts'
 import type { ClusterView, MemberView } from './cluster-view.ts'
 import { mergeHotKeys } from './collect/hot-keys.ts'
 import type { Finding, Overview, PartitionMap } from './schemas.ts'
-import { namesThat } from './wording.ts'
 
 export interface ClusterDescription {
   readonly overview: Overview

@@ -1,8 +1,8 @@
 import { showSize } from '../../../core/show-size.ts'
+import { amount, names, repairName } from '../../../core/wording.ts'
 import { describeSteps } from '../../../ring/layout.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { Overview } from '../schemas.ts'
-import { amount, names, repairName } from '../wording.ts'
 import type { Liveness } from './liveness.ts'
 import { hintsByTarget } from './replicas.ts'
 

@@ -1,5 +1,5 @@
+import { amount, names, roughDuration } from '../../../core/wording.ts'
 import type { Overview } from '../schemas.ts'
-import { amount, names, roughDuration } from '../wording.ts'
 import type { Liveness } from './liveness.ts'
 
 type Figures = Pick<

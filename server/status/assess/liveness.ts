@@ -1,6 +1,6 @@
+import { names, namesThat } from '../../../core/wording.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import type { Answer, ClusterView, MemberView } from '../cluster-view.ts'
-import { names, namesThat } from '../wording.ts'
 
 export type Answered = MemberView & { readonly answer: Answer }
 

@@ -1,8 +1,8 @@
+import { amount, names, namesThat } from '../../../core/wording.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import type { Answer, ClusterView } from '../cluster-view.ts'
 import { freeSpace, openFilesAdvice, openFilesWanted } from '../machine-limits.ts'
 import type { Finding } from '../schemas.ts'
-import { amount, names, namesThat } from '../wording.ts'
 import { type Answered, hasAnswered, type Liveness } from './liveness.ts'
 
 /** Above this share of the open-file limit, few descriptors are left for connections. */

@@ -1,6 +1,6 @@
+import { amount } from '../../../core/wording.ts'
 import type { NodeFacts } from '../cluster-view.ts'
 import type { Finding } from '../schemas.ts'
-import { amount } from '../wording.ts'
 import type { Answered, Liveness } from './liveness.ts'
 import { findByHost, finding } from './node-findings.ts'
 

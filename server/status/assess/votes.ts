@@ -1,7 +1,7 @@
+import { amount, names } from '../../../core/wording.ts'
 import { isVotingMajority } from '../../../ring/voting-majority.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { Finding } from '../schemas.ts'
-import { amount, names } from '../wording.ts'
 import type { Liveness } from './liveness.ts'
 import { finding } from './node-findings.ts'
 

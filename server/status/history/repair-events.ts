@@ -1,9 +1,9 @@
 import { showSize } from '../../../core/show-size.ts'
+import { amount, names, repairName } from '../../../core/wording.ts'
 import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { EndedSession } from '../../../repair/schedule/outgoing-sessions.ts'
 import type { RunStatus } from '../../../repair/schedule/repair-run.ts'
 import { kindOfRun, trafficOf } from '../collect/own-repairs.ts'
-import { amount, names, repairName } from '../wording.ts'
 import type { History } from './history.ts'
 
 /** Listeners that record the requested repairs, and the background sessions that have shipped rows. */
