@@ -25,6 +25,7 @@ import {
   condensed,
   copyOf,
   covers,
+  type Dot,
   descends,
   emptyVector,
   epochOf,
@@ -100,10 +101,14 @@ export interface WriteRules {
   readonly nowMs: number
   /** The time for expiry, or 0 if it is unconfirmed. Superseding is final, so a guess must not decide it. */
   readonly expiryMs: () => number
+  /** Whether a dot is at or below the watermark. By default, none is. */
+  readonly isProven?: (dot: Dot) => boolean
 }
 
 const howToResolve = 'read it, merge the values, and write the result with the context of that read'
 const nothing: Held = { versions: [], localActor: null }
+/** While the watermark stands still, a context keeps this many of a coordinator's earlier gaps. */
+const unprovenGapsMax = 8
 
 /**
  * Creates a version and merges it into the row. The caller replicates the merged object, because a replica that sees
@@ -212,18 +217,24 @@ function addVersion(
   checkHeads(known, write)
   const unseen = unseenBy(write, versions, rules)
   const rowTimeMs = latestTimeOf(versions)
+  // With `lww`, the write supersedes what the row has lost anyway.
+  const epochMin = mode === 'lww' ? 0 : dotGenerator.rememberedSince(key)
   const generated = dotGenerator.generateDot(
     key,
-    { localActor, context: known, timeMs: rowTimeMs, mode },
+    { localActor, context: known, timeMs: rowTimeMs, mode, epochMin },
     unseen
   )
   const { dot } = generated
-  addVector(known, write.context)
   // Stamps that were never stored leave gaps between the intervals. Below the oldest open stamp, the row lacks no write.
   const [oldest] = dotGenerator.openStampsOf(key)
   const counter = Math.min(epochOf(dot.actor), oldest?.dot.counter ?? dot.counter) - 1
-  if (counter >= epochOf(generated.localActor))
-    addDot(known, { actor: generated.localActor, counter })
+  let actor = generated.localActor
+  if (epochMin > epochOf(actor)) {
+    closeProvenGaps(known, { actor, counter }, rules)
+    actor = makeActor(incarnationOf(actor), epochMin)
+  }
+  if (counter >= epochOf(actor)) addDot(known, { actor, counter })
+  addVector(known, write.context)
   const unseenDots = unseen.map((version) => version.dot)
   const causalContext = without(condensed(known), unseenDots)
   const timeMs = nextTimestamp(rules.nowMs, Math.max(write.contextTimeMs, rowTimeMs))
@@ -247,6 +258,25 @@ function addVersion(
     ...contextOfWriter(write, version, merged, versions, rules.contextEntriesMax),
     contextTimeMs: Math.max(write.contextTimeMs, timeMs)
   }
+}
+
+/**
+ * Closes gaps of a row's context within an interval. A write to a row that the coordinator does not remember leaves a gap,
+ * because the row may have lost a sibling. A proof of that write would have revealed the loss. See decision 0008.
+ */
+function closeProvenGaps(
+  known: Map<Actor, number>,
+  { actor, counter }: Dot,
+  { isProven }: WriteRules
+): void {
+  const epochs = [...condensed(known).keys()]
+    .filter((other) => other > actor && isOfIncarnation(other, incarnationOf(actor)))
+    .map(epochOf)
+    .filter((epoch) => epoch - 1 <= counter)
+  const end = epochs.findLast(
+    (epoch, i) => i < epochs.length - unprovenGapsMax || isProven?.({ actor, counter: epoch })
+  )
+  if (end !== undefined) addDot(known, { actor, counter: end - 1 })
 }
 
 /**

@@ -34,6 +34,8 @@ export interface GeneratedOn {
   /** The latest time of its versions. */
   readonly timeMs: number
   readonly mode: ConflictMode
+  /** The lowest counter that the new interval may cover. See `rememberedSince`. */
+  readonly epochMin?: number
 }
 
 /** A new dot, and the row's `localActor` from now on. */
@@ -105,6 +107,7 @@ export class DotGenerator {
     if (this.#counter > 0) this.#ended.push(this.#incarnation)
     this.#incarnation = drawIncarnation(this.#random)
     this.#counter = 0
+    this.#generated.clear()
     this.#openStamps.clear()
     this.#openStampCount = 0
   }
@@ -119,7 +122,7 @@ export class DotGenerator {
     const incarnation = this.#incarnation
     const counter = ++this.#counter
     const localActor = this.#actorOn(key, row) ?? makeActor(incarnation, counter)
-    let epoch = epochOf(localActor)
+    let epoch = Math.max(epochOf(localActor), row.epochMin ?? 0)
     for (const { dot } of [...unseen, ...this.openStampsOf(key)]) {
       if (dot.counter >= epoch && isOfIncarnation(dot.actor, incarnation)) epoch = dot.counter + 1
     }
@@ -162,9 +165,14 @@ export class DotGenerator {
     return this.#generated.last(key) > 0
   }
 
+  /** The counter from which on this node would have noticed that the row lacks one of its writes. */
+  rememberedSince(key: ObjectKey): number {
+    return this.#generated.since(key) ?? this.#counter + 1
+  }
+
   /** Records that a generated dot was applied to its row. */
   noteOnRow(key: ObjectKey, { dot, timeMs }: Version, mode: ConflictMode): void {
-    this.#generated.note(key, mode === 'lww' ? timeMs : dot.counter)
+    this.#generated.note(key, mode === 'lww' ? timeMs : dot.counter, epochOf(dot.actor))
   }
 
   /**
@@ -256,15 +264,17 @@ const placeOffset = 4
  * reverted on disk with a valid checksum. An actor must not continue on such a row: its vectors would cover the lost
  * versions and delete them on other replicas.
  *
- * A direct-mapped table of 1.5 MiB. The scrub checks the rows that it has evicted.
+ * A direct-mapped table of 2.5 MiB. See decision 0008 for the rows that it has evicted.
  */
 export class RecentDots {
   readonly #tags: Uint32Array
   readonly #lasts: Float64Array
+  readonly #epochs: Float64Array
 
   constructor(places = placesByDefault) {
     this.#tags = new Uint32Array(places)
     this.#lasts = new Float64Array(places)
+    this.#epochs = new Float64Array(places)
   }
 
   /** Returns the last counter or time that was recorded for the key, or 0 if it is unknown. */
@@ -273,10 +283,20 @@ export class RecentDots {
     return this.#tags[place] === tagOf(ringPosition) ? (this.#lasts[place] ?? 0) : 0
   }
 
-  note({ ringPosition }: ObjectKey, last: number): void {
-    const place = this.#placeOf(ringPosition)
-    this.#tags[place] = tagOf(ringPosition)
+  /** The actor epoch of the write with which the key entered the table. */
+  since(key: ObjectKey): number | undefined {
+    return this.last(key) === 0 ? undefined : this.#epochs[this.#placeOf(key.ringPosition)]
+  }
+
+  note(key: ObjectKey, last: number, epoch: number): void {
+    const place = this.#placeOf(key.ringPosition)
+    if (this.last(key) === 0) this.#epochs[place] = epoch
+    this.#tags[place] = tagOf(key.ringPosition)
     this.#lasts[place] = last
+  }
+
+  clear(): void {
+    this.#lasts.fill(0)
   }
 
   #placeOf(ringPosition: Uint8Array): number {

@@ -189,6 +189,8 @@ export class ReplicaNode {
     const use = ({ dotGenerator }: Store) => dotGenerator.generateDot(key, newRow)
     const { counter } = use(store).dot
     await this.#reopen(image, incarnation)
+    // The gap on a row that the node does not remember would hide the fault.
+    this.#session.store.dotGenerator.rememberedSince = () => 0
     const forgotten = rules.afterCrash === 'rewind' ? 1 + random.below(3) : 0
     for (let used = 0; used < counter - forgotten; used++) use(this.#session.store)
   }

@@ -322,7 +322,8 @@ function rulesAtStart(
     contextEntriesMax,
     objectBytesMax: objectBytesOf(config.limits),
     nowMs: clock.now(),
-    expiryMs: () => clock.agreedMs()
+    expiryMs: () => clock.agreedMs(),
+    isProven: (dot) => context.watermarks.atOrBelow(context.partitionOf(key), dot)
   }
   // Check after taking the timestamp: a later pause cannot make the write look newer than it is.
   const isLate = notAfterMs !== null && clock.monotonic() > notAfterMs
