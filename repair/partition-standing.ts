@@ -57,7 +57,7 @@ interface StandingsOptions {
   readonly partitions: number
   readonly roleIn: (partition: number) => Role
   readonly watermarks: Pick<Watermarks, 'isBehind' | 'doubt' | 'partitionsAhead' | 'mayLackWrites'>
-  /** Whether this process has found its data directory empty, outdated or damaged. */
+  /** Whether the data directory was found empty, outdated or damaged, and is not yet repaired. */
   readonly hadLoss: () => boolean
   readonly startupGate: Pick<StartupReadGate, 'isClosed' | 'opened'>
   /** False while a crash may have lost rows that the partition's tree cannot reveal. */
@@ -112,9 +112,12 @@ export class Standings {
     return this.may('serve', partition, asking)
   }
 
-  /** Whether this node has evidence that it may lack writes of the key that it has acknowledged. */
-  mayLackWrites(key: ObjectKey): boolean {
-    return this.#options.watermarks.mayLackWrites(this.#partitionOf(key), this.#options.hadLoss())
+  /** Whether this node has evidence that it may lack writes of the partition that it has acknowledged. */
+  mayLackWrites(subject: number | ObjectKey): boolean {
+    return this.#options.watermarks.mayLackWrites(
+      this.#partitionOf(subject),
+      this.#options.hadLoss()
+    )
   }
 
   get partitionsBehind(): number {

@@ -58,6 +58,8 @@ export class Watermarks {
   readonly lag: WatermarkLag
   /** Called when a partition turns out to be behind. */
   onBehind: (partition: number) => void = () => {}
+  /** Called after a session of this node has ended equal. */
+  onProof: () => void = () => {}
   readonly #options: WatermarksOptions
   readonly #proofs: ReplicaProofs
   readonly #vectors: PartitionVectors
@@ -176,6 +178,7 @@ export class Watermarks {
       const isInSync = replicasOf(partition).every((id) => equal.has(id))
       if (isInSync && this.#isReplica(partition)) onInSync(partition)
     }
+    this.onProof()
   }
 
   /** Whether a session with the peer has proven the partition since the start, and since any damage. */

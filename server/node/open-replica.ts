@@ -36,7 +36,12 @@ export async function openReplica(core: NodeCore) {
   const filled = new FilledPartitions(core, cluster.hasChangedMembers)
   const watermarks = await openNodeWatermarks(core, watermarkAges)
   const standings = createStandings(core, filled, watermarks, startupGate)
-  const ballots = await openBallots(core, watermarks)
+  watermarks.onProof = () => endLossIfRepaired(core, standings)
+  const ballots = await openBallots(core)
+  watermarks.onBehind = (partition) => {
+    ballots.markDamaged(partition)
+    if (filled.has(partition)) cluster.standing.setHadLoss(true)
+  }
   cluster.beforeNewLayout((...next) => enterLayout(core, { watermarks, filled, ballots }, ...next))
   cluster.onChange(() => watermarks.reevaluate())
   const quarantine = new QuarantineStore(store, quarantineBytesMax)
@@ -76,7 +81,7 @@ export async function openReplica(core: NodeCore) {
   }
 }
 
-async function openBallots(core: NodeCore, watermarks: Watermarks): Promise<Ballots> {
+async function openBallots(core: NodeCore): Promise<Ballots> {
   const { selfId, partitions, random, log, cluster } = core
   const store = new BallotStore(core.store)
   const isInUse = () => cluster.generations.hasConsistent
@@ -93,7 +98,6 @@ async function openBallots(core: NodeCore, watermarks: Watermarks): Promise<Ball
     await store.load()
   )
   if (core.directory.isCopy) ballots.markCopied()
-  watermarks.onBehind = (partition) => ballots.markDamaged(partition)
   return ballots
 }
 
@@ -112,6 +116,13 @@ function createStandings(
     isConfirmed: (partition) =>
       core.keeper.isReady(partition) && core.trees.of(partition).unconfirmed.size === 0
   })
+}
+
+function endLossIfRepaired({ cluster, partitions, isReplica }: NodeCore, standings: Standings) {
+  if (!cluster.standing.hadLoss) return
+  for (let partition = 0; partition < partitions; partition++)
+    if (isReplica(partition) && standings.mayLackWrites(partition)) return
+  cluster.standing.setHadLoss(false)
 }
 
 function createPeerCheck({ selfId, cluster, peers, partitions }: NodeCore, watermarks: Watermarks) {

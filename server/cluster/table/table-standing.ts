@@ -48,7 +48,7 @@ export class TableStanding {
     return this.#loss
   }
 
-  /** Whether this process has made up for a loss. Its rows take longer to recover than its table. */
+  /** Whether the rows have yet to recover from a loss, which takes longer than for the table. A restart keeps it. */
   get hadLoss(): boolean {
     return this.#hadLoss
   }
@@ -71,9 +71,11 @@ export class TableStanding {
   /** Call it once, before the node listens. A loss is stored, so a restart does not end the wait. */
   load(store: Store): void {
     this.#store = store
-    const [loss = '', founder = ''] = store.readMeta(standingRow)?.toString().split(' ') ?? []
+    const [loss = '', founder = '', rows = ''] =
+      store.readMeta(standingRow)?.toString().split(' ') ?? []
     if (loss === 'emptied' || loss === 'outdated') this.#loss = loss
     this.#founder = founder
+    this.#hadLoss = rows === 'lacking'
     if (this.#cluster.id === null) this.#set('emptied')
     this.#reconsider()
   }
@@ -94,6 +96,13 @@ export class TableStanding {
   noteFetched(peer: string, loss: string): void {
     this.#sources.set(peer, loss)
     this.#reconsider()
+  }
+
+  /** Notes that rows are lost, or that every partition has since been equal with its other replicas. */
+  setHadLoss(hadLoss: boolean): void {
+    if (hadLoss === this.#hadLoss) return
+    this.#hadLoss = hadLoss
+    this.#save(this.#loss, this.#founder).catch(() => {})
   }
 
   /** Declares the present records complete. */
@@ -134,6 +143,7 @@ export class TableStanding {
   async #save(loss: TableLoss, founder: string): Promise<void> {
     this.#loss = loss
     this.#founder = founder
-    await this.#store?.writeMeta(standingRow, Buffer.from(`${loss} ${founder}`))
+    const rows = this.#hadLoss ? 'lacking' : ''
+    await this.#store?.writeMeta(standingRow, Buffer.from(`${loss} ${founder} ${rows}`))
   }
 }

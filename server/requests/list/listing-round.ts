@@ -11,7 +11,7 @@ import { isMetBy, type Quorum, type ReplicaFilter, resolveQuorum, shortfall } fr
 import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
 import { hintHoldersOf, maySkipHolder, patienceMsFor } from '../read/hint-holders.ts'
 import { Fallbacks } from '../sloppy-quorum.ts'
-import { isInRange, scanLocal } from './local-scan.ts'
+import { isInRange, scanLocal, servedAfterLoss } from './local-scan.ts'
 
 export interface RoundRequest {
   readonly range: KeyRange
@@ -187,7 +187,7 @@ export class ListingRound {
     const poll: Poll = { heard, answers: new Map(), pending: new Set(shares.keys()) }
     let unmet = this.#parts
     const decide = () => {
-      unmet = unmet.filter((part) => !this.#isMet(part, poll, false))
+      unmet = unmet.filter((part) => !this.#isMet(part, poll, false) || awaitsIntact(part, poll))
       const lost = unmet.find((part) => !this.#isMet(part, poll, true))
       if (unmet.length > 0 && lost === undefined) return
       this.#openPolls--
@@ -239,7 +239,8 @@ export class ListingRound {
       const listed = part.replicas.filter((id) => rowsOf(poll, id, part) !== null)
       // A replica that waits for hints would only differ from the others.
       const suffices = isMetBy(part.quorum, (id) => listed.includes(id) && isInformed(id))
-      return (suffices ? listed.filter(isInformed) : listed).flatMap(
+      const hasLoss = listed.some((id) => mayLackWrites(poll, id, part))
+      return (suffices && !hasLoss ? listed.filter(isInformed) : listed).flatMap(
         (id) => rowsOf(poll, id, part) ?? []
       )
     })
@@ -350,7 +351,23 @@ function isInQuorum(quorum: Quorum, id: string): boolean {
 /** A node's answer, if it includes the partition. */
 function rowsOf({ answers }: Poll, id: string, { partition }: Part): KeysListed | null {
   const answer = answers.get(id)
-  return typeof answer === 'object' && answer.served[partition] === 1 ? answer : null
+  return typeof answer === 'object' && answer.served[partition] ? answer : null
+}
+
+function mayLackWrites(poll: Poll, id: string, part: Part): boolean {
+  return rowsOf(poll, id, part)?.served[part.partition] === servedAfterLoss
+}
+
+/**
+ * Whether the quorum counts a replica that has lost data, although a pending one could take its place. A listing of one
+ * replica promises no overlap anyway.
+ */
+function awaitsIntact(part: Part, poll: Poll): boolean {
+  const { quorum, replicas } = part
+  const lossy = replicas.find((id) => mayLackWrites(poll, id, part))
+  if (lossy === undefined || isMetBy(quorum, (id) => id === lossy)) return false
+  const isIntact = (id: string) => rowsOf(poll, id, part) !== null && !mayLackWrites(poll, id, part)
+  return !isMetBy(quorum, isIntact) && isMetBy(quorum, (id) => isIntact(id) || poll.pending.has(id))
 }
 
 /** Selects the replicas whose holders had all answered before the poll. */

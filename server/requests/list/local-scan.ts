@@ -13,6 +13,8 @@ import type { CoordinatorContext } from '../coordinator-context.ts'
 
 /** A page, or a node's answer, ends once its keys and headers have this many bytes. */
 export const listBytesMax = 4 * 1024 * 1024
+/** Marks a partition in `KeysListed.served` in which the node may lack writes that it has acknowledged. */
+export const servedAfterLoss = 2
 /** An answer ends after this many entries that do not count towards its limit, such as tombstones. */
 const uncountedMax = 4096
 /** The rows of a longer listing stay out of the row cache, so that an export does not evict the rows in use. */
@@ -36,8 +38,9 @@ export async function scanLocal(
   const { standings, cluster } = context
   const all = Array.from({ length: cluster.ring.partitions }, (_, partition) => partition)
   await Promise.all(all.flatMap((partition) => standings.startupWait(partition, peer) ?? []))
+  const markOf = (partition: number) => (standings.mayLackWrites(partition) ? servedAfterLoss : 1)
   const served = Uint8Array.from(all, (partition) =>
-    Number(standings.may('serve', partition, peer))
+    standings.may('serve', partition, peer) ? markOf(partition) : 0
   )
   const { keys, last } = await listRows(context, request, range, limit, served)
   // A partition may have been found to be behind during the scan.
@@ -65,7 +68,7 @@ async function listRows(
   const needs = limit <= cachedRowsMax ? rowOnly : rowUncached
   const load = (name: Buffer) => {
     const key = keyOf(range.bucket, name)
-    if (served[partitionOf(key)] !== 1) return null
+    if (!served[partitionOf(key)]) return null
     return store.withRows(key, needs, () => describeRow(context, request, key))
   }
   const keys: ListedKey[] = []

@@ -1829,7 +1829,7 @@ export type KeysListed = Message<"anneal.peer.v1.KeysListed"> & {
   last: Uint8Array;
 
   /**
-   * One byte for each partition: 1 if the answer includes it. Empty for hints.
+   * One byte for each partition: 1 if the answer includes it, 2 if it does but may lack writes. Empty for hints.
    *
    * @generated from field: bytes served = 3;
    */
