@@ -5,6 +5,7 @@ import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import type { PutRequest, WriteRequest } from '../../../server/requests/data-request.ts'
 import type { ConflictMode } from '../../../storage/versions/version.ts'
+import { listPage } from '../../support/list-page.ts'
 import { versionsInUse } from '../checks/disk-inspection.ts'
 import type { Script, Stage } from './stage.ts'
 
@@ -46,6 +47,17 @@ async function plainKey(stage: Stage, type: ConflictMode = 'siblings') {
       sim.settle(stage.node(on).data.delete(bucket, name, { sloppy: false, ...rest })),
     startDelete: (on: string) => stage.node(on).data.delete(bucket, name, {}),
     heldBy: (on: string) => versionsInUse(stage.host(on).disk, id),
+    /** Lets another key take this one's place in the node's `RecentDots`. */
+    evict(on: string) {
+      const [version] = versionsInUse(stage.host(on).disk, id)
+      assert.ok(version)
+      const ringPosition = Buffer.from(
+        key().ringPosition.map((byte, i) => (i === 0 ? ~byte : byte))
+      )
+      const { dotGenerator } = stage.node(on).store
+      dotGenerator.noteOnRow({ ...key(), ringPosition }, version, type)
+      assert.equal(dotGenerator.remembers(key()), false)
+    },
     async expect(...values: readonly string[]) {
       stage.only(everyNode)
       await stage.wait(1000)
@@ -202,8 +214,22 @@ export const plainWriteScripts = {
       stage.only('AC')
       await key.put('A', 'acknowledged')
       stage.only(everyNode)
-      await stage.restart('A', new Map())
-      for (const on of 'AB') assert.equal((await key.get(on, 'quorum')).state, 'found')
+      // The second start finds no new evidence of the loss.
+      for (const disk of [new Map(), undefined]) {
+        await stage.restart('A', disk)
+        for (const on of 'AB') {
+          assert.equal((await key.get(on, 'quorum')).state, 'found')
+          stage.hold((_from, to, kind) => to === 'C' && kind === 'listKeys')
+          const how = { limit: 10, r: 'quorum', sloppy: false, timeoutMs: 5000 } as const
+          const listing = listPage(stage.node(on), bucket, how)
+          await stage.wait(1500)
+          stage.release()
+          assert.equal((await stage.cluster.sim.settle(listing)).keys.length, 1)
+        }
+      }
+      await stage.repair(everyNode)
+      await stage.restart('A')
+      assert.equal(stage.node('A').cluster.standing.hadLoss, false)
     }
   },
 
@@ -217,6 +243,46 @@ export const plainWriteScripts = {
       disk.corrupt(key.id, 'old', earlier)
       for (let i = 0; i < 2; i++) context = (await key.put('A', 'own', { context })).context
       await key.expect('forgotten', 'own')
+    }
+  },
+
+  'a row reverts that its coordinator does not remember': {
+    ...fourNodes,
+    async play(stage) {
+      const key = await plainKey(stage)
+      const { disk } = stage.host('A')
+      for (const on of 'AD') {
+        let { context } = await key.put('A', 'own', { w: 'all' })
+        const earlier = disk.peek(key.id)
+        await key.put('A', 'forgotten', { w: 'all' })
+        await stage.repair(everyNode)
+        disk.corrupt(key.id, 'old', earlier)
+        for (let i = 0; i < 6; i++) {
+          if (i % 3 === 0) key.evict('A')
+          context = (await key.put(on, 'own', { context, w: 'all' })).context
+        }
+        await stage.repair(everyNode)
+        await key.put(on, 'own', { context })
+        await key.expect('forgotten', 'own')
+        await key.remove('A', { w: 'all' })
+      }
+    }
+  },
+
+  'the context of a rarely written key stays short': {
+    async play(stage) {
+      const key = await plainKey(stage)
+      let { context } = await key.put('A', 'own')
+      const entriesAfterWrite = async () => {
+        key.evict('A')
+        stage.node('A').store.dotGenerator.generateLoneDot()
+        context = (await key.put('A', 'own', { context, w: 'all' })).context
+        return key.heldBy('A')[0]?.causalContext.size
+      }
+      for (let i = 1; i < 20; i++) assert.equal(await entriesAfterWrite(), Math.min(i, 9))
+      await stage.repair(everyNode)
+      assert.equal(await entriesAfterWrite(), 1)
+      await key.expect('own')
     }
   },
 

@@ -187,6 +187,32 @@ export const serverMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'wiped-replica-makes-a-listing',
+    rule: 'A listing waits for another replica beside one that has lost data.',
+    caughtBy: ['script'],
+    script: 'a wiped replica and a stale one make a quorum',
+    edits: [
+      {
+        file: 'server/requests/list/listing-round.ts',
+        find: ' || awaitsIntact(part, poll)',
+        replace: ''
+      }
+    ]
+  },
+  {
+    name: 'restart-forgets-a-loss',
+    rule: 'A node remembers a loss until its rows are repaired.',
+    caughtBy: ['script'],
+    script: 'a wiped replica and a stale one make a quorum',
+    edits: [
+      {
+        file: 'server/cluster/table/table-standing.ts',
+        find: "rows === 'lacking'",
+        replace: 'false'
+      }
+    ]
+  },
+  {
     name: 'waits-for-silent-coordinator',
     rule: 'A forwarded write goes on with another replica if the first is silent.',
     caughtBy: ['silent node'],

@@ -16,6 +16,7 @@ const merge = 'storage/versions/merge.ts'
 const store = 'storage/rows/store.ts'
 const groupCommit = 'storage/rows/group-commit.ts'
 const ingest = 'repair/ingest/ingest.ts'
+const withoutGaps = { file: applyWrite, find: 'dotGenerator.rememberedSince(key)', replace: '0' }
 
 /** Mutants of dots, versions, rows and batches. */
 export const storageMutants: readonly Mutant[] = [
@@ -30,7 +31,8 @@ export const storageMutants: readonly Mutant[] = [
         find: 'const counter = ++this.#counter',
         replace: `const counter = ((row.localActor && row.context.get(row.localActor)) ?? 0) + 1
     this.#counter = Math.max(this.#counter, counter)`
-      }
+      },
+      withoutGaps
     ]
   },
   {
@@ -43,7 +45,8 @@ export const storageMutants: readonly Mutant[] = [
         file: dotGenerator,
         find: '?? makeActor(incarnation, counter)',
         replace: '?? makeActor(incarnation, 1)'
-      }
+      },
+      withoutGaps
     ]
   },
   {
@@ -52,6 +55,20 @@ export const storageMutants: readonly Mutant[] = [
     caughtBy: ['script'],
     script: 'a row reverts on its coordinator',
     edits: [{ file: dotGenerator, find: '|| !knowsLast)', replace: ')' }]
+  },
+  {
+    name: 'epoch-of-an-evicted-row',
+    rule: 'A write leaves a gap on a row that its coordinator does not remember.',
+    caughtBy: ['script'],
+    script: 'a row reverts that its coordinator does not remember',
+    edits: [withoutGaps]
+  },
+  {
+    name: 'gap-closed-without-proof',
+    rule: 'A gap stays until the write after it is proven.',
+    caughtBy: ['script'],
+    script: 'a row reverts that its coordinator does not remember',
+    edits: [{ file: applyWrite, find: 'isProven?.({ actor, counter: epoch })', replace: 'true' }]
   },
   {
     name: 'context-covers-unseen',
