@@ -4,12 +4,18 @@ import type { Node } from '../../server/node/node.ts'
 import { parseHintRowKey } from '../../storage/hints/hint-row.ts'
 import { parseObjectKey } from '../../storage/rows/keys.ts'
 import { bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
-import type { Version } from '../../storage/versions/version.ts'
+import type { Version, Versions } from '../../storage/versions/version.ts'
 import { listPage } from '../support/list-page.ts'
 import { changeThatNeverEnds } from './checks/change-ends.ts'
 import { CollectedTombstones } from './checks/collected-tombstones.ts'
 import { dotsWithTwoPayloads, orphanedValues } from './checks/disk-check.ts'
-import { keyNamed, versionsOf, writesHandedOver, writesOnDisk } from './checks/disk-inspection.ts'
+import {
+  keyNamed,
+  versionsOf,
+  versionsOfHint,
+  writesHandedOver,
+  writesOnDisk
+} from './checks/disk-inspection.ts'
 import { HealingCheck, treeErrors } from './checks/healing-check.ts'
 import { watchIngest } from './checks/ingest-check.ts'
 import type { KeyHistory, WriteId } from './checks/key-history.ts'
@@ -245,7 +251,10 @@ class Life {
     }
   }
 
-  /** Whether a row that has vanished may have gone to other replicas, without being collected. */
+  /**
+   * Whether a row that has vanished may have gone to other replicas, without being collected. The excuse is the membership
+   * change. A node whose watermark covers the row forfeits it, and is held to that claim.
+   */
   #mayBeHandedOver(host: SimNode, rowId: string, before: Buffer): boolean {
     const row = Buffer.from(rowId, 'latin1')
     const key = parseObjectKey(row)
@@ -561,16 +570,22 @@ class Life {
   /** Checks that a deleted hint is safe elsewhere, unless a disk has lost data. */
   #checkHintGone(id: string, row: Buffer, bytes: Buffer): void {
     if (this.#faults.lostSynced) return
+    const { key } = parseHintRowKey(row)
     // The hints of a dropped bucket are discarded.
-    if (bucketNameOf(parseHintRowKey(row).key.bucket).startsWith(tenantPrefix)) return
+    if (bucketNameOf(key.bucket).startsWith(tenantPrefix)) return
+    const history = this.#workload.histories.get(Buffer.from(key.key).toString())
+    if (history !== undefined && bucketNameOf(key.bucket) === bucket) {
+      // The disk has yet to apply the rest of the batch.
+      const gone = versionsOfHint(row, bytes)
+      this.#cluster.time.schedule(() => this.#checkWatermarks([history], gone), 0)
+    }
     const mode = this.#parameters.mode
     for (const detail of lostWithHint(
       this.#cluster.nodes,
       { keeper: id, row, bytes },
       { mode, hintsExpire: hintsExpire(this.#parameters), layouts: this.#layouts }
     )) {
-      const name = Buffer.from(parseHintRowKey(row).key.key).toString()
-      this.#violate('hints', `at ${id} ${detail}`, this.#workload.histories.get(name))
+      this.#violate('hints', `at ${id} ${detail}`, history)
     }
   }
 
@@ -591,15 +606,20 @@ class Life {
   }
 
   /** Checks that versions below a watermark are on all replicas, unless a disk has lost data. */
-  #checkWatermarks(): void {
+  #checkWatermarks(histories = [...this.#workload.histories.values()], gone: Versions = []): void {
     if (this.#faults.lostSynced) return
-    for (const history of this.#workload.histories.values()) {
+    for (const history of histories) {
       const key = keyNamed(history.name, this.#parameters.mode)
       const isSuperseded = (version: Version) =>
         this.#collected.mayHaveSuperseded(history.name, version)
       const mode = this.#parameters.mode
       const layouts = this.#layouts
-      for (const detail of falseWatermarks(this.#living, key, { mode, isSuperseded, layouts })) {
+      for (const detail of falseWatermarks(
+        this.#living,
+        key,
+        { mode, isSuperseded, layouts },
+        gone
+      )) {
         this.#violate('watermarks', detail, history)
       }
     }

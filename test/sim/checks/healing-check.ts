@@ -233,7 +233,8 @@ function rowsDiffer(replicas: readonly SimNode[], partition: number): string | n
 
 /**
  * Whether sessions treat a dead version as absent: in every pair, one replica knows it is collectable, and neither
- * clock nor grace period forbids that.
+ * clock nor grace period forbids that. The excuse is that the version has been dead for the grace period; a value that it
+ * superseded still counts as a difference. The watermarks only narrow the excuse, and `falseWatermarks` verifies them.
  */
 function isCollectableInAllPairs(
   replicas: readonly SimNode[],

@@ -18,6 +18,8 @@ import type { LayoutHistory, RequestLayouts } from './layout-history.ts'
 
 /** The longest transit time of a request between nodes. */
 const transitMsMax = 2000
+/** After an outage, a keepalive and a dial may have to time out, and the next dial follows after a backoff. */
+const reconnectMs = 20_000
 
 /** The state at the start of a request. */
 export interface Asked {
@@ -205,6 +207,7 @@ export class ReadCheck {
     const replicas = ring.replicas(partitionOf(key.ringPosition, ring.partitions))
     const { nodes } = this.#options.cluster
     return watchUp(
+      this.#options,
       node,
       nodes.filter(({ disk }) => keepsHintsOf(disk, replicas, key))
     )
@@ -224,15 +227,28 @@ export function copiesMax(parameters: LifeParameters, { total }: ReplicaPlacemen
   return hintsExpire(parameters) ? majority(total) : total
 }
 
-/** Returns a probe for whether these peers have stayed reachable since this call. */
-export function watchUp({ id: own, peers, clock }: Node, nodes: readonly SimNode[]): () => boolean {
+/**
+ * Returns a probe for whether a node had to reach these peers since this call. Only an injected fault excuses it, and not
+ * even that if the node itself has counted the peer as up throughout.
+ */
+export function watchUp(
+  { cluster, parameters, layouts }: CheckOptions,
+  { id: own, peers, clock }: Node,
+  nodes: readonly SimNode[]
+): () => boolean {
   const others = nodes.filter(({ id }) => id !== own)
   const startedMs = clock.monotonic()
-  const wereUp = others.every(({ id }) => peers.isUp(id))
-  return () => {
-    const elapsedMs = clock.monotonic() - startedMs
-    return wereUp && others.every(({ id }) => peers.upForMs(id) >= elapsedMs)
-  }
+  const calmFromMs = cluster.time.nowMs - reconnectMs
+  const wereUp = others.filter(({ id }) => peers.isUp(id))
+  const isRunning = (id: string) => cluster.nodes.some((one) => one.id === id && one.state === 'up')
+  const isUndisturbed = ({ id }: SimNode) =>
+    parameters.meetingsPerMinute === 0 &&
+    !layouts.hasChanged &&
+    [own, id].every(isRunning) &&
+    cluster.network.isCalmSince(own, id, calmFromMs)
+  const hasCountedAsUp = (one: SimNode) =>
+    wereUp.includes(one) && peers.upForMs(one.id) >= clock.monotonic() - startedMs
+  return () => others.every((one) => hasCountedAsUp(one) || isUndisturbed(one))
 }
 
 /** Whether the life injects any fault that can keep the victim from its peers. */

@@ -23,15 +23,18 @@ export interface WatermarkCheckOptions {
 
 /**
  * Checks watermarks against the synced contents of the disks. Reports each node whose watermark covers a version that
- * some filled replica has not seen. Valid only while no disk has lost acknowledged data.
+ * some filled replica has not seen. Valid only while no disk has lost acknowledged data. `gone` adds the versions of
+ * a hint that has just been deleted.
  */
 export function falseWatermarks(
   nodes: readonly SimNode[],
   key: ObjectKey,
-  { mode, isSuperseded, layouts }: WatermarkCheckOptions
+  { mode, isSuperseded, layouts }: WatermarkCheckOptions,
+  gone: Versions = []
 ): string[] {
   const rows = nodes.map(({ id, disk }) => ({ id, versions: versionsOnDisk(disk, key.id) }))
   const held = [...rows.filter(({ versions }) => versions.length > 0), ...hintsOf(nodes, key)]
+  if (gone.length > 0) held.push({ id: 'a deleted hint', versions: gone })
   const versions = held.flatMap(({ id, versions }) => versions.map((version) => ({ id, version })))
   const wrong: string[] = []
   for (const { node } of nodes) {
@@ -61,7 +64,10 @@ export function falseWatermarks(
   return wrong
 }
 
-/** A new replica gets neither a collectable version nor what it superseded. Its own watermark keeps both out. */
+/**
+ * A new replica gets neither a collectable version nor what it superseded. The excuse is the dead successor on a disk. The
+ * watermark is a further demand, because it must keep both out.
+ */
 function isSupersededByCollectable(
   { dot }: Version,
   held: readonly { version: Version }[],
@@ -92,7 +98,7 @@ function isOnAll(
 /**
  * Reports the versions lost by deleting a hint. Each version must be on the target's disk or covered by a watermark.
  * If hints expire, the target has stopped being a replica, or the keeper is leaving, a majority of every layout in force
- * will do.
+ * will do. The caller verifies the watermark against the disks, by passing the versions to `falseWatermarks`.
  */
 export function lostWithHint(
   nodes: readonly SimNode[],

@@ -114,6 +114,7 @@ export class Workload {
       copiesMax: (places) => copiesMax(parameters, places),
       watchOthers: (node) =>
         watchUp(
+          this.#options,
           node,
           cluster.nodes.filter(
             ({ id }) => node.cluster.member(id) !== undefined || !layouts.hasChanged

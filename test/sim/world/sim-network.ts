@@ -47,6 +47,8 @@ interface SimListener {
 
 const noBytes = new Uint8Array(0)
 const resetDelayMsMax = 20
+/** A peer behind a slower link may miss its heartbeats. */
+const calmLatencyMsMax = 200
 const firstChosenPort = 20_000
 
 /**
@@ -74,6 +76,8 @@ export class SimNetwork implements EndpointNetwork {
   readonly #owners = new Map<string, string>()
   readonly #aliases = new Map<string, readonly string[]>()
   readonly #links = new Set<Link>()
+  /** When each node last started, resumed, lost a message, or had a link healed or its latency changed. */
+  readonly #disturbedMs = new Map<string, number>()
   #linkCount = 0
   #nextPort = firstChosenPort
   readonly #trace = new TraceDigest()
@@ -110,6 +114,7 @@ export class SimNetwork implements EndpointNetwork {
 
   /** Sets the latency between two nodes, as between regions. */
   setLatency(a: string, b: string, latency: LatencyRange): void {
+    this.#disturb(a, b)
     this.#topology.setLatency(a, b, latency)
   }
 
@@ -139,13 +144,29 @@ export class SimNetwork implements EndpointNetwork {
     return this.#topology.isCut(from, to)
   }
 
+  /** Whether no fault has touched two running nodes or their link since that time. */
+  isCalmSince(a: string, b: string, sinceMs: number): boolean {
+    const isCalm = (from: string, to: string) =>
+      (this.#disturbedMs.get(from) ?? 0) < sinceMs &&
+      !this.isPaused(from) &&
+      !this.isCut(from, to) &&
+      this.latencyOf(from, to).maxMs <= calmLatencyMsMax
+    return isCalm(a, b) && isCalm(b, a)
+  }
+
+  #disturb(...nodeNames: readonly string[]): void {
+    for (const name of nodeNames) this.#disturbedMs.set(name, this.time.nowMs)
+  }
+
   /** Removes the cuts between two nodes and releases the waiting packets. */
   heal(a: string, b: string): void {
+    this.#disturb(a, b)
     this.#topology.heal(a, b)
     for (const link of this.#linksBetween(a, b)) for (const wire of link.wires) wire.resume()
   }
 
   healAll(): void {
+    this.#disturb(...this.#hosts.keys())
     this.#topology.healAll()
     for (const link of this.#links) for (const wire of link.wires) wire.resume()
   }
@@ -167,6 +188,7 @@ export class SimNetwork implements EndpointNetwork {
   /** Resumes the process and delivers its deferred events. */
   resume(nodeName: string): void {
     if (!this.#topology.isPaused(nodeName)) return
+    this.#disturb(nodeName)
     this.#topology.resume(nodeName)
     for (const tell of this.#hosts.get(nodeName)?.deferred.splice(0) ?? []) tell()
     for (const link of this.#linksOf(nodeName)) for (const wire of link.wires) wire.resume()
@@ -218,6 +240,7 @@ export class SimNetwork implements EndpointNetwork {
 
   isLost({ host, remote }: SimEndpoint): boolean {
     const isLost = this.faults.lose > 0 && this.#random.chance(this.faults.lose)
+    if (isLost) this.#disturb(host.name)
     if (isLost) this.onLost(host.name, this.#owners.get(remote) ?? remote)
     return isLost
   }
@@ -245,6 +268,7 @@ export class SimNetwork implements EndpointNetwork {
       throw new AnnealError('bad_parameter', message, { address })
     }
     const listener: SimListener = { host, acceptor }
+    this.#disturb(host.name)
     this.#listeners.set(address, listener)
     this.#owners.set(address, host.name)
     return { address, close: async () => this.#unlisten(address, listener) }
