@@ -1,6 +1,7 @@
 import type { Log } from '../../core/ports.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import type { Node } from '../../server/node/node.ts'
+import { bucketOf } from '../../server/redis/databases.ts'
 import { parseHintRowKey } from '../../storage/hints/hint-row.ts'
 import { parseObjectKey } from '../../storage/rows/keys.ts'
 import { bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
@@ -571,10 +572,11 @@ class Life {
   #checkHintGone(id: string, row: Buffer, bytes: Buffer): void {
     if (this.#faults.lostSynced) return
     const { key } = parseHintRowKey(row)
-    // The hints of a dropped bucket are discarded.
-    if (bucketNameOf(key.bucket).startsWith(tenantPrefix)) return
+    // A drop or a flush discards hints. The clients of those buckets find a lost write.
+    const name = bucketNameOf(key.bucket)
+    if (name.startsWith(tenantPrefix) || name === bucketOf(0)) return
     const history = this.#workload.histories.get(Buffer.from(key.key).toString())
-    if (history !== undefined && bucketNameOf(key.bucket) === bucket) {
+    if (history !== undefined && name === bucket) {
       // The disk has yet to apply the rest of the batch.
       const gone = versionsOfHint(row, bytes)
       this.#cluster.time.schedule(() => this.#checkWatermarks([history], gone), 0)
