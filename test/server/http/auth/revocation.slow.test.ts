@@ -45,7 +45,10 @@ test('a node with an old disk never accepts a revoked token, even while it is al
   await Promise.all([n1.end('SIGKILL'), n2.end('SIGKILL')])
   await rm(data, { recursive: true })
   await rename(`${data}-old`, data)
-  await n3.start()
+  // A copied directory is not ready until it has the records of its peers.
+  const from = n3.log.length
+  n3.spawn()
+  await n3.logged(/^serving$/, from)
   assert.deepEqual([await statusWith(n3, stolen), await statusWith(n3, rootToken)], [503, 200])
 
   n1.spawn()
