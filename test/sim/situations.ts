@@ -71,6 +71,12 @@ export const redisCommands: Situation = (drawn) => ({
   commandsPerMinute: 3000
 })
 
+/** Like `everyRequest`, with tombstones that are still there at the final checks. */
+export const lastingTombstones: Situation = (drawn) => {
+  const life = { ...drawn, ...everyRequest(drawn) }
+  return { ...life, coldKeys: 40, healing: { ...life.healing, graceMs: 3_600_000 } }
+}
+
 /** Like `everyRequest`, with watchers that stay away while their keys are deleted and the tombstones are collected. */
 export const absentWatchers: Situation = (drawn) => {
   const life = { ...drawn, ...everyRequest(drawn) }

@@ -20,7 +20,10 @@ const latency = { usual: { minMs: 50, maxMs: 90 }, slow: { minMs: 500, maxMs: 60
  * Lets one more node join a healed cluster, either while a client keeps overwriting keys or while the disks of all
  * members stay full. Returns a violation unless the change settles. It leaves the cluster in any state, so it comes last.
  */
-export async function changeThatNeverEnds(cluster: SimCluster) {
+export async function changeThatNeverEnds(
+  cluster: SimCluster,
+  obstacle?: 'full disks' | 'hot keys'
+) {
   const random = cluster.random.fork('last change')
   const operator = cluster.present[0]?.node
   if (!operator) return null
@@ -28,7 +31,7 @@ export async function changeThatNeverEnds(cluster: SimCluster) {
   const members = cluster.present.filter(isMember)
   const joiner = cluster.present.find((host) => !isMember(host) && host.node?.isReady)
   if (joiner === undefined || unsettled(cluster) !== null) return null
-  const isFull = random.chance(0.5)
+  const isFull = obstacle === undefined ? random.chance(0.5) : obstacle === 'full disks'
   const stop = isFull
     ? await fillDisks(cluster, members, random)
     : overwriteHotKeys(cluster, random.pick(members), joiner)

@@ -6,6 +6,7 @@ import {
   fullHints,
   hintsThatChange,
   hintsThatExpire,
+  lastingTombstones,
   missedDeletes,
   oldDisks,
   powerCuts,
@@ -100,7 +101,7 @@ export const repairMutants: readonly Mutant[] = [
     name: 'tombstones-counted',
     rule: 'The counts of a bucket include only keys that have a value.',
     caughtBy: ['counts'],
-    situation: deletedKeys,
+    situation: lastingTombstones,
     edits: [
       {
         file: 'storage/counts/bucket-counts.ts',
@@ -209,8 +210,8 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'partial-ingest',
     rule: 'An object is ingested whole or not at all.',
-    caughtBy: ['whole'],
-    situation: forgottenProofs,
+    caughtBy: ['script'],
+    script: 'a replica that has lost a proven sibling gets it back with the next one',
     edits: [
       {
         file: ingestRule,
@@ -305,7 +306,8 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'full-replica-does-not-catch-up',
     rule: 'A replica with a nearly full disk takes the rows that a membership change needs.',
-    caughtBy: ['full disks'],
+    caughtBy: ['script'],
+    script: 'a node joins while the disks are nearly full',
     edits: [
       {
         file: 'server/process/full-disk.ts',
@@ -317,7 +319,8 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'superseded-version-is-not-sent',
     rule: 'A session that asks for a superseded version gets its successor.',
-    caughtBy: ['hot keys'],
+    caughtBy: ['script'],
+    script: 'a node joins while a client keeps overwriting keys',
     edits: [
       {
         file: 'server/replica/anti-entropy-replica.ts',

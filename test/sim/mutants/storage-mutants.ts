@@ -5,6 +5,7 @@ import {
   forgottenRows,
   laggingReplicas,
   oldKeys,
+  shortOutages,
   skewedClocks
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
@@ -224,7 +225,8 @@ export const storageMutants: readonly Mutant[] = [
   {
     name: 'stale-fetched-row',
     rule: 'A fetched row is discarded when a write of that row is staged.',
-    caughtBy: ['read'],
+    caughtBy: ['copies', 'read'],
+    situation: shortOutages,
     edits: [
       { file: 'storage/rows/store.ts', find: 'this.#loader.noteWrites(operations)', replace: '' },
       {
