@@ -9,6 +9,7 @@ import { hasFixedAddress, nextVersion } from '../../ring/member.ts'
 import { memberIn, type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
 import { firstGeneration, type Generation, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { accessTokenKind, type TokenRecord } from './access/token-record.ts'
+import { Absentees } from './buckets/absentees.ts'
 import { bucketKind } from './buckets/bucket-kind.ts'
 import {
   changedRecord,
@@ -48,6 +49,7 @@ interface Sender {
 export class ClusterState {
   readonly table: GossipedTable
   readonly standing: TableStanding
+  readonly absentees: Absentees
   readonly buckets: Records<BucketRecord>
   readonly generations: KnownGenerations
   readonly tokens: Records<TokenRecord>
@@ -65,6 +67,7 @@ export class ClusterState {
     this.table = table
     this.buckets = table.register(bucketKind)
     this.generations = new KnownGenerations(this.buckets)
+    this.absentees = new Absentees(table, (bucket) => this.bucketRecord(bucket))
     this.tokens = table.register(accessTokenKind)
     this.#options = options
     this.#records = table.register(metadataKind)
@@ -204,7 +207,9 @@ export class ClusterState {
    */
   receive(records: readonly EncodedRecord[], sender: Sender): boolean {
     if (this.isRemoved(sender.id)) return true
-    const admitted = this.sharesTableWith(sender) ? records : records.filter(isMetadata)
+    const admitted = this.sharesTableWith(sender)
+      ? records.filter((record) => !this.absentees.isVoid(record, sender.id))
+      : records.filter(isMetadata)
     const isEntering = this.id === null && sender.clusterId !== '' && admitted.length > 0
     // A node that has lost only its metadata may hold the access tokens of another cluster.
     if (isEntering) this.table.clear()
@@ -252,6 +257,11 @@ export class ClusterState {
   announceSelf(): void {
     const record = this.#ownRecord.next()
     if (record !== null) this.putMember(record)
+  }
+
+  /** Whether a recovery has gone on without this node, and no member has admitted it again. */
+  get isAbsentee(): boolean {
+    return this.absentees.has(this.#options.self.id)
   }
 
   /** Returns the record of a bucket, or the one that a bucket without a record stands for. */

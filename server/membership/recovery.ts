@@ -1,6 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { amount, names } from '../../core/wording.ts'
 import { isMajorityOf, isVotingMajority } from '../../ring/voting-majority.ts'
+import { spread } from '../peers/spread-records.ts'
 import { type Answers, type MembershipParts, reachableNodes } from './progress.ts'
 
 const timeoutMs = 5000
@@ -48,7 +49,7 @@ export function planRecovery(parts: MembershipParts, answers: Answers) {
   )
   const warnings = [
     partitions.length > 0 &&
-      `in ${amount(partitions.length, 'partition')}, confirmed writes that reached only ${names([...down, ...lost].sort())} may be lost: a counter may go back, a deleted key may return, a bucket may have an earlier type, and a held lock may be free`,
+      `in ${amount(partitions.length, 'partition')}, confirmed writes that reached only ${names([...down, ...lost].sort())} may be lost: a counter may go back, a deleted key may return, a bucket may have an earlier type, a revoked access token may work again, and a held lock may be free`,
     down.length > 0 && `those writes may be intact on ${names(down)}: try to start that first`,
     unreachable.length > 0 &&
       `most replicas of ${amount(unreachable.length, 'partition')} are down, which this cannot mend: start them, with empty directories if their disks are lost`
@@ -69,6 +70,7 @@ export async function acceptLoss(
 ): Promise<void> {
   const { selfId, peers, eras, ballotCatchUps, onRecovery, log } = parts
   await eras.begin(0)
+  await noteAbsentees(parts)
   const detail = `confirmed writes may be lost in ${amount(partitions.length, 'partition')}`
   log.warn({ partitions, absent }, `an operator has accepted that ${detail}`)
   onRecovery(detail)
@@ -76,13 +78,29 @@ export async function acceptLoss(
   ballotCatchUps.acceptLoss(partitions, absent)
   const tell = async (id: string) => {
     const request = { kind: 'acceptLoss', partitions, absent } as const
-    if ((await peers.ask(id, 'small', request, timeoutMs)).kind === 'acknowledged') return
-    const message = `node ${id} did not confirm the recovery: run \`anneal recover\` again`
-    throw new AnnealError('quorum_unavailable', message)
+    const { kind } = await peers.ask(id, 'small', request, timeoutMs)
+    if (kind !== 'acknowledged') throw unconfirmedBy(id)
   }
   await Promise.all(
     reachableNodes(parts)
       .filter((id) => id !== selfId)
       .map(tell)
   )
+}
+
+async function noteAbsentees(parts: MembershipParts): Promise<void> {
+  const { ring, absentees, table } = parts.cluster
+  const reachable = reachableNodes(parts)
+  const records = ring.memberIds
+    .filter((id) => !reachable.includes(id))
+    .map((id) => absentees.set(id, true))
+  await table.persisted
+  const { unreached } = await spread(parts, records, { until: 'all', timeoutMs })
+  const silent = unreached.find((id) => reachable.includes(id))
+  if (silent !== undefined) throw unconfirmedBy(silent)
+}
+
+function unconfirmedBy(id: string): AnnealError {
+  const message = `node ${id} did not confirm the recovery: run \`anneal recover\` again`
+  return new AnnealError('quorum_unavailable', message)
 }

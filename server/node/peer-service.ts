@@ -248,7 +248,9 @@ export class PeerService implements PeerHandler {
    * majority answers in the old one.
    */
   #checkGeneration(kind: RequestKind, bucket: Uint8Array): void {
-    const { generations, standing } = this.#node.cluster
+    const { generations, standing, isAbsentee } = this.#node.cluster
+    if (isAbsentee)
+      throw new AnnealError('not_ready', `node ${this.#node.id} has missed a recovery`)
     if (generations.isDropped(bucket)) throw notStored(bucketDropped(bucketNameOf(bucket)))
     if (!keyRequests.has(kind) || (standing.isWhole && !generations.isUnknown(bucket))) return
     throw new AnnealError(

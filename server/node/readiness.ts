@@ -1,3 +1,4 @@
+import { absenteeNotice } from '../cluster/buckets/absentees.ts'
 import { removedNotice } from '../cluster/own-record.ts'
 import type { Founding } from '../membership/founding.ts'
 import type { NodeCore } from './open-core.ts'
@@ -68,7 +69,8 @@ export class Readiness {
 
   get #peerProblem(): string | null {
     const { awaited, isolationReason } = this.#sources.peers
-    const { id, standing } = this.#sources.cluster
+    const { id, standing, isAbsentee } = this.#sources.cluster
+    if (isAbsentee) return absenteeNotice
     if (id !== null && !standing.isWhole) return isolationReason ?? standing.notice
     if (awaited.length > 0) return `waiting for ${awaited.join(', ')}`
     return (

@@ -53,7 +53,9 @@ export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {
 export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, digest: Uint8Array) {
   if (remote.nextGossip !== null) return
   const isCurrent = remote.hasGossiped && cluster.table.hasCaughtUp && cluster.standing.isWhole
-  if (!isCurrent || !equalBytes(digest, cluster.table.digest)) gossip(cluster, remote)
+  const awaitsAdmission = cluster.absentees.has(remote.small.peer?.nodeId ?? '')
+  if (!isCurrent || awaitsAdmission || !equalBytes(digest, cluster.table.digest))
+    gossip(cluster, remote)
 }
 
 /**
@@ -101,7 +103,8 @@ export async function pullRecords(
   peer: GossipPeer,
   { comparesFirst = false } = {}
 ): Promise<Pulled | GossipFailure> {
-  const { table, id: clusterId } = cluster
+  const { table, absentees, id: clusterId } = cluster
+  let mayAdmit = absentees.has(peer.id) && !cluster.isAbsentee
   let metadata = cluster.metadataRecord.value
   let isPartial = false
   let loss = ''
@@ -116,10 +119,14 @@ export async function pullRecords(
     metadata = page.records.find(isMetadata)?.value ?? metadata
     isPartial ||= page.isPartial
     loss ||= page.loss
+    mayAdmit &&=
+      page.clusterId === clusterId &&
+      !page.records.some((record) => absentees.isVoid(record, peer.id))
     if (page.next === '') {
       const isWhole = page.clusterId === clusterId && cluster.self?.state !== 'removed'
       if (isWhole && !isPartial && loss === '') table.noteCaughtUp()
       if (isWhole) cluster.standing.noteFetched(peer.id, loss)
+      if (isWhole && mayAdmit) absentees.set(peer.id, false)
       return { isWhole, metadata }
     }
     // A peer that repeats a page would keep this round open for ever.
@@ -160,7 +167,7 @@ export async function answerGossip(
     clusterId: cluster.id ?? '',
     digest: table.digest,
     isPartial: table.isCleared,
-    loss: cluster.standing.loss
+    loss: cluster.standing.loss || (cluster.isAbsentee ? 'outdated' : '')
   } as const
   return cluster.sharesTableWith(sender)
     ? { ...response, records, next }

@@ -21,8 +21,8 @@ function put(s: Stage, name: string, bucket: string, options: Partial<PutRequest
   return outcomeOf(s.node(name).data.put(bucket, 'k', { ...value, ...options }))
 }
 
-async function stateOn(s: Stage, name: string, bucket: string): Promise<string> {
-  return (await s.cluster.sim.settle(s.node(name).data.get(bucket, 'k', {}))).state
+async function stateOn(s: Stage, name: string, bucket: string, key = 'k'): Promise<string> {
+  return (await s.cluster.sim.settle(s.node(name).data.get(bucket, key, {}))).state
 }
 
 /** Calls `act` when a node changes its bucket records for the nth time, before it has told a peer. */
@@ -117,6 +117,26 @@ export const bucketScripts = {
     }
   },
 
+  'a node that has missed a recovery drops no later write': {
+    async play(s) {
+      const { sim } = s.cluster
+      await lockWithoutC(s)
+      s.host('B').replaceDisk(new Map())
+      await start(s, 'BC')
+      await sim.settle(s.node('C').membership.recover(true))
+      await sim.settle(s.node('C').data.put('locks', 'later', value))
+      await start(s, 'A')
+      await s.repair('ABC')
+      assert.equal(await stateOn(s, 'C', 'locks', 'later'), 'found', 'the write stays')
+      assert.match(s.node('A').unreadiness, /start it with an empty data directory/)
+      s.host('A').crash()
+      s.host('A').replaceDisk(new Map())
+      await start(s, 'A')
+      await s.repair('ABC')
+      assert.ok(s.node('A').isReady)
+      assert.equal(await stateOn(s, 'A', 'locks', 'later'), 'found')
+    }
+  },
   'a node that has missed a fence writes after the search for keys': {
     async play(s) {
       const { sim } = s.cluster

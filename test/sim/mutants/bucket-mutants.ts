@@ -76,6 +76,15 @@ export const bucketMutants: readonly Mutant[] = [
     ]
   },
   {
+    name: 'absentee-ends-a-generation',
+    rule: 'A node that has missed a recovery cannot end a generation.',
+    caughtBy: ['script'],
+    script: 'a node that has missed a recovery drops no later write',
+    edits: [
+      { file: 'server/membership/recovery.ts', find: 'await noteAbsentees(parts)', replace: '' }
+    ]
+  },
+  {
     name: 'emptied-member-serves',
     rule: 'An emptied member serves no key before it has the records of a majority of the others.',
     caughtBy: ['script'],
