@@ -409,6 +409,7 @@ export class FaultInjector {
     this.note(`the log of ${victim.id} loses the batches ${from + 1} to ${to} of ${logLength}`)
     this.lostSynced = true
     this.tampered++
+    this.lastLossMs = this.#cluster.time.nowMs
     victim.disk.loseBatches(from, to)
   }
 
