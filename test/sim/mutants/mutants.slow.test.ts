@@ -13,7 +13,7 @@ assert.ok(early)
 
 /** Returns a mutant that inserts code before each write is applied. */
 function inserting(code: string): Mutant {
-  const find = 'const localActor = this.#actorOn'
+  const find = 'let epoch = Math.max('
   const edit = { file: 'storage/versions/dot-generator.ts', find, replace: `${code}\n${find}` }
   return { name: 'inserted', rule: 'None.', caughtBy: ['copies'], edits: [edit] }
 }
