@@ -8,8 +8,8 @@ import {
   expiredStates,
   isState,
   liveStates,
-  type StateVersion,
-  sharedExpiries
+  sharedExpiries,
+  type WithLifetime
 } from '../versions/lifetime.ts'
 import { hashObject, latestTimeOf, type Version, type Versions } from '../versions/version.ts'
 import { makeActor } from '../versions/version-vector.ts'
@@ -19,6 +19,8 @@ import { DocumentEdit } from './document-edit.ts'
 import { objectJson } from './document-json.ts'
 import type { ImportedDocument } from './patch.ts'
 import { Sight } from './sight.ts'
+
+type StateVersion = WithLifetime<Version>
 
 export interface StoredState {
   readonly version: StateVersion

@@ -5,7 +5,6 @@
 import type { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { decodeDots, encodeDots } from './dots-codec.ts'
 import { decodeTimestamp, encodeTimestamp } from './timestamp.ts'
-import type { Version, Versions } from './version.ts'
 import { type Dot, formatDot } from './version-vector.ts'
 
 /** The part of a version's header that only the state of a document has. */
@@ -20,13 +19,21 @@ export interface Lifetime {
   readonly deleted: readonly Dot[]
 }
 
-export type StateVersion = Version & { readonly lifetime: Lifetime }
+/** The fields of a `Version` that decide how long it lives. */
+interface Header {
+  readonly dot: Dot
+  readonly tombstone: boolean
+  readonly expiresAtMs: number
+  readonly lifetime?: Lifetime | undefined
+}
 
-export function isState(version: Version): version is StateVersion {
+export type WithLifetime<V = Header> = V & { readonly lifetime: Lifetime }
+
+export function isState<V extends Header>(version: V): version is WithLifetime<V> {
   return version.lifetime !== undefined
 }
 
-export function expiryOf({ expiresAtMs }: Pick<Version, 'expiresAtMs'>): number {
+export function expiryOf({ expiresAtMs }: Pick<Header, 'expiresAtMs'>): number {
   return expiresAtMs || Number.POSITIVE_INFINITY
 }
 
@@ -34,33 +41,42 @@ export function expiryOf({ expiresAtMs }: Pick<Version, 'expiresAtMs'>): number 
  * Maps each state that is not deleted to the state whose expiry it shares. A state that was created or patched after that
  * expiry belongs to the next document under the key.
  */
-export function sharedExpiries(versions: Versions): Map<StateVersion, StateVersion> {
+export function sharedExpiries<V extends Header>(
+  versions: readonly V[]
+): Map<WithLifetime<V>, WithLifetime<V>> {
   const states = versions.filter(isState)
   const deleted = new Set(states.flatMap(({ lifetime }) => lifetime.deleted.map(formatDot)))
-  const shared = new Map<StateVersion, StateVersion>()
+  const shared = new Map<WithLifetime<V>, WithLifetime<V>>()
   let rest = states
     .filter(({ tombstone, dot }) => !tombstone && !deleted.has(formatDot(dot)))
     .sort((a, b) => a.lifetime.createdMs - b.lifetime.createdMs)
   while (rest[0] !== undefined) {
     const winner = rest.reduce((best, next) => (overrides(next, best) ? next : best))
     const endMs = expiryOf(winner)
-    const outlives = (one: StateVersion) => one.lifetime.patchedMs >= endMs && expiryOf(one) > endMs
+    const outlives = (one: WithLifetime<V>) =>
+      one.lifetime.patchedMs >= endMs && expiryOf(one) > endMs
     for (const one of rest) if (!outlives(one)) shared.set(one, winner)
     rest = rest.filter(outlives)
   }
   return shared
 }
 
-function overrides({ lifetime }: StateVersion, other: StateVersion): boolean {
+function overrides({ lifetime }: WithLifetime, other: WithLifetime): boolean {
   return lifetime.expiryRank > other.lifetime.expiryRank && lifetime.createdMs < expiryOf(other)
 }
 
 /** The states that are neither deleted nor expired. */
-export function liveStates(versions: Versions, nowMs: number): StateVersion[] {
+export function liveStates<V extends Header>(
+  versions: readonly V[],
+  nowMs: number
+): WithLifetime<V>[] {
   return [...sharedExpiries(versions)].flatMap(([one, by]) => (expiryOf(by) > nowMs ? [one] : []))
 }
 
-export function expiredStates(versions: Versions, nowMs: number): StateVersion[] {
+export function expiredStates<V extends Header>(
+  versions: readonly V[],
+  nowMs: number
+): WithLifetime<V>[] {
   return [...sharedExpiries(versions)].flatMap(([one, by]) => (expiryOf(by) > nowMs ? [] : [one]))
 }
 

@@ -1,4 +1,3 @@
-import { clockOffsetMsMaxOf } from './faults/wrong-clocks.ts'
 import { ReplicaPlacement } from './workload/replica-placement.ts'
 import { SeededRandom } from './world/seeded-random.ts'
 import type { SimClusterOptions } from './world/sim-cluster.ts'
@@ -308,6 +307,20 @@ export function withCalm(parameters: LifeParameters): LifeParameters {
 /** Whether hints can expire within the life. */
 export function hintsExpire({ healing }: LifeParameters): boolean {
   return healing.hintAgeMs < lastingHintAgeMs
+}
+
+/** A clock within this distance of the true time counts as right. */
+export const rightClockMs = 100
+
+/** Whether the members are on three or more machines throughout, so that two clocks can outvote one. */
+export function hasThreeClocks({ replicas }: LifeParameters): boolean {
+  return replicas.reduce((a, b) => a + b) >= 3
+}
+
+/** How far each clock is off from the start. Two machines whose clocks never agree would serve no consistent key. */
+function clockOffsetMsMaxOf(parameters: LifeParameters): number {
+  const { clockOffsetMaxMs } = parameters
+  return hasThreeClocks(parameters) ? clockOffsetMaxMs : Math.min(clockOffsetMaxMs, rightClockMs)
 }
 
 export function clusterOptionsOf(parameters: LifeParameters): SimClusterOptions {

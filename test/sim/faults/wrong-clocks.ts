@@ -1,11 +1,9 @@
-import type { LifeParameters } from '../life-parameters.ts'
+import { hasThreeClocks, type LifeParameters, rightClockMs } from '../life-parameters.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { SimNode } from '../world/sim-node.ts'
 import { wallClockStartMs } from '../world/virtual-time.ts'
 
-/** A clock within this distance of the true time counts as right. */
-const rightMs = 100
 /** The drift of a monotonic clock adds up for no longer than this while clients write. */
 const driftingMs = 600_000
 /** The error that the cluster's time may have on the node with the wrong clock, besides a round trip. */
@@ -13,21 +11,10 @@ const correctionMs = 250
 const errorsMs = [0, 400, 5000, 120_000, 3_600_000, 3e10, 3e12]
 const driftSteps = 100
 
-/** Whether the members are on three or more machines throughout, so that two clocks can outvote one. */
-function hasThreeClocks({ replicas }: LifeParameters): boolean {
-  return replicas.reduce((a, b) => a + b) >= 3
-}
-
-/** How far each clock is off from the start. Two machines whose clocks never agree would serve no consistent key. */
-export function clockOffsetMsMaxOf(parameters: LifeParameters): number {
-  const { clockOffsetMaxMs } = parameters
-  return hasThreeClocks(parameters) ? clockOffsetMaxMs : Math.min(clockOffsetMaxMs, rightMs)
-}
-
 /** Whether the clocks of all machines but one are right, and outnumber that one. */
 export function hasTrueTime(parameters: LifeParameters): boolean {
   const { clockOffsetMaxMs, faults } = parameters
-  return clockOffsetMaxMs <= rightMs && (faults.clockJump === 0 || hasThreeClocks(parameters))
+  return clockOffsetMaxMs <= rightClockMs && (faults.clockJump === 0 || hasThreeClocks(parameters))
 }
 
 /**
