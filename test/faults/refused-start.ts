@@ -1,4 +1,6 @@
 import { renameSync } from 'node:fs'
+import { AnnealClient } from '../../client/index.ts'
+import { send } from '../support/http-request.ts'
 import type { Arena } from './arena.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 import { databaseOf } from './row-damage.ts'
@@ -13,8 +15,13 @@ export async function startDamaged(
 ): Promise<string> {
   node.spawn()
   try {
-    await node.until('is ready', () => node.isReady(), startSeconds)
-    return `${before}started`
+    let outcome = 'started'
+    const isReady = async () => {
+      if (await recoverIfAdvised(arena, node)) outcome = 'recovered'
+      return node.isReady()
+    }
+    await node.until('is ready', isReady, startSeconds)
+    return before + outcome
   } catch {
     // LevelDB aborted the process. The next start logs advice before it opens the database.
     const isFirst = before === ''
@@ -24,6 +31,15 @@ export async function startDamaged(
     await replaceDatabase(arena, node)
     return `${before}refused, and started empty`
   }
+}
+
+/** Accepts the loss of a majority's disks if the node asks for that, which it must not do for a single disk. */
+async function recoverIfAdvised(arena: Arena, node: LaunchedProcess): Promise<boolean> {
+  const readiness = await send(node.url, 'GET', '/readyz?verbose').catch(() => null)
+  if (!readiness?.text.includes('a majority has lost its disks')) return false
+  arena.expect(arena.oracle.copiesLost > 1, `${node.id} asks for a recovery after one lost disk`)
+  await new AnnealClient({ nodes: [node.url], timeoutMs: 30_000 }).recover()
+  return true
 }
 
 /** Checks that the node advised moving its directory away, does so, and restarts the node empty. */

@@ -105,7 +105,10 @@ async function rot(
     const old = saved.get(victim) ?? nothingSaved
     done.push(await rotOne(arena, victim, what, old))
   }
-  for (const victim of victims) done.push(await startDamaged(arena, victim))
+  // A node that has lost its files is not ready until the other victim runs too.
+  done.push(...(await Promise.all(victims.map((victim) => startDamaged(arena, victim)))))
+  if (what === 'directory removed')
+    arena.expect(done.includes('recovered'), 'a majority served after the loss of its disks')
   await arena.cluster.ready()
   if (isOfRows(what)) for (const victim of victims) await scrubbed(arena, victim)
   return done.join(', ')

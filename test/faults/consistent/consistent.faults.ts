@@ -32,6 +32,13 @@ const voteAtOnce: Edit = {
   replace: 'true'
 }
 
+/** Lets an emptied member serve with the bucket types of a single peer. Otherwise it would never get to vote. */
+const serveAtOnce: Edit = {
+  file: 'server/cluster/table/table-standing.ts',
+  find: '!mayLackDecision || hasAllThatIsLeft',
+  replace: 'this.#sources.size > 0'
+}
+
 /** A round is a minute. Every fault happens at least once, however long that takes. */
 export const consistentScenario: Scenario = {
   name: 'consistent',
@@ -80,7 +87,7 @@ export const brokenConsistentScenario: Scenario = {
   needs: ['porcupine'],
   mustLose: true,
   async run(arena) {
-    const { client, workload } = await begin(arena, [voteAtOnce], null)
+    const { client, workload } = await begin(arena, [voteAtOnce, serveAtOnce], null)
     for (;;) {
       await suffer(arena, forgetfulMajority)
       await workload.finish()

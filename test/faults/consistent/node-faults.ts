@@ -22,7 +22,9 @@ export const forgetfulMajority: Fault = {
     await c.end('SIGKILL')
     await arena.pass(2500)
     await Promise.all([a.end('SIGKILL'), wipe(b)])
-    await Promise.all([b.start(), c.start()])
+    // An emptied member is not ready until it has heard from both others.
+    b.spawn()
+    await Promise.all([b.logged(/^peer is up$/, b.log.length), c.start()])
     await arena.pass(3000)
   }
 }
