@@ -31,17 +31,20 @@ export const powerScenario: Scenario = {
   }
 }
 
-/** The same with `durability: os`, to prove that the setup loses unsynced writes. */
+/**
+ * The same with `durability: os`, to prove that the setup loses unsynced writes. It ends after the first round that loses
+ * one. A single round may lose none, because a node also syncs for its own records, and one intact copy is enough.
+ */
 export const unsyncedPowerScenario: Scenario = {
   name: 'power-os',
   what: 'loss of power at all nodes with durability=os: this has to lose something',
-  rounds: 1,
-  quickRounds: 1,
+  rounds: 5,
+  quickRounds: 5,
   needs: ['namespaces', 'ext4', 'python3'],
   mustLose: true,
   async run(arena) {
     const disks = await begin(arena, 'os')
-    while (arena.roundsDone < arena.rounds) {
+    while (arena.roundsDone < arena.rounds && arena.oracle.findings.isClean) {
       await arena.pass(2000)
       await cutPower(arena, disks, [...disks.keys()], false)
       await arena.judge()
