@@ -1,7 +1,7 @@
 import type { FastifyReply, FastifyRequest } from 'fastify'
 import { problems } from '../../core/schema-parts.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
-import { everyBucket, noBucket, type Scope } from '../requests/gateway/admission-ticket.ts'
+import { everyBucket, noBucket, type Scope } from '../gateway/admission-ticket.ts'
 import { Call } from './call.ts'
 import { otherRingVersion } from './client-ring.ts'
 import { refuse } from './problem.ts'

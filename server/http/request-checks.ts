@@ -1,7 +1,7 @@
 import type { IncomingMessage } from 'node:http'
 import { AnnealError } from '../../core/errors.ts'
 import type { Role } from '../cluster/access/permissions.ts'
-import { noBucket, type Scope } from '../requests/gateway/admission-ticket.ts'
+import { noBucket, type Scope } from '../gateway/admission-ticket.ts'
 import type { Call } from './call.ts'
 import { certificateRefusal } from './connections/https.ts'
 import { checkOrigin } from './cross-origin-checks.ts'

@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox'
+import type { Gateway } from '../gateway/gateway.ts'
 import type { Node } from '../node/node.ts'
-import type { Gateway } from '../requests/gateway/gateway.ts'
 import type { Call } from './call.ts'
 import { otherRingVersion } from './client-ring.ts'
 import type { Host } from './host.ts'

@@ -17,10 +17,10 @@ import {
   validateBucketRecord
 } from '../cluster/buckets/bucket-record.ts'
 import { readSmallFile } from '../config/small-file.ts'
+import { changeBucket } from '../data/change-bucket.ts'
 import type { SourceRequest, SourceResponse } from '../peers/codec/frames.ts'
 import { spread } from '../peers/spread-records.ts'
 import { behindError } from '../replica/local-replica.ts'
-import { changeBucket } from '../requests/change-bucket.ts'
 import type { Node } from './node.ts'
 
 type Parts = Omit<Node, 'overview' | 'backup'>

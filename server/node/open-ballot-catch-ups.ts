@@ -1,6 +1,6 @@
 import { BallotCatchUps } from '../../repair/consistent/ballot-catch-ups.ts'
 import { BallotExchange } from '../../repair/consistent/ballot-exchange.ts'
-import type { Proposer } from '../requests/consistent/proposer.ts'
+import type { Proposer } from '../paxos/proposer.ts'
 import type { NodeCore } from './open-core.ts'
 import type { Replica } from './open-replica.ts'
 

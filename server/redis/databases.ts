@@ -2,11 +2,11 @@ import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { bucketDropped } from '../../storage/rows/stored-bucket.ts'
+import { changeBucket, emptyBuckets } from '../data/change-bucket.ts'
 import type { Node } from '../node/node.ts'
+import { type Command, type CommandReply, notApplied } from '../paxos/command.ts'
 import { transferMs } from '../process/request-memory.ts'
 import { keyOf } from '../replica/object-key.ts'
-import { changeBucket, emptyBuckets } from '../requests/change-bucket.ts'
-import { type Command, type CommandReply, notApplied } from '../requests/consistent/command.ts'
 import { byteString } from './reply.ts'
 
 export const databaseCount = 16

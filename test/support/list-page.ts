@@ -1,5 +1,5 @@
 import type { Node } from '../../server/node/node.ts'
-import type { ListOptions } from '../../server/requests/list/listings.ts'
+import type { ListOptions } from '../../server/quorum/list/listings.ts'
 import { afterPrefix, keysAfter } from '../../storage/rows/key-index.ts'
 
 /** The parameters of `GET /kv/{bucket}`. `after` is the `last` of the previous page. */

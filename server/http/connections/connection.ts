@@ -1,10 +1,10 @@
 import type { Server } from 'node:http'
 import type { Socket } from 'node:net'
 import { assert } from '../../../core/assert.ts'
+import { admitConnection, ConnectionSlot } from '../../gateway/connection-slot.ts'
+import { type Credential, credentialOf } from '../../gateway/credential.ts'
 import type { FairShare } from '../../process/fair-share.ts'
 import { tcpSocketOf } from '../../process/socket-watch.ts'
-import { admitConnection, ConnectionSlot } from '../../requests/gateway/connection-slot.ts'
-import { type Credential, credentialOf } from '../../requests/gateway/credential.ts'
 
 const bearer = /^bearer +([!-~]+)$/i
 const connections = new WeakMap<Socket, Connection>()

@@ -1,8 +1,8 @@
 import type { IncomingMessage } from 'node:http'
 import { AnnealError } from '../../../core/errors.ts'
+import { overloaded } from '../../gateway/admission-ticket.ts'
+import type { Gateway } from '../../gateway/gateway.ts'
 import type { Hold } from '../../process/fair-share.ts'
-import { overloaded } from '../../requests/gateway/admission-ticket.ts'
-import type { Gateway } from '../../requests/gateway/gateway.ts'
 
 /** Request bodies up to this size are not counted: the connection limit bounds them. */
 const uncountedBytes = 4 * 1024

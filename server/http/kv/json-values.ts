@@ -1,7 +1,7 @@
 /** Reads the values of a batch request. Errors: `bad_body`, `bad_parameter`. */
 
 import { AnnealError } from '../../../core/errors.ts'
-import type { GivenSibling } from '../../requests/write/set-siblings.ts'
+import type { GivenSibling } from '../../quorum/write/set-siblings.ts'
 import type { SiblingJson } from '../schemas/data.ts'
 import { metaOfJson } from './meta-headers.ts'
 import { defaultContentType } from './value-formats.ts'

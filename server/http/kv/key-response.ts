@@ -1,13 +1,13 @@
 import { randomUUID } from 'node:crypto'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Version } from '../../../storage/versions/version.ts'
-import { listsEtag } from '../../requests/conditions.ts'
+import { listsEtag } from '../../data/conditions.ts'
 import {
   etagOf,
   type IncrementReceipt,
   type KeyView,
   type WriteReceipt
-} from '../../requests/data-request.ts'
+} from '../../data/data-request.ts'
 import type { Call } from '../call.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import { type Failure, problemResponse } from '../problem.ts'

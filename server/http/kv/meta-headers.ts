@@ -2,7 +2,7 @@ import type { IncomingHttpHeaders } from 'node:http'
 import { AnnealError } from '../../../core/errors.ts'
 import { metaBytesMax, metaEntriesMax } from '../../../core/limits.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
-import { headerValue } from '../../requests/write/value-limits.ts'
+import { headerValue } from '../../quorum/write/value-limits.ts'
 import type { FlatHeaders } from '../response.ts'
 
 const prefix = 'x-meta-'

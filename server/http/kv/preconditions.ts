@@ -1,5 +1,5 @@
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http'
-import type { Conditions } from '../../requests/conditions.ts'
+import type { Conditions } from '../../data/conditions.ts'
 
 /** Reads the conditional headers of a write. Returns undefined if there are none. */
 export function conditionsOf(headers: IncomingHttpHeaders): Conditions | undefined {

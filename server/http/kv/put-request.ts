@@ -1,6 +1,6 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { AnnealError } from '../../../core/errors.ts'
-import type { PutRequest } from '../../requests/data-request.ts'
+import type { PutRequest } from '../../data/data-request.ts'
 import type { Call } from '../call.ts'
 import { metaOf } from './meta-headers.ts'
 import { conditionsOf } from './preconditions.ts'

@@ -1,7 +1,7 @@
 import { isUtf8 } from 'node:buffer'
 import { assert } from '../../../core/assert.ts'
 import type { Version } from '../../../storage/versions/version.ts'
-import { etagOf } from '../../requests/data-request.ts'
+import { etagOf } from '../../data/data-request.ts'
 
 export const defaultContentType = 'application/octet-stream'
 

@@ -15,9 +15,9 @@ import {
   isDefault,
   ttlSecondsMax
 } from '../../cluster/buckets/bucket-record.ts'
+import { changeBucket, dropBucket } from '../../data/change-bucket.ts'
 import type { Node } from '../../node/node.ts'
 import { spread } from '../../peers/spread-records.ts'
-import { changeBucket, dropBucket } from '../../requests/change-bucket.ts'
 import { quorumOf } from '../kv/request-options.ts'
 import type { App } from '../response.ts'
 import { bucketParams as params, quorumMark } from '../schemas/data.ts'

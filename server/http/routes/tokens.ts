@@ -3,10 +3,10 @@ import { AnnealError } from '../../../core/errors.ts'
 import { allBuckets } from '../../cluster/access/permissions.ts'
 import { areBucketPatterns, stateOf, type TokenRecord } from '../../cluster/access/token-record.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
+import { rootName } from '../../gateway/authenticator.ts'
+import { addToken, revokeTokens } from '../../gateway/change-tokens.ts'
+import { hashOfToken } from '../../gateway/credential.ts'
 import type { Node } from '../../node/node.ts'
-import { addToken, revokeTokens } from '../../requests/change-tokens.ts'
-import { rootName } from '../../requests/gateway/authenticator.ts'
-import { hashOfToken } from '../../requests/gateway/credential.ts'
 import type { App } from '../response.ts'
 import {
   bucketPatternsTake,

@@ -1,5 +1,5 @@
 import type { Role } from '../../cluster/access/permissions.ts'
-import type { Operation } from '../../requests/gateway/operations.ts'
+import type { Operation } from '../../gateway/operations.ts'
 
 /** The role and the buckets that a route requires of an access token. */
 export interface RouteAccess {

@@ -2,7 +2,7 @@
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { valueBytesCeiling } from '../../../core/limits.ts'
-import type { ChangeFunction, Command } from '../../requests/consistent/command.ts'
+import type { ChangeFunction, Command } from '../../paxos/command.ts'
 import { byteString, encodeReply, type Protocol, type Reply } from '../reply.ts'
 import { execute } from './key-command.ts'
 import { OpenKey, stepsMax } from './open-key.ts'

@@ -1,4 +1,4 @@
-import { parseInt64 } from '../../requests/consistent/key-changes.ts'
+import { parseInt64 } from '../../data/key-changes.ts'
 import { error, type Reply, ReplyError } from '../reply.ts'
 import type { OpenKey } from './open-key.ts'
 

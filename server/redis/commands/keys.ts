@@ -1,6 +1,6 @@
 /** The commands that apply to a key of any type. */
 
-import { isInt64 } from '../../requests/consistent/key-changes.ts'
+import { isInt64 } from '../../data/key-changes.ts'
 import { status } from '../reply.ts'
 import {
   beforeZeroByte,

@@ -1,6 +1,6 @@
 /** What hashes, sets and sorted sets have in common: scanning, and choosing members at random. */
 import { randomInt } from 'node:crypto'
-import { parseInt64 } from '../../requests/consistent/key-changes.ts'
+import { parseInt64 } from '../../data/key-changes.ts'
 import { double, pairs, type Reply } from '../reply.ts'
 import type { CollectionType, Entry } from './collection.ts'
 import { formatDouble } from './format-double.ts'

@@ -1,6 +1,6 @@
 import { asBuffer } from '../../../core/bytes.ts'
-import type { Value } from '../../requests/consistent/command.ts'
-import { parseInt64 } from '../../requests/consistent/key-changes.ts'
+import { parseInt64 } from '../../data/key-changes.ts'
+import type { Value } from '../../paxos/command.ts'
 import { byteString, ReplyError } from '../reply.ts'
 import { Collection, type CollectionType, type Entry } from './collection.ts'
 

@@ -4,7 +4,7 @@
  */
 import { assert } from '../../../core/assert.ts'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
-import type { ChangeFunction, Command } from '../../requests/consistent/command.ts'
+import type { ChangeFunction, Command } from '../../paxos/command.ts'
 import { redisChanges } from './command-list.ts'
 
 /** The result of a list never starts with this byte. */

@@ -1,4 +1,4 @@
-import { parseInt64 } from '../../requests/consistent/key-changes.ts'
+import { parseInt64 } from '../../data/key-changes.ts'
 import { set } from '../reply.ts'
 import { commandsOf, failSyntax, type KeyCommand } from './key-command.ts'
 import { countOf, membersOf, randomMembers, randomNote, sample, scan, scanNote } from './members.ts'

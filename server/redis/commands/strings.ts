@@ -1,4 +1,4 @@
-import { isInt64 } from '../../requests/consistent/key-changes.ts'
+import { isInt64 } from '../../data/key-changes.ts'
 import { ok, type Reply } from '../reply.ts'
 import { addLongDoubles, type LongDouble, parseLongDouble } from './floats.ts'
 import {

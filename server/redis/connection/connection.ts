@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net'
 import { messageOf } from '../../../core/errors.ts'
+import type { ConnectionSlot } from '../../gateway/connection-slot.ts'
 import type { Hold } from '../../process/fair-share.ts'
-import type { ConnectionSlot } from '../../requests/gateway/connection-slot.ts'
 import { errorReplyOf } from '../error-replies.ts'
 import { dispatch } from '../handlers/dispatch.ts'
 import { type Answer, Call, encodeAnswer } from '../handlers/handler.ts'

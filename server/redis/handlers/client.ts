@@ -1,8 +1,8 @@
 /** The commands that concern the connection. */
 import { hasAllBuckets, hasRole } from '../../cluster/access/permissions.ts'
 import { formatAddress } from '../../config/address.ts'
-import { isRejection } from '../../requests/gateway/authenticator.ts'
-import { credentialOf } from '../../requests/gateway/credential.ts'
+import { isRejection } from '../../gateway/authenticator.ts'
+import { credentialOf } from '../../gateway/credential.ts'
 import {
   beforeZeroByte,
   fail,

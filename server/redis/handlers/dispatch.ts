@@ -1,5 +1,5 @@
 import { messageOf } from '../../../core/errors.ts'
-import { noBucket } from '../../requests/gateway/admission-ticket.ts'
+import { noBucket } from '../../gateway/admission-ticket.ts'
 import { fail } from '../commands/key-command.ts'
 import type { ParsedCommand } from '../connection/request-parser.ts'
 import { bucketOf } from '../databases.ts'

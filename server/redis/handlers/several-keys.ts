@@ -1,8 +1,8 @@
 /** The commands that may name several keys. They are atomic for each key, and not across keys. */
 import { AnnealError } from '../../../core/errors.ts'
 import { decodeObject } from '../../../storage/versions/object-codec.ts'
-import { readVersion } from '../../requests/consistent/command.ts'
-import { deleteCommand, putCommand } from '../../requests/consistent/key-changes.ts'
+import { deleteCommand, putCommand } from '../../data/key-changes.ts'
+import { readVersion } from '../../paxos/command.ts'
 import { fail, failArity } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
 import { partlyApplied, refuse } from '../error-replies.ts'

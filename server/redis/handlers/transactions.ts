@@ -1,4 +1,4 @@
-import { noBucket } from '../../requests/gateway/admission-ticket.ts'
+import { noBucket } from '../../gateway/admission-ticket.ts'
 import { listCommand } from '../commands/command-list.ts'
 import { fail } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'

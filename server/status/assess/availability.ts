@@ -1,5 +1,5 @@
 import { isVotingMajority } from '../../../ring/voting-majority.ts'
-import { Fallbacks } from '../../requests/sloppy-quorum.ts'
+import { Fallbacks } from '../../quorum/sloppy-quorum.ts'
 import type { ClusterView, Quorum } from '../cluster-view.ts'
 import type { Liveness } from './liveness.ts'
 

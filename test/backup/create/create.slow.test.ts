@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import type { PutRequest } from '../../../server/requests/data-request.ts'
+import type { PutRequest } from '../../../server/data/data-request.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
   contentOf,

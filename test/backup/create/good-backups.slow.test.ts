@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { existsSync } from 'node:fs'
 import { rm } from 'node:fs/promises'
 import { test } from 'node:test'
-import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { changeBucket } from '../../../server/data/change-bucket.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import { create, filesIn, finish, succeed, temporaryTarget } from '../backed-up-cluster.ts'
 

@@ -10,8 +10,8 @@ import { openArchive } from '../../../backup/open-archive.ts'
 import { openBackup } from '../../../backup/read/read-backup.ts'
 import type { RestoreRequest } from '../../../backup/read/restore-backup.ts'
 import { verifyHere } from '../../../backup/without-node.ts'
-import { changeBucket, dropBucket } from '../../../server/requests/change-bucket.ts'
-import type { PutRequest } from '../../../server/requests/data-request.ts'
+import { changeBucket, dropBucket } from '../../../server/data/change-bucket.ts'
+import type { PutRequest } from '../../../server/data/data-request.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
   create,

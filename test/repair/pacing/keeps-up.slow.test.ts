@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { changeBucket } from '../../../server/data/change-bucket.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 const text = { contentType: 'text/plain', meta: [], timeoutMs: 30_000 }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
 import type { BucketRecord } from '../../../server/cluster/buckets/bucket-record.ts'
-import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { changeBucket } from '../../../server/data/change-bucket.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 const count = 3000

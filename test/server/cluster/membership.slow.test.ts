@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Member } from '../../../ring/member.ts'
 import type { ClusterState } from '../../../server/cluster/cluster-state.ts'
-import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { changeBucket } from '../../../server/data/change-bucket.ts'
 import { SimCluster, type SimClusterOptions } from '../../sim/world/sim-cluster.ts'
 
 const write = { value: Buffer.from('x'), contentType: 'text/plain', meta: [] }

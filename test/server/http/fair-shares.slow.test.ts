@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, type TestContext, test } from 'node:test'
-import { streamsMax } from '../../../server/requests/gateway/gateway.ts'
+import { streamsMax } from '../../../server/gateway/gateway.ts'
 import { ClusterProcess } from '../../support/cluster-process.ts'
 import { describe, heldBytes, send } from '../../support/http-request.ts'
 import { RawConnection } from '../../support/raw-connection.ts'

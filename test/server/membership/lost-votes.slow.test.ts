@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { noBytes } from '../../../core/bytes.ts'
+import { changeBucket } from '../../../server/data/change-bucket.ts'
 import { watermarkReport } from '../../../server/node/watermark-report.ts'
-import { changeBucket } from '../../../server/requests/change-bucket.ts'
-import type { ChangeFunction } from '../../../server/requests/consistent/command.ts'
+import type { ChangeFunction } from '../../../server/paxos/command.ts'
 import { describeFrom, wait } from '../status/watched-cluster.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 

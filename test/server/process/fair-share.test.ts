@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Registry } from 'prom-client'
-import { FairShare } from '../../../server/process/fair-share.ts'
-import { systemTimers } from '../../../server/process/system-ports.ts'
 import {
   RequestMetrics,
   type RequestMetricsParts
-} from '../../../server/requests/gateway/request-metrics.ts'
+} from '../../../server/gateway/request-metrics.ts'
+import { FairShare } from '../../../server/process/fair-share.ts'
+import { systemTimers } from '../../../server/process/system-ports.ts'
 
 function shareOf(limit: number) {
   const time = { ms: 0 }

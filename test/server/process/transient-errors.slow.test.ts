@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { changeBucket } from '../../../server/requests/change-bucket.ts'
+import { changeBucket } from '../../../server/data/change-bucket.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 const settings = ['storage.rowCacheBytes=0', 'repair.intervalMs=2000']

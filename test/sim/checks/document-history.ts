@@ -1,4 +1,4 @@
-import type { KeyView } from '../../../server/requests/data-request.ts'
+import type { KeyView } from '../../../server/data/data-request.ts'
 
 /** What a request does. Every patch also increments `count`, and adds its number to the sets `all` and `kept`. */
 export interface PatchIntent {

@@ -1,6 +1,6 @@
 import { partitionOf } from '../../../ring/ring-position.ts'
+import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { changeBucket } from '../../../server/requests/change-bucket.ts'
 import { failuresWhileSilent, silences } from '../faults/silent-node.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 

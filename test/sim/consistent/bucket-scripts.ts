@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { AnnealError } from '../../../core/errors.ts'
-import { changeBucket, dropBucket, emptyBuckets } from '../../../server/requests/change-bucket.ts'
-import type { PutRequest } from '../../../server/requests/data-request.ts'
+import { changeBucket, dropBucket, emptyBuckets } from '../../../server/data/change-bucket.ts'
+import type { PutRequest } from '../../../server/data/data-request.ts'
 import type { Script, Stage } from './stage.ts'
 
 const value = { value: Buffer.from('v'), contentType: 'text/plain', meta: [], sloppy: false }

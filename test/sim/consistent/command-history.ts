@@ -3,12 +3,12 @@ import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { keyOf } from '../../../server/replica/object-key.ts'
 import {
   type ChangeFunction,
   type CommandReply,
   readVersion
-} from '../../../server/requests/consistent/command.ts'
+} from '../../../server/paxos/command.ts'
+import { keyOf } from '../../../server/replica/object-key.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { storedBucket } from '../../../storage/rows/stored-bucket.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'

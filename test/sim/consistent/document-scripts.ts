@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { partitionOf } from '../../../ring/ring-position.ts'
-import type { PatchRequest } from '../../../server/requests/data-request.ts'
+import type { PatchRequest } from '../../../server/data/data-request.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import { keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import { versionsInUse } from '../checks/disk-inspection.ts'

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { dropBucket } from '../../../server/requests/change-bucket.ts'
+import { dropBucket } from '../../../server/data/change-bucket.ts'
 import { ballotAt, writesPerTermMax } from '../../../storage/versions/acceptance.ts'
 import { Watcher } from '../workload/watcher.ts'
 import type { DiskImage } from '../world/sim-disk.ts'

@@ -10,7 +10,7 @@ export const bucketMutants: readonly Mutant[] = [
     situation: interruptedDrops,
     edits: [
       {
-        file: 'server/requests/change-bucket.ts',
+        file: 'server/data/change-bucket.ts',
         find: 'return call.run(() => call.drop())',
         replace:
           'return call.run(async () => void node.cluster.buckets.put(bucket, droppedRecord(node.cluster.bucketRecord(bucket))))'
@@ -24,7 +24,7 @@ export const bucketMutants: readonly Mutant[] = [
     script: 'a node dies at each step of a change of type',
     edits: [
       {
-        file: 'server/requests/bucket-transitions.ts',
+        file: 'server/data/bucket-transitions.ts',
         find: 'const transition = { promise: ballot,',
         replace:
           'if (wanted) return void cluster.buckets.put(bucket, outcome)\nconst transition = { promise: ballot,'
@@ -38,7 +38,7 @@ export const bucketMutants: readonly Mutant[] = [
     script: 'a node dies at each step of a drop',
     edits: [
       {
-        file: 'server/requests/bucket-transitions.ts',
+        file: 'server/data/bucket-transitions.ts',
         find: 'record.transition?.proposal?.outcome ?? wanted',
         replace: 'wanted'
       }
@@ -58,9 +58,7 @@ export const bucketMutants: readonly Mutant[] = [
     rule: 'A change of type looks for keys after it has fenced the writes.',
     caughtBy: ['script'],
     script: 'writes race with a change of type',
-    edits: [
-      { file: 'server/requests/change-bucket.ts', find: 'await check?.(unfenced)', replace: '' }
-    ]
+    edits: [{ file: 'server/data/change-bucket.ts', find: 'await check?.(unfenced)', replace: '' }]
   },
   {
     name: 'write-follows-a-drop',
@@ -69,7 +67,7 @@ export const bucketMutants: readonly Mutant[] = [
     script: 'a plain write that was read does not return after a drop',
     edits: [
       {
-        file: 'server/requests/get-put-delete.ts',
+        file: 'server/data/data-service.ts',
         find: 'isRead || hadNoEffect(error)',
         replace: 'true'
       }

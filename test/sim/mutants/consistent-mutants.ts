@@ -1,11 +1,11 @@
 import { consistentKeys, consistentRows } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
-const voter = 'server/replica/voter.ts'
-const round = 'server/requests/consistent/round.ts'
-const gather = 'server/requests/consistent/gather-votes.ts'
-const latest = 'server/requests/consistent/latest-version.ts'
-const apply = 'server/requests/consistent/apply-commands.ts'
+const voter = 'server/paxos/acceptor.ts'
+const round = 'server/paxos/round.ts'
+const gather = 'server/paxos/gather-votes.ts'
+const latest = 'server/paxos/latest-version.ts'
+const apply = 'server/paxos/apply-commands.ts'
 const ballots = 'repair/consistent/ballots.ts'
 const exchange = 'repair/consistent/ballot-exchange.ts'
 const goals = 'repair/consistent/catch-up-goals.ts'
@@ -144,7 +144,7 @@ export const consistentMutants: readonly Mutant[] = [
     script: 'a forwarded write is not repeated when its proposer crashes',
     edits: [
       {
-        file: 'server/requests/consistent/command-router.ts',
+        file: 'server/paxos/command-router.ts',
         find: "reason === 'unreachable' || change.isReadOnly",
         replace: 'true'
       }
@@ -341,7 +341,7 @@ export const consistentMutants: readonly Mutant[] = [
     script: 'a vote from before a wipe does not count',
     edits: [
       {
-        file: 'server/requests/consistent/vote-tally.ts',
+        file: 'server/paxos/vote-tally.ts',
         find: 'answer.start >= this.#startOf(replica)',
         replace: 'true'
       }

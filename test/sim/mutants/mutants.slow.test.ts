@@ -41,7 +41,7 @@ test('a mutant that cannot be loaded is an error', async () => {
 
 /** Returns a mutant that refuses every request for a key once a node has accepted this many. */
 function refusingAfter(requests: number): Mutant {
-  const file = 'server/requests/get-put-delete.ts'
+  const file = 'server/data/data-service.ts'
   const find = 'checkKey(bucket: string, name: string): ObjectKey {'
   const refusal = `if (this.accepted++ >= ${requests}) throw new AnnealError('timeout', 'refused')`
   const edits = [{ file, find, replace: `accepted = 0\n${find}\n${refusal}` }]

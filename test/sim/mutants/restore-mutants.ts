@@ -69,7 +69,7 @@ export const restoreMutants: readonly Mutant[] = [
     rule: 'Rule 15: a recovery ends the remaining terms.',
     caughtBy: ['script'],
     script: 'two wiped disks wait for a recovery',
-    edits: [{ file: 'server/requests/consistent/term.ts', find: 'isOfEarlierEra ||', replace: '' }]
+    edits: [{ file: 'server/paxos/term.ts', find: 'isOfEarlierEra ||', replace: '' }]
   },
   {
     name: 'cursor-outlives-its-era',
@@ -78,7 +78,7 @@ export const restoreMutants: readonly Mutant[] = [
     script: 'the era of one bucket leaves the cursors of another',
     edits: [
       {
-        file: 'server/requests/watch/prefix-stream.ts',
+        file: 'server/watch/prefix-stream.ts',
         find: 'this.#parts.context.eras.of(bucket) !== this.#cursor.era',
         replace: 'false'
       }
@@ -91,7 +91,7 @@ export const restoreMutants: readonly Mutant[] = [
     script: 'clients can tell a rollback that one node cannot',
     edits: [
       {
-        file: 'server/requests/watch/prefix-stream.ts',
+        file: 'server/watch/prefix-stream.ts',
         find: 'wave.map(read)) await this.#renewBookmark()',
         replace: 'wave.map(read))'
       }
@@ -104,7 +104,7 @@ export const restoreMutants: readonly Mutant[] = [
     script: 'a causal context of a lost write blocks no client for ever',
     edits: [
       {
-        file: 'server/requests/read/resurrection-check.ts',
+        file: 'server/quorum/read/resurrection-check.ts',
         find: 'this.#context.watermarks.reports.noteOrphans',
         replace: 'void '
       }

@@ -15,8 +15,8 @@ import {
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
-const writeOperation = 'server/requests/write/replicate-and-hint.ts'
-const readTally = 'server/requests/read/read-quorum-tally.ts'
+const writeOperation = 'server/quorum/write/replicated-write.ts'
+const readTally = 'server/quorum/read/read-tally.ts'
 
 /** Mutants of coordinators, causal contexts and peer links. */
 export const serverMutants: readonly Mutant[] = [
@@ -27,7 +27,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: patchedDocuments,
     edits: [
       {
-        file: 'server/requests/write/forwarded-write.ts',
+        file: 'server/quorum/write/forwarded-write.ts',
         find: 'this.#isRepeatable = write.onlyStamp === true',
         replace: 'this.#isRepeatable = write.change.group !== undefined || write.onlyStamp === true'
       }
@@ -71,7 +71,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: everyRequest,
     edits: [
       {
-        file: 'server/requests/signed-context.ts',
+        file: 'server/quorum/signed-context.ts',
         find: 'return hasher(head, bucket, key.key, content)',
         replace: 'return hasher(content)'
       }
@@ -102,7 +102,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'an lww value is replaced between two attempts',
     edits: [
       {
-        file: 'server/requests/write/local-write.ts',
+        file: 'server/quorum/write/local-write.ts',
         find: 'if (stamp !== undefined) {',
         replace: 'if (false) {'
       }
@@ -128,7 +128,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'a stamp relies on a sibling that only its stamper has',
     edits: [
       {
-        file: 'server/requests/write/local-write.ts',
+        file: 'server/quorum/write/local-write.ts',
         find: 'stamp.unseen.every((dot) => covers(known, dot))',
         replace: 'true'
       }
@@ -141,7 +141,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'an attempt arrives after its delete was collected',
     edits: [
       {
-        file: 'server/requests/write/local-write.ts',
+        file: 'server/quorum/write/local-write.ts',
         find: '!isAtOrBelow(reported, one.dot)',
         replace: 'true'
       }
@@ -154,7 +154,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'the head of a shortened context is lost with its disk',
     edits: [
       {
-        file: 'server/requests/write/local-write.ts',
+        file: 'server/quorum/write/local-write.ts',
         find: 'return hasOlderValue ||',
         replace: 'return'
       }
@@ -180,7 +180,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'a wiped replica and a stale one make a quorum',
     edits: [
       {
-        file: 'server/requests/read/read-operation.ts',
+        file: 'server/quorum/read/read-operation.ts',
         find: 'if (lossy === null ||',
         replace: 'if (true ||'
       }
@@ -193,7 +193,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'a wiped replica and a stale one make a quorum',
     edits: [
       {
-        file: 'server/requests/list/listing-round.ts',
+        file: 'server/quorum/list/listing-round.ts',
         find: ' || awaitsIntact(part, poll)',
         replace: ''
       }
@@ -219,7 +219,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: exactClocks,
     edits: [
       {
-        file: 'server/requests/write/forwarded-write.ts',
+        file: 'server/quorum/write/forwarded-write.ts',
         find: 'const patience = this.#isRepeatable',
         replace: 'const patience = false'
       }
@@ -232,7 +232,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: exactClocks,
     edits: [
       {
-        file: 'server/requests/plain-keys.ts',
+        file: 'server/data/plain-keys.ts',
         find: 'await this.#readForDelete(bucket, key, request)',
         replace:
           'await this.#readForDelete(bucket, key, { ...request, timeoutMs: 250 }).catch(() => [])'
@@ -272,7 +272,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: returningReplicas,
     edits: [
       {
-        file: 'server/requests/read/read-plan.ts',
+        file: 'server/quorum/read/read-plan.ts',
         find: 'hintHoldersOf(context, partition)',
         replace: 'null'
       }
@@ -324,17 +324,17 @@ export const serverMutants: readonly Mutant[] = [
           'cluster.ring.preferenceList(partitionOfKey(key)).filter((id) => id === selfId || peers.isUp(id)).slice(0, 3)'
       },
       {
-        file: 'server/requests/write/local-write.ts',
+        file: 'server/quorum/write/local-write.ts',
         find: 'ring.replicas(partition)',
         replace: 'context.replicasOf(key)'
       },
       {
-        file: 'server/requests/read/read-plan.ts',
+        file: 'server/quorum/read/read-plan.ts',
         find: 'this.ring.replicas(partition)',
         replace: 'context.replicasOf(key)'
       },
       {
-        file: 'server/requests/routes.ts',
+        file: 'server/quorum/routes.ts',
         find: 'const known = byPartition?.get(partition)',
         replace:
           'const known = resolveQuorum(context, parameter, spec, partition, ring.preferenceList(partition).filter(context.isUp).slice(0, 3))'
@@ -348,7 +348,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: shortOutages,
     edits: [
       {
-        file: 'server/requests/read/read-operation.ts',
+        file: 'server/quorum/read/read-operation.ts',
         find: 'if (descends(contextOf(versions), context)) return true\n',
         replace: 'if (descends(contextOf(versions), context) || context.size > 0) return true\n'
       }
@@ -387,7 +387,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: skewedClocks,
     edits: [
       {
-        file: 'server/requests/signed-context.ts',
+        file: 'server/quorum/signed-context.ts',
         find: 'encodeTimestamp(writer, timeMs)',
         replace: 'encodeTimestamp(writer, 0 * timeMs)'
       }
@@ -400,7 +400,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: scatteredKeys,
     edits: [
       {
-        file: 'server/requests/list/listings.ts',
+        file: 'server/quorum/list/listings.ts',
         find: 'last = some.at(-1)?.key ?? last',
         replace: 'last = candidates[next]?.key ?? last'
       }
@@ -413,7 +413,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: deletedKeys,
     edits: [
       {
-        file: 'server/requests/list/listings.ts',
+        file: 'server/quorum/list/listings.ts',
         find: '(first.live || withDead)',
         replace: 'true'
       }
@@ -426,7 +426,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: everyRequest,
     edits: [
       {
-        file: 'server/requests/quorum-access.ts',
+        file: 'server/data/quorum-access.ts',
         find: 'context: contextOf(versions), contextTimeMs:',
         replace:
           'context: write.value === null ? contextOf(versions) : write.context, contextTimeMs:'
@@ -440,7 +440,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: shortOutages,
     edits: [
       {
-        file: 'server/requests/plain-keys.ts',
+        file: 'server/data/plain-keys.ts',
         find: 'const found = await this.#quorum.readBeforeWrite(bucket, key, request)',
         replace:
           'const found = await this.#quorum.readBeforeWrite(bucket, key, { ...request, r: 1 })'
@@ -454,7 +454,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: absentWatchers,
     edits: [
       {
-        file: 'server/requests/watch/prefix-stream.ts',
+        file: 'server/watch/prefix-stream.ts',
         find: 'if (!context.collected.hasAnyAfter(this.#bucket, watermark, timeMs)) return',
         replace: 'if (context.collected || watermark || timeMs) return'
       }
@@ -467,7 +467,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: absentWatchers,
     edits: [
       {
-        file: 'server/requests/watch/prefix-stream.ts',
+        file: 'server/watch/prefix-stream.ts',
         find: '!isAtOrBelow(watermark, version.dot) ||',
         replace: '(!version.tombstone && !isAtOrBelow(watermark, version.dot)) ||'
       }

@@ -2,8 +2,8 @@ import {
   type BucketRecord,
   mergeBucketRecords
 } from '../../../server/cluster/buckets/bucket-record.ts'
-import { changeBucket } from '../../../server/requests/change-bucket.ts'
-import { addToken, revokeTokens } from '../../../server/requests/change-tokens.ts'
+import { changeBucket } from '../../../server/data/change-bucket.ts'
+import { addToken, revokeTokens } from '../../../server/gateway/change-tokens.ts'
 import type { FaultInjector } from '../faults/fault-injector.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'

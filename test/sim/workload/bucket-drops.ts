@@ -1,5 +1,5 @@
+import { changeBucket, dropBucket, emptyBuckets } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { changeBucket, dropBucket, emptyBuckets } from '../../../server/requests/change-bucket.ts'
 import { keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import type { BucketType } from '../../../storage/rows/stored-bucket.ts'
 import {

@@ -1,7 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
+import type { KeyView, WriteReceipt } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
-import type { KeyView, WriteReceipt } from '../../../server/requests/data-request.ts'
 import type { KeyHistory, WriteId, WriteRecord } from '../checks/key-history.ts'
 import { type Asked, type CheckOptions, ReadCheck } from '../checks/read-check.ts'
 import { type Started, WriteCheck } from '../checks/write-check.ts'

@@ -1,5 +1,5 @@
-import type { Conditions as Sent } from '../../../server/requests/conditions.ts'
-import type { KeyView } from '../../../server/requests/data-request.ts'
+import type { Conditions as Sent } from '../../../server/data/conditions.ts'
+import type { KeyView } from '../../../server/data/data-request.ts'
 import type { KeyHistory, WriteId } from '../checks/key-history.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 

@@ -1,6 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
+import type { KeyView } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
-import type { KeyView } from '../../../server/requests/data-request.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import { DocumentHistory, type PatchIntent } from '../checks/document-history.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'

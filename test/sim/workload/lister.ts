@@ -1,7 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { decodeCursor, encodeCursor } from '../../../server/requests/list/cursor.ts'
+import { decodeCursor, encodeCursor } from '../../../server/quorum/list/cursor.ts'
 import { type ListedPage, listPage } from '../../support/list-page.ts'
 import type { KeyHistory } from '../checks/key-history.ts'
 import type { LayoutHistory, RequestLayouts } from '../checks/layout-history.ts'

@@ -1,4 +1,4 @@
-import type { KeyView } from '../../../server/requests/data-request.ts'
+import type { KeyView } from '../../../server/data/data-request.ts'
 import type { WriteId } from '../checks/key-history.ts'
 
 /** The bucket of all keys in a life. */

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict'
 import { Socket } from 'node:net'
 import { test } from 'node:test'
+import { hashOfToken } from '../../../../server/gateway/credential.ts'
 import { Connection } from '../../../../server/http/connections/connection.ts'
 import { FairShare, strangers } from '../../../../server/process/fair-share.ts'
 import { systemClock, systemTimers } from '../../../../server/process/system-ports.ts'
-import { hashOfToken } from '../../../../server/requests/gateway/credential.ts'
 
 test('a connection does not mistake a token for the one before it', () => {
   const share = new FairShare(

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { partitionOf } from '../../../../ring/ring-position.ts'
+import type { PutRequest } from '../../../../server/data/data-request.ts'
 import type { Cause } from '../../../../server/peers/codec/request-table.ts'
-import type { PutRequest } from '../../../../server/requests/data-request.ts'
 import { atOnce } from '../../../sim/world/sim-disk.ts'
 import { OperatedCluster } from '../../membership/operated-cluster.ts'
 

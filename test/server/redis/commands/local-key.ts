@@ -1,9 +1,9 @@
+import type { Value } from '../../../../server/paxos/command.ts'
 import {
   type ListOptions,
   listCommand,
   repliesOf
 } from '../../../../server/redis/commands/command-list.ts'
-import type { Value } from '../../../../server/requests/consistent/command.ts'
 
 /** One key that runs lists of commands as its proposer would, without a cluster. */
 export class LocalKey {

@@ -1,0 +1,139 @@
+/** The requests and results of `DataService`, which are the same for all types of bucket. */
+
+import type { Trace } from '../../core/trace.ts'
+import type { Operation } from '../../storage/documents/patch.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
+import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
+import type { Hold } from '../process/fair-share.ts'
+import type { ReplicaCounts } from '../quorum/quorum.ts'
+import type { ReadResult } from '../quorum/read/read-operation.ts'
+import type { GivenSibling, IfPresent, SetReceipt } from '../quorum/write/set-siblings.ts'
+import type { Conditions } from './conditions.ts'
+
+/** The options of any data request. They default to the bucket's settings, then to the node's. A consistent bucket ignores `r`, `w`, `sloppy` and `context`. */
+export interface RequestOptions {
+  readonly r?: QuorumSpec | undefined
+  readonly w?: QuorumSpec | undefined
+  readonly timeoutMs?: number | undefined
+  /** Whether fallbacks may count for unreachable replicas. */
+  readonly sloppy?: boolean | undefined
+  /** The value of a Causal-Context header. */
+  readonly context?: string | undefined
+  /** The memory of the client's request. Without it, large values count as this node's own work. */
+  readonly memory?: Hold | undefined
+  readonly trace?: Trace | undefined
+  /** A read fetches no large value for a caller that has disconnected. */
+  readonly caller?: { readonly isConnected: boolean } | undefined
+  /** A read returns a document as its state, which `set` accepts, and not as plain JSON. */
+  readonly asState?: boolean | undefined
+}
+
+export interface WriteRequest extends RequestOptions {
+  /**
+   * In a consistent bucket, the check and the write are one step. In any other, the conditions exclude no other writer:
+   * they are checked against a quorum read, which shares its timeout with the write.
+   */
+  readonly conditions?: Conditions | undefined
+  /** Observes that quorum read, before the check. The simulator judges it like any other read. */
+  readonly onConditionRead?: ((view: KeyView) => void) | undefined
+  /**
+   * Called just before the write starts. Resolves with the monotonic time at which the client was
+   * last known to be waiting, or rejects to prevent the write if the client has left.
+   */
+  readonly stillWanted?: (() => Promise<number>) | undefined
+  readonly returnObject?: boolean | undefined
+}
+
+export interface PutRequest extends WriteRequest {
+  readonly value: Uint8Array
+  readonly contentType: string
+  readonly meta: Meta
+  /** 0 means never. Defaults to the bucket's TTL. */
+  readonly ttlSeconds?: number | undefined
+}
+
+export interface PatchRequest extends WriteRequest {
+  readonly operations: readonly Operation[]
+  /** 0 means never. By default a document keeps its expiry, and a new one gets the bucket's TTL. */
+  readonly ttlSeconds?: number | undefined
+}
+
+export interface TouchRequest extends WriteRequest {
+  /** 0 means never. Defaults to the bucket's TTL. */
+  readonly ttlSeconds?: number | undefined
+}
+
+/** Its TTL applies only if the key has no value. */
+export interface IncrementRequest extends TouchRequest {
+  readonly by: bigint
+}
+
+export interface SetRequest
+  extends Omit<RequestOptions, 'context'>,
+    Pick<WriteRequest, 'stillWanted'> {
+  readonly siblings: readonly GivenSibling[]
+  readonly ifPresent: IfPresent
+  readonly copies?: number | undefined
+  /** Skips the read. The caller has seen that no replica holds the key, and has not tried to write it since. */
+  readonly isKnownAbsent?: boolean | undefined
+}
+
+/** A key as a client sees it. */
+export interface KeyView extends ReplicaCounts {
+  /** `deleted`: only tombstones and expired values remain. */
+  readonly state: 'found' | 'deleted' | 'none'
+  /** The live values; more than one after concurrent writes. Their `timeMs` is that of `Last-Modified`. */
+  readonly siblings: Versions
+  /** Null if the state is `none`, and in a consistent bucket. */
+  readonly context: string | null
+  readonly etag: string
+  /** Set exactly in a consistent bucket. 0 if the state is `none`. */
+  readonly revision?: bigint
+}
+
+/** A key as a watch sees it. */
+export interface StableView extends Pick<ReadResult, 'versions' | 'isSloppy'> {
+  readonly view: KeyView
+}
+
+export interface WriteReceipt extends ReplicaCounts {
+  /** Empty in a consistent bucket. */
+  readonly context: string
+  readonly etag: string
+  /** Set exactly in a consistent bucket. */
+  readonly revision?: bigint
+  /** 0 means never. */
+  readonly expiresAtMs: number
+  readonly coordinator: string
+  /** The key after the write, if `returnObject` was set. */
+  readonly view: KeyView | null
+}
+
+export interface IncrementReceipt extends WriteReceipt {
+  readonly value: bigint
+}
+
+/** Serves the keys of one type of bucket. `DataService` has checked the names and the limits. */
+export interface KeyService {
+  get(bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyView>
+  getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView>
+  put(bucket: string, key: ObjectKey, request: PutRequest): Promise<WriteReceipt>
+  delete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt>
+  /** The request has at least one sibling, and only those that `survivorsOf` has kept. */
+  set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt>
+}
+
+// Copying 8 bytes is cheaper than a view of the digest, which makes V8 move it off the heap.
+const etagBytes = Buffer.alloc(8)
+
+/** Returns the ETag of one version. Different writes have different ETags. */
+export function etagOf({
+  contentHash,
+  acceptance
+}: Pick<Version, 'contentHash' | 'acceptance'>): string {
+  // The hash changes when a later term writes the value back, and the revision does not.
+  if (acceptance) return String(acceptance.revision)
+  for (let i = 0; i < etagBytes.length; i++) etagBytes[i] = contentHash[i] ?? 0
+  return etagBytes.toString('hex')
+}

@@ -1,0 +1,271 @@
+import { AnnealError } from '../../core/errors.ts'
+import { keyBytes, keyText } from '../../core/key-text.ts'
+import { keyBytesCeiling } from '../../core/limits.ts'
+import { isDecidingQuorum } from '../../ring/table-quorums.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import {
+  bucketDropped,
+  compareGenerations,
+  type Generation,
+  modeOf,
+  storedBucket,
+  typeOf
+} from '../../storage/rows/stored-bucket.ts'
+import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
+import { notApplied } from '../paxos/command.ts'
+import { spread } from '../peers/spread-records.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import { badContext, LaterGenerationError } from '../quorum/signed-context.ts'
+import { type SetReceipt, survivorsOf } from '../quorum/write/set-siblings.ts'
+import { checkContentType, checkSiblings, checkValueSize } from '../quorum/write/value-limits.ts'
+import { notStored } from '../quorum/write/write-errors.ts'
+import { keyOf } from '../replica/object-key.ts'
+import type { Transitions } from './bucket-transitions.ts'
+import type { ConsistentKeys } from './consistent-keys.ts'
+import type {
+  IncrementReceipt,
+  IncrementRequest,
+  KeyService,
+  KeyView,
+  PatchRequest,
+  PutRequest,
+  RequestOptions,
+  SetRequest,
+  StableView,
+  TouchRequest,
+  WriteReceipt,
+  WriteRequest
+} from './data-request.ts'
+import { DocumentKeys } from './document-keys.ts'
+import { PlainKeys } from './plain-keys.ts'
+import type { QuorumAccess } from './quorum-access.ts'
+
+const specialties = { crdt: 'documents', consistent: 'increment and touch' }
+const generationsPerRequestMax = 4
+
+/** The entry point of the requests on one key. It checks names and limits, and passes each request to the service for its bucket's type. */
+export class DataService {
+  readonly #context: CoordinatorContext
+  readonly #quorum: QuorumAccess
+  readonly #transitions: Transitions
+  readonly #services
+  /** The bucket of the previous request, which the next one usually names too. */
+  #lastBucket: { name: string; generation: Generation; stored: Buffer } | null = null
+
+  constructor(
+    context: CoordinatorContext,
+    quorum: QuorumAccess,
+    consistent: ConsistentKeys,
+    transitions: Transitions
+  ) {
+    const plain = new PlainKeys(context, quorum)
+    this.#context = context
+    this.#quorum = quorum
+    this.#transitions = transitions
+    this.#services = {
+      siblings: plain,
+      lww: plain,
+      crdt: new DocumentKeys(context, quorum),
+      consistent
+    }
+  }
+
+  /** Reads a key. Errors: `bad_key`, `bad_context`, and the errors of `ReadCoordinator.read` or `CommandRouter.run`. */
+  get(bucket: string, name: string, request: RequestOptions): Promise<KeyView> {
+    return this.#follow(bucket, 'read', request, () => {
+      const key = this.checkKey(bucket, name)
+      return this.#serviceOf(key).get(bucket, key, request)
+    })
+  }
+
+  /** Reads a key for a watch. Errors: those of `ReadCoordinator.readStable` or `CommandRouter.run`. */
+  getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView> {
+    return this.#serviceOf(key).getStable(key, r, sloppy)
+  }
+
+  /**
+   * Writes a value. Errors: `bad_key`, `bad_context`, `value_too_large`, `precondition_failed`, and the errors of
+   * `WriteCoordinator.write` or `CommandRouter.run`.
+   */
+  put(bucket: string, name: string, request: PutRequest): Promise<WriteReceipt> {
+    return this.#follow(bucket, 'write', request, () => {
+      checkValueSize(request, this.#context.config.limits)
+      const key = this.checkKey(bucket, name)
+      checkContentType(request.contentType)
+      return this.#serviceOf(key).put(bucket, key, request)
+    })
+  }
+
+  /**
+   * Deletes a key. Without a context, it deletes the versions that a read finds or the coordinator holds. Errors: as
+   * `put` and `get`.
+   */
+  delete(bucket: string, name: string, request: WriteRequest): Promise<WriteReceipt> {
+    return this.#follow(bucket, 'write', request, () => {
+      const key = this.checkKey(bucket, name)
+      return this.#serviceOf(key).delete(bucket, key, request)
+    })
+  }
+
+  /**
+   * Applies operations to a document, all or none. The receipt has the document. After `timeout`, or any error of a
+   * quorum without `stored: false`, the patch may have been applied.
+   *
+   * Errors: `wrong_type`, `bad_body`, and those of `put`.
+   */
+  patch(bucket: string, name: string, request: PatchRequest): Promise<WriteReceipt> {
+    return this.#onlyIn('crdt', bucket, name, request, (key) =>
+      this.#services.crdt.patch(bucket, key, request)
+    )
+  }
+
+  /** Adds to the number in a consistent key. Errors: `wrong_type`, `bad_parameter` for an overflow, and those of `put`. */
+  increment(bucket: string, name: string, request: IncrementRequest): Promise<IncrementReceipt> {
+    return this.#onlyIn('consistent', bucket, name, request, (key) =>
+      this.#services.consistent.increment(bucket, key, request)
+    )
+  }
+
+  /** Sets the expiry of a consistent key, which gives it a new revision. Errors: `not_found`, `wrong_type`, and those of `put`. */
+  touch(bucket: string, name: string, request: TouchRequest): Promise<WriteReceipt> {
+    return this.#onlyIn('consistent', bucket, name, request, (key) =>
+      this.#services.consistent.touch(bucket, key, request)
+    )
+  }
+
+  /**
+   * Gives a key these siblings as new versions, in one write: a replica stores all of them or none. A deleted or
+   * expired key counts as absent. The call may be repeated after any error without creating siblings.
+   *
+   * Errors: those of `get`, `put` and `checkSiblings`.
+   */
+  set(bucket: string, name: string, request: SetRequest): Promise<SetReceipt> {
+    return this.#follow(bucket, 'write', request, async () => {
+      const { config, clock } = this.#context
+      const key = this.checkKey(bucket, name)
+      const siblings = survivorsOf(request.siblings, modeOf(key), clock.now())
+      if (siblings.length === 0) return { outcome: 'expired', written: 0 }
+      checkSiblings(siblings, config.limits)
+      return await this.#serviceOf(key).set(bucket, key, { ...request, siblings })
+    })
+  }
+
+  /**
+   * Runs a write or a command. It starts again in a new generation only if it has certainly had no effect. Otherwise a client
+   * could read its value before a drop, and again afterwards. `attempt` must look up the generation itself.
+   *
+   * Errors: those of `attempt` and `Transitions.passFence`; `bucket_dropped` if the generation keeps changing.
+   */
+  inCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
+    return this.#follow(bucket, 'write', {}, attempt)
+  }
+
+  /** Like `inCurrentGeneration`, for a read. It starts again whenever this node learns of a new generation meanwhile. */
+  listInCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
+    return this.#follow(bucket, 'read', {}, attempt)
+  }
+
+  readQuorum(bucket: string, request: RequestOptions): QuorumSpec {
+    return this.#quorum.readQuorum(bucket, request)
+  }
+
+  /** Validates a bucket and a key, and returns their object key. Errors: as `checkName`. */
+  checkKey(bucket: string, name: string): ObjectKey {
+    // Only Redis clients need keys that are not UTF-8, and a URL cannot name them.
+    const mayBeBinary = this.#context.cluster.generationOf(bucket).type === 'consistent'
+    return keyOf(this.checkBucket(bucket), this.checkName('key', name, mayBeBinary))
+  }
+
+  /** Validates a bucket's name, and returns the stored bucket of its current generation. Errors: as `checkName`. */
+  checkBucket(bucket: string): Buffer {
+    const generation = this.#context.cluster.generationOf(bucket)
+    const last = this.#lastBucket
+    if (last?.name === bucket && compareGenerations(last.generation, generation) === 0)
+      return last.stored
+    this.checkName('bucket', bucket)
+    const stored = storedBucket(bucket, generation)
+    this.#lastBucket = { name: bucket, generation, stored }
+    return stored
+  }
+
+  /** Validates a name and returns its bytes. Errors: `bad_key` if it is empty, too long, or not well-formed Unicode. */
+  checkName(what: 'bucket' | 'key', text: string, mayBeBinary = false): Buffer {
+    const bytes = mayBeBinary && text.length <= keyBytesCeiling ? keyBytes(text) : Buffer.from(text)
+    const { maxKeyBytes } = this.#context.config.limits
+    if (bytes.length === 0) throw new AnnealError('bad_key', `the ${what} is empty`)
+    if (bytes.length > maxKeyBytes) {
+      const message = `the ${what} has ${bytes.length} bytes and may have ${maxKeyBytes}`
+      throw new AnnealError('bad_key', message, { maxKeyBytes })
+    }
+    if (text.isWellFormed() || keyText(bytes) === text) return bytes
+    throw new AnnealError('bad_key', `the ${what} is not well-formed Unicode`)
+  }
+
+  async #follow<T>(
+    bucket: string,
+    access: 'read' | 'write',
+    request: RequestOptions,
+    attempt: () => Promise<T>
+  ): Promise<T> {
+    const { cluster, config } = this.#context
+    const { timeoutMs = config.http.defaultTimeoutMs } = request
+    const isRead = access === 'read'
+    const refuse = (thrown: unknown): never => {
+      const isCommand = cluster.generationOf(bucket).type === 'consistent'
+      throw isCommand ? notApplied(thrown) : notStored(thrown)
+    }
+    for (let attempts = 0; attempts < generationsPerRequestMax; attempts++) {
+      const fence = this.#transitions.passFence(bucket, isRead ? 'reads' : 'newWrites', timeoutMs)
+      if (fence !== null) await fence.catch(refuse)
+      const generation = cluster.generationOf(bucket)
+      const isCurrent = () => compareGenerations(generation, cluster.generationOf(bucket)) === 0
+      try {
+        const result = await attempt()
+        if (!isRead || isCurrent()) return result
+      } catch (thrown) {
+        const error = AnnealError.from(thrown)
+        if (error instanceof LaterGenerationError) {
+          const { isEnough } = await spread(this.#context, [], {
+            until: isDecidingQuorum,
+            timeoutMs
+          })
+          if (isEnough && isCurrent())
+            throw badContext('a restore has taken back its generation of the bucket')
+        }
+        const isOvertaken = error.code === 'bucket_dropped' || !isCurrent()
+        const mayRepeat = isRead || hadNoEffect(error)
+        if (!isOvertaken || !mayRepeat || error.code === 'timeout') throw thrown
+      }
+    }
+    return refuse(bucketDropped(bucket))
+  }
+
+  #serviceOf(key: ObjectKey): KeyService {
+    return this.#services[typeOf(key)]
+  }
+
+  /** Runs a request that only one type of bucket has. */
+  #onlyIn<T>(
+    type: keyof typeof specialties,
+    bucket: string,
+    name: string,
+    request: RequestOptions,
+    run: (key: ObjectKey) => Promise<T>
+  ): Promise<T> {
+    return this.#follow(bucket, 'write', request, async () => {
+      const key = this.checkKey(bucket, name)
+      if (typeOf(key) === type) return run(key)
+      // This node may not have heard of the bucket's type yet. A replica that has refuses the read, and the request starts again.
+      await Promise.allSettled([
+        this.#serviceOf(key).get(bucket, key, { ...request, context: undefined })
+      ])
+      const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, and only a ${type} bucket has ${specialties[type]}: write the key with PUT, or create a bucket with {"type":"${type}"}`
+      throw new AnnealError('wrong_type', message)
+    })
+  }
+}
+
+function hadNoEffect({ code, details }: AnnealError): boolean {
+  const isRefusal = code === 'precondition_failed' || code === 'wrong_type'
+  return isRefusal || details['stored'] === false || details['applied'] === false
+}

@@ -1,0 +1,244 @@
+import { noBytes } from '../../core/bytes.ts'
+import { AnnealError } from '../../core/errors.ts'
+import { contextEntriesMax } from '../../core/limits.ts'
+import { emptyDocument } from '../../storage/documents/document.ts'
+import { stateContentType } from '../../storage/documents/document-codec.ts'
+import { asExported, importOf, showDocument } from '../../storage/documents/document-versions.ts'
+import { deleteKey, isRemoval, type Patch } from '../../storage/documents/patch.ts'
+import { observationOf } from '../../storage/documents/sight.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { latestTimeOf, liveVersions, type Versions } from '../../storage/versions/version.ts'
+import { covers, incarnationOf, makeActor } from '../../storage/versions/version-vector.ts'
+import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { ReplicaCounts } from '../quorum/quorum.ts'
+import type { ReadResult } from '../quorum/read/read-operation.ts'
+import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
+import type { SetReceipt } from '../quorum/write/set-siblings.ts'
+import { notStored } from '../quorum/write/write-errors.ts'
+import { replacesChecked } from './conditions.ts'
+import {
+  etagOf,
+  type KeyService,
+  type KeyView,
+  type PatchRequest,
+  type RequestOptions,
+  type SetRequest,
+  type StableView,
+  type WriteReceipt,
+  type WriteRequest
+} from './data-request.ts'
+import {
+  asShownAt,
+  checkConditions,
+  etagOfAll,
+  type QuorumAccess,
+  tombstone,
+  writeOf
+} from './quorum-access.ts'
+
+type ShownKey = Omit<KeyView, keyof ReplicaCounts>
+
+const noDocument: ShownKey = { state: 'none', siblings: [], context: null, etag: '' }
+
+/** Serves the documents of `crdt` buckets. */
+export class DocumentKeys implements KeyService {
+  readonly #context: CoordinatorContext
+  readonly #quorum: QuorumAccess
+  /** The patches of one group get the same object, which is joined once for all of them. */
+  #lastShown: { readonly id: string; readonly shown: ShownKey } | null = null
+
+  constructor(context: CoordinatorContext, quorum: QuorumAccess) {
+    this.#context = context
+    this.#quorum = quorum
+  }
+
+  async get(bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyView> {
+    const atLeast = this.#quorum.decodeContext(key, request)
+    return this.#viewOf(
+      key,
+      await this.#quorum.read(bucket, key, request, atLeast),
+      request.asState
+    )
+  }
+
+  async getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView> {
+    const result = await this.#quorum.readStable(key, r, sloppy)
+    return { view: this.#viewOf(key, result), versions: result.versions, isSloppy: result.isSloppy }
+  }
+
+  put(bucket: string): Promise<WriteReceipt> {
+    return Promise.reject(notADocument(bucket))
+  }
+
+  delete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt> {
+    return this.patch(bucket, key, { ...request, operations: [deleteKey] })
+  }
+
+  /** Imports a document as a patch. Two documents cannot be siblings, so `add` keeps a present one. */
+  async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
+    const { clock, cluster } = this.#context
+    const { siblings, ifPresent, isKnownAbsent } = request
+    if (siblings.some(({ contentType }) => contentType !== stateContentType))
+      throw notADocument(bucket)
+    const startedMs = clock.monotonic()
+    const found = isKnownAbsent
+      ? []
+      : (await this.#quorum.readBeforeWrite(bucket, key, request)).versions
+    const nowMs = clock.now()
+    const isPresent = liveVersions(found, nowMs).length > 0
+    if (isPresent && ifPresent !== 'replace') return { outcome: 'kept', written: 0 }
+    const { ttlSeconds } = cluster.propertiesOf(bucket)
+    const expiresAtMs = siblings[0]?.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
+    const patch = {
+      operations: isPresent ? [deleteKey] : [],
+      ttlMs: null,
+      defaultTtlMs: 0,
+      observed: isPresent ? wholeObservationOf(found, nowMs) : null,
+      imported: importOf(
+        siblings.map(({ value }) => value),
+        found,
+        expiresAtMs
+      )
+    }
+    const terms = { ...request, returnObject: true }
+    await this.#quorum.coordinate(bucket, key, writeOfPatch(patch, found), terms, startedMs)
+    return { outcome: 'written', written: 1 }
+  }
+
+  async patch(bucket: string, key: ObjectKey, request: PatchRequest): Promise<WriteReceipt> {
+    const { clock, cluster } = this.#context
+    const { operations, ttlSeconds } = request
+    const startedMs = clock.monotonic()
+    const seen = this.#quorum.decodeContext(key, request)
+    const found = await this.#readBeforePatch(bucket, key, request, seen)
+    const removes = operations.some(isRemoval)
+    // The state that was read is complete, and the context may have had no room for all of it.
+    const isUnchanged =
+      seen === null
+        ? replacesChecked(request.conditions)
+        : found.length > 0 && sameHeads(seen, found)
+    const observed =
+      removes && isUnchanged
+        ? wholeObservationOf(found, clock.now())
+        : seen && (seen.observed ?? nothingObserved)
+    const patch = {
+      operations,
+      ttlMs: ttlSeconds === undefined ? null : ttlSeconds * 1000,
+      defaultTtlMs: (cluster.propertiesOf(bucket).ttlSeconds ?? 0) * 1000,
+      observed: (removes && observed) || null
+    }
+    const write = writeOfPatch(patch, found)
+    const terms = { ...request, returnObject: true }
+    const result = await this.#quorum.coordinate(bucket, key, write, terms, startedMs)
+    const { answered, asked, hinted, coordinator, expiresAtMs } = result
+    const view = this.#viewOf(key, { versions: result.versions ?? [], answered, asked, hinted })
+    return {
+      context: view.context ?? '',
+      etag: view.etag || etagOf(result),
+      expiresAtMs,
+      coordinator,
+      answered,
+      asked,
+      hinted,
+      view: write.value === null ? null : view
+    }
+  }
+
+  /**
+   * Reads a document for a precondition, or so that a removal covers all acknowledged writes although its coordinator
+   * may have missed some. Unless the request names `r`, a removal needs no more replicas than its write.
+   */
+  async #readBeforePatch(
+    bucket: string,
+    key: ObjectKey,
+    request: PatchRequest,
+    seen: ClientContext | null
+  ) {
+    const { conditions, operations } = request
+    if (conditions === undefined && !operations.some(isRemoval)) return []
+    const read = (r: QuorumSpec | undefined) =>
+      this.#quorum.read(bucket, key, { ...request, r }, seen)
+    try {
+      const found = await read(request.r).catch((thrown: unknown) => {
+        const isShort = AnnealError.from(thrown).code === 'quorum_unavailable'
+        if (!isShort || request.r !== undefined || conditions !== undefined) throw thrown
+        return read(this.#quorum.writeQuorum(bucket, request))
+      })
+      if (conditions !== undefined) checkConditions(request, this.#viewOf(key, found))
+      return found.versions
+    } catch (thrown) {
+      throw AnnealError.from(thrown).code === 'precondition_failed' ? thrown : notStored(thrown)
+    }
+  }
+
+  #viewOf(
+    key: ObjectKey,
+    { versions, answered, asked, hinted }: Omit<ReadResult, 'isSloppy'>,
+    asState = false
+  ): KeyView {
+    const { state, siblings, context, etag } =
+      versions.length === 0 ? noDocument : this.#documentOf(key, versions, asState)
+    return { state, siblings, context, etag, answered, asked, hinted }
+  }
+
+  /** Shows the versions of a document as one value. */
+  #documentOf(key: ObjectKey, versions: Versions, asState: boolean): ShownKey {
+    const { clock, keys } = this.#context
+    const atMs = clock.now()
+    const id = `${asState} ${versions.map(etagOf)} ${liveVersions(versions, atMs).length} ${key.id}`
+    if (this.#lastShown?.id === id) return this.#lastShown.shown
+    const { version, state } = showDocument(versions, atMs)
+    const siblings = (version === null ? [] : [version])
+      .map(asShownAt(atMs))
+      .map((one) => (asState ? asExported(one, state) : one))
+    const context = encodeContext(keys, key, {
+      ...headsOf(versions),
+      observed: observationOf(state)
+    })
+    const shown = {
+      state: version ? 'found' : 'deleted',
+      siblings,
+      context,
+      etag: etagOfAll(siblings)
+    } as const
+    this.#lastShown = { id, shown }
+    return shown
+  }
+}
+
+/** What a context from another generation of the bucket has seen. */
+const nothingObserved = observationOf(emptyDocument())
+
+function wholeObservationOf(versions: Versions, nowMs: number): Buffer {
+  return observationOf(showDocument(versions, nowMs).state, Number.POSITIVE_INFINITY)
+}
+
+/** The coordinator of a removal must know the versions that were `found` before it. */
+function writeOfPatch(patch: Patch, found: Versions) {
+  const { operations, imported } = patch
+  const value = operations.includes(deleteKey) && !imported ? null : noBytes
+  const heads = operations.some(isRemoval) ? headsOf(found) : null
+  return {
+    ...writeOf({ ...tombstone, value }, 0, heads),
+    group: { patches: [patch], refusals: new Map() }
+  }
+}
+
+/** A context that names only these versions. */
+function headsOf(versions: Versions): ClientContext {
+  const dots = versions.slice(0, contextEntriesMax).map(({ dot }) => dot)
+  const context = new Map(
+    dots.map(({ actor, counter }) => [makeActor(incarnationOf(actor), counter), counter])
+  )
+  return { context, headsOnly: true, timeMs: latestTimeOf(versions) }
+}
+
+function sameHeads({ context }: ClientContext, versions: Versions): boolean {
+  return versions.every(({ dot }) => covers(context, dot))
+}
+
+function notADocument(bucket: string): AnnealError {
+  const message = `bucket ${JSON.stringify(bucket)} has the type crdt, so its keys are documents and take no plain value: change them with PATCH`
+  return new AnnealError('wrong_type', message)
+}

@@ -1,0 +1,54 @@
+import type { NameRange } from '../../storage/counts/bucket-counts.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { CommandRouter } from '../paxos/command-router.ts'
+import type { CountBucketsRequest } from '../peers/codec/frames.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import { countBuckets, type IsLacking, sumBucketSizes } from '../quorum/list/bucket-sizes.ts'
+import { Listings } from '../quorum/list/listings.ts'
+import { quorumOf } from '../quorum/quorum.ts'
+import { memberShortage } from '../quorum/quorum-errors.ts'
+import { hintHoldersOf } from '../quorum/read/hint-holders.ts'
+import { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
+import { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
+import { Transitions } from './bucket-transitions.ts'
+import { ConsistentKeys } from './consistent-keys.ts'
+import { DataService } from './data-service.ts'
+import { endDocument } from './end-document.ts'
+import { inspectKey } from './key-inspection.ts'
+import { QuorumAccess } from './quorum-access.ts'
+import { RedisState } from './redis-state.ts'
+
+export type Requests = ReturnType<typeof openRequests>
+
+/** Assembles the parts that serve gets, puts, deletes and listings. */
+export function openRequests(context: CoordinatorContext) {
+  const { config, cluster } = context
+  const reads = new ReadCoordinator(context)
+  const writes = new WriteCoordinator(context, reads)
+  const commands = new CommandRouter(context)
+  const consistentKeys = new ConsistentKeys(context, commands)
+  const transitions = new Transitions(context)
+  const quorum = new QuorumAccess(context, reads, writes)
+  return {
+    transitions,
+    reads,
+    writes,
+    commands,
+    consistentKeys,
+    data: new DataService(context, quorum, consistentKeys, transitions),
+    listings: new Listings(context, reads),
+    redisState: new RedisState(context),
+    bucketSizes: (names: NameRange, isLacking: IsLacking) =>
+      sumBucketSizes(context, names, isLacking),
+    countBuckets: (request: CountBucketsRequest, peer: string) =>
+      countBuckets(context, request, peer),
+    endDocument: (key: ObjectKey) => endDocument(context, quorum, key),
+    inspectKey: (key: ObjectKey, localOnly: boolean) => inspectKey(context, key, localOnly),
+    defaultQuorum(name: 'r' | 'w', partition: number, region: string) {
+      const replicas = cluster.ring.replicas(partition)
+      return quorumOf(context, config.replication[name], partition, replicas, region)
+    },
+    hintHoldersOf: (partition: number) => hintHoldersOf(context, partition),
+    shortage: () => memberShortage(context)
+  }
+}

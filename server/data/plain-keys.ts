@@ -1,0 +1,160 @@
+import { AnnealError } from '../../core/errors.ts'
+import { replicaCount } from '../../ring/replication.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { modeOf } from '../../storage/rows/stored-bucket.ts'
+import type { Write } from '../../storage/versions/apply-write.ts'
+import { contextOfShown } from '../../storage/versions/shortened-context.ts'
+import { latestTimeOf, liveVersions, type Versions } from '../../storage/versions/version.ts'
+import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { ReadResult } from '../quorum/read/read-operation.ts'
+import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
+import type { WriteResult } from '../quorum/write/key-write.ts'
+import { type SetReceipt, siblingsToWrite } from '../quorum/write/set-siblings.ts'
+import { replacesChecked } from './conditions.ts'
+import {
+  etagOf,
+  type KeyService,
+  type KeyView,
+  type PutRequest,
+  type RequestOptions,
+  type SetRequest,
+  type StableView,
+  type WriteReceipt,
+  type WriteRequest
+} from './data-request.ts'
+import {
+  asShownAt,
+  checkConditions,
+  etagOfAll,
+  type QuorumAccess,
+  superseding,
+  tombstone,
+  writeOf
+} from './quorum-access.ts'
+
+/** Serves the keys of `siblings` and `lww` buckets. */
+export class PlainKeys implements KeyService {
+  readonly #context: CoordinatorContext
+  readonly #quorum: QuorumAccess
+
+  constructor(context: CoordinatorContext, quorum: QuorumAccess) {
+    this.#context = context
+    this.#quorum = quorum
+  }
+
+  async get(bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyView> {
+    const atLeast = this.#quorum.decodeContext(key, request)
+    return this.#viewOf(key, await this.#quorum.read(bucket, key, request, atLeast))
+  }
+
+  async getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView> {
+    const result = await this.#quorum.readStable(key, r, sloppy)
+    return { view: this.#viewOf(key, result), versions: result.versions, isSloppy: result.isSloppy }
+  }
+
+  put(bucket: string, key: ObjectKey, request: PutRequest): Promise<WriteReceipt> {
+    const seen = this.#quorum.decodeContext(key, request)
+    const ttlSeconds =
+      request.ttlSeconds ?? this.#context.cluster.propertiesOf(bucket).ttlSeconds ?? 0
+    return this.#write(bucket, key, writeOf(request, ttlSeconds * 1000, seen), request)
+  }
+
+  delete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt> {
+    const write = writeOf(tombstone, 0, this.#quorum.decodeContext(key, request))
+    return this.#write(bucket, key, write, request)
+  }
+
+  set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
+    return this.#quorum.set(bucket, key, request, (versions, nowMs) =>
+      siblingsToWrite(request.siblings, liveVersions(versions, nowMs), request)
+    )
+  }
+
+  async #write(bucket: string, key: ObjectKey, given: Write, request: WriteRequest) {
+    const startedMs = this.#context.clock.monotonic()
+    let write = given
+    if (request.conditions !== undefined) {
+      write = await this.#checkPrecondition(bucket, key, given, request)
+    } else if (given.coversAllHeld) {
+      const found = await this.#readForDelete(bucket, key, request)
+      write = { ...superseding(given, found), coversAllHeld: true }
+    }
+    return this.#receiptOf(
+      key,
+      await this.#quorum.coordinate(bucket, key, write, request, startedMs)
+    )
+  }
+
+  /** Returns the write to apply, or throws if the precondition fails. */
+  async #checkPrecondition(bucket: string, key: ObjectKey, write: Write, request: WriteRequest) {
+    const found = await this.#quorum.readBeforeWrite(bucket, key, request)
+    checkConditions(request, this.#viewOf(key, found))
+    const replaces = replacesChecked(request.conditions)
+    if (request.context !== undefined || (write.value !== null && !replaces)) return write
+    // A delete that names a version must not remove versions that the check did not see.
+    const coversAllHeld = write.coversAllHeld && !replaces
+    return { ...superseding(write, this.#quorum.seenByClient(found.versions)), coversAllHeld }
+  }
+
+  /**
+   * Finds the versions for a delete without a context, since a coordinator that was down may not hold them. A tombstone
+   * removes only the versions that it names, so the delete fails if this read does.
+   */
+  async #readForDelete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<Versions> {
+    const r = this.#deleteReadQuorum(bucket, request)
+    const found = await this.#quorum.readBeforeWrite(bucket, key, { ...request, r })
+    const { versions, isSloppy, answered, hinted, asked } = found
+    if (versions.length > 0 || !isSloppy || modeOf(key) === 'lww') return versions
+    const message =
+      'the reachable nodes do not know this key, but the replicas that are down may: nothing was deleted; retry when they are back'
+    const details = { answered: answered - hinted, asked, stored: false }
+    throw new AnnealError('quorum_unavailable', message, details)
+  }
+
+  /** A read of one replica may be answered by the coordinator alone. The write needs `w` replicas anyway. */
+  #deleteReadQuorum(bucket: string, request: RequestOptions): QuorumSpec {
+    const r = this.#quorum.readQuorum(bucket, request)
+    if (r !== 1 && r !== 'one') return r
+    const w = this.#quorum.writeQuorum(bucket, request)
+    const replicas = replicaCount(this.#context.cluster.ring.replication)
+    // The write reports a `w` that is out of range.
+    return typeof w === 'number' && (w < 1 || w > replicas) ? r : w
+  }
+
+  #receiptOf(key: ObjectKey, result: WriteResult): WriteReceipt {
+    const { answered, asked, hinted, coordinator, versions, expiresAtMs } = result
+    const { context, headsOnly, contextTimeMs: timeMs } = result
+    const token = this.#encodeContext(key, { context, headsOnly, timeMs })
+    const view = versions && this.#viewOf(key, { versions, answered, asked, hinted })
+    const etag = etagOf(result)
+    return { context: token, etag, expiresAtMs, coordinator, answered, asked, hinted, view }
+  }
+
+  #viewOf(
+    key: ObjectKey,
+    { versions, answered, asked, hinted }: Omit<ReadResult, 'isSloppy'>
+  ): KeyView {
+    const { clock, contextEntriesMax } = this.#context
+    const nowMs = clock.now()
+    const siblings = liveVersions(versions, nowMs).map(asShownAt(nowMs))
+    const state = siblings.length > 0 ? 'found' : versions.length > 0 ? 'deleted' : 'none'
+    const seen =
+      siblings.length === versions.length ? versions : this.#quorum.seenByClient(versions)
+    const { context: vector, headsOnly } = contextOfShown(seen, contextEntriesMax)
+    const shown = { context: vector, headsOnly, timeMs: latestTimeOf(versions) }
+    const context = state === 'none' ? null : this.#encodeContext(key, shown)
+    return { state, siblings, context, etag: etagOfAll(siblings), answered, asked, hinted }
+  }
+
+  /**
+   * Encodes the context for a client. In an `lww` bucket, a shortened context stands for its heads alone: a head may
+   * lose to a concurrent write and leave no trace, so a coordinator that insisted on knowing it would refuse correct
+   * clients.
+   */
+  #encodeContext(key: ObjectKey, seen: ClientContext): string {
+    const { keys } = this.#context
+    const dropsHistory = seen.headsOnly && modeOf(key) === 'lww'
+    return encodeContext(keys, key, dropsHistory ? { ...seen, headsOnly: false } : seen)
+  }
+}

@@ -1,0 +1,230 @@
+import { toHex } from '../../core/bytes.ts'
+import { expectedError } from '../../core/errors.ts'
+import { hash64 } from '../../core/hash.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { bytesOf, type Write } from '../../storage/versions/apply-write.ts'
+import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
+import {
+  contextOf,
+  isLive,
+  latestTimeOf,
+  liveVersions,
+  type Version,
+  type Versions
+} from '../../storage/versions/version.ts'
+import { emptyVector } from '../../storage/versions/version-vector.ts'
+import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
+import { transferMs } from '../process/request-memory.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
+import type { ReadResult } from '../quorum/read/read-operation.ts'
+import { type ClientContext, decodeContext } from '../quorum/signed-context.ts'
+import type { GivenSibling, SetReceipt } from '../quorum/write/set-siblings.ts'
+import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
+import { isStartedTooLate, notStored, timedOutBeforeStart } from '../quorum/write/write-errors.ts'
+import { unmetCondition } from './conditions.ts'
+import {
+  etagOf,
+  type KeyView,
+  type RequestOptions,
+  type SetRequest,
+  type WriteRequest
+} from './data-request.ts'
+
+/** Turns requests into the quorum reads and writes that plain keys and documents share, with the defaults of their bucket. */
+export class QuorumAccess {
+  readonly #context: CoordinatorContext
+  readonly #reads: ReadCoordinator
+  readonly #writes: WriteCoordinator
+
+  constructor(context: CoordinatorContext, reads: ReadCoordinator, writes: WriteCoordinator) {
+    this.#context = context
+    this.#reads = reads
+    this.#writes = writes
+  }
+
+  readStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<ReadResult> {
+    const timeoutMs = this.#context.config.http.defaultTimeoutMs
+    return this.#reads.readStable(key, {
+      r,
+      sloppy,
+      timeoutMs,
+      isDefaultTimeout: true,
+      atLeast: null
+    })
+  }
+
+  decodeContext(key: ObjectKey, { context }: RequestOptions): ClientContext | null {
+    return context === undefined ? null : decodeContext(this.#context.keys, key, context)
+  }
+
+  read(bucket: string, key: ObjectKey, request: RequestOptions, atLeast: ClientContext | null) {
+    const { http, replication } = this.#context.config
+    const { timeoutMs = http.defaultTimeoutMs, sloppy = replication.sloppy } = request
+    const r = this.readQuorum(bucket, request)
+    const { memory, caller } = request
+    const isDefaultTimeout = request.timeoutMs === undefined
+    return this.#reads.read(key, {
+      r,
+      timeoutMs,
+      isDefaultTimeout,
+      sloppy,
+      atLeast,
+      memory,
+      caller,
+      trace: request.trace
+    })
+  }
+
+  readBeforeWrite(bucket: string, key: ObjectKey, request: RequestOptions) {
+    return this.read(bucket, key, request, null).catch((thrown: unknown) => {
+      throw notStored(thrown)
+    })
+  }
+
+  async coordinate(
+    bucket: string,
+    key: ObjectKey,
+    write: Write,
+    request: WriteRequest,
+    startedMs: number
+  ) {
+    const { config, clock } = this.#context
+    const { timeoutMs = config.http.defaultTimeoutMs + transferMs(bytesOf(write)) } = request
+    for (let isRetry = false; ; isRetry = true) {
+      const leftMs = Math.ceil(timeoutMs - (clock.monotonic() - startedMs))
+      if (leftMs <= 0) throw timedOutBeforeStart(timeoutMs)
+      try {
+        return await this.#writes.write({
+          key,
+          change: write,
+          w: this.writeQuorum(bucket, request),
+          localRegion: undefined,
+          timeoutMs: leftMs,
+          wantedMs: await (request.stillWanted?.() ?? startedMs),
+          stillWanted: request.stillWanted,
+          notAfterMs: null,
+          memory: request.memory,
+          trace: request.trace,
+          sloppy: request.sloppy ?? config.replication.sloppy,
+          returnObject: request.returnObject === true
+        })
+      } catch (thrown) {
+        // Most clients are still waiting after a process pause, so check again and retry once.
+        const hasTime = clock.monotonic() - startedMs < timeoutMs
+        if (isRetry || !hasTime || !isStartedTooLate(thrown)) throw thrown
+      }
+    }
+  }
+
+  readQuorum(bucket: string, { r }: RequestOptions): QuorumSpec {
+    const { cluster, config } = this.#context
+    return r ?? cluster.propertiesOf(bucket).r ?? config.replication.r
+  }
+
+  writeQuorum(bucket: string, { w }: RequestOptions): QuorumSpec {
+    const { cluster, config } = this.#context
+    return w ?? cluster.propertiesOf(bucket).w ?? config.replication.w
+  }
+
+  /**
+   * Returns the versions that the client's next write may supersede. A value that has expired only
+   * by an unconfirmed time is excluded: the client never saw it, and the time may be wrong.
+   */
+  seenByClient(versions: Versions): Versions {
+    const { clock } = this.#context
+    if (clock.isAgreed) return versions
+    return versions.filter((version) => version.tombstone || isLive(version, clock.now()))
+  }
+
+  /** Runs a `set`. `choose` gets the versions of the key, and returns the siblings to write. */
+  async set(
+    bucket: string,
+    key: ObjectKey,
+    request: SetRequest,
+    choose: (versions: Versions, nowMs: number) => readonly GivenSibling[]
+  ): Promise<SetReceipt> {
+    const { cluster, clock } = this.#context
+    const startedMs = clock.monotonic()
+    const versions = request.isKnownAbsent
+      ? []
+      : (await this.readBeforeWrite(bucket, key, request)).versions
+    const nowMs = clock.now()
+    const held = liveVersions(versions, nowMs)
+    const { ttlSeconds } = cluster.propertiesOf(bucket)
+    const wanted = choose(versions, nowMs)
+    const [first, ...siblings] = wanted.map((sibling) => ({
+      ...sibling,
+      expiresAtMs: sibling.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
+    }))
+    if (first === undefined) return { outcome: 'kept', written: 0 }
+    const { expiresAtMs } = first
+    const ttlMs = expiresAtMs === 0 ? 0 : Math.max(1, expiresAtMs - nowMs)
+    const isReplacing = request.ifPresent === 'replace'
+    const seen = isReplacing || held.length === 0 ? this.seenByClient(versions) : []
+    // An earlier attempt may have reached only the coordinator, where the read did not find it.
+    const write = {
+      ...writeOf(first, ttlMs, null),
+      expiresAtMs,
+      siblings,
+      coversAllHeld: isReplacing
+    }
+    await this.coordinate(bucket, key, superseding(write, seen), request, startedMs)
+    return { outcome: 'written', written: 1 + siblings.length }
+  }
+}
+
+/** Checks the conditions of a write against a read. Errors: `precondition_failed`. */
+export function checkConditions(
+  { conditions = {}, onConditionRead }: WriteRequest,
+  view: KeyView
+): void {
+  onConditionRead?.(view)
+  const modifiedMs = latestTimeOf(view.siblings)
+  const unmet = unmetCondition(
+    conditions,
+    view.state === 'found' ? { etag: view.etag, modifiedMs } : null
+  )
+  if (unmet !== null) throw expectedError('precondition_failed', unmet)
+}
+
+export function asShownAt(nowMs: number): (version: Version) => Version {
+  return (version) => {
+    const timeMs = lastModifiedMs(version.timeMs, nowMs)
+    return timeMs === version.timeMs ? version : { ...version, timeMs }
+  }
+}
+
+export function etagOfAll(siblings: Versions): string {
+  const [first] = siblings
+  if (first === undefined) return ''
+  if (siblings.length === 1) return etagOf(first)
+  return toHex(hash64(...siblings.map((version) => version.contentHash)))
+}
+
+type Content = Pick<Write, 'value' | 'contentType' | 'meta'>
+
+export const tombstone: Content = { value: null, contentType: '', meta: [] }
+
+export function writeOf(
+  { value, contentType, meta }: Content,
+  ttlMs: number,
+  seen: ClientContext | null
+) {
+  return {
+    value,
+    contentType,
+    meta,
+    ttlMs,
+    context: seen?.context ?? emptyVector,
+    headsOnly: seen?.headsOnly ?? false,
+    contextTimeMs: seen?.timeMs ?? 0,
+    coversAllHeld: value === null && seen === null
+  }
+}
+
+/** Gives the write the full causal context of `versions`, which may be too large for a header. */
+export function superseding(write: Write, versions: Versions): Write {
+  if (versions.length === 0) return write
+  return { ...write, context: contextOf(versions), contextTimeMs: latestTimeOf(versions) }
+}

@@ -1,0 +1,139 @@
+import { asBuffer, noBytes } from '../../core/bytes.ts'
+import { DecodeError } from '../../core/errors.ts'
+import { formatAddress, parseAddress } from '../config/address.ts'
+import type { Body } from '../peers/codec/frames.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+
+type Table = 'scripts' | 'cursors'
+type Request = Omit<Body<'redisState'>, 'kind'>
+
+const tableBytesMax = 8 * 1024 * 1024
+const entryOverheadBytes = 128
+/** How long a peer may take, beside its round trip. */
+const patienceMs = 1000
+
+/**
+ * What a Redis client expects every node to know beside its keys: loaded scripts, the positions of scans, and the
+ * addresses of the other nodes. It is kept in memory, because a client recovers from the loss of any entry. The id of an
+ * entry is a hash of its content, so nodes never disagree. Contents are byte strings.
+ */
+export class RedisState {
+  readonly #context: CoordinatorContext
+  readonly #tables = { scripts: new RecentEntries(), cursors: new RecentEntries() }
+  readonly #addresses = new Map<string, string>()
+
+  constructor(context: CoordinatorContext) {
+    this.#context = context
+  }
+
+  /** Looks only on this node. */
+  recall(table: Table, id: string): string | null {
+    return this.#tables[table].get(id)
+  }
+
+  remember(table: Table, id: string, content: string): void {
+    this.#tables[table].set(id, content)
+  }
+
+  /** Looks on this node, and then on its peers. */
+  async find(table: Table, id: string): Promise<string | null> {
+    if (this.recall(table, id) === null)
+      await this.#askAll({ action: 'find', table, id, content: noBytes }, (content) =>
+        this.remember(table, id, content)
+      )
+    return this.recall(table, id)
+  }
+
+  /** Gives an entry to all reachable nodes, so that it outlives this one. */
+  share(table: Table, id: string, content: string): Promise<void> {
+    this.remember(table, id, content)
+    return this.#askAll({ action: 'remember', table, id, content: Buffer.from(content, 'latin1') })
+  }
+
+  forgetAll(table: Table): Promise<void> {
+    this.#tables[table] = new RecentEntries()
+    return this.#askAll({ action: 'forgetAll', table, id: '', content: noBytes })
+  }
+
+  /** Returns the latest known Redis address of each other member, by its id. */
+  async addresses(): Promise<[id: string, address: string][]> {
+    const request = { action: 'address', table: '', id: '', content: noBytes }
+    await this.#askAll(request, (address, peer) => this.#addresses.set(peer, address))
+    const members = new Set(this.#context.cluster.others.map(({ id }) => id))
+    return [...this.#addresses].filter(([id]) => members.has(id))
+  }
+
+  /** Answers a peer. Errors: DecodeError. */
+  answer({ action, table, id, content }: Request): Body<'redisStateReply'> {
+    let found: string | null = null
+    if (action === 'address') found = this.#ownAddress()
+    else if (table !== 'scripts' && table !== 'cursors')
+      throw new DecodeError('a request names an unknown table of Redis state')
+    else if (action === 'remember') this.remember(table, id, asBuffer(content).toString('latin1'))
+    else if (action === 'forgetAll') this.#tables[table] = new RecentEntries()
+    else found = this.recall(table, id)
+    return {
+      kind: 'redisStateReply',
+      isFound: found !== null,
+      content: Buffer.from(found ?? '', 'latin1')
+    }
+  }
+
+  #ownAddress(): string | null {
+    const { redis, node } = this.#context.config
+    if (redis.listen === null) return null
+    const { host, port } = parseAddress(redis.listen)
+    const isWildcard = host === '0.0.0.0' || host === '::'
+    return (
+      redis.advertise ??
+      formatAddress({
+        host: isWildcard ? parseAddress(node.advertiseHttp ?? node.http).host : host,
+        port
+      })
+    )
+  }
+
+  async #askAll(
+    request: Request,
+    onFound?: (content: string, peer: string) => void
+  ): Promise<void> {
+    const { cluster, peers, slowPeers } = this.#context
+    const ask = async (peer: string) => {
+      const timeoutMs = patienceMs + peers.roundTripTo(peer).boundMs
+      const asking = peers.ask(peer, 'bulk', { kind: 'redisState', ...request }, timeoutMs)
+      // A peer that misses an entry can fetch it later.
+      if (request.action === 'remember' && slowPeers.has(peer)) return
+      const outcome = await asking
+      if (outcome.kind === 'noResponse') slowPeers.add(peer)
+      if (outcome.kind === 'redisStateReply' && outcome.isFound)
+        onFound?.(asBuffer(outcome.content).toString('latin1'), peer)
+    }
+    peers.noteClient()
+    await Promise.all(cluster.others.flatMap(({ id }) => (peers.isUp(id) ? ask(id) : [])))
+  }
+}
+
+/** A map of bounded size that drops its least recently used entries. */
+class RecentEntries {
+  readonly #entries = new Map<string, string>()
+  #bytes = 0
+
+  get(id: string): string | null {
+    const content = this.#entries.get(id)
+    if (content === undefined) return null
+    this.#entries.delete(id)
+    this.#entries.set(id, content)
+    return content
+  }
+
+  set(id: string, content: string): void {
+    if (this.get(id) !== null) return
+    this.#entries.set(id, content)
+    this.#bytes += id.length + content.length + entryOverheadBytes
+    for (const [oldest, { length }] of this.#entries) {
+      if (this.#bytes <= tableBytesMax) break
+      this.#entries.delete(oldest)
+      this.#bytes -= oldest.length + length + entryOverheadBytes
+    }
+  }
+}

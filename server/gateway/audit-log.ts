@@ -1,0 +1,109 @@
+import type { AnnealError } from '../../core/errors.ts'
+import type { Clock, Log, Timers } from '../../core/ports.ts'
+
+export interface AuditedCaller {
+  readonly address: string
+  /** The fields that identify the request in a line, short and without secrets. */
+  describe(): object
+}
+
+/** A rate limit for log lines: a burst, and then a number per second. */
+interface Rate {
+  readonly burst: number
+  readonly perSecond: number
+}
+
+const perToken: Rate = { burst: 300, perSecond: 1 }
+const perAddress: Rate = { burst: 100, perSecond: 1 }
+const allAddresses: Rate = { burst: 300, perSecond: 5 }
+const summaryMs = 10_000
+const summarySourcesMax = 16
+
+/**
+ * Logs administrative actions and refusals. An action that may have had an effect is never left out. Other
+ * lines have a budget for each token, and for
+ * each address without a token, so that a flood neither fills the log nor hides the refusals of other clients.
+ */
+export class AuditLog {
+  readonly #log: Log
+  readonly #clock: Clock
+  readonly #timers: Timers
+  /** When each budget is full again (the generic cell rate algorithm). */
+  readonly #fullAtMs = new Map<string, number>()
+  #leftOut = new Map<string, number>()
+  #isSummaryDue = false
+
+  constructor(log: Log, clock: Clock, timers: Timers) {
+    this.#log = log
+    this.#clock = clock
+    this.#timers = timers
+  }
+
+  /** Logs an administrative action. `status` is null if the client disconnected before the response. */
+  action(
+    caller: AuditedCaller,
+    tokenName: string | null,
+    status: number | null,
+    details: object
+  ): void {
+    const isRejected = status !== null && status >= 400 && status < 500
+    if (isRejected && !this.#mayLog(caller, tokenName)) return
+    const fields = { audit: 'action', ...describe(caller, tokenName), status, ...details }
+    this.#log.info(fields, 'administrative action')
+  }
+
+  refusal(
+    caller: AuditedCaller,
+    tokenName: string | null,
+    { code, message }: Pick<AnnealError, 'code' | 'message'>
+  ): void {
+    if (!this.#mayLog(caller, tokenName)) return
+    const fields = { audit: 'refusal', ...describe(caller, tokenName), code, reason: message }
+    this.#log.warn(fields, 'access refused')
+  }
+
+  /** Takes a line from the client's budget, or counts it for the summary. */
+  #mayLog({ address }: AuditedCaller, tokenName: string | null): boolean {
+    const source = tokenName === null ? `address ${address}` : `token ${tokenName}`
+    const budgets: Record<string, Rate> =
+      tokenName === null ? { [source]: perAddress, all: allAddresses } : { [source]: perToken }
+    const mayLog = this.#spend(Object.entries(budgets))
+    if (!mayLog) {
+      const hasRoom = this.#leftOut.has(source) || this.#leftOut.size < summarySourcesMax
+      const counted = hasRoom ? source : 'others'
+      this.#leftOut.set(counted, (this.#leftOut.get(counted) ?? 0) + 1)
+    }
+    if (!this.#isSummaryDue) this.#timers.set(() => this.summarize(), summaryMs)
+    this.#isSummaryDue = true
+    return mayLog
+  }
+
+  /** Logs how many refusals were left out, and forgets the budgets that are full. */
+  summarize(): void {
+    this.#isSummaryDue = false
+    const nowMs = this.#clock.monotonic()
+    for (const [source, atMs] of this.#fullAtMs) if (atMs <= nowMs) this.#fullAtMs.delete(source)
+    if (this.#leftOut.size === 0) return
+    const sources = [...this.#leftOut].map(([source, count]) => ({ source, count }))
+    const leftOut = sources.reduce((sum, { count }) => sum + count, 0)
+    this.#log.warn({ audit: 'summary', leftOut, sources }, 'too many refusals to log each')
+    this.#leftOut = new Map()
+  }
+
+  /** Takes one line from all of the budgets, or from none. */
+  #spend(budgets: readonly [string, Rate][]): boolean {
+    const nowMs = this.#clock.monotonic()
+    const spent: [string, number][] = []
+    for (const [source, { burst, perSecond }] of budgets) {
+      const owedMs = Math.max(0, (this.#fullAtMs.get(source) ?? nowMs) - nowMs) + 1000 / perSecond
+      if (owedMs > (burst * 1000) / perSecond) return false
+      spent.push([source, nowMs + owedMs])
+    }
+    for (const [source, atMs] of spent) this.#fullAtMs.set(source, atMs)
+    return true
+  }
+}
+
+function describe(caller: AuditedCaller, tokenName: string | null) {
+  return { tokenName, address: caller.address, ...caller.describe() }
+}

@@ -1,0 +1,93 @@
+import type { Clock, Log, Timers } from '../../core/ports.ts'
+import type { Tracer } from '../../core/trace.ts'
+import { FairShare } from '../process/fair-share.ts'
+import type { RequestMemory } from '../process/request-memory.ts'
+import { AuditLog } from './audit-log.ts'
+import { Authenticator, type AuthenticatorParts } from './authenticator.ts'
+import { RequestMetrics, type RequestMetricsParts } from './request-metrics.ts'
+import { ResumeGate } from './resume-gate.ts'
+
+/** The parts of a node that the gateway uses. */
+export interface GatewayParts extends AuthenticatorParts, RequestMetricsParts {
+  readonly id: string
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly log: Log
+  /** The log without its rate limit. */
+  readonly auditLog: Log
+  readonly memory: RequestMemory
+  readonly servesData: boolean
+  readonly unreadiness: string
+}
+
+export const streamsMax = 32
+const adminRequestsMax = 256
+const concurrentScans = 8
+const concurrentBatches = 16
+/** The uncounted memory of an upload that waits: the buffers of its socket and its stream. */
+const pausedUploadBytes = 128 * 1024
+const pausedUploadsMin = 64
+const never = Number.POSITIVE_INFINITY
+
+/**
+ * The entrance of a node for all clients, whatever their protocol. It holds what the requests share: the access tokens,
+ * the audit log and the bounded resources. Each request passes through it with a `Ticket`.
+ */
+export class Gateway {
+  readonly node: GatewayParts
+  /** Null if tracing is off. */
+  readonly tracer: Tracer | null
+  readonly authenticator: Authenticator
+  readonly audit: AuditLog
+  readonly metrics: RequestMetrics
+  readonly resumeGate: ResumeGate
+  readonly dataRequests: FairShare
+  /** Separate from the data requests, so that an overloaded node still answers its operator. */
+  readonly adminRequests: FairShare
+  /** The clients' pool of `RequestMemory`. */
+  readonly memory: FairShare
+  /** The uploads that wait for memory. */
+  readonly pausedUploads: FairShare
+  readonly connections: FairShare
+  readonly streams: FairShare
+  readonly scans: FairShare
+  readonly batches: FairShare
+
+  /** Errors: AnnealError if the root token cannot be read. */
+  constructor(node: GatewayParts, connectionsMax: number, tracer: Tracer | null = null) {
+    const { clock, timers } = node
+    const { maxInFlightRequests } = node.config.limits
+    const share = (limit: number, reserve: number, patienceMs: number, ownPatienceMs: number) =>
+      new FairShare({ limit, reserve, patienceMs, ownPatienceMs }, clock, timers)
+    const running = (limit: number) => share(limit, Math.max(2, limit), never, never)
+    this.node = node
+    this.tracer = tracer
+    this.authenticator = new Authenticator(node)
+    this.audit = new AuditLog(node.auditLog, clock, timers)
+    this.metrics = new RequestMetrics(node)
+    this.resumeGate = new ResumeGate(node)
+    this.dataRequests = running(maxInFlightRequests)
+    this.adminRequests = running(adminRequestsMax)
+    this.memory = node.memory.clients
+    this.pausedUploads = running(
+      Math.max(pausedUploadsMin, Math.floor(this.memory.rules.limit / pausedUploadBytes))
+    )
+    this.connections = share(connectionsMax, Math.ceil(connectionsMax / 20), 0, 0)
+    this.streams = share(streamsMax, 0, 0, never)
+    // One more request runs as the overdraft.
+    this.scans = running(concurrentScans - 1)
+    this.batches = running(concurrentBatches - 1)
+    node.metrics.expose({
+      anneal_http_requests_in_flight: ['Running data requests', () => this.dataRequests.used],
+      anneal_http_bytes_in_flight: ['Bytes that requests of clients hold', () => this.memory.used],
+      anneal_peer_bytes_in_flight: [
+        'Bytes that requests of peers hold',
+        () => node.memory.forwarded.used + node.memory.replica.used
+      ],
+      anneal_memory_waits: [
+        'Reservations that wait for memory',
+        () => this.memory.waiting + node.memory.forwarded.waiting + node.memory.replica.waiting
+      ]
+    })
+  }
+}

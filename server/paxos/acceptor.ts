@@ -1,0 +1,166 @@
+import { equalBytes, noBytes } from '../../core/bytes.ts'
+import { type AnnealError, DecodeError } from '../../core/errors.ts'
+import type { Ballots } from '../../repair/consistent/ballots.ts'
+import type { Ring } from '../../ring/ring.ts'
+import { partitionOf } from '../../ring/ring-position.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Row } from '../../storage/rows/row-codec.ts'
+import { DamagedRowError, type Store } from '../../storage/rows/store.ts'
+import { checkedBallot, isWrittenBack } from '../../storage/versions/acceptance.ts'
+import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
+import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import type { Body } from '../peers/codec/frames.ts'
+import { type LocalReplica, needsToReceive } from '../replica/local-replica.ts'
+import { keyOf } from '../replica/object-key.ts'
+
+interface VoterParts {
+  readonly ring: () => Ring
+  readonly store: Store
+  readonly local: LocalReplica
+  readonly ballots: Ballots
+  readonly writesRefused: (kind: WriteKind) => AnnealError | null
+}
+
+type Vote = Body<'vote'>
+type Verdict = 'granted' | 'refused' | 'abstains'
+
+/** The partition of a request, and the proposer that sent it. */
+interface Origin {
+  readonly partition: number
+  readonly sender: string
+  readonly start: number
+}
+
+/**
+ * Answers the three requests of a proposer: the acceptor of CASPaxos (Rystsov, 2018), with one promise for a whole
+ * partition. A vote leaves only when what it relies on is synced, whatever `durability` says.
+ *
+ * Errors: methods throw or reject with DecodeError, `overloaded`, `disk_full` or the store's failure.
+ */
+export class Voter {
+  readonly #parts: VoterParts
+
+  constructor(parts: VoterParts) {
+    this.#parts = parts
+  }
+
+  prepare({ partition, ballot, starts }: Body<'prepare'>, sender: string): Vote | Promise<Vote> {
+    const { ballots } = this.#parts
+    const origin = this.#originOf(partition, starts, sender)
+    // Two proposers may choose the same ballot, and only one of them may win it.
+    const isTaken = ballots.votes(partition) && ballot === ballots.rowOf(partition).promise
+    return this.#onceSynced(
+      this.voteOf(partition, isTaken ? 'refused' : this.#judge(origin, ballot))
+    )
+  }
+
+  /** A replica that does not vote returns its row too. It may have the only intact copy of a write (rule 2). */
+  read(request: Body<'readAccepted'>, sender: string): Vote | Promise<Vote> {
+    const { store } = this.#parts
+    const key = keyOf(request.bucket, request.key)
+    const origin = this.#originOf(this.#partitionOf(key), request.starts, sender)
+    const isSame = (row: Row) => equalBytes(row.objectHash, request.objectHash)
+    return store.withRows(
+      key,
+      { row: true, values: (row) => (isSame(row) ? [] : row.versions) },
+      () => {
+        // The row comes first, because the discovery of damage ends this replica's vote.
+        const found = readAccepted(store, key, (row) =>
+          isSame(row) ? 'same' : store.wholeObject(key, row)
+        )
+        const vote = this.voteOf(origin.partition, this.#judge(origin, request.ballot))
+        if (vote.refused || found === null) return this.#onceSynced(vote)
+        return this.#onceSynced(
+          found === 'same' ? { ...vote, same: true } : { ...vote, object: found }
+        )
+      }
+    )
+  }
+
+  /** A replica that does not vote stores the version too, as it would from repair. */
+  accept({ bucket, key: name, object, starts }: Body<'accept'>, sender: string): Promise<Vote> {
+    const { store, local, ballots, writesRefused } = this.#parts
+    const key = keyOf(bucket, name)
+    const partition = this.#partitionOf(key)
+    const origin = this.#originOf(partition, starts, sender)
+    const versions = decodeForeignObject(object)
+    const [{ acceptance, tombstone } = {}] = versions
+    if (acceptance === undefined) throw new DecodeError('a proposed version has no ballot')
+    // A read may need the write-back, so a nearly full disk uses its reserve for it.
+    const refusal = writesRefused(
+      tombstone ? 'delete' : isWrittenBack(acceptance) ? 'move' : 'value'
+    )
+    if (refusal !== null) throw refusal
+    return store.withRows(key, needsToReceive(versions), async () => {
+      const tenure = ballots.tenureIn(partition)
+      const verdict = this.#judge(origin, acceptance.ballot)
+      if (verdict === 'refused' || this.#isFromEarlierStart(origin))
+        return this.voteOf(partition, verdict)
+      const received = local.receive(key, versions, sender, object)
+      const [{ kind }] = await Promise.all([received, store.sync()])
+      const counts = kind === 'taken' && tenure === ballots.tenureIn(partition)
+      return this.voteOf(partition, counts ? verdict : 'abstains')
+    })
+  }
+
+  voteOf(partition: number, verdict: Verdict): Vote {
+    const { ballots, ring } = this.#parts
+    return {
+      kind: 'vote',
+      granted: verdict === 'granted',
+      refused: verdict === 'refused',
+      promise: ballots.rowOf(partition).promise,
+      starts: ballots.starts.encode(ring().replicas(partition)),
+      same: false,
+      object: noBytes
+    }
+  }
+
+  /** Decides about a ballot, and raises the promise to one that it grants (rule 1). */
+  #judge(origin: Origin, ballot: number): Verdict {
+    const { ballots } = this.#parts
+    const { partition } = origin
+    checkedBallot(ballot)
+    if (ballot < ballots.rowOf(partition).promise) return 'refused'
+    if (!ballots.votes(partition) || this.#isFromEarlierStart(origin)) return 'abstains'
+    ballots.raisePromise(partition, ballot)
+    return 'granted'
+  }
+
+  #isFromEarlierStart({ sender, start }: Origin): boolean {
+    return start < this.#parts.ballots.starts.of(sender)
+  }
+
+  #originOf(partition: number, starts: Uint8Array, sender: string): Origin {
+    const replicas = this.#parts.ring().replicas(partition)
+    if (!replicas.includes(sender))
+      throw new DecodeError('the proposer is no replica of the partition')
+    return {
+      partition,
+      sender,
+      start: this.#parts.ballots.starts.receive(replicas, starts, sender)
+    }
+  }
+
+  #onceSynced(vote: Vote): Vote | Promise<Vote> {
+    return this.#parts.ballots.unsynced?.then(() => vote) ?? vote
+  }
+
+  #partitionOf({ ringPosition }: ObjectKey): number {
+    return partitionOf(ringPosition, this.#parts.ring().partitions)
+  }
+}
+
+/**
+ * Passes the loaded row of a consistent key to `use`, or returns null if there is none. A damaged row counts as missing,
+ * because the replica votes again only after a catch-up has found no better copy.
+ */
+export function readAccepted<T>(store: Store, key: ObjectKey, use: (row: Row) => T): T | null {
+  try {
+    const row = store.read(key)
+    return row === null ? null : use(row)
+  } catch (thrown) {
+    if (thrown instanceof DamagedRowError) return null
+    throw thrown
+  }
+}

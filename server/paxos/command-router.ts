@@ -1,0 +1,319 @@
+import { assert } from '../../core/assert.ts'
+import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { smallMessageBytesMax } from '../../core/limits.ts'
+import { noteWait, sampledOnly, type Trace } from '../../core/trace.ts'
+import { majority } from '../../ring/replication.ts'
+import { isVotingMajority } from '../../ring/voting-majority.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { bucketDropped, bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
+import { decodeDetails } from '../peers/codec/failure-details.ts'
+import type { Body } from '../peers/codec/frames.ts'
+import { transferMs } from '../process/request-memory.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import { keyOf } from '../replica/object-key.ts'
+import {
+  type ChangeFunction,
+  type Command,
+  type CommandOutcome,
+  type CommandReply,
+  notApplied,
+  outcomeUnknown,
+  readVersion
+} from './command.ts'
+import { Proposer } from './proposer.ts'
+import { reservedBytesOf } from './reserved-read.ts'
+
+/** A command on its way to a proposer. */
+interface Journey {
+  readonly key: ObjectKey
+  readonly partition: number
+  readonly command: Command
+  /** Monotonic. */
+  readonly deadlineMs: number
+  /** How often it has been forwarded, and by which node. */
+  readonly hops: number
+  readonly sender: string | null
+  readonly trace: Trace | undefined
+}
+
+/** The second hop reaches a proposer that only the first node cannot reach. Without it, two replicas would compete. */
+const hopsMax = 2
+/** A replica that has declined a command is passed over for this long. */
+const declinedMs = 250
+const pauseMs = 15
+/** A read is sent again after this time, and the wait doubles with each attempt. Its proposer may have become silent. */
+const readPatienceMs = 800
+/** The time beyond the deadline in which the proposer's answer may still say that a command was not applied. */
+const lateAnswerMs = 100
+const timeoutMsMax = 3_600_000
+
+/**
+ * The one entry for the commands on consistent keys. It brings each command to the first replica of its partition that is
+ * up and votes, and tries again as long as the command has certainly had no effect.
+ */
+export class CommandRouter {
+  readonly proposer: Proposer
+  /** The commands of this node's clients whose outcome is unknown, since the node started. */
+  unknownOutcomes = 0
+  readonly #context: CoordinatorContext
+  readonly #functions = new Map([[readVersion.change.name, readVersion.change]])
+  /** By partition and replica: until when it is passed over, by the monotonic clock. */
+  readonly #declined = new Map<number, Map<string, number>>()
+  readonly #forwarded = new Set<Promise<unknown>>()
+  #isStopping = false
+
+  constructor(context: CoordinatorContext) {
+    this.#context = context
+    this.proposer = new Proposer(context)
+  }
+
+  /** Makes change functions available to peers. Every node must register the same ones before it listens. */
+  register(functions: readonly ChangeFunction[]): void {
+    for (const change of functions) {
+      assert(!this.#functions.has(change.name), 'each change function has its own name')
+      this.#functions.set(change.name, change)
+    }
+  }
+
+  /**
+   * Runs a command on a key of a consistent bucket. It takes effect at most once, at one instant before the reply.
+   *
+   * Errors: those of the change function; `quorum_unavailable`, `timeout`, `overloaded`, `disk_full`, `value_too_large`,
+   * `bucket_dropped`. Each has the detail `applied`, which is `false` or `"unknown"`.
+   */
+  async run(
+    key: ObjectKey,
+    command: Command,
+    timeoutMs: number,
+    trace?: Trace
+  ): Promise<CommandReply> {
+    const { clock, peers, partitionOf } = this.#context
+    assert(typeOf(key) === 'consistent', 'commands run only in consistent buckets')
+    peers.noteClient()
+    const partition = partitionOf(key)
+    const deadlineMs = clock.monotonic() + timeoutMs
+    const outcome = await this.#route({
+      key,
+      partition,
+      command,
+      deadlineMs,
+      hops: 0,
+      sender: null,
+      trace
+    })
+    if (outcome === 'declined') throw this.#unavailable(partition, timeoutMs)
+    if (!(outcome instanceof AnnealError)) return outcome
+    if (outcome.details['applied'] === 'unknown') this.unknownOutcomes++
+    throw outcome
+  }
+
+  /** Runs a command for a peer. Errors: as `run`; DecodeError; `not_ready` without `applied` if this node declines it. */
+  async answerForwarded(
+    request: Body<'propose'>,
+    sender: string,
+    trace?: Trace
+  ): Promise<Body<'proposed'>> {
+    const { selfId, clock, partitionOf } = this.#context
+    const key = keyOf(request.bucket, request.key)
+    const change = this.#functions.get(request.function)
+    if (change === undefined || typeOf(key) !== 'consistent' || Number.isNaN(request.notAfterMs)) {
+      throw new DecodeError(
+        'a command has an unknown function, no deadline, or a bucket of another type'
+      )
+    }
+    const command = { change, argument: request.object }
+    const deadlineMs = Math.min(request.notAfterMs, clock.monotonic() + timeoutMsMax)
+    const routing = this.#route({
+      key,
+      partition: partitionOf(key),
+      command,
+      deadlineMs,
+      hops: request.hops,
+      sender,
+      trace
+    })
+    this.#forwarded.add(routing)
+    const outcome = await routing.finally(() => this.#forwarded.delete(routing))
+    if (outcome === 'declined')
+      throw new AnnealError('not_ready', `node ${selfId} does not propose now`)
+    if (outcome instanceof AnnealError) throw outcome
+    const { result: object, revision, expiresAtMs, proposer, answered, asked } = outcome
+    return { kind: 'proposed', object, revision, expiresAtMs, proposer, answered, asked }
+  }
+
+  /** Makes way for a peer that wants to propose. See `Proposer.resign`. */
+  resign(partition: number, successor: string): Promise<void> {
+    this.#declined.get(partition)?.delete(successor)
+    return this.proposer.resign(partition)
+  }
+
+  /** From now on, this node proposes only if no other replica can. */
+  beginStop(): void {
+    this.#isStopping = true
+  }
+
+  /** Resolves when the commands that peers have forwarded so far are finished. */
+  async drainForwarded(): Promise<void> {
+    await Promise.allSettled(this.#forwarded)
+  }
+
+  async #route(journey: Journey): Promise<CommandOutcome> {
+    const { selfId, clock, timers, cluster, isUp } = this.#context
+    const { key, partition, command, deadlineMs, sender } = journey
+    for (let forwards = 0; clock.monotonic() < deadlineMs; ) {
+      if (cluster.generations.isDropped(key.bucket))
+        return notApplied(bucketDropped(bucketNameOf(key.bucket)))
+      if (sender !== null && !this.proposer.mayPropose(partition)) break
+      const chosen = this.#choose(journey)
+      if (chosen === null && !isVotingMajority(cluster.ring, partition, isUp)) break
+      if (chosen !== null) {
+        const outcome = await (chosen === selfId
+          ? this.proposer.submit(key, command, deadlineMs, journey.trace)
+          : this.#forward(journey, chosen, readPatienceMs * 2 ** forwards++))
+        if (outcome !== 'declined') return outcome
+      }
+      if (chosen === null || chosen === selfId)
+        await new Promise<void>((resume) => timers.set(resume, pauseMs))
+    }
+    return 'declined'
+  }
+
+  /** Returns the first replica that is fit to propose. A replica that is stopping or has a full disk comes last. */
+  #choose({ partition, hops, sender }: Journey): string | null {
+    const { selfId, cluster, peers, clock, accepts } = this.#context
+    if (hops >= hopsMax) return selfId
+    let lastResort: string | null = null
+    for (const id of cluster.ring.replicas(partition)) {
+      if (id === selfId) {
+        if (!this.proposer.mayPropose(partition)) continue
+        if (!this.#isStopping && accepts('value')) return id
+      } else {
+        const passedOverUntilMs = this.#declined.get(partition)?.get(id) ?? 0
+        if (id === sender || !peers.isResponsive(id) || clock.monotonic() < passedOverUntilMs)
+          continue
+        // A stopping peer may close its link before it has answered.
+        if (peers.isStopping(id)) continue
+        if (peers.accepts(id, 'value')) return id
+      }
+      lastResort ??= id
+    }
+    return lastResort
+  }
+
+  async #forward(journey: Journey, peer: string, patienceMs: number): Promise<CommandOutcome> {
+    const { peers, clock } = this.#context
+    const { change, argument: object } = journey.command
+    const { bucket, key } = journey.key
+    const leftMs = journey.deadlineMs - clock.monotonic()
+    const notAfterMs = peers.clockOf(peer) + leftMs
+    const body = {
+      kind: 'propose',
+      bucket,
+      key,
+      function: change.name,
+      notAfterMs,
+      hops: journey.hops + 1,
+      object
+    } as const
+    const bytes = reservedBytesOf(journey.command) ?? object.length
+    const channel = bytes > smallMessageBytesMax ? 'bulk' : 'small'
+    const timeoutMs = change.isReadOnly
+      ? Math.min(leftMs, patienceMs + transferMs(bytes))
+      : leftMs + lateAnswerMs
+    noteWait(journey.trace, peer)
+    const outcome = await peers.ask(peer, channel, body, timeoutMs, sampledOnly(journey.trace))
+    if (outcome.kind === 'proposed') {
+      const { object: result, revision, expiresAtMs, proposer, answered, asked } = outcome
+      return { result, revision, expiresAtMs, proposer, answered, asked }
+    }
+    if (outcome.kind === 'failure') return this.#judgeFailure(journey, peer, outcome)
+    const reason = outcome.kind === 'noResponse' ? outcome.reason : 'lost'
+    if (reason === 'overloaded') {
+      return notApplied(
+        new AnnealError(
+          reason,
+          `too many requests wait for the proposer ${peer}; try again in a second`
+        )
+      )
+    }
+    if (reason === 'timeout') {
+      return change.isReadOnly
+        ? 'declined'
+        : outcomeUnknown(reason, `the proposer ${peer} has not answered in time`)
+    }
+    this.#passOver(journey.partition, peer)
+    if (reason === 'unreachable' || change.isReadOnly) return 'declined'
+    return outcomeUnknown('quorum_unavailable', `the connection to the proposer ${peer} was lost`)
+  }
+
+  async #judgeFailure(
+    journey: Journey,
+    peer: string,
+    failure: Body<'failure'>
+  ): Promise<CommandOutcome> {
+    const { peers, cluster, clock } = this.#context
+    const { code, message } = failure
+    const details = decodeDetails(failure.details)
+    if (code === 'epoch') {
+      const { ring } = cluster
+      const leftMs = journey.deadlineMs - clock.monotonic()
+      await new Promise<void>((done) =>
+        peers.gossipMetadata(peer, Math.min(leftMs, readPatienceMs), done)
+      )
+      // Either the peer has learned this node's ring, or the gossip has failed.
+      if (ring === cluster.ring)
+        await new Promise<void>((resume) => this.#context.timers.set(resume, pauseMs))
+    } else if ('applied' in details) return new AnnealError(code, message, details)
+    else if (code === 'internal')
+      return outcomeUnknown('quorum_unavailable', `the proposer ${peer} has failed (${message})`)
+    else if (code === 'not_ready') this.#passOver(journey.partition, peer)
+    else return notApplied(new AnnealError(code, message))
+    return 'declined'
+  }
+
+  #passOver(partition: number, peer: string): void {
+    const declined = this.#declined.get(partition) ?? new Map<string, number>()
+    this.#declined.set(partition, declined.set(peer, this.#context.clock.monotonic() + declinedMs))
+  }
+
+  #unavailable(partition: number, timeoutMs: number): AnnealError {
+    const { cluster, isUp } = this.#context
+    const replicas = cluster.ring.replicas(partition)
+    const down = replicas.filter((id) => !isUp(id))
+    const need = `a consistent key needs the votes of a majority of its replicas ${replicas.join(', ')}`
+    const advice =
+      'nothing was changed; retry, and run `anneal status` if this lasts. If a majority has lost its disks, see `anneal recover`'
+    if (down.length === 0) {
+      return new AnnealError(
+        'timeout',
+        `${need}, and did not get them within ${timeoutMs} ms: ${advice}`,
+        { applied: false }
+      )
+    }
+    const asked = replicas.length
+    // With a majority up, the missing votes are those of replicas that are catching up. `answered` is an upper bound.
+    if (isVotingMajority(cluster.ring, partition, isUp)) {
+      const message = `${need}, but cannot reach ${down.join(', ')}, and another replica is slow or must catch up before it votes: ${advice}`
+      const needed = majority(asked)
+      return new AnnealError('quorum_unavailable', message, {
+        applied: false,
+        needed,
+        answered: needed - 1,
+        asked,
+        down
+      })
+    }
+    const details = {
+      applied: false,
+      needed: majority(asked),
+      answered: asked - down.length,
+      asked,
+      down
+    }
+    return new AnnealError(
+      'quorum_unavailable',
+      `${need}, and cannot reach ${down.join(', ')}: ${advice}`,
+      details
+    )
+  }
+}

@@ -1,0 +1,90 @@
+import { noBytes } from '../../core/bytes.ts'
+import { AnnealError } from '../../core/errors.ts'
+import type { Meta } from '../../storage/versions/version.ts'
+
+/** The content of a consistent key. */
+export interface Value {
+  readonly bytes: Uint8Array
+  readonly contentType: string
+  readonly meta: Meta
+  /** By the wall clock, in whole milliseconds. 0 means never. */
+  readonly expiresAtMs: number
+}
+
+export interface CurrentValue extends Value {
+  readonly revision: bigint
+}
+
+/** What a change function may know beside the value and its argument. */
+export interface Circumstances {
+  /** The cluster's time. It is the same for all commands of a round. */
+  readonly nowMs: number
+  readonly key: Uint8Array
+  /** The revision of the key's last write, which may be a delete. 0 if the key has no row. */
+  readonly revision: bigint
+  /** The cluster's time at that write. */
+  readonly modifiedMs: number
+}
+
+export interface Effect {
+  /** The new value, or null to delete the key. Without this field, the key stays as it is. */
+  readonly next?: Value | null
+  readonly result?: Uint8Array
+}
+
+/**
+ * A function from the value of a key to its next value and a result. It runs on the key's proposer, so every node must know it
+ * under the same name.
+ */
+export interface ChangeFunction {
+  readonly name: string
+  /** The function never returns `next`, so its command may be sent again after any failure. */
+  readonly isReadOnly: boolean
+  /**
+   * `current` is null for a key that is missing, deleted or expired. The argument may come from a peer. The function may be
+   * called several times for one command, so it must have no side effect. If it throws, its command alone fails and changes
+   * nothing. That error is as linearizable as a result.
+   */
+  apply(current: CurrentValue | null, argument: Uint8Array, circumstances: Circumstances): Effect
+}
+
+/** One call of a change function. Concurrent commands have no order, even if they come from one caller. */
+export interface Command {
+  readonly change: ChangeFunction
+  readonly argument: Uint8Array
+}
+
+export interface CommandReply {
+  readonly result: Uint8Array
+  /** The key's revision after the command. See `Circumstances`. */
+  readonly revision: bigint
+  /** The key's expiry after the command. 0 means never. */
+  readonly expiresAtMs: number
+  readonly proposer: string
+  /** The number of replicas that have voted, and of those that were asked. */
+  readonly answered: number
+  readonly asked: number
+}
+
+/** How one attempt of a command ends. `declined` means that it has had no effect, and may be tried elsewhere. */
+export type CommandOutcome = CommandReply | AnnealError | 'declined'
+
+/**
+ * Reads a key. The round supplies the result: the encoded object with the version that is chosen at its end, or no bytes if
+ * the key has no row. That version is a tombstone if the value has expired, so the caller must not consult its own clock.
+ */
+export const readVersion: Command = {
+  change: { name: 'read', isReadOnly: true, apply: () => ({}) },
+  argument: noBytes
+}
+
+/** Adds `applied: false` to an error. */
+export function notApplied(thrown: unknown): AnnealError {
+  const { code, message, details, cause } = AnnealError.from(thrown)
+  return new AnnealError(code, message, { ...details, applied: false }, cause)
+}
+
+export function outcomeUnknown(code: 'timeout' | 'quorum_unavailable', why: string): AnnealError {
+  const message = `${why}, so the outcome is unknown: the change may still take effect; read the key, and retry only with a condition`
+  return new AnnealError(code, message, { applied: 'unknown' })
+}

@@ -1,0 +1,184 @@
+import { backoffMs } from '../../core/backoff.ts'
+import { smallMessageBytesMax, spareLingerMs } from '../../core/limits.ts'
+import type { TimerHandle } from '../../core/ports.ts'
+import { noteWait, type Trace, traceDisk } from '../../core/trace.ts'
+import type { Body } from '../peers/codec/frames.ts'
+import type { Outcome } from '../peers/peer-link.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import { reachMs } from '../quorum/open-reads.ts'
+import { reasonOf } from '../quorum/peer-outcome.ts'
+import { VoteTally } from './vote-tally.ts'
+
+/** One request of a proposer to the replicas of a partition. */
+export interface Motion {
+  readonly partition: number
+  /** Monotonic. */
+  readonly deadlineMs: number
+  readonly request: (starts: Uint8Array) => Body<'prepare'> | Body<'readAccepted'> | Body<'accept'>
+  /** This node's own vote counts once this has resolved. Null if it counts at once. */
+  readonly ownVote: Promise<unknown> | null
+  /** The commands that wait for the motion. The first sampled one gets its spans. */
+  readonly commands: readonly { readonly trace?: Trace | undefined }[]
+  /** The motion fails as soon as this is false. It must be false once this node has stopped voting. */
+  readonly isWanted: () => boolean
+  /** Only a read has it. It receives the answer of each replica within reach, even of one that does not vote. */
+  readonly onRow?: (replica: string, vote: Body<'vote'>) => void
+}
+
+const resend = { minMs: 20, maxMs: 200 }
+const prompt = { isAwaited: true }
+const lingering = { lingerMs: spareLingerMs }
+
+/** Sends a request, and resends it unchanged, until a majority has granted it. Resolves with null if none does in time. */
+export function gatherVotes(
+  context: CoordinatorContext,
+  motion: Motion
+): Promise<VoteTally | null> {
+  return new Promise((resolve) => new Gathering(context, motion, resolve).send())
+}
+
+class Gathering {
+  readonly #context: CoordinatorContext
+  readonly #motion: Motion
+  /** Null once the motion is decided. */
+  #resolve: ((votes: VoteTally | null) => void) | null
+  #tally: VoteTally
+  #timer: TimerHandle | null = null
+  #sends = 0
+  /** The peers whose rows a read still waits for, and the monotonic time at which it gives them up. */
+  #unheard = { peers: new Set<string>(), untilMs: 0 }
+
+  constructor(
+    context: CoordinatorContext,
+    motion: Motion,
+    resolve: (votes: VoteTally | null) => void
+  ) {
+    this.#context = context
+    this.#motion = motion
+    this.#resolve = resolve
+    this.#tally = this.#newTally()
+  }
+
+  send(): void {
+    const { selfId, cluster, ballots, peers, spares, clock, openReads } = this.#context
+    const { partition, deadlineMs, request, isWanted, onRow } = this.#motion
+    const leftMs = deadlineMs - clock.monotonic()
+    this.#timer = null
+    if (leftMs <= 0 || !isWanted()) return this.#end(null)
+    // Rule 13: votes of two ring epochs make no majority.
+    if (this.#tally.ring !== cluster.ring) this.#tally = this.#newTally()
+    const tally = this.#tally
+    const { unasked } = tally
+    if (unasked.length === 0) return this.#decide()
+    const others = unasked.filter((id) => id !== selfId)
+    const body = request(ballots.starts.encode(tally.replicas))
+    const channel = 'object' in body && body.object.length > smallMessageBytesMax ? 'bulk' : 'small'
+    const isFirstAccept = this.#sends++ === 0 && body.kind === 'accept'
+    const spare = isFirstAccept
+      ? spares.among(others, (isPrompt) => tally.isMajority(isPrompt))
+      : null
+    for (const id of unasked) tally.ask(id)
+    this.#noteWait(others)
+    const trace = this.#sampled
+    for (const id of others) {
+      const closeRead = onRow && openReads.open(id, clock.monotonic())
+      const done = (outcome: Outcome) => {
+        closeRead?.()
+        this.#onOutcome(tally, id, outcome)
+      }
+      const pace = id === spare ? lingering : prompt
+      peers.request(id, channel, body, leftMs, done, trace ? { ...pace, trace } : pace)
+    }
+    if (isFirstAccept) {
+      for (const id of tally.ring.pending(partition))
+        peers.request(id, channel, body, leftMs, () => {})
+    }
+    if (others.length < unasked.length) this.#voteHere(tally)
+  }
+
+  get #sampled(): Trace | undefined {
+    for (const { trace } of this.#motion.commands) if (trace?.span) return trace
+    return undefined
+  }
+
+  #noteWait(nodes: Trace['waitedFor']): void {
+    if (this.#resolve === null) return
+    for (const { trace } of this.#motion.commands) noteWait(trace, nodes)
+  }
+
+  #newTally(): VoteTally {
+    const { selfId, cluster, ballots, clock } = this.#context
+    const { partition, onRow } = this.#motion
+    const others = cluster.ring.replicas(partition).filter((id) => id !== selfId)
+    if (onRow) this.#unheard = { peers: new Set(others), untilMs: clock.monotonic() + reachMs }
+    return new VoteTally(cluster.ring, partition, (id) => ballots.starts.of(id))
+  }
+
+  #voteHere(tally: VoteTally): void {
+    const { ownVote } = this.#motion
+    const grant = () => {
+      // This node knows when it forgets a vote, so its start counter does not matter.
+      tally.grant(this.#context.selfId, Number.POSITIVE_INFINITY)
+      if (tally.decision === 'won') this.#noteWait(this.#context.selfId)
+      this.#decide()
+    }
+    if (ownVote === null) grant()
+    else traceDisk(this.#sampled, ownVote).then(grant, () => this.#end(null))
+  }
+
+  #onOutcome(tally: VoteTally, replica: string, outcome: Outcome): void {
+    if (reasonOf(outcome) === 'epoch')
+      this.#context.peers.gossipMetadata(replica, resend.maxMs, () => {})
+    if (reasonOf(outcome) === 'unreachable') this.#unheard.peers.delete(replica)
+    try {
+      if (outcome.kind === 'vote') this.#count(tally, replica, outcome)
+      else tally.abstain(replica)
+    } catch {
+      // The vote is malformed.
+      tally.abstain(replica)
+    }
+    if (tally.decision === 'won') this.#noteWait(replica)
+    this.#decide()
+  }
+
+  #count(tally: VoteTally, replica: string, vote: Body<'vote'>): void {
+    const { ballots } = this.#context
+    const { partition, onRow } = this.#motion
+    const start = ballots.starts.receive(tally.replicas, vote.starts, replica)
+    ballots.raisePromise(partition, vote.promise)
+    if (vote.refused) return tally.refuse(replica)
+    if (this.#resolve === null || tally !== this.#tally) return
+    onRow?.(replica, vote)
+    this.#unheard.peers.delete(replica)
+    if (vote.granted) tally.grant(replica, start)
+    else tally.abstain(replica)
+  }
+
+  /** Rule 2: a majority is not enough for a read, because its only copy of a write may be on a disk that has lost it. */
+  get #awaitsRow(): boolean {
+    const { clock, openReads } = this.#context
+    const { peers, untilMs } = this.#unheard
+    const nowMs = clock.monotonic()
+    return nowMs < untilMs && peers.values().some((id) => !openReads.isOverdue(id, nowMs))
+  }
+
+  #decide(): void {
+    const { cluster, timers, random } = this.#context
+    if (this.#resolve === null) return
+    if (!this.#motion.isWanted()) return this.#end(null)
+    const tally = this.#tally
+    if (tally.ring === cluster.ring) {
+      const { decision } = tally
+      if (decision === 'lost') return this.#end(null)
+      if (decision === 'won' && !this.#awaitsRow) return this.#end(tally)
+      if (decision === 'open' && tally.unasked.length === 0) return
+    }
+    this.#timer ??= timers.set(() => this.send(), backoffMs(this.#sends, resend, random))
+  }
+
+  #end(votes: VoteTally | null): void {
+    if (this.#timer !== null) this.#context.timers.clear(this.#timer)
+    this.#resolve?.(votes)
+    this.#resolve = null
+  }
+}

@@ -1,0 +1,48 @@
+import { concludeLone } from '../../repair/ingest/resurrection-rule.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { isLater } from '../../storage/versions/merge.ts'
+import { isLive, type Version } from '../../storage/versions/version.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+
+/** The version that each other replica has returned for a read, or null if it has no row. */
+export type FoundVersions = ReadonlyMap<string, Version | null>
+
+/**
+ * Returns the latest of the versions that a round has read, apart from resurrected ones, and stores it on this node. The result
+ * is `undecided` if the replicas cannot tell whether that version was deleted, or if this node's own row was resurrected.
+ */
+export async function latestVersion(
+  context: CoordinatorContext,
+  key: ObjectKey,
+  own: Version | null,
+  found: FoundVersions
+): Promise<Version | null | 'undecided'> {
+  const copies = [...found]
+    .flatMap(([holder, version]) => (version === null ? [] : { holder, version }))
+    .sort((a, b) => Number(isLater(b.version, a.version)) - Number(isLater(a.version, b.version)))
+  for (const { holder, version } of copies) {
+    if (own !== null && !isLater(version, own)) return own
+    const { kind } = await context.local.receive(key, [version], holder)
+    if (kind !== 'quarantined') return kind === 'taken' ? version : 'undecided'
+  }
+  if (own === null || !isLive(own, context.clock.now())) return own
+  return (await checkLoneValue(context, key, own, found)) ? own : 'undecided'
+}
+
+/** Rule 9 for a value that only the proposer has. Its row may have reverted after the others have collected the tombstone. */
+async function checkLoneValue(
+  { selfId, replicasOf, peerCheck, ingest }: CoordinatorContext,
+  key: ObjectKey,
+  { dot, acceptance }: Version,
+  found: FoundVersions
+): Promise<boolean> {
+  const voteOf = async (peer: string) => {
+    if (!found.has(peer)) return 'unknown'
+    const answer = await peerCheck.askOne(peer, key, [dot], acceptance?.ballot)
+    return answer?.votes[0] ?? 'unknown'
+  }
+  const peers = replicasOf(key).filter((id) => id !== selfId)
+  const conclusion = concludeLone(await Promise.all(peers.map(voteOf)))
+  if (conclusion === 'quarantine') await ingest.quarantine(key, [dot])
+  return conclusion === 'take'
+}

@@ -1,0 +1,68 @@
+import { writesPerTermMax } from '../../storage/versions/acceptance.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+
+/** A round takes no more commands than this, which bounds the revisions that it uses. */
+export const commandsPerRoundMax = 4096
+
+/**
+ * - `preparing`: no majority has promised the ballot yet.
+ * - `active`: rounds may start.
+ * - `resigning`: the rounds in flight may finish, and no other starts.
+ * - `ended`: no round may read or create a version.
+ */
+type TermState = 'preparing' | 'active' | 'resigning' | 'ended'
+
+/** The time during which this node proposes in one partition with one ballot. */
+export class Term {
+  readonly partition: number
+  /** The dots of its versions have this incarnation, so that their counters order them. */
+  readonly incarnation: string
+  state: TermState = 'preparing'
+  /** 0 until `chooseBallot`. */
+  ballot = 0
+  /** The number of revisions that it has used. */
+  writes = 0
+  readonly #context: CoordinatorContext
+  readonly #tenure: number
+
+  constructor(context: CoordinatorContext, partition: number) {
+    this.partition = partition
+    this.incarnation = context.store.dotGenerator.incarnation
+    this.#context = context
+    this.#tenure = context.ballots.tenureIn(partition)
+  }
+
+  /** Whether this node has been a voting replica since the term began. */
+  readonly hasVote = (): boolean => {
+    const { selfId, ballots, cluster } = this.#context
+    const { partition } = this
+    return (
+      ballots.tenureIn(partition) === this.#tenure &&
+      cluster.ring.replicas(partition).includes(selfId)
+    )
+  }
+
+  readonly lasts = (): boolean => {
+    const { ballots, store } = this.#context
+    return (
+      this.state !== 'ended' &&
+      (this.ballot === 0 || this.ballot === ballots.rowOf(this.partition).promise) &&
+      this.incarnation === store.dotGenerator.incarnation &&
+      this.writes + commandsPerRoundMax < writesPerTermMax &&
+      this.hasVote()
+    )
+  }
+
+  /** Whether a new term must take the next commands. The remaining revisions are for the rounds in flight. */
+  get isSpent(): boolean {
+    const isOfEarlierEra = this.ballot > 0 && this.ballot < this.#context.eras.current
+    return isOfEarlierEra || this.writes > 0.9 * writesPerTermMax
+  }
+
+  /** Takes a ballot above this node's promise, and promises it (rule 6). */
+  chooseBallot(): void {
+    const { ballots, eras } = this.#context
+    this.ballot = Math.max(ballots.rowOf(this.partition).promise + 1, eras.leastBallot())
+    ballots.raisePromise(this.partition, this.ballot)
+  }
+}

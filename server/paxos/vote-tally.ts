@@ -1,0 +1,67 @@
+import type { Ring } from '../../ring/ring.ts'
+import { isVotingMajority } from '../../ring/voting-majority.ts'
+
+type Answer =
+  | { readonly kind: 'asked' | 'refused' }
+  | { readonly kind: 'granted'; readonly start: number }
+
+/** Counts the votes on one request in one ring epoch. It never sends or waits. */
+export class VoteTally {
+  readonly ring: Ring
+  readonly replicas: readonly string[]
+  readonly #partition: number
+  readonly #startOf: (replica: string) => number
+  readonly #answers = new Map<string, Answer>()
+  #isRefused = false
+
+  /** `startOf` returns the latest start counter of a replica that this node knows. */
+  constructor(ring: Ring, partition: number, startOf: (replica: string) => number) {
+    this.ring = ring
+    this.replicas = ring.replicas(partition)
+    this.#partition = partition
+    this.#startOf = startOf
+  }
+
+  /** The replicas that have no open request, and whose answer could still change the outcome. */
+  get unasked(): string[] {
+    return this.replicas.filter((id) => {
+      const kind = this.#answers.get(id)?.kind
+      return kind !== 'asked' && kind !== 'refused' && !this.hasGranted(id)
+    })
+  }
+
+  /** Rule 12: a replica that has started again may have forgotten its vote. */
+  readonly hasGranted = (replica: string): boolean => {
+    const answer = this.#answers.get(replica)
+    return answer?.kind === 'granted' && answer.start >= this.#startOf(replica)
+  }
+
+  ask(replica: string): void {
+    this.#answers.set(replica, { kind: 'asked' })
+  }
+
+  grant(replica: string, start: number): void {
+    this.#answers.set(replica, { kind: 'granted', start })
+  }
+
+  refuse(replica: string): void {
+    this.#isRefused = true
+    this.#answers.set(replica, { kind: 'refused' })
+  }
+
+  /** The replica has not answered, or does not vote at present. */
+  abstain(replica: string): void {
+    this.#answers.delete(replica)
+  }
+
+  isMajority(passes: (replica: string) => boolean): boolean {
+    return isVotingMajority(this.ring, this.#partition, passes)
+  }
+
+  /** After a refusal, another proposer is at work, and only the open requests are worth waiting for. */
+  get decision(): 'won' | 'lost' | 'open' {
+    if (this.isMajority(this.hasGranted)) return 'won'
+    const mayGrant = (id: string) => this.hasGranted(id) || this.#answers.get(id)?.kind === 'asked'
+    return this.#isRefused && !this.isMajority(mayGrant) ? 'lost' : 'open'
+  }
+}

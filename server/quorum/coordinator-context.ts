@@ -1,0 +1,83 @@
+import type { RandomSource, Timers } from '../../core/ports.ts'
+import type { ClusterKeys } from '../../core/secrets.ts'
+import type { Tick } from '../../core/tick.ts'
+import type { Ballots } from '../../repair/consistent/ballots.ts'
+import type { Ingest } from '../../repair/ingest/ingest.ts'
+import type { PeerCheck } from '../../repair/ingest/peer-check.ts'
+import type { Standings } from '../../repair/partition-standing.ts'
+import type { CollectedDeletes } from '../../repair/tombstones/collected-deletes.ts'
+import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
+import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
+import type { BucketCounts } from '../../storage/counts/bucket-counts.ts'
+import type { HintStore } from '../../storage/hints/hint-store.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Store } from '../../storage/rows/store.ts'
+import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import type { ClusterClock } from '../cluster/cluster-clock.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { Eras } from '../cluster/eras.ts'
+import type { Config } from '../config/schema.ts'
+import type { Peers } from '../peers/peers.ts'
+import type { Relays } from '../peers/regions/send-via-relay.ts'
+import type { FullDisk } from '../process/full-disk.ts'
+import type { RequestMemory } from '../process/request-memory.ts'
+import type { LocalHints } from '../replica/local-hints.ts'
+import type { LocalReplica } from '../replica/local-replica.ts'
+import type { OpenReads } from './open-reads.ts'
+import type { Routes } from './routes.ts'
+import type { SlowPeers } from './slow-peers.ts'
+import type { SpareReplicas } from './spare-replicas.ts'
+
+/** The parts of a node that all its coordinators share. The functions answer from the current ring. */
+export interface CoordinatorContext {
+  readonly config: Config
+  readonly clock: ClusterClock
+  readonly timers: Timers
+  readonly tick: Tick
+  readonly random: RandomSource
+  readonly keys: ClusterKeys
+  readonly cluster: ClusterState
+  readonly eras: Eras
+  readonly peers: Peers
+  readonly relays: Relays
+  readonly memory: RequestMemory
+  readonly store: Store
+  readonly counts: BucketCounts
+  readonly local: LocalReplica
+  readonly ingest: Ingest
+  readonly standings: Standings
+  readonly ballots: Ballots
+  readonly peerCheck: PeerCheck
+  readonly watermarks: Watermarks
+  readonly collected: CollectedDeletes
+  /** Null if hinted handoff is off, which also turns off fallbacks. */
+  readonly hints: LocalHints | null
+  /** May still hold earlier hints when hinted handoff is off. */
+  readonly hintStore: HintStore
+  readonly remoteHints: RemoteHints
+  readonly metrics: {
+    readonly speculations: { inc(): void }
+    readonly staleReplicas: { inc(count: number): void }
+    readonly readRepairs: { inc(labels: { outcome: string }): void }
+  }
+  /** Whether this node accepts writes of this kind now. */
+  readonly accepts: (kind: WriteKind) => boolean
+  /** Null while this node's disk has room for values. */
+  readonly fullDisk: () => FullDisk | null
+  readonly selfId: string
+  readonly region: string
+  readonly routes: Routes
+  readonly slowPeers: SlowPeers
+  readonly openReads: OpenReads
+  readonly spares: SpareReplicas
+  readonly partitionOf: (key: ObjectKey) => number
+  readonly replicasOf: (key: ObjectKey) => readonly string[]
+  readonly regionOf: (node: string) => string
+  /** True for this node too. */
+  readonly isUp: (node: string) => boolean
+  /** A causal context with more entries than this is shortened to its heads. */
+  readonly contextEntriesMax: number
+}
+
+/** How often a request is retried after a ring epoch mismatch. */
+export const epochRetriesMax = 3

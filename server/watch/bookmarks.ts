@@ -1,0 +1,61 @@
+import { ByteReader, ByteWriter, noBytes } from '../../core/bytes.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+
+/** A moment in the life of a watching node's process. A cursor's bookmark is later than the reads of all its events. */
+export interface Bookmark {
+  /** Names the process by a part of its first incarnation, which is random. */
+  readonly run: number
+  readonly count: number
+}
+
+const rowName = 'watch-bookmarks'
+const storedRunsMax = 32
+const metRunsMax = 4096
+
+/**
+ * Issues and recognises the bookmarks of cursors. They reveal that all disks have gone back, which no node can tell from a restart.
+ * A bookmark holds if its node's disk still has it, or if a process that has met its run is still alive. See docs/internals/restores.md.
+ */
+export class Bookmarks {
+  readonly run: number
+  readonly #context: CoordinatorContext
+  /** The last count of each run of this node that has issued a bookmark, the oldest first. */
+  readonly #counts = new Map<number, number>()
+  readonly #met = new Set<number>()
+
+  constructor(context: CoordinatorContext) {
+    this.#context = context
+    this.run = Buffer.from(context.store.dotGenerator.incarnation, 'latin1').readUIntBE(0, 6)
+    const reader = new ByteReader(context.store.readMeta(rowName) ?? noBytes)
+    while (reader.remaining > 0) this.#counts.set(reader.varint(), reader.varint())
+  }
+
+  /** Resolves with a new bookmark once it is on disk. A bookmark that a full disk lacks can only expire a cursor needlessly. */
+  async issue(): Promise<Bookmark> {
+    const { store, accepts } = this.#context
+    const bookmark = { run: this.run, count: (this.#counts.get(this.run) ?? 0) + 1 }
+    this.#counts.set(bookmark.run, bookmark.count)
+    const writer = new ByteWriter()
+    for (const [run, count] of [...this.#counts].slice(-storedRunsMax))
+      writer.varint(run).varint(count)
+    try {
+      if (accepts('value')) await store.writeMeta(rowName, writer.finish())
+    } catch {
+      // The store reports its own failure, which stops the node.
+    }
+    return bookmark
+  }
+
+  /** Notes that this process is alive at the same time as a watching node's run. */
+  meet(run: number): void {
+    const [oldest = run] = this.#met
+    if (this.#met.add(run).size > metRunsMax) this.#met.delete(oldest)
+  }
+
+  knows({ run, count }: Bookmark): boolean {
+    const { cluster, selfId } = this.#context
+    // A node outside the ring holds no data, so it may outlive a restore.
+    if (!cluster.ring.memberIds.includes(selfId)) return false
+    return this.#met.has(run) || count <= (this.#counts.get(run) ?? 0)
+  }
+}

@@ -1,0 +1,404 @@
+import { noBytes } from '../../core/bytes.ts'
+import { AnnealError } from '../../core/errors.ts'
+import { keyText } from '../../core/key-text.ts'
+import {
+  descendsWatermark,
+  isAtOrBelow,
+  joinWatermarks
+} from '../../repair/tombstones/watermark-vector.ts'
+import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
+import { liveVersions, type Versions } from '../../storage/versions/version.ts'
+import type { KeyView, StableView } from '../data/data-request.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import { keyOf } from '../replica/object-key.ts'
+import { cursorExpired, encodeCursor, type WatchCursor } from './cursor.ts'
+import { SentKeys } from './sent-keys.ts'
+import type { StreamPage, StreamReads } from './stream-reads.ts'
+import { type Checkpoint, type Subscriptions, stopping, type Watcher } from './subscriptions.ts'
+import { bytesOf, type Topic, topicOf } from './topics.ts'
+import { Alarm, isTemporary, type WatchClient } from './watch-client.ts'
+
+/** `progress` carries only a newer cursor, and shows that the stream is alive. */
+export type WatchEvent =
+  | { readonly type: 'put'; readonly cursor: string; readonly key: string; readonly view: KeyView }
+  | { readonly type: 'delete'; readonly cursor: string; readonly key: string }
+  | { readonly type: 'synced' | 'progress'; readonly cursor: string }
+
+export interface StreamClient extends WatchClient {
+  /** Called once, when the stream is subscribed and its cursor is accepted. */
+  begin(): void
+  /** Queues an event. It may throw to end the stream. */
+  send(event: WatchEvent): void
+  /** Resolves when the client can take more events. Rejects if it is too slow. */
+  drained(): Promise<void>
+}
+
+export interface StreamRequest {
+  readonly bucket: string
+  readonly prefix: string
+  /** The cursor of an earlier event, or how to start without one. */
+  readonly from: { readonly cursor: string } | 'present' | 'now'
+  readonly client: StreamClient
+}
+
+export interface StreamParts {
+  readonly context: CoordinatorContext
+  readonly subscriptions: Subscriptions
+  readonly reads: StreamReads
+  /** How many sent keys a stream may remember now. */
+  readonly sentKeysMax: () => number
+}
+
+/** A stream with more changed keys waiting drops them, and scans instead. */
+const pendingBytesMax = 1024 * 1024
+const pendingKeyBytes = 64
+const retriesMax = 4096
+/** A stream ends if a key or a page cannot be read for this long. */
+const failingMsMax = 30_000
+const retryMsMin = 25
+const retryMsMax = 2000
+const progressMs = 15_000
+/** The most keys that are read at once. After larger values than `waveBytes`, the stream starts again with one. */
+const waveKeysMax = 32
+const waveBytes = 256 * 1024
+
+/**
+ * One client's stream of the changes under a prefix. A single loop scans, reads and sends, so the reads of a key never
+ * overlap. Keys are latin1 strings here. See docs/internals/watch.md.
+ */
+export class PrefixStream implements Watcher {
+  readonly topic: Topic
+  readonly #parts: StreamParts
+  readonly #request: StreamRequest
+  readonly #bucket: Buffer
+  readonly #alarm: Alarm
+  readonly #sent: SentKeys
+  /** The keys that must be read again, each with the monotonic time since which its reads have failed. */
+  readonly #retries = new Map<string, number>()
+  #pending = new Set<string>()
+  #pendingBytes = 0
+  #cursor: WatchCursor
+  #cursorText: string | null = null
+  /** Becomes the cursor once the pending keys are sent. */
+  #checkpoint: Checkpoint | null = null
+  #hasBegun = false
+  #needsScan = false
+  /** The client holds no state yet, so it needs no deletes. */
+  #isFirstScan: boolean
+  #waveKeys = 1
+  #retryMs = retryMsMin
+  #retryAtMs = 0
+  #sentAtMs = 0
+
+  /** Without a cursor of the client, `start` names the bucket's generation, and `run` fills in the rest. */
+  constructor(parts: StreamParts, request: StreamRequest, start: WatchCursor) {
+    this.#parts = parts
+    this.#request = request
+    this.#cursor = start
+    this.#bucket = storedBucket(request.bucket, start.generation)
+    this.topic = topicOf('prefix', this.#bucket, Buffer.from(request.prefix))
+    this.#alarm = new Alarm(parts.context.timers, request.client)
+    this.#sent = new SentKeys(modeOf({ bucket: this.#bucket }))
+    this.#isFirstScan = request.from === 'present'
+  }
+
+  /**
+   * Runs the stream until it fails, which includes a disconnect. Errors: `cursor_expired`; `not_ready` if the node stops;
+   * `quorum_unavailable` if it is cut off; `overloaded`; those of reads, listings and the client.
+   */
+  async run(): Promise<never> {
+    const { subscriptions, context } = this.#parts
+    const { from, client } = this.#request
+    subscriptions.add(this)
+    try {
+      if (typeof from === 'object') await this.#checkResume()
+      const start = await this.#beginRead()
+      await this.#renewBookmark()
+      if (typeof from === 'string') {
+        this.#advance(start, from === 'present' ? Buffer.from(noBytes) : null)
+      }
+      this.#check()
+      this.#hasBegun = true
+      client.begin()
+      if (from !== 'now') await this.#scan(start)
+      this.#send({ type: 'synced', cursor: this.#encodedCursor() })
+      for (;;) {
+        const dueMs = this.#retries.size > 0 ? this.#retryAtMs : this.#sentAtMs + progressMs
+        await this.#alarm.sleep(Math.max(1, dueMs - context.clock.monotonic()))
+        await this.#catchUp()
+      }
+    } finally {
+      subscriptions.delete(this)
+    }
+  }
+
+  onNotice(key: string): void {
+    if (this.#pending.has(key)) return
+    this.#pending.add(key)
+    this.#pendingBytes += key.length + pendingKeyBytes
+    this.#alarm.raise()
+    if (this.#pendingBytes <= pendingBytesMax) return
+    this.#takePending()
+    this.onGap()
+  }
+
+  onGap(): void {
+    this.#needsScan = true
+    this.#alarm.raise()
+  }
+
+  onRound(checkpoint: Checkpoint | null): void {
+    for (const key of this.#sent.takeExpired(this.#parts.context.clock.now())) this.onNotice(key)
+    if (checkpoint !== null) this.#adopt(checkpoint)
+    try {
+      // A resumed stream may begin with a generation that this node has yet to learn.
+      if (this.#hasBegun) this.#check()
+    } catch (thrown) {
+      this.#alarm.end(thrown)
+    }
+  }
+
+  onCutOff(error: AnnealError): void {
+    this.#alarm.end(error)
+  }
+
+  onStop(): void {
+    this.#alarm.end(stopping(this.#parts.context.selfId))
+  }
+
+  /** An idle stream moves only the time of its cursor and sleeps on, because a node may have thousands of them. */
+  #adopt(checkpoint: Checkpoint): void {
+    const isIdle = this.#alarm.isAsleep && this.#retries.size === 0
+    if (isIdle && descendsWatermark(this.#cursor.watermark, checkpoint.watermark))
+      return this.#advance(checkpoint, null)
+    this.#checkpoint = checkpoint
+    this.#alarm.raise()
+  }
+
+  /** Sends what has changed since the last call, and moves the cursor if nothing is left over. */
+  async #catchUp(): Promise<void> {
+    const { clock } = this.#parts.context
+    const { watermark } = this.#cursor
+    if (this.#needsScan) await this.#scan(await this.#beginRead())
+    const checkpoint = this.#needsScan ? null : this.#checkpoint
+    this.#checkpoint = null
+    const keys = this.#takePending()
+    if (clock.monotonic() >= this.#retryAtMs) for (const key of this.#retries.keys()) keys.add(key)
+    await this.#deliver([...keys])
+    if (checkpoint !== null && this.#retries.size === 0) this.#advance(checkpoint, null)
+    const isQuiet = clock.monotonic() - this.#sentAtMs >= progressMs
+    if (isQuiet || this.#cursor.watermark !== watermark) {
+      this.#send({ type: 'progress', cursor: this.#encodedCursor() })
+      await this.#request.client.drained()
+    }
+  }
+
+  /** Returns the checkpoint that a complete scan from now on will reach. */
+  async #beginRead(): Promise<Checkpoint> {
+    const { subscriptions, context } = this.#parts
+    const watermark = await subscriptions.round()
+    this.#needsScan = false
+    subscriptions.beginRead(this)
+    return { watermark, timeMs: context.clock.now() }
+  }
+
+  /** Sends the keys that have changed since the cursor, and the present keys that the client still lacks. */
+  async #scan(start: Checkpoint): Promise<void> {
+    const { reads, context } = this.#parts
+    const prefix = Buffer.from(this.#request.prefix)
+    let after: Buffer | null = null
+    do {
+      const previous: Buffer | null = after
+      const page: StreamPage = await this.#persist(() => reads.page(this.#bucket, prefix, previous))
+      const nowMs = context.clock.now()
+      const wanted = page.entries.filter(({ key, versions }) => {
+        const isPresent = this.#isOwed(key) && liveVersions(versions, nowMs).length > 0
+        return isPresent || (!this.#isFirstScan && this.#isAfterCursor(versions))
+      })
+      await this.#deliverAll(wanted.map(({ key }) => key.toString('latin1')))
+      after = page.last
+      if (after !== null && this.#isOwed(after)) this.#advance(this.#cursor, after)
+    } while (after !== null)
+    // A tombstone that was collected during the scan has left no entry.
+    if (!this.#isFirstScan) await this.#persist(() => this.#checkCursor())
+    this.#isFirstScan = false
+    this.#advance(start, null)
+  }
+
+  /** Like `deliver`, but returns only when no key waits for another read. */
+  async #deliverAll(keys: readonly string[]): Promise<void> {
+    await this.#deliver(keys)
+    while (this.#retries.size > 0) {
+      await this.#pause(this.#retryMs)
+      await this.#deliver([...this.#retries.keys()])
+    }
+  }
+
+  /** Reads the keys and sends their events. A key whose state is not certain yet joins the retries. */
+  async #deliver(keys: readonly string[]): Promise<void> {
+    const { reads, context, sentKeysMax } = this.#parts
+    for (let at = 0; at < keys.length; ) {
+      const wave = keys.slice(at, at + this.#waveKeys)
+      at += wave.length
+      // Fallbacks lack the older writes, so only a stream that remembers all its events can use their answers.
+      const sloppy = context.config.replication.sloppy && this.#sent.isComplete
+      const read = (key: string) => reads.read(keyOf(this.#bucket, bytesOf(key)), sloppy)
+      const results = await Promise.allSettled(wave.map(read))
+      await this.#renewBookmark()
+      this.#check()
+      const bytes = wave.reduce((sum, key, i) => sum + this.#handle(key, results[i]), 0)
+      results.length = 0
+      this.#waveKeys = bytes > waveBytes ? 1 : Math.min(2 * wave.length, waveKeysMax)
+      this.#sent.trim(sentKeysMax(), this.#retries)
+      await this.#request.client.drained()
+    }
+    const nowMs = context.clock.monotonic()
+    if (this.#retries.size === 0) this.#retryMs = retryMsMin
+    else if (nowMs >= this.#retryAtMs) {
+      this.#retryAtMs = nowMs + this.#retryMs
+      this.#retryMs = Math.min(2 * this.#retryMs, retryMsMax)
+    }
+  }
+
+  /** Sends the event for one read, if it needs one. Returns the size of the values that were read. */
+  #handle(key: string, result: PromiseSettledResult<StableView> | undefined): number {
+    if (result?.status !== 'fulfilled') return this.#retry(key, result?.reason)
+    const { view, versions, isSloppy } = result.value
+    const nowMs = this.#parts.context.clock.now()
+    const goesBack = this.#sent.goesBack(key, versions, nowMs)
+    if (isSloppy) this.#retry(key, null)
+    else if (goesBack) this.#retry(key, cursorExpired('the replicas no longer hold a sent change'))
+    else this.#retries.delete(key)
+    if (goesBack || (isSloppy && versions.length === 0)) return 0
+    const sentEtag = this.#sent.etagOf(key)
+    const isOld = versions.length > 0 && !this.#isAfterCursor(versions)
+    if (sentEtag === undefined && isOld && !this.#isOwed(bytesOf(key))) return 0
+    this.#sent.note(key, result.value, this.#cursor.watermark, nowMs)
+    if (sentEtag === view.etag) return 0
+    this.#stayBeforeExpiry(versions, nowMs)
+    const [name, cursor] = [keyText(bytesOf(key)), this.#encodedCursor()]
+    if (view.state === 'found') this.#send({ type: 'put', cursor, key: name, view })
+    else if (!this.#isFirstScan || sentEtag) this.#send({ type: 'delete', cursor, key: name })
+    return view.siblings.reduce((sum, { size }) => sum + size, 0)
+  }
+
+  /** Schedules another read of the key. Throws the failure if it has lasted too long. Null is a read that fallbacks answered. */
+  #retry(key: string, failure: unknown): 0 {
+    const nowMs = this.#parts.context.clock.monotonic()
+    const sinceMs = failure === null ? nowMs : (this.#retries.get(key) ?? nowMs)
+    const mayPass = isTemporary(failure) || isExpiry(failure) || failure === null
+    if (!mayPass || nowMs - sinceMs > failingMsMax) throw failure
+    if (this.#retries.set(key, sinceMs).size <= retriesMax) return 0
+    const message = `more than ${retriesMax} changed keys have no quorum of replicas; resume the watch later`
+    throw new AnnealError('quorum_unavailable', message)
+  }
+
+  /** Repeats a request until it succeeds, or has failed for too long. */
+  async #persist<T>(request: () => Promise<T>): Promise<T> {
+    const { clock } = this.#parts.context
+    const startedMs = clock.monotonic()
+    for (let delayMs = retryMsMin; ; delayMs = Math.min(2 * delayMs, retryMsMax)) {
+      try {
+        this.#check()
+        return await request()
+      } catch (thrown) {
+        this.#check()
+        if (!isTemporary(thrown) || clock.monotonic() - startedMs > failingMsMax) throw thrown
+      }
+      await this.#pause(delayMs)
+    }
+  }
+
+  #pause(delayMs: number): Promise<void> {
+    return new Promise((resume) => this.#parts.context.timers.set(resume, delayMs))
+  }
+
+  /** Whether the key is among the present keys that the client still lacks. */
+  #isOwed(key: Buffer): boolean {
+    const { presentAfter } = this.#cursor
+    return presentAfter !== null && key.compare(presentAfter) > 0
+  }
+
+  /** An expired value keeps its dot, so the time of the cursor decides whether the client knows of the expiry. */
+  #isAfterCursor(versions: Versions): boolean {
+    const { watermark, timeMs } = this.#cursor
+    const nowMs = this.#parts.context.clock.now()
+    return versions.some(
+      (version) =>
+        !isAtOrBelow(watermark, version.dot) ||
+        (version.expiresAtMs > timeMs && (version.tombstone || version.expiresAtMs <= nowMs))
+    )
+  }
+
+  /** Errors: those of `checkCursor`. */
+  async #checkResume(): Promise<void> {
+    await this.#checkCursor()
+    if (await this.#parts.reads.isKnown(this.#cursor.bookmark)) return
+    throw cursorExpired('the cluster may have been restored to a state before its cursor')
+  }
+
+  async #renewBookmark(): Promise<void> {
+    const bookmark = await this.#parts.reads.bookmark()
+    this.#cursor = { ...this.#cursor, bookmark }
+    this.#cursorText = null
+  }
+
+  /** Errors: `cursor_expired`; `quorum_unavailable` if too few nodes can tell what they have collected. */
+  async #checkCursor(): Promise<void> {
+    const { reads, context } = this.#parts
+    await reads.fetchRecords()
+    this.#check()
+    const { watermark, timeMs } = this.#cursor
+    if (!context.collected.hasAnyAfter(this.#bucket, watermark, timeMs)) return
+    throw cursorExpired('a delete after its cursor may have been collected')
+  }
+
+  /** Throws if the stream must end. */
+  #check(): void {
+    const { bucket, client } = this.#request
+    this.#alarm.check()
+    client.checkAccess()
+    if (this.#parts.context.eras.of(bucket) !== this.#cursor.era)
+      throw cursorExpired('the data was restored')
+    const generation = this.#parts.context.cluster.generationOf(bucket)
+    if (compareGenerations(generation, this.#cursor.generation) === 0) return
+    throw cursorExpired('the bucket was dropped or has a new type')
+  }
+
+  #advance(reached: Checkpoint, presentAfter: Buffer | null): void {
+    const watermark = joinWatermarks(this.#cursor.watermark, reached.watermark)
+    const timeMs = Math.max(this.#cursor.timeMs, reached.timeMs)
+    this.#cursor = { ...this.#cursor, watermark, timeMs, presentAfter }
+    this.#cursorText = null
+  }
+
+  /** A node with a faster clock may have moved the cursor past the expiry of a value that this node is about to send. */
+  #stayBeforeExpiry(versions: Versions, nowMs: number): void {
+    for (const { expiresAtMs } of liveVersions(versions, nowMs)) {
+      if (expiresAtMs <= nowMs || expiresAtMs > this.#cursor.timeMs) continue
+      this.#cursor = { ...this.#cursor, timeMs: expiresAtMs - 1 }
+      this.#cursorText = null
+    }
+  }
+
+  #encodedCursor(): string {
+    this.#cursorText ??= encodeCursor(this.#parts.context, this.#request, this.#cursor)
+    return this.#cursorText
+  }
+
+  #takePending(): Set<string> {
+    const keys = this.#pending
+    this.#pending = new Set()
+    this.#pendingBytes = 0
+    return keys
+  }
+
+  #send(event: WatchEvent): void {
+    this.#sentAtMs = this.#parts.context.clock.monotonic()
+    this.#request.client.send(event)
+  }
+}
+
+function isExpiry(failure: unknown): boolean {
+  return failure instanceof AnnealError && failure.code === 'cursor_expired'
+}

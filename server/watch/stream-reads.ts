@@ -1,0 +1,135 @@
+import { AnnealError } from '../../core/errors.ts'
+import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { StableView } from '../data/data-request.ts'
+import type { Requests } from '../data/open-requests.ts'
+import { spread } from '../peers/spread-records.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { Bookmark } from './bookmarks.ts'
+import { type Subscriptions, watchQuorum } from './subscriptions.ts'
+
+export type StreamPage = Awaited<ReturnType<Requests['listings']['page']>>
+
+const pageKeys = 256
+const concurrentReads = 128
+const concurrentPages = 4
+const recordsTimeoutMs = 2000
+
+/**
+ * The requests that streams make of the replicas. Streams hold no admission slot, so this class limits their work, and
+ * streams that need the same thing at the same time share one request.
+ */
+export class StreamReads {
+  readonly #context: CoordinatorContext
+  readonly #requests: Pick<Requests, 'data' | 'listings'>
+  readonly #subscriptions: Subscriptions
+  readonly #reads
+  readonly #pages
+  readonly #fetches
+  readonly #bookmarks
+
+  constructor(
+    context: CoordinatorContext,
+    requests: Pick<Requests, 'data' | 'listings'>,
+    subscriptions: Subscriptions
+  ) {
+    this.#context = context
+    this.#requests = requests
+    this.#subscriptions = subscriptions
+    this.#reads = new SharedWork<StableView>(concurrentReads)
+    this.#pages = new SharedWork<StreamPage>(concurrentPages)
+    this.#fetches = new SharedWork<void>(1)
+    this.#bookmarks = new SharedWork<Bookmark>(1)
+  }
+
+  /** Errors: as `DataService.getStable`. */
+  read(key: ObjectKey, sloppy: boolean): Promise<StableView> {
+    return this.#reads.run(`${sloppy} ${key.id}`, () =>
+      this.#requests.data.getStable(key, watchQuorum, sloppy)
+    )
+  }
+
+  /** Lists the keys that follow `after`, with the headers of all their versions. Errors: those of a listing. */
+  page(bucket: Buffer, prefix: Buffer, after: Buffer | null): Promise<StreamPage> {
+    const name = JSON.stringify([bucket, prefix, after].map((bytes) => bytes?.toString('latin1')))
+    const all = keysWithPrefix(bucket, prefix)
+    return this.#pages.run(name, () =>
+      this.#requests.listings.page({
+        range: after === null ? all : keysAfter(all, after),
+        limit: pageKeys,
+        r: watchQuorum,
+        sloppy: false,
+        timeoutMs: this.#context.config.http.defaultTimeoutMs,
+        withDead: true
+      })
+    )
+  }
+
+  /** Resolves with a bookmark that was issued after this call. */
+  bookmark(): Promise<Bookmark> {
+    return this.#bookmarks.run('', () => this.#subscriptions.bookmarks.issue())
+  }
+
+  /** Whether a reachable member knows the bookmark. */
+  async isKnown(bookmark: Bookmark): Promise<boolean> {
+    const { cluster, peers } = this.#context
+    if (this.#subscriptions.bookmarks.knows(bookmark)) return true
+    const request = { kind: 'checkBookmark', ...bookmark } as const
+    const answers = await Promise.all(
+      cluster.others.map(({ id }) => peers.ask(id, 'small', request, recordsTimeoutMs))
+    )
+    return answers.some((answer) => answer.kind === 'bookmarkChecked' && answer.isKnown)
+  }
+
+  /**
+   * Fetches the gossiped table from a quorum of every partition, for its generations and its collected deletes.
+   *
+   * Errors: `quorum_unavailable`.
+   */
+  fetchRecords(): Promise<void> {
+    return this.#fetches.run('', async () => {
+      const context = this.#context
+      const { unreached } = await spread(context, [], { until: 'all', timeoutMs: recordsTimeoutMs })
+      const reached = context.cluster.ring.memberIds.filter((id) => !unreached.includes(id))
+      if (this.#subscriptions.isQuorum(reached)) return
+      const message = `cannot tell whether the cursor has expired: ${unreached.join(', ')} did not answer; retry later`
+      throw new AnnealError('quorum_unavailable', message)
+    })
+  }
+}
+
+/**
+ * Runs a bounded number of tasks at once, in the order of their arrival. Callers share a task of the same name only until
+ * it starts, so no caller gets a result from before its call.
+ */
+class SharedWork<Result> {
+  readonly #waiting = new Map<string, { start: () => void; result: Promise<Result> }>()
+  #free: number
+
+  constructor(concurrency: number) {
+    this.#free = concurrency
+  }
+
+  run(name: string, task: () => Promise<Result>): Promise<Result> {
+    const waiting = this.#waiting.get(name)
+    if (waiting !== undefined) return waiting.result
+    const turn = Promise.withResolvers<void>()
+    const result = turn.promise.then(task).finally(() => {
+      this.#free++
+      this.#startNext()
+    })
+    this.#waiting.set(name, { start: turn.resolve, result })
+    // The other streams that the same notice has woken call before this runs.
+    queueMicrotask(() => this.#startNext())
+    return result
+  }
+
+  #startNext(): void {
+    for (const [name, { start }] of this.#waiting) {
+      if (this.#free === 0) return
+      this.#free--
+      this.#waiting.delete(name)
+      start()
+    }
+  }
+}

@@ -1,0 +1,106 @@
+import { asBuffer } from '../../core/bytes.ts'
+import { DecodeError } from '../../core/errors.ts'
+import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
+
+/**
+ * A *path* names a key in all generations of its bucket: the length of the bucket's name in two bytes, the name, and the
+ * key. A *topic* is what a watcher follows: `k` and the path of one key, or `p` and the path of a prefix. Both are latin1
+ * strings here, and bytes in peer messages.
+ */
+export type Path = string
+export type Topic = string
+
+export function pathOf(bucket: Uint8Array, key: Uint8Array): Path {
+  const name = asBuffer(nameBytesOf(bucket))
+  const length = String.fromCharCode(name.length >> 8, name.length & 0xff)
+  return length + name.toString('latin1') + asBuffer(key).toString('latin1')
+}
+
+/** Returns the key in a path, as a latin1 string. */
+export function keyIn(path: Path): string {
+  return path.slice(2 + (path.charCodeAt(0) << 8) + path.charCodeAt(1))
+}
+
+export function topicOf(kind: 'key' | 'prefix', bucket: Uint8Array, key: Uint8Array): Topic {
+  return (kind === 'key' ? 'k' : 'p') + pathOf(bucket, key)
+}
+
+/** Errors: DecodeError. */
+export function decodeTopic(bytes: Uint8Array): Topic {
+  const topic = asBuffer(bytes).toString('latin1')
+  if (!/^[kp]../s.test(topic)) throw new DecodeError('a topic is malformed')
+  return topic
+}
+
+/** The size at which a list of topics or paths continues in the next message. */
+const messageBytes = 16 * 1024
+
+/** Splits topics or paths into lists that each fit into a small peer message. */
+export function* inMessages(texts: Iterable<string>): Generator<string[]> {
+  let [list, bytes] = [[] as string[], 0]
+  for (const text of texts) {
+    list.push(text)
+    bytes += text.length + 4
+    if (bytes < messageBytes) continue
+    yield list
+    list = []
+    bytes = 0
+  }
+  if (list.length > 0) yield list
+}
+
+export function bytesOf(text: string): Buffer {
+  return Buffer.from(text, 'latin1')
+}
+
+/** Finds the followers of a key. A lookup costs one probe for the key, and one for each length that a prefix has. */
+export class TopicIndex<Follower> {
+  readonly #followers = new Map<Topic, Set<Follower>>()
+  /** The number of prefix topics, by the length of their path. */
+  readonly #prefixLengths = new Map<number, number>()
+
+  get isEmpty(): boolean {
+    return this.#followers.size === 0
+  }
+
+  get topics(): Iterable<Topic> {
+    return this.#followers.keys()
+  }
+
+  has(topic: Topic): boolean {
+    return this.#followers.has(topic)
+  }
+
+  followersOf(topic: Topic): Iterable<Follower> {
+    return this.#followers.get(topic) ?? []
+  }
+
+  add(topic: Topic, follower: Follower): void {
+    const followers = this.#followers.get(topic) ?? new Set()
+    if (followers.size === 0) this.#countPrefix(topic, 1)
+    this.#followers.set(topic, followers.add(follower))
+  }
+
+  delete(topic: Topic, follower: Follower): void {
+    const followers = this.#followers.get(topic)
+    if (!followers?.delete(follower) || followers.size > 0) return
+    this.#followers.delete(topic)
+    this.#countPrefix(topic, -1)
+  }
+
+  /** Calls `visit` once for each topic of a follower that includes the key. */
+  match(path: Path, visit: (follower: Follower) => void): void {
+    this.#followers.get(`k${path}`)?.forEach(visit)
+    for (const length of this.#prefixLengths.keys()) {
+      if (length <= path.length) this.#followers.get(`p${path.slice(0, length)}`)?.forEach(visit)
+    }
+  }
+
+  #countPrefix(topic: Topic, change: number): void {
+    if (!topic.startsWith('p')) return
+    const length = topic.length - 1
+    const count = (this.#prefixLengths.get(length) ?? 0) + change
+    if (count === 0) this.#prefixLengths.delete(length)
+    else this.#prefixLengths.set(length, count)
+  }
+}

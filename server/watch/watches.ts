@@ -1,0 +1,80 @@
+import { AnnealError } from '../../core/errors.ts'
+import { noWatermark } from '../../repair/tombstones/watermark-vector.ts'
+import type { Requests } from '../data/open-requests.ts'
+import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import { decodeCursor } from './cursor.ts'
+import { KeyWait, type WaitRequest, type WaitResult } from './key-wait.ts'
+import { PrefixStream, type StreamParts, type StreamRequest } from './prefix-stream.ts'
+import { StreamReads } from './stream-reads.ts'
+import { Subscriptions } from './subscriptions.ts'
+
+/** The streams of a node remember this many sent keys together, but each at least `sentKeysMin`. */
+const sentKeysMax = 32_768
+const sentKeysMin = 16
+
+/** The entry point of waiting gets and of streams, whatever their protocol. */
+export class Watches {
+  /** The watches in progress. */
+  readonly counts = { key: 0, prefix: 0 }
+  readonly subscriptions: Subscriptions
+  readonly #context: CoordinatorContext
+  readonly #data: Requests['data']
+  readonly #streamParts: StreamParts
+
+  /** `expiredBeforeMs` is that of this node's `Collection`. */
+  constructor(context: CoordinatorContext, requests: Requests, expiredBeforeMs: () => number) {
+    const subscriptions = new Subscriptions(context, expiredBeforeMs)
+    this.subscriptions = subscriptions
+    this.#context = context
+    this.#data = requests.data
+    this.#streamParts = {
+      context,
+      subscriptions,
+      reads: new StreamReads(context, requests, subscriptions),
+      sentKeysMax: () => Math.max(sentKeysMin, sentKeysMax / this.counts.prefix)
+    }
+  }
+
+  /** Waits until a key is in the awaited state, or the time has run out. Errors: as `KeyWait`. */
+  waitForKey(request: WaitRequest): Promise<WaitResult> {
+    const { subscriptions } = this
+    return this.#counted('key', () =>
+      new KeyWait(this.#context, this.#data, subscriptions, request).run()
+    )
+  }
+
+  /** Streams the changes under a prefix. Errors: `bad_key`, `bad_parameter`, and those of `PrefixStream.run`. */
+  stream(request: StreamRequest): Promise<never> {
+    return this.#counted('prefix', () => {
+      const { bucket, prefix, from } = request
+      const { cluster, config, eras } = this.#context
+      this.#data.checkName('bucket', bucket)
+      if (Buffer.byteLength(prefix) > config.limits.maxKeyBytes) {
+        const message = `the prefix is longer than a key may be: use at most ${config.limits.maxKeyBytes} bytes`
+        throw new AnnealError('bad_parameter', message, { parameter: 'prefix' })
+      }
+      const generation = cluster.generationOf(bucket)
+      const start =
+        typeof from === 'object'
+          ? decodeCursor(this.#context, request, from.cursor)
+          : {
+              generation,
+              era: eras.of(bucket),
+              bookmark: { run: 0, count: 0 },
+              watermark: noWatermark,
+              timeMs: 0,
+              presentAfter: null
+            }
+      return new PrefixStream(this.#streamParts, request, start).run()
+    })
+  }
+
+  async #counted<T>(kind: 'key' | 'prefix', run: () => Promise<T>): Promise<T> {
+    this.counts[kind]++
+    try {
+      return await run()
+    } finally {
+      this.counts[kind]--
+    }
+  }
+}

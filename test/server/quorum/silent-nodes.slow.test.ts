@@ -1,0 +1,150 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import { partitionOf } from '../../../ring/ring-position.ts'
+import { changeBucket } from '../../../server/data/change-bucket.ts'
+import type { Node } from '../../../server/node/node.ts'
+import { failuresWhileSilent, silences } from '../../sim/faults/silent-node.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
+import type { SimNode } from '../../sim/world/sim-node.ts'
+
+const putOf = (text: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(text) })
+const nodeOf = (host: SimNode | undefined) => host?.node ?? assert.fail('the node is down')
+
+/** Starts five nodes. `first` is the replica of b/k to which `outsider` forwards writes. */
+async function fiveNodes(settings: readonly string[] = []) {
+  const cluster = new SimCluster({ seed: 1, nodes: 5, partitions: 8, settings })
+  assert.ok(await cluster.start())
+  await cluster.time.advance(3000)
+  const { data, cluster: state, store } = cluster.nodeAt(0)
+  await cluster.settle(data.get('b', 'k', { r: 'all' }))
+  await cluster.settle(store.written())
+  const key = data.checkKey('b', 'k')
+  const ids = state.ring.replicas(partitionOf(key.ringPosition, cluster.partitions))
+  const replicas = ids.flatMap((id) => cluster.nodes.filter((node) => node.id === id))
+  const [first = assert.fail()] = replicas
+  const outsider = nodeOf(cluster.nodes.find((node) => !replicas.includes(node)))
+  const others = cluster.nodes.filter((node) => node !== first)
+  const values = async () => {
+    const { siblings } = await cluster.settle(outsider.data.get('b', 'k', { r: 'all' }))
+    return siblings.map(({ value }) => String(value))
+  }
+  return { cluster, key, replicas, first, others, outsider, values }
+}
+
+/** Injects a fault when the node has its first stamp, just before it sends the write. */
+function afterStamp({ peers }: Node, fault: () => void): void {
+  const request = peers.request.bind(peers)
+  peers.request = (to, channel, body, ...rest) => {
+    if (body.kind === 'coordinate' && !body.onlyStamp) {
+      peers.request = request
+      fault()
+    }
+    request(to, channel, body, ...rest)
+  }
+}
+
+for (const fault of ['pause', 'crash'] as const) {
+  it(`a write succeeds after a ${fault} of the replica that has stamped it`, async () => {
+    const { cluster, first, outsider, values } = await fiveNodes()
+    afterStamp(outsider, () => first[fault]())
+    await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
+    first.resume()
+    void first.start()
+    await cluster.time.advance(10_000)
+    assert.deepEqual(await values(), ['one'])
+  })
+}
+
+describe('no request through the other nodes fails while one node', () => {
+  for (const [what, silence] of Object.entries(silences)) {
+    it(what, async () => {
+      const { cluster, first } = await fiveNodes()
+      assert.deepEqual(await failuresWhileSilent(cluster, first, silence, 35), [])
+    })
+  }
+})
+
+describe('a write whose first coordinator stores it and cannot say so', () => {
+  async function writeTwice(
+    settings: readonly string[] = [],
+    type: 'siblings' | 'lww' = 'siblings'
+  ) {
+    const nodes = await fiveNodes(settings)
+    const { cluster, first, others, outsider } = nodes
+    const properties = { type, ttlSeconds: null, r: null, w: null }
+    await cluster.settle(changeBucket(outsider, 'b', properties))
+    await cluster.time.advance(100)
+    const key = outsider.data.checkKey('b', 'k')
+    afterStamp(outsider, () => {
+      for (const { id } of others) cluster.network.cutOneWay(first.id, id)
+      for (const { id } of nodes.replicas.slice(1)) cluster.network.cutOneWay(id, first.id)
+    })
+    const receipt = await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
+    assert.notEqual(receipt.coordinator, first.id)
+    assert.notEqual(
+      atOnce(() => nodeOf(first).store.read(key)),
+      null
+    )
+    const heal = async (ms = 10_000) => {
+      cluster.network.healAll()
+      await cluster.time.advance(ms)
+    }
+    return { ...nodes, key, receipt, heal }
+  }
+
+  for (const type of ['siblings', 'lww'] as const) {
+    it(`shows once, with the ETag of its receipt, in a bucket with ${type}`, async () => {
+      const { cluster, outsider, receipt, heal } = await writeTwice([], type)
+      await heal()
+      const read = { r: 'all', context: receipt.context } as const
+      assert.equal((await cluster.settle(outsider.data.get('b', 'k', read))).etag, receipt.etag)
+    })
+
+    it(`does not return after it was overwritten, in a bucket with ${type}`, async () => {
+      const { cluster, outsider, receipt, heal, values } = await writeTwice([], type)
+      await cluster.settle(
+        outsider.data.put('b', 'k', { ...putOf('two'), context: receipt.context })
+      )
+      await heal()
+      assert.deepEqual(await values(), ['two'])
+    })
+  }
+
+  it('is overwritten through the first coordinator, which has only its own copy', async () => {
+    const { cluster, first, others, receipt, heal, values } = await writeTwice([
+      'hints.enabled=false'
+    ])
+    for (const { id } of others) cluster.network.cutOneWay(id, first.id)
+    const put = { ...putOf('two'), context: receipt.context, w: 1 }
+    await cluster.settle(nodeOf(first).data.put('b', 'k', put))
+    await heal()
+    assert.deepEqual(await values(), ['two'])
+  })
+
+  it('does not return after it was deleted, and is collected with the tombstone', async () => {
+    const settings = ['tombstones.graceMs=0', 'repair.intervalMs=2000']
+    const { cluster, outsider, replicas, key, heal, values } = await writeTwice(settings)
+    await cluster.settle(outsider.data.delete('b', 'k', {}))
+    await heal()
+    assert.deepEqual(await values(), [])
+    const isCollected = () =>
+      replicas.every((host) => atOnce(() => nodeOf(host).store.read(key)) === null)
+    assert.ok(await cluster.time.runUntil(isCollected, 600_000))
+    assert.deepEqual(await values(), [])
+    assert.ok(replicas.every((host) => nodeOf(host).replica.quarantine.count === 0))
+  })
+
+  it('does not return if a client overwrote the first copy before the second attempt', async () => {
+    const { cluster, first, replicas, outsider, values } = await fiveNodes()
+    afterStamp(outsider, () => cluster.network.cutOneWay(first.id, outsider.id))
+    const writing = outsider.data.put('b', 'k', putOf('one'))
+    await cluster.time.advance(30)
+    const { data } = nodeOf(replicas[1])
+    const { context } = await cluster.settle(data.get('b', 'k', {}))
+    await cluster.settle(data.put('b', 'k', { ...putOf('two'), context: context ?? '' }))
+    await cluster.settle(writing)
+    cluster.network.healAll()
+    assert.deepEqual(await values(), ['two'])
+  })
+})

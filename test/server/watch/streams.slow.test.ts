@@ -1,0 +1,247 @@
+import assert from 'node:assert/strict'
+import { describe, it } from 'node:test'
+import type { KeyView } from '../../../server/data/data-request.ts'
+import { Watcher } from '../../sim/workload/watcher.ts'
+import { SimCluster } from '../../sim/world/sim-cluster.ts'
+
+const eagerRepair = ['repair.intervalMs=1000', 'tombstones.graceMs=0']
+
+async function start(nodes: number, settings: readonly string[] = []) {
+  const cluster = new SimCluster({ seed: 1, nodes, settings })
+  assert.ok(await cluster.start())
+  const running = () => cluster.nodes.flatMap(({ node }) => node ?? [])
+  const data = () => (running().at(-1) ?? cluster.nodeAt(0)).data
+  const until = async (isReached: () => boolean, limitMs = 120_000) =>
+    assert.ok(await cluster.time.runUntil(isReached, limitMs), String(isReached))
+  const put = async (key: string, ttlSeconds = 0, bucket = 'b') => {
+    const context = (await cluster.settle(data().get(bucket, key, {}))).context ?? undefined
+    const value = { contentType: 'text/plain', meta: [], value: Buffer.from(key) }
+    return (await cluster.settle(data().put(bucket, key, { ...value, context, ttlSeconds }))).etag
+  }
+  const remove = (key: string, bucket = 'b') => cluster.settle(data().delete(bucket, key, {}))
+  const connect = async (watcher: Watcher, index: number, from?: 'now') => {
+    watcher.connect(cluster.nodeAt(index), from)
+    await until(() => watcher.isSynced || watcher.ending !== null)
+    return watcher
+  }
+  const untilCollected = async () => {
+    await cluster.time.advance(3000)
+    await until(() => running().every(({ repair }) => repair.collection.counts.held === 0))
+  }
+  return { cluster, until, put, remove, connect, untilCollected }
+}
+
+const namesOf = ({ events }: Watcher) =>
+  events.map((event) => ('key' in event ? `${event.type} ${event.key}` : event.type))
+
+describe('a watch and the collection of tombstones', () => {
+  for (const change of ['delete', 'expiry'] as const) {
+    it(`refuses a cursor from before a collected ${change}, on every node`, async () => {
+      const { cluster, put, remove, connect, untilCollected } = await start(5, eagerRepair)
+      await put('k', change === 'expiry' ? 60 : 0)
+      await cluster.time.advance(30_000)
+      const watcher = await connect(new Watcher('b'), 0)
+      watcher.disconnect()
+      if (change === 'delete') await remove('k')
+      else await cluster.time.advance(45_000)
+      await untilCollected()
+      for (const index of cluster.nodes.keys()) {
+        const resumed = Object.assign(new Watcher('b'), { cursor: watcher.cursor })
+        assert.equal((await connect(resumed, index)).ending?.code, 'cursor_expired')
+      }
+    })
+  }
+
+  it('still refuses it after every node has lost its disk in turn', async () => {
+    const { cluster, put, remove, connect, untilCollected } = await start(3, eagerRepair)
+    await put('k')
+    const watcher = await connect(new Watcher('b'), 0)
+    watcher.disconnect()
+    await remove('k')
+    await untilCollected()
+    for (const host of cluster.nodes) {
+      host.crash()
+      host.replaceDisk(new Map())
+      assert.ok(await cluster.start())
+      await cluster.time.advance(10_000)
+    }
+    assert.equal((await connect(watcher, 1)).ending?.code, 'cursor_expired')
+  })
+
+  it('accepts an old cursor if only earlier deletes, or those of other buckets, were collected', async () => {
+    const { cluster, put, remove, connect, untilCollected } = await start(3, eagerRepair)
+    const watcher = await connect(new Watcher('b'), 0)
+    for (const key of ['kept', 'gone']) await put(key)
+    await put('expires', 2)
+    await remove('gone')
+    await cluster.time.advance(30_000)
+    watcher.disconnect()
+    await put('k', 0, 'other')
+    await remove('k', 'other')
+    await untilCollected()
+    await put('new')
+    assert.deepEqual(namesOf(await connect(watcher, 1)), ['put new', 'synced'])
+    assert.deepEqual([...watcher.state.keys()], ['kept', 'new'])
+  })
+})
+
+describe('a stream', () => {
+  it('sends the present keys of its prefix in order, then one event for each change', async () => {
+    const { cluster, put, remove, connect } = await start(5)
+    for (const key of ['p/2', 'p/1', 'p/gone', 'q']) await put(key)
+    await remove('p/gone')
+    const watcher = await connect(new Watcher('b', 'p/'), 0)
+    const changes = await connect(new Watcher('b', 'p/'), 1, 'now')
+    for (const change of [() => put('p/3', 2), () => put('q'), () => remove('p/1')]) {
+      await change()
+      await cluster.time.advance(200)
+    }
+    await cluster.time.advance(5000)
+    const later = ['synced', 'put p/3', 'delete p/1', 'delete p/3']
+    assert.deepEqual(namesOf(watcher), ['put p/1', 'put p/2', ...later])
+    assert.deepEqual(namesOf(changes), later)
+  })
+
+  it('resumes on another node after a crash, with the deletes and expiries that it has missed', async () => {
+    const { cluster, put, remove, connect } = await start(5, ['repair.intervalMs=1000'])
+    for (const key of ['deleted', 'same', 'written']) await put(key)
+    await put('expired', 40)
+    await cluster.time.advance(30_000)
+    const watcher = await connect(new Watcher('b'), 0)
+    cluster.nodes[0]?.crash()
+    await cluster.time.advance(15_000)
+    await remove('deleted')
+    await put('written')
+    const missed = ['delete deleted', 'delete expired', 'put written', 'synced']
+    assert.deepEqual(namesOf(await connect(watcher, 2)), missed)
+  })
+
+  it('reports the expiry of a value that a node with a slow clock has sent', async () => {
+    const { cluster, put, connect } = await start(3, ['repair.intervalMs=1000'])
+    cluster.nodes[0]?.skewTime(300_000)
+    const watcher = await connect(new Watcher('b'), 0)
+    watcher.disconnect()
+    await put('k', 60)
+    await connect(watcher, 1)
+    await cluster.time.advance(30_000)
+    assert.deepEqual([...watcher.state.keys()], ['k'])
+    watcher.disconnect()
+    await cluster.time.advance(40_000)
+    await connect(watcher, 1)
+    assert.equal(watcher.ending, null)
+    assert.deepEqual([...watcher.state.keys()], [])
+  })
+
+  it('completes a first scan that was cut off', async () => {
+    const { cluster, until, put, remove, connect } = await start(3, ['repair.intervalMs=1000'])
+    const keys = Array.from({ length: 300 }, (_, i) => `k${1000 + i}`)
+    for (const key of keys) await put(key)
+    await cluster.time.advance(20_000)
+    const watcher = new Watcher('b')
+    watcher.onEvent = () => watcher.state.size === 270 && watcher.disconnect()
+    watcher.connect(cluster.nodeAt(0))
+    await until(() => watcher.node === null)
+    watcher.onEvent = () => {}
+    await remove('k1000')
+    await connect(watcher, 1)
+    assert.deepEqual([...watcher.state.keys()], keys.slice(1))
+    assert.ok(watcher.events.length < 100, 'the first page is not sent again')
+  })
+
+  it('finds the changes from the time in which its node was paused', async () => {
+    const { cluster, until, put, connect } = await start(5)
+    const watcher = await connect(new Watcher('b'), 0)
+    cluster.nodes[0]?.pause()
+    await cluster.time.advance(15_000)
+    for (let i = 0; i < 10; i++) await put(`k${i}`)
+    cluster.nodes[0]?.resume()
+    await until(() => watcher.state.size === 10, 10_000)
+  })
+
+  it('ends when its node is cut off, so that the client continues on another', async () => {
+    const { cluster, until, put, connect } = await start(3)
+    const [cutOff, other] = [await connect(new Watcher('b'), 0), await connect(new Watcher('b'), 1)]
+    for (const id of ['n2', 'n3']) cluster.network.cut('n1', id)
+    await until(() => cutOff.ending?.code === 'quorum_unavailable', 20_000)
+    await put('k')
+    assert.deepEqual(namesOf(await connect(cutOff, 2)), ['put k', 'synced'])
+    await cluster.time.advance(20_000)
+    assert.equal(other.ending, null)
+  })
+
+  it('sends a write that only one replica and a fallback hold', async () => {
+    const { cluster, until, put, connect } = await start(5)
+    const watcher = await connect(new Watcher('b'), 0)
+    for (const host of cluster.nodes.slice(1, 3)) host.crash()
+    await cluster.time.advance(5000)
+    for (let i = 0; i < 20; i++) await put(`k${i}`)
+    await until(() => watcher.state.size === 20, 3000)
+  })
+
+  it('ends when the bucket gets a new generation, and so do its cursors', async () => {
+    const { cluster, until, connect } = await start(3)
+    const watcher = await connect(new Watcher('b'), 0)
+    const resumed = Object.assign(new Watcher('b'), { cursor: watcher.cursor })
+    cluster.nodeAt(1).cluster.setBucket('b', { type: 'lww' })
+    assert.equal((await connect(resumed, 2)).ending?.code, 'cursor_expired')
+    await until(() => watcher.ending?.code === 'cursor_expired', 5000)
+  })
+
+  it('refuses a cursor that is altered, or belongs to another prefix', async () => {
+    const { connect } = await start(3)
+    const cursor = (await connect(new Watcher('b', 'p'), 0)).cursor ?? ''
+    const wrong = { q: cursor, p: `${cursor.slice(0, 20)}${cursor.slice(24)}`, '': '!' }
+    for (const [prefix, text] of Object.entries(wrong)) {
+      const watcher = Object.assign(new Watcher('b', prefix), { cursor: text })
+      assert.equal((await connect(watcher, 1)).ending?.code, 'bad_parameter')
+    }
+  })
+
+  it('leaves no work on the write path once its client or its node is gone', async () => {
+    const { cluster, until, connect } = await start(3)
+    const isFollowed = () => cluster.nodeAt(2).store.onRowChange !== null
+    assert.equal(isFollowed(), false)
+    const watcher = await connect(new Watcher('b'), 0)
+    assert.equal(isFollowed(), true)
+    watcher.disconnect()
+    await until(() => !isFollowed(), 1000)
+    await connect(watcher, 0)
+    cluster.nodes[0]?.crash()
+    await until(() => !isFollowed(), 15_000)
+  })
+})
+
+describe('a waiting get', () => {
+  const waitOn = (cluster: SimCluster, isAwaited: (view: KeyView) => boolean) => {
+    const client = { checkAccess() {}, onGone() {} }
+    const request = { bucket: 'b', key: 'k', options: {}, waitMs: 30_000, isAwaited, client }
+    return cluster.nodeAt(0).watches.waitForKey(request)
+  }
+
+  it('returns as soon as the key is written, and when it expires', async () => {
+    const { cluster, put } = await start(5)
+    const written = waitOn(cluster, ({ state }) => state === 'found')
+    await cluster.time.advance(5000)
+    const etag = await put('k', 3)
+    assert.equal((await cluster.settle(written, 100)).view.etag, etag)
+    const expired = waitOn(cluster, (view) => view.etag !== etag)
+    assert.equal((await cluster.settle(expired, 3100)).view.state, 'deleted')
+  })
+
+  for (const [code, cutAfterMs] of Object.entries({ quorum_unavailable: 1000, timeout: 29_000 })) {
+    it(`does not call the key unchanged if its node is cut off after ${cutAfterMs} ms`, async () => {
+      const { cluster } = await start(3)
+      const waiting = waitOn(cluster, ({ state }) => state === 'found')
+      await cluster.time.advance(cutAfterMs)
+      for (const id of ['n2', 'n3']) cluster.network.cut('n1', id)
+      await assert.rejects(cluster.settle(waiting, 20_000), { code })
+    })
+  }
+
+  it('times out if the key stays as it is', async () => {
+    const { cluster, put } = await start(3)
+    const etag = await put('k')
+    const { view, hasTimedOut } = await cluster.settle(waitOn(cluster, () => false))
+    assert.deepEqual([view.etag, hasTimedOut], [etag, true])
+  })
+})
