@@ -2,8 +2,8 @@
 
 import { Job } from './job.ts'
 import { type Access, openArchive } from './open-archive.ts'
+import { noCourtesy } from './read/backup-reader.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
-import { noCourtesy } from './read/read-backup.ts'
 import { verifyBackups } from './read/verify-backups.ts'
 
 export function listHere(access: Access): Promise<BackupList> {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { parseAddress } from '../server/config/address.ts'
-import type { ConfigFlags } from '../server/config/flags-environment-yaml.ts'
+import type { ConfigFlags } from '../server/config/config-layers.ts'
 import type { Config } from '../server/config/schema.ts'
 import { readSmallFile } from '../server/config/small-file.ts'
 import { configOfThread, receiveAssignment, runNodeThread } from '../server/process/node-thread.ts'

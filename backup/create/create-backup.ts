@@ -14,7 +14,7 @@ import {
 import { numberOf } from '../format/pack.ts'
 import { forEachAtOnce } from '../job.ts'
 import { checkNotVanished, type KnownTargets } from '../known-targets.ts'
-import { BackupReader, openBackup, pace, type ReadOptions } from '../read/read-backup.ts'
+import { BackupReader, openBackup, pace, type ReadOptions } from '../read/backup-reader.ts'
 import { TargetLock } from '../target/lock.ts'
 import { backupFailed } from '../target/target.ts'
 import { cleanUp } from './apply-retention.ts'

@@ -1,6 +1,6 @@
 import { DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
-import { LeafSums } from '../../storage/trees/leaf-sums.ts'
+import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import { bytesOfPacks, type Manifest } from '../format/manifest.ts'
 import {
   type Archive,

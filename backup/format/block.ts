@@ -2,9 +2,9 @@ import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { messageBytesMax } from '../../core/limits.ts'
 import { ringPositionOf } from '../../ring/ring-position.ts'
+import { leafBytes } from '../../storage/merkle/leaf-sums.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
 import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
-import { leafBytes } from '../../storage/trees/leaf-sums.ts'
 import { compress, decompress } from './compression.ts'
 
 /** Some leaves of one partition. A replica compresses them, and they usually go into a pack as they arrive. */

@@ -4,7 +4,7 @@ import { leafOf, partitionOf, ringPositionOf } from '../../ring/ring-position.ts
 import type { ClusterSource } from '../create/cluster-source.ts'
 import { PartitionView } from '../create/partition-view.ts'
 import type { Job } from '../job.ts'
-import type { BackedUpKey } from './read-backup.ts'
+import type { BackedUpKey } from './backup-reader.ts'
 
 /**
  * Finds the leaves in which no replica and no hint held a row when a restore first came to their partition. A key in

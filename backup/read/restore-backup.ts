@@ -10,14 +10,14 @@ import { describeGap, isGood, readCatalog } from '../format/catalog.ts'
 import type { Manifest, SavedProperties } from '../format/manifest.ts'
 import { type Pin, readPins, removePins, writePin } from '../target/pins.ts'
 import { backupFailed } from '../target/target.ts'
-import { EmptyLeaves } from './empty-leaves.ts'
 import {
   type BackedUpKey,
   BackupReader,
   findBackups,
   openBackup,
   type ReadOptions
-} from './read-backup.ts'
+} from './backup-reader.ts'
+import { EmptyLeaves } from './empty-leaves.ts'
 import { WriteWindow } from './write-window.ts'
 
 export interface RestoreRequest {

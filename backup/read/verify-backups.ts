@@ -2,7 +2,7 @@ import { liveVersions } from '../../storage/versions/version.ts'
 import { describeGap } from '../format/catalog.ts'
 import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
 import { backupFailed } from '../target/target.ts'
-import { BackupReader, findBackups, pace, type ReadOptions } from './read-backup.ts'
+import { BackupReader, findBackups, pace, type ReadOptions } from './backup-reader.ts'
 
 /**
  * Reads one backup or all of them, newest first and each pack once. The job's counts of rows and keys are those of the

@@ -1,5 +1,5 @@
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
-import { type BackedUpKey, pace, type ReadOptions } from './read-backup.ts'
+import { type BackedUpKey, pace, type ReadOptions } from './backup-reader.ts'
 
 interface Group {
   readonly keys: BackedUpKey[]

@@ -1,7 +1,7 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Version, Versions } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
-import type { Standing } from '../partition-standing.ts'
+import type { Standing } from '../standings.ts'
 
 /** The 8-byte hash of a fact, in hexadecimal. */
 export type FactName = string

@@ -1,7 +1,7 @@
 import type { Log, TimerHandle } from '../../core/ports.ts'
 import { Budget, type BudgetOptions } from './budget.ts'
 import { ForegroundLatency } from './foreground-latency.ts'
-import { type Load, type Pace, RateControl, type RateLimits } from './slow-down-under-load.ts'
+import { type Load, type Pace, RateControl, type RateLimits } from './rate-control.ts'
 
 export interface GovernorOptions extends RateLimits, BudgetOptions {
   readonly log: Log

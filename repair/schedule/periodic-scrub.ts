@@ -1,8 +1,8 @@
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
+import type { HashTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import type { Store } from '../../storage/rows/store.ts'
-import type { HashTrees } from '../../storage/trees/hash-trees.ts'
-import type { TreeKeeper } from '../../storage/trees/tree-keeper.ts'
 import type { Governor } from '../pacing/governor.ts'
 
 export interface ScrubOptions {

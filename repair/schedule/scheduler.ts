@@ -1,7 +1,7 @@
 import { backoffMs } from '../../core/backoff.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { SessionOutcome } from '../anti-entropy/session-outcome.ts'
-import { stagesPerInterval } from './partitions-of-a-round.ts'
+import { stagesPerInterval } from './round-planner.ts'
 import { type QueueEntry, type SessionReason, waitingForSession } from './session-queue.ts'
 
 interface SchedulerOptions {

@@ -1,6 +1,7 @@
 import { sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import { ringPositionOf } from '../../ring/ring-position.ts'
+import type { IndexCheck } from '../../storage/merkle/index-check.ts'
 import {
   type KeyRange,
   keysWithPrefix,
@@ -12,7 +13,6 @@ import type { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { rowUncached } from '../../storage/rows/row-loader.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import { type Generations, nameBytesOf } from '../../storage/rows/stored-bucket.ts'
-import type { IndexCheck } from '../../storage/trees/check-key-index.ts'
 
 interface DroppedRowsOptions {
   readonly store: Store

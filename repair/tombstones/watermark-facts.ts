@@ -16,7 +16,7 @@ import type {
   PreparedProof,
   ProofNote
 } from '../anti-entropy/session-replica.ts'
-import type { Standings } from '../partition-standing.ts'
+import type { Standings } from '../standings.ts'
 import { memoize } from './memoize.ts'
 import { makePair } from './pair-proofs.ts'
 import type { RegionStatement } from './region-chain.ts'

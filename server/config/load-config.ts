@@ -7,7 +7,7 @@ import {
   fileLayer,
   flagLayer,
   type ReadFile
-} from './flags-environment-yaml.ts'
+} from './config-layers.ts'
 import { processProblems } from './processes.ts'
 import { replicasSetting, replicaTotal } from './replicas-setting.ts'
 import { type Config, configSchema } from './schema.ts'

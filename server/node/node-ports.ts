@@ -4,7 +4,7 @@ import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Tracer } from '../../core/trace.ts'
 import type { Database } from '../../storage/rows/database.ts'
 import type { Config } from '../config/schema.ts'
-import type { DiskSpace } from '../process/full-disk.ts'
+import type { DiskSpace } from '../process/disk-watch.ts'
 import type { UsageProbe } from '../process/usage.ts'
 import type { NodeTls } from '../tls/node-tls.ts'
 

@@ -1,4 +1,4 @@
-import { hintsReport } from '../../repair/hints/hints-report.ts'
+import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import type { NodeFacts, NodeLoad, NodeStatus } from '../status/cluster-view.ts'
 import type { Meters } from '../status/collect/load-recorder.ts'
 import { OwnRepairs } from '../status/collect/own-repairs.ts'

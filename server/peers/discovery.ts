@@ -1,7 +1,7 @@
 import { equalBytes } from '../../core/bytes.ts'
 import type { Channel, Log } from '../../core/ports.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { DataDirectory } from '../cluster/copied-directory.ts'
+import type { DataDirectory } from '../cluster/data-directory.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import { gossip } from './metadata-gossip.ts'
 import { PeerLink, type PeerLinkOptions } from './peer-link.ts'

@@ -15,7 +15,7 @@ import {
   type AgreedPeer,
   handshakeTimeoutMs,
   type RefusalCode
-} from './handshake-and-refusal.ts'
+} from './handshake.ts'
 import { LinkMemory } from './link-memory.ts'
 
 export interface RequestOrigin {

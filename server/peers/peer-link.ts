@@ -21,7 +21,7 @@ import {
   type HandshakeOptions,
   handshakeTimeoutMs,
   type RefusalCode
-} from './handshake-and-refusal.ts'
+} from './handshake.ts'
 import { reservationFor } from './link-memory.ts'
 import type { RequestCounts } from './traffic.ts'
 

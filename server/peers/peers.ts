@@ -8,8 +8,8 @@ import type { Span } from '../../core/trace.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
-import { type DataDirectory, restoredNotice } from '../cluster/copied-directory.ts'
-import type { FullDisk } from '../process/full-disk.ts'
+import { type DataDirectory, restoredNotice } from '../cluster/data-directory.ts'
+import type { FullDisk } from '../process/disk-watch.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import type { NodeCondition, Ping, Pong, Request } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
@@ -17,11 +17,7 @@ import type { ChannelOf } from './codec/request-table.ts'
 import { Discovery, refusedNow, type SeedState } from './discovery.ts'
 import { wrongAddressReason } from './foreign-cluster.ts'
 import type { Route } from './frame-sender.ts'
-import type {
-  AcceptorHandshakeOptions,
-  AgreedPeer,
-  SelfDescription
-} from './handshake-and-refusal.ts'
+import type { AcceptorHandshakeOptions, AgreedPeer, SelfDescription } from './handshake.ts'
 import { hasOtherSecret } from './handshake-digests.ts'
 import { Heartbeats } from './heartbeats.ts'
 import { gossip } from './metadata-gossip.ts'

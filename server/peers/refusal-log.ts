@@ -1,5 +1,5 @@
 import type { Clock, Log } from '../../core/ports.ts'
-import type { RefusalCode } from './handshake-and-refusal.ts'
+import type { RefusalCode } from './handshake.ts'
 
 const quietMs = 60_000
 /** How long a refusal is reported. A refused node retries within two seconds, so an older refusal no longer applies. */

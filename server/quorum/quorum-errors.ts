@@ -2,8 +2,8 @@ import { AnnealError, type ErrorDetails } from '../../core/errors.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { targetOf } from '../../ring/ring.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
-import type { FullDisk } from '../process/full-disk.ts'
-import { describeSpace, whatToDo } from '../process/full-disk.ts'
+import type { FullDisk } from '../process/disk-watch.ts'
+import { describeSpace, whatToDo } from '../process/disk-watch.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 import {
   groupsOf,

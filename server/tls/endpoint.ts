@@ -5,7 +5,7 @@ import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
 import type { Log } from '../../core/ports.ts'
 import type { TlsListener } from '../config/tls-settings.ts'
 import { describeShown } from './certificate-path.ts'
-import type { CredentialFiles } from './certificate-reload.ts'
+import type { CredentialFiles } from './credential-files.ts'
 import { type Credentials, reasonOf } from './credentials.ts'
 
 export interface TlsEndpointOptions {

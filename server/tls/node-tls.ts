@@ -3,7 +3,7 @@ import type { Log } from '../../core/ports.ts'
 import { ConfigError } from '../config/config-error.ts'
 import type { Config } from '../config/schema.ts'
 import { type TlsFiles, type TlsListener, tlsSettingsOf } from '../config/tls-settings.ts'
-import { CredentialFiles } from './certificate-reload.ts'
+import { CredentialFiles } from './credential-files.ts'
 import { TlsFileError } from './credentials.ts'
 import { TlsEndpoint } from './endpoint.ts'
 

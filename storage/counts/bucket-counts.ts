@@ -1,6 +1,7 @@
 import { compareBytes, noBytes } from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
+import type { HashTrees, RowFollower } from '../merkle/merkle-trees.ts'
 import {
   countChangesKey,
   countChangesRange,
@@ -14,7 +15,6 @@ import type { Slice } from '../rows/staged-rows.ts'
 import type { ScannedRow, Store } from '../rows/store.ts'
 import { nameBytesOf } from '../rows/stored-bucket.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
-import type { HashTrees, RowFollower } from '../trees/hash-trees.ts'
 import { liveVersions } from '../versions/version.ts'
 import { type Count, CountTable, idOf } from './count-table.ts'
 

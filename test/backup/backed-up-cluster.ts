@@ -8,7 +8,12 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Job, type JobStatus } from '../../backup/job.ts'
 import type { CreateRequest } from '../../backup/jobs.ts'
 import { openArchive } from '../../backup/open-archive.ts'
-import { BackupReader, findBackups, noCourtesy, openBackup } from '../../backup/read/read-backup.ts'
+import {
+  BackupReader,
+  findBackups,
+  noCourtesy,
+  openBackup
+} from '../../backup/read/backup-reader.ts'
 import type { OperatedCluster } from '../server/membership/operated-cluster.ts'
 
 export function temporaryTarget(t: TestContext): string {

@@ -12,7 +12,7 @@ import {
   DialerHandshake,
   type HandshakeOptions,
   type HandshakeOutcome
-} from '../../server/peers/handshake-and-refusal.ts'
+} from '../../server/peers/handshake.ts'
 import { spokenVersions } from '../../server/peers/protocol-versions.ts'
 import { ownCluster } from '../server/peers/own-cluster.ts'
 import { type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'

@@ -1,7 +1,7 @@
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
 import type { Vote } from '../../repair/ingest/resurrection-rule.ts'
-import { Standings } from '../../repair/partition-standing.ts'
+import { Standings } from '../../repair/standings.ts'
 import { IncarnationArchives } from '../../repair/tombstones/incarnation-archives.ts'
 import { KnownReports } from '../../repair/tombstones/known-reports.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'

@@ -2,9 +2,9 @@ import { open, readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import type { Versions } from '../../storage/versions/version.ts'
+import { keyAtPosition, openWorld } from './merkle/tree-world.ts'
 import { put, writeOf } from './open-store.ts'
 import { temporaryLevel } from './temporary-level.ts'
-import { keyAtPosition, openWorld } from './trees/tree-world.ts'
 
 export const levelOptions = {
   cacheBytes: 1024 * 1024,

@@ -11,7 +11,7 @@ import {
   type TreeNodes
 } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
-import { allows } from '../../partition-standing.ts'
+import { allows } from '../../standings.ts'
 import {
   decodeDeltas,
   decodeDotLists,

@@ -1,6 +1,6 @@
 import { Type } from 'typebox'
 import { json, operation, optionalFields, text } from '../../../core/schema-parts.ts'
-import { summarizeHints } from '../../../repair/hints/hints-report.ts'
+import { summarizeHints } from '../../../repair/hinted-handoff/hints-report.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import { hasAllBuckets } from '../../cluster/access/permissions.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'

@@ -1,4 +1,4 @@
-import { hintsReport } from '../../../repair/hints/hints-report.ts'
+import { hintsReport } from '../../../repair/hinted-handoff/hints-report.ts'
 import type { Node } from '../node.ts'
 import type { MetricTable } from './node-metrics.ts'
 

@@ -1,4 +1,4 @@
-import type { DiskWatch } from '../../process/full-disk.ts'
+import type { DiskWatch } from '../../process/disk-watch.ts'
 import type { Node } from '../node.ts'
 import { storageReport } from '../storage-report.ts'
 import type { MetricTable } from './node-metrics.ts'

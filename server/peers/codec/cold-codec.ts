@@ -3,7 +3,7 @@ import { assert } from '../../../core/assert.ts'
 import { errorCodes } from '../../../core/errors.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
 import { type Frame, FrameSchema, type Ping } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import type { FullDisk } from '../../process/full-disk.ts'
+import type { FullDisk } from '../../process/disk-watch.ts'
 import type { Request, Response } from './frames.ts'
 import { checkClock } from './handshake-codec.ts'
 

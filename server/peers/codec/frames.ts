@@ -4,7 +4,7 @@ import type * as schema from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { RequestFrame, ResponseFrame } from '../../../repair/anti-entropy/messages.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
-import type { FullDisk } from '../../process/full-disk.ts'
+import type { FullDisk } from '../../process/disk-watch.ts'
 import {
   type BodyKind,
   type RequestKind,

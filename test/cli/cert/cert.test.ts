@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
 import { createAuthority } from '../../../cli/cert/authority.ts'
-import { trialHandshake } from '../../../server/tls/certificate-reload.ts'
+import { trialHandshake } from '../../../server/tls/credential-files.ts'
 import { parseCredentials, readTexts } from '../../../server/tls/credentials.ts'
 import { run } from '../fake-terminal.ts'
 

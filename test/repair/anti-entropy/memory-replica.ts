@@ -19,9 +19,9 @@ import type {
   WantedRow
 } from '../../../repair/anti-entropy/session-replica.ts'
 import { ringPositionOf } from '../../../ring/ring-position.ts'
+import { HashTrees } from '../../../storage/merkle/merkle-trees.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { type BucketType, modeOf, storedBucket } from '../../../storage/rows/stored-bucket.ts'
-import { HashTrees } from '../../../storage/trees/hash-trees.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { decodeForeignObject, encodeObject } from '../../../storage/versions/object-codec.ts'
 import {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Pace } from '../../../repair/pacing/slow-down-under-load.ts'
+import type { Pace } from '../../../repair/pacing/rate-control.ts'
 import { Scrub } from '../../../repair/schedule/periodic-scrub.ts'
 
 const hourMs = 3_600_000

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { ConfigError } from '../../../server/config/config-error.ts'
-import { isForeignVariable } from '../../../server/config/flags-environment-yaml.ts'
+import { isForeignVariable } from '../../../server/config/config-layers.ts'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import { settings } from '../../../server/config/settings.ts'
 

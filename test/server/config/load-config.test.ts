@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import type { ConfigFlags } from '../../../server/config/flags-environment-yaml.ts'
+import type { ConfigFlags } from '../../../server/config/config-layers.ts'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import type { Config } from '../../../server/config/schema.ts'
 import { settings } from '../../../server/config/settings.ts'

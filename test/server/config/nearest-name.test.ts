@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { nearestName } from '../../../server/config/flags-environment-yaml.ts'
+import { nearestName } from '../../../server/config/config-layers.ts'
 
 const known = ['alpha.retries', 'beta.timeoutMs', 'gamma.sloppy']
 

@@ -9,7 +9,7 @@ import {
   type AcceptorHandshakeOptions,
   DialerHandshake,
   type HandshakeOutcome
-} from '../../../server/peers/handshake-and-refusal.ts'
+} from '../../../server/peers/handshake.ts'
 import { hasOtherSecret } from '../../../server/peers/handshake-digests.ts'
 import { spokenVersions, type VersionRange } from '../../../server/peers/protocol-versions.ts'
 import { lawRuns } from '../../core/law-runs.ts'

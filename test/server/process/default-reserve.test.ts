@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { DiskWatch } from '../../../server/process/full-disk.ts'
+import { DiskWatch } from '../../../server/process/disk-watch.ts'
 import { createLog } from '../../../server/process/log.ts'
 import { systemTimers } from '../../../server/process/system-ports.ts'
 

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
-import { HintDelivery } from '../../../repair/hints/hint-delivery.ts'
+import { HintDelivery } from '../../../repair/hinted-handoff/hint-delivery.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { RequestOptions } from '../../../server/data/data-request.ts'

@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
 import * as x509 from '@peculiar/x509'
-import { CredentialFiles, trialHandshake } from '../../../server/tls/certificate-reload.ts'
+import { CredentialFiles, trialHandshake } from '../../../server/tls/credential-files.ts'
 import { dayMs, days, pathsIn, writeTexts } from './certificates.ts'
 
 const directory = await mkdtemp(join(tmpdir(), 'anneal-path-'))

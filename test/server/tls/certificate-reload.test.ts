@@ -3,7 +3,7 @@ import { mkdtemp, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, test } from 'node:test'
-import { CredentialFiles } from '../../../server/tls/certificate-reload.ts'
+import { CredentialFiles } from '../../../server/tls/credential-files.ts'
 import { HandshakePacer } from '../../../server/tls/endpoint.ts'
 import { brokenTexts, newAuthority, nodeTexts, pathsIn, writeTexts } from './certificates.ts'
 

@@ -2,7 +2,7 @@ import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { createAuthority, issue, type KeyPair, type Subject } from '../../../cli/cert/authority.ts'
-import { CredentialFiles } from '../../../server/tls/certificate-reload.ts'
+import { CredentialFiles } from '../../../server/tls/credential-files.ts'
 import type { PemTexts } from '../../../server/tls/credentials.ts'
 import { TlsEndpoint } from '../../../server/tls/endpoint.ts'
 

@@ -17,9 +17,9 @@ import {
 import type { Mutant } from './mutant.ts'
 
 const ingestRule = 'repair/ingest/resurrection-rule.ts'
-const collection = 'repair/tombstones/expire-and-collect.ts'
+const collection = 'repair/tombstones/tombstone-collector.ts'
 const ingest = 'repair/ingest/ingest.ts'
-const hashTrees = 'storage/trees/hash-trees.ts'
+const hashTrees = 'storage/merkle/merkle-trees.ts'
 const responder = 'repair/anti-entropy/responder/responder-session.ts'
 
 /** Mutants of hints, Merkle trees, anti-entropy and watermarks. */
@@ -63,7 +63,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: hintsThatExpire,
     edits: [
       {
-        file: 'repair/hints/hint-delivery.ts',
+        file: 'repair/hinted-handoff/hint-delivery.ts',
         find: "if (route.kind === 'wait') {",
         replace: `if (hintAgeMs(hint.storedMs, this.#options.clock.now()) >= this.#options.maxAgeMs)
       return void this.#delete(hint, { how: 'handOver', reliesOnOwnRow: true, epoch }, queue)
@@ -310,7 +310,7 @@ export const repairMutants: readonly Mutant[] = [
     script: 'a node joins while the disks are nearly full',
     edits: [
       {
-        file: 'server/process/full-disk.ts',
+        file: 'server/process/disk-watch.ts',
         find: "if (kind === 'move' && full.freeBytes >= this.#needed.moves) return null",
         replace: ''
       }

@@ -167,7 +167,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'a hint arrives long after an lww delete',
     edits: [
       {
-        file: 'repair/tombstones/expire-and-collect.ts',
+        file: 'repair/tombstones/tombstone-collector.ts',
         find: 'return wait.awaitsHints',
         replace: 'return false'
       }

@@ -7,8 +7,8 @@ import { partitionRange } from '../../../storage/rows/keys.ts'
 import { rowOnly } from '../../../storage/rows/row-loader.ts'
 import { DamagedRowError, type Store } from '../../../storage/rows/store.ts'
 import { damagedLevel, keys, levelOptions } from '../damaged-level.ts'
+import { keyAtPosition, leavesOfRows, openWorld } from '../merkle/tree-world.ts'
 import { put, writeOf } from '../open-store.ts'
-import { keyAtPosition, leavesOfRows, openWorld } from '../trees/tree-world.ts'
 
 /** A database with corrupt blocks in one table. */
 async function openDamaged(t: TestContext) {

@@ -14,8 +14,8 @@ import {
   type RowRange
 } from '../../../storage/rows/keys.ts'
 import { lawRuns } from '../../core/law-runs.ts'
+import { keyAtPosition, leavesOfRows, leavesOfTrees, openWorld } from '../merkle/tree-world.ts'
 import { memoryDatabase, openStore, put, writeOf } from '../open-store.ts'
-import { keyAtPosition, leavesOfRows, leavesOfTrees, openWorld } from '../trees/tree-world.ts'
 
 const parsers = new Map<number, (row: Buffer) => unknown>([
   [0x6f, parseObjectKey],

@@ -3,7 +3,6 @@ import { describe, test } from 'node:test'
 import { setImmediate } from 'node:timers/promises'
 import { metaRowKey, tableRowKey, valuesOfKey } from '../../../storage/rows/keys.ts'
 import { WatermarkStore } from '../../../storage/rows/watermark-store.ts'
-import { put, rowsUnder, valuesOf, writeOf } from '../open-store.ts'
 import {
   JournaledDatabase,
   keyAtPosition,
@@ -12,7 +11,8 @@ import {
   openWorld,
   type TreeWorld,
   untilIdle
-} from '../trees/tree-world.ts'
+} from '../merkle/tree-world.ts'
+import { put, rowsUnder, valuesOf, writeOf } from '../open-store.ts'
 
 const [a, b] = [keyAtPosition(1, 'a'), keyAtPosition(2, 'b')]
 

@@ -11,9 +11,9 @@ import type { Database } from '../../../../storage/rows/database.ts'
 import { checkpointRowKey, dirtyRowKey } from '../../../../storage/rows/keys.ts'
 import { WatermarkStore } from '../../../../storage/rows/watermark-store.ts'
 import { damagedLevel, keys, levelOptions } from '../../damaged-level.ts'
+import { leavesOfRows, leavesOfTrees, openWorld } from '../../merkle/tree-world.ts'
 import { rowsUnder } from '../../open-store.ts'
 import { temporaryStore } from '../../temporary-level.ts'
-import { leavesOfRows, leavesOfTrees, openWorld } from '../../trees/tree-world.ts'
 
 const objects = [Buffer.from('o'), Buffer.from('p')] as const
 

@@ -15,7 +15,7 @@ import type { Slice } from '../rows/staged-rows.ts'
 import type { RowWatcher } from '../rows/store-options.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
 import { KeyFilters } from './key-filters.ts'
-import { PartitionTree } from './partition-tree.ts'
+import { PartitionTree } from './merkle-tree.ts'
 import { TreeJournal } from './tree-journal.ts'
 import { TreeSnapshot } from './tree-snapshot.ts'
 

@@ -8,7 +8,7 @@ import type { Generations } from '../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Budget } from '../pacing/budget.ts'
-import { rateFractionMin } from '../pacing/slow-down-under-load.ts'
+import { rateFractionMin } from '../pacing/rate-control.ts'
 import { RegionHints, type RegionHintsOptions } from './region-hints.ts'
 import { type DeliveryVerdict, SendWindow } from './send-window.ts'
 

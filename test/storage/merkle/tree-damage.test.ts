@@ -2,6 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { setImmediate as nextTick } from 'node:timers/promises'
 import { deriveKeys } from '../../../core/secrets.ts'
+import { RowScrub } from '../../../storage/merkle/row-scrub.ts'
+import type { ScrubStep } from '../../../storage/merkle/tree-keeper.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import {
   checkpointRowKey,
@@ -12,8 +14,6 @@ import {
   partitionRange,
   valueRowKey
 } from '../../../storage/rows/keys.ts'
-import { RowScrub } from '../../../storage/trees/check-values-and-indexes.ts'
-import type { ScrubStep } from '../../../storage/trees/tree-keeper.ts'
 import { withoutExpiredValues } from '../../../storage/versions/version.ts'
 import { overriding } from '../forwarding-database.ts'
 import {

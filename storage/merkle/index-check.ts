@@ -11,7 +11,7 @@ import {
 } from '../rows/key-index.ts'
 import { indexPrefix, type ObjectKey, type RowRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
-import type { HashTrees, RowFollower } from './hash-trees.ts'
+import type { HashTrees, RowFollower } from './merkle-trees.ts'
 
 export interface IndexCheckOptions {
   readonly store: Store

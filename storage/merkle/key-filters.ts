@@ -6,7 +6,7 @@ import { sum } from '../../core/sum.ts'
 import { filterRowKey, filtersRange, hashOfRowKey, pieceOf } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import { deletionsOf, type SystemRow } from '../rows/system-rows.ts'
-import type { PartitionTree } from './partition-tree.ts'
+import type { PartitionTree } from './merkle-tree.ts'
 
 /** With these two numbers, a full layer mistakes one absent key in 270 for present. */
 const bitsPerKey = 12

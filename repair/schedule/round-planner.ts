@@ -1,7 +1,7 @@
 import type { Clock } from '../../core/ports.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import type { Ring } from '../../ring/ring.ts'
-import type { HashTrees } from '../../storage/trees/hash-trees.ts'
+import type { HashTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { Ledger } from './ledger.ts'
 
 export interface RoundPlannerOptions {

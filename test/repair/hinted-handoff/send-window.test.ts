@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { type DeliveryVerdict, SendWindow } from '../../../repair/hints/send-window.ts'
+import { type DeliveryVerdict, SendWindow } from '../../../repair/hinted-handoff/send-window.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
 

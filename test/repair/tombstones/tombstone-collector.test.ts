@@ -4,7 +4,7 @@ import { setImmediate as nextTick } from 'node:timers/promises'
 import {
   Collection,
   type CollectionOptions
-} from '../../../repair/tombstones/expire-and-collect.ts'
+} from '../../../repair/tombstones/tombstone-collector.ts'
 import { parseDueRowKey } from '../../../storage/rows/keys.ts'
 import { DamagedRowError, type Store } from '../../../storage/rows/store.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
@@ -13,6 +13,7 @@ import {
   incarnationOf,
   type VersionVector
 } from '../../../storage/versions/version-vector.ts'
+import { keyAtPosition } from '../../storage/merkle/tree-world.ts'
 import {
   keyOf,
   memoryDatabase,
@@ -23,7 +24,6 @@ import {
   valuesOf,
   writeOf
 } from '../../storage/open-store.ts'
-import { keyAtPosition } from '../../storage/trees/tree-world.ts'
 import { noReports } from '../open-replica.ts'
 
 const writtenMs = 1_000_000

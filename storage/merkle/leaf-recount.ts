@@ -3,9 +3,9 @@ import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
-import type { RowScrub } from './check-values-and-indexes.ts'
-import type { HashTrees, LeafObserver, LeafRange } from './hash-trees.ts'
 import { LeafSums } from './leaf-sums.ts'
+import type { HashTrees, LeafObserver, LeafRange } from './merkle-trees.ts'
+import type { RowScrub } from './row-scrub.ts'
 export interface RecountContext {
   readonly store: Store
   readonly trees: HashTrees

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { type Load, RateControl } from '../../../repair/pacing/slow-down-under-load.ts'
+import { type Load, RateControl } from '../../../repair/pacing/rate-control.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 
 const limits = { bytesPerSecondMax: 1_000_000, latencyTargetMs: 50, pendingBytesTarget: 1000 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Role } from '../../repair/membership/filled-partitions.ts'
-import { Standings } from '../../repair/partition-standing.ts'
+import { Standings } from '../../repair/standings.ts'
 import { noWatermark } from '../../repair/tombstones/watermark-vector.ts'
 
 const doubts = ['isBehind', 'isStarting', 'isDamaged', 'hasCrashed'] as const

@@ -3,7 +3,7 @@ import { journalHeadKey, journalRange, journalRowKey } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
 import { leafBytes } from './leaf-sums.ts'
-import type { PartitionTree } from './partition-tree.ts'
+import type { PartitionTree } from './merkle-tree.ts'
 
 /** The state of one leaf after a batch. */
 export interface JournalEntry {

@@ -1,10 +1,10 @@
 import { setImmediate as nextTick } from 'node:timers/promises'
 import { deriveKeys } from '../../../core/secrets.ts'
+import { HashTrees, type HashTreesOptions } from '../../../storage/merkle/merkle-trees.ts'
+import { TreeKeeper } from '../../../storage/merkle/tree-keeper.ts'
 import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
 import { makeObjectKey, type ObjectKey, partitionRange } from '../../../storage/rows/keys.ts'
 import type { Store } from '../../../storage/rows/store.ts'
-import { HashTrees, type HashTreesOptions } from '../../../storage/trees/hash-trees.ts'
-import { TreeKeeper } from '../../../storage/trees/tree-keeper.ts'
 import { ForwardingDatabase } from '../forwarding-database.ts'
 import { memoryDatabase, type OpenedStore, openStore } from '../open-store.ts'
 

@@ -8,9 +8,9 @@ import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
 import type { Versions } from '../versions/version.ts'
-import type { HashTrees } from './hash-trees.ts'
 import { LeafSums } from './leaf-sums.ts'
-import type { PartitionTree } from './partition-tree.ts'
+import type { PartitionTree } from './merkle-tree.ts'
+import type { HashTrees } from './merkle-trees.ts'
 
 export interface ListedRow {
   readonly key: ObjectKey

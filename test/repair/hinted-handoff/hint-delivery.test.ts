@@ -5,7 +5,7 @@ import {
   type DeliveryOutcome,
   HintDelivery,
   type HintDeliveryOptions
-} from '../../../repair/hints/hint-delivery.ts'
+} from '../../../repair/hinted-handoff/hint-delivery.ts'
 import { HintStore } from '../../../storage/hints/hint-store.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'

@@ -4,8 +4,8 @@ import type { Log } from '../../core/ports.ts'
 import { checkpointRowKey, checkpointsRange, dirtyRange, dirtyRowKey } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
-import type { HashTrees } from './hash-trees.ts'
 import { LeafSums, leafBytes } from './leaf-sums.ts'
+import type { HashTrees } from './merkle-trees.ts'
 import { type JournalEntry, recordNumberBytes } from './tree-journal.ts'
 
 interface Checkpoint {
