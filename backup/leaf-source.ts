@@ -5,7 +5,7 @@ import type { Clock, Timers } from '../core/ports.ts'
 import type { Budget } from '../repair/pacing/budget.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
 import { LeafSums } from '../storage/merkle/leaf-sums.ts'
-import type { HashTrees } from '../storage/merkle/merkle-trees.ts'
+import type { MerkleTrees } from '../storage/merkle/merkle-trees.ts'
 import { unlessDamaged } from '../storage/rows/damage.ts'
 import type { ObjectKey } from '../storage/rows/keys.ts'
 import { partitionRange } from '../storage/rows/keys.ts'
@@ -23,7 +23,7 @@ export interface LeafSourceOptions {
   readonly clock: Clock
   readonly timers: Timers
   readonly store: Store
-  readonly trees: HashTrees
+  readonly trees: MerkleTrees
   readonly hints: HintStore
   readonly budget: Budget
   readonly generations: Generations

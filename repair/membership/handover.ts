@@ -4,7 +4,7 @@ import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import { isMajorityInForce, type Ring } from '../../ring/ring.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
-import type { HashTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { lacksValues, type Row } from '../../storage/rows/row-codec.ts'
@@ -17,7 +17,7 @@ import type { Governor } from '../pacing/governor.ts'
 export interface HandoverOptions {
   readonly selfId: string
   readonly store: Store
-  readonly trees: HashTrees
+  readonly trees: MerkleTrees
   readonly keeper: Pick<TreeKeeper, 'ready' | 'isReady' | 'verify'>
   readonly hints: Pick<HintStore, 'rowsOf' | 'change' | 'countFor' | 'isReady'>
   readonly governor: Pick<Governor, 'budget' | 'pace'>
@@ -214,7 +214,7 @@ export class Handover {
   }
 }
 
-function leafDigests(trees: HashTrees, partition: number): Buffer {
+function leafDigests(trees: MerkleTrees, partition: number): Buffer {
   const tree = trees.snapshot(partition)
   const digests = Buffer.alloc(leavesPerPartition * leafDigestBytes)
   for (let leaf = 0; leaf < leavesPerPartition; leaf++) {

@@ -1,13 +1,13 @@
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
-import type { HashTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { Governor } from '../pacing/governor.ts'
 
 export interface ScrubOptions {
   readonly store: Pick<Store, 'readMeta' | 'writeMeta'>
-  readonly trees: Pick<HashTrees, 'partitions' | 'keysIn'>
+  readonly trees: Pick<MerkleTrees, 'partitions' | 'keysIn'>
   readonly keeper: Pick<TreeKeeper, 'scrubFrom'>
   readonly governor: Pick<Governor, 'pace'>
   readonly clock: Clock

@@ -1,7 +1,7 @@
 import type { Clock } from '../../core/ports.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import type { Ring } from '../../ring/ring.ts'
-import type { HashTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { Ledger } from './ledger.ts'
 
 export interface RoundPlannerOptions {
@@ -16,7 +16,7 @@ export interface RoundPlannerOptions {
   readonly regionOf: (id: string) => string
   /** A number that grows with every change of the partition's rows. */
   readonly changesIn: (partition: number) => number
-  readonly trees: Pick<HashTrees, 'changes'>
+  readonly trees: Pick<MerkleTrees, 'changes'>
   /** See `WatermarkLag`. */
   readonly awaitsProof: (peer: string, partition: number, isAllUp: boolean) => boolean
   /** See `WatermarkFacts`. */

@@ -7,7 +7,7 @@ import { HostNames } from '../../ring/membership/host-names.ts'
 import { type Ring, targetOf } from '../../ring/ring.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
-import type { HashTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import { partitionRange } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
@@ -35,7 +35,7 @@ export interface MembershipParts {
   readonly onRecovery: (detail: string) => void
   readonly peers: Peers
   readonly store: Store
-  readonly trees: HashTrees
+  readonly trees: MerkleTrees
   readonly disk: DiskWatch | null
   readonly hints: HintStore
   readonly remoteHints: RemoteHints

@@ -7,7 +7,7 @@ import { stackDatabase } from '../../storage/leveldb/database-stack.ts'
 import { SpaceCounters } from '../../storage/leveldb/space-counters.ts'
 import { WriteThrottle } from '../../storage/leveldb/write-throttle.ts'
 import { IndexCheck } from '../../storage/merkle/index-check.ts'
-import { HashTrees } from '../../storage/merkle/merkle-trees.ts'
+import { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import { areFilesDamaged } from '../../storage/rows/damage.ts'
 import { readsInFlightMaxOf } from '../../storage/rows/disk-reads.ts'
@@ -59,7 +59,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   const { partitions } = config.cluster
   const budget = memoryBudget(config.storage)
   const { rowCacheBytes, stagedBytes: pendingBytesMax } = budget
-  const trees = new HashTrees({
+  const trees = new MerkleTrees({
     partitions,
     hasher: ports.keys.tree,
     filterBytes: budget.keyFilterBytes
@@ -126,7 +126,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
 async function loadOrClose(
   ports: StoragePorts,
   store: Store,
-  { counts, trees }: { readonly counts: BucketCounts; readonly trees: HashTrees },
+  { counts, trees }: { readonly counts: BucketCounts; readonly trees: MerkleTrees },
   { marks }: Observers
 ) {
   try {
@@ -154,7 +154,7 @@ function createThrottle({ database, clock, timers }: StoragePorts, budget: Memor
 async function openTreeKeeper(
   ports: StoragePorts,
   store: Store,
-  trees: HashTrees,
+  trees: MerkleTrees,
   marks: PriorityMarks
 ) {
   if (ports.isSalvaged) {

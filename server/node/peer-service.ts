@@ -4,7 +4,7 @@ import { type Tracer, traceDisk } from '../../core/trace.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
 import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import type { Fence } from '../cluster/buckets/transition.ts'
-import { Voter } from '../paxos/acceptor.ts'
+import { Acceptor } from '../paxos/acceptor.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body, NodeCondition, Pong, Request, Response } from '../peers/codec/frames.ts'
 import { type RequestKind, requestTable } from '../peers/codec/request-table.ts'
@@ -149,7 +149,7 @@ function consistentHandlersOf(node: Node) {
   const { ring, store, writesRefused, foreground } = node
   const { local, ballots } = node.replica
   const { commands } = node.requests
-  const voter = new Voter({ ring, store, local, ballots, writesRefused })
+  const voter = new Acceptor({ ring, store, local, ballots, writesRefused })
   return {
     propose: (request, { nodeId, trace }) => commands.answerForwarded(request, nodeId, trace),
     async resign({ partition }, { nodeId }) {

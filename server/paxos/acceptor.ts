@@ -37,7 +37,7 @@ interface Origin {
  *
  * Errors: methods throw or reject with DecodeError, `overloaded`, `disk_full` or the store's failure.
  */
-export class Voter {
+export class Acceptor {
   readonly #parts: VoterParts
 
   constructor(parts: VoterParts) {

@@ -24,7 +24,7 @@ import type { Ballots } from '../../repair/consistent/ballots.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { Standing, Standings } from '../../repair/standings.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
-import type { HashTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import { lacksValues } from '../../storage/rows/row-codec.ts'
@@ -40,7 +40,7 @@ import type { LocalReplica } from './local-replica.ts'
 
 export interface AntiEntropyReplicaOptions {
   readonly store: Store
-  readonly trees: HashTrees
+  readonly trees: MerkleTrees
   readonly keeper: Pick<TreeKeeper, 'isReady' | 'verify' | 'listAll'>
   readonly local: Pick<LocalReplica, 'takeBytes' | 'kindOfIngest'>
   readonly ingest: Ingest

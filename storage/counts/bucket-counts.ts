@@ -1,7 +1,7 @@
 import { compareBytes, noBytes } from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
-import type { HashTrees, RowFollower } from '../merkle/merkle-trees.ts'
+import type { MerkleTrees, RowFollower } from '../merkle/merkle-trees.ts'
 import {
   countChangesKey,
   countChangesRange,
@@ -56,7 +56,7 @@ const noCount: Readonly<Count> = { keys: 0, bytes: 0 }
  *   g | number 6   ->   a CountTable with the changes of one batch
  */
 export class BucketCounts implements RowFollower {
-  readonly #trees: HashTrees
+  readonly #trees: MerkleTrees
   readonly #stamps: Uint32Array
   readonly #doubted = new Set<number>()
   readonly #recounts = new Map<number, Recount>()
@@ -74,7 +74,7 @@ export class BucketCounts implements RowFollower {
   #lastTurn: Promise<unknown> = Promise.resolve()
   #loaded: Store | null = null
 
-  constructor(trees: HashTrees) {
+  constructor(trees: MerkleTrees) {
     this.#trees = trees
     this.#stamps = new Uint32Array(trees.partitions)
     trees.followers.add(this)

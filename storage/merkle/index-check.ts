@@ -11,11 +11,11 @@ import {
 } from '../rows/key-index.ts'
 import { indexPrefix, type ObjectKey, type RowRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
-import type { HashTrees, RowFollower } from './merkle-trees.ts'
+import type { MerkleTrees, RowFollower } from './merkle-trees.ts'
 
 export interface IndexCheckOptions {
   readonly store: Store
-  readonly trees: HashTrees
+  readonly trees: MerkleTrees
   readonly log: Log
   readonly keyOf: (bucket: Uint8Array, key: Uint8Array) => ObjectKey
   /** Resolves when the tree of a partition matches its rows. */

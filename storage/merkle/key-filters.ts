@@ -6,7 +6,7 @@ import { sum } from '../../core/sum.ts'
 import { filterRowKey, filtersRange, hashOfRowKey, pieceOf } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import { deletionsOf, type SystemRow } from '../rows/system-rows.ts'
-import type { PartitionTree } from './merkle-tree.ts'
+import type { MerkleTree } from './merkle-tree.ts'
 
 /** With these two numbers, a full layer mistakes one absent key in 270 for present. */
 const bitsPerKey = 12
@@ -110,7 +110,7 @@ export interface FilterBuild {
  *   f | partition 2   ->   hash of the tree's leaves 16 | room | (length | layer)*
  */
 export class KeyFilters {
-  readonly #trees: readonly PartitionTree[]
+  readonly #trees: readonly MerkleTree[]
   readonly #hasher: Hasher
   readonly #bytesMax: number
   readonly #filters = new Map<number, KeyFilter>()
@@ -119,7 +119,7 @@ export class KeyFilters {
   readonly #saved = new Map<number, Uint8Array>()
 
   /** `bytesMax` is the memory for all filters together. */
-  constructor(trees: readonly PartitionTree[], hasher: Hasher, bytesMax: number) {
+  constructor(trees: readonly MerkleTree[], hasher: Hasher, bytesMax: number) {
     this.#trees = trees
     this.#hasher = hasher
     this.#bytesMax = bytesMax

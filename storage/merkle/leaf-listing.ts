@@ -9,8 +9,8 @@ import type { Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
 import type { Versions } from '../versions/version.ts'
 import { LeafSums } from './leaf-sums.ts'
-import type { PartitionTree } from './merkle-tree.ts'
-import type { HashTrees } from './merkle-trees.ts'
+import type { MerkleTree } from './merkle-tree.ts'
+import type { MerkleTrees } from './merkle-trees.ts'
 
 export interface ListedRow {
   readonly key: ObjectKey
@@ -31,7 +31,7 @@ export interface LeafListing {
 /** Lists ascending leaves in one scan. Rows that change meanwhile are read again after the last slice. */
 export async function listLeaves(
   store: Store,
-  trees: HashTrees,
+  trees: MerkleTrees,
   partition: number,
   leaves: readonly number[]
 ): Promise<readonly LeafListing[]> {
@@ -78,7 +78,7 @@ export async function listLeaves(
   }
 }
 
-function listingOf(tree: PartitionTree, leaf: number, entries: ListedRow[]): LeafListing {
+function listingOf(tree: MerkleTree, leaf: number, entries: ListedRow[]): LeafListing {
   entries.sort((a, b) => compareBytes(a.key.row, b.key.row))
   const sums = new LeafSums(1)
   for (const { entryDigest } of entries) sums.change(0, null, entryDigest)

@@ -4,11 +4,11 @@ import type { Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
 import { LeafSums } from './leaf-sums.ts'
-import type { HashTrees, LeafObserver, LeafRange } from './merkle-trees.ts'
+import type { LeafObserver, LeafRange, MerkleTrees } from './merkle-trees.ts'
 import type { RowScrub } from './row-scrub.ts'
 export interface RecountContext {
   readonly store: Store
-  readonly trees: HashTrees
+  readonly trees: MerkleTrees
   /** Trusted leaves do not match their rows: rows have vanished or reverted on disk. */
   readonly onDiffering: (partition: number, leaves: readonly number[]) => void
 }

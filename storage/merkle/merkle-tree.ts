@@ -23,7 +23,7 @@ class LeafSet {
 }
 
 /** The hash tree of one partition, and the state of its leaves. */
-export class PartitionTree {
+export class MerkleTree {
   readonly leaves = new LeafSums(leavesPerPartition)
   /** Leaves with a dirty mark on disk, which makes the next start recount them. They had damage or a correction. */
   readonly dirty = new Set<number>()

@@ -15,7 +15,7 @@ import type { Slice } from '../rows/staged-rows.ts'
 import type { RowWatcher } from '../rows/store-options.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
 import { KeyFilters } from './key-filters.ts'
-import { PartitionTree } from './merkle-tree.ts'
+import { MerkleTree } from './merkle-tree.ts'
 import { TreeJournal } from './tree-journal.ts'
 import { TreeSnapshot } from './tree-snapshot.ts'
 
@@ -61,7 +61,7 @@ export interface HashTreesOptions {
  * The hash trees of all partitions, in memory. A write subtracts the row's old digest from its leaf and adds the new one.
  * The caller must stage the system row changes that a method returns before it awaits anything.
  */
-export class HashTrees implements RowWatcher {
+export class MerkleTrees implements RowWatcher {
   /** A power of two. */
   readonly partitions: number
   /** Hashes a row key and an object hash to the keyed digest that the row adds to its leaf. */
@@ -72,20 +72,20 @@ export class HashTrees implements RowWatcher {
   readonly filters: KeyFilters
   /** Called when leaves need a recount. Must not access rows synchronously. */
   onDistrust: (partition: number) => void = () => {}
-  readonly #trees: readonly PartitionTree[]
+  readonly #trees: readonly MerkleTree[]
   readonly #bits: number
   #lastSnapshot = 0
 
   constructor({ partitions, hasher, filterBytes }: HashTreesOptions) {
     this.partitions = partitions
     this.entryDigest = hasher
-    this.#trees = Array.from({ length: partitions }, () => new PartitionTree())
+    this.#trees = Array.from({ length: partitions }, () => new MerkleTree())
     this.filters = new KeyFilters(this.#trees, hasher, filterBytes)
     this.#bits = Math.log2(partitions * leavesPerPartition)
     assert(Number.isInteger(this.#bits), 'the partitions are a power of two')
   }
 
-  of(partition: number): PartitionTree {
+  of(partition: number): MerkleTree {
     const tree = this.#trees[partition]
     assert(tree !== undefined, 'the partition exists')
     return tree

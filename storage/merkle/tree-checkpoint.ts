@@ -5,7 +5,7 @@ import { checkpointRowKey, checkpointsRange, dirtyRange, dirtyRowKey } from '../
 import type { Store } from '../rows/store.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
 import { LeafSums, leafBytes } from './leaf-sums.ts'
-import type { HashTrees } from './merkle-trees.ts'
+import type { MerkleTrees } from './merkle-trees.ts'
 import { type JournalEntry, recordNumberBytes } from './tree-journal.ts'
 
 interface Checkpoint {
@@ -25,10 +25,10 @@ const checkpointsPerBatch = 16
  */
 export class TreeCheckpoints {
   readonly #store: Store
-  readonly #trees: HashTrees
+  readonly #trees: MerkleTrees
   readonly #header: Buffer
 
-  constructor(store: Store, trees: HashTrees) {
+  constructor(store: Store, trees: MerkleTrees) {
     this.#store = store
     this.#trees = trees
     const fingerprint = trees.entryDigest(Buffer.from('the key of the hash trees'))

@@ -3,7 +3,7 @@ import { journalHeadKey, journalRange, journalRowKey } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
 import { leafBytes } from './leaf-sums.ts'
-import type { PartitionTree } from './merkle-tree.ts'
+import type { MerkleTree } from './merkle-tree.ts'
 
 /** The state of one leaf after a batch. */
 export interface JournalEntry {
@@ -29,14 +29,14 @@ const deletionsPerBatch = 1024
  *   j | number 6   ->   (partition 2 | leaf 2 | the leaf's count and sums 20)*
  */
 export class TreeJournal {
-  readonly #treeOf: (partition: number) => PartitionTree
+  readonly #treeOf: (partition: number) => MerkleTree
   /** The leaves that the open batch has changed, numbered across partitions. */
   #changed = new Set<number>()
   #first = 0
   #next = 0
   #cost = 0
 
-  constructor(treeOf: (partition: number) => PartitionTree) {
+  constructor(treeOf: (partition: number) => MerkleTree) {
     this.#treeOf = treeOf
   }
 

@@ -5,7 +5,7 @@ import type { Store } from '../rows/store.ts'
 import { KeyFilters } from './key-filters.ts'
 import { groupNearbyLeaves, type LeafListing, listLeaves } from './leaf-listing.ts'
 import { type RecountContext, recountLeaves } from './leaf-recount.ts'
-import type { HashTrees, LeafRange } from './merkle-trees.ts'
+import type { LeafRange, MerkleTrees } from './merkle-trees.ts'
 import { RowScrub } from './row-scrub.ts'
 import { TreeCheckpoints } from './tree-checkpoint.ts'
 import { TreeRestorer } from './tree-restorer.ts'
@@ -13,7 +13,7 @@ import { TreeRestorer } from './tree-restorer.ts'
 export interface TreeKeeperOptions {
   readonly store: Store
   /** The trees that the store was opened with. */
-  readonly trees: HashTrees
+  readonly trees: MerkleTrees
   readonly clock: Clock
   readonly timers: Timers
   readonly log: Log
@@ -46,7 +46,7 @@ export class TreeKeeper {
   readonly checkpoints: TreeCheckpoints
   readonly #options: TreeKeeperOptions
   readonly #store: Store
-  readonly #trees: HashTrees
+  readonly #trees: MerkleTrees
   readonly #context: RecountContext
   readonly #restorer: TreeRestorer
   readonly #verifying = new Map<number, Promise<readonly number[]>>()

@@ -19,7 +19,7 @@ import type {
   WantedRow
 } from '../../../repair/anti-entropy/session-replica.ts'
 import { ringPositionOf } from '../../../ring/ring-position.ts'
-import { HashTrees } from '../../../storage/merkle/merkle-trees.ts'
+import { MerkleTrees } from '../../../storage/merkle/merkle-trees.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { type BucketType, modeOf, storedBucket } from '../../../storage/rows/stored-bucket.ts'
 import { merge } from '../../../storage/versions/merge.ts'
@@ -82,7 +82,7 @@ interface HeldRow {
 export class MemoryReplica implements SessionReplica {
   readonly partitionCount: number
   readonly graceMs = 0
-  readonly trees: HashTrees
+  readonly trees: MerkleTrees
   readonly #leaves = new Map<number, Map<string, HeldRow>>()
   readonly proofs: ProofNote[] = []
   readonly prepared: PreparedProof[] = []
@@ -110,7 +110,7 @@ export class MemoryReplica implements SessionReplica {
 
   constructor(partitionCount = 16) {
     this.partitionCount = partitionCount
-    this.trees = new HashTrees({ partitions: partitionCount, hasher, filterBytes: 2 ** 20 })
+    this.trees = new MerkleTrees({ partitions: partitionCount, hasher, filterBytes: 2 ** 20 })
   }
 
   put(key: ObjectKey, arriving: Versions): void {

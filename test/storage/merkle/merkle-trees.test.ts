@@ -3,7 +3,7 @@ import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import { deriveKeys } from '../../../core/secrets.ts'
 import { type LeafListing, listLeaves } from '../../../storage/merkle/leaf-listing.ts'
-import { HashTrees } from '../../../storage/merkle/merkle-trees.ts'
+import { MerkleTrees } from '../../../storage/merkle/merkle-trees.ts'
 import type { TreeSnapshot } from '../../../storage/merkle/tree-snapshot.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 import { memoryDatabase, put, take, writeOf } from '../open-store.ts'
@@ -22,13 +22,13 @@ const keyOf = (ringPosition: number) => keyAtPosition(ringPosition * 2, `key ${r
 
 function treesOf(
   rows: readonly { readonly ringPosition: number; readonly hash: Uint8Array }[]
-): HashTrees {
-  const trees = new HashTrees({ partitions, hasher, filterBytes: 2 ** 20 })
+): MerkleTrees {
+  const trees = new MerkleTrees({ partitions, hasher, filterBytes: 2 ** 20 })
   for (const { ringPosition, hash } of rows) trees.change(keyOf(ringPosition), null, hash)
   return trees
 }
 
-function rootsOf(trees: HashTrees): string[] {
+function rootsOf(trees: MerkleTrees): string[] {
   return Array.from({ length: partitions }, (_, p) => Buffer.from(trees.root(p)).toString('hex'))
 }
 
@@ -50,7 +50,7 @@ describe('the root of a hash tree', () => {
         .map((row, i) => ({ row, place: order[i % Math.max(1, order.length)] ?? 0 }))
         .sort((a, b) => a.place - b.place)
         .map(({ row }) => row)
-      const detour = new HashTrees({ partitions, hasher, filterBytes: 2 ** 20 })
+      const detour = new MerkleTrees({ partitions, hasher, filterBytes: 2 ** 20 })
       for (const { ringPosition } of shuffled) detour.change(keyOf(ringPosition), null, other)
       for (const { ringPosition, hash } of rows) detour.change(keyOf(ringPosition), other, hash)
       assert.deepEqual(rootsOf(detour), rootsOf(treesOf(rows)))
@@ -75,7 +75,7 @@ describe('the root of a hash tree', () => {
   test('differs for different secrets', async () => {
     const { tree } = await deriveKeys('trees', 'another secret')
     const rows = [{ ringPosition: 1, hash: new Uint8Array(16) }]
-    const others = new HashTrees({ partitions, hasher: tree, filterBytes: 2 ** 20 })
+    const others = new MerkleTrees({ partitions, hasher: tree, filterBytes: 2 ** 20 })
     others.change(keyOf(1), null, new Uint8Array(16))
     assert.notEqual(rootsOf(others)[0], rootsOf(treesOf(rows))[0])
   })

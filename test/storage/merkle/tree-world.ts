@@ -1,6 +1,6 @@
 import { setImmediate as nextTick } from 'node:timers/promises'
 import { deriveKeys } from '../../../core/secrets.ts'
-import { HashTrees, type HashTreesOptions } from '../../../storage/merkle/merkle-trees.ts'
+import { type HashTreesOptions, MerkleTrees } from '../../../storage/merkle/merkle-trees.ts'
 import { TreeKeeper } from '../../../storage/merkle/tree-keeper.ts'
 import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
 import { makeObjectKey, type ObjectKey, partitionRange } from '../../../storage/rows/keys.ts'
@@ -11,7 +11,7 @@ import { memoryDatabase, type OpenedStore, openStore } from '../open-store.ts'
 export const { tree: hasher } = await deriveKeys('trees', 'a secret')
 
 export interface TreeWorld extends OpenedStore {
-  readonly trees: HashTrees
+  readonly trees: MerkleTrees
   readonly keeper: TreeKeeper
   /** The reported mismatches, as `partition/leaf`. */
   readonly mismatches: string[]
@@ -23,7 +23,7 @@ export async function openWorld(
   database: Database,
   options: Partial<HashTreesOptions> = {}
 ): Promise<TreeWorld> {
-  const trees = new HashTrees({ partitions: 4, hasher, filterBytes: 2 ** 20, ...options })
+  const trees = new MerkleTrees({ partitions: 4, hasher, filterBytes: 2 ** 20, ...options })
   const timers = {
     set: (callback: () => void) => ({ timer: setImmediate(callback) }),
     clear() {},
@@ -53,7 +53,7 @@ export function keyAtPosition(first: number, name: string): ObjectKey {
 }
 
 /** Computes the expected count and sums of each non-empty `partition/leaf` from the rows. */
-export async function leavesOfRows(store: Store, trees: HashTrees): Promise<Map<string, string>> {
+export async function leavesOfRows(store: Store, trees: MerkleTrees): Promise<Map<string, string>> {
   const sums = new Map<string, bigint[]>()
   let { from } = partitionRange(0, 1)
   const { to } = partitionRange(0, 1)
@@ -80,7 +80,7 @@ export async function leavesOfRows(store: Store, trees: HashTrees): Promise<Map<
 }
 
 /** The actual leaves, in the same form. */
-export function leavesOfTrees(trees: HashTrees): Map<string, string> {
+export function leavesOfTrees(trees: MerkleTrees): Map<string, string> {
   const found: [string, string][] = []
   for (let partition = 0; partition < trees.partitions; partition++) {
     for (let leaf = 0; leaf < 1024; leaf++) {
