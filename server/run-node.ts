@@ -27,7 +27,6 @@ import { lockDirectory } from './process/directory-lock.ts'
 import { reserveBytesMin } from './process/disk-watch.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
 import { linkOfThread } from './process/node-thread.ts'
-import { keepObjectShapes } from './process/object-shapes.ts'
 import { connectionsWithin } from './process/open-file-limit.ts'
 import { packageVersion } from './process/package-root.ts'
 import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
@@ -77,7 +76,6 @@ type OpenedDatabase = Pick<NodePorts, 'database' | 'isSalvaged'>
  * Errors: AnnealError if the data directory, an address or a setting prevents the start.
  */
 export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise<void> {
-  keepObjectShapes()
   registerSecrets(config)
   const { id, data } = config.node
   const lines = createLog({ ...config.log, node: id })

@@ -1,4 +1,3 @@
-import { SequenceMap } from '../../core/sequence-map.ts'
 import type { Deadline } from '../../core/tick.ts'
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 
@@ -23,8 +22,8 @@ class Holder {
  * the watermark passes the write, and the last copy is quarantined as a resurrected version.
  */
 export class RemoteHints {
-  /** The counters of the writes in flight, in ascending order. */
-  readonly #inFlight = new Map<Incarnation, SequenceMap<Deadline | true>>()
+  /** The counters of the writes in flight. */
+  readonly #inFlight = new Map<Incarnation, Map<number, Deadline | true>>()
   readonly #holders = new Map<string, Holder>()
 
   /**
@@ -33,7 +32,7 @@ export class RemoteHints {
    */
   beginWrite({ actor, counter }: Dot, timer?: Deadline): void {
     const id = incarnationOf(actor)
-    const counters = this.#inFlight.get(id) ?? new SequenceMap<Deadline | true>()
+    const counters = this.#inFlight.get(id) ?? new Map<number, Deadline | true>()
     if (counters.size === 0) this.#inFlight.set(id, counters)
     const earlier = counters.get(counter)
     if (earlier !== true) earlier?.cancel()
@@ -50,8 +49,9 @@ export class RemoteHints {
 
   /** The counter just below the oldest write in flight, or `last` if there is none. */
   settledUpTo(id: Incarnation, last: number): number {
-    const [oldest = last + 1] = this.#inFlight.get(id)?.entries()[0] ?? []
-    return oldest - 1
+    const counters = this.#inFlight.get(id)
+    if (counters === undefined || counters.size === 0) return last
+    return counters.keys().reduce((oldest, counter) => Math.min(oldest, counter)) - 1
   }
 
   /** Records that a member has stored the write as a hint. */

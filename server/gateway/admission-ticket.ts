@@ -9,7 +9,6 @@ import {
   type Role
 } from '../cluster/access/permissions.ts'
 import { type Hold, openGroup, type Party, strangers } from '../process/fair-share.ts'
-import { ShapeKeeper } from '../process/object-shapes.ts'
 import type { AuditedCaller } from './audit-log.ts'
 import { isRejection, type Rejection } from './authenticator.ts'
 import type { Credential } from './credential.ts'
@@ -42,7 +41,6 @@ const catchUpMs = 100
  * `start` once it has arrived completely, and `finish` exactly when it answers, also with an error.
  */
 export class Ticket implements Trace {
-  static readonly #shape = new ShapeKeeper()
   span: Span | null = null
   waitedFor: Trace['waitedFor'] = ''
   readonly party: Party
@@ -61,7 +59,6 @@ export class Ticket implements Trace {
   #isFinished = false
 
   constructor(gateway: Gateway, caller: Caller, operation: Operation) {
-    Ticket.#shape.note(this)
     const identity = gateway.authenticator.identify(caller.credential)
     const group = isRejection(identity) ? strangers : (identity.name ?? openGroup)
     this.party = { group, address: caller.address }

@@ -1,7 +1,6 @@
 import { DecodeError } from '../../core/errors.ts'
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
 import type * as ports from '../../core/ports.ts'
-import { SequenceMap } from '../../core/sequence-map.ts'
 import type { Trace } from '../../core/trace.ts'
 import { decodeLinkMessage, type EncodedFrame, encodeFrame } from './codec/frame-codec.ts'
 import {
@@ -104,7 +103,7 @@ export class PeerLink {
   /** Why the last handshake failed, if one of the two nodes is misconfigured. */
   refusal: string | null = null
   readonly #options: PeerLinkOptions
-  readonly #pending = new SequenceMap<Pending>()
+  readonly #pending = new Map<number, Pending>()
   #state: LinkState = { kind: 'new' }
   #nextId = 1
   #backoffMs = backoffMsMin
@@ -227,7 +226,7 @@ export class PeerLink {
     this.#enter(next)
     if ('connection' in state) state.connection.close(reason)
     this.#clearSweepTimer()
-    for (const [id] of this.#pending.entries()) this.#complete(id, lost)
+    for (const id of [...this.#pending.keys()]) this.#complete(id, lost)
   }
 
   #dial(): void {
@@ -339,7 +338,7 @@ export class PeerLink {
     this.#clearSweepTimer()
     const nowMs = this.#options.clock.monotonic()
     let firstMs = Number.POSITIVE_INFINITY
-    for (const [id, { deadlineMs }] of this.#pending.entries()) {
+    for (const [id, { deadlineMs }] of [...this.#pending]) {
       if (deadlineMs > nowMs) firstMs = Math.min(firstMs, deadlineMs)
       else this.#complete(id, timedOut)
     }

@@ -22,7 +22,6 @@ import {
 } from '../../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { Config } from '../../config/schema.ts'
-import { ShapeKeeper } from '../../process/object-shapes.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReplicaCounts } from '../quorum.ts'
 import { isMetBy, type ReplicaFilter } from '../quorum.ts'
@@ -78,7 +77,6 @@ const otherEpoch: ReadAnswer = { kind: 'epoch' }
 
 /** Runs one quorum read on one ring: sends the requests and acts on the decisions of its tally. */
 export class ReadOperation {
-  static readonly #shape = new ShapeKeeper()
   readonly #context: CoordinatorContext
   readonly #parts: ReadParts
   /** The replicas that have answered although they have lost data. Null while there is none. */
@@ -123,7 +121,6 @@ export class ReadOperation {
     options: ReadOptions,
     before?: ReadOperation
   ) {
-    ReadOperation.#shape.note(this)
     const { clock, random } = context
     const { policy } = parts
     this.#context = context

@@ -9,7 +9,6 @@ import type { Receiver, ReplicateRequest } from '../../peers/codec/frames.ts'
 import { Cancellation, type Outcome } from '../../peers/peer-link.ts'
 import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
 import type { Hold } from '../../process/fair-share.ts'
-import { ShapeKeeper } from '../../process/object-shapes.ts'
 import type { StagedWrite } from '../../replica/local-replica.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { reasonOf } from '../peer-outcome.ts'
@@ -40,7 +39,6 @@ const fallbacksTriedMax = 2
 
 /** Replicates one write that its coordinator has staged, and leaves hints for replicas that miss it. */
 export class ReplicatedWrite {
-  static readonly #shape = new ShapeKeeper()
   readonly #context: CoordinatorContext
   readonly #write: Omit<KeyWrite, 'wantedMs' | 'stillWanted' | 'notAfterMs' | 'memory' | 'trace'>
   /** Dropped with the answer. It leads to the client's whole request, which must not stay in memory for the last replica. */
@@ -82,7 +80,6 @@ export class ReplicatedWrite {
     staged: StagedWrite,
     memory: Hold
   ) {
-    ReplicatedWrite.#shape.note(this)
     const { key, change, w, localRegion, sloppy, returnObject, timeoutMs } = write
     this.#context = context
     this.#write = { key, change, w, localRegion, sloppy, returnObject, timeoutMs }
