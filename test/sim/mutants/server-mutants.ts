@@ -362,7 +362,7 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/peers/peer-link.ts',
-        find: 'for (const [id] of this.#pending.entries()) this.#complete(id, lost)',
+        find: 'for (const id of [...this.#pending.keys()]) this.#complete(id, lost)',
         replace: 'for (const [id] of this.#pending.entries()) this.#pending.delete(id)'
       }
     ]
