@@ -19,20 +19,25 @@ if (process.pid === 1) {
   }
 }
 
-// Node.js does not strip types below node_modules, so an installed package runs the bundle.
-const isInstalled = import.meta.url.includes('/node_modules/')
-if (!isInstalled) {
-  // The cache spares a checkout from stripping the types again at every start.
-  const cache = `${import.meta.dirname}/../node_modules/.cache/compiled`
-  process.getBuiltinModule('module').enableCompileCache(cache)
+/** Loads the bundle, which is the only form in which the program runs. A checkout first rebuilds it if a source has changed. */
+async function load() {
+  const { existsSync } = await import('node:fs')
+  const { enableCompileCache, setSourceMapsSupport } = await import('node:module')
+  const { isMainThread } = await import('node:worker_threads')
+  if (existsSync(`${import.meta.dirname}/../deploy/refresh-bundle.js`)) {
+    enableCompileCache(`${import.meta.dirname}/../node_modules/.cache/compiled`)
+    if (isMainThread) (await import('../deploy/refresh-bundle.js')).refreshBundle()
+  }
+  // An installed package lies below node_modules.
+  setSourceMapsSupport(true, { nodeModules: true })
+  return import('../dist/server/main.js')
 }
-import(isInstalled ? '../dist/server/main.js' : '../cli/main.ts').then(
+
+load().then(
   (cli) => cli.main(process.argv.slice(2)),
   (error) => {
     process.stderr.write(`anneal: the program cannot be loaded: ${error.stack}\n`)
-    if (error.code === 'ERR_MODULE_NOT_FOUND' && !isInstalled) {
-      process.stderr.write('anneal: if the dependencies are not installed, run `npm ci`\n')
-    }
+    process.stderr.write('anneal: in a checkout, run `npm ci` to install the dependencies\n')
     process.exitCode = 1
   }
 )

@@ -1,6 +1,7 @@
-import { cp, mkdir, rm } from 'node:fs/promises'
-import { join } from 'node:path'
-import { build, type Plugin } from 'esbuild'
+import { randomUUID } from 'node:crypto'
+import { cp, mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
+import { basename, join } from 'node:path'
+import { build, type OutputFile, type Plugin } from 'esbuild'
 
 const root = join(import.meta.dirname, '..')
 const programs = [
@@ -22,19 +23,22 @@ const requireShim = [
 /** Bundles the server's programs with their libraries into `dist/server` of a package (decision 0011). */
 export async function bundleServer(packageFolder: string, plugins: Plugin[] = []): Promise<void> {
   const server = join(packageFolder, 'dist', 'server')
-  await rm(server, { recursive: true, force: true })
   await mkdir(server, { recursive: true })
   await cp(join(root, 'dashboard', 'page'), join(server, 'page'), { recursive: true })
   const switchProgram = 'ethernet_switch.py'
   await cp(join(root, 'cli', 'bench', 'network', switchProgram), join(server, switchProgram))
   const goGenerator = join(root, 'cli', 'bench', 'compare', 'go-generator')
   await cp(goGenerator, join(server, 'go-generator'), { recursive: true })
-  await build({
+  const { outputFiles } = await build({
     absWorkingDir: root,
     entryPoints: programs,
-    // All programs share one folder, which `programBeside` relies on.
+    // All programs share one folder, so that each finds the others beside itself.
     entryNames: '[name]',
-    outdir: server,
+    // The source maps name the sources relative to this folder, wherever the package is written.
+    outdir: 'dist/server',
+    write: false,
+    sourcemap: true,
+    sourcesContent: false,
     bundle: true,
     splitting: true,
     format: 'esm',
@@ -42,11 +46,23 @@ export async function bundleServer(packageFolder: string, plugins: Plugin[] = []
     target: 'node22.18',
     external,
     plugins,
-    inject: ['deploy/node-globals.ts'],
     banner: { js: requireShim },
-    // A single non-ASCII character makes V8 store the whole file with two bytes per character.
-    charset: 'ascii',
     legalComments: 'linked',
     logLevel: 'warning'
   })
+  await replaceFiles(server, outputFiles)
+}
+
+/** Replaces the files of a folder one by one, because several nodes of a checkout may build and start at the same time. */
+async function replaceFiles(folder: string, files: readonly OutputFile[]): Promise<void> {
+  const names = files.map(({ path }) => basename(path))
+  for (const { path, contents } of files) {
+    const temporary = join(folder, '..', randomUUID())
+    await writeFile(temporary, contents)
+    await rename(temporary, join(folder, basename(path)))
+  }
+  for (const name of await readdir(folder)) {
+    const isOutdated = name.includes('.js') && !names.includes(name)
+    if (isOutdated) await rm(join(folder, name), { force: true })
+  }
 }

@@ -163,7 +163,7 @@ async function serve(
   }
   log.info({ ...addresses, data, release: packageVersion }, 'serving')
   onServing()
-  // Node.js writes NODE_COMPILE_CACHE at exit, which a killed process never reaches.
+  // Node.js writes its compile cache at exit, which a killed process never reaches.
   flushCompileCache()
   logStartup(node)
   const reloading = reloadCache(data, node)

@@ -2,10 +2,11 @@ import { readdirSync } from 'node:fs'
 import { availableParallelism } from 'node:os'
 import { join } from 'node:path'
 import { run } from 'node:test'
+import { buildProgram } from './house/program.ts'
 import { ProgressReport } from './house/progress-report.ts'
 
 /**
- * `node test/run.ts fast|slow|all`: runs the selected test files against the published bundle. `npm test` runs the fast
+ * `node test/run.ts fast|slow|all`: runs the selected test files. `npm test` runs the fast
  * files; slow files are named `*.slow.test.ts`.
  */
 
@@ -34,6 +35,7 @@ const files = readdirSync(join(root, 'test'), { recursive: true, encoding: 'utf8
   .map((file) => join('test', file))
   .sort()
 
+buildProgram()
 const events = run({
   files,
   cwd: root,
@@ -43,7 +45,6 @@ const events = run({
   execArgv: ['--import', join(root, 'test/house/untracked-promises.ts')],
   env: {
     ...process.env,
-    TEST_PROGRAM: join(cache, 'package/bin/anneal.js'),
     NODE_COMPILE_CACHE: join(cache, 'compiled')
   }
 })

@@ -9,7 +9,7 @@ import { test } from 'node:test'
 import { printable, showDuration, table } from '../../cli/common/format.ts'
 import { demoEnvironment, planDemo } from '../../cli/demo/plan.ts'
 import { showSize } from '../../core/show-size.ts'
-import { sources as program } from '../house/program.ts'
+import { program } from '../house/program.ts'
 import { freePorts } from '../support/free-ports.ts'
 import { run } from './fake-terminal.ts'
 

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { execFileSync } from 'node:child_process'
+import { execFileSync, spawnSync } from 'node:child_process'
 import {
   cpSync,
   mkdirSync,
@@ -17,8 +17,9 @@ import { after, before, test } from 'node:test'
 
 const root = join(import.meta.dirname, '../..')
 const checkout = mkdtempSync(join(tmpdir(), 'anneal-checkout-'))
+const program = join(checkout, 'bin/anneal.js')
 const source = join(checkout, 'cli/demo/demo.ts')
-const bundle = join(checkout, 'node_modules/.cache/package/dist/server/main.js')
+const bundle = join(checkout, 'dist/server/main.js')
 
 before(() => {
   const folders = [
@@ -48,8 +49,7 @@ before(() => {
 after(() => rmSync(checkout, { recursive: true, force: true }))
 
 function help(): string {
-  const file = join(checkout, 'deploy/program.js')
-  return execFileSync(process.execPath, [file, 'demo', '--help'], { encoding: 'utf8' })
+  return execFileSync(process.execPath, [program, 'demo', '--help'], { encoding: 'utf8' })
 }
 
 function replaceInSource(old: string, fresh: string): void {
@@ -69,8 +69,10 @@ test('a checkout runs its current sources and bundles them once per change', () 
   assert.ok(statSync(bundle).mtimeMs > mtimeMs)
 })
 
-test('the sources run directly if the bundler is not installed', () => {
-  rmSync(join(checkout, 'node_modules/esbuild'))
-  replaceInSource('run a changed cluster', 'run an unbundled cluster')
-  assert.match(help(), /Run an unbundled cluster/)
+test('a stack trace names the source file and line', () => {
+  const start = /^export function registerDemo\(.*$/m.exec(readFileSync(source, 'utf8'))?.[0] ?? ''
+  replaceInSource(start, `${start}\n  throw new Error('a bug')`)
+  const line = readFileSync(source, 'utf8').split('\n').indexOf(start) + 2
+  const { stderr } = spawnSync(process.execPath, [program, 'demo'], { encoding: 'utf8' })
+  assert.ok(stderr.includes(`cli/demo/demo.ts:${line}:`), stderr)
 })

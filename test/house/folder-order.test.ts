@@ -71,6 +71,7 @@ test('imports run downwards', () => {
     .filter(({ specifier }) => specifier.startsWith('.'))
     .map(({ file, specifier }) => ({ file, target: join(dirname(file), specifier) }))
     .filter(({ file, target }) => {
+      if (file.startsWith('bin/')) return false
       if (target.startsWith('client/')) return !/^(cli|dashboard)\//.test(file)
       return order.indexOf(folderOf(target) ?? '') < order.indexOf(folderOf(file) ?? '')
     })

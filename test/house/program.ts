@@ -1,7 +1,10 @@
+import { execFileSync } from 'node:child_process'
 import { join } from 'node:path'
 
-/** The entry point of the unbundled sources. */
-export const sources = join(import.meta.dirname, '../../bin/anneal.js')
+/** The program that users run. */
+export const program = join(import.meta.dirname, '../../bin/anneal.js')
 
-/** The published bundle if `npm test` has built it, otherwise the sources. */
-export const program = process.env['TEST_PROGRAM'] ?? sources
+/** Lets the program rebuild its bundle now, so that the nodes of many tests do not all do that at once. */
+export function buildProgram(): void {
+  execFileSync(process.execPath, [program, '--version'])
+}

@@ -13,14 +13,6 @@ export interface RunOptions {
   readonly stdin?: Buffer
 }
 
-/** Child processes inherit only the search path and the compile cache. */
-const sparseEnvironment: NodeJS.ProcessEnv = {
-  PATH: process.env['PATH'],
-  ...(process.env['NODE_COMPILE_CACHE'] === undefined
-    ? {}
-    : { NODE_COMPILE_CACHE: process.env['NODE_COMPILE_CACHE'] })
-}
-
 /** Starts `anneal` with piped streams and a minimal environment plus `env`. */
 export function spawnAnneal(
   args: readonly string[],
@@ -32,7 +24,7 @@ export function spawnAnneal(
     openFilesMax === null ? [] : ['prlimit', `--nofile=${openFilesMax}:${openFilesMax}`]
   const [command = '', ...rest] = [...limited, process.execPath, file, ...args]
   return spawn(command, rest, {
-    env: { ...sparseEnvironment, ...env },
+    env: { PATH: process.env['PATH'], ...env },
     stdio: ['pipe', 'pipe', 'pipe']
   })
 }

@@ -1,4 +1,3 @@
-import { join } from 'node:path'
 import { parseArgs } from 'node:util'
 import { SeededRandom } from '../sim/world/seeded-random.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
@@ -20,11 +19,8 @@ const chosen = faults
 const trials = Number(values.trials ?? chosen.length)
 if (chosen.length === 0 || !(trials > 0)) throw new Error('--only and --trials select no trial')
 
-const cache = join(import.meta.dirname, '../../node_modules/.cache')
 const cluster = await ClusterProcess.start({
   partitions: 8,
-  program: join(cache, 'package/bin/anneal.js'),
-  env: { NODE_COMPILE_CACHE: join(cache, 'compiled') },
   // Rows soon lie in tables, every read reaches LevelDB, and tombstones are collected.
   set: [
     'storage.writeBufferBytes=64KiB',

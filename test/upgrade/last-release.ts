@@ -1,5 +1,5 @@
 import { execFileSync, spawnSync } from 'node:child_process'
-import { cp, symlink } from 'node:fs/promises'
+import { symlink } from 'node:fs/promises'
 import { join } from 'node:path'
 import { isDeepStrictEqual } from 'node:util'
 import { readManifest, root } from '../../deploy/release/manifest.ts'
@@ -24,12 +24,8 @@ export async function buildLastRelease(folder: string): Promise<string> {
   } else {
     run('npm', 'ci', '--ignore-scripts', '--prefer-offline', '--no-audit')
   }
-  // The program runs its bundle only below a folder named node_modules.
-  const built = join(folder, 'installed/node_modules/anneal')
-  const script = `import { bundleServer } from './deploy/bundle.ts'; await bundleServer(process.argv[1])`
-  run(process.execPath, '--input-type=module', '--eval', script, built)
-  for (const name of ['bin', 'package.json']) {
-    await cp(join(folder, name), join(built, name), { recursive: true })
-  }
-  return join(built, 'bin/anneal.js')
+  const program = join(folder, 'bin/anneal.js')
+  // The first run builds the bundle.
+  run(process.execPath, program, '--version')
+  return program
 }

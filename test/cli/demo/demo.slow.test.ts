@@ -11,9 +11,6 @@ import { jsonOf, send } from '../../support/http-request.ts'
 import { runAnneal, spawnAnneal } from '../../support/run-anneal.ts'
 import { printed } from './demo-process.ts'
 
-/** The program behind `npm start`. */
-const starter = join(import.meta.dirname, '../../../deploy/program.js')
-
 function ended(child: ChildProcess): Promise<number | NodeJS.Signals | null> {
   return new Promise((resolve) => child.once('close', (code, signal) => resolve(signal ?? code)))
 }
@@ -21,7 +18,7 @@ function ended(child: ChildProcess): Promise<number | NodeJS.Signals | null> {
 test('the demo prints its URLs, serves requests, and cleans up on Ctrl-C', async () => {
   const http = await portsInARow(6)
   const ports = ['--http-port', `${http}`, '--peer-port', `${http + 3}`]
-  const child = spawnAnneal(['demo', ...ports], {}, starter)
+  const child = spawnAnneal(['demo', ...ports])
   const end = ended(child)
   try {
     const text = await printed(child, /Ctrl-C/)
@@ -62,7 +59,7 @@ test('a demo with --data keeps its keys when it starts again on other ports', as
   const first = await portsInARow(8)
   for (const http of [first, first + 4]) {
     const ports = ['--http-port', `${http}`, '--peer-port', `${http + 2}`]
-    const child = spawnAnneal(['demo', '--nodes', '2', '--data', data, ...ports], {}, starter)
+    const child = spawnAnneal(['demo', '--nodes', '2', '--data', data, ...ports])
     const end = ended(child)
     try {
       await printed(child, /Ctrl-C/)

@@ -8,8 +8,7 @@ const root = join(import.meta.dirname, '../../..')
 
 /** Bundles the server into a directory, with these edits of its sources, and resolves with the path of the program. */
 export async function bundleWith(edits: readonly Edit[], directory: string): Promise<string> {
-  // The program uses its bundle only if it is installed as a package.
-  const folder = join(directory, 'node_modules', 'anneal')
+  const folder = join(directory, 'anneal')
   const files = mutatedFiles({ name: 'control of the fault suite', edits })
   for (const name of ['bin', 'package.json'])
     await cp(join(root, name), join(folder, name), { recursive: true })
