@@ -17,6 +17,7 @@ const rotate = 'docs/how-to/rotate-certificates-and-secrets.md'
 export const notRun: readonly NotRun[] = [
   { page: 'README.md', command: 'npm ci && npm start', why: started },
   { page: 'README.md', command: 'npm ci && npm test', why: long },
+  { page: 'README.md', command: 'docker', why: container },
   { page: 'docs/tutorial/first-cluster.md', command: 'npm ci', why: started },
   { page: 'docs/tutorial/first-cluster.md', command: 'npm start', why: started },
   { page: 'docs/how-to/benchmark.md', command: 'npm start', why: started },
