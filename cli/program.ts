@@ -39,7 +39,7 @@ const commands: Readonly<Record<string, () => Promise<Register>>> = {
   backup: async () => (await import('./backup/backup.ts')).registerBackup,
   doctor: async () => (await import('./doctor/doctor.ts')).registerDoctor,
   completion: async () => (await import('./completion/completion.ts')).registerCompletion,
-  bench: async () => (await import('./bench/commands/bench.ts')).registerBench
+  bench: async () => (await import('../test/bench/run.ts')).registerBench
 }
 
 function commandsFor(firstArgument: string | undefined): (() => Promise<Register>)[] {

@@ -7,7 +7,7 @@ const root = join(import.meta.dirname, '..')
 const programs = [
   'cli/main.ts',
   'storage/leveldb/salvage/salvage-process.ts',
-  'cli/bench/generator/generator-thread.ts'
+  'test/bench/generator/generator-thread.ts'
 ]
 /**
  * classic-level has a native module, and must share the classes of abstract-level with the bundle.
@@ -26,8 +26,8 @@ export async function bundleServer(packageFolder: string, plugins: Plugin[] = []
   await mkdir(server, { recursive: true })
   await cp(join(root, 'dashboard', 'page'), join(server, 'page'), { recursive: true })
   const switchProgram = 'ethernet_switch.py'
-  await cp(join(root, 'cli', 'bench', 'network', switchProgram), join(server, switchProgram))
-  const goGenerator = join(root, 'cli', 'bench', 'compare', 'go-generator')
+  await cp(join(root, 'test', 'support', 'network', switchProgram), join(server, switchProgram))
+  const goGenerator = join(root, 'test', 'bench', 'compare', 'go-generator')
   await cp(goGenerator, join(server, 'go-generator'), { recursive: true })
   const { outputFiles } = await build({
     absWorkingDir: root,

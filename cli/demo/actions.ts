@@ -1,11 +1,11 @@
 import { commandName } from '../../server/process/package-root.ts'
-import { differingPartitions, readTrees } from '../bench/cluster/compare-replicas.ts'
-import type { NodeProcess } from '../bench/cluster/node-process.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { count } from '../common/format.ts'
 import { followRepair, progressLine, runSummary } from '../repair/progress.ts'
 import { type DemoCluster, listIds, type Say } from './cluster.ts'
+import { differingPartitions, readTrees } from './differing-partitions.ts'
 import { diverge } from './diverge.ts'
+import type { NodeProcess } from './node-process.ts'
 
 /** A command to a running demo. If `node` is null, the demo chooses. */
 export type DemoCommand =

@@ -4,7 +4,7 @@ import {
   Network,
   type NetworkRules,
   type Path
-} from '../../cli/bench/network/network.ts'
+} from '../support/network/network.ts'
 import type { Arena } from './arena.ts'
 import { writeLargeValues } from './large-values.ts'
 import type { Scenario } from './scenario.ts'

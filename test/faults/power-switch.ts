@@ -1,5 +1,5 @@
 import { truncateSync, writeFileSync } from 'node:fs'
-import { runCommand } from '../../cli/bench/network/command.ts'
+import { runCommand } from '../support/run-command.ts'
 
 const diskBytes = 128 * 1024 * 1024
 const attempts = 40

@@ -1,6 +1,6 @@
 import { existsSync } from 'node:fs'
-import { runCommand, succeeds } from '../../cli/bench/network/command.ts'
-import { mayCreateNamespaces } from '../../cli/bench/network/namespaces.ts'
+import { mayCreateNamespaces } from '../support/network/namespaces.ts'
+import { runCommand, succeeds } from '../support/run-command.ts'
 import { buildChecker } from './consistent/porcupine.ts'
 import type { Need } from './scenario.ts'
 

@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { runInNamespaces, settleInNamespaces } from '../../cli/bench/network/namespaces.ts'
+import { runInNamespaces, settleInNamespaces } from '../support/network/namespaces.ts'
 import { type CommandLine, parseCommandLine } from './command-line.ts'
 import { missingNeeds } from './prerequisites.ts'
 import { isAsItShould, renderTable, type ScenarioResult } from './result-table.ts'

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { readdir } from 'node:fs/promises'
 import { test } from 'node:test'
-import type { BackupReport } from '../../../cli/bench/backup.ts'
 import { temporaryTarget } from '../../backup/backed-up-cluster.ts'
-import { runBench } from './run-bench.ts'
+import type { BackupReport } from '../../bench/backup.ts'
+import { runBench } from '../../bench/run-bench.ts'
 
 // The nodes inherit these settings, which suit a busy machine.
 process.env['ANNEAL_CLUSTER__PARTITIONS'] = '16'

@@ -1,11 +1,7 @@
 import assert from 'node:assert/strict'
 import { createHistogram } from 'node:perf_hooks'
 import { test } from 'node:test'
-import {
-  formatHintsReport,
-  type MeasuredHints,
-  summarizeHints
-} from '../../../cli/bench/hints-report.ts'
+import { formatHintsReport, type MeasuredHints, summarizeHints } from '../../bench/hints-report.ts'
 
 function phaseOf(name: string, ...latenciesMs: number[]) {
   const latency = createHistogram()

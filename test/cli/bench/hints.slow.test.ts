@@ -3,7 +3,7 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { runBench } from './run-bench.ts'
+import { runBench } from '../../bench/run-bench.ts'
 
 test('every hint is delivered, and every phase reports foreground latency', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-test-'))

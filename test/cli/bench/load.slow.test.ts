@@ -3,8 +3,8 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { text } from 'node:stream/consumers'
 import { afterEach, beforeEach, test } from 'node:test'
+import { runBench } from '../../bench/run-bench.ts'
 import { program } from '../../house/program.ts'
-import { runBench } from './run-bench.ts'
 import { StubServer } from './stub-server.ts'
 
 const quick = '--runs 2 --seconds 0.1 --warmup-seconds 0 --keys 50 --connections 3'.split(' ')

@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { fileURLToPath } from 'node:url'
-import { GeneratorPool } from '../../../cli/bench/generator/pool.ts'
-import { runLoadBenchmark } from '../../../cli/bench/load.ts'
+import { GeneratorPool } from '../../bench/generator/pool.ts'
+import { runLoadBenchmark } from '../../bench/load.ts'
 
 test('each durability has a cluster of its own, and reads are measured once', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'anneal-test-'))

@@ -3,8 +3,8 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import type { MembersReport } from '../../../cli/bench/members-report.ts'
-import { runBench } from './run-bench.ts'
+import type { MembersReport } from '../../bench/members-report.ts'
+import { runBench } from '../../bench/run-bench.ts'
 
 // The nodes inherit these settings, which suit a busy machine.
 process.env['ANNEAL_CLUSTER__PARTITIONS'] = '16'

@@ -1,8 +1,8 @@
 import { rmSync } from 'node:fs'
-import type { Network, Path } from '../../../cli/bench/network/network.ts'
 import { AnnealClient } from '../../../client/index.ts'
 import type { WatermarkReport } from '../../../server/node/watermark-report.ts'
 import { jsonOf, send } from '../../support/http-request.ts'
+import type { Network, Path } from '../../support/network/network.ts'
 import type { Arena } from '../arena.ts'
 import type { LaunchedProcess } from '../launched-process.ts'
 

@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
-import { runCommand, succeeds } from '../../../cli/bench/network/command.ts'
+import { runCommand, succeeds } from '../../support/run-command.ts'
 import type { Operation } from './recorded-client.ts'
 
 /** `Unknown` means that the search took too long. */

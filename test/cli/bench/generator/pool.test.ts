@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { GeneratorPool, sharePlan } from '../../../../cli/bench/generator/pool.ts'
-import type { LoadPlan } from '../../../../cli/bench/generator/run-load.ts'
-import { mergeLatencies } from '../../../../cli/bench/generator/statistics.ts'
+import type { LoadPlan } from '../../../../cli/bench/run-load.ts'
+import { mergeLatencies } from '../../../../cli/bench/statistics.ts'
+import { GeneratorPool, sharePlan } from '../../../bench/generator/pool.ts'
 import { StubServer } from '../stub-server.ts'
 
 function planOf(port: number, changes: Partial<LoadPlan> = {}): LoadPlan {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { ResponseReader } from '../../../../cli/bench/generator/response-reader.ts'
+import { ResponseReader } from '../../../../cli/bench/response-reader.ts'
 import { DecodeError } from '../../../../core/errors.ts'
 
 interface Answer {

@@ -1,9 +1,9 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { summarizeRun } from '../../../../cli/bench/load-report.ts'
-import { plotSizes } from '../../../../cli/bench/ycsb/plot.ts'
-import { formatYcsbReport } from '../../../../cli/bench/ycsb/report.ts'
-import type { SizeReport } from '../../../../cli/bench/ycsb/run-ycsb.ts'
+import { summarizeRun } from '../../../bench/load-report.ts'
+import { plotSizes } from '../../../bench/ycsb/plot.ts'
+import { formatYcsbReport } from '../../../bench/ycsb/report.ts'
+import type { SizeReport } from '../../../bench/ycsb/run-ycsb.ts'
 
 const nothing = { sections: [], errors: {}, reconnects: 0, retries: 0, elapsedMs: 0 }
 const idle = summarizeRun(nothing, { server: null, generator: 0 })

@@ -3,8 +3,8 @@ import { mkdtemp, readFile, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import type { SizeReport } from '../../../../cli/bench/ycsb/run-ycsb.ts'
-import { runBench } from '../run-bench.ts'
+import { runBench } from '../../../bench/run-bench.ts'
+import type { SizeReport } from '../../../bench/ycsb/run-ycsb.ts'
 import { StubServer } from '../stub-server.ts'
 
 const quick = '--seconds 0.2 --warmup-seconds 0 --connections 2'.split(' ')

@@ -1,0 +1,194 @@
+import { type ChildProcess, spawn } from 'node:child_process'
+import { mkdirSync, rmSync } from 'node:fs'
+import { mkdtemp } from 'node:fs/promises'
+import { join, resolve } from 'node:path'
+import { waitFor } from '../../../cli/demo/wait-for.ts'
+import { messageOf } from '../../../core/errors.ts'
+import { withAnyPorts } from '../../../server/process/any-port.ts'
+import { runCommand } from '../../support/run-command.ts'
+import type { Watcher } from '../cluster.ts'
+import { GoGenerator, type GoPlan } from './go-generator.ts'
+import { type CompareOptions, keysPerBatch, type Store } from './store.ts'
+
+/** The addresses of one server. Valkey needs no `peer`. */
+type Addresses = { readonly client: string; readonly peer: string }
+
+interface Kind {
+  readonly id: GoPlan['store']
+  readonly name: string
+  /** Returns the arguments of the server `own`, which keeps its data in `folder`. */
+  readonly argumentsOf: (own: Addresses, all: readonly Addresses[], folder: string) => string[]
+}
+
+const etcd: Kind = {
+  id: 'etcd',
+  name: 'etcd',
+  argumentsOf: ({ client, peer }, all, folder) => [
+    `--name=${peer}`,
+    `--data-dir=${join(folder, 'data')}`,
+    `--listen-client-urls=http://${client}`,
+    `--advertise-client-urls=http://${client}`,
+    `--listen-peer-urls=http://${peer}`,
+    `--initial-advertise-peer-urls=http://${peer}`,
+    `--initial-cluster=${all.map((member) => `${member.peer}=http://${member.peer}`).join(',')}`,
+    `--quota-backend-bytes=${8 * 1024 ** 3}`
+  ]
+}
+
+const valkey: Kind = {
+  id: 'valkey',
+  name: 'Valkey',
+  argumentsOf(own, [primary = own], folder) {
+    const [bind = '', port = ''] = own.client.split(':')
+    const settings = {
+      bind,
+      port,
+      dir: folder,
+      save: '',
+      appendonly: 'yes',
+      appendfsync: 'always',
+      // A rewrite of the log runs in a child process, whose CPU time would not be counted.
+      'auto-aof-rewrite-percentage': '0',
+      'repl-diskless-sync-delay': '0'
+    }
+    return [
+      ...Object.entries(settings).flatMap(([name, value]) => [`--${name}`, value]),
+      ...(own === primary ? [] : ['--replicaof', ...primary.client.split(':')])
+    ]
+  }
+}
+
+export interface OtherStores {
+  readonly stores: Store[]
+  /** The first line of each store's `--version`, by the name of the store. */
+  readonly versions: Record<string, string>
+  /** The reason why a store is not measured, by its name. */
+  readonly skipped: Record<string, string>
+}
+
+/** Runs `work` on etcd and Valkey, then stops them and removes their data. A store that lacks a program is skipped. */
+export async function withOtherStores<T>(
+  options: CompareOptions,
+  { progress, signal }: Watcher,
+  work: (others: OtherStores) => Promise<T>
+): Promise<T> {
+  const folder = await mkdtemp(resolve(options.directory, 'anneal-bench-'))
+  const generator = new GoGenerator(folder, signal)
+  const servers: Server[] = []
+  const killAll = () => Promise.all(servers.map((server) => server.kill()))
+  const cleanUp = (): void => {
+    void killAll()
+    rmSync(folder, { recursive: true, force: true })
+  }
+  process.on('exit', cleanUp)
+  try {
+    const others: OtherStores = { stores: [], versions: {}, skipped: {} }
+    for (const kind of [etcd, valkey]) {
+      try {
+        const version = await versionOf(options[kind.id], `name it with --${kind.id}`, '--version')
+        await versionOf('go', 'put it on the PATH, because it builds the load generator', 'version')
+        progress(`building the load generator for ${kind.name}, which takes minutes the first time`)
+        await generator.build()
+        others.versions[kind.name] = version
+      } catch (error) {
+        signal.throwIfAborted()
+        others.skipped[kind.name] = messageOf(error)
+        progress(`skipping ${kind.name}: ${messageOf(error)}`)
+        continue
+      }
+      progress(`starting 3 processes of ${kind.name}`)
+      const own = await startServers(kind, options[kind.id], folder)
+      servers.push(...own)
+      others.stores.push(await connect(kind, own, options, generator, signal))
+    }
+    return await work(others)
+  } finally {
+    await killAll()
+    cleanUp()
+    process.off('exit', cleanUp)
+  }
+}
+
+async function versionOf(program: string, remedy: string, flag: string): Promise<string> {
+  const output = await runCommand(program, flag).catch((cause) => {
+    throw new Error(`the program ${program} cannot be run; install it or ${remedy}`, { cause })
+  })
+  return output.split('\n')[0] ?? ''
+}
+
+async function startServers(kind: Kind, program: string, parent: string): Promise<Server[]> {
+  const free = await withAnyPorts(Array(6).fill('127.0.0.1:0'))
+  const all = [0, 2, 4].map((i) => ({ client: free[i] ?? '', peer: free[i + 1] ?? '' }))
+  return all.map((own, index) => {
+    const folder = join(parent, `${kind.id}-${index + 1}`)
+    mkdirSync(folder)
+    return new Server(program, kind.argumentsOf(own, all, folder), own.client)
+  })
+}
+
+/** Waits until the servers accept a write. */
+async function connect(
+  { id, name }: Kind,
+  servers: readonly Server[],
+  options: CompareOptions,
+  generator: GoGenerator,
+  signal: AbortSignal
+): Promise<Store> {
+  const { keys, valueBytes, seed, connections: inFlight } = options
+  const addresses = servers.map(({ address }) => address)
+  const pids = servers.map(({ pid }) => pid)
+  const sizes = { keys, keysPerBatch: keysPerBatch(options), valueBytes, inFlight }
+  const plan = { store: id, addresses, seed, ...sizes }
+  const assertRunning = (): void => {
+    for (const server of servers) server.assertRunning()
+  }
+  await waitFor(`${name} to become ready`, signal, async () => {
+    assertRunning()
+    return (await generator.run({ ...plan, operation: 'ready' }).catch(() => null)) !== null
+  })
+  return {
+    name,
+    pids,
+    preload: async () => void (await generator.run({ ...plan, operation: 'preload' })),
+    run: ({ workload, ...turn }) =>
+      generator.measure({ ...plan, ...turn, operation: workload }, pids).finally(assertRunning),
+    readCounter: async () => (await generator.run({ ...plan, operation: 'counter' })).counter
+  }
+}
+
+const outputCharsMax = 2000
+
+/** A process of etcd or Valkey. */
+class Server {
+  readonly address: string
+  readonly #child: ChildProcess
+  readonly #closed: Promise<unknown>
+  #output = ''
+
+  constructor(program: string, args: readonly string[], address: string) {
+    const child = spawn(program, args)
+    const remember = (text: unknown): void => {
+      this.#output = `${this.#output}${text}`.slice(-outputCharsMax)
+    }
+    for (const stream of [child.stdout, child.stderr]) stream.on('data', remember)
+    this.address = address
+    this.#child = child.on('error', remember)
+    this.#closed = new Promise((resolve) => child.once('close', resolve))
+  }
+
+  get pid(): number {
+    return this.#child.pid ?? 0
+  }
+
+  assertRunning(): void {
+    const { exitCode, signalCode, spawnfile } = this.#child
+    if (exitCode === null && signalCode === null) return
+    const how = signalCode ?? `exit code ${exitCode}`
+    throw new Error(`${spawnfile} ended with ${how}; its last output:\n${this.#output}`)
+  }
+
+  async kill(): Promise<void> {
+    this.#child.kill('SIGKILL')
+    await this.#closed
+  }
+}

@@ -1,0 +1,49 @@
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import { addErrors } from '../../../cli/bench/statistics.ts'
+import { addCommand } from '../../../cli/common/command.ts'
+import { CliExit, exitCodes } from '../../../cli/common/exit.ts'
+import { wholeNumber } from '../../../cli/common/options.ts'
+import type { Terminal } from '../../../cli/common/terminal.ts'
+import { addBenchOptions, benchOptions, runBenchmark } from '../run-benchmark.ts'
+import { type RepairOptions, runRepairBenchmark } from './repair.ts'
+import { formatRepairReport, type RepairScenario } from './report.ts'
+
+export const defaultScenarios = '0,3,1000,100000,empty,1000+load'
+
+export function registerRepairBench(bench: Command, terminal: Terminal): void {
+  const command = addCommand(bench, 'repair', {
+    summary: 'measure the duration and traffic of repairs',
+    examples: ['bench repair', 'bench repair --keys 100000 --scenarios 0,1000,empty+load --runs 1']
+  })
+    .addOption(
+      new Option('--scenarios <list>', 'stale keys on one replica, or `empty`; `+load` adds load')
+        .argParser(parseScenarios)
+        .default(parseScenarios(defaultScenarios), defaultScenarios)
+    )
+    .option('--keys <n>', 'keys in the cluster', wholeNumber(1, 1e9), 1_000_000)
+    .option('--runs <n>', 'runs of each scenario', wholeNumber(1, 100), 3)
+    .option('--load-rate <n>', 'foreground writes per second', wholeNumber(1, 1e6), 2000)
+    .option('--load-seconds <n>', 'seconds of load before the repair', wholeNumber(1, 3600), 5)
+  addBenchOptions(command).action(() => {
+    const options = benchOptions<RepairOptions>(command)
+    const large = options.scenarios.find(({ stale }) => stale !== 'all' && stale > options.keys)
+    if (large !== undefined) {
+      throw new CliExit(exitCodes.usage, `scenario ${large.name} exceeds --keys ${options.keys}`)
+    }
+    return runBenchmark(command, terminal, options, async (generator, watcher) => {
+      const report = await runRepairBenchmark(options, generator, watcher)
+      return { report, text: formatRepairReport(report), errors: addErrors(report.scenarios) }
+    })
+  })
+}
+
+export function parseScenarios(text: string): RepairScenario[] {
+  return text.split(',').map((part) => {
+    const [name, stale, load] = /^(empty|[0-9]{1,9})(\+load)?$/.exec(part.trim()) ?? []
+    if (name === undefined) {
+      const expected = 'a number of keys or `empty`, optionally followed by `+load`'
+      throw new InvalidArgumentError(`A scenario is ${expected}, not: ${part}.`)
+    }
+    return { name, stale: stale === 'empty' ? 'all' : Number(stale), underLoad: load !== undefined }
+  })
+}

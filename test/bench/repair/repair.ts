@@ -1,0 +1,165 @@
+import { rm } from 'node:fs/promises'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { LoadPlan } from '../../../cli/bench/run-load.ts'
+import {
+  proveEqual,
+  readTrees,
+  sampleKeys,
+  waitForEqualTrees
+} from '../../../cli/demo/differing-partitions.ts'
+import { waitForMembers } from '../../../cli/demo/wait-for.ts'
+import { sum } from '../../../core/sum.ts'
+import { type Cluster, type Watcher, withCluster } from '../cluster.ts'
+import type { GeneratorPool } from '../generator/pool.ts'
+import { readCpuMicros } from '../process-cpu.ts'
+import {
+  type ForegroundOptions,
+  prepareForeground,
+  summarizePhase,
+  underLoad
+} from './foreground.ts'
+import {
+  type RepairReport,
+  type RepairRunReport,
+  type RepairScenario,
+  summarizeScenario
+} from './report.ts'
+
+export interface RepairOptions extends ForegroundOptions {
+  readonly scenarios: readonly RepairScenario[]
+  readonly runs: number
+  readonly keys: number
+  /** How long the foreground load runs before the repair starts. */
+  readonly loadSeconds: number
+}
+
+/** Only the measured repair may heal the replicas. */
+const environment = {
+  ANNEAL_HINTS__ENABLED: 'false',
+  ANNEAL_READ_REPAIR__MODE: 'off',
+  ANNEAL_REPAIR__ENABLED: 'false'
+}
+const bucket = 'bench-repair'
+const convergenceMs = 10_000
+const warmupMs = 1000
+const sampledKeysPerRun = 30
+
+interface Bench extends RepairOptions, Watcher {
+  readonly cluster: Cluster
+  readonly generator: GeneratorPool
+  /** Some of the keys that were stale, for the final comparison. */
+  readonly staleKeys: number[]
+}
+
+/**
+ * Measures anti-entropy: fills a cluster, then for each scenario makes the third node stale and repairs it. Rejects if a
+ * node or a repair fails, or if replicas still differ after a repair.
+ */
+export function runRepairBenchmark(
+  options: RepairOptions,
+  generator: GeneratorPool,
+  watcher: Watcher
+): Promise<RepairReport> {
+  return withCluster({ ...options, environment }, watcher, (cluster) =>
+    runScenarios({ ...options, ...watcher, cluster, generator, staleKeys: [] })
+  )
+}
+
+async function runScenarios(bench: Bench): Promise<RepairReport> {
+  const { cluster, generator, keys, connections, valueBytes, progress, signal } = bench
+  const urls = cluster.map(({ url }) => url)
+  await waitForMembers(cluster, signal)
+  progress(`writing ${keys} keys`)
+  const writes = { urls, bucket, operation: 'put', connections, valueBytes } as const
+  const fillSeconds = await generator.fill(writes, keys)
+  const needsLoad = bench.scenarios.some((scenario) => scenario.underLoad)
+  const load = needsLoad ? await prepareForeground(generator, { ...bench, urls }, signal) : null
+  // Writes that a replica missed during the fill must not count towards the first run.
+  await repair(bench)
+  await requireEqual(bench, 'the fill', convergenceMs)
+
+  const scenarios = []
+  for (const scenario of bench.scenarios) {
+    const runs: RepairRunReport[] = []
+    for (let run = 1; run <= bench.runs; run++) {
+      progress(`${scenario.name}: run ${run} of ${bench.runs}`)
+      const rowsNeeded = await makeStale(bench, scenario, run)
+      const isLoaded = scenario.underLoad && load !== null
+      const measured = await (isLoaded ? repairUnderLoad(bench, load) : repair(bench))
+      runs.push({ ...measured, rowsNeeded })
+      await requireEqual(bench, `${scenario.name}, run ${run}`, isLoaded ? convergenceMs : 0)
+    }
+    scenarios.push(summarizeScenario(scenario, runs))
+  }
+  progress('every node recomputes its trees from its rows')
+  const proof = await proveEqual(cluster, bucket, sampleKeys(keys, bench.staleKeys), signal)
+  return { fillSeconds, scenarios, proof }
+}
+
+/** Stops the third node, overwrites keys or deletes its data, and restarts it. Returns the number of rows it lacks. */
+async function makeStale(bench: Bench, { stale }: RepairScenario, run: number): Promise<number> {
+  if (stale === 0) return 0
+  const { cluster, generator, keys, connections, valueBytes, signal } = bench
+  const [first, second, third] = cluster
+  await third.stop()
+  if (stale === 'all') {
+    await rm(third.options.flags.data, { recursive: true, force: true })
+  } else {
+    // Each run takes other keys. The same keys would sit together in LevelDB's newest tables.
+    const from = ((run - 1) * stale) % (keys - stale + 1)
+    const plan = { urls: [first.url, second.url], bucket, connections, valueBytes }
+    await generator.fill({ ...plan, operation: 'update' }, stale, from)
+    for (let i = 0; i < Math.min(stale, sampledKeysPerRun); i++) bench.staleKeys.push(from + i)
+  }
+  await third.start(signal)
+  await waitForMembers(cluster, signal)
+  // This waits until the trees are loaded, which must not count as repair time.
+  await readTrees([third], signal)
+  return stale === 'all' ? sum((await readTrees([first], signal)).map((tree) => tree.keys)) : stale
+}
+
+/** Runs and measures one repair on the third node. */
+async function repair({ cluster, signal }: Bench) {
+  const { client } = cluster[2]
+  const pids = cluster.map(({ pid }) => pid)
+  const before = await readCpuMicros(pids)
+  let run = await client.repairRun(await client.startRepair())
+  // Polling backs off to leave the node alone. The node reports the exact duration itself.
+  for (let pollMs = 20; run.state === 'running'; pollMs = Math.min(pollMs * 1.5, 500)) {
+    await sleep(pollMs, undefined, { signal })
+    run = await client.repairRun(run.id)
+  }
+  const after = await readCpuMicros(pids)
+  for (const node of cluster) node.assertRunning()
+  if (run.skipped.length > 0) throw new Error(`the repair did not reach ${run.skipped.join(', ')}`)
+  if (run.state !== 'done')
+    throw new Error(`repair ${run.state}: ${run.reason ?? 'no reason given'}`)
+  return {
+    seconds: (Date.parse(run.finishedAt ?? run.startedAt) - Date.parse(run.startedAt)) / 1000,
+    roundTrips: run.roundTrips,
+    indexBytes: run.indexBytes,
+    dataBytes: run.dataBytes,
+    rowsShipped: run.rowsSent + run.rowsReceived,
+    serverCpuSeconds: before === null || after === null ? null : (after - before) / 1e6,
+    foreground: null
+  }
+}
+
+async function repairUnderLoad(bench: Bench, load: LoadPlan) {
+  const { generator, loadSeconds, signal } = bench
+  const { result, phases, errors } = await underLoad(generator, load, async (phase) => {
+    await sleep(warmupMs, undefined, { signal })
+    await phase('before', () => sleep(loadSeconds * 1000, undefined, { signal }))
+    return phase('during', () => repair(bench))
+  })
+  const before = summarizePhase(phases, 'before')
+  return { ...result, foreground: { before, during: summarizePhase(phases, 'during'), errors } }
+}
+
+async function requireEqual({ cluster, signal }: Bench, step: string, waitMs: number) {
+  const differing = await waitForEqualTrees(cluster, waitMs, signal)
+  if (differing.length === 0) return
+  throw new Error(
+    `${differing.length} partitions differ after ${step}; the first is ${differing[0]}`
+  )
+}
