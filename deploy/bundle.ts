@@ -4,11 +4,7 @@ import { basename, join } from 'node:path'
 import { build, type OutputFile, type Plugin } from 'esbuild'
 
 const root = join(import.meta.dirname, '..')
-const programs = [
-  'cli/main.ts',
-  'storage/leveldb/salvage/salvage-process.ts',
-  'test/bench/generator/generator-thread.ts'
-]
+const programs = ['cli/main.ts', 'storage/leveldb/salvage/salvage-process.ts']
 /**
  * classic-level has a native module, and must share the classes of abstract-level with the bundle.
  * The Redis client is large, and only `anneal import` loads it.
@@ -25,10 +21,6 @@ export async function bundleServer(packageFolder: string, plugins: Plugin[] = []
   const server = join(packageFolder, 'dist', 'server')
   await mkdir(server, { recursive: true })
   await cp(join(root, 'dashboard', 'page'), join(server, 'page'), { recursive: true })
-  const switchProgram = 'ethernet_switch.py'
-  await cp(join(root, 'test', 'support', 'network', switchProgram), join(server, switchProgram))
-  const goGenerator = join(root, 'test', 'bench', 'compare', 'go-generator')
-  await cp(goGenerator, join(server, 'go-generator'), { recursive: true })
   const { outputFiles } = await build({
     absWorkingDir: root,
     entryPoints: programs,
