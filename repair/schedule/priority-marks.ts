@@ -1,4 +1,4 @@
-import type { Ballots } from '../consistent/ballots.ts'
+import type { Ballots } from '../../server/paxos/ballots.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import type { RepairService } from './repair-service.ts'
 

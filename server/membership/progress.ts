@@ -1,5 +1,5 @@
 import type { Clock, Log, RandomSource, Timers } from '../../core/ports.ts'
-import type { BallotCatchUps } from '../../repair/consistent/ballot-catch-ups.ts'
+import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import type { CatchUp } from '../../repair/membership/fill-and-catch-up.ts'
 import type { Handover } from '../../repair/membership/handover.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'

@@ -1,4 +1,4 @@
-import { Ballots } from '../../repair/consistent/ballots.ts'
+import { Ballots } from '../paxos/ballots.ts'
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import { FilledPartitions } from '../../repair/membership/filled-partitions.ts'

@@ -1,5 +1,5 @@
 import type { SessionCounters } from '../../repair/anti-entropy/session-outcome.ts'
-import { ballotRunName } from '../../repair/consistent/ballot-catch-ups.ts'
+import { ballotRunName } from '../paxos/catch-up/ballot-catch-ups.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
 import type { Pace } from '../../repair/pacing/rate-control.ts'
 import type { LedgerEntry } from '../../repair/schedule/ledger.ts'

@@ -1,6 +1,6 @@
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { type AnnealError, DecodeError } from '../../core/errors.ts'
-import type { Ballots } from '../../repair/consistent/ballots.ts'
+import type { Ballots } from './ballots.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'

@@ -5,7 +5,7 @@ import { noteWait, type Trace, traceDisk } from '../../core/trace.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { Outcome } from '../peers/peer-link.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { reachMs } from '../quorum/open-reads.ts'
+import { reachMs } from './open-reads.ts'
 import { reasonOf } from '../quorum/peer-outcome.ts'
 import { VoteTally } from './vote-tally.ts'
 

@@ -1,6 +1,6 @@
 import { backoffMs } from '../../core/backoff.ts'
 import type { Trace } from '../../core/trace.ts'
-import type { Terms } from '../../repair/consistent/partition-catch-up.ts'
+import type { Terms } from './catch-up/partition-catch-up.ts'
 import { isVotingMajority } from '../../ring/voting-majority.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'

@@ -20,7 +20,7 @@ import type {
   SliceRequest,
   WantedRow
 } from '../../repair/anti-entropy/session-replica.ts'
-import type { Ballots } from '../../repair/consistent/ballots.ts'
+import type { Ballots } from '../paxos/ballots.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { Standing, Standings } from '../../repair/standings.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'

@@ -1,4 +1,4 @@
-import { firstBallot } from '../../repair/consistent/ballots.ts'
+import { firstBallot } from '../../server/paxos/ballots.ts'
 
 /** The ballots of a replica in a cluster without a consistent bucket. */
 export const noBallots = {

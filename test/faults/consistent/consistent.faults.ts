@@ -27,7 +27,7 @@ const inNamespaces = {
 
 /** Breaks rules 10 and 11 of docs/internals/consistent.md. */
 const voteAtOnce: Edit = {
-  file: 'repair/consistent/partition-catch-up.ts',
+  file: 'server/paxos/catch-up/partition-catch-up.ts',
   find: 'hasCaughtUpToVote(situation)',
   replace: 'true'
 }

@@ -6,10 +6,10 @@ const round = 'server/paxos/round.ts'
 const gather = 'server/paxos/gather-votes.ts'
 const latest = 'server/paxos/latest-version.ts'
 const apply = 'server/paxos/apply-commands.ts'
-const ballots = 'repair/consistent/ballots.ts'
-const exchange = 'repair/consistent/ballot-exchange.ts'
-const goals = 'repair/consistent/catch-up-goals.ts'
-const catchUp = 'repair/consistent/partition-catch-up.ts'
+const ballots = 'server/paxos/ballots.ts'
+const exchange = 'server/paxos/catch-up/ballot-exchange.ts'
+const goals = 'server/paxos/catch-up/catch-up-goals.ts'
+const catchUp = 'server/paxos/catch-up/partition-catch-up.ts'
 
 /** Each mutant drops a rule of docs/internals/consistent.md, or a part of one. */
 export const consistentMutants: readonly Mutant[] = [

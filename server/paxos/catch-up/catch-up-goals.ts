@@ -1,8 +1,8 @@
-import type { Plain } from '../../core/protobuf.ts'
-import type { BallotState } from '../../proto/gen/anneal/peer/v1/consistent_pb.ts'
-import type { Ring } from '../../ring/ring.ts'
-import { isMajorityOf, isVotingMajority } from '../../ring/voting-majority.ts'
-import type { BallotRow } from '../../storage/rows/ballot-store.ts'
+import type { Plain } from '../../../core/protobuf.ts'
+import type { BallotState } from '../../../proto/gen/anneal/peer/v1/consistent_pb.ts'
+import type { Ring } from '../../../ring/ring.ts'
+import { isMajorityOf, isVotingMajority } from '../../../ring/voting-majority.ts'
+import type { BallotRow } from '../../../storage/rows/ballot-store.ts'
 
 /**
  * Why a replica catches up with others in a partition. The rules are those of docs/internals/consistent.md.

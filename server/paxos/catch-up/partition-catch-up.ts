@@ -1,6 +1,6 @@
-import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
-import type { Standings } from '../standings.ts'
-import type { Ballots } from './ballots.ts'
+import { isMoving, type Ring, targetOf } from '../../../ring/ring.ts'
+import type { Standings } from '../../../repair/standings.ts'
+import type { Ballots } from '../ballots.ts'
 import {
   areAllRestored,
   type Goal,

@@ -1,8 +1,8 @@
-import { BallotCatchUps } from '../../repair/consistent/ballot-catch-ups.ts'
-import { BallotExchange } from '../../repair/consistent/ballot-exchange.ts'
-import type { Proposer } from '../paxos/proposer.ts'
-import type { NodeCore } from './open-core.ts'
-import type { Replica } from './open-replica.ts'
+import { BallotCatchUps } from './ballot-catch-ups.ts'
+import { BallotExchange } from './ballot-exchange.ts'
+import type { Proposer } from '../proposer.ts'
+import type { NodeCore } from '../../node/open-core.ts'
+import type { Replica } from '../../node/open-replica.ts'
 
 const exchangeTimeoutMs = 3000
 

@@ -1,9 +1,9 @@
-import { DecodeError } from '../../core/errors.ts'
-import type { Plain } from '../../core/protobuf.ts'
-import type * as schema from '../../proto/gen/anneal/peer/v1/consistent_pb.ts'
-import type { Ring } from '../../ring/ring.ts'
-import { checkedBallot } from '../../storage/versions/acceptance.ts'
-import { type Ballots, firstBallot } from './ballots.ts'
+import { DecodeError } from '../../../core/errors.ts'
+import type { Plain } from '../../../core/protobuf.ts'
+import type * as schema from '../../../proto/gen/anneal/peer/v1/consistent_pb.ts'
+import type { Ring } from '../../../ring/ring.ts'
+import { checkedBallot } from '../../../storage/versions/acceptance.ts'
+import { type Ballots, firstBallot } from '../ballots.ts'
 import type { PeerBallots } from './catch-up-goals.ts'
 
 type Question = Plain<schema.AskBallots>
