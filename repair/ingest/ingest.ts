@@ -3,6 +3,7 @@ import { mark } from '../../core/coverage-marks.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
+import type { BallotRow } from '../../storage/rows/ballot-store.ts'
 import { unlessDamaged } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
@@ -20,7 +21,6 @@ import { merge } from '../../storage/versions/merge.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
 import { hasDot, isLive, sameVersions, type Versions } from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
-import type { Ballots } from '../../server/paxos/ballots.ts'
 import type { Standings } from '../standings.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
@@ -43,6 +43,14 @@ export type ReceiveOutcome =
   | { readonly kind: 'quarantined'; readonly dots: readonly Dot[] }
   | { readonly kind: 'refused'; readonly reason: string }
 
+/** What an ingest needs of the replica's ballots, which judge the versions of consistent keys. */
+interface IngestBallots {
+  rowOf(partition: number): BallotRow
+  /** Called before a version is staged. `sender` is its holder, if that is known. */
+  noteVersion(partition: number, ballot: number, sender: string | null): void
+  markDamaged(partition: number): void
+}
+
 interface IngestOptions {
   readonly selfId: string
   readonly store: Store
@@ -54,7 +62,7 @@ interface IngestOptions {
   readonly partitions: number
   readonly standings: Pick<Standings, 'may' | 'standingOf'>
   readonly watermarks: Watermarks
-  readonly ballots: Pick<Ballots, 'rowOf' | 'noteVersion' | 'markDamaged'>
+  readonly ballots: IngestBallots
   readonly quarantine: QuarantineStore
   readonly peerCheck: PeerCheck
   readonly generations: Generations

@@ -1,11 +1,10 @@
-import type { Ballots } from '../../server/paxos/ballots.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import type { RepairService } from './repair-service.ts'
 
 interface Listeners {
   readonly service: Pick<RepairService, 'markPriority'>
   readonly watermarks: Pick<Watermarks, 'markDamaged'>
-  readonly ballots: Pick<Ballots, 'markDamaged'>
+  readonly ballots: { markDamaged(partition: number): void }
 }
 
 type Mark = (listeners: Listeners) => void

@@ -1,6 +1,8 @@
 import type { NameRange } from '../../storage/counts/bucket-counts.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Ballots } from '../paxos/ballots.ts'
 import { CommandRouter } from '../paxos/command-router.ts'
+import { OpenReads } from '../paxos/open-reads.ts'
 import type { CountBucketsRequest } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { countBuckets, type IsLacking, sumBucketSizes } from '../quorum/list/bucket-sizes.ts'
@@ -21,11 +23,11 @@ import { RedisState } from './redis-state.ts'
 export type Requests = ReturnType<typeof openRequests>
 
 /** Assembles the parts that serve gets, puts, deletes and listings. */
-export function openRequests(context: CoordinatorContext) {
+export function openRequests(context: CoordinatorContext, ballots: Ballots) {
   const { config, cluster } = context
   const reads = new ReadCoordinator(context)
   const writes = new WriteCoordinator(context, reads)
-  const commands = new CommandRouter(context)
+  const commands = new CommandRouter({ ...context, ballots, openReads: new OpenReads() })
   const consistentKeys = new ConsistentKeys(context, commands)
   const transitions = new Transitions(context)
   const quorum = new QuorumAccess(context, reads, writes)

@@ -7,7 +7,6 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { openRequests } from '../data/open-requests.ts'
 import { Founding } from '../membership/founding.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { OpenReads } from '../paxos/open-reads.ts'
 import { Routes } from '../quorum/routes.ts'
 import { SlowPeers } from '../quorum/slow-peers.ts'
 import { SpareReplicas } from '../quorum/spare-replicas.ts'
@@ -82,7 +81,7 @@ async function assemble(core: NodeCore, { database, tracer }: NodePorts): Promis
   const governor = createGovernor(core, replica)
   const handoff = await openHints(core, replica, governor.budget)
   const context = coordinatorContext(core, replica, handoff)
-  const requests = openRequests(context)
+  const requests = openRequests(context, replica.ballots)
   // A peer may forward Redis commands even if this node does not listen for them.
   requests.commands.register([...redisChanges, ...limitedRedisChanges, ...scriptChanges])
   const history = openHistory(core)
@@ -148,7 +147,6 @@ function coordinatorContext(
     tick: peers.tick,
     routes: new Routes(),
     slowPeers: new SlowPeers(core.clock),
-    openReads: new OpenReads(),
     spares: new SpareReplicas(peers, cluster),
     partitionOf: partitionOfKey,
     replicasOf: (key) => cluster.ring.replicas(partitionOfKey(key)),
@@ -172,7 +170,6 @@ function coordinatorContext(
     ingest: replica.ingest,
     watermarks: replica.watermarks,
     collected: replica.collected,
-    ballots: replica.ballots,
     peerCheck: replica.peerCheck,
     standings: replica.standings,
     hints: handoff.local,

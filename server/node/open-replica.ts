@@ -1,4 +1,3 @@
-import { Ballots } from '../paxos/ballots.ts'
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import { FilledPartitions } from '../../repair/membership/filled-partitions.ts'
@@ -17,6 +16,7 @@ import { partitionOf } from '../../ring/ring-position.ts'
 import { BallotStore } from '../../storage/rows/ballot-store.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
+import { Ballots } from '../paxos/ballots.ts'
 import { LocalReplica } from '../replica/local-replica.ts'
 import type { NodeCore } from './open-core.ts'
 

@@ -1,11 +1,11 @@
 import type { SessionCounters } from '../../repair/anti-entropy/session-outcome.ts'
-import { ballotRunName } from '../paxos/catch-up/ballot-catch-ups.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
 import type { Pace } from '../../repair/pacing/rate-control.ts'
 import type { LedgerEntry } from '../../repair/schedule/ledger.ts'
 import type { RunStatus } from '../../repair/schedule/repair-run.ts'
 import type { RepairService } from '../../repair/schedule/repair-service.ts'
 import { fullRoundIntervals } from '../../repair/schedule/round-planner.ts'
+import { ballotRunName } from '../paxos/catch-up/ballot-catch-ups.ts'
 
 export type PairState = 'equal' | 'differs' | 'running' | 'waiting' | 'never'
 /** After this many repair intervals, an equal pair counts as waiting again. */

@@ -1,6 +1,5 @@
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { type AnnealError, DecodeError } from '../../core/errors.ts'
-import type { Ballots } from './ballots.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -12,6 +11,7 @@ import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import { type LocalReplica, needsToReceive } from '../replica/local-replica.ts'
 import { keyOf } from '../replica/object-key.ts'
+import type { Ballots } from './ballots.ts'
 
 interface VoterParts {
   readonly ring: () => Ring

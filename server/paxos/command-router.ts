@@ -9,7 +9,6 @@ import { bucketDropped, bucketNameOf, typeOf } from '../../storage/rows/stored-b
 import { decodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import { transferMs } from '../process/request-memory.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { keyOf } from '../replica/object-key.ts'
 import {
   type ChangeFunction,
@@ -20,6 +19,7 @@ import {
   outcomeUnknown,
   readVersion
 } from './command.ts'
+import type { PaxosContext } from './paxos-context.ts'
 import { Proposer } from './proposer.ts'
 import { reservedBytesOf } from './reserved-read.ts'
 
@@ -55,14 +55,14 @@ export class CommandRouter {
   readonly proposer: Proposer
   /** The commands of this node's clients whose outcome is unknown, since the node started. */
   unknownOutcomes = 0
-  readonly #context: CoordinatorContext
+  readonly #context: PaxosContext
   readonly #functions = new Map([[readVersion.change.name, readVersion.change]])
   /** By partition and replica: until when it is passed over, by the monotonic clock. */
   readonly #declined = new Map<number, Map<string, number>>()
   readonly #forwarded = new Set<Promise<unknown>>()
   #isStopping = false
 
-  constructor(context: CoordinatorContext) {
+  constructor(context: PaxosContext) {
     this.#context = context
     this.proposer = new Proposer(context)
   }

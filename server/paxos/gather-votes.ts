@@ -4,9 +4,9 @@ import type { TimerHandle } from '../../core/ports.ts'
 import { noteWait, type Trace, traceDisk } from '../../core/trace.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { Outcome } from '../peers/peer-link.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { reachMs } from './open-reads.ts'
 import { reasonOf } from '../quorum/peer-outcome.ts'
+import { reachMs } from './open-reads.ts'
+import type { PaxosContext } from './paxos-context.ts'
 import { VoteTally } from './vote-tally.ts'
 
 /** One request of a proposer to the replicas of a partition. */
@@ -30,15 +30,12 @@ const prompt = { isAwaited: true }
 const lingering = { lingerMs: spareLingerMs }
 
 /** Sends a request, and resends it unchanged, until a majority has granted it. Resolves with null if none does in time. */
-export function gatherVotes(
-  context: CoordinatorContext,
-  motion: Motion
-): Promise<VoteTally | null> {
+export function gatherVotes(context: PaxosContext, motion: Motion): Promise<VoteTally | null> {
   return new Promise((resolve) => new Gathering(context, motion, resolve).send())
 }
 
 class Gathering {
-  readonly #context: CoordinatorContext
+  readonly #context: PaxosContext
   readonly #motion: Motion
   /** Null once the motion is decided. */
   #resolve: ((votes: VoteTally | null) => void) | null
@@ -48,11 +45,7 @@ class Gathering {
   /** The peers whose rows a read still waits for, and the monotonic time at which it gives them up. */
   #unheard = { peers: new Set<string>(), untilMs: 0 }
 
-  constructor(
-    context: CoordinatorContext,
-    motion: Motion,
-    resolve: (votes: VoteTally | null) => void
-  ) {
+  constructor(context: PaxosContext, motion: Motion, resolve: (votes: VoteTally | null) => void) {
     this.#context = context
     this.#motion = motion
     this.#resolve = resolve

@@ -1,11 +1,11 @@
 import { backoffMs } from '../../core/backoff.ts'
 import type { Trace } from '../../core/trace.ts'
-import type { Terms } from './catch-up/partition-catch-up.ts'
 import { isVotingMajority } from '../../ring/voting-majority.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { Terms } from './catch-up/partition-catch-up.ts'
 import { type Command, type CommandOutcome, outcomeUnknown } from './command.ts'
 import { gatherVotes } from './gather-votes.ts'
+import type { PaxosContext } from './paxos-context.ts'
 import { Round, type Submission } from './round.ts'
 import { commandsPerRoundMax, Term } from './term.ts'
 
@@ -37,10 +37,10 @@ const rivalry = { minMs: 50, maxMs: 500 }
 export class Proposer implements Terms {
   /** Since the node started. */
   readonly counters = { takeovers: 0, rounds: 0, commands: 0 }
-  readonly #context: CoordinatorContext
+  readonly #context: PaxosContext
   readonly #offices = new Map<number, Office>()
 
-  constructor(context: CoordinatorContext) {
+  constructor(context: PaxosContext) {
     this.#context = context
   }
 

@@ -16,7 +16,6 @@ import {
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import { isOfIncarnation } from '../../storage/versions/version-vector.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { checkValueSize } from '../quorum/write/value-limits.ts'
 import { readAccepted } from './acceptor.ts'
 import { type Applied, applyCommands, versionOf } from './apply-commands.ts'
@@ -30,6 +29,7 @@ import {
 } from './command.ts'
 import { gatherVotes, type Motion } from './gather-votes.ts'
 import { type FoundVersions, latestVersion } from './latest-version.ts'
+import type { PaxosContext } from './paxos-context.ts'
 import { lacksRoom, withheldResult } from './reserved-read.ts'
 import { mayHaveSuccessor } from './successor.ts'
 import type { Term } from './term.ts'
@@ -51,17 +51,12 @@ const votingMsMin = 2000
 
 /** Applies the waiting commands of one key, and answers them. The rules are those of docs/internals/consistent.md. */
 export class Round {
-  readonly #context: CoordinatorContext
+  readonly #context: PaxosContext
   readonly #term: Term
   readonly #key: ObjectKey
   #commands: readonly Submission[]
 
-  constructor(
-    context: CoordinatorContext,
-    term: Term,
-    key: ObjectKey,
-    commands: readonly Submission[]
-  ) {
+  constructor(context: PaxosContext, term: Term, key: ObjectKey, commands: readonly Submission[]) {
     this.#context = context
     this.#term = term
     this.#key = key

@@ -1,5 +1,5 @@
 import { isVotingMajority } from '../../ring/voting-majority.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { PaxosContext } from './paxos-context.ts'
 import type { Term } from './term.ts'
 
 const timeoutMs = 1000
@@ -8,7 +8,7 @@ const timeoutMs = 1000
  * Whether a later term may have served commands, and so may have shown a version that this term could not confirm. Resolves with
  * false as soon as a majority reports no higher promise. It asks by `resign`, which names no bucket and so still works after a drop.
  */
-export function mayHaveSuccessor(context: CoordinatorContext, term: Term): Promise<boolean> {
+export function mayHaveSuccessor(context: PaxosContext, term: Term): Promise<boolean> {
   const { selfId, ballots, cluster, peers } = context
   const { partition, ballot } = term
   const { ring } = cluster

@@ -1,5 +1,5 @@
 import { writesPerTermMax } from '../../storage/versions/acceptance.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { PaxosContext } from './paxos-context.ts'
 
 /** A round takes no more commands than this, which bounds the revisions that it uses. */
 export const commandsPerRoundMax = 4096
@@ -22,10 +22,10 @@ export class Term {
   ballot = 0
   /** The number of revisions that it has used. */
   writes = 0
-  readonly #context: CoordinatorContext
+  readonly #context: PaxosContext
   readonly #tenure: number
 
-  constructor(context: CoordinatorContext, partition: number) {
+  constructor(context: PaxosContext, partition: number) {
     this.partition = partition
     this.incarnation = context.store.dotGenerator.incarnation
     this.#context = context

@@ -1,7 +1,6 @@
 import type { RandomSource, Timers } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Tick } from '../../core/tick.ts'
-import type { Ballots } from '../paxos/ballots.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import type { Standings } from '../../repair/standings.ts'
@@ -23,7 +22,6 @@ import type { FullDisk } from '../process/disk-watch.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
-import type { OpenReads } from '../paxos/open-reads.ts'
 import type { Routes } from './routes.ts'
 import type { SlowPeers } from './slow-peers.ts'
 import type { SpareReplicas } from './spare-replicas.ts'
@@ -46,7 +44,6 @@ export interface CoordinatorContext {
   readonly local: LocalReplica
   readonly ingest: Ingest
   readonly standings: Standings
-  readonly ballots: Ballots
   readonly peerCheck: PeerCheck
   readonly watermarks: Watermarks
   readonly collected: CollectedDeletes
@@ -68,7 +65,6 @@ export interface CoordinatorContext {
   readonly region: string
   readonly routes: Routes
   readonly slowPeers: SlowPeers
-  readonly openReads: OpenReads
   readonly spares: SpareReplicas
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]

@@ -20,7 +20,6 @@ import type {
   SliceRequest,
   WantedRow
 } from '../../repair/anti-entropy/session-replica.ts'
-import type { Ballots } from '../paxos/ballots.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { Standing, Standings } from '../../repair/standings.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
@@ -46,7 +45,7 @@ export interface AntiEntropyReplicaOptions {
   readonly ingest: Ingest
   readonly generations: Generations
   readonly facts: WatermarkFacts
-  readonly ballots: Pick<Ballots, 'proofStampOf'>
+  readonly ballots: { proofStampOf(partition: number): string | null }
   readonly standings: Pick<Standings, 'standingOf' | 'may'>
   /** Returns the error for writes of this kind, or null if the node accepts them. */
   readonly writesRefused: (kind: WriteKind) => AnnealError | null

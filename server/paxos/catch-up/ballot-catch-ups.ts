@@ -1,8 +1,8 @@
 import { backoffMs } from '../../../core/backoff.ts'
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../../core/ports.ts'
-import type { Ring } from '../../../ring/ring.ts'
 import type { OutgoingSessions } from '../../../repair/schedule/outgoing-sessions.ts'
 import type { QueueEntry } from '../../../repair/schedule/session-queue.ts'
+import type { Ring } from '../../../ring/ring.ts'
 import type { BallotExchange } from './ballot-exchange.ts'
 import { mayHaveRows } from './catch-up-goals.ts'
 import {

@@ -1,20 +1,22 @@
+import type { PaxosContext } from '../paxos-context.ts'
+import type { Proposer } from '../proposer.ts'
 import { BallotCatchUps } from './ballot-catch-ups.ts'
 import { BallotExchange } from './ballot-exchange.ts'
-import type { Proposer } from '../proposer.ts'
-import type { NodeCore } from '../../node/open-core.ts'
-import type { Replica } from '../../node/open-replica.ts'
 
 const exchangeTimeoutMs = 3000
 
 /** Connects the catch-ups of consistent buckets to the peers and the proposer. `onQueued` wakes the session queue. */
 export function openBallotCatchUps(
-  core: NodeCore,
-  replica: Replica,
+  core: Pick<PaxosContext, 'selfId' | 'cluster' | 'peers' | 'clock' | 'random' | 'eras'> & {
+    readonly pollMs: number
+  },
+  replica: Pick<PaxosContext, 'ballots' | 'standings' | 'watermarks'>,
   proposer: Proposer,
   onQueued: () => void
 ) {
-  const { selfId, ring, cluster, peers } = core
+  const { selfId, cluster, peers } = core
   const { ballots } = replica
+  const ring = () => cluster.ring
   const exchange = new BallotExchange({
     selfId,
     ballots,

@@ -1,5 +1,5 @@
-import { isMoving, type Ring, targetOf } from '../../../ring/ring.ts'
 import type { Standings } from '../../../repair/standings.ts'
+import { isMoving, type Ring, targetOf } from '../../../ring/ring.ts'
 import type { Ballots } from '../ballots.ts'
 import {
   areAllRestored,

@@ -1,10 +1,10 @@
 import type { Clock } from '../../../core/ports.ts'
 import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
-import { ballotRunName } from '../../paxos/catch-up/ballot-catch-ups.ts'
 import { ProgressEstimate, workOf } from '../../../repair/schedule/progress-estimate.ts'
 import type { RunStatus } from '../../../repair/schedule/repair-run.ts'
 import type { RepairService } from '../../../repair/schedule/repair-service.ts'
 import type { Ring } from '../../../ring/ring.ts'
+import { ballotRunName } from '../../paxos/catch-up/ballot-catch-ups.ts'
 import type { PeerLedger, RunningRepair } from '../cluster-view.ts'
 
 type Session = RepairService['outgoing']['inFlight'][number]
