@@ -1,4 +1,4 @@
-import { majority } from './replication.ts'
+import { isMetBy, majorityOf } from './quorum.ts'
 import type { Ring } from './ring.ts'
 
 /** How many hosts of some members count for a majority. */
@@ -18,6 +18,6 @@ export function countHosts(
   passes: (id: string) => boolean
 ): HostCount {
   const hosts = [...Map.groupBy(members, ring.hostOf).values()]
-  const passing = hosts.filter((ids) => ids.filter(passes).length >= majority(ids.length))
+  const passing = hosts.filter((ids) => isMetBy(majorityOf(ids), passes))
   return { hosts: hosts.length, passing: passing.length }
 }

@@ -17,10 +17,6 @@ export function quotasOf(replication: Replication): { region: string | null; cop
     .sort((a, b) => (a.region < b.region ? -1 : 1))
 }
 
-export function majority(count: number): number {
-  return Math.floor(count / 2) + 1
-}
-
 export const quorumNames = ['one', 'quorum', 'all', 'local_quorum', 'each_quorum'] as const
 
 /** How many replicas must respond. `quorum` is a majority. */

@@ -3,7 +3,7 @@ import { ByteWriter, toHex } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
 import { hasReached, includesMember, type Layout, layoutsSince, type Placement } from './layout.ts'
 import type { Member } from './member.ts'
-import { majority, type Replication } from './replication.ts'
+import type { Replication } from './replication.ts'
 
 export interface RingOptions {
   /** A power of two up to 65536, fixed for the life of a cluster. */
@@ -145,34 +145,6 @@ export function isMoving(ring: Ring, partition: number): boolean {
   const wanted = targetOf(ring).replicas[partition] ?? []
   return ring.inForce.some(({ replicas: { [partition]: ids = [] } }) => {
     return ids.length !== wanted.length || ids.some((id) => !wanted.includes(id))
-  })
-}
-
-/**
- * Whether a majority of the partition's replicas passes the test, in each region if there are regions. The nodes in
- * `lost` cannot count, so all other replicas are enough. That is the way out of a layout without a majority.
- */
-export function hasMajority(
-  { members, replication, replicas }: Placement,
-  partition: number,
-  passes: (id: string) => boolean,
-  lost: ReadonlySet<string> = new Set()
-): boolean {
-  const regionOf = (id: string) =>
-    'n' in replication ? '' : members.find((member) => member.id === id)?.region
-  return Map.groupBy(replicas[partition] ?? [], regionOf)
-    .values()
-    .every((group) => {
-      const living = group.filter((id) => !lost.has(id))
-      return living.filter(passes).length >= Math.min(majority(group.length), living.length)
-    })
-}
-
-/** Whether these nodes are a majority of the partition's replicas in every layout in force. */
-export function isMajorityInForce(ring: Ring, partition: number, ids: readonly string[]): boolean {
-  return ring.inForce.every((layout, i) => {
-    const lost = i < ring.inForce.length - 1 ? ring.dead : undefined
-    return hasMajority(layout, partition, (id) => ids.includes(id), lost)
   })
 }
 

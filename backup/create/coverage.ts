@@ -1,4 +1,5 @@
 import type { Placement } from '../../ring/layout.ts'
+import { majority } from '../../ring/quorum.ts'
 import { quotasOf, replicaCount } from '../../ring/replication.ts'
 import type { Ring } from '../../ring/ring.ts'
 
@@ -45,7 +46,6 @@ export function missingNodesOf(
 }
 
 function writeQuorumsOf({ members, replication }: Placement, smallest: number) {
-  const majority = (count: number) => Math.floor(count / 2) + 1
   const regional = quotasOf(replication).map(({ region, copies }) => ({
     includes: (id: string) =>
       region === null || members.some((member) => member.id === id && member.region === region),

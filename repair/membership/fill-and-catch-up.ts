@@ -1,7 +1,8 @@
 import { backoffMs } from '../../core/backoff.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import { sourcesFor } from '../../ring/membership/sources.ts'
-import { hasMajority, isMoving, type Ring, targetOf } from '../../ring/ring.ts'
+import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
+import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
 import { peerIsUnfilled, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import type { OutgoingSessions } from '../schedule/outgoing-sessions.ts'
 import type { QueueEntry } from '../schedule/session-queue.ts'
@@ -152,7 +153,7 @@ export class CatchUp {
     const isCaughtUp = (id: string) => id === selfId || caughtUp.has(id)
     return ring.inForce
       .slice(0, -1)
-      .filter((layout) => !hasMajority(layout, partition, isCaughtUp, ring.dead))
+      .filter((layout) => !isMetBy(regionalMajorities(layout, partition, ring.dead), isCaughtUp))
       .flatMap((layout) => layout.replicas[partition] ?? [])
   }
 

@@ -2,7 +2,8 @@ import { equalBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
-import { isMajorityInForce, type Ring } from '../../ring/ring.ts'
+import { handoverQuorum, isMetBy } from '../../ring/quorum.ts'
+import type { Ring } from '../../ring/ring.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
@@ -130,13 +131,10 @@ export class Handover {
     const digests = leafDigests(trees, partition)
     const replicas = ring.replicas(partition)
     const answers = await Promise.all(replicas.map((id) => compare(id, partition, digests)))
+    const quorum = handoverQuorum(ring, partition)
     const isMajority = (has: (equal: readonly boolean[] | null) => boolean) =>
       replicas.length > 0 &&
-      isMajorityInForce(
-        ring,
-        partition,
-        replicas.filter((_, i) => has(answers[i] ?? null))
-      )
+      isMetBy(quorum, (id) => replicas.includes(id) && has(answers[replicas.indexOf(id)] ?? null))
     if (!isMajority((equal) => equal !== null)) {
       const silent = replicas.filter((_, i) => answers[i] === null)
       this.problem = `it cannot hand its rows to ${silent.join(', ')}`

@@ -12,6 +12,7 @@ import {
   type Step
 } from '../layout.ts'
 import { type Member, nextVersion } from '../member.ts'
+import { majority } from '../quorum.ts'
 import { replicaCount } from '../replication.ts'
 import { type MembershipState, type Ring, targetOf } from '../ring.ts'
 import { HostNames } from './host-names.ts'
@@ -95,7 +96,7 @@ export function proposeCancel({ members, layouts }: MembershipState): Proposal |
   const living = before.members.filter(({ id }) => members.get(id)?.state !== 'removed')
   const next = { members: living, replication: before.replication }
   const isIntact = living.length === before.members.length
-  if (!isIntact && 2 * living.length <= replicaCount(before.replication)) {
+  if (!isIntact && living.length < majority(replicaCount(before.replication))) {
     const problem = `only ${living.length} of the previous members can return, which is too few for a quorum: let the change finish, or remove the nodes that it waits for`
     throw new AnnealError('impossible_change', problem)
   }

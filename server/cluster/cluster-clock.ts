@@ -1,5 +1,5 @@
 import type { Clock } from '../../core/ports.ts'
-import { majority } from '../../ring/replication.ts'
+import { majority } from '../../ring/quorum.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
 
 /** What a node tells its peers about the time. */

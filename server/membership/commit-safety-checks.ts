@@ -4,8 +4,9 @@ import { includesMember, type Placement } from '../../ring/layout.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { holdsData } from '../../ring/membership/steps.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
+import { isMetBy, majority, regionalMajorities } from '../../ring/quorum.ts'
 import { quotasOf, replicaCount } from '../../ring/replication.ts'
-import { hasMajority, type Ring, targetOf } from '../../ring/ring.ts'
+import { type Ring, targetOf } from '../../ring/ring.ts'
 import { type Answers, hostNamesOf, type MembershipParts } from './progress.ts'
 import { withoutIntactMajority } from './recovery.ts'
 
@@ -50,11 +51,15 @@ function lostMajorities(
   const count = (test: (partition: number) => boolean) =>
     proposal.replicas.filter((_, partition) => test(partition)).length
   const isLost = (partition: number) =>
-    ring.inForce.some((layout) => !hasMajority(layout, partition, (id) => !dead.has(id)))
+    ring.inForce.some(
+      (layout) => !isMetBy(regionalMajorities(layout, partition), (id) => !dead.has(id))
+    )
   const isEmptied = (partition: number) => ring.replicas(partition).every((id) => dead.has(id))
   const isBlocked = (partition: number) =>
-    !hasMajority(proposal, partition, (id) => answers.has(id)) ||
-    ring.inForce.some((layout) => !hasMajority(layout, partition, (id) => answers.has(id), dead))
+    !isMetBy(regionalMajorities(proposal, partition), (id) => answers.has(id)) ||
+    ring.inForce.some(
+      (layout) => !isMetBy(regionalMajorities(layout, partition, dead), (id) => answers.has(id))
+    )
   const [lost, emptied, blocked] = [isLost, isEmptied, isBlocked].map(count)
   const silent = [...new Set([...ring.memberIds, ...proposal.members.map(({ id }) => id)])].filter(
     (id) => !answers.has(id) && !dead.has(id)
@@ -165,7 +170,7 @@ function spreadDangers(before: Placement, after: Placement): string[] {
     const place = region === null ? '' : ` in region ${region}`
     if (copies - now.hosts > Math.max(0, copiesBefore - was.hosts)) {
       const effect =
-        2 * now.hosts > copies ? 'keys have fewer copies' : 'majority quorums always fail'
+        now.hosts >= majority(copies) ? 'keys have fewer copies' : 'majority quorums always fail'
       const advice =
         now.hosts === 0
           ? 'A region cannot be retired'

@@ -1,6 +1,7 @@
 import { mark } from '../../core/coverage-marks.ts'
 import { hasReached, includesMember, layoutsSince, type Placement } from '../../ring/layout.ts'
-import { hasMajority, isMoving, type Ring, targetOf } from '../../ring/ring.ts'
+import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
+import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
 import type { Answers } from './progress.ts'
 
@@ -54,14 +55,14 @@ function nodesAwaited(
   const lost = new Set([...ring.dead, ...(metadata.layouts.at(-1)?.dead ?? [])])
   const older = ring.inForce.filter((layout) => layout !== target)
   const unmet = older.filter(
-    (layout) => !hasMajority(layout, partition, (id) => answers.has(id), lost)
+    (layout) => !isMetBy(regionalMajorities(layout, partition, lost), (id) => answers.has(id))
   )
   if (unmet.length > 0) {
     mark('a change waits for a majority of an older layout')
     const replicas = new Set(unmet.flatMap((layout) => layout.replicas[partition] ?? []))
     return [...replicas].filter((id) => !answers.has(id) && !lost.has(id))
   }
-  if (!hasMajority(target, partition, isDone)) {
+  if (!isMetBy(regionalMajorities(target, partition), isDone)) {
     mark('a change waits for a majority of the new replicas')
     return wanted.filter((id) => !isDone(id))
   }

@@ -1,6 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import { amount, names } from '../../core/wording.ts'
-import { isMajorityOf, isVotingMajority } from '../../ring/voting-majority.ts'
+import { isMetBy, isVotingMajority, layoutMajority } from '../../ring/quorum.ts'
 import { spread } from '../peers/spread-records.ts'
 import { type Answers, type MembershipParts, reachableNodes } from './progress.ts'
 
@@ -16,7 +16,7 @@ export function withoutIntactMajority(
   const unsound = new Map([...answers].map(([id, answer]) => [id, new Set(answer.unsound)]))
   return [...Array(ring.partitions).keys()].filter((partition) => {
     const isIntact = (id: string) => !dead.has(id) && unsound.get(id)?.has(partition) === false
-    return !ring.inForce.every((layout) => isMajorityOf(layout, partition, isIntact))
+    return !ring.inForce.every((layout) => isMetBy(layoutMajority(layout, partition), isIntact))
   })
 }
 
@@ -38,7 +38,7 @@ export function planRecovery(parts: MembershipParts, answers: Answers) {
       ...withoutWholeMajority(parts, answers)
     ]),
     (one) =>
-      ring.inForce.every((layout) => isMajorityOf(layout, one, isUp, dead))
+      ring.inForce.every((layout) => isMetBy(layoutMajority(layout, one, dead), isUp))
         ? 'partitions'
         : 'unreachable'
   )

@@ -4,7 +4,7 @@ import { type DeliveryOutcome, HintDelivery } from '../../repair/hinted-handoff/
 import type { DeliveryVerdict } from '../../repair/hinted-handoff/send-window.ts'
 import type { Budget } from '../../repair/pacing/budget.ts'
 import { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
-import { isMajorityInForce } from '../../ring/ring.ts'
+import { handoverQuorum, isMetBy } from '../../ring/quorum.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -64,7 +64,8 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     timers: peers.polls,
     maxAgeMs: settings.maxAgeMs,
     replicasOf: (key) => cluster.ring.replicas(parts.partitionOf(key)),
-    isMajority: (key, ids) => isMajorityInForce(cluster.ring, parts.partitionOf(key), ids),
+    isMajority: (key, ids) =>
+      isMetBy(handoverQuorum(cluster.ring, parts.partitionOf(key)), (id) => ids.includes(id)),
     generations: cluster.generations,
     ringEpoch: () => cluster.ring.epoch,
     isLeaving: () => !cluster.ring.memberIds.includes(selfId),

@@ -112,7 +112,7 @@ class Gathering {
     const grant = () => {
       // This node knows when it forgets a vote, so its start counter does not matter.
       tally.grant(this.#context.selfId, Number.POSITIVE_INFINITY)
-      if (tally.decision === 'won') this.#noteWait(this.#context.selfId)
+      if (tally.result === 'won') this.#noteWait(this.#context.selfId)
       this.#decide()
     }
     if (ownVote === null) grant()
@@ -130,7 +130,7 @@ class Gathering {
       // The vote is malformed.
       tally.abstain(replica)
     }
-    if (tally.decision === 'won') this.#noteWait(replica)
+    if (tally.result === 'won') this.#noteWait(replica)
     this.#decide()
   }
 
@@ -161,10 +161,10 @@ class Gathering {
     if (!this.#motion.isWanted()) return this.#end(null)
     const tally = this.#tally
     if (tally.ring === cluster.ring) {
-      const { decision } = tally
-      if (decision === 'lost') return this.#end(null)
-      if (decision === 'won' && !this.#awaitsRow) return this.#end(tally)
-      if (decision === 'open' && tally.unasked.length === 0) return
+      const { result } = tally
+      if (result === 'lost') return this.#end(null)
+      if (result === 'won' && !this.#awaitsRow) return this.#end(tally)
+      if (result === 'pending' && tally.unasked.length === 0) return
     }
     this.#timer ??= timers.set(() => this.send(), backoffMs(this.#sends, resend, random))
   }

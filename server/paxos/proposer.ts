@@ -1,6 +1,6 @@
 import { backoffMs } from '../../core/backoff.ts'
 import type { Trace } from '../../core/trace.ts'
-import { isVotingMajority } from '../../ring/voting-majority.ts'
+import { isVotingMajority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Terms } from './catch-up/partition-catch-up.ts'
 import { type Command, type CommandOutcome, outcomeUnknown } from './command.ts'

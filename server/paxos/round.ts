@@ -1,7 +1,7 @@
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Trace } from '../../core/trace.ts'
-import { isVotingMajority } from '../../ring/voting-majority.ts'
+import { isVotingMajority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'

@@ -1,4 +1,4 @@
-import { isVotingMajority } from '../../ring/voting-majority.ts'
+import { isVotingMajority } from '../../ring/quorum.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import type { Term } from './term.ts'
 

@@ -1,5 +1,12 @@
+import {
+  isMetBy,
+  type Quorum,
+  type ReplicaFilter,
+  type VoteResult,
+  voteResult,
+  votingQuorum
+} from '../../ring/quorum.ts'
 import type { Ring } from '../../ring/ring.ts'
-import { isVotingMajority } from '../../ring/voting-majority.ts'
 
 type Answer =
   | { readonly kind: 'asked' | 'refused' }
@@ -9,7 +16,7 @@ type Answer =
 export class VoteTally {
   readonly ring: Ring
   readonly replicas: readonly string[]
-  readonly #partition: number
+  readonly #quorum: Quorum
   readonly #startOf: (replica: string) => number
   readonly #answers = new Map<string, Answer>()
   #isRefused = false
@@ -18,7 +25,7 @@ export class VoteTally {
   constructor(ring: Ring, partition: number, startOf: (replica: string) => number) {
     this.ring = ring
     this.replicas = ring.replicas(partition)
-    this.#partition = partition
+    this.#quorum = votingQuorum(ring, partition)
     this.#startOf = startOf
   }
 
@@ -54,14 +61,14 @@ export class VoteTally {
     this.#answers.delete(replica)
   }
 
-  isMajority(passes: (replica: string) => boolean): boolean {
-    return isVotingMajority(this.ring, this.#partition, passes)
+  isMajority(counts: ReplicaFilter): boolean {
+    return isMetBy(this.#quorum, counts)
   }
 
   /** After a refusal, another proposer is at work, and only the open requests are worth waiting for. */
-  get decision(): 'won' | 'lost' | 'open' {
-    if (this.isMajority(this.hasGranted)) return 'won'
-    const mayGrant = (id: string) => this.hasGranted(id) || this.#answers.get(id)?.kind === 'asked'
-    return this.#isRefused && !this.isMajority(mayGrant) ? 'lost' : 'open'
+  get result(): VoteResult {
+    const isOutstanding = (id: string) =>
+      !this.#isRefused || this.#answers.get(id)?.kind === 'asked'
+    return voteResult(this.#quorum, this.hasGranted, isOutstanding)
   }
 }

@@ -1,7 +1,7 @@
 import { equalBytes } from '../../core/bytes.ts'
 import type { TimerHandle, Timers } from '../../core/ports.ts'
 import { countHosts } from '../../ring/hosts.ts'
-import { majority } from '../../ring/replication.ts'
+import { majority } from '../../ring/quorum.ts'
 import type { TableQuorum } from '../../ring/table-quorums.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { EncodedRecord } from '../cluster/table/records.ts'

@@ -1,18 +1,12 @@
 import { AnnealError, type ErrorDetails } from '../../core/errors.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
+import { isMetBy, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
 import { targetOf } from '../../ring/ring.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { FullDisk } from '../process/disk-watch.ts'
 import { describeSpace, whatToDo } from '../process/disk-watch.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
-import {
-  groupsOf,
-  isMetBy,
-  type Quorum,
-  type QuorumNumbers,
-  type ReplicaFilter,
-  shortfall
-} from './quorum.ts'
+import { groupsOf, type QuorumNumbers, shortfall } from './quorum.ts'
 
 export function quorumTimeout(
   what: 'read' | 'listing',

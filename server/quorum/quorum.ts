@@ -1,5 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
-import { majority, type Replication, replicaCount } from '../../ring/replication.ts'
+import { majority, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
+import { type Replication, replicaCount } from '../../ring/replication.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 
@@ -9,15 +10,6 @@ export interface QuorumContext {
   readonly region: string
   readonly regionOf: (node: string) => string
 }
-
-/** Requires answers from `needed` of these replicas. */
-export interface QuorumGroup {
-  readonly replicas: readonly string[]
-  readonly needed: number
-}
-
-/** A quorum is met when every group is. It has a group for each layout in force and, with `each_quorum`, each region. */
-export type Quorum = readonly QuorumGroup[]
 
 export interface QuorumNumbers {
   readonly needed: number
@@ -32,8 +24,6 @@ export interface ReplicaCounts {
   /** How many of the answers came from fallbacks. */
   readonly hinted: number
 }
-
-export type ReplicaFilter = (replica: string) => boolean
 
 /**
  * Turns a request's `r` or `w` into a quorum in every layout in force. `replicas` gives the order of the partition's
@@ -105,16 +95,6 @@ export function groupsOf(
       needed: majority(count)
     }))
   return groups.length > 0 ? groups : [{ replicas, needed: majority(total) }]
-}
-
-/** Whether the replicas that pass the filter make up the quorum. */
-export function isMetBy(quorum: Quorum, counts: ReplicaFilter): boolean {
-  for (const { replicas, needed } of quorum) {
-    let count = 0
-    for (const replica of replicas) if (counts(replica)) count++
-    if (count < needed) return false
-  }
-  return true
 }
 
 /** Returns the numbers of the first group that falls short, for an error message. */

@@ -1,5 +1,6 @@
+import type { Quorum } from '../../ring/quorum.ts'
 import type { ClusterMetadata, QuorumSpec } from '../cluster/cluster-metadata.ts'
-import { type Quorum, type QuorumContext, resolveQuorum } from './quorum.ts'
+import { type QuorumContext, resolveQuorum } from './quorum.ts'
 
 /** Remembers the quorum of each partition for each `r` and `w`, until the ring or a member's record changes. */
 export class Routes {

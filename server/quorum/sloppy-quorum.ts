@@ -2,9 +2,10 @@
  * Chooses the fallbacks of reads and writes: the next healthy nodes of the preference list take the
  * place of unreachable replicas (Dynamo's sloppy quorum, DeCandia et al. 2007, section 4.6).
  */
+
+import type { ReplicaFilter } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
-import type { ReplicaFilter } from './quorum.ts'
 
 /** Where the nodes are. `regionOf` is the same for all nodes unless replicas are counted by region. */
 export interface Places {

@@ -8,11 +8,11 @@ import {
   type WatermarkVector
 } from '../../repair/tombstones/watermark-vector.ts'
 import { countHosts } from '../../ring/hosts.ts'
-import { majority } from '../../ring/replication.ts'
+import { isMetBy, majority } from '../../ring/quorum.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { isMetBy, quorumOf } from '../quorum/quorum.ts'
+import { quorumOf } from '../quorum/quorum.ts'
 import { Bookmarks } from './bookmarks.ts'
 import { Feed, type FeedOwner, type FeedReport } from './feed.ts'
 import { Notifier } from './notifier.ts'

@@ -3,7 +3,7 @@ import { test } from 'node:test'
 import fc from 'fast-check'
 import { countHosts } from '../../ring/hosts.ts'
 import { sourcesFor } from '../../ring/membership/sources.ts'
-import { majority } from '../../ring/replication.ts'
+import { majority } from '../../ring/quorum.ts'
 import { foundedRing, memberOf } from './arbitraries.ts'
 
 /** The first letter of an id is its host. */

@@ -1,7 +1,7 @@
 import type { Plain } from '../../../core/protobuf.ts'
 import type { BallotState } from '../../../proto/gen/anneal/peer/v1/consistent_pb.ts'
+import { isMetBy, isVotingMajority, layoutMajority } from '../../../ring/quorum.ts'
 import type { Ring } from '../../../ring/ring.ts'
-import { isMajorityOf, isVotingMajority } from '../../../ring/voting-majority.ts'
 import type { BallotRow } from '../../../storage/rows/ballot-store.ts'
 
 /**
@@ -83,7 +83,7 @@ export function hasCaughtUpToVote(situation: Situation): boolean {
     caughtUp.get(id)?.isSound === true || (caughtUp.has(id) && trustsAnyDisk(situation))
   return ring.inForce.every(
     (layout, i) =>
-      isMajorityOf(layout, partition, isIntact, ring.dead) ||
+      isMetBy(layoutMajority(layout, partition, ring.dead), isIntact) ||
       (layout.replicas[partition] ?? []).every(
         (id) => id === selfId || isGone(id) || hasTakenPart(id) || (i > 0 && isUnsound(id))
       )
@@ -104,7 +104,7 @@ export function isInLostMajority({ selfId, ring, partition, row, heard }: Situat
   return (
     (row.disk === 'unsound' || row.disk === 'copy') &&
     oldest?.replicas[partition]?.includes(selfId) === true &&
-    isMajorityOf(oldest, partition, isLost)
+    isMetBy(layoutMajority(oldest, partition), isLost)
   )
 }
 
@@ -128,7 +128,7 @@ export function hasCompleted({ selfId, ring, partition, caughtUp }: Situation): 
   const counts = (id: string) => id === selfId || caughtUp.has(id)
   return ring.inForce
     .slice(0, -1)
-    .every((layout) => isMajorityOf(layout, partition, counts, ring.dead))
+    .every((layout) => isMetBy(layoutMajority(layout, partition, ring.dead), counts))
 }
 
 /** Whether this node must begin a term without a command, because no other replica will raise the low bound. */
@@ -151,6 +151,8 @@ function isGivenUp(
 ) {
   if (acceptedLoss?.includes(id)) return true
   const isLiving = (other: string) => !declaredDead.has(other)
-  const keepsMajority = ring.inForce.every((layout) => isMajorityOf(layout, partition, isLiving))
+  const keepsMajority = ring.inForce.every((layout) =>
+    isMetBy(layoutMajority(layout, partition), isLiving)
+  )
   return declaredDead.has(id) && !(isInUse && keepsMajority)
 }

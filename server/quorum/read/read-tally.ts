@@ -1,4 +1,5 @@
 import { equalBytes } from '../../../core/bytes.ts'
+import { isMetBy, type Quorum, type ReplicaFilter } from '../../../ring/quorum.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import {
   type ConflictMode,
@@ -7,13 +8,7 @@ import {
   type Versions
 } from '../../../storage/versions/version.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
-import {
-  isMetBy,
-  type Quorum,
-  type QuorumNumbers,
-  type ReplicaFilter,
-  shortfall
-} from '../quorum.ts'
+import { type QuorumNumbers, shortfall } from '../quorum.ts'
 
 /** One node's answer to a read. `damaged`: the replica cannot read its row and needs a copy. */
 export type ReadAnswer = VersionsAnswer | { readonly kind: 'damaged' | ReadFailure }

@@ -1,4 +1,6 @@
 /** The read before a patch, by which a coordinator learns that its row is no old copy. See docs/internals/documents.md. */
+
+import { isMetBy } from '../../../ring/quorum.ts'
 import type { Confirmation } from '../../../storage/documents/apply-patches.ts'
 import { dueRound } from '../../../storage/documents/retirement.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
@@ -8,7 +10,6 @@ import { contextOf, hasDot, type Versions } from '../../../storage/versions/vers
 import { isOfIncarnation } from '../../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { isMetBy } from '../quorum.ts'
 import { mayHaveHints } from '../read/hint-holders.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import type { KeyWrite } from './key-write.ts'

@@ -1,6 +1,7 @@
 /** The three shapes of a write among the coordinators: the write, its route, and its result. */
 
 import type { Trace } from '../../../core/trace.ts'
+import type { Quorum, ReplicaFilter } from '../../../ring/quorum.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { Confirmation } from '../../../storage/documents/apply-patches.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
@@ -10,7 +11,7 @@ import type { Versions } from '../../../storage/versions/version.ts'
 import type { WriteKind } from '../../../storage/versions/write-kind.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { Hold } from '../../process/fair-share.ts'
-import type { Quorum, ReplicaCounts, ReplicaFilter } from '../quorum.ts'
+import type { ReplicaCounts } from '../quorum.ts'
 import type { FallbackPlan } from '../sloppy-quorum.ts'
 
 /** A write of one key, with all defaults applied. It has this shape from its entry until its replication. */

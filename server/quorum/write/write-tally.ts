@@ -1,4 +1,4 @@
-import { isMetBy, type Quorum, type ReplicaFilter } from '../quorum.ts'
+import { isMetBy, type Quorum, type ReplicaFilter } from '../../../ring/quorum.ts'
 
 /** After `timeout` the replica may still have stored the write. */
 export type WriteAnswer = 'acknowledged' | 'failed' | 'timeout'

@@ -1,4 +1,4 @@
-import { isVotingMajority } from '../../../ring/voting-majority.ts'
+import { isVotingMajority } from '../../../ring/quorum.ts'
 import { Fallbacks } from '../../quorum/sloppy-quorum.ts'
 import type { ClusterView, Quorum } from '../cluster-view.ts'
 import type { Liveness } from './liveness.ts'

@@ -1,5 +1,5 @@
 import { amount, names } from '../../../core/wording.ts'
-import { isVotingMajority } from '../../../ring/voting-majority.ts'
+import { isVotingMajority } from '../../../ring/quorum.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { Finding } from '../schemas.ts'
 import type { Liveness } from './liveness.ts'

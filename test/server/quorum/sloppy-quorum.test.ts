@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import type { Quorum } from '../../../server/quorum/quorum.ts'
+import type { Quorum } from '../../../ring/quorum.ts'
 import { ReadTally } from '../../../server/quorum/read/read-tally.ts'
 import { Fallbacks, planFallbacks } from '../../../server/quorum/sloppy-quorum.ts'
 import { WriteTally } from '../../../server/quorum/write/write-tally.ts'

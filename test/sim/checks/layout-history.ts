@@ -1,5 +1,5 @@
 import { noWatermark, type WatermarkVector } from '../../../repair/tombstones/watermark-vector.ts'
-import { majority } from '../../../ring/replication.ts'
+import { majority } from '../../../ring/quorum.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'

@@ -1,4 +1,4 @@
-import { majority } from '../../../ring/replication.ts'
+import { majority } from '../../../ring/quorum.ts'
 
 /** An era is the time for which one layout is settled. The founding ring is era 0. */
 export interface Era {

@@ -1,4 +1,4 @@
-import { majority } from '../../../ring/replication.ts'
+import { majority } from '../../../ring/quorum.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { KeyView } from '../../../server/data/data-request.ts'

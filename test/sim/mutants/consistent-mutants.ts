@@ -295,7 +295,7 @@ export const consistentMutants: readonly Mutant[] = [
     edits: [
       {
         file: goals,
-        find: 'isMajorityOf(layout, partition, isIntact, ring.dead)',
+        find: 'isMetBy(layoutMajority(layout, partition, ring.dead), isIntact)',
         replace: 'layout.replicas[partition].some(isIntact)'
       }
     ]
@@ -354,9 +354,9 @@ export const consistentMutants: readonly Mutant[] = [
     script: 'the new replicas alone decide nothing during a change',
     edits: [
       {
-        file: 'ring/voting-majority.ts',
-        find: 'ring.inForce.every(',
-        replace: 'ring.inForce.slice(-1).every('
+        file: 'ring/quorum.ts',
+        find: 'ring.inForce.flatMap(',
+        replace: 'ring.inForce.slice(-1).flatMap('
       }
     ]
   },

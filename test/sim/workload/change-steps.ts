@@ -1,5 +1,5 @@
 import type { Static } from 'typebox'
-import { majority } from '../../../ring/replication.ts'
+import { majority } from '../../../ring/quorum.ts'
 import type { stageSchema } from '../../../server/membership/schemas.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'

@@ -1,5 +1,5 @@
+import { majority } from '../../../ring/quorum.ts'
 import type { Replication } from '../../../ring/replication.ts'
-import { majority } from '../../../ring/replication.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 
 /** The replication factor per region, and the resulting quorum sizes. */
