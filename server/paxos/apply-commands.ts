@@ -18,18 +18,20 @@ export interface KeyState {
 }
 
 /** What one command has done. It holds only if its round succeeds. */
-export interface Step {
+export interface Step<C extends Command> {
+  readonly command: C
   readonly result: Uint8Array | AnnealError
   readonly hasWritten: boolean
   readonly revision: bigint
   readonly expiresAtMs: number
 }
 
-export interface Applied {
+export interface Applied<C extends Command> {
   readonly state: KeyState
   /** The number of revisions that were used. 0 if the key is unchanged. */
   readonly writes: number
-  readonly steps: readonly Step[]
+  /** The commands that were applied, which may be fewer than the round has. */
+  readonly steps: readonly Step<C>[]
 }
 
 export interface RoundRules {
@@ -40,15 +42,17 @@ export interface RoundRules {
   readonly writesBefore: number
   /** Throws if the value, or a tombstone, cannot be written. */
   readonly admit: (next: Value | null) => void
+  /** Whether the round has time for another command. */
+  readonly hasTime: () => boolean
 }
 
 /** Applies the commands of a round to the proposer's version, in order. It has no side effect. */
-export function applyCommands(
+export async function applyCommands<C extends Command>(
   held: Version | null,
-  commands: readonly Command[],
+  commands: readonly C[],
   rules: RoundRules
-): Applied {
-  const { key, nowMs, ballot, writesBefore, admit } = rules
+): Promise<Applied<C>> {
+  const { key, nowMs, ballot, writesBefore, admit, hasTime } = rules
   let state = stateOf(held)
   let writes = 0
   const write = (value: Value | null) => {
@@ -58,15 +62,19 @@ export function applyCommands(
   }
   // Rule 5: the next proposer may have a slower clock, so an expiry is written like a delete.
   if (held !== null && hasExpired(held, nowMs)) write(null)
-  const run = ({ change, argument }: Command): Step['result'] => {
+  const run = async ({ change, argument }: Command): Promise<Uint8Array | AnnealError> => {
     const { value, revision, timeMs: modifiedMs } = state
     try {
-      const { next, result = noBytes } = change.apply(value && { ...value, revision }, argument, {
-        nowMs,
-        key,
-        revision,
-        modifiedMs
-      })
+      const { next, result = noBytes } = await change.apply(
+        value && { ...value, revision },
+        argument,
+        {
+          nowMs,
+          key,
+          revision,
+          modifiedMs
+        }
+      )
       if (next === undefined) return result
       admit(next)
       write(next)
@@ -75,16 +83,19 @@ export function applyCommands(
       return notApplied(thrown)
     }
   }
-  const steps = commands.map((command): Step => {
+  const steps: Step<C>[] = []
+  for (const command of commands) {
     const before = writes
-    const result = run(command)
-    return {
+    const result = await run(command)
+    steps.push({
+      command,
       result,
       hasWritten: writes > before,
       revision: state.revision,
       expiresAtMs: state.value?.expiresAtMs ?? 0
-    }
-  })
+    })
+    if (!hasTime()) break
+  }
   return { state, writes, steps }
 }
 

@@ -43,9 +43,13 @@ export interface ChangeFunction {
   /**
    * `current` is null for a key that is missing, deleted or expired. The argument may come from a peer. The function may be
    * called several times for one command, so it must have no side effect. If it throws, its command alone fails and changes
-   * nothing. That error is as linearizable as a result.
+   * nothing. That error is as linearizable as a result. The other commands of the key wait for an asynchronous function.
    */
-  apply(current: CurrentValue | null, argument: Uint8Array, circumstances: Circumstances): Effect
+  apply(
+    current: CurrentValue | null,
+    argument: Uint8Array,
+    circumstances: Circumstances
+  ): Effect | Promise<Effect>
 }
 
 /** One call of a change function. Concurrent commands have no order, even if they come from one caller. */

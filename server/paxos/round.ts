@@ -48,6 +48,8 @@ export interface Submission extends Command {
 
 /** A failed round ends its term, so a client's short timeout must not make it fail. */
 const votingMsMin = 2000
+/** After this time a round declines its remaining commands, so that slow change functions do not make all of them late. */
+const applyingMsMax = 500
 
 /** Applies the waiting commands of one key, and answers them. The rules are those of docs/internals/consistent.md. */
 export class Round {
@@ -142,12 +144,14 @@ export class Round {
     })
     if (votes === null) return
     const latest = await latestVersion(this.#context, this.#key, own, found)
-    if (latest === 'undecided') return
+    if (latest === 'undecided' || !lasts()) return
+    const applied = await this.#apply(latest)
     await this.#withVersion((held) => {
       // The row has changed since the read, so the commands start again.
       if (held !== null && (latest === null || isLater(held, latest))) return undefined
+      if (!applied.steps.every((step) => !step.hasWritten || this.#mayPropose(step.command)))
+        return undefined
       found.set(this.#context.selfId, held)
-      const applied = this.#apply(latest)
       if (applied.writes > 0 || !this.#isChosen(latest, found, votes)) return this.#write(applied)
       const isShown =
         latest !== null && this.#commands.some(({ change }) => change === readVersion.change)
@@ -173,7 +177,21 @@ export class Round {
     return wasAccepted && agrees(selfId) && votes.isMajority(agrees)
   }
 
-  #apply(held: Version | null): Applied {
+  /**
+   * Whether a command's change may still be proposed after the wait for the change functions. A command that was declined
+   * meanwhile is sent again, and would then take effect twice.
+   */
+  #mayPropose({ state, deadlineMs }: Submission): boolean {
+    const { clock, cluster } = this.#context
+    return (
+      state === 'waiting' &&
+      clock.monotonic() < deadlineMs &&
+      clock.isAgreed &&
+      !cluster.generations.isFenced(this.#key.bucket, 'newWrites')
+    )
+  }
+
+  #apply(held: Version | null): Promise<Applied<Submission>> {
     const { clock } = this.#context
     const { ballot, writes: writesBefore } = this.#term
     const monotonicMs = clock.monotonic()
@@ -187,7 +205,8 @@ export class Round {
       nowMs,
       ballot,
       writesBefore,
-      admit
+      admit,
+      hasTime: () => clock.monotonic() < monotonicMs + applyingMsMax
     })
   }
 
@@ -214,7 +233,7 @@ export class Round {
   }
 
   /** Stages the version before its first `await`, and sends it while this node syncs. */
-  async #write(applied: Applied): Promise<void> {
+  async #write(applied: Applied<Submission>): Promise<void> {
     const { store, remoteHints } = this.#context
     const term = this.#term
     const { bucket, key } = this.#key
@@ -227,8 +246,8 @@ export class Round {
     }
     store.mutate(this.#key, () => ({ next, result: null }))
     term.writes += applied.writes
-    for (const [i, command] of this.#commands.entries()) {
-      if (applied.steps[i]?.hasWritten) command.state = 'proposed'
+    for (const { command, hasWritten } of applied.steps) {
+      if (hasWritten) command.state = 'proposed'
     }
     remoteHints.beginWrite(version.dot)
     const synced = store.sync()
@@ -266,7 +285,7 @@ export class Round {
 
   /** A `readVersion` takes effect at the end of the round, because the states in between have no version. */
   #answer(
-    { steps, state }: Applied,
+    { steps, state }: Applied<Submission>,
     { replicas, hasGranted }: VoteTally,
     object: Uint8Array
   ): void {
@@ -277,10 +296,9 @@ export class Round {
       revision: state.revision,
       expiresAtMs: state.value?.expiresAtMs ?? 0
     }
-    for (const [i, step] of steps.entries()) {
-      const command = this.#commands[i]
-      if (command === undefined || this.#withholds(command, state.value?.bytes.length ?? 0))
-        continue
+    for (const step of steps) {
+      const { command } = step
+      if (this.#withholds(command, state.value?.bytes.length ?? 0)) continue
       const { result, revision, expiresAtMs } = command.change === readVersion.change ? last : step
       command.answer(
         result instanceof AnnealError

@@ -158,7 +158,7 @@ export class Databases {
   async #readMissing(key: Buffer, { change, argument }: Command): Promise<CommandReply> {
     const { id: proposer, clock } = this.#node
     const circumstances = { key, nowMs: Math.floor(clock.now()), revision: 0n, modifiedMs: 0 }
-    const { next, result = noBytes } = change.apply(null, argument, circumstances)
+    const { next, result = noBytes } = await change.apply(null, argument, circumstances)
     // The connection may have changed to a read token since it queued the command.
     if (next !== undefined)
       throw new AnnealError('forbidden', 'a read token cannot create a database', {

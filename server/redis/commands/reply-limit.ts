@@ -4,7 +4,7 @@
  */
 import { assert } from '../../../core/assert.ts'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
-import type { ChangeFunction, Command } from '../../paxos/command.ts'
+import type { ChangeFunction, Command, Effect } from '../../paxos/command.ts'
 import { redisChanges } from './command-list.ts'
 
 /** The result of a list never starts with this byte. */
@@ -30,7 +30,7 @@ export function neededReplyBytes(result: Uint8Array): number | null {
 function limited(change: ChangeFunction): ChangeFunction {
   const apply: ChangeFunction['apply'] = (current, argument, circumstances) => {
     const bytesMax = new ByteReader(argument).bytes(limitBytes).readUInt32BE()
-    const effect = change.apply(current, argument.subarray(limitBytes), circumstances)
+    const effect = change.apply(current, argument.subarray(limitBytes), circumstances) as Effect
     const bytes = effect.result?.length ?? 0
     return bytes <= bytesMax
       ? effect

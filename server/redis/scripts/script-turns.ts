@@ -114,7 +114,9 @@ function takingTurns(change: ChangeFunction): ChangeFunction {
     const { revision } = circumstances
     const last = lastReads.get(argument)
     if (last?.revision === revision) return last.effect
-    const effect = withRest(turns.take(() => change.apply(current, argument, circumstances)))
+    const effect = withRest(
+      turns.take(() => change.apply(current, argument, circumstances) as Effect)
+    )
     if (effect.next === undefined) lastReads.set(argument, { revision, effect })
     return effect
   }

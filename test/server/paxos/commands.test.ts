@@ -44,6 +44,26 @@ test('concurrent commands through all nodes happen one after the other', async (
   )
 })
 
+test('a command that times out while its change function waits has no effect', async () => {
+  const { cluster, increment } = await startCluster(3)
+  const gate = Promise.withResolvers<void>()
+  const slow: ChangeFunction = {
+    ...count,
+    name: 'slow count',
+    apply: (...args) => gate.promise.then(() => count.apply(...args))
+  }
+  for (const { node } of cluster.nodes) node?.requests.commands.register([slow])
+  assert.equal(await cluster.settle(increment(0, 'k')), 1)
+  const { data, requests } = cluster.nodeAt(0)
+  const run = (timeoutMs: number) =>
+    requests.commands.run(data.checkKey('c', 'k'), { change: slow, argument: noBytes }, timeoutMs)
+  const [impatient, patient] = [run(200), run(8000)]
+  await assert.rejects(cluster.settle(impatient))
+  gate.resolve()
+  assert.equal(Buffer.from((await cluster.settle(patient)).result).toString(), '2')
+  assert.equal(await cluster.settle(increment(1, 'k')), 3)
+})
+
 test('commands go on while each node crashes in turn, and the ballots settle afterwards', async () => {
   const { cluster, expectAll } = await startCluster(3)
   let expected = 0

@@ -81,7 +81,13 @@ export const consistentMutants: readonly Mutant[] = [
     rule: 'Rule 2: the commands are applied to the version that was read.',
     caughtBy: ['linearizable'],
     script: 'a row vanishes between the read and the write',
-    edits: [{ file: round, find: 'this.#apply(latest)', replace: 'this.#apply(held)' }]
+    edits: [
+      {
+        file: round,
+        find: 'this.#apply(latest)',
+        replace: 'this.#apply((await this.#withVersion((held) => held as never)) ?? null)'
+      }
+    ]
   },
   {
     name: 'silent-replica-awaited',

@@ -1,4 +1,4 @@
-import type { Value } from '../../../../server/paxos/command.ts'
+import type { Effect, Value } from '../../../../server/paxos/command.ts'
 import {
   type ListOptions,
   listCommand,
@@ -28,7 +28,7 @@ export class LocalKey {
       value && { ...value, revision },
       argument,
       circumstances
-    )
+    ) as Effect
     if (next !== undefined) {
       this.value = next
       this.revision++
