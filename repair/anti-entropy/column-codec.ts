@@ -14,12 +14,12 @@ import {
   incarnationOf,
   makeActor
 } from '../../storage/versions/version-vector.ts'
-import { check } from './messages.ts'
+import { checkMessage } from './messages.ts'
 import type { ShippedRow } from './session-replica.ts'
 
 /** Cuts a column into consecutive groups of the given lengths. */
 export function split<T>(column: readonly T[], lengths: readonly number[]): T[][] {
-  check(sum(lengths) === column.length, 'a column does not match its counts')
+  checkMessage(sum(lengths) === column.length, 'a column does not match its counts')
   let end = 0
   return lengths.map((length) => {
     end += length
@@ -55,7 +55,7 @@ export function encodeRanges(partitions: readonly number[]): number[] {
 }
 
 export function decodeRanges(ranges: readonly number[]): number[] {
-  check(sum(ranges) <= partitionsMax, 'a partition is out of range')
+  checkMessage(sum(ranges) <= partitionsMax, 'a partition is out of range')
   // A few bytes can name all partitions, so the array is allocated only once.
   const partitions = new Array<number>(sum(ranges.filter((_, i) => i % 2 === 1)))
   let count = 0
@@ -75,7 +75,7 @@ export function encodeDigests(digests: readonly number[], width: number): Buffer
 }
 
 export function decodeDigests(column: Uint8Array, width: number, count: number): number[] {
-  check(column.length === count * width, 'the number of digests is wrong')
+  checkMessage(column.length === count * width, 'the number of digests is wrong')
   const bytes = asBuffer(column)
   return Array.from({ length: count }, (_, i) => bytes.readUIntBE(i * width, width))
 }
@@ -103,14 +103,14 @@ export function* decodeRows(rows: Rows | undefined): Generator<ShippedRow> {
   const data = asBuffer(rows.data)
   let end = 0
   const take = (length: number | undefined) => {
-    check(length !== undefined && end + length <= data.length, 'a row is truncated')
+    checkMessage(length !== undefined && end + length <= data.length, 'a row is truncated')
     end += length
     return data.subarray(end - length, end)
   }
   for (let i = 0; i < rows.keyLengths.length; i++) {
     const bucket = take(rows.bucketLengths[i])
     const key = take(rows.keyLengths[i])
-    check(bucket.length <= 0xffff, 'a bucket name is too long')
+    checkMessage(bucket.length <= 0xffff, 'a bucket name is too long')
     const object = take(rows.objectLengths[i])
     yield { key: makeObjectKey(ringPositionOf(nameBytesOf(bucket), key), bucket, key), object }
   }
@@ -139,8 +139,8 @@ export function decodeDotLists(lists: DotLists | undefined): Dot[][] {
     const incarnation = incarnations[index]
     const epoch = Number(lists.epochs[i])
     const counter = epoch + Number(lists.counterOffsets[i])
-    check(incarnation?.length === incarnationLength, 'a dot has no incarnation')
-    check(counter > 0 && counter <= counterMax, 'a counter is out of range')
+    checkMessage(incarnation?.length === incarnationLength, 'a dot has no incarnation')
+    checkMessage(counter > 0 && counter <= counterMax, 'a counter is out of range')
     return { actor: makeActor(incarnation, epoch), counter }
   })
   return split(dots, lists.lengths)

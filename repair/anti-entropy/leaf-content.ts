@@ -3,7 +3,7 @@ import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
 import { hashObject, type Version, type Versions } from '../../storage/versions/version.ts'
-import type { AbsenceRule, LeafListing, ListedRow, SessionReplica } from './session-replica.ts'
+import type { AbsenceRule, ComparedLeaf, ComparedRow, SessionReplica } from './session-replica.ts'
 
 export const keyDigestBytes = 5
 export const keyPrefixBytes = 3
@@ -14,9 +14,9 @@ export const replicationMs = 2000
 /** A leaf as a session sees it. Collectable versions and dropped rows count as absent, because the peer may have deleted them. */
 export interface LeafContent {
   /** The rows without their collectable versions. */
-  readonly rows: readonly ListedRow[]
+  readonly rows: readonly ComparedRow[]
   /** The rows that have collectable versions, as they are stored. */
-  readonly collectable: readonly ListedRow[]
+  readonly collectable: readonly ComparedRow[]
 }
 
 /** Returns the versions that are not collectable, as the same array if that is all of them. */
@@ -33,11 +33,11 @@ export function presentVersions(
 
 export function contentOf(
   replica: SessionReplica,
-  listing: LeafListing,
+  listing: ComparedLeaf,
   rule: AbsenceRule
 ): LeafContent {
-  const rows: ListedRow[] = []
-  const collectable: ListedRow[] = []
+  const rows: ComparedRow[] = []
+  const collectable: ComparedRow[] = []
   for (const row of listing.entries) {
     const { key } = row
     if (replica.isDropped(key)) continue

@@ -4,15 +4,15 @@ import { decodeMessage, type FieldLimits } from '../../core/protobuf.ts'
 import * as schema from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
 
-export type Request = schema.AntiEntropyRequest
-export type Response = schema.AntiEntropyResponse
+export type AntiEntropyRequest = schema.AntiEntropyRequest
+export type AntiEntropyResponse = schema.AntiEntropyResponse
 export type RequestFields = Exclude<
   MessageInitShape<typeof schema.AntiEntropyRequestSchema>,
-  Request
+  AntiEntropyRequest
 >
 export type ResponseFields = Exclude<
   MessageInitShape<typeof schema.AntiEntropyResponseSchema>,
-  Response
+  AntiEntropyResponse
 >
 export type RequestStep = NonNullable<RequestFields['step']>
 
@@ -84,17 +84,17 @@ export function encodeResponse(fields: ResponseFields): ResponseFrame {
 }
 
 /** Errors: DecodeError. */
-export function decodeRequest({ payload }: RequestFrame): Request {
+export function decodeRequest({ payload }: RequestFrame): AntiEntropyRequest {
   const request = decodeMessage(schema.AntiEntropyRequestSchema, payload, requestLimits)
-  check(request.session.length === sessionIdBytes, 'the session id has the wrong length')
-  check(payload.length - dataBytesOf(request) <= indexBytesMax, 'the request is too large')
+  checkMessage(request.session.length === sessionIdBytes, 'the session id has the wrong length')
+  checkMessage(payload.length - dataBytesOf(request) <= indexBytesMax, 'the request is too large')
   return request
 }
 
 /** Errors: DecodeError. */
-export function decodeResponse({ payload }: ResponseFrame): Response {
+export function decodeResponse({ payload }: ResponseFrame): AntiEntropyResponse {
   const response = decodeMessage(schema.AntiEntropyResponseSchema, payload, responseLimits)
-  check(payload.length - dataBytesOf(response) <= indexBytesMax, 'the response is too large')
+  checkMessage(payload.length - dataBytesOf(response) <= indexBytesMax, 'the response is too large')
   return response
 }
 
@@ -112,6 +112,6 @@ export function fetchesRows(step: RequestStep): boolean {
 }
 
 /** Checks a rule that the schema cannot express. Errors: DecodeError. */
-export function check(holds: boolean, violation: string): asserts holds {
+export function checkMessage(holds: boolean, violation: string): asserts holds {
   if (!holds) throw new DecodeError(`invalid anti-entropy message: ${violation}`)
 }

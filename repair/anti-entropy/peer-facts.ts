@@ -8,7 +8,7 @@ import {
 import { partitionsMax } from '../../ring/ring-position.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { decodeRanges, encodeRanges } from './column-codec.ts'
-import { check } from './messages.ts'
+import { checkMessage } from './messages.ts'
 import type { AbsenceRule, FactName, FactOffer, SessionReplica } from './session-replica.ts'
 
 type FactId = Pick<FactOffer, 'kind' | 'name'>
@@ -41,7 +41,7 @@ export class PeerFacts {
 
   /** Records the peer's clock and offers. `nowMs` is this node's wall clock. Errors: DecodeError. */
   opened(open: OpenRequest | OpenResponse, nowMs: number): void {
-    check(open.nowMs <= Number.MAX_SAFE_INTEGER, 'the clock is out of range')
+    checkMessage(open.nowMs <= Number.MAX_SAFE_INTEGER, 'the clock is out of range')
     this.#offers = mergeOffers(this.#offers, decodeOffers(open.offers))
     for (const { kind, name, partitions } of this.#offers) {
       if (kind !== 'watermark' && kind !== 'doubt') continue
@@ -160,7 +160,7 @@ function decodeOffers(offers: readonly Fact[]): FactOffer[] {
   return offers.map((offer) => {
     const partitions = decodeRanges(offer.partitionRanges)
     room -= partitions.length
-    check(room >= 0, 'the offers name too many partitions')
+    checkMessage(room >= 0, 'the offers name too many partitions')
     return { ...decodeId(offer), partitions }
   })
 }
@@ -181,7 +181,7 @@ function encodeId({ kind, name }: FactId) {
 
 function decodeId(fact: Fact): FactId {
   const kind = kinds.find((known) => wireKinds[known] === fact.kind)
-  check(kind !== undefined && fact.name.length === 8, 'a fact has an invalid kind or name')
+  checkMessage(kind !== undefined && fact.name.length === 8, 'a fact has an invalid kind or name')
   return { kind, name: toHex(fact.name) }
 }
 

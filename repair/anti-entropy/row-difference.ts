@@ -34,7 +34,7 @@ function latest(versions: Headers): VersionHeader | null {
  * Returns the versions that supersede one of the peer's. They are shipped even if they are collectable. Otherwise a
  * replica restored from an old disk would keep a deleted value, and serve it once the tombstone is collected.
  */
-export function superseding(ours: Versions, theirs: Headers, mode: ConflictMode): Dot[] {
+export function supersedingDots(ours: Versions, theirs: Headers, mode: ConflictMode): Dot[] {
   const supersedes = (version: Version) =>
     theirs.some((other) => {
       if (sameDot(version.dot, other.dot)) return false

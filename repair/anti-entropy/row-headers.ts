@@ -10,7 +10,7 @@ import {
   trimEnd
 } from './column-codec.ts'
 import { keyDigestBytes } from './leaf-content.ts'
-import { check } from './messages.ts'
+import { checkMessage } from './messages.ts'
 
 /** A version without its value. */
 export interface VersionHeader {
@@ -54,7 +54,7 @@ export function encodeHeaders(leaves: readonly (readonly RowHeader[])[]) {
 export function decodeHeaders(response: CompareResponse): RowHeader[][] {
   const { keyDigests, versionCounts, youngMs, times } = response
   const versions = decodeDotLists(response.versions).map(([dot, ...seen], i): VersionHeader => {
-    check(dot !== undefined, 'a version has no dot')
+    checkMessage(dot !== undefined, 'a version has no dot')
     const entries = seen.map(({ actor, counter }) => [actor, counter] as const)
     const causalContext = seen.length === 0 ? emptyVector : new Map(entries)
     const timeMs = Number(times[i] ?? noTime) / stepsPerMs

@@ -61,7 +61,7 @@ export const noProgress: SessionProgress = {
 }
 
 /** The work on one partition. Partitions share the round trips of their session. */
-export interface Shipped {
+export interface ShippedTotals {
   readonly differences: number
   readonly rowsSent: number
   readonly rowsReceived: number
@@ -70,7 +70,7 @@ export interface Shipped {
   readonly roundTrips: number
 }
 
-export const nothingShipped: Shipped = {
+export const nothingShipped: ShippedTotals = {
   differences: 0,
   rowsSent: 0,
   rowsReceived: 0,
@@ -83,7 +83,7 @@ export const nothingShipped: Shipped = {
  * `caughtUp` takes the place of `equal` in a catch-up. `differs` means that a difference could not be repaired, `busy`
  * that another session holds the partition, and `later` that the comparison did not finish.
  */
-export interface PartitionOutcome extends Shipped {
+export interface PartitionOutcome extends ShippedTotals {
   readonly verdict: 'equal' | 'caughtUp' | 'differs' | 'busy' | 'later'
   /** Empty for `equal` and `caughtUp`. */
   readonly reason: string

@@ -32,7 +32,7 @@ export interface PartitionSnapshot {
 }
 
 /** A row without its large values. */
-export interface ListedRow {
+export interface ComparedRow {
   readonly key: ObjectKey
   readonly versions: Versions
   /** A 16-byte hash of the key and the object. */
@@ -40,14 +40,14 @@ export interface ListedRow {
 }
 
 /** The rows of one leaf at one moment, in key order. */
-export interface LeafListing {
+export interface ComparedLeaf {
   readonly partition: number
   readonly leaf: number
-  readonly entries: readonly ListedRow[]
+  readonly entries: readonly ComparedRow[]
 }
 
 /** The versions of a row to ship. Null selects all. */
-export interface WantedRow {
+export interface RowToShip {
   readonly key: ObjectKey
   readonly dots: readonly Dot[] | null
 }
@@ -121,12 +121,12 @@ export interface SessionReplica {
   verify(partitions: readonly number[]): Promise<void>
 
   /** Lists the leaves in the given order, without corrupt rows. */
-  list(partition: number, leaves: readonly number[]): Promise<readonly LeafListing[]>
+  list(partition: number, leaves: readonly number[]): Promise<readonly ComparedLeaf[]>
   entryDigest(key: ObjectKey, objectHash: Uint8Array): Uint8Array
   /** Returns the current versions of a key if its row is in memory, as after a recent write. Otherwise it returns none. */
   held(key: ObjectKey): Versions
   /** Reads rows in the given order. If a wanted version was superseded, its row is read whole. A missing or corrupt row is null. */
-  readRows(wanted: readonly WantedRow[]): Promise<readonly (ShippedRow | null)[]>
+  readRows(wanted: readonly RowToShip[]): Promise<readonly (ShippedRow | null)[]>
   /** Reads rows in key order, without collectable versions. */
   slice(request: SliceRequest): Promise<RowSlice>
   /** Whether the row belongs to an earlier generation of its bucket. It then counts as absent. */

@@ -6,10 +6,10 @@ import type { Budget } from '../pacing/budget.ts'
 import type { PartitionLocks } from './partition-locks.ts'
 import type {
   RowOutcome,
+  RowToShip,
   SessionReplica,
   ShippedRow,
-  SliceRequest,
-  WantedRow
+  SliceRequest
 } from './session-replica.ts'
 import { partitionOfLeaf } from './tree-nodes.ts'
 
@@ -156,7 +156,7 @@ export class SessionWorker {
     return this.run(() => this.#listing.inside(() => this.#paced(groups, listAll)))
   }
 
-  async read(wanted: readonly WantedRow[]) {
+  async read(wanted: readonly RowToShip[]) {
     if (wanted.length === 0) return []
     const { replica, budget } = this.#ports
     const parts = batches(wanted, budget.rowsAtOnce)

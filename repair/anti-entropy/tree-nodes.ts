@@ -1,14 +1,14 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { leavesPerNode, leavesPerPartition, treeFanOut } from '../../core/limits.ts'
-import { check } from './messages.ts'
+import { checkMessage } from './messages.ts'
 import type { PartitionSnapshot } from './session-replica.ts'
 
 /** Tree snapshots by partition. */
-export type Trees = ReadonlyMap<number, PartitionSnapshot>
+export type SnapshotTrees = ReadonlyMap<number, PartitionSnapshot>
 
 /** Inner nodes of one level, numbered across partitions as anti_entropy.proto describes. Level 0 holds the roots. */
 interface TreeLevel {
-  readonly trees: Trees
+  readonly trees: SnapshotTrees
   readonly level: 0 | 1 | 2
   readonly nodes: readonly number[]
 }
@@ -31,7 +31,7 @@ export async function childDigests({ trees, level, nodes }: TreeLevel, pacing: P
   const digests = Buffer.allocUnsafe(nodes.length * fanOut * digestBytes)
   for (const [i, node] of nodes.entries()) {
     const tree = trees.get(Math.floor(node / nodesPerTree))
-    check(tree !== undefined, 'a tree node is in no open partition')
+    checkMessage(tree !== undefined, 'a tree node is in no open partition')
     for (let child = 0; child < fanOut; child++) {
       const digest = tree.node(level + 1, (node % nodesPerTree) * fanOut + child)
       digests.set(digest.subarray(0, digestBytes), (i * fanOut + child) * digestBytes)
@@ -45,7 +45,7 @@ export async function childDigests({ trees, level, nodes }: TreeLevel, pacing: P
 export async function differingChildren(parents: TreeLevel, theirs: Uint8Array, pacing: Pacing) {
   const fanOut = fanOuts[parents.level]
   const ours = await childDigests(parents, pacing)
-  check(theirs.length === ours.length, 'the number of digests is wrong')
+  checkMessage(theirs.length === ours.length, 'the number of digests is wrong')
   const found: number[] = []
   for (const [i, node] of parents.nodes.entries()) {
     const children = Array.from({ length: fanOut }, (_, child) => node * fanOut + child)

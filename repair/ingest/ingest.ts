@@ -33,7 +33,7 @@ import {
   decideIngest,
   type IngestDecision,
   noConclusions,
-  type Votes,
+  type PeerCheckVotes,
   voteOn
 } from './resurrection-rule.ts'
 
@@ -137,7 +137,7 @@ export class Ingest {
   }
 
   /** Answers a peer check. Before it votes `lacks`, the replica verifies that it has lost no rows. */
-  async votes(key: ObjectKey, dots: readonly Dot[], ballot = 0): Promise<Votes> {
+  async votes(key: ObjectKey, dots: readonly Dot[], ballot = 0): Promise<PeerCheckVotes> {
     const vote = () =>
       this.#options.store.withRows(key, rowOnly, () => this.#votesNow(key, dots, ballot))
     const unchecked = await vote()
@@ -155,13 +155,13 @@ export class Ingest {
    * Answers a peer's check like `votes`. The peer weighs a held version by this node's floor, so the answer also says
    * whether damage has lowered that floor.
    */
-  async votesForPeer(key: ObjectKey, dots: readonly Dot[], ballot = 0): Promise<Votes> {
+  async votesForPeer(key: ObjectKey, dots: readonly Dot[], ballot = 0): Promise<PeerCheckVotes> {
     const { votes, floor } = await this.votes(key, dots, ballot)
     const isDamaged = this.#options.standings.standingOf(this.#partitionOf(key)) === 'damaged'
     return { votes: votes.map((vote) => (vote === 'has' && isDamaged ? 'damaged' : vote)), floor }
   }
 
-  #votesNow(key: ObjectKey, dots: readonly Dot[], ballot: number): Votes {
+  #votesNow(key: ObjectKey, dots: readonly Dot[], ballot: number): PeerCheckVotes {
     const { store, watermarks, standings } = this.#options
     const partition = this.#partitionOf(key)
     const floor = watermarks.floor(partition)

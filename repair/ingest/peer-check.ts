@@ -12,7 +12,12 @@ import {
   ended,
   type WatermarkVector
 } from '../tombstones/watermark-vector.ts'
-import { type Conclusions, conclude, type Vote, type Votes } from './resurrection-rule.ts'
+import {
+  type Conclusions,
+  conclude,
+  type PeerCheckVote,
+  type PeerCheckVotes
+} from './resurrection-rule.ts'
 
 interface PeerCheckOptions {
   readonly selfId: string
@@ -26,7 +31,7 @@ interface PeerCheckOptions {
 }
 
 /** The votes, indexed by their code on the wire. */
-export const voteCodes: readonly Vote[] = [
+export const voteCodes: readonly PeerCheckVote[] = [
   'unknown',
   'has',
   'lacks',
@@ -59,7 +64,7 @@ export class PeerCheck {
     dots: readonly Dot[],
     sender: string | null,
     watermark: WatermarkVector,
-    own: readonly Vote[] | null = null,
+    own: readonly PeerCheckVote[] | null = null,
     decide = conclude,
     ballot = 0
   ): Promise<Conclusions> {
@@ -80,7 +85,7 @@ export class PeerCheck {
     const outsider = peers.length === 0 ? 'lacks' : null
     return new Map(
       dots.map((dot, i) => {
-        const voteOf = (votes: readonly Vote[], ifUnfilled: Vote) =>
+        const voteOf = (votes: readonly PeerCheckVote[], ifUnfilled: PeerCheckVote) =>
           votes[i] === 'unfilled' ? ifUnfilled : (votes[i] ?? 'unknown')
         const others = ofOthers.map((votes) => voteOf(votes, 'unsure'))
         return [formatDot(dot), decide(others, ofSender ? voteOf(ofSender, 'lacks') : outsider)]
@@ -94,7 +99,7 @@ export class PeerCheck {
     { bucket, key }: ObjectKey,
     dots: readonly Dot[],
     ballot = 0
-  ): Promise<Votes | null> {
+  ): Promise<PeerCheckVotes | null> {
     const { request, reports } = this.#options
     const answer = await request(id, { bucket, key, dots: encodeDots(dots), ballot })
     if (answer === null) return null
@@ -108,9 +113,9 @@ export class PeerCheck {
   }
 
   /** Downgrades the votes of a holder whose disk may be an old copy. */
-  #weigh(answer: Votes | null, watermark: WatermarkVector): readonly Vote[] {
+  #weigh(answer: PeerCheckVotes | null, watermark: WatermarkVector): readonly PeerCheckVote[] {
     if (answer === null) return []
-    const replace = (from: Vote, to: Vote) =>
+    const replace = (from: PeerCheckVote, to: PeerCheckVote) =>
       answer.votes.map((vote) => (vote === from ? to : vote))
     if (descendsWatermark(answer.floor, watermark)) return replace('damaged', 'has')
     // An unknown entry may be an archive of the very entries that seem to be missing.

@@ -21,10 +21,17 @@ import { coversVersion, isAtOrBelow, type WatermarkVector } from '../tombstones/
  *   disk, which would then have two votes.
  * - `unknown`: it cannot tell, or did not answer.
  */
-export type Vote = 'has' | 'lowFloor' | 'damaged' | 'lacks' | 'unsure' | 'unfilled' | 'unknown'
+export type PeerCheckVote =
+  | 'has'
+  | 'lowFloor'
+  | 'damaged'
+  | 'lacks'
+  | 'unsure'
+  | 'unfilled'
+  | 'unknown'
 
-export interface Votes {
-  readonly votes: readonly Vote[]
+export interface PeerCheckVotes {
+  readonly votes: readonly PeerCheckVote[]
   /** See `Watermarks.floor`. */
   readonly floor: WatermarkVector
 }
@@ -123,7 +130,7 @@ export function voteOn(
   behind: boolean,
   mode: ConflictMode,
   isBelowLowBound = false
-): Vote {
+): PeerCheckVote {
   if (held.some((version) => compareDots(version.dot, dot) === 0)) return 'has'
   if (behind || !(isBelowLowBound || isAtOrBelow(watermark, dot))) return 'unknown'
   // In lww mode, a write also supersedes versions that it has not seen.
@@ -148,7 +155,10 @@ export function voteOn(
  *
  * If all peers hold the version with low floors, it is taken, because two old disks would have had to return at once.
  */
-export function conclude(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
+export function conclude(
+  votes: readonly PeerCheckVote[],
+  sender: PeerCheckVote | null = null
+): Conclusion {
   if (votes.includes('has')) return 'take'
   const sure = votes.filter((vote) => vote !== 'unsure')
   if (sure.length === 0) return concludeAlone(sender, votes.length > 0)
@@ -158,12 +168,15 @@ export function conclude(votes: readonly Vote[], sender: Vote | null = null): Co
   return sure.every(isWeakHold) && isHeldBySender ? 'take' : 'refuse'
 }
 
-function isWeakHold(vote: Vote): boolean {
+function isWeakHold(vote: PeerCheckVote): boolean {
   return vote === 'lowFloor' || vote === 'damaged'
 }
 
 /** Tallies votes like `conclude`, for a version that has no known holder. No copy can be destroyed then. */
-export function concludeUnheld(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
+export function concludeUnheld(
+  votes: readonly PeerCheckVote[],
+  sender: PeerCheckVote | null = null
+): Conclusion {
   return conclude(
     votes.map((vote) => (vote === 'unsure' ? 'lacks' : vote)),
     sender
@@ -171,7 +184,10 @@ export function concludeUnheld(votes: readonly Vote[], sender: Vote | null = nul
 }
 
 /** Like `conclude`, for a damaged partition, where a missing version was most likely lost. */
-export function concludeInDoubt(votes: readonly Vote[], sender: Vote | null = null): Conclusion {
+export function concludeInDoubt(
+  votes: readonly PeerCheckVote[],
+  sender: PeerCheckVote | null = null
+): Conclusion {
   const sure = votes.filter((vote) => vote !== 'unsure')
   const isGone = sure.length > 0 && sure.every((vote) => vote === 'lacks')
   return isGone && sender !== 'has' ? 'quarantine' : 'take'
@@ -198,7 +214,7 @@ export function concludeAccepted(inDoubt: boolean, mayBeCollected: boolean): typ
  * Tallies the votes of all other replicas on a value of a consistent key that one replica holds. Two replicas that lack it
  * outvote the holder. A single one may have lost its row, so the remaining replicas must be heard.
  */
-export function concludeLone(votes: readonly Vote[]): Conclusion {
+export function concludeLone(votes: readonly PeerCheckVote[]): Conclusion {
   const denials = votes.filter((vote) => vote === 'lacks').length
   if (denials === 0 || votes.includes('has')) return 'take'
   if (denials > 1) return 'quarantine'
@@ -209,7 +225,7 @@ export function concludeLone(votes: readonly Vote[]): Conclusion {
  * Decides by the sender's vote alone. `lowFloor` means an old disk and `lacks` an old hint. A damaged
  * sender holds the last copy if the other replicas may have lost theirs.
  */
-function concludeAlone(sender: Vote | null, isAnyUnsure: boolean): Conclusion {
+function concludeAlone(sender: PeerCheckVote | null, isAnyUnsure: boolean): Conclusion {
   if (sender === 'has' || (sender === 'damaged' && isAnyUnsure)) return 'take'
   return sender !== null && (isWeakHold(sender) || sender === 'lacks') ? 'quarantine' : 'refuse'
 }

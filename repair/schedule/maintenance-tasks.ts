@@ -5,18 +5,18 @@ import type { IndexCheck } from '../../storage/merkle/index-check.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import type { Governor } from '../pacing/governor.ts'
 import type { DroppedRows } from '../tombstones/dropped-rows.ts'
-import type { Collection } from '../tombstones/tombstone-collector.ts'
+import type { TombstoneCollector } from '../tombstones/tombstone-collector.ts'
 import type { BackgroundTask } from './background-tasks.ts'
-import type { Scrub } from './periodic-scrub.ts'
+import type { PeriodicScrub } from './periodic-scrub.ts'
 
 interface MaintenanceParts {
   readonly keeper: TreeKeeper
   readonly counts: BucketCounts
   readonly indexCheck: IndexCheck
   readonly keysIn: (partition: number) => number
-  readonly collection: Collection
+  readonly tombstoneCollector: TombstoneCollector
   readonly droppedRows: DroppedRows
-  readonly scrub: Scrub
+  readonly scrub: PeriodicScrub
   readonly governor: Governor
   /** Checkpoints can wait, so they leave a nearly full disk to other writes. */
   readonly acceptsWrites: () => boolean
@@ -130,16 +130,21 @@ const droppingMsMax = 200
  * Collects within the governor's budget, and beyond it as fast as writes add index entries. That part is a cost of the
  * writes: if it yielded to them, dead rows would fill the disk.
  */
-function collectionTask({ collection, governor, clock, pollMs }: MaintenanceParts): BackgroundTask {
+function collectionTask({
+  tombstoneCollector,
+  governor,
+  clock,
+  pollMs
+}: MaintenanceParts): BackgroundTask {
   const { budget } = governor
   let addedBefore: number | null = null
   return async () => {
-    const { added } = collection.counters
+    const { added } = tombstoneCollector.counters
     const owed = visitsPerEntry * (added - (addedBefore ?? added))
     const allowed = Math.max(collectedAtOnceMin, Math.ceil(sliceRowsMax * budget.rateFraction))
     const sinceMs = clock.monotonic()
     addedBefore = null
-    if (await collection.collectSome(Math.max(allowed, owed))) return pollMs
+    if (await tombstoneCollector.collectSome(Math.max(allowed, owed))) return pollMs
     addedBefore = added
     if (owed > allowed) return 0
     budget.worked(sinceMs)

@@ -5,7 +5,7 @@ import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import type { Governor } from '../pacing/governor.ts'
 
-export interface ScrubOptions {
+export interface PeriodicScrubOptions {
   readonly store: Pick<Store, 'readMeta' | 'writeMeta'>
   readonly trees: Pick<MerkleTrees, 'partitions' | 'keysIn'>
   readonly keeper: Pick<TreeKeeper, 'scrubFrom'>
@@ -39,10 +39,10 @@ const recordBytes = 10
  * Rereads all rows once in a period, at the rate that the remaining rows and the remaining time require. The governor's
  * bandwidth limits that rate. A pass continues after a restart.
  */
-export class Scrub {
+export class PeriodicScrub {
   /** Since the node started. `leaves` counts the faulty ones. */
   readonly counters = { rows: 0, leaves: 0, rounds: 0 }
-  readonly #options: ScrubOptions
+  readonly #options: PeriodicScrubOptions
   /** The next leaf, numbered across partitions. */
   #position = 0
   /** The monotonic time at which the pass began, not counting downtime. Null between passes. */
@@ -50,7 +50,7 @@ export class Scrub {
   /** The time that the pass had taken when it was last recorded; 0 if it has no record. */
   #recordedMs = 0
 
-  constructor(options: ScrubOptions) {
+  constructor(options: PeriodicScrubOptions) {
     this.#options = options
     const record = options.store.readMeta(recordName)
     if (record?.length !== recordBytes || record.readUInt32BE(0) >= this.#leafCount) return

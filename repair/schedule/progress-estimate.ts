@@ -1,7 +1,7 @@
 import type { SessionCounters } from '../anti-entropy/session-outcome.ts'
 
 /** Work in units of one shipped row. */
-export interface Work {
+export interface RepairWork {
   readonly done: number
   readonly left: number
 }
@@ -32,7 +32,7 @@ const setbackMin = 0.1
  * Measures the work of sessions. It assumes that unlisted leaves hold as many differing rows as the listed ones.
  * `rowsQueued` are expected to differ in partitions that no session has examined yet.
  */
-export function workOf(counters: SessionCounters, dryRun: boolean, rowsQueued = 0): Work {
+export function workOf(counters: SessionCounters, dryRun: boolean, rowsQueued = 0): RepairWork {
   const { leavesCompared, leavesToCompare, differences, rowsToShip } = counters
   const rows = dryRun ? differences : counters.rowsSent + counters.rowsReceived
   const rowsPerLeaf = (differences + leavesAssumed) / (leavesCompared + leavesAssumed)
@@ -49,7 +49,7 @@ export class ProgressEstimate {
   #fraction = 0
   readonly #startedMs: number
   #samples: readonly { readonly atMs: number; readonly done: number }[]
-  #work: Work = { done: 0, left: 0 }
+  #work: RepairWork = { done: 0, left: 0 }
   #observedMs: number
   #advancedMs: number
   #idleUntilMs: number
@@ -62,7 +62,7 @@ export class ProgressEstimate {
     this.#samples = [{ atMs: startedMs, done: 0 }]
   }
 
-  observe(work: Work, nowMs: number): void {
+  observe(work: RepairWork, nowMs: number): void {
     const { done, left } = work
     if (done !== this.#work.done) this.#advancedMs = nowMs
     this.#work = work

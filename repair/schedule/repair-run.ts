@@ -8,7 +8,7 @@ import {
   type SessionOutcome,
   type SessionProgress
 } from '../anti-entropy/session-outcome.ts'
-import { costs, ProgressEstimate, type Work, workOf } from './progress-estimate.ts'
+import { costs, ProgressEstimate, type RepairWork, workOf } from './progress-estimate.ts'
 
 export interface RepairRunOptions {
   readonly id: string
@@ -106,7 +106,7 @@ export class RepairRun {
     }
   }
 
-  #measure(): Work {
+  #measure(): RepairWork {
     const { done, left } = workOf(this.#counters, this.#options.dryRun, this.#rowsQueued())
     const trees = this.#work.map((work) => work.recomputation)
     return {
@@ -190,7 +190,7 @@ export class PeerWork {
     return this.remaining.difference(this.#progress.handled).difference(this.#progress.differing)
   }
 
-  get recomputation(): Work {
+  get recomputation(): RepairWork {
     const work = { done: 0, left: 0 }
     for (const [partition, ours] of this.#treeSizes) {
       const keys = Math.max(ours, this.keys[partition] ?? 0)

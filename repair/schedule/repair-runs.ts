@@ -3,7 +3,7 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import type { OutgoingSessions } from './outgoing-sessions.ts'
 import { type PeerWork, RepairRun, type RepairRunOptions, type RunStatus } from './repair-run.ts'
-import type { PeerFacts } from './scheduler.ts'
+import type { RepairPeer } from './scheduler.ts'
 import { type QueueEntry, waitingForSession } from './session-queue.ts'
 
 /** What the runs need from the node. */
@@ -19,7 +19,7 @@ interface RepairRunsOptions extends RunPorts {
   readonly clock: Clock
   readonly random: RandomSource
   readonly outgoing: OutgoingSessions
-  readonly peers: () => readonly PeerFacts[]
+  readonly peers: () => readonly RepairPeer[]
   /** Requests a call of `queued`. */
   readonly wake: () => void
 }
@@ -110,7 +110,7 @@ export class RepairRuns {
   }
 
   /** Updates the runs, and returns their entries for the session queue. */
-  queued(peers: readonly PeerFacts[]): QueueEntry[] {
+  queued(peers: readonly RepairPeer[]): QueueEntry[] {
     const { inFlight } = this.#options.outgoing
     for (const run of this.#running) {
       for (const work of run.unfinished) {

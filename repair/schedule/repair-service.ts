@@ -9,7 +9,7 @@ import { Ledger, type LedgerStorage } from './ledger.ts'
 import { OutgoingSessions, type OutgoingSessionsOptions } from './outgoing-sessions.ts'
 import { RepairRuns, type RunPorts } from './repair-runs.ts'
 import { RoundPlanner, type RoundPlannerOptions } from './round-planner.ts'
-import { type BackgroundSession, type PeerFacts, Scheduler } from './scheduler.ts'
+import { type BackgroundSession, type RepairPeer, Scheduler } from './scheduler.ts'
 import { type QueueEntry, startDueSessions } from './session-queue.ts'
 import { SessionTotals } from './session-totals.ts'
 
@@ -24,10 +24,10 @@ interface RepairServiceOptions
   readonly pollMs: number
   readonly timers: Timers
   readonly log: Log
-  /** See `PeerFacts.incompatibility`. */
+  /** See `RepairPeer.incompatibility`. */
   readonly incompatibility: (peer: string) => string | null
   readonly isFar: (peer: string) => boolean
-  /** See `PeerFacts.hints`. */
+  /** See `RepairPeer.hints`. */
   readonly hintsBetween: (peer: string) => number
   readonly pace: () => Pace
   /** The catch-ups of consistent buckets. Like those of a membership change, they ignore a pause. */
@@ -120,7 +120,7 @@ export class RepairService {
     return state === 'paused' ? `paused: ${reason}` : ''
   }
 
-  get peers(): readonly PeerFacts[] {
+  get peers(): readonly RepairPeer[] {
     const { selfId, isUp, upForMs, isFar, hintsBetween } = this.#options
     const ring = this.#options.ring()
     if (this.#shared.epoch !== ring.epoch) this.#shared = sharedPartitions(ring, selfId)
@@ -201,7 +201,7 @@ export class RepairService {
     this.ledger.record(peer, outcomes, { since, nowMs: clock.now() })
   }
 
-  /** Rows cross to a region once, and its gateway passes them on. */
+  /** Rows cross to a region once, and its delegate passes them on. */
   #shipped(peer: string, rows: Record<'rowsSent' | 'rowsReceived', number>): void {
     const { clock, isFar } = this.#options
     if (rows.rowsSent + rows.rowsReceived > 0) this.#planner.repaired()
@@ -240,7 +240,7 @@ export class RepairService {
     this.#stepIn(Math.max(stepMsMin, Math.min(waitMs, pollMs, runs.sampleEveryMs)))
   }
 
-  #background(peers: readonly PeerFacts[], nowMs: number): QueueEntry[] {
+  #background(peers: readonly RepairPeer[], nowMs: number): QueueEntry[] {
     const { pauseReason, outgoing } = this
     const { awaitsVotes, intervalMs } = this.#options
     const holdMs = Math.min(votesFirstMsMax, intervalMs)

@@ -37,7 +37,7 @@ const returnMs = 5000
  * Chooses the partitions of a background round (docs/decisions/0033-repair-between-regions.md).
  *
  * - A partition is compared if it has changed, if its watermark waits for a proof, or in the full round.
- * - Between two regions, only the two *gateways* of a partition compare it. The other pairs do so once after the start
+ * - Between two regions, only the two *delegates* of a partition compare it. The other pairs do so once after the start
  *   and in the full round, when the rows have spread, as a check that does not rely on a third node. They go on while
  *   one of them needs a proof with the other before it may vouch for its rows.
  */
@@ -100,7 +100,7 @@ export class RoundPlanner {
     const { clock, intervalMs, upForMs, changesIn } = this.#options
     const fullRoundMs = fullRoundIntervals * intervalMs
     const isRepairing = clock.monotonic() - this.#repairedMs < intervalMs / 2
-    // Gateways get time to bring the regions together, but cannot keep the other pairs waiting for ever.
+    // Delegates get time to bring the regions together, but cannot keep the other pairs waiting for ever.
     const isHealed = upForMs(peer) >= (isRepairing ? fullRoundMs : intervalMs)
     const stage = this.stageWith(peer)
     const { selfId, ring, isUp, regionOf } = this.#options
@@ -115,7 +115,7 @@ export class RoundPlanner {
         return isNeeded && (isHealed || (stage >= 3 && !isRepairing))
       }
       if (isStale || equalAt !== changesIn(partition) || hasUpdatesFor(peer, partition)) return true
-      // Proofs of other pairs are worth fetching only if all replicas can give theirs. Gateways send theirs as updates.
+      // Proofs of other pairs are worth fetching only if all replicas can give theirs. Delegates send theirs as updates.
       const replicas = ring().replicas(partition)
       const fetches =
         (!isFar || stage === stagesMax) && replicas.every((id) => id === selfId || isUp(id))
@@ -123,22 +123,22 @@ export class RoundPlanner {
     })
   }
 
-  /** Whether this node and the peer are in one region, or are the partition's gateways between theirs. */
+  /** Whether this node and the peer are in one region, or are the partition's delegates between theirs. */
   #isRegular(peer: string, partition: number): boolean {
     const { selfId, regionOf } = this.#options
     if (regionOf(peer) === regionOf(selfId)) return true
-    // The links to a region return one by one. If the first to return became the gateway for all, rows would cross twice.
+    // The links to a region return one by one. If the first to return became the delegate for all, rows would cross twice.
     const isReturning = this.#options.upForMs(peer) < returnMs
     return (
-      this.#isGateway(selfId, partition, false) && this.#isGateway(peer, partition, isReturning)
+      this.#isDelegate(selfId, partition, false) && this.#isDelegate(peer, partition, isReturning)
     )
   }
 
   /**
-   * A region's gateway is its counterpart among the replicas, with the partition as the salt. A replica with a full disk
+   * A region's delegate is its counterpart among the replicas, with the partition as the salt. A replica with a full disk
    * is the last choice, because it would keep the values from its whole region.
    */
-  #isGateway(id: string, partition: number, assumesUp: boolean): boolean {
+  #isDelegate(id: string, partition: number, assumesUp: boolean): boolean {
     const { selfId, ring, isUp, hasRoom, regionOf } = this.#options
     const region = ring()
       .replicas(partition)

@@ -13,7 +13,7 @@ interface SchedulerOptions {
 }
 
 /** What this node knows about a peer at one step. */
-export interface PeerFacts {
+export interface RepairPeer {
   readonly id: string
   readonly up: boolean
   readonly upForMs: number
@@ -77,7 +77,7 @@ export class Scheduler {
   }
 
   /** Returns the peer's entries for the queue, and why it has no session yet. `pauseReason` is empty unless repair is paused. */
-  queued(peer: PeerFacts, pauseReason: string, nowMs: number) {
+  queued(peer: RepairPeer, pauseReason: string, nowMs: number) {
     const state = this.#observe(peer, nowMs)
     const obstacle = this.#obstacle(peer, state, pauseReason, nowMs)
     const entries = obstacle === '' ? this.#entries(peer, state, nowMs) : []
@@ -131,7 +131,7 @@ export class Scheduler {
   }
 
   /** Updates the due times by what has changed since the previous step. */
-  #observe({ id, up, stage, isFar, partitions, priority }: PeerFacts, nowMs: number): PeerState {
+  #observe({ id, up, stage, isFar, partitions, priority }: RepairPeer, nowMs: number): PeerState {
     const state: PeerState = this.#states.get(id) ?? {
       dueMs: new Map([['round', nowMs + this.#options.intervalMs]]),
       leftovers: new Set(),
@@ -158,7 +158,7 @@ export class Scheduler {
   }
 
   /** Why no background session with the peer may start, even if one is due; empty if one may. */
-  #obstacle(peer: PeerFacts, state: PeerState, pauseReason: string, nowMs: number): string {
+  #obstacle(peer: RepairPeer, state: PeerState, pauseReason: string, nowMs: number): string {
     const { id, up, partitions, hints, isRunning, incompatibility } = peer
     const awaitsHints = this.#awaitsHints(state, up && pauseReason === '' ? hints : 0, nowMs)
     if (partitions.length === 0) return 'shares no partition with this node'
@@ -191,7 +191,7 @@ export class Scheduler {
   }
 
   /** Returns one entry for each reason. The entry that starts first takes the partitions of the others along. */
-  #entries(peer: PeerFacts, state: PeerState, nowMs: number): QueueEntry[] {
+  #entries(peer: RepairPeer, state: PeerState, nowMs: number): QueueEntry[] {
     const isRoundDue = roundReasons.some((reason) => (state.dueMs.get(reason) ?? Infinity) <= nowMs)
     const round = isRoundDue ? peer.round() : []
     const isWholeRound = round.length > 0

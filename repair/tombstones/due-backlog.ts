@@ -1,7 +1,7 @@
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 
 /** The events that the entries of one partition in one span wait for. Any of them is worth another visit. */
-export class Wait {
+export class CollectionWait {
   /** The entries that a visit has left in place. */
   count = 0
   /** Some entries have not been judged. They wait until the partition's clock has passed the span. */
@@ -19,7 +19,7 @@ export class Wait {
     if (least === undefined || dot.counter < least.counter) this.dots.set(incarnation, dot)
   }
 
-  include(other: Wait): void {
+  include(other: CollectionWait): void {
     this.count += other.count
     this.hasUnjudged ||= other.hasUnjudged
     this.awaitsHints ||= other.awaitsHints
@@ -33,7 +33,7 @@ interface Span {
   readonly firstMs: number
   lastMs: number
   /** By partition. */
-  readonly waits: Map<number, Wait>
+  readonly waits: Map<number, CollectionWait>
 }
 
 export interface ReleasedSpan {
@@ -54,9 +54,9 @@ export class DueBacklog {
   #spans: Span[] = []
 
   /** Returns the wait that covers an entry. The caller adds to it before it calls another method. */
-  waitOf(timeMs: number, partition: number): Wait {
+  waitOf(timeMs: number, partition: number): CollectionWait {
     const { waits } = this.#spanOf(timeMs)
-    const wait = waits.get(partition) ?? new Wait()
+    const wait = waits.get(partition) ?? new CollectionWait()
     waits.set(partition, wait)
     return wait
   }
@@ -80,7 +80,9 @@ export class DueBacklog {
   }
 
   /** Removes the waits that are over. The caller must visit all entries of the returned partitions and spans. */
-  release(isOver: (partition: number, wait: Wait, lastMs: number) => boolean): ReleasedSpan[] {
+  release(
+    isOver: (partition: number, wait: CollectionWait, lastMs: number) => boolean
+  ): ReleasedSpan[] {
     const released: ReleasedSpan[] = []
     for (const { firstMs, lastMs, waits } of this.#spans) {
       const partitions = new Set<number>()

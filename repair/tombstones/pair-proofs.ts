@@ -5,22 +5,22 @@ import { emptyTable, mergeTables, type ReportTable } from './report-table.ts'
 import { packTable } from './report-table-codec.ts'
 
 /** Two replicas of a partition, the lesser id first. */
-export interface Pair {
+export interface ReplicaPair {
   readonly a: string
   readonly b: string
 }
 
-export function makePair(one: string, other: string): Pair {
+export function makePair(one: string, other: string): ReplicaPair {
   return one < other ? { a: one, b: other } : { a: other, b: one }
 }
 
-export function includes({ a, b }: Pair, member: string): boolean {
+export function includes({ a, b }: ReplicaPair, member: string): boolean {
   return a === member || b === member
 }
 
 /** States that a pair was equal in these partitions, up to the table's counters. */
 export interface PairProof {
-  readonly pair: Pair
+  readonly pair: ReplicaPair
   readonly table: ReportTable
   readonly partitions: readonly number[]
 }
@@ -40,7 +40,7 @@ export class PairProofs {
   }
 
   /** `emptyTable` if the pair has no proof. */
-  tableOf(pair: Pair, partition: number): ReportTable {
+  tableOf(pair: ReplicaPair, partition: number): ReportTable {
     return this.#lists.get(this.#listOf(pair))?.get(partition) ?? emptyTable
   }
 
@@ -63,7 +63,7 @@ export class PairProofs {
     })
   }
 
-  drop(pair: Pair, partition: number): void {
+  drop(pair: ReplicaPair, partition: number): void {
     const list = this.#listOf(pair)
     if (this.#lists.get(list)?.delete(partition)) this.#save({ list, partition, content: null })
   }
@@ -81,7 +81,7 @@ export class PairProofs {
       if (list.startsWith(this.#kind)) this.#lists.set(list, tables)
   }
 
-  #listOf({ a, b }: Pair): string {
+  #listOf({ a, b }: ReplicaPair): string {
     return `${this.#kind} ${a} ${b}`
   }
 }

@@ -27,7 +27,7 @@ interface RegionChainOptions {
 type Heard = Record<'gathered' | 'complete' | 'floors', Map<string, WatermarkVector>>
 
 /**
- * Concludes a watermark from a chain of sessions, so that each pair of regions needs only one: up to a gateway, across,
+ * Concludes a watermark from a chain of sessions, so that each pair of regions needs only one: up to a delegate, across,
  * and down again. A replica that is equal with a peer has whatever the peer had gathered before that session. See
  * docs/internals/watermarks.md#regions.
  */

@@ -1,7 +1,7 @@
 import { mark } from '../../core/coverage-marks.ts'
 import type { ListChange } from '../../storage/rows/watermark-store.ts'
 import type { KnownReports } from './known-reports.ts'
-import { includes, makePair, type Pair, PairProofs } from './pair-proofs.ts'
+import { includes, makePair, PairProofs, type ReplicaPair } from './pair-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
 import {
   joinWatermarks,
@@ -45,17 +45,21 @@ export class ReplicaProofs {
     for (const proofs of [this.recorded, this.prepared, this.#voided]) proofs.dropAll()
   }
 
-  pairs(partition: number): Pair[] {
+  pairs(partition: number): ReplicaPair[] {
     const replicas = this.#options.replicasOf(partition)
     return replicas.flatMap((one, i) => replicas.slice(i + 1).map((other) => makePair(one, other)))
   }
 
-  ownPairs(partition: number): Pair[] {
+  ownPairs(partition: number): ReplicaPair[] {
     return this.pairs(partition).filter((pair) => includes(pair, this.#options.selfId))
   }
 
   /** The minimum that the pairs have proven, counting the proofs in `others` too. */
-  provenBy(pairs: readonly Pair[], partition: number, ...others: PairProofs[]): WatermarkVector {
+  provenBy(
+    pairs: readonly ReplicaPair[],
+    partition: number,
+    ...others: PairProofs[]
+  ): WatermarkVector {
     if (this.#options.isChanging()) {
       mark('no watermark rises during a change')
       return noWatermark

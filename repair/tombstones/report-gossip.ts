@@ -20,7 +20,7 @@ import type { StartupReadGate } from './startup-read-gate.ts'
 import {
   decodeWatermark,
   encodeWatermark,
-  nameOf,
+  nameOfContent,
   nameOfWatermark,
   type WatermarkVector
 } from './watermark-vector.ts'
@@ -276,7 +276,7 @@ export class ReportGossip {
       const reader = new ByteReader((await this.#ask(peer, { wanted }))?.content ?? noBytes)
       while (reader.remaining > 0) {
         const content = reader.lengthPrefixed()
-        const name = nameOf(content)
+        const name = nameOfContent(content)
         if (missing.delete(name)) vectors.set(name, decodeWatermark(content))
       }
     }

@@ -11,7 +11,7 @@ import {
   lowerNowhere,
   type ReportTable
 } from './report-table.ts'
-import { ended, nameOf, sortedByKey } from './watermark-vector.ts'
+import { ended, nameOfContent, sortedByKey } from './watermark-vector.ts'
 
 /**
  * Encodes a table canonically, as described in peer.proto. The `settled` part rarely changes, so
@@ -87,4 +87,4 @@ export function unpackTable(bytes: Uint8Array): ReportTable {
   return table
 }
 
-export const nameOfTable = memoize((table: ReportTable) => nameOf(packTable(table)))
+export const nameOfTable = memoize((table: ReportTable) => nameOfContent(packTable(table)))

@@ -19,10 +19,10 @@ import {
   type Version,
   withoutExpiredValues
 } from '../../storage/versions/version.ts'
-import { DueBacklog, Wait } from './due-backlog.ts'
+import { CollectionWait, DueBacklog } from './due-backlog.ts'
 import type { Watermarks } from './watermarks.ts'
 
-export interface CollectionOptions {
+export interface TombstoneCollectorOptions {
   readonly store: Store
   readonly watermarks: Pick<Watermarks, 'collectable' | 'atOrBelow' | 'flush' | 'reports'>
   /** The cluster's time, or 0 while it is unconfirmed. */
@@ -69,10 +69,10 @@ const documentRetryMs = { min: 1000, max: 600_000 }
  * Turns expired values into tombstones, and deletes the tombstones that are past their grace period and covered by the
  * watermark. It reads only the index entries that are due (docs/decisions/0057-collection-by-due-time.md).
  */
-export class Collection {
+export class TombstoneCollector {
   /** Since the node started. `added` counts the index entries of writes, and `visited` the rows that were read. */
   readonly counters = { added: 0, visited: 0, expired: 0, collected: 0 }
-  readonly #options: CollectionOptions
+  readonly #options: TombstoneCollectorOptions
   readonly #queues: Readonly<Record<DueKind, Queue>>
   /** A round handles the due expiries, and then the due tombstones. */
   #round: { readonly queue: Queue; readonly visits: Visit[] } | null = null
@@ -82,7 +82,7 @@ export class Collection {
   /** The due documents of the slice that is being visited. */
   readonly #documents: ObjectKey[] = []
 
-  constructor(options: CollectionOptions) {
+  constructor(options: TombstoneCollectorOptions) {
     this.#options = options
     const queue = (kind: DueKind, delayMs: number): Queue => {
       return { kind, delayMs, frontierMs: 0, nextMs: 0, backlog: new DueBacklog() }
@@ -241,7 +241,7 @@ export class Collection {
     }
     // Once the tombstone is gone, only the stored watermark keeps its value from returning.
     watermarks.flush()
-    const wait = new Wait()
+    const wait = new CollectionWait()
     this.counters.visited++
     this.#isChangingRow = true
     try {
@@ -271,7 +271,7 @@ export class Collection {
   }
 
   /** Removes from a row what may go, and adds to `wait` what the rest needs. */
-  #reduce(entry: DueEntry, row: Row, nowMs: number, wait: Wait): NewRow | null {
+  #reduce(entry: DueEntry, row: Row, nowMs: number, wait: CollectionWait): NewRow | null {
     const held = row.versions
     this.#noteDocument(entry, row, nowMs, wait)
     const mayGo = (version: Version) =>
@@ -290,14 +290,19 @@ export class Collection {
     return { versions, localActor: staying === held ? row.localActor : null }
   }
 
-  #noteDocument({ kind, key }: DueEntry, { versions }: Row, nowMs: number, wait: Wait): void {
+  #noteDocument(
+    { kind, key }: DueEntry,
+    { versions }: Row,
+    nowMs: number,
+    wait: CollectionWait
+  ): void {
     const dueMs = documentDueMs(kind, versions) + this.#queues[kind].delayMs
     const { min, max } = documentRetryMs
     wait.untilMs = Math.max(dueMs, nowMs + Math.min(max, Math.max(min, (nowMs - dueMs) / 4)))
     if (dueMs <= nowMs) this.#documents.push(key)
   }
 
-  #mayGo(partition: number, version: Version, nowMs: number, wait: Wait): boolean {
+  #mayGo(partition: number, version: Version, nowMs: number, wait: CollectionWait): boolean {
     const { watermarks, graceMs } = this.#options
     if (isLive(version, nowMs)) return false
     const dueMs = deadSinceMs(version) + graceMs
@@ -317,13 +322,13 @@ export class Collection {
    * In an `lww` bucket, a dead version also beats older writes that it does not name, so the watermark says nothing about
    * them. Such a write would count as new if its hint arrived after the collection.
    */
-  #awaitsHints(entry: DueEntry, wait: Wait): boolean {
+  #awaitsHints(entry: DueEntry, wait: CollectionWait): boolean {
     wait.awaitsHints =
       typeOf(entry.key) === 'lww' && this.#options.mayHaveHints(this.#partitionOf(entry))
     return wait.awaitsHints
   }
 
-  #waitOf(entry: DueEntry): Wait {
+  #waitOf(entry: DueEntry): CollectionWait {
     return this.#queues[entry.kind].backlog.waitOf(entry.timeMs, this.#partitionOf(entry))
   }
 

@@ -29,7 +29,7 @@ import {
   encodeWatermark,
   isAtOrBelow,
   joinWatermarks,
-  nameOf,
+  nameOfContent,
   nameOfWatermark,
   noWatermark,
   sortedByKey,
@@ -140,7 +140,8 @@ export class WatermarkFacts {
   /** Errors: DecodeError if the content is malformed or does not match its name. */
   learn({ kind, name, partitions }: FactOffer, content: Uint8Array): void {
     const watermarks = this.#watermarks
-    if (nameOf(content) !== name) throw new DecodeError(`${kind} fact does not match its name`)
+    if (nameOfContent(content) !== name)
+      throw new DecodeError(`${kind} fact does not match its name`)
     if (kind === 'table') {
       const table = unpackTable(content)
       if (watermarks.reports.missingArchives(table).length > 0) this.#incomplete.add(table)
@@ -155,7 +156,9 @@ export class WatermarkFacts {
       for (const partition of partitions) watermarks.hear(partition, vector)
     } else {
       const relayed = decodeMessage(RelayedProofsSchema, content, relayLimits)
-      const tables = relayed.tables.map((one) => this.#tables.get(nameOf(one)) ?? unpackTable(one))
+      const tables = relayed.tables.map(
+        (one) => this.#tables.get(nameOfContent(one)) ?? unpackTable(one)
+      )
       for (const { a, b, tableIndex } of relayed.proofs) {
         const table = tables[tableIndex]
         if (table === undefined) throw new DecodeError('relayed proof refers to a missing table')
@@ -242,8 +245,8 @@ export class WatermarkFacts {
       this.#offered.set(`${peer} ${partition}`, fingerprint)
       if (!offers.has(fingerprint)) {
         const content = encodeStatement(statement)
-        keep(this.#statements, nameOf(content), { content, statement }, statementsKeptMax)
-        offers.set(fingerprint, { kind: 'regions', name: nameOf(content), partitions: [] })
+        keep(this.#statements, nameOfContent(content), { content, statement }, statementsKeptMax)
+        offers.set(fingerprint, { kind: 'regions', name: nameOfContent(content), partitions: [] })
       }
       offers.get(fingerprint)?.partitions.push(partition)
     }
@@ -275,8 +278,8 @@ export class WatermarkFacts {
       const proofs = known.map(({ pair, table }) => ({ ...pair, tableIndex: indexOf(table) }))
       const message = create(RelayedProofsSchema, { tables: [...tables.values()], proofs })
       const content = ownBytes(toBinary(RelayedProofsSchema, message))
-      keep(this.#relayed, nameOf(content), content)
-      return { kind: 'proofs', name: nameOf(content), partitions: group }
+      keep(this.#relayed, nameOfContent(content), content)
+      return { kind: 'proofs', name: nameOfContent(content), partitions: group }
     })
   }
 }

@@ -1,6 +1,6 @@
 import type { Clock } from '../../core/ports.ts'
 import type { KnownReports } from './known-reports.ts'
-import { makePair, type Pair } from './pair-proofs.ts'
+import { makePair, type ReplicaPair } from './pair-proofs.ts'
 import type { PartitionVectors } from './partition-vectors.ts'
 import type { RegionChain } from './region-chain.ts'
 import type { ReplicaProofs } from './replica-proofs.ts'
@@ -26,7 +26,7 @@ export class WatermarkLag {
   }
 
   /** The pairs that keep the watermark below the reports: those without any proof, and those with an old one. */
-  pairsIn(partition: number): Record<'pairsWithoutProof' | 'laggingPairs', readonly Pair[]> {
+  pairsIn(partition: number): Record<'pairsWithoutProof' | 'laggingPairs', readonly ReplicaPair[]> {
     const { proofs } = this.#options
     const reported = this.#reported(partition)
     const groups = Object.groupBy(this.#awaitedPairs(partition), (pair) => {
@@ -53,7 +53,7 @@ export class WatermarkLag {
   }
 
   /** A chain has no fixed pairs, so the pairs of this node stand for it. */
-  #awaitedPairs(partition: number): Pair[] {
+  #awaitedPairs(partition: number): ReplicaPair[] {
     const { chain, proofs } = this.#options
     if (!chain.appliesTo(partition)) return proofs.pairs(partition)
     return this.#isAtReports(partition) ? [] : proofs.ownPairs(partition)

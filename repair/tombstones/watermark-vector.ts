@@ -119,8 +119,10 @@ export function decodeWatermark(
 }
 
 /** The 64-bit hash, in hex, by which messages refer to a watermark or a table. */
-export function nameOf(content: Uint8Array): string {
+export function nameOfContent(content: Uint8Array): string {
   return toHex(hash64(content))
 }
 
-export const nameOfWatermark = memoize((vector: WatermarkVector) => nameOf(encodeWatermark(vector)))
+export const nameOfWatermark = memoize((vector: WatermarkVector) =>
+  nameOfContent(encodeWatermark(vector))
+)

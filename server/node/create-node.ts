@@ -28,7 +28,7 @@ import { tlsMetrics } from './metrics/tls-metrics.ts'
 import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.ts'
 import { Node } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
-import { openBackup } from './open-backup.ts'
+import { openNodeBackup } from './open-backup.ts'
 import { type NodeCore, openCore } from './open-core.ts'
 import { type HintedHandoff, openHints } from './open-hints.ts'
 import { openHistory, openOverview } from './open-overview.ts'
@@ -92,7 +92,7 @@ async function assemble(core: NodeCore, { database, tracer }: NodePorts): Promis
     requests,
     repair,
     history,
-    watches: new Watches(context, requests, () => repair.collection.expiredBeforeMs),
+    watches: new Watches(context, requests, () => repair.tombstoneCollector.expiredBeforeMs),
     reclaim: openReclaim(core, database, governor),
     founding: new Founding(core),
     foreground: governor.foreground,
@@ -109,7 +109,7 @@ async function assemble(core: NodeCore, { database, tracer }: NodePorts): Promis
       writes: requests.writes
     }),
     openOverview,
-    openBackup
+    openBackup: openNodeBackup
   })
   core.metrics.labelHosts(node.config.node, (id) => sharedHostOf(node.cluster.members, id))
   for (const table of metricTables) core.metrics.expose(table(node))

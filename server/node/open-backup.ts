@@ -29,7 +29,7 @@ const readTimeoutMs = 60_000
 const exchangeTimeoutMs = 5000
 
 /** Connects backups and restores to the node. */
-export function openBackup(node: Parts): NodeBackup {
+export function openNodeBackup(node: Parts): NodeBackup {
   const { config, replica, keeper, log } = node
   const { budget } = node.repair.governor
   const leaves = new LeafSource({

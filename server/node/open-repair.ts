@@ -8,12 +8,12 @@ import { Handover } from '../../repair/membership/handover.ts'
 import { Governor } from '../../repair/pacing/governor.ts'
 import { BackgroundTasks } from '../../repair/schedule/background-tasks.ts'
 import { maintenanceTasks } from '../../repair/schedule/maintenance-tasks.ts'
-import { Scrub } from '../../repair/schedule/periodic-scrub.ts'
+import { PeriodicScrub } from '../../repair/schedule/periodic-scrub.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
 import { DroppedRows } from '../../repair/tombstones/dropped-rows.ts'
 import type { HintedDots } from '../../repair/tombstones/remote-hints.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
-import { Collection } from '../../repair/tombstones/tombstone-collector.ts'
+import { TombstoneCollector } from '../../repair/tombstones/tombstone-collector.ts'
 import type { TreesSource } from '../../storage/merkle/trees-report.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Store } from '../../storage/rows/store.ts'
@@ -82,7 +82,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     service.wake()
   )
   const { service, requestFailures } = openAntiEntropy(core, parts, reports, ballots.catchUps)
-  const { tasks, collection, droppedRows, scrub } = openMaintenance(core, parts)
+  const { tasks, tombstoneCollector, droppedRows, scrub } = openMaintenance(core, parts)
   const handover = openHandover(core, parts)
   const membership = openMembership(core, parts, handover, service, ballots.catchUps)
   const entropy = openEntropy(core, handoff, service)
@@ -108,7 +108,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     ballots,
     governor,
     reports,
-    collection,
+    tombstoneCollector,
     droppedRows,
     scrub,
     entropy,
@@ -335,7 +335,7 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
     generations.isDropped(key.bucket)
       ? droppedRows.deleteRow(key)
       : requests.reads.read(key, fromAll)
-  const collection = new Collection({
+  const tombstoneCollector = new TombstoneCollector({
     partitions: core.partitions,
     isReplica: core.isReplica,
     store: core.store,
@@ -348,7 +348,7 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
       replica.collected.note(bucket, version, replica.watermarks.vector(partition))
   })
   const acceptsWrites = () => core.accepts('value')
-  const scrub = new Scrub({
+  const scrub = new PeriodicScrub({
     store: core.store,
     trees: core.trees,
     keeper: core.keeper,
@@ -368,12 +368,12 @@ function openMaintenance(core: NodeCore, { replica, governor, requests }: Repair
     keysIn: (partition) => core.trees.keysIn(partition),
     scrub,
     governor,
-    collection,
+    tombstoneCollector,
     droppedRows,
     acceptsWrites,
     healDamage: () => healDamage(store, heal)
   })
-  return { collection, droppedRows, scrub, tasks }
+  return { tombstoneCollector, droppedRows, scrub, tasks }
 }
 
 function openEntropy({ clock, cluster }: NodeCore, handoff: HintedHandoff, service: RepairService) {

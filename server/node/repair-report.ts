@@ -43,7 +43,7 @@ export function repairReport(service: RepairService, governor: Governor, nowMs: 
 }
 
 /** The `repair` section of `GET /admin/status`. */
-export function statusReport(service: RepairService, governor: Governor, nowMs: number) {
+export function repairStatusReport(service: RepairService, governor: Governor, nowMs: number) {
   const { state, reason } = backgroundReport(service, governor)
   const { byState, oldestEqualSeconds, neverEqual } = summarizePairs(service, nowMs)
   return {

@@ -1,4 +1,4 @@
-import type { Pair } from '../../repair/tombstones/pair-proofs.ts'
+import type { ReplicaPair } from '../../repair/tombstones/pair-proofs.ts'
 import type { Node } from './node.ts'
 
 export type WatermarkSources = Pick<Node, 'repair' | 'replica' | 'cluster'>
@@ -9,7 +9,7 @@ export function watermarkReport({ repair, replica, cluster }: WatermarkSources) 
   const { watermarks, standings, watermarkAges } = replica
   const { partitions } = repair.trees
   const pairs = new Map<string, { nodes: string[]; unproven: number; lagging: number }>()
-  const entryOf = ({ a, b }: Pair) => {
+  const entryOf = ({ a, b }: ReplicaPair) => {
     const name = JSON.stringify([a, b])
     const entry = pairs.get(name) ?? { nodes: [a, b], unproven: 0, lagging: 0 }
     pairs.set(name, entry)

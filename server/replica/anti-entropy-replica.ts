@@ -6,19 +6,19 @@ import { rowBytes } from '../../repair/anti-entropy/column-codec.ts'
 import { presentVersions } from '../../repair/anti-entropy/leaf-content.ts'
 import type {
   AbsenceRule,
+  ComparedLeaf,
   FactKind,
   FactName,
   FactOffer,
-  LeafListing,
   PartitionSnapshot,
   PreparedProof,
   ProofNote,
   RowOutcome,
   RowSlice,
+  RowToShip,
   SessionReplica,
   ShippedRow,
-  SliceRequest,
-  WantedRow
+  SliceRequest
 } from '../../repair/anti-entropy/session-replica.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { Standing, Standings } from '../../repair/standings.ts'
@@ -91,7 +91,7 @@ export class AntiEntropyReplica implements SessionReplica {
     for (const partition of partitions) await this.#options.keeper.verify(partition)
   }
 
-  async list(partition: number, leaves: readonly number[]): Promise<readonly LeafListing[]> {
+  async list(partition: number, leaves: readonly number[]): Promise<readonly ComparedLeaf[]> {
     const listings = await this.#options.keeper.listAll(partition, leaves)
     return listings.map(({ leaf, entries }) => ({ partition, leaf, entries }))
   }
@@ -106,8 +106,8 @@ export class AntiEntropyReplica implements SessionReplica {
     return orNone(() => store.read(key)?.versions ?? null) ?? []
   }
 
-  async readRows(wanted: readonly WantedRow[]): Promise<readonly (ShippedRow | null)[]> {
-    const read = async ({ key, dots }: WantedRow) =>
+  async readRows(wanted: readonly RowToShip[]): Promise<readonly (ShippedRow | null)[]> {
+    const read = async ({ key, dots }: RowToShip) =>
       this.#options.store.withRows(key, wholeRowUncached, () => this.#readRow(key, dots))
     return Promise.all(wanted.map(read))
   }

@@ -3,7 +3,7 @@ import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
 import { type HintedDots, RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
-import { Collection } from '../../repair/tombstones/tombstone-collector.ts'
+import { TombstoneCollector } from '../../repair/tombstones/tombstone-collector.ts'
 import { encodeWatermark, noWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
@@ -86,7 +86,7 @@ interface Process {
   readonly watermarks: Watermarks
   readonly quarantine: QuarantineStore
   readonly ingest: Ingest
-  readonly collection: Collection
+  readonly collection: TombstoneCollector
   readonly gossip: ReportGossip
 }
 
@@ -303,7 +303,7 @@ async function openSession(id: string, life: ProvingLife, image: DiskImage): Pro
     peerCheck: peerCheckOf(id, life, watermarks),
     checkRows: async () => true
   })
-  const collection = new Collection({
+  const collection = new TombstoneCollector({
     endDocument: () => Promise.resolve(),
     mayHaveHints: () => false,
     ...common,

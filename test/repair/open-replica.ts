@@ -1,6 +1,6 @@
 import { Ingest } from '../../repair/ingest/ingest.ts'
 import { PeerCheck, voteCodes } from '../../repair/ingest/peer-check.ts'
-import type { Vote } from '../../repair/ingest/resurrection-rule.ts'
+import type { PeerCheckVote } from '../../repair/ingest/resurrection-rule.ts'
 import { Standings } from '../../repair/standings.ts'
 import { IncarnationArchives } from '../../repair/tombstones/incarnation-archives.ts'
 import { KnownReports } from '../../repair/tombstones/known-reports.ts'
@@ -15,7 +15,7 @@ import { noDrops, openStore } from '../storage/open-store.ts'
 import { noBallots } from './no-ballots.ts'
 
 /** Each peer's vote on any version. A peer without an entry is down. */
-type Answers = Map<string, { readonly vote: Vote; readonly floor: WatermarkVector }>
+type Answers = Map<string, { readonly vote: PeerCheckVote; readonly floor: WatermarkVector }>
 
 /** Replica n1 of one partition, with scripted answers of n2 and n3. */
 export interface OpenedReplica {

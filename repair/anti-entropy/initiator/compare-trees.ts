@@ -4,7 +4,7 @@ import { treeFanOut } from '../../../core/limits.ts'
 import { type OpenResponse, RootStatus } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { allows } from '../../standings.ts'
 import { decodeDeltas, encodeDeltas, encodeRanges } from '../column-codec.ts'
-import { check, rootBytes } from '../messages.ts'
+import { checkMessage, rootBytes } from '../messages.ts'
 import { encodeOffers, filterOffers } from '../peer-facts.ts'
 import { peerIsUnfilled } from '../session-outcome.ts'
 import type { PartitionSnapshot } from '../session-replica.ts'
@@ -13,8 +13,8 @@ import {
   childDigests,
   differingChildren,
   partitionOfLeaf,
-  settledLeaves,
-  type Trees
+  type SnapshotTrees,
+  settledLeaves
 } from '../tree-nodes.ts'
 import type { PartitionProgress } from './partition-progress.ts'
 import { inLanes, type SessionContext } from './session-context.ts'
@@ -90,11 +90,11 @@ export async function openPartitions(
 
 function applyStatuses(
   context: SessionContext,
-  trees: Trees,
+  trees: SnapshotTrees,
   response: OpenResponse,
   roots: readonly Uint8Array[]
 ) {
-  check(response.statuses.length === trees.size, 'the response is about other partitions')
+  checkMessage(response.statuses.length === trees.size, 'the response is about other partitions')
   const differing = new Map<number, PartitionSnapshot>()
   const empty: PartitionProgress[] = []
   const pushed: PartitionProgress[] = []
@@ -166,7 +166,7 @@ const parentOf = (node: number) => Math.floor(node / treeFanOut)
  * Returns the differing leaves of trees whose roots differ. `digests` is the responder's level 1. Each request carries
  * level 2 and its response carries the leaves, so one round trip descends two levels.
  */
-async function descend(context: SessionContext, trees: Trees, digests: Uint8Array) {
+async function descend(context: SessionContext, trees: SnapshotTrees, digests: Uint8Array) {
   const { worker } = context
   const roots = { trees, level: 0, nodes: [...trees.keys()] } as const
   const requests = batches(await differingChildren(roots, digests, worker), nodesPerRequest)
@@ -180,7 +180,7 @@ async function descend(context: SessionContext, trees: Trees, digests: Uint8Arra
     if (response === null) return
     const below = { trees, level: 2, nodes: decodeDeltas(response.value.nodeDeltas) } as const
     const parents = new Set(below.nodes.map(parentOf))
-    check([...parents].join() === nodes.join(), 'the response is about other tree nodes')
+    checkMessage([...parents].join() === nodes.join(), 'the response is about other tree nodes')
     const theirs = response.value.childDigests
     const differing = await differingChildren(below, theirs, worker)
     const current = await worker.snapshots([...new Set(differing.map(partitionOfLeaf))])

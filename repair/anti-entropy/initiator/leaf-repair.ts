@@ -4,7 +4,7 @@ import { hasDot } from '../../../storage/versions/version.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
 import { decodeDeltas, encodeDeltas } from '../column-codec.ts'
 import { contentOf, entryBytes } from '../leaf-content.ts'
-import { check } from '../messages.ts'
+import { checkMessage } from '../messages.ts'
 import { decodeHeaders } from '../row-headers.ts'
 import { partitionOfLeaf } from '../tree-nodes.ts'
 import { transferRows } from './row-transfer.ts'
@@ -188,12 +188,12 @@ async function compareLeaves(
   const headers = decodeHeaders(response.value)
   const positions = decodeDeltas(response.value.unmatchedDeltas)
   const unmatched = new Set(positions.map((i) => entries[i]?.key))
-  check(!unmatched.has(undefined), 'an unmatched entry does not exist')
+  checkMessage(!unmatched.has(undefined), 'an unmatched entry does not exist')
   // The peer may have collected further versions while the request was on its way.
   const contentsNow = contentsAfter(sinceOpeningMs())
   return leaves.map((leaf, i) => {
     const [content, theirs] = [contentsNow[i], headers[i]]
-    check(content !== undefined && theirs !== undefined, 'the response omits a leaf')
+    checkMessage(content !== undefined && theirs !== undefined, 'the response omits a leaf')
     const ours = content.rows.filter(({ key }) => unmatched.has(key))
     return { leaf, ours, theirs, collectable: content.collectable }
   })

@@ -5,7 +5,7 @@ import {
   type SessionCounters
 } from '../session-outcome.ts'
 
-export type Counters = Record<keyof SessionCounters, number>
+export type MutableSessionCounters = Record<keyof SessionCounters, number>
 
 /**
  * - `waiting`: the next pass opens the partition, for the first time or after it was deferred.
@@ -14,7 +14,7 @@ export type Counters = Record<keyof SessionCounters, number>
  * - `again`: it was repaired or restarted, so the next pass compares it from the root.
  * - `over`: it has its verdict.
  */
-export type Phase = 'waiting' | 'comparing' | 'equal' | 'again' | 'over'
+export type PartitionPhase = 'waiting' | 'comparing' | 'equal' | 'again' | 'over'
 
 /** One pass to repair, one to confirm, and three more for partitions that change meanwhile. */
 const attemptsMax = 5
@@ -22,7 +22,7 @@ const attemptsMax = 5
 /** The state of one partition in the initiator's session. It also updates the session's counters. */
 export class PartitionProgress {
   readonly partition: number
-  phase: Phase = 'waiting'
+  phase: PartitionPhase = 'waiting'
   /** The id of the snapshots with which the partition was last opened. */
   snapshot = 0
   /** This node's number of rows in the first pass. */
@@ -44,7 +44,7 @@ export class PartitionProgress {
   obstacle = ''
   /** Whether the trees have differed in some pass. Only the status uses this. */
   hasDiffered = false
-  readonly #counters: Counters
+  readonly #counters: MutableSessionCounters
   #leavesLeft = 0
   #hasHandledAll = false
   readonly #shipped = { ...nothingShipped }
@@ -56,7 +56,7 @@ export class PartitionProgress {
   #firstDifferencePass = 0
   #firstQuarantinePass = 0
 
-  constructor(partition: number, counters: Counters) {
+  constructor(partition: number, counters: MutableSessionCounters) {
     this.partition = partition
     this.#counters = counters
   }

@@ -1,7 +1,7 @@
 import { compareBytes, noBytes } from '../../../core/bytes.ts'
 import { leavesPerPartition } from '../../../core/limits.ts'
 import type { PullResponse, Rows } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import { check, laneCount, rowsBytesMax } from '../messages.ts'
+import { checkMessage, laneCount, rowsBytesMax } from '../messages.ts'
 import type { RowSlice } from '../session-replica.ts'
 import type { PartitionProgress } from './partition-progress.ts'
 import { ingestRows, recordShipped } from './row-transfer.ts'
@@ -89,7 +89,7 @@ async function* pull(context: SessionContext, stripes: Iterable<Stripe>): AsyncG
         yield response.rows
       }
       if (next.length === 0) break
-      check(compareBytes(next, from) > 0, 'the row stream does not advance')
+      checkMessage(compareBytes(next, from) > 0, 'the row stream does not advance')
       from = next
     }
   }

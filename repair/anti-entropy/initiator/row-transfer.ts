@@ -9,7 +9,7 @@ import {
   rowBytes
 } from '../column-codec.ts'
 import { keyDigestOf, keyPrefixBytes, prefixOf } from '../leaf-content.ts'
-import { check, rowsBytesMax } from '../messages.ts'
+import { checkMessage, rowsBytesMax } from '../messages.ts'
 import type { ShippedRow } from '../session-replica.ts'
 import { partitionOfLeaf } from '../tree-nodes.ts'
 import type { PartitionProgress } from './partition-progress.ts'
@@ -81,7 +81,7 @@ async function transferBatch(
   const response = await context.request({ case: 'transfer', value }, partitions, rows)
   if (response === null) return null
   const { handled, roots } = response.value
-  check(handled <= fetches.length, 'the peer handled more rows than were wanted')
+  checkMessage(handled <= fetches.length, 'the peer handled more rows than were wanted')
   await recordShipped(context, rows, response.value)
   await ingestRows(context, response.rows)
   const received = new Set(

@@ -7,21 +7,25 @@ import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
 import { encodeRows, rowBytes } from '../column-codec.ts'
 import {
-  check,
+  type AntiEntropyResponse,
+  checkMessage,
   dataBytesOf,
   decodeResponse,
   encodeRequest,
   fetchesRows,
   laneCount,
   type RequestStep,
-  type Response,
   sessionIdBytes
 } from '../messages.ts'
 import { PeerFacts } from '../peer-facts.ts'
 import { noCounters, type PartitionOutcome } from '../session-outcome.ts'
 import type { FactName, SessionReplica, ShippedRow } from '../session-replica.ts'
 import { SessionWorker } from '../session-worker.ts'
-import { type Counters, PartitionProgress, type Phase } from './partition-progress.ts'
+import {
+  type MutableSessionCounters,
+  type PartitionPhase,
+  PartitionProgress
+} from './partition-progress.ts'
 import { type InitiatorOptions, sendWithRetries } from './request-retry.ts'
 
 export interface SessionSpec {
@@ -62,8 +66,8 @@ const factAttemptsMax = 3
 const pausesMax = 5
 const pauseMs = 1000
 
-type ResponseTo<Step extends RequestStep> = Pick<Response, 'rows'> &
-  Extract<Response['step'], { case: Step['case'] }>
+type ResponseTo<Step extends RequestStep> = Pick<AntiEntropyResponse, 'rows'> &
+  Extract<AntiEntropyResponse['step'], { case: Step['case'] }>
 
 /** The state that the steps of an initiator's session share. */
 export class SessionContext {
@@ -73,7 +77,7 @@ export class SessionContext {
   readonly clock: Clock
   readonly worker: SessionWorker
   readonly facts: PeerFacts
-  readonly counters: Counters = { ...noCounters }
+  readonly counters: MutableSessionCounters = { ...noCounters }
   /** The partitions of the session, in ascending order. */
   readonly partitions = new Map<number, PartitionProgress>()
   /** Partitions whose trees both sides have recomputed. */
@@ -98,7 +102,7 @@ export class SessionContext {
     }
   }
 
-  inPhase(...phases: readonly Phase[]): PartitionProgress[] {
+  inPhase(...phases: readonly PartitionPhase[]): PartitionProgress[] {
     return [...this.partitions.values()].filter(({ phase }) => phases.includes(phase))
   }
 
@@ -153,7 +157,7 @@ export class SessionContext {
       this.restart(partitions)
       return null
     }
-    check(response.step.case === step.case, `expected a response to ${step.case}`)
+    checkMessage(response.step.case === step.case, `expected a response to ${step.case}`)
     return { ...response.step, rows: response.rows } as ResponseTo<Step>
   }
 

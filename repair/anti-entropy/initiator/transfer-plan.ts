@@ -1,17 +1,17 @@
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
 import { estimateBytes, keyDigestOf, replicationMs, youngMsOf } from '../leaf-content.ts'
-import { differenceOf, includesDot, superseding } from '../row-difference.ts'
+import { differenceOf, includesDot, supersedingDots } from '../row-difference.ts'
 import type { RowHeader } from '../row-headers.ts'
-import type { ListedRow, SessionReplica, WantedRow } from '../session-replica.ts'
+import type { ComparedRow, RowToShip, SessionReplica } from '../session-replica.ts'
 
 /** The rows of one leaf that have no identical row on the other side. */
 export interface LeafDifference {
   readonly leaf: number
-  readonly ours: readonly ListedRow[]
+  readonly ours: readonly ComparedRow[]
   readonly theirs: readonly RowHeader[]
   /** See `LeafContent`. */
-  readonly collectable: readonly ListedRow[]
+  readonly collectable: readonly ComparedRow[]
 }
 
 interface PlanRules {
@@ -26,7 +26,7 @@ interface PlanRules {
 export interface RowTransfer {
   readonly leaf: number
   readonly keyDigest: number
-  readonly ship: WantedRow | null
+  readonly ship: RowToShip | null
   readonly shipBytes: number
   readonly fetch: readonly Dot[]
   /** Whether `fetch` has all versions that the peer described. */
@@ -39,12 +39,12 @@ export interface RowTransfer {
 
 /** Pairs the rows of both sides by key and decides which versions to ship and fetch. */
 export function planTransfers(difference: LeafDifference, rules: PlanRules): RowTransfer[] {
-  const byDigest = (rows: readonly ListedRow[]) =>
+  const byDigest = (rows: readonly ComparedRow[]) =>
     rows.map((row) => [keyDigestOf(rules.session, row.key), row] as const)
   const collectable = new Map(byDigest(difference.collectable))
   const headers = new Map(difference.theirs.map((header) => [header.keyDigest, header]))
   const transfers: RowTransfer[] = []
-  const plan = (keyDigest: number, row?: ListedRow) => {
+  const plan = (keyDigest: number, row?: ComparedRow) => {
     const stored = collectable.get(keyDigest) ?? row
     const transfer = planRow(row, stored, headers.get(keyDigest), rules)
     headers.delete(keyDigest)
@@ -57,8 +57,8 @@ export function planTransfers(difference: LeafDifference, rules: PlanRules): Row
 
 /** Plans the repair of one key. `stored` is the same row as `row`, but with its collectable versions. */
 function planRow(
-  row: ListedRow | undefined,
-  stored: ListedRow | undefined,
+  row: ComparedRow | undefined,
+  stored: ComparedRow | undefined,
   header: RowHeader | undefined,
   { replica, nowMs, connectedSinceMs }: PlanRules
 ) {
@@ -67,7 +67,10 @@ function planRow(
   const theirs = header?.versions ?? []
   const mode = stored ? modeOf(stored.key) : 'siblings'
   const collectable = all.filter((version) => !ours.includes(version))
-  const ship = [...differenceOf(ours, theirs, mode).ship, ...superseding(collectable, theirs, mode)]
+  const ship = [
+    ...differenceOf(ours, theirs, mode).ship,
+    ...supersedingDots(collectable, theirs, mode)
+  ]
   const missing = differenceOf(all, theirs, mode).fetch
   if (ship.length === 0 && missing.length === 0) return null
 

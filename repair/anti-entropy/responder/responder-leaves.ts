@@ -21,13 +21,13 @@ import {
   prefixOf,
   youngMsOf
 } from '../leaf-content.ts'
-import { check } from '../messages.ts'
+import { checkMessage } from '../messages.ts'
 import type { PeerFacts } from '../peer-facts.ts'
-import { includesDot, superseding } from '../row-difference.ts'
+import { includesDot, supersedingDots } from '../row-difference.ts'
 import { encodeHeaders, type RowHeader } from '../row-headers.ts'
-import type { LeafListing, ListedRow, ShippedRow, WantedRow } from '../session-replica.ts'
+import type { ComparedLeaf, ComparedRow, RowToShip, ShippedRow } from '../session-replica.ts'
 import type { SessionPorts, SessionWorker } from '../session-worker.ts'
-import { partitionOfLeaf, type Trees } from '../tree-nodes.ts'
+import { partitionOfLeaf, type SnapshotTrees } from '../tree-nodes.ts'
 
 interface Session extends SessionPorts {
   readonly id: Uint8Array
@@ -36,7 +36,7 @@ interface Session extends SessionPorts {
 }
 
 /** One wanted row of a TransferRequest. */
-export interface Fetch {
+export interface RowFetch {
   readonly leaf: number
   readonly prefix: number
   readonly dots: readonly Dot[]
@@ -53,20 +53,20 @@ export class ResponderLeaves {
   /** The rows that were described, by leaf. An evicted leaf is listed again. */
   readonly #described = new RecentRows<number, DescribedRow>()
   /** The rows with collectable versions, by key. The next pass finds an evicted row again. */
-  readonly #collectable = new RecentRows<string, ListedRow>()
+  readonly #collectable = new RecentRows<string, ComparedRow>()
 
   constructor(session: Session) {
     this.#session = session
   }
 
   /** Returns the fields of the CompareResponse. Errors: DecodeError. */
-  async compare(request: CompareRequest, trees: Trees) {
+  async compare(request: CompareRequest, trees: SnapshotTrees) {
     const { leafDeltas, rowCounts, entryDigests, wide, elapsedMs } = request
     const { worker } = this.#session
     const width = entryBytes(wide)
-    check(!leafDeltas.includes(0, 1), 'a leaf is repeated')
-    check(rowCounts.length === leafDeltas.length, 'the number of row counts is wrong')
-    check(sum(rowCounts) * width === entryDigests.length, 'the number of digests is wrong')
+    checkMessage(!leafDeltas.includes(0, 1), 'a leaf is repeated')
+    checkMessage(rowCounts.length === leafDeltas.length, 'the number of row counts is wrong')
+    checkMessage(sum(rowCounts) * width === entryDigests.length, 'the number of digests is wrong')
     const nameOf = (digests: Uint8Array, position = 0) =>
       asBuffer(digests).toString('latin1', position * width, (position + 1) * width)
     const unmatched: number[] = []
@@ -92,8 +92,8 @@ export class ResponderLeaves {
   }
 
   /** Finds the rows for as many of the fetches as fit into `room` bytes, in order, and always for the first. */
-  async find(fetches: readonly Fetch[], room: number): Promise<WantedRow[][]> {
-    const found: WantedRow[][] = []
+  async find(fetches: readonly RowFetch[], room: number): Promise<RowToShip[][]> {
+    const found: RowToShip[][] = []
     let bytes = 0
     for (const { leaf, prefix, dots } of fetches) {
       const described = this.#described.get(leaf) ?? (await this.#listAgain(leaf))
@@ -111,12 +111,12 @@ export class ResponderLeaves {
   }
 
   /** Returns the versions that supersede shipped rows, which the initiator could not see in the comparison. */
-  superseding(shipped: readonly ShippedRow[]): WantedRow[] {
+  supersedingDots(shipped: readonly ShippedRow[]): RowToShip[] {
     return shipped.flatMap(({ key, object }) => {
       const stored = this.#collectable.get(key.id)?.[0]
       if (stored === undefined) return []
       const mode = modeOf(key)
-      const dots = superseding(stored.versions, decodeForeignObject(object), mode)
+      const dots = supersedingDots(stored.versions, decodeForeignObject(object), mode)
       return dots.length > 0 ? { key, dots } : []
     })
   }
@@ -126,12 +126,12 @@ export class ResponderLeaves {
     return listings.flatMap((listing) => this.#describe(listing, this.#contentOf(listing, 0).rows))
   }
 
-  #contentOf(listing: LeafListing, elapsedMs: number) {
+  #contentOf(listing: ComparedLeaf, elapsedMs: number) {
     const { replica, facts } = this.#session
     return contentOf(replica, listing, facts.absenceIn(listing.partition, elapsedMs))
   }
 
-  #describe({ partition, leaf }: LeafListing, rows: readonly ListedRow[]): DescribedRow[] {
+  #describe({ partition, leaf }: ComparedLeaf, rows: readonly ComparedRow[]): DescribedRow[] {
     const { id, clock } = this.#session
     const described = rows.map(({ key, versions }) => ({
       key,
@@ -148,16 +148,17 @@ export class ResponderLeaves {
 }
 
 /** Errors: DecodeError. */
-export function decodeFetches(request: TransferRequest, trees: Trees): Fetch[] {
+export function decodeFetches(request: TransferRequest, trees: SnapshotTrees): RowFetch[] {
   const leaves = decodeLeaves(request.leafDeltas, trees)
   const prefixes = decodeDigests(request.keyDigests, keyPrefixBytes, leaves.length)
   const dots = decodeDotLists(request.dots)
   return leaves.map((leaf, i) => ({ leaf, prefix: prefixes[i] ?? 0, dots: dots[i] ?? [] }))
 }
 
-function decodeLeaves(deltas: readonly number[], trees: Trees): number[] {
+function decodeLeaves(deltas: readonly number[], trees: SnapshotTrees): number[] {
   const leaves = decodeDeltas(deltas)
-  for (const leaf of leaves) check(trees.has(partitionOfLeaf(leaf)), 'a leaf is out of range')
+  for (const leaf of leaves)
+    checkMessage(trees.has(partitionOfLeaf(leaf)), 'a leaf is out of range')
   return leaves
 }
 

@@ -24,9 +24,9 @@ import {
   rowBytes
 } from '../column-codec.ts'
 import {
-  check,
+  type AntiEntropyRequest,
+  checkMessage,
   encodeResponse,
-  type Request,
   type ResponseFields,
   type ResponseFrame,
   rootBytes,
@@ -36,8 +36,8 @@ import { encodeOffers, filterOffers, PeerFacts } from '../peer-facts.ts'
 import type { PartitionSnapshot, SessionReplica, ShippedRow } from '../session-replica.ts'
 import { exceptUnsettled } from '../session-replica.ts'
 import { type SessionPorts, SessionWorker } from '../session-worker.ts'
-import { childDigests, differingChildren, type Trees } from '../tree-nodes.ts'
-import { decodeFetches, type Fetch, ResponderLeaves } from './responder-leaves.ts'
+import { childDigests, differingChildren, type SnapshotTrees } from '../tree-nodes.ts'
+import { decodeFetches, ResponderLeaves, type RowFetch } from './responder-leaves.ts'
 
 /** While repair is paused, a request for rows gets an empty response after this time. */
 const budgetTimeoutMs = 4000
@@ -78,7 +78,7 @@ export class ResponderSession {
   }
 
   /** Executes one request. Errors: DecodeError, and the errors of the replica. */
-  async execute(request: Request): Promise<ResponseFrame> {
+  async execute(request: AntiEntropyRequest): Promise<ResponseFrame> {
     await this.worker.resume()
     const { step } = request
     if (step.case === 'open') this.#facts.opened(step.value, this.#ports.clock.now())
@@ -90,7 +90,12 @@ export class ResponderSession {
     return frame
   }
 
-  async #dispatch({ partitions, snapshots, step, rows }: Request): Promise<ResponseFields> {
+  async #dispatch({
+    partitions,
+    snapshots,
+    step,
+    rows
+  }: AntiEntropyRequest): Promise<ResponseFields> {
     const trees = new Map<number, PartitionSnapshot>()
     for (const [i, partition] of partitions.entries()) {
       const open = this.#partitions.get(partition)
@@ -111,14 +116,14 @@ export class ResponderSession {
       case 'close':
         return this.#close(step.value, rows)
       default:
-        check(step.case === 'verify', 'the step is unknown')
+        checkMessage(step.case === 'verify', 'the step is unknown')
         return this.#verify(step.value)
     }
   }
 
   async #verify(partition: number): Promise<ResponseFields> {
     const { replica } = this.#ports
-    check(partition < replica.partitionCount, 'a partition is out of range')
+    checkMessage(partition < replica.partitionCount, 'a partition is out of range')
     await this.worker.run(() => replica.verify([partition]))
     return { step: { case: 'verify', value: true } }
   }
@@ -127,8 +132,8 @@ export class ResponderSession {
     const { replica, locks, clock } = this.#ports
     const partitions = decodeRanges(request.partitionRanges)
     const noStream = new Set(decodeRanges(request.noStreamRanges))
-    check((partitions.at(-1) ?? 0) < replica.partitionCount, 'a partition is out of range')
-    check(request.roots.length === partitions.length, 'the number of roots is wrong')
+    checkMessage((partitions.at(-1) ?? 0) < replica.partitionCount, 'a partition is out of range')
+    checkMessage(request.roots.length === partitions.length, 'the number of roots is wrong')
     // A session that has ended would never release its locks.
     this.worker.checkRunning()
     this.#isOneWay ||= request.catchesUp
@@ -170,8 +175,8 @@ export class ResponderSession {
     return { step: { case: 'open', value }, wantedFacts: this.#facts.wanted() }
   }
 
-  async #descend(request: TreeNodes, trees: Trees): Promise<ResponseFields> {
-    check(!request.nodeDeltas.includes(0, 1), 'a tree node is repeated')
+  async #descend(request: TreeNodes, trees: SnapshotTrees): Promise<ResponseFields> {
+    checkMessage(!request.nodeDeltas.includes(0, 1), 'a tree node is repeated')
     const parents = { trees, level: 1, nodes: decodeDeltas(request.nodeDeltas) } as const
     const nodes = await differingChildren(parents, request.childDigests, this.worker)
     const digests = await childDigests({ trees, level: 2, nodes }, this.worker)
@@ -182,17 +187,17 @@ export class ResponderSession {
   async #transfer(
     request: TransferRequest,
     shipped: readonly ShippedRow[],
-    trees: Trees
+    trees: SnapshotTrees
   ): Promise<ResponseFields> {
     const fetches = decodeFetches(request, trees)
     for (const row of shipped)
-      check(trees.has(this.#partitionOf(row)), 'a row is in no open partition')
+      checkMessage(trees.has(this.#partitionOf(row)), 'a row is in no open partition')
     const outcomes = shipped.length === 0 ? [] : await this.worker.ingest(shipped, this.#isOneWay)
     this.report.rowsReceived += shipped.length
     this.report.bytesReceived += sum(shipped.map(rowBytes))
 
     const taken = shipped.filter((_, i) => outcomes[i]?.kind === 'taken')
-    const superseding = this.#countSent(await this.worker.read(this.#leaves.superseding(taken)))
+    const superseding = this.#countSent(await this.worker.read(this.#leaves.supersedingDots(taken)))
     const { handled, rows } = await this.#fetch(fetches)
     const current = request.wantsRoots ? await this.worker.snapshots([...trees.keys()]) : []
     const value = {
@@ -209,7 +214,7 @@ export class ResponderSession {
   }
 
   /** Reads the wanted rows in order, until the response is full or the budget times out. */
-  async #fetch(fetches: readonly Fetch[]) {
+  async #fetch(fetches: readonly RowFetch[]) {
     const rows: ShippedRow[] = []
     let handled = 0
     let room = fetchBytesMax
@@ -229,8 +234,8 @@ export class ResponderSession {
 
   async #pull(request: PullRequest, [partition]: readonly number[]): Promise<ResponseFields> {
     const { leafFrom, leafTo } = request
-    check(partition !== undefined, 'a pull names no partition')
-    check(leafFrom < leafTo && leafTo <= leavesPerPartition, 'a leaf is out of range')
+    checkMessage(partition !== undefined, 'a pull names no partition')
+    checkMessage(leafFrom < leafTo && leafTo <= leavesPerPartition, 'a leaf is out of range')
     if (!(await this.worker.reserve(0, budgetTimeoutMs))) {
       return { step: { case: 'pull', value: { paused: true } } }
     }

@@ -1,10 +1,10 @@
 import { toHex } from '../../../core/bytes.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import {
+  type AntiEntropyRequest,
   decodeRequest,
   encodeResponse,
   fetchesRows,
-  type Request,
   type RequestFrame,
   type Respond
 } from '../messages.ts'
@@ -88,7 +88,7 @@ export class Responder {
     this.#options.locks.dropReservations()
   }
 
-  #entryFor(peer: string, request: Request): Entry | null {
+  #entryFor(peer: string, request: AntiEntropyRequest): Entry | null {
     const id = toHex(request.session)
     const current = this.#entries.get(peer)
     if (current?.id === id) return current

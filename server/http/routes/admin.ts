@@ -5,7 +5,7 @@ import { HostNames } from '../../../ring/membership/host-names.ts'
 import { hasAllBuckets } from '../../cluster/access/permissions.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import type { Node } from '../../node/node.ts'
-import { statusReport } from '../../node/repair-report.ts'
+import { repairStatusReport } from '../../node/repair-report.ts'
 import { visibleHotKeys } from '../../status/collect/hot-keys.ts'
 import { loadKeptSeconds } from '../../status/collect/load-recorder.ts'
 import { limitedView } from '../../status/describe-cluster.ts'
@@ -131,6 +131,6 @@ function describeStatus(node: Node) {
       shortage: node.shortage
     },
     hints: summarizeHints(repair.hints),
-    repair: statusReport(repair.service, repair.governor, clock.now())
+    repair: repairStatusReport(repair.service, repair.governor, clock.now())
   }
 }

@@ -1,5 +1,5 @@
 import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
-import type { PeerFacts } from '../../../repair/schedule/scheduler.ts'
+import type { RepairPeer } from '../../../repair/schedule/scheduler.ts'
 import type { PeerTotals } from '../../../repair/schedule/session-totals.ts'
 import type { Node } from '../node.ts'
 import { backgroundReport, summarizePairs } from '../repair-report.ts'
@@ -52,7 +52,7 @@ export function sessionMetrics({ repair: { service, requestFailures } }: Node): 
 }
 
 export function ledgerMetrics({ repair: { service }, clock }: Node): MetricTable {
-  const oldestSeconds = ({ id, partitions }: PeerFacts) =>
+  const oldestSeconds = ({ id, partitions }: RepairPeer) =>
     partitions.reduce<number | null>((oldest, partition) => {
       const equalMs = service.ledger.entry(partition, id).lastEqualMs ?? Number.NEGATIVE_INFINITY
       return Math.max(oldest ?? 0, (clock.now() - equalMs) / 1000)

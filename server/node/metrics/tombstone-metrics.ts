@@ -4,25 +4,25 @@ import type { MetricTable } from './node-metrics.ts'
 
 export function tombstoneMetrics({
   cluster,
-  repair: { collection, droppedRows },
+  repair: { tombstoneCollector, droppedRows },
   replica
 }: Node): MetricTable {
   const { ingest, quarantine } = replica
   return {
-    anneal_tombstones: ['Keys that hold a tombstone', () => collection.counts.held],
+    anneal_tombstones: ['Keys that hold a tombstone', () => tombstoneCollector.counts.held],
     anneal_tombstones_waiting: [
       'Tombstones that cannot be collected yet',
       () => [
-        ['grace', collection.counts.waitingForGrace],
-        ['not_proven', collection.counts.notProven]
+        ['grace', tombstoneCollector.counts.waitingForGrace],
+        ['not_proven', tombstoneCollector.counts.notProven]
       ],
       'reason'
     ],
-    anneal_tombstones_collected_total: ['Tombstones collected', () => collection.counts.collected],
-    anneal_values_expired_total: ['Expired values dropped', () => collection.counters.expired],
+    anneal_tombstones_collected_total: ['Tombstones collected', () => tombstoneCollector.counts.collected],
+    anneal_values_expired_total: ['Expired values dropped', () => tombstoneCollector.counters.expired],
     anneal_collection_rows_read_total: [
       'Rows read by collection',
-      () => collection.counters.visited
+      () => tombstoneCollector.counters.visited
     ],
     anneal_dropped_rows_deleted_total: [
       'Rows of dropped buckets deleted',

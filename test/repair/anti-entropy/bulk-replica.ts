@@ -1,15 +1,15 @@
 import { hash128 } from '../../../core/hash.ts'
 import { rowBytes } from '../../../repair/anti-entropy/column-codec.ts'
 import type {
-  LeafListing,
+  ComparedLeaf,
   PartitionSnapshot,
   PreparedProof,
   RowOutcome,
   RowSlice,
+  RowToShip,
   SessionReplica,
   ShippedRow,
-  SliceRequest,
-  WantedRow
+  SliceRequest
 } from '../../../repair/anti-entropy/session-replica.ts'
 import { leafOf, partitionOf, ringPositionOf } from '../../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
@@ -160,7 +160,7 @@ export class BulkReplica implements SessionReplica {
     return { id: ++snapshots, partition, keys, root: node(0, 0), node }
   }
 
-  async list(partition: number, numbers: readonly number[]): Promise<readonly LeafListing[]> {
+  async list(partition: number, numbers: readonly number[]): Promise<readonly ComparedLeaf[]> {
     return numbers.map((leaf) => {
       const held = [...this.population.membersOf(partition, leaf)].filter((i) => this.#has(i))
       const entries = held.map((i) => {
@@ -188,7 +188,7 @@ export class BulkReplica implements SessionReplica {
     return { key: this.population.keyOf(i), object: encodeObject(versions, 'whole') }
   }
 
-  async readRows(wanted: readonly WantedRow[]): Promise<readonly ShippedRow[]> {
+  async readRows(wanted: readonly RowToShip[]): Promise<readonly ShippedRow[]> {
     return wanted.map(({ key }) => this.#row(this.population.indexOf(key)))
   }
 

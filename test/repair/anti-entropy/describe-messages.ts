@@ -8,12 +8,15 @@ import {
   decodeRows,
   split
 } from '../../../repair/anti-entropy/column-codec.ts'
-import type { Request, Response } from '../../../repair/anti-entropy/messages.ts'
+import type {
+  AntiEntropyRequest,
+  AntiEntropyResponse
+} from '../../../repair/anti-entropy/messages.ts'
 import { decodeHeaders, type VersionHeader } from '../../../repair/anti-entropy/row-headers.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 
-export function describeRequest(request: Request): string[] {
+export function describeRequest(request: AntiEntropyRequest): string[] {
   const { step } = request
   switch (step.case) {
     case 'open':
@@ -44,8 +47,8 @@ export function describeRequest(request: Request): string[] {
 }
 
 export function describeResponse(
-  response: Response,
-  { step: asked, partitions }: Request
+  response: AntiEntropyResponse,
+  { step: asked, partitions }: AntiEntropyRequest
 ): string[] {
   const { step } = response
   if (step.case === 'open' && asked.case === 'open') {
@@ -82,7 +85,7 @@ function header({ dot, causalContext }: VersionHeader): string {
   return seen.length === 0 ? `[${own}]` : `[${own} after ${seen.join(' ')}]`
 }
 
-function rowsOf({ rows }: Request | Response): string[] {
+function rowsOf({ rows }: AntiEntropyRequest | AntiEntropyResponse): string[] {
   return Array.from(
     decodeRows(rows),
     ({ key, object }) => `${key.key} = ${describeVersions(decodeForeignObject(object))}`

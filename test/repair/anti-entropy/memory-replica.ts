@@ -3,20 +3,20 @@ import { createHasher } from '../../../core/hash.ts'
 import { rowBytes } from '../../../repair/anti-entropy/column-codec.ts'
 import type {
   AbsenceRule,
+  ComparedLeaf,
+  ComparedRow,
   FactKind,
   FactName,
   FactOffer,
-  LeafListing,
-  ListedRow,
   PartitionSnapshot,
   PreparedProof,
   ProofNote,
   RowOutcome,
   RowSlice,
+  RowToShip,
   SessionReplica,
   ShippedRow,
-  SliceRequest,
-  WantedRow
+  SliceRequest
 } from '../../../repair/anti-entropy/session-replica.ts'
 import { ringPositionOf } from '../../../ring/ring-position.ts'
 import { MerkleTrees } from '../../../storage/merkle/merkle-trees.ts'
@@ -153,12 +153,12 @@ export class MemoryReplica implements SessionReplica {
     this.verified.push(...partitions)
   }
 
-  async list(partition: number, leaves: readonly number[]): Promise<readonly LeafListing[]> {
+  async list(partition: number, leaves: readonly number[]): Promise<readonly ComparedLeaf[]> {
     this.onCall('list')
     return leaves.map((leaf) => ({ partition, leaf, entries: this.#listed(partition, leaf) }))
   }
 
-  #listed(partition: number, leaf: number): ListedRow[] {
+  #listed(partition: number, leaf: number): ComparedRow[] {
     const rows = [...(this.#leaves.get(partition * 1024 + leaf)?.values() ?? [])]
     rows.sort((a, b) => Buffer.compare(a.key.row, b.key.row))
     return rows.map(({ key, versions, objectHash }) => {
@@ -174,7 +174,7 @@ export class MemoryReplica implements SessionReplica {
     return this.get(key)
   }
 
-  async readRows(wanted: readonly WantedRow[]): Promise<readonly (ShippedRow | null)[]> {
+  async readRows(wanted: readonly RowToShip[]): Promise<readonly (ShippedRow | null)[]> {
     this.onCall('read')
     return wanted.map(({ key, dots }) => {
       const held = this.get(key)

@@ -5,7 +5,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { inlineValueBytesMax } from '../../../core/limits.ts'
 import { makePair } from '../../../repair/tombstones/pair-proofs.ts'
 import type { ReportTable } from '../../../repair/tombstones/report-table.ts'
-import { Collection } from '../../../repair/tombstones/tombstone-collector.ts'
+import { TombstoneCollector } from '../../../repair/tombstones/tombstone-collector.ts'
 import { WatermarkFacts } from '../../../repair/tombstones/watermark-facts.ts'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import type { Database } from '../../../storage/rows/database.ts'
@@ -269,7 +269,7 @@ describe('collection', () => {
   const open = async (database?: Database, scheduleSave?: () => void) => {
     const disk = database ?? (await memoryDatabase())
     const replica = await openReplica(disk, undefined, undefined, scheduleSave)
-    const collection = new Collection({
+    const collection = new TombstoneCollector({
       endDocument: () => Promise.resolve(),
       mayHaveHints: () => false,
       store: replica.store,

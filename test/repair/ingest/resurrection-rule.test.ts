@@ -7,7 +7,7 @@ import {
   concludeInDoubt,
   decideIngest,
   type IngestRules,
-  type Vote,
+  type PeerCheckVote,
   voteOn
 } from '../../../repair/ingest/resurrection-rule.ts'
 import type { ConflictMode, Version } from '../../../storage/versions/version.ts'
@@ -126,7 +126,9 @@ describe('an incoming version', () => {
 })
 
 describe('votes', () => {
-  const votes = fc.array(fc.constantFrom<Vote>('has', 'lacks', 'unknown'), { maxLength: 4 })
+  const votes = fc.array(fc.constantFrom<PeerCheckVote>('has', 'lacks', 'unknown'), {
+    maxLength: 4
+  })
 
   test('one holder accepts a version, and quarantine needs all replicas', () => {
     fc.assert(

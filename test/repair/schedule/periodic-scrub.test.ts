@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Pace } from '../../../repair/pacing/rate-control.ts'
-import { Scrub } from '../../../repair/schedule/periodic-scrub.ts'
+import { PeriodicScrub } from '../../../repair/schedule/periodic-scrub.ts'
 
 const hourMs = 3_600_000
 const leafCount = 16 * 1024
@@ -12,7 +12,7 @@ function nodeWith(rowsPerLeaf: number, bytesPerSecond = 2 ** 30) {
   const records = new Map<string, Buffer>()
   const node = { nowMs: 0, pace: { state: 'running', bytesPerSecond, reason: '' } as Pace }
   const start = () =>
-    new Scrub({
+    new PeriodicScrub({
       store: {
         readMeta: (name) => records.get(name) ?? null,
         writeMeta: async (name, content) => void records.set(name, Buffer.from(content))
@@ -38,7 +38,7 @@ function nodeWith(rowsPerLeaf: number, bytesPerSecond = 2 ** 30) {
       intervalMs: 60_000
     })
   /** Runs until the pass ends or the time is reached. Returns the hours that have passed by then. */
-  async function run(scrub: Scrub, untilMs = Number.POSITIVE_INFINITY): Promise<number> {
+  async function run(scrub: PeriodicScrub, untilMs = Number.POSITIVE_INFINITY): Promise<number> {
     while (node.nowMs < untilMs) {
       const sleepMs = await scrub.run()
       if (scrub.counters.rounds > 0) break

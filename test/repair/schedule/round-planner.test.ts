@@ -12,7 +12,7 @@ const intervalMs = 10_000
 const partitions = [0, 1, 2, 3, 4, 5, 6, 7]
 
 describe('the rounds between two regions', () => {
-  it('compare a pair that is not the gateways again, until a crashed node has its proof', async () => {
+  it('compare a pair that is not the delegates again, until a crashed node has its proof', async () => {
     const time = new VirtualTime()
     const members = ['eu1', 'eu2', 'us1', 'us2'].map((id) => memberOf(id))
     const ring = foundedRing(members, { partitions: partitions.length, replication: { n: 4 } })

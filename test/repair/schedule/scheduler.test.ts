@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import {
   type BackgroundSession,
-  type PeerFacts,
+  type RepairPeer,
   Scheduler
 } from '../../../repair/schedule/scheduler.ts'
 import { startDueSessions } from '../../../repair/schedule/session-queue.ts'
@@ -42,7 +42,7 @@ function schedulerOf(selfId = 'n1', seed = 1) {
   }
 }
 
-function peer(id: string, facts: Partial<PeerFacts> = {}): PeerFacts {
+function peer(id: string, facts: Partial<RepairPeer> = {}): RepairPeer {
   return {
     id,
     up: true,
@@ -59,14 +59,14 @@ function peer(id: string, facts: Partial<PeerFacts> = {}): PeerFacts {
   }
 }
 
-function facts(nowMs: number, peers: readonly PeerFacts[], more = {}) {
+function facts(nowMs: number, peers: readonly RepairPeer[], more = {}) {
   return { nowMs, pauseReason: '', freeSlots: 2, isFree: () => true, peers, ...more }
 }
 
 /** Polls the scheduler until it starts a session. */
 function startOf(
   scheduler: ReturnType<typeof schedulerOf>,
-  peers: readonly PeerFacts[],
+  peers: readonly RepairPeer[],
   fromMs: number
 ) {
   for (let nowMs = fromMs; nowMs < fromMs + 10 * intervalMs; nowMs += 50) {

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setImmediate as nextTick } from 'node:timers/promises'
 import {
-  Collection,
-  type CollectionOptions
+  TombstoneCollector,
+  type TombstoneCollectorOptions
 } from '../../../repair/tombstones/tombstone-collector.ts'
 import { parseDueRowKey } from '../../../storage/rows/keys.ts'
 import { DamagedRowError, type Store } from '../../../storage/rows/store.ts'
@@ -213,7 +213,7 @@ function seen({
   return new Map([[dot.actor, dot.counter]])
 }
 
-function proving(isProven: (dot: Dot) => boolean): CollectionOptions['watermarks'] {
+function proving(isProven: (dot: Dot) => boolean): TombstoneCollectorOptions['watermarks'] {
   return {
     reports: noReports(),
     flush() {},
@@ -223,8 +223,11 @@ function proving(isProven: (dot: Dot) => boolean): CollectionOptions['watermarks
 }
 
 /** The collection of a sole replica. By default, nothing is collectable. */
-function collectionOf(store: Store, given: Partial<CollectionOptions> = {}): Collection {
-  return new Collection({
+function collectionOf(
+  store: Store,
+  given: Partial<TombstoneCollectorOptions> = {}
+): TombstoneCollector {
+  return new TombstoneCollector({
     endDocument: () => Promise.resolve(),
     mayHaveHints: () => false,
     store,

@@ -40,7 +40,7 @@ async function deleteAll(cluster: SimCluster): Promise<void> {
 }
 
 const collectedBy = ({ node }: { readonly node: Node | null }) =>
-  node?.repair.collection.counts.collected ?? 0
+  node?.repair.tombstoneCollector.counts.collected ?? 0
 const allCollected = (cluster: SimCluster) =>
   cluster.nodes.every((node) => collectedBy(node) === keys.length)
 
@@ -76,7 +76,7 @@ describe('tombstones in a simulated cluster', () => {
     await deleteAll(cluster)
     await cluster.time.advance(60_000)
     assert.deepEqual(cluster.nodes.map(collectedBy), [0, 0, 0])
-    assert.deepEqual(cluster.nodeAt(0).repair.collection.counts.notProven, keys.length)
+    assert.deepEqual(cluster.nodeAt(0).repair.tombstoneCollector.counts.notProven, keys.length)
     void cluster.nodes[2]?.start()
     assert.equal(await cluster.untilReady(60_000), true)
     // The replica that returns receives only the tombstones that the others still keep.
@@ -97,7 +97,7 @@ describe('tombstones in a simulated cluster', () => {
     await writeAll(cluster)
     await deleteAll(cluster)
     const hasAll = ({ node }: { readonly node: Node | null }) =>
-      node?.repair.collection.counts.waitingForGrace === keys.length
+      node?.repair.tombstoneCollector.counts.waitingForGrace === keys.length
     const isProven = () => cluster.nodes.every(({ node }) => node !== null && !isHeldUp(node))
     const isReady = () => isProven() && cluster.nodes.every(hasAll)
     assert.equal(await cluster.time.runUntil(isReady, waitLimitMs), true)

@@ -47,7 +47,7 @@ class BucketCluster extends SimCluster {
   }
 
   get collected(): readonly number[] {
-    return this.nodes.map(({ node }) => (node as Node).repair.collection.counts.collected)
+    return this.nodes.map(({ node }) => (node as Node).repair.tombstoneCollector.counts.collected)
   }
 }
 
@@ -78,7 +78,7 @@ describe('an lww bucket', () => {
     await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', brief))
     for (const { node } of [second, third] as SimNode[]) {
       // These nodes collect later.
-      if (node !== null) node.repair.collection.collectSome = async () => true
+      if (node !== null) node.repair.tombstoneCollector.collectSome = async () => true
     }
     await cluster.time.advance(waitMs)
     await cluster.settle(cluster.nodeAt(0).data.put('b', 'k', { ...text('new'), w: 'all' }))

@@ -26,7 +26,7 @@ async function start(nodes: number, settings: readonly string[] = []) {
   }
   const untilCollected = async () => {
     await cluster.time.advance(3000)
-    await until(() => running().every(({ repair }) => repair.collection.counts.held === 0))
+    await until(() => running().every(({ repair }) => repair.tombstoneCollector.counts.held === 0))
   }
   return { cluster, until, put, remove, connect, untilCollected }
 }

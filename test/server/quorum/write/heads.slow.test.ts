@@ -124,7 +124,7 @@ describe('a write whose context is shortened to its heads', () => {
     const { cluster, replicas } = await oldCluster(3, settings)
     const [first, , late] = replicas
     assert.ok(first && late)
-    t.mock.method(running(late).repair.collection, 'collectSome', async () => true)
+    t.mock.method(running(late).repair.tombstoneCollector, 'collectSome', async () => true)
     const { data } = running(first)
     const deleted = await cluster.settle(data.put('b', 'k', put('deleted')))
     await cluster.settle(data.put('b', 'k', put('seen')))

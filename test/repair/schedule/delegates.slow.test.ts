@@ -36,7 +36,7 @@ async function start() {
 }
 
 describe('repair between regions', () => {
-  it('passes over a gateway whose disk is full', async () => {
+  it('passes over a delegate whose disk is full', async () => {
     const { cluster, sim, writeFor } = await start()
     await sim.time.advance(2 * intervalMs)
     cluster.host('n3').disk.freeBytes = 1
