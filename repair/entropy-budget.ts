@@ -1,7 +1,10 @@
 import type { Clock } from '../core/ports.ts'
+import type { HintStore } from '../storage/hints/hint-store.ts'
+import type { HintDelivery } from './hinted-handoff/hint-delivery.ts'
+import type { SessionTotals } from './schedule/session-totals.ts'
 
 /** The copies of rows that this node knows to be missing between itself and one peer. */
-export interface PeerEntropy {
+interface PeerEntropy {
   readonly peer: string
   /** Hints that wait, and rows that running sessions have yet to ship. */
   readonly backlog: number
@@ -12,8 +15,10 @@ export interface PeerEntropy {
 interface EntropyBudgetOptions {
   readonly clock: Clock
   readonly regionOf: (peer: string) => string
-  /** A peer may occur several times. */
-  readonly read: () => Iterable<PeerEntropy>
+  readonly peers: () => readonly string[]
+  readonly hints: Pick<HintStore, 'countFor'>
+  readonly delivery: Pick<HintDelivery, 'doneByTarget'>
+  readonly sessions: Pick<SessionTotals, 'initiated'>
 }
 
 type Totals = Record<'backlog' | 'diverged' | 'converged', number>
@@ -67,10 +72,20 @@ export class EntropyBudget {
     })
   }
 
+  /** Yields a peer once for its hints, and once for its sessions. */
+  *#byPeer(): Iterable<PeerEntropy> {
+    const { peers, hints, delivery, sessions } = this.#options
+    for (const peer of peers()) {
+      yield { peer, backlog: hints.countFor(peer), converged: delivery.doneByTarget.get(peer) ?? 0 }
+    }
+    // The initiator counts a session for both sides.
+    for (const [peer, rows] of sessions.initiated) yield { peer, ...rows }
+  }
+
   #now(): Sample {
-    const { clock, regionOf, read } = this.#options
+    const { clock, regionOf } = this.#options
     const byRegion = new Map<string, Totals>()
-    for (const [region, peers] of Map.groupBy(read(), ({ peer }) => regionOf(peer))) {
+    for (const [region, peers] of Map.groupBy(this.#byPeer(), ({ peer }) => regionOf(peer))) {
       const sum = (field: 'backlog' | 'converged') => peers.reduce((n, peer) => n + peer[field], 0)
       const last = this.#samples.at(-1)?.byRegion.get(region) ?? nothing
       // The backlog of a cancelled session and the totals of a removed peer disappear, but the counters must not fall.

@@ -9,6 +9,7 @@ import { Ledger, type LedgerStorage } from './ledger.ts'
 import { OutgoingSessions, type OutgoingSessionsOptions } from './outgoing-sessions.ts'
 import { RepairRuns, type RunPorts } from './repair-runs.ts'
 import { RoundPlanner, type RoundPlannerOptions } from './round-planner.ts'
+import type { PauseStorage } from './schedule-rows.ts'
 import { type BackgroundSession, type RepairPeer, Scheduler } from './scheduler.ts'
 import { type QueueEntry, startDueSessions } from './session-queue.ts'
 import { SessionTotals } from './session-totals.ts'
@@ -35,8 +36,7 @@ interface RepairServiceOptions
   /** Whether this node or the peer must catch up before it votes on consistent keys. */
   readonly awaitsVotes: (peer: string) => boolean
   readonly storage: LedgerStorage
-  /** Keeps an operator's pause across restarts. */
-  readonly paused: { read(): boolean; write(paused: boolean): Promise<void> }
+  readonly paused: PauseStorage
 }
 
 const stepMsMin = 20

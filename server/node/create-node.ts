@@ -30,9 +30,10 @@ import { Node } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
 import { openNodeBackup } from './open-backup.ts'
 import { type NodeCore, openCore } from './open-core.ts'
+import { openGovernor } from './open-governor.ts'
 import { type HintedHandoff, openHints } from './open-hints.ts'
 import { openHistory, openOverview } from './open-overview.ts'
-import { createGovernor, openRepair } from './open-repair.ts'
+import { openRepair } from './open-repair.ts'
 import { openReplica, type Replica } from './open-replica.ts'
 import { openNodeStorage } from './open-storage.ts'
 import { PeerService } from './peer-service.ts'
@@ -78,7 +79,7 @@ export async function createNode(ports: NodePorts): Promise<Node> {
 
 async function assemble(core: NodeCore, { database, tracer }: NodePorts): Promise<Node> {
   const replica = await openReplica(core)
-  const governor = createGovernor(core, replica)
+  const governor = openGovernor(core, replica)
   const handoff = await openHints(core, replica, governor.budget)
   const context = coordinatorContext(core, replica, handoff)
   const requests = openRequests(context, replica.ballots)

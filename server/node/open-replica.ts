@@ -4,13 +4,11 @@ import { FilledPartitions } from '../../repair/membership/filled-partitions.ts'
 import { Standings } from '../../repair/standings.ts'
 import { CollectedDeletes, collectedKind } from '../../repair/tombstones/collected-deletes.ts'
 import { openWatermarks } from '../../repair/tombstones/open-watermarks.ts'
-import { ReportGossip, type ReportGossipOptions } from '../../repair/tombstones/report-gossip.ts'
 import { StartupReadGate } from '../../repair/tombstones/startup-read-gate.ts'
 import { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { WatermarkAges } from '../../repair/tombstones/watermark-lag.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import { type Layout, layoutsSince } from '../../ring/layout.ts'
-import type { Member } from '../../ring/member.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { BallotStore } from '../../storage/rows/ballot-store.ts'
@@ -24,7 +22,6 @@ export type Replica = Awaited<ReturnType<typeof openReplica>>
 
 const quarantineBytesMax = 256 * 1024 * 1024
 const peerCheckTimeoutMs = 2000
-const gossipTimeoutMs = 3000
 
 /** Loads the watermarks and the quarantine, and builds the local replica on them. */
 export async function openReplica(core: NodeCore) {
@@ -77,8 +74,19 @@ export async function openReplica(core: NodeCore) {
     ingest,
     facts,
     watermarkAges,
+    needsRepair: () => needsRepair(core, standings, ballots),
     collected: new CollectedDeletes(cluster.table.register(collectedKind), clock)
   }
+}
+
+/** Whether this node serves no reads, or casts no votes, in some partition until it has caught up. */
+function needsRepair(
+  { partitions, isReplica }: NodeCore,
+  standings: Standings,
+  ballots: Ballots
+): boolean {
+  const abstains = (partition: number) => !ballots.votes(partition) && isReplica(partition)
+  return standings.isBehindAnywhere || (ballots.isInUse && Array(partitions).keys().some(abstains))
 }
 
 async function openBallots(core: NodeCore): Promise<Ballots> {
@@ -193,47 +201,4 @@ function enterLayout(
   // The members report the incarnations of a node that has left as ended.
   const leaves = !next.memberIds.includes(selfId)
   if ((regainsRows || leaves) && store.dotGenerator.counter > 0) store.dotGenerator.renew()
-}
-
-/** Connects report gossip to the cluster's members and the peer links. */
-export function createReportGossip(
-  core: NodeCore,
-  options: Pick<
-    ReportGossipOptions,
-    'watermarks' | 'startupGate' | 'hinted' | 'remoteHints' | 'timers'
-  >
-): ReportGossip {
-  const { selfId, cluster, store, peers } = core
-  const isHeldBy = (partition: number, id: string) => cluster.ring.holds(partition, id)
-  return new ReportGossip({
-    selfId: core.selfId,
-    partitions: core.partitions,
-    pollMs: core.pollMs,
-    clock: core.clock,
-    random: core.random,
-    timers: options.timers,
-    watermarks: options.watermarks,
-    startupGate: options.startupGate,
-    remoteHints: options.remoteHints,
-    dotGenerator: store.dotGenerator,
-    // Members that this node has forgotten may hold hints with its writes.
-    hinted: (incarnations) => (cluster.id === null ? null : options.hinted(incarnations)),
-    members: () => {
-      const isInside = ({ id, state }: Member) =>
-        state === 'leaving' || cluster.ring.memberIds.includes(id)
-      const { inside = [], outside = [] } = Object.groupBy(
-        cluster.members.filter(({ id }) => id !== selfId),
-        (member) => (isInside(member) ? 'inside' : 'outside')
-      )
-      const departed = cluster.hasChangedMembers ? outside : []
-      return { others: inside.map(({ id }) => id), removed: departed.map(({ id }) => id) }
-    },
-    isShared: (partition, peer) => isHeldBy(partition, selfId) && isHeldBy(partition, peer),
-    isUp: (peer) => peers.isUp(peer),
-    regionOf: cluster.regionOf,
-    async request(peer, body) {
-      const outcome = await peers.ask(peer, 'bulk', body, gossipTimeoutMs)
-      return outcome.kind === 'reported' ? outcome : null
-    }
-  })
 }

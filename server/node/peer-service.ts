@@ -18,7 +18,6 @@ import { keyOf } from '../replica/object-key.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
 import { answerAction } from './member-actions.ts'
 import type { Node } from './node.ts'
-import { needsRepair } from './open-repair.ts'
 
 type Respond = (response: Response) => void
 
@@ -201,7 +200,7 @@ export class PeerService implements PeerHandler {
     return {
       acceptsWrites: node.accepts('value'),
       fullDisk: node.fullDisk(),
-      behind: needsRepair(node, node.replica),
+      behind: node.replica.needsRepair(),
       hints: hints.targets.map((target) => ({
         target,
         count: hints.countFor(target),

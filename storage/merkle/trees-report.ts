@@ -1,4 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
+import type { MerkleTrees } from './merkle-trees.ts'
+import type { TreeKeeper } from './tree-keeper.ts'
 
 export interface TreesSource {
   /** The partitions that this node replicates, in order. */
@@ -8,6 +10,24 @@ export interface TreesSource {
   root(partition: number): Uint8Array
   /** See `TreeKeeper.verify`. */
   verify(partition: number): Promise<readonly number[]>
+}
+
+/** The trees of the partitions that this node replicates, or in which it has leftover rows. */
+export function treesSourceOf(
+  trees: MerkleTrees,
+  keeper: TreeKeeper,
+  isReplica: (partition: number) => boolean
+): TreesSource {
+  return {
+    get partitions() {
+      const all = Array.from({ length: trees.partitions }, (_, partition) => partition)
+      return all.filter((partition) => isReplica(partition) || trees.keysIn(partition) > 0)
+    },
+    ready: (partition) => keeper.ready(partition),
+    keysIn: (partition) => trees.keysIn(partition),
+    root: (partition) => trees.root(partition),
+    verify: (partition) => keeper.verify(partition)
+  }
 }
 
 export interface TreeReport {

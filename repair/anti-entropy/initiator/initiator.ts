@@ -9,7 +9,7 @@ import {
   type SessionProgress
 } from '../session-outcome.ts'
 import { runPasses } from './passes.ts'
-import { type InitiatorOptions, requestTimeoutMs } from './request-retry.ts'
+import { type InitiatorOptions, type RequestOutcome, requestTimeoutMs } from './request-retry.ts'
 import { SessionContext, type SessionSpec } from './session-context.ts'
 
 /** The interval between keepalives. It is well below the responder's idle timeout. */
@@ -23,16 +23,31 @@ const busyHere: PartitionOutcome = {
 
 /** Starts anti-entropy sessions with other nodes. */
 export class Initiator {
+  /** The number of requests that failed or got no response since the start, by reason. */
+  readonly requestFailures = new Map<string, number>()
   readonly #options: InitiatorOptions
 
   constructor(options: InitiatorOptions) {
-    this.#options = options
+    this.#options = {
+      ...options,
+      request: (peer, channel, body, timeoutMs, callback) =>
+        options.request(peer, channel, body, timeoutMs, (outcome) => {
+          this.#countFailure(outcome)
+          callback(outcome)
+        })
+    }
   }
 
   start(spec: SessionSpec): RunningSession {
     const session = new InitiatorSession(this.#options, spec)
     void session.run()
     return session
+  }
+
+  #countFailure(outcome: RequestOutcome): void {
+    if (outcome.kind !== 'noResponse' && outcome.kind !== 'failure') return
+    const reason = outcome.kind === 'failure' ? outcome.code : outcome.reason
+    this.requestFailures.set(reason, (this.requestFailures.get(reason) ?? 0) + 1)
   }
 }
 

@@ -18,8 +18,14 @@ export function tombstoneMetrics({
       ],
       'reason'
     ],
-    anneal_tombstones_collected_total: ['Tombstones collected', () => tombstoneCollector.counts.collected],
-    anneal_values_expired_total: ['Expired values dropped', () => tombstoneCollector.counters.expired],
+    anneal_tombstones_collected_total: [
+      'Tombstones collected',
+      () => tombstoneCollector.counts.collected
+    ],
+    anneal_values_expired_total: [
+      'Expired values dropped',
+      () => tombstoneCollector.counters.expired
+    ],
     anneal_collection_rows_read_total: [
       'Rows read by collection',
       () => tombstoneCollector.counters.visited

@@ -297,7 +297,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: busyOperators,
     edits: [
       {
-        file: 'server/node/open-repair.ts',
+        file: 'repair/schedule/schedule-rows.ts',
         find: 'Uint8Array.of(paused ? 1 : 0)',
         replace: 'Uint8Array.of(paused ? 0 : 0)'
       }

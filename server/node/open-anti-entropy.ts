@@ -1,0 +1,125 @@
+import { Initiator } from '../../repair/anti-entropy/initiator/initiator.ts'
+import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
+import { Responder, type ResponderReport } from '../../repair/anti-entropy/responder/responder.ts'
+import { RepairService } from '../../repair/schedule/repair-service.ts'
+import { RoundPrecedence } from '../../repair/schedule/round-precedence.ts'
+import { scheduleRows } from '../../repair/schedule/schedule-rows.ts'
+import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
+import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
+import { AntiEntropyReplica } from '../replica/anti-entropy-replica.ts'
+import { repairEvents } from '../status/history/repair-events.ts'
+import type { NodeCore } from './open-core.ts'
+import type { RepairParts } from './repair-parts.ts'
+
+const progressTimeoutMs = 5000
+
+/** Assembles anti-entropy: both sides of a session, and the service that schedules the sessions. */
+export function openAntiEntropy(
+  core: NodeCore,
+  parts: RepairParts,
+  reports: ReportGossip,
+  ballots: BallotCatchUps
+) {
+  const { config, clock, peers } = core
+  const { replica, governor, handoff } = parts
+  const precedence = new RoundPrecedence({
+    selfId: core.selfId,
+    replica,
+    peers,
+    hints: handoff.store
+  })
+  const { initiator, createResponder } = openSessions(core, parts)
+  const rows = scheduleRows(core.store, core.disk)
+  const events = repairEvents(core.selfId, parts.history)
+  const service = new RepairService({
+    selfId: core.selfId,
+    pollMs: core.pollMs,
+    ring: core.ring,
+    regionOf: core.regionOf,
+    changesIn: core.changesIn,
+    trees: core.trees,
+    clock: core.clock,
+    random: core.random,
+    log: core.log,
+    enabled: config.repair.enabled,
+    intervalMs: config.repair.intervalMs,
+    concurrency: config.repair.concurrency,
+    ballotCatchUps: (run) => ballots.queued(run),
+    awaitsVotes: (peer) => precedence.awaitsVotes(peer),
+    storage: rows.ledger,
+    paused: rows.pause,
+    timers: peers.polls,
+    onRun: events.onRun,
+    onSessionEnd: events.onSessionEnd,
+    filled: replica.filled,
+    newestLayout: () => core.cluster.metadata.layouts.at(-1),
+    refusal: () => core.writesRefused('value')?.message ?? null,
+    flushWatermarks: () => replica.watermarks.flush(),
+    isUp: (peer) => peers.isUp(peer),
+    incompatibility: (peer) => incompatibility(core, peer),
+    isFar: (peer) => core.cluster.isFar(peer),
+    keysIn: (partition) => core.trees.keysIn(partition),
+    keysOf: (peer) => keysOf(core, peer),
+    pace: () => governor.pace,
+    hintsBetween: (peer) => precedence.hintsBetween(peer),
+    createResponder,
+    refreshReports: (isBackground, peer) =>
+      reports.refresh(isBackground ? config.repair.intervalMs : 0, peer),
+    upForMs: (peer) => peers.upForMs(peer),
+    hasRoom: (id) => (id === core.selfId ? core.fullDisk() : peers.fullDisk(id)) === null,
+    awaitsProof: (...what) => replica.watermarks.lag.awaitsProof(...what),
+    hasUpdatesFor: (peer, partition) => replica.facts.hasUpdatesFor(peer, partition),
+    awaitsConfirmation: (peer, partition) => replica.facts.awaitsConfirmation(peer, partition),
+    startSession: (request) =>
+      initiator.start({
+        ...request,
+        table: replica.facts.offers([], '')[0]?.name ?? '',
+        connectedSinceMs: clock.now() - peers.upForMs(request.peer)
+      })
+  })
+  return { service, requestFailures: initiator.requestFailures }
+}
+
+/** Builds both sides of a session. They share the local replica, the partition locks and the budget. */
+function openSessions(core: NodeCore, { replica, governor }: RepairParts) {
+  const { config, clock, timers, peers } = core
+  const local = new AntiEntropyReplica({
+    disk: core.disk,
+    store: core.store,
+    trees: core.trees,
+    keeper: core.keeper,
+    writesRefused: core.writesRefused,
+    local: replica.local,
+    ingest: replica.ingest,
+    generations: core.cluster.generations,
+    facts: replica.facts,
+    ballots: replica.ballots,
+    standings: replica.standings,
+    graceMs: config.tombstones.graceMs
+  })
+  const locks = new PartitionLocks()
+  const { budget } = governor
+  const initiator = new Initiator({
+    clock,
+    timers,
+    random: core.random,
+    replica: local,
+    locks,
+    budget,
+    request: (...message) => peers.request(...message)
+  })
+  const createResponder = (onEnd: (report: ResponderReport) => void) =>
+    new Responder({ clock, timers, replica: local, locks, budget, onEnd })
+  return { initiator, createResponder }
+}
+
+async function keysOf({ peers }: NodeCore, peer: string): Promise<readonly number[]> {
+  const body = { kind: 'askProgress', wantsSizes: false } as const
+  const outcome = await peers.ask(peer, 'small', body, progressTimeoutMs)
+  return outcome.kind === 'progress' ? outcome.rows : []
+}
+
+function incompatibility({ peers }: NodeCore, peer: string): string | null {
+  if (!peers.hasOtherSecret(peer)) return null
+  return `${peer} has another cluster.secret; finish the change of the secret to resume anti-entropy`
+}

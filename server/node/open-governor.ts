@@ -1,0 +1,24 @@
+import { Governor } from '../../repair/pacing/governor.ts'
+import type { NodeCore } from './open-core.ts'
+import type { Replica } from './open-replica.ts'
+
+/** Connects the governor of the repair budget to the node's load. */
+export function openGovernor(core: NodeCore, replica: Replica): Governor {
+  const { repair } = core.config
+  return new Governor({
+    clock: core.clock,
+    timers: core.timers,
+    log: core.log,
+    bytesPerSecondMax: repair.maxBytesPerSecond,
+    bytesPerSecondMaxAcrossRegions: repair.maxBytesPerSecondAcrossRegions,
+    latencyTargetMs: repair.latencyTargetMs,
+    pendingBytesTarget: core.pendingBytesMax / 2,
+    isFar: (peer) => core.cluster.isFar(peer),
+    sample: () => ({
+      eventLoopDelayMs: core.eventLoopDelayMs(),
+      pendingBytes: core.store.pendingBytes,
+      isUrgent:
+        replica.needsRepair() || core.peers.isAnyBehind || core.cluster.ring.phase !== 'settled'
+    })
+  })
+}

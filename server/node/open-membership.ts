@@ -1,0 +1,69 @@
+import { Handover } from '../../repair/membership/handover.ts'
+import type { RepairService } from '../../repair/schedule/repair-service.ts'
+import { MembershipAdmin } from '../membership/membership-admin.ts'
+import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
+import type { NodeCore } from './open-core.ts'
+import type { RepairParts } from './repair-parts.ts'
+
+const compareTimeoutMs = 5000
+
+/** Connects membership changes to the work that they wait for: hints, the handover and the catch-ups. */
+export function openMembership(
+  core: NodeCore,
+  { handoff: { store: hints, remoteHints }, history }: RepairParts,
+  handover: Handover,
+  { catchUp }: RepairService,
+  ballotCatchUps: BallotCatchUps
+) {
+  return new MembershipAdmin({
+    eras: core.eras,
+    onRecovery: (detail) =>
+      history.record({
+        kind: 'repair',
+        subject: 'recovery of a lost majority',
+        outcome: 'done',
+        detail
+      }),
+    timers: core.timers,
+    cluster: core.cluster,
+    peers: core.peers,
+    selfId: core.selfId,
+    pollMs: core.pollMs,
+    disk: core.disk,
+    store: core.store,
+    trees: core.trees,
+    clock: core.clock,
+    random: core.random,
+    log: core.log,
+    config: core.config,
+    hints,
+    remoteHints,
+    handover,
+    catchUp,
+    ballotCatchUps
+  })
+}
+
+/** Connects the handover of leftover rows to the peer links. */
+export function openHandover(core: NodeCore, { governor, handoff }: RepairParts): Handover {
+  const { cluster, peers } = core
+  return new Handover({
+    selfId: core.selfId,
+    pollMs: core.pollMs,
+    ring: core.ring,
+    store: core.store,
+    trees: core.trees,
+    keeper: core.keeper,
+    clock: core.clock,
+    governor,
+    hints: handoff.store,
+    generations: cluster.generations,
+    isRingKnown: () =>
+      cluster.id !== null && peers.awaited.length === 0 && cluster.self?.state !== 'removed',
+    async compare(peer, partition, digests) {
+      const body = { kind: 'compareLeaves', partition, digests } as const
+      const outcome = await peers.ask(peer, 'bulk', body, compareTimeoutMs)
+      return outcome.kind === 'leavesCompared' ? outcome.equal : null
+    }
+  })
+}

@@ -1,0 +1,55 @@
+import { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
+import { undeliveredDots } from '../../repair/tombstones/undelivered-dots.ts'
+import type { Member } from '../../ring/member.ts'
+import type { NodeCore } from './open-core.ts'
+import type { HintedHandoff } from './open-hints.ts'
+import type { Replica } from './open-replica.ts'
+
+const gossipTimeoutMs = 3000
+
+/** Connects report gossip to the cluster's members and the peer links. */
+export function openReportGossip(
+  core: NodeCore,
+  replica: Replica,
+  handoff: HintedHandoff
+): ReportGossip {
+  const { selfId, cluster, store, peers } = core
+  const isHeldBy = (partition: number, id: string) => cluster.ring.holds(partition, id)
+  const sources = {
+    hints: handoff.store,
+    trees: core.trees,
+    isReplica: core.isReplica,
+    isRingUnknown: () => cluster.id === null,
+    isChanging: () => cluster.ring.phase !== 'settled'
+  }
+  return new ReportGossip({
+    selfId: core.selfId,
+    partitions: core.partitions,
+    pollMs: core.pollMs,
+    clock: core.clock,
+    random: core.random,
+    timers: peers.polls,
+    watermarks: replica.watermarks,
+    startupGate: replica.startupGate,
+    remoteHints: handoff.remoteHints,
+    dotGenerator: store.dotGenerator,
+    hinted: (incarnations) => undeliveredDots(sources, incarnations),
+    members: () => {
+      const isInside = ({ id, state }: Member) =>
+        state === 'leaving' || cluster.ring.memberIds.includes(id)
+      const { inside = [], outside = [] } = Object.groupBy(
+        cluster.members.filter(({ id }) => id !== selfId),
+        (member) => (isInside(member) ? 'inside' : 'outside')
+      )
+      const departed = cluster.hasChangedMembers ? outside : []
+      return { others: inside.map(({ id }) => id), removed: departed.map(({ id }) => id) }
+    },
+    isShared: (partition, peer) => isHeldBy(partition, selfId) && isHeldBy(partition, peer),
+    isUp: (peer) => peers.isUp(peer),
+    regionOf: cluster.regionOf,
+    async request(peer, body) {
+      const outcome = await peers.ask(peer, 'bulk', body, gossipTimeoutMs)
+      return outcome.kind === 'reported' ? outcome : null
+    }
+  })
+}
