@@ -31,7 +31,6 @@ import { connectionsWithin } from './process/open-file-limit.ts'
 import { packageVersion } from './process/package-root.ts'
 import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
 import { readAheadOf } from './process/read-ahead.ts'
-import { reloadCache, saveCache } from './process/saved-cache.ts'
 import { onReloadSignal, stopOnSignals } from './process/signals.ts'
 import type { SupervisorLink } from './process/supervisor-link.ts'
 import { systemBoot, systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
@@ -166,13 +165,9 @@ async function serve(
   // Node.js writes its compile cache at exit, which a killed process never reaches.
   flushCompileCache()
   logStartup(node)
-  const reloading = reloadCache(data, node)
   const failure = await ended.promise
   stopping.signal.removeEventListener('abort', end)
   await drainAndStop(node, [http, redis], supervised)
-  await reloading
-  // The next start needs the last free space of a full disk.
-  if (node.accepts('value')) await saveCache(data, node)
   log.info({}, 'stopped')
   return stopping.signal.aborted ? null : failure
 }

@@ -90,17 +90,6 @@ export class RowCache {
     if (slot >= 0) this.#slots[slot] = free
   }
 
-  /** See `VerifiedRows.keys`. */
-  *keys(): Generator<Buffer> {
-    for (const wantsInUse of [true, false]) {
-      for (let slot = 0; slot < this.#slots.length; slot++) {
-        const at = this.#entryAt(slot)
-        if (at === free || this.#isInUse(at) !== wantsInUse) continue
-        yield this.#ring.subarray(at + headBytes, at + headBytes + this.#ring.readUInt16LE(at + 4))
-      }
-    }
-  }
-
   clear(): void {
     this.#slots.fill(free)
     this.#head = alignment

@@ -35,8 +35,6 @@ export interface VerifiedRows {
   get(key: Buffer): Buffer | undefined
   /** Offers a row that has passed its checksum. No write of that row may have been staged since it was read. */
   set(key: Buffer, bytes: Buffer): void
-  /** Yields all keys, beginning with the rows that were hit recently. A key is valid until the cache changes. */
-  keys(): Iterable<Buffer>
   clear(): void
 }
 

@@ -25,8 +25,6 @@ export interface Needs {
   readonly heldBytes?: number
   /** Keeps the fetched rows out of the row cache. Background work would otherwise evict the rows of clients. */
   readonly skipsCache?: boolean
-  /** The messages and the commit of the tick do not wait for these rows. The default is `skipsCache`. */
-  readonly isBackground?: boolean
 }
 
 export const rowOnly: Needs = { row: true }
@@ -223,7 +221,7 @@ export class RowLoader {
   }
 
   #fetch(queue: KeyQueue, { key, bytes }: WantedRow, needs: Needs): void {
-    const { skipsCache = false, isBackground = skipsCache } = needs
+    const { skipsCache = false } = needs
     const id = key === queue.key.row ? queue.key.id : key.toString('latin1')
     if (this.#fetches.get(id)?.queue === queue) return
     const fetch: Fetch = { queue, loaded: null }
@@ -239,7 +237,7 @@ export class RowLoader {
       }
       if (--queue.fetchesInFlight === 0) this.#advance(queue)
     }
-    this.#options.reads.get({ key, bytes, isBackground, done })
+    this.#options.reads.get({ key, bytes, isBackground: skipsCache, done })
   }
 }
 

@@ -159,20 +159,6 @@ export class Store {
     return this.#staged.get(id) !== undefined || this.#loader.find(row, id) !== undefined
   }
 
-  get hasCache(): boolean {
-    return this.#database.rowCache !== null
-  }
-
-  /** Yields the row keys of the cached objects. See `VerifiedRows.keys`. It also works after `close`. */
-  cachedKeys(): Iterable<Buffer> {
-    return this.#database.rowCache?.keys() ?? []
-  }
-
-  /** How many rows a caller can load at once on a single thread of the pool. */
-  get keysPerCall(): number {
-    return this.#options.readRounds.keysPerCall
-  }
-
   /** Returns the loaded row, or null if it is missing. Errors: DamagedRowError. */
   read(key: ObjectKey): Row | null {
     this.#checkOpen()

@@ -17,7 +17,6 @@ const patterns = {
   synced: /^synced$/,
   format: /^format/,
   lock: /^lock\/(CURRENT|MANIFEST)/,
-  'cached-keys': /^cached-keys$/,
   opening: /^opening$/
 }
 type Kind = keyof typeof patterns

@@ -65,9 +65,8 @@ export class Sweep {
     return `${harmed}, ${signal ?? 'running'}${isNoticed ? ', noticed' : ''}`
   }
 
-  /** Only a clean stop saves the cache, and only a kill leaves the opening mark. */
+  /** Only a kill leaves the opening mark. */
   #signalFor({ kind }: Fault): NodeJS.Signals {
-    if (kind === 'cached-keys') return 'SIGTERM'
     return kind === 'opening' || this.#random.chance(0.5) ? 'SIGKILL' : 'SIGTERM'
   }
 
