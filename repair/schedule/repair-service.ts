@@ -1,8 +1,12 @@
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
-import { CatchUp, type CatchUpOptions } from '../membership/fill-and-catch-up.ts'
+import {
+  type MembershipCatchUpOptions,
+  MembershipCatchUps
+} from '../membership/membership-catch-ups.ts'
 import type { Pace } from '../pacing/rate-control.ts'
+import { CatchUpDriver, type CatchUpDriverOptions, type CatchUpGoals } from './catch-up-driver.ts'
 import { IncomingSessions, type IncomingSessionsOptions } from './incoming-sessions.ts'
 import type { PriorityReason } from './ledger.ts'
 import { Ledger, type LedgerStorage } from './ledger.ts'
@@ -15,7 +19,8 @@ import { type QueueEntry, startDueSessions } from './session-queue.ts'
 import { SessionTotals } from './session-totals.ts'
 
 interface RepairServiceOptions
-  extends CatchUpOptions,
+  extends CatchUpDriverOptions,
+    MembershipCatchUpOptions,
     RunPorts,
     RoundPlannerOptions,
     OutgoingSessionsOptions,
@@ -32,7 +37,7 @@ interface RepairServiceOptions
   readonly hintsBetween: (peer: string) => number
   readonly pace: () => Pace
   /** The catch-ups of consistent buckets. Like those of a membership change, they ignore a pause. */
-  readonly ballotCatchUps: (run: OutgoingSessions['run']) => readonly QueueEntry[]
+  readonly ballotCatchUps: CatchUpGoals
   /** Whether this node or the peer must catch up before it votes on consistent keys. */
   readonly awaitsVotes: (peer: string) => boolean
   readonly storage: LedgerStorage
@@ -54,7 +59,8 @@ export class RepairService {
   readonly incoming: IncomingSessions
   readonly totals: SessionTotals
   readonly runs: RepairRuns
-  readonly catchUp: CatchUp
+  readonly membershipCatchUps: MembershipCatchUps
+  readonly #catchUps: CatchUpDriver
   readonly #options: RepairServiceOptions
   readonly #scheduler: Scheduler
   readonly #planner: RoundPlanner
@@ -100,7 +106,11 @@ export class RepairService {
       peers: () => this.peers,
       wake: this.wake
     })
-    this.catchUp = new CatchUp(options, outgoing)
+    this.membershipCatchUps = new MembershipCatchUps(options, outgoing)
+    this.#catchUps = new CatchUpDriver(options, outgoing, [
+      options.ballotCatchUps,
+      this.membershipCatchUps
+    ])
   }
 
   get intervalMs(): number {
@@ -228,11 +238,10 @@ export class RepairService {
     const { clock, pollMs } = this.#options
     this.#followRing()
     this.#planner.observe()
-    const { peers, catchUp, runs } = this
+    const { peers, runs } = this
     const nowMs = clock.monotonic()
     const queue = [
-      ...this.#options.ballotCatchUps(catchUp.runShared),
-      ...catchUp.queued(),
+      ...this.#catchUps.queued(),
       ...runs.queued(peers),
       ...this.#background(peers, nowMs)
     ]

@@ -1,6 +1,6 @@
 import type { Clock, Log, RandomSource, Timers } from '../../core/ports.ts'
-import type { CatchUp } from '../../repair/membership/fill-and-catch-up.ts'
 import type { Handover } from '../../repair/membership/handover.ts'
+import type { MembershipCatchUps } from '../../repair/membership/membership-catch-ups.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { type Ring, targetOf } from '../../ring/ring.ts'
@@ -39,7 +39,7 @@ export interface MembershipParts {
   readonly disk: DiskWatch | null
   readonly hints: HintStore
   readonly remoteHints: RemoteHints
-  readonly catchUp: CatchUp
+  readonly membershipCatchUps: MembershipCatchUps
   readonly ballotCatchUps: BallotCatchUps
   readonly handover: Handover
 }
@@ -55,16 +55,23 @@ const fetchedIn = new WeakSet<Ring>()
 
 /** Describes how far this node is in the present ring epoch. Resolves once those facts are on disk. */
 export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): Promise<Progress> {
-  const { cluster, catchUp, handover, trees, disk } = parts
+  const { cluster, membershipCatchUps, handover, trees, disk } = parts
   const { phase, partitions } = cluster.ring
-  const { rows: rowsMoved, bytes: bytesMoved } = catchUp.moved
+  const { rows: rowsMoved, bytes: bytesMoved } = membershipCatchUps.moved
   const rows = Array.from({ length: partitions }, (_, i) => Math.max(0, trees.keysIn(i)))
   const waiting = [
-    ...new Set([...catchUp.waiting, ...parts.ballotCatchUps.holdups, ...tableHoldups(parts)])
+    ...new Set([
+      ...membershipCatchUps.waiting,
+      ...parts.ballotCatchUps.holdups,
+      ...tableHoldups(parts)
+    ])
   ]
   const facts = {
     waiting: phase === 'handover' ? handover.leftovers : waiting,
-    reason: phase === 'handover' ? handoverProblem(parts) : catchUp.problem || ballotProblem(parts),
+    reason:
+      phase === 'handover'
+        ? handoverProblem(parts)
+        : membershipCatchUps.problem || ballotProblem(parts),
     unsound: parts.ballotCatchUps.unsound,
     lacksRecords: !cluster.standing.isWhole,
     hasHandedOver: hasHandedOver(parts),
@@ -126,8 +133,8 @@ export function hasHandedOver(parts: MembershipParts): boolean {
 }
 
 /** Says that this node has its rows and waits only for the catch-ups of consistent keys; empty otherwise. */
-function ballotProblem({ catchUp, ballotCatchUps }: MembershipParts): string {
-  const isHeldUp = catchUp.waiting.length === 0 && ballotCatchUps.holdups.length > 0
+function ballotProblem({ membershipCatchUps, ballotCatchUps }: MembershipParts): string {
+  const isHeldUp = membershipCatchUps.waiting.length === 0 && ballotCatchUps.holdups.length > 0
   if (!isHeldUp || ballotCatchUps.report === null) return ''
   return 'it must catch up on consistent keys with a majority of intact replicas (see `anneal status` if this lasts)'
 }

@@ -44,7 +44,7 @@ export function openAntiEntropy(
     enabled: config.repair.enabled,
     intervalMs: config.repair.intervalMs,
     concurrency: config.repair.concurrency,
-    ballotCatchUps: (run) => ballots.queued(run),
+    ballotCatchUps: ballots,
     awaitsVotes: (peer) => precedence.awaitsVotes(peer),
     storage: rows.ledger,
     paused: rows.pause,

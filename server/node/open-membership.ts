@@ -12,7 +12,7 @@ export function openMembership(
   core: NodeCore,
   { handoff: { store: hints, remoteHints }, history }: RepairParts,
   handover: Handover,
-  { catchUp }: RepairService,
+  { membershipCatchUps }: RepairService,
   ballotCatchUps: BallotCatchUps
 ) {
   return new MembershipAdmin({
@@ -39,7 +39,7 @@ export function openMembership(
     hints,
     remoteHints,
     handover,
-    catchUp,
+    membershipCatchUps,
     ballotCatchUps
   })
 }

@@ -5,7 +5,6 @@ import type { LedgerEntry } from '../../repair/schedule/ledger.ts'
 import type { RunStatus } from '../../repair/schedule/repair-run.ts'
 import type { RepairService } from '../../repair/schedule/repair-service.ts'
 import { fullRoundIntervals } from '../../repair/schedule/round-planner.ts'
-import { ballotRunName } from '../paxos/catch-up/ballot-catch-ups.ts'
 
 export type PairState = 'equal' | 'differs' | 'running' | 'waiting' | 'never'
 /** After this many repair intervals, an equal pair counts as waiting again. */
@@ -26,7 +25,7 @@ export function repairReport(service: RepairService, governor: Governor, nowMs: 
     })),
     sessions: service.outgoing.inFlight.map(({ peer, run, unfinished, startedAtMs, counters }) => ({
       peer,
-      run: run === ballotRunName ? null : run,
+      run: run === 'ballots' ? null : run,
       partitions: unfinished.size,
       startedAt: timeOf(startedAtMs),
       ...countersReport(counters)

@@ -16,11 +16,11 @@ export function membershipMetrics({ cluster, repair: { service, handover } }: No
     ],
     anneal_membership_partitions_waiting: [
       'Partitions that this node has yet to fill, to catch up in, or to hand over',
-      () => service.catchUp.waiting.length + handover.leftovers.length
+      () => service.membershipCatchUps.waiting.length + handover.leftovers.length
     ],
     anneal_membership_rows_moved_total: [
       'Rows received for membership changes',
-      () => service.catchUp.rowsReceived
+      () => service.membershipCatchUps.rowsReceived
     ],
     anneal_membership_rows_handed_over_total: [
       'Rows deleted here because this node is not their replica',

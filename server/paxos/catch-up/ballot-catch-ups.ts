@@ -1,12 +1,17 @@
 import { backoffMs } from '../../../core/backoff.ts'
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../../core/ports.ts'
-import type { OutgoingSessions } from '../../../repair/schedule/outgoing-sessions.ts'
-import type { QueueEntry } from '../../../repair/schedule/session-queue.ts'
+import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
+import {
+  type CatchUpGoals,
+  hasCaughtUp,
+  type PlannedCatchUp,
+  type WantedCatchUp
+} from '../../../repair/schedule/catch-up-driver.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { BallotExchange } from './ballot-exchange.ts'
-import { mayHaveRows } from './catch-up-goals.ts'
+import { mayHaveRows } from './ballot-goals.ts'
 import {
-  type Attempt,
+  type CatchUpAttempt,
   PartitionCatchUp,
   type PartitionCatchUpOptions
 } from './partition-catch-up.ts'
@@ -18,27 +23,28 @@ interface BallotCatchUpsOptions extends PartitionCatchUpOptions {
   readonly pollMs: number
   readonly ring: () => Ring
   readonly exchange: BallotExchange
-  /** Stages the watermarks that sessions have brought. */
-  readonly flushWatermarks: () => void
-  /** Called when `queued` may have new entries. */
+  /** Called when `wanted` may have new entries. */
   readonly onQueued: () => void
 }
 
-/** When the next question and the next session with one peer are due. */
-class PeerPace {
+/** When the next exchange of ballots with one peer is due. */
+class ExchangePace {
   isAsking = false
   /** The questions in a row that concerned no new attempt. */
   repeats = 0
   askAtMs = 0
-  failures = 0
-  sessionAtMs = 0
-  readonly asked = new WeakSet<Attempt>()
+  readonly asked = new WeakSet<CatchUpAttempt>()
+}
+
+/** A partition in a running session. */
+interface BegunCatchUp {
+  readonly partition: number
+  readonly attempt: CatchUpAttempt
+  readonly session: NonNullable<CatchUpAttempt['session']>
 }
 
 /** After a start, a replica tries this long to catch up before it trusts its disk (rule 11). */
 export const trustAfterMs = 5000
-/** The name under which the sessions are reported. */
-export const ballotRunName = 'consistent'
 /** A session locks its partitions on both nodes, and none of them counts before it has ended. */
 const partitionsPerSession = 64
 /** The takeovers that follow a failure share their sessions. */
@@ -48,14 +54,15 @@ const retry = { minMs: 100, maxMs: 2000 }
 const retryWhileUnused = { minMs: 100, maxMs: 30_000 }
 
 /**
- * Runs the catch-ups that consistent buckets need. Each is an exchange of ballots, a catch-up session, and a second exchange
- * that shows whether the source has restarted or found damage in between. A cluster without a consistent bucket needs
+ * The catch-ups that consistent buckets need. Each is an exchange of ballots, a session that `CatchUpDriver` runs, and a second
+ * exchange that shows whether the source has restarted or found damage in between. A cluster without a consistent bucket needs
  * only the first exchange.
  */
-export class BallotCatchUps {
+export class BallotCatchUps implements CatchUpGoals {
+  readonly kind = 'ballots'
   readonly #options: BallotCatchUpsOptions
   readonly #startedMs: number
-  readonly #paces = new Map<string, PeerPace>()
+  readonly #paces = new Map<string, ExchangePace>()
   #ring: Ring | null = null
   /** The partitions that this node holds in that ring. */
   #partitions = new Map<number, PartitionCatchUp>()
@@ -133,8 +140,7 @@ export class BallotCatchUps {
     this.reconsider()
   }
 
-  /** Returns the entries for the session queue. */
-  queued(run: OutgoingSessions['run']): QueueEntry[] {
+  wanted(): WantedCatchUp[] {
     this.#current()
     // A missing vote is more urgent than a low bound.
     const { votes = [], others = [] } = Object.groupBy(this.#open, ({ attempt }) =>
@@ -147,12 +153,29 @@ export class BallotCatchUps {
       Map.groupBy(wanted, ({ peer }) => peer),
       ([peer, group]) => ({
         peer,
-        partitions: group.map(({ partition }) => partition),
-        dueMs: this.#paceOf(peer).sessionAtMs,
-        reason: 'ballots',
-        start: (free) => void this.#catchUp(run, peer, free)
+        partitions: group.map(({ partition }) => partition)
       })
     )
+  }
+
+  begin(peer: string, free: readonly number[]): PlannedCatchUp {
+    const begun: BegunCatchUp[] = []
+    for (const partition of free) {
+      const attempt = this.#current().get(partition)?.attempt
+      const theirs = attempt?.heard.get(peer)
+      if (attempt?.session !== null || theirs === undefined || !mayHaveRows(theirs)) continue
+      attempt.session = { peer, theirs }
+      begun.push({ partition, attempt, session: attempt.session })
+      if (begun.length === partitionsPerSession) break
+    }
+    if (begun.length === 0) this.#wake()
+    return {
+      partitions: begun.map(({ partition }) => partition),
+      lowBounds: new Map(
+        begun.map(({ partition, session }) => [partition, session.theirs.lowBound])
+      ),
+      conclude: (outcome) => void this.#conclude(peer, begun, outcome)
+    }
   }
 
   readonly #wake = (): void => {
@@ -207,55 +230,27 @@ export class BallotCatchUps {
     this.#wake()
   }
 
-  async #catchUp(
-    run: OutgoingSessions['run'],
+  /** A session counts only if a second exchange shows that its source has kept its start counter. */
+  async #conclude(
     peer: string,
-    free: readonly number[]
+    begun: readonly BegunCatchUp[],
+    outcome: SessionOutcome
   ): Promise<void> {
-    const { ballots, exchange, flushWatermarks, clock, random } = this.#options
-    const begun = this.#beginSessions(peer, free)
-    const pace = this.#paceOf(peer)
-    if (begun.length === 0) return this.#wake()
+    const { ballots, exchange } = this.#options
     const partitions = begun.map(({ partition }) => partition)
-    const lowBounds = new Map(
-      begun.map(({ partition, session }) => [partition, session.theirs.lowBound])
-    )
-    const outcome = await run({ peer, partitions, catchesUp: true, lowBounds }, ballotRunName)
-    const isCaughtUp = (partition: number) =>
-      outcome.partitions.get(partition)?.verdict === 'caughtUp'
-    pace.failures = partitions.some(isCaughtUp) ? 0 : pace.failures + 1
-    pace.sessionAtMs =
-      pace.failures === 0 ? 0 : clock.monotonic() + backoffMs(pace.failures, retry, random)
-    const after = pace.failures === 0 ? await exchange.ask(peer, partitions) : null
+    const hasHelped = partitions.some((partition) => hasCaughtUp(outcome, partition))
+    const after = hasHelped ? await exchange.ask(peer, partitions) : null
     if (this.#state === 'stopped') return
-    flushWatermarks()
     for (const [i, { partition, attempt, session }] of begun.entries()) {
       if (attempt.session !== session) continue
       attempt.session = null
       const isSameSource = after?.[i]?.start === session.theirs.start
-      if (
-        !isCaughtUp(partition) ||
-        !isSameSource ||
-        this.#current().get(partition)?.attempt !== attempt
-      )
-        continue
+      const isSameAttempt = this.#current().get(partition)?.attempt === attempt
+      if (!hasCaughtUp(outcome, partition) || !isSameSource || !isSameAttempt) continue
       attempt.caughtUp.set(peer, session.theirs)
       ballots.raiseLowBound(partition, session.theirs.lowBound)
     }
     this.#wake()
-  }
-
-  #beginSessions(peer: string, free: readonly number[]) {
-    const begun = []
-    for (const partition of free) {
-      const attempt = this.#current().get(partition)?.attempt
-      const theirs = attempt?.heard.get(peer)
-      if (attempt?.session !== null || theirs === undefined || !mayHaveRows(theirs)) continue
-      const session = { peer, theirs }
-      attempt.session = session
-      if (begun.push({ partition, attempt, session }) === partitionsPerSession) break
-    }
-    return begun
   }
 
   /** Only the answers and sessions of one ring epoch add up. */
@@ -272,8 +267,8 @@ export class BallotCatchUps {
     return this.#partitions
   }
 
-  #paceOf(peer: string): PeerPace {
-    const pace = this.#paces.get(peer) ?? new PeerPace()
+  #paceOf(peer: string): ExchangePace {
+    const pace = this.#paces.get(peer) ?? new ExchangePace()
     this.#paces.set(peer, pace)
     return pace
   }

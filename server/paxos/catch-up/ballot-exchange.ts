@@ -4,7 +4,7 @@ import type * as schema from '../../../proto/gen/anneal/peer/v1/consistent_pb.ts
 import type { Ring } from '../../../ring/ring.ts'
 import { checkedBallot } from '../../../storage/versions/acceptance.ts'
 import { type Ballots, firstBallot } from '../ballots.ts'
-import type { PeerBallots } from './catch-up-goals.ts'
+import type { PeerBallots } from './ballot-goals.ts'
 
 type Question = Plain<schema.AskBallots>
 type Answer = Plain<schema.Ballots>

@@ -10,7 +10,7 @@ export function openBallotCatchUps(
   core: Pick<PaxosContext, 'selfId' | 'cluster' | 'peers' | 'clock' | 'random' | 'eras'> & {
     readonly pollMs: number
   },
-  replica: Pick<PaxosContext, 'ballots' | 'standings' | 'watermarks'>,
+  replica: Pick<PaxosContext, 'ballots' | 'standings'>,
   proposer: Proposer,
   onQueued: () => void
 ) {
@@ -46,8 +46,7 @@ export function openBallotCatchUps(
     pollMs: core.pollMs,
     isUp: (id) => id === selfId || (peers.isUp(id) && !peers.isStopping(id)),
     declaredDead: () => new Set([...ring().dead, ...(cluster.metadata.layouts.at(-1)?.dead ?? [])]),
-    onLoss: (promise) => core.eras.noteLoss(promise),
-    flushWatermarks: () => replica.watermarks.flush()
+    onLoss: (promise) => core.eras.noteLoss(promise)
   })
   cluster.onChange(catchUps.reconsider)
   cluster.buckets.onChange(catchUps.reconsider)

@@ -3,7 +3,7 @@ import { isMoving, type Ring, targetOf } from '../../../ring/ring.ts'
 import type { Ballots } from '../ballots.ts'
 import {
   areAllRestored,
-  type Goal,
+  type BallotGoal,
   hasCaughtUpToVote,
   hasCompleted,
   isInLostMajority,
@@ -12,8 +12,8 @@ import {
   mayVoteOnTrust,
   mustLead,
   type PeerBallots,
-  type Situation
-} from './catch-up-goals.ts'
+  type ReplicaView
+} from './ballot-goals.ts'
 
 /** The terms of this node, as the catch-ups see them. */
 export interface Terms {
@@ -38,8 +38,8 @@ export interface PartitionCatchUpOptions {
 }
 
 /** The progress towards one goal. New evidence against this replica, or a new term, begins another attempt. */
-export interface Attempt {
-  readonly goal: Goal
+export interface CatchUpAttempt {
+  readonly goal: BallotGoal
   readonly name: string
   readonly heard: Map<string, PeerBallots>
   readonly caughtUp: Map<string, PeerBallots>
@@ -55,7 +55,7 @@ export class PartitionCatchUp {
   /** This node is a replica of a new layout that moves the partition. */
   readonly #isMoving: boolean
   #completedInTenure: number | null = null
-  #attempt: Attempt | null = null
+  #attempt: CatchUpAttempt | null = null
 
   constructor(options: PartitionCatchUpOptions, ring: Ring, partition: number) {
     this.partition = partition
@@ -74,7 +74,7 @@ export class PartitionCatchUp {
   }
 
   /** The current attempt, or null if there is nothing to do. */
-  get attempt(): Attempt | null {
+  get attempt(): CatchUpAttempt | null {
     const { ballots } = this.#options
     const goal = this.#goal
     if (goal === null) this.#attempt = null
@@ -94,7 +94,7 @@ export class PartitionCatchUp {
     // A new replica is filled first, by the membership change.
     if (attempt?.session !== null || !this.#options.standings.may('compare', this.partition))
       return []
-    return this.#openSources(attempt, this.#situationOf(attempt))
+    return this.#openSources(attempt, this.#viewOf(attempt))
   }
 
   /** Voids a session whose source has not judged this version, although it is below the low bound of the source (rule 9). */
@@ -109,32 +109,32 @@ export class PartitionCatchUp {
     const { ballots, terms, standings } = this.#options
     const { attempt, partition } = this
     if (attempt === null) return
-    const situation = this.#situationOf(attempt)
-    for (const peer of this.#openSources(attempt, situation)) {
+    const view = this.#viewOf(attempt)
+    for (const peer of this.#openSources(attempt, view)) {
       const theirs = attempt.heard.get(peer)
       if (theirs !== undefined && !mayHaveRows(theirs)) attempt.caughtUp.set(peer, theirs)
     }
-    if (areAllRestored(situation)) {
-      this.#options.onLoss(situation.row.promise)
+    if (areAllRestored(view)) {
+      this.#options.onLoss(view.row.promise)
       ballots.markRestored(partition)
     }
     if (attempt.goal === 'vote') {
-      const isTrusted = hasWaited && standings.may('serve', partition) && mayVoteOnTrust(situation)
-      if (isTrusted || hasCaughtUpToVote(situation)) this.#beginVoting(situation)
+      const isTrusted = hasWaited && standings.may('serve', partition) && mayVoteOnTrust(view)
+      if (isTrusted || hasCaughtUpToVote(view)) this.#beginVoting(view)
     } else if (attempt.goal === 'complete') {
-      if (hasCompleted(situation)) this.#completedInTenure = ballots.tenureIn(partition)
-    } else if (attempt.goal === 'term') this.#concludeTerm(situation)
-    else if (mustLead(situation)) terms.lead(partition)
+      if (hasCompleted(view)) this.#completedInTenure = ballots.tenureIn(partition)
+    } else if (attempt.goal === 'term') this.#concludeTerm(view)
+    else if (mustLead(view)) terms.lead(partition)
     // The source may raise its low bound again.
     else attempt.caughtUp.clear()
   }
 
-  #beginVoting(situation: Situation): void {
-    if (isInLostMajority(situation)) this.#options.onLoss(situation.row.promise)
+  #beginVoting(view: ReplicaView): void {
+    if (isInLostMajority(view)) this.#options.onLoss(view.row.promise)
     this.#options.ballots.beginVoting(this.partition)
   }
 
-  #concludeTerm({ selfId, ring, partition, caughtUp }: Situation): void {
+  #concludeTerm({ selfId, ring, partition, caughtUp }: ReplicaView): void {
     const term = this.#options.terms.activeIn(partition)
     const counts = (id: string) => id === selfId || caughtUp.has(id)
     if (term !== null && ring.replicas(partition).every(counts)) {
@@ -147,7 +147,7 @@ export class PartitionCatchUp {
     return isDue && this.#completedInTenure !== this.#options.ballots.tenureIn(this.partition)
   }
 
-  get #goal(): Goal | null {
+  get #goal(): BallotGoal | null {
     const { ballots, terms, isUp } = this.#options
     const { partition } = this
     const votes = ballots.votes(partition)
@@ -161,15 +161,15 @@ export class PartitionCatchUp {
     return terms.proposes(partition) ? null : 'adopt'
   }
 
-  #openSources({ goal, heard, caughtUp }: Attempt, situation: Situation): string[] {
+  #openSources({ goal, heard, caughtUp }: CatchUpAttempt, view: ReplicaView): string[] {
     return [...heard.keys()].filter((peer) => {
       // A damaged or unsound source may have recovered since, and then counts for more.
       const isDone = rankOf(caughtUp.get(peer)) >= rankOf(heard.get(peer))
-      return !isDone && situation.isUp(peer) && isSourceFor(goal, situation, peer)
+      return !isDone && view.isUp(peer) && isSourceFor(goal, view, peer)
     })
   }
 
-  #situationOf({ heard, caughtUp }: Attempt): Situation {
+  #viewOf({ heard, caughtUp }: CatchUpAttempt): ReplicaView {
     const { selfId, ballots, isUp, declaredDead } = this.#options
     const { partition } = this
     for (const answers of [heard, caughtUp]) {

@@ -4,7 +4,6 @@ import { ProgressEstimate, workOf } from '../../../repair/schedule/progress-esti
 import type { RunStatus } from '../../../repair/schedule/repair-run.ts'
 import type { RepairService } from '../../../repair/schedule/repair-service.ts'
 import type { Ring } from '../../../ring/ring.ts'
-import { ballotRunName } from '../../paxos/catch-up/ballot-catch-ups.ts'
 import type { PeerLedger, RunningRepair } from '../cluster-view.ts'
 
 type Session = RepairService['outgoing']['inFlight'][number]
@@ -88,7 +87,7 @@ export class OwnRepairs {
     const done = total - unfinished.difference(session.progress().handled).size
     return {
       id: '',
-      kind: request.catchesUp && session.run !== ballotRunName ? 'move' : 'background',
+      kind: session.run === 'membership' ? 'move' : 'background',
       peers: [peer],
       startedMs: startedAtMs,
       partitionsDone: done,

@@ -28,7 +28,7 @@ const inNamespaces = {
 /** Breaks rules 10 and 11 of docs/internals/consistent.md. */
 const voteAtOnce: Edit = {
   file: 'server/paxos/catch-up/partition-catch-up.ts',
-  find: 'hasCaughtUpToVote(situation)',
+  find: 'hasCaughtUpToVote(view)',
   replace: 'true'
 }
 

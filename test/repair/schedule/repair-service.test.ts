@@ -63,7 +63,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
       { partitions, replication: { n: 3 } }
     )
   const service = new RepairService({
-    ballotCatchUps: () => [],
+    ballotCatchUps: { kind: 'ballots', wanted: () => [], begin: () => assert.fail() },
     awaitsVotes: () => world.awaitsVotes,
     selfId: 'n1',
     enabled: true,

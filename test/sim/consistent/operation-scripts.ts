@@ -336,11 +336,11 @@ export const operationScripts = {
       await s.cluster.change(s.id('C'), { replace: { [s.id('A')]: s.id('D') } })
       await s.catchUp('ABCD', 'askProgress')
       await s.cluster.untilPhase('joint')
-      const { catchUp } = s.node('D').repair.service
-      catchUp.queued = () => []
-      assert.ok(catchUp.waiting.includes(s.k.partition))
+      const { membershipCatchUps } = s.node('D').repair.service
+      membershipCatchUps.wanted = () => []
+      assert.ok(membershipCatchUps.waiting.includes(s.k.partition))
       await s.catchUp('ABCD', 'askProgress')
-      assert.ok(!catchUp.waiting.includes(s.k.partition))
+      assert.ok(!membershipCatchUps.waiting.includes(s.k.partition))
     }
   }
 } satisfies Record<string, Script>

@@ -8,7 +8,7 @@ const latest = 'server/paxos/latest-version.ts'
 const apply = 'server/paxos/apply-commands.ts'
 const ballots = 'server/paxos/ballots.ts'
 const exchange = 'server/paxos/catch-up/ballot-exchange.ts'
-const goals = 'server/paxos/catch-up/catch-up-goals.ts'
+const goals = 'server/paxos/catch-up/ballot-goals.ts'
 const catchUp = 'server/paxos/catch-up/partition-catch-up.ts'
 
 /** Each mutant drops a rule of docs/internals/consistent.md, or a part of one. */
@@ -279,7 +279,7 @@ export const consistentMutants: readonly Mutant[] = [
     edits: [
       {
         file: goals,
-        find: '!hasCaughtUpToVote({ ...situation, caughtUp: sources }) &&',
+        find: '!hasCaughtUpToVote({ ...view, caughtUp: sources }) &&',
         replace: ''
       }
     ]
@@ -290,7 +290,7 @@ export const consistentMutants: readonly Mutant[] = [
     caughtBy: ['linearizable'],
     script: 'an old copy catches up before it votes',
     edits: [
-      { file: catchUp, find: 'if (isTrusted ||', replace: "if (situation.row.disk === 'sound' ||" }
+      { file: catchUp, find: 'if (isTrusted ||', replace: "if (view.row.disk === 'sound' ||" }
     ]
   },
   {

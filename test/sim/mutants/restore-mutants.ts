@@ -9,7 +9,7 @@ export const restoreMutants: readonly Mutant[] = [
     script: 'three nodes serve from copies of different times',
     edits: [
       {
-        file: 'server/paxos/catch-up/catch-up-goals.ts',
+        file: 'server/paxos/catch-up/ballot-goals.ts',
         find: "row.disk === 'copy' && ring",
         replace: 'false && ring'
       }
@@ -22,7 +22,7 @@ export const restoreMutants: readonly Mutant[] = [
     script: 'two copies beside an intact disk wait for a recovery',
     edits: [
       {
-        file: 'server/paxos/catch-up/catch-up-goals.ts',
+        file: 'server/paxos/catch-up/ballot-goals.ts',
         find: '.every(isRestored)',
         replace: '.some(isRestored)'
       }

@@ -12,7 +12,7 @@ import type { BallotRow } from '../../../storage/rows/ballot-store.ts'
  * - `term`: it is the proposer, and wants to set the low bound (rule 8).
  * - `adopt`: its low bound is below its promise (rule 8).
  */
-export type Goal = 'vote' | 'complete' | 'term' | 'adopt'
+export type BallotGoal = 'vote' | 'complete' | 'term' | 'adopt'
 
 /** What a peer has said about a partition, after it has stored this node's promise and start counter. */
 export interface PeerBallots extends Plain<BallotState> {
@@ -21,7 +21,7 @@ export interface PeerBallots extends Plain<BallotState> {
 }
 
 /** What this replica knows about one partition. */
-export interface Situation {
+export interface ReplicaView {
   readonly selfId: string
   readonly ring: Ring
   readonly partition: number
@@ -40,13 +40,13 @@ export interface Situation {
 }
 
 /** Whether a catch-up with this peer counts for the goal. */
-export function isSourceFor(goal: Goal, situation: Situation, peer: string): boolean {
-  const { ring, partition, row, isInUse, heard } = situation
+export function isSourceFor(goal: BallotGoal, view: ReplicaView, peer: string): boolean {
+  const { ring, partition, row, isInUse, heard } = view
   const theirs = heard.get(peer)
   if (theirs === undefined) return false
   switch (goal) {
     case 'vote':
-      return theirs.isSound || trustsAnyDisk(situation)
+      return theirs.isSound || trustsAnyDisk(view)
     case 'complete': {
       const isOld = ring.inForce
         .slice(0, -1)
@@ -72,15 +72,15 @@ export function mayHaveRows({ isInUse, promise, isSound }: PeerBallots): boolean
  * epoch, in which a majority of the oldest layout has every confirmed write. Otherwise two former replicas that a late cancel
  * brings back would wait for each other for ever.
  */
-export function hasCaughtUpToVote(situation: Situation): boolean {
-  const { selfId, ring, partition, caughtUp, heard, isUp } = situation
+export function hasCaughtUpToVote(view: ReplicaView): boolean {
+  const { selfId, ring, partition, caughtUp, heard, isUp } = view
   const isIntact = (id: string) =>
     caughtUp.get(id)?.isSound === true && !caughtUp.get(id)?.isDamaged
   const isUnsound = (id: string) => heard.get(id)?.isSound === false
   const isGone = (id: string) =>
-    ring.dead.has(id) || (isGivenUp(situation, id) && (!isUp(id) || isUnsound(id)))
+    ring.dead.has(id) || (isGivenUp(view, id) && (!isUp(id) || isUnsound(id)))
   const hasTakenPart = (id: string) =>
-    caughtUp.get(id)?.isSound === true || (caughtUp.has(id) && trustsAnyDisk(situation))
+    caughtUp.get(id)?.isSound === true || (caughtUp.has(id) && trustsAnyDisk(view))
   return ring.inForce.every(
     (layout, i) =>
       isMetBy(layoutMajority(layout, partition, ring.dead), isIntact) ||
@@ -91,14 +91,14 @@ export function hasCaughtUpToVote(situation: Situation): boolean {
 }
 
 /** Rule 14: every replica has been restored from a copy. A peer that has found that out calls its disk damaged. */
-export function areAllRestored({ selfId, ring, partition, row, heard }: Situation): boolean {
+export function areAllRestored({ selfId, ring, partition, row, heard }: ReplicaView): boolean {
   const isRestored = (id: string) =>
     id === selfId || ring.dead.has(id) || heard.get(id)?.isCopy || heard.get(id)?.isDamaged
   return row.disk === 'copy' && ring.replicas(partition).every(isRestored)
 }
 
 /** Whether this replica belongs to a majority whose disks are new or copies, so that confirmed writes may be lost. */
-export function isInLostMajority({ selfId, ring, partition, row, heard }: Situation): boolean {
+export function isInLostMajority({ selfId, ring, partition, row, heard }: ReplicaView): boolean {
   const isLost = (id: string) => id === selfId || heard.get(id)?.isSound === false
   const [oldest] = ring.inForce
   return (
@@ -112,19 +112,19 @@ export function isInLostMajority({ selfId, ring, partition, row, heard }: Situat
  * Rule 11, apart from its wait: this node's disk is intact, and the intact replicas that are up are too few for rule 10. Every
  * replica that is up has told its promise and its evidence, and a majority has stored this node's start counter.
  */
-export function mayVoteOnTrust(situation: Situation): boolean {
-  const { selfId, ring, partition, row, heard, isUp } = situation
+export function mayVoteOnTrust(view: ReplicaView): boolean {
+  const { selfId, ring, partition, row, heard, isUp } = view
   const sources = new Map([...heard].filter(([id, theirs]) => isUp(id) && !theirs.isDamaged))
   return (
     row.disk === 'sound' &&
     ring.replicas(partition).every((id) => id === selfId || heard.has(id) || !isUp(id)) &&
-    !hasCaughtUpToVote({ ...situation, caughtUp: sources }) &&
+    !hasCaughtUpToVote({ ...view, caughtUp: sources }) &&
     isVotingMajority(ring, partition, (id) => id === selfId || heard.get(id)?.isSound === true)
   )
 }
 
 /** Rule 13: this node has caught up with a voting majority of each older layout. */
-export function hasCompleted({ selfId, ring, partition, caughtUp }: Situation): boolean {
+export function hasCompleted({ selfId, ring, partition, caughtUp }: ReplicaView): boolean {
   const counts = (id: string) => id === selfId || caughtUp.has(id)
   return ring.inForce
     .slice(0, -1)
@@ -132,7 +132,7 @@ export function hasCompleted({ selfId, ring, partition, caughtUp }: Situation): 
 }
 
 /** Whether this node must begin a term without a command, because no other replica will raise the low bound. */
-export function mustLead({ selfId, ring, partition, row, heard }: Situation): boolean {
+export function mustLead({ selfId, ring, partition, row, heard }: ReplicaView): boolean {
   const [first, ...others] = ring.replicas(partition)
   const waits = (theirs?: PeerBallots) =>
     theirs?.votes && !theirs.proposes && theirs.lowBound <= row.lowBound
@@ -140,13 +140,13 @@ export function mustLead({ selfId, ring, partition, row, heard }: Situation): bo
 }
 
 /** Whether there are no consistent keys, or an operator has accepted their loss (rule 15). */
-function trustsAnyDisk({ isInUse, acceptedLoss }: Situation): boolean {
+function trustsAnyDisk({ isInUse, acceptedLoss }: ReplicaView): boolean {
   return acceptedLoss !== null || !isInUse
 }
 
 /** Whether an operator has accepted the loss of this node's writes: by rule 15, or by the forced removal of a majority. */
 function isGivenUp(
-  { ring, partition, isInUse, declaredDead, acceptedLoss }: Situation,
+  { ring, partition, isInUse, declaredDead, acceptedLoss }: ReplicaView,
   id: string
 ) {
   if (acceptedLoss?.includes(id)) return true

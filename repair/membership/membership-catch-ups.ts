@@ -1,17 +1,18 @@
-import { backoffMs } from '../../core/backoff.ts'
-import type { Clock, RandomSource } from '../../core/ports.ts'
 import { sourcesFor } from '../../ring/membership/sources.ts'
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
 import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
 import { peerIsUnfilled, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
+import {
+  type CatchUpGoals,
+  hasCaughtUp,
+  type PlannedCatchUp,
+  type WantedCatchUp
+} from '../schedule/catch-up-driver.ts'
 import type { OutgoingSessions } from '../schedule/outgoing-sessions.ts'
-import type { QueueEntry } from '../schedule/session-queue.ts'
 import type { FilledPartitions, Moved } from './filled-partitions.ts'
 
-export interface CatchUpOptions {
+export interface MembershipCatchUpOptions {
   readonly selfId: string
-  readonly clock: Clock
-  readonly random: RandomSource
   readonly ring: () => Ring
   /** The id of the newest layout, and the nodes that it names as dead. */
   readonly newestLayout: () => { readonly id: string; readonly dead: readonly string[] } | undefined
@@ -19,8 +20,6 @@ export interface CatchUpOptions {
   readonly isUp: (peer: string) => boolean
   /** Why the disk has no room for a new partition; null if it has. */
   readonly refusal: () => string | null
-  /** Stages the watermarks that sessions have brought. */
-  readonly flushWatermarks: () => void
 }
 
 /** What the sessions of one ring epoch have shown about a partition. */
@@ -32,37 +31,37 @@ class Findings {
   readonly failed = new Set<string>()
 }
 
-const runName = 'membership'
 /**
  * The most partitions that one session fills. The number is small, because a session locks its partitions on both
  * nodes, and a restart repeats the whole session.
  */
 const fillsPerSession = 16
-const retry = { minMs: 100, maxMs: 3000 }
 /** The number of sessions in a row that a busy peer may refuse before the catch-up counts as stalled. */
 const usualRefusals = 5
+const nothingMoved = { rows: 0, bytes: 0 }
 
 /**
- * Runs the sessions that a membership change needs from this node. A new replica is filled from the nearest
- * filled one. While several layouts are in force, a replica of the newest also catches up with a majority of each older one.
- * Otherwise it would miss a write that the old replicas confirmed after it was filled.
+ * The catch-ups that a membership change needs from this node. A new replica is filled from the nearest filled one. While
+ * several layouts are in force, a replica of the newest also catches up with a majority of each older one. Otherwise it would
+ * miss a write that the old replicas confirmed after it was filled.
  */
-export class CatchUp {
-  readonly #options: CatchUpOptions
+export class MembershipCatchUps implements CatchUpGoals {
+  readonly kind = 'membership'
+  readonly #options: MembershipCatchUpOptions
   readonly #outgoing: OutgoingSessions
   #ring: Ring | null = null
   /** The findings for exactly those partitions that still need a session. */
   #findings = new Map<number, Findings>()
-  readonly #backoffs = new Map<string, { failures: number; untilMs: number }>()
   #lastProblem = ''
   /** The rows received since the node started. */
   rowsReceived = 0
 
-  constructor(options: CatchUpOptions, outgoing: OutgoingSessions) {
+  constructor(options: MembershipCatchUpOptions, outgoing: OutgoingSessions) {
     this.#options = options
     this.#outgoing = outgoing
   }
 
+  /** The partitions that still need a session. */
   get waiting(): readonly number[] {
     return [...this.#current().keys()]
   }
@@ -72,9 +71,8 @@ export class CatchUp {
     const { filled, refusal } = this.#options
     const { waiting } = this
     if (waiting.length === 0) return ''
-    return (
-      (waiting.every((partition) => filled.has(partition)) ? null : refusal()) ?? this.#lastProblem
-    )
+    if (waiting.every((partition) => filled.has(partition))) return this.#lastProblem
+    return refusal() ?? this.#lastProblem
   }
 
   /** The rows and bytes that this node has received for the newest layout, including running sessions. */
@@ -82,55 +80,67 @@ export class CatchUp {
     const { filled, newestLayout } = this.#options
     let { layout, rows, bytes } = filled.movedFor(newestLayout()?.id ?? '')
     for (const { run, counters } of this.#outgoing.inFlight) {
-      if (run !== runName) continue
+      if (run !== this.kind) continue
       rows += counters.rowsReceived
       bytes += counters.dataBytesReceived
     }
     return { layout, rows, bytes }
   }
 
-  /** Returns the entries for the session queue. Each partition goes to the nearest peer that can help. */
-  queued(): QueueEntry[] {
+  /** Assigns each partition to the nearest peer that can help. */
+  wanted(): WantedCatchUp[] {
     const { filled, refusal } = this.#options
-    const findings = this.#current()
-    if (findings.size === 0) return []
     const hasRoom = refusal() === null
-    const waiting = [...findings].filter(
+    const ready = [...this.#current()].filter(
       ([partition]) => (hasRoom || filled.has(partition)) && this.#outgoing.isFree(partition)
     )
-    const byPeer = Map.groupBy(waiting, ([partition, found]) => this.#nextPeer(partition, found))
-    const queue: QueueEntry[] = []
-    // The peer with the most partitions goes first, so that all sources finish together.
-    for (const [peer, group] of [...byPeer].sort(([, a], [, b]) => b.length - a.length)) {
+    const byPeer = Map.groupBy(ready, ([partition, found]) => this.#nextPeer(partition, found))
+    const wanted: WantedCatchUp[] = []
+    for (const [peer, group] of byPeer) {
       const partitions = group.map(([partition]) => partition)
       if (peer === null) this.#withoutPeer(partitions)
-      else {
-        const dueMs = this.#backoffs.get(peer)?.untilMs ?? 0
-        const start = (free: readonly number[]) => void this.#run(peer, free)
-        queue.push({ partitions, peer, dueMs, reason: 'membership', start })
-      }
+      else wanted.push({ peer, partitions })
     }
-    return queue
+    // The peer with the most partitions goes first, so that all sources finish together.
+    return wanted.sort((a, b) => b.partitions.length - a.partitions.length)
   }
 
-  /** Runs a catch-up of filled partitions for another purpose. It counts for the membership change too, which would repeat it. */
-  readonly runShared: OutgoingSessions['run'] = async (request, name) => {
-    const findings = this.#current()
-    const outcome = await this.#outgoing.run(request, name)
-    if (findings !== this.#current()) return outcome
-    const caughtUp = request.partitions.filter(
-      (partition) => findings.has(partition) && this.#note(request.peer, partition, outcome)
+  begin(peer: string, free: readonly number[]): PlannedCatchUp {
+    const { filled } = this.#options
+    const { fills = [], proofs = [] } = Object.groupBy(free, (partition) =>
+      filled.has(partition) ? 'proofs' : 'fills'
     )
-    if (caughtUp.length > 0) this.#finish(caughtUp, [], { rows: 0, bytes: 0 })
-    return outcome
+    const partitions = [...fills.slice(0, fillsPerSession), ...proofs]
+    const findings = this.#current()
+    const conclude = (outcome: SessionOutcome, failures: number) => {
+      const { rowsReceived: rows, dataBytesReceived: bytes } = outcome.counters
+      this.rowsReceived += rows
+      if (findings !== this.#current()) return this.#finish([], [], { rows, bytes })
+      for (const partition of partitions) this.#note(peer, partition, outcome)
+      const caughtUp = partitions.filter((partition) => hasCaughtUp(outcome, partition))
+      this.#finish(partitions, caughtUp, { rows, bytes })
+      this.#noteProblem(peer, outcome, failures)
+    }
+    return { partitions, conclude }
   }
 
+  /** A catch-up of consistent keys counts for the membership change too, which would otherwise repeat it. */
+  noteOtherSession(peer: string, outcome: SessionOutcome): void {
+    const partitions = this.waiting.filter((partition) => outcome.partitions.has(partition))
+    for (const partition of partitions) this.#note(peer, partition, outcome)
+    this.#finish(
+      partitions.filter((partition) => hasCaughtUp(outcome, partition)),
+      [],
+      nothingMoved
+    )
+  }
+
+  /** Only the sessions of one ring epoch add up. */
   #current(): Map<number, Findings> {
     const ring = this.#options.ring()
     if (ring === this.#ring) return this.#findings
     this.#ring = ring
     this.#findings = new Map()
-    this.#backoffs.clear()
     this.#lastProblem = ''
     for (let partition = 0; partition < ring.partitions; partition++) {
       const found = new Findings()
@@ -178,7 +188,7 @@ export class CatchUp {
   }
 
   #withoutPeer(partitions: readonly number[]): void {
-    this.#finish(partitions, [], { rows: 0, bytes: 0 })
+    this.#finish(partitions, [], nothingMoved)
     for (const partition of partitions) {
       const found = this.#findings.get(partition)
       if (found === undefined) continue
@@ -186,53 +196,33 @@ export class CatchUp {
     }
   }
 
-  async #run(peer: string, free: readonly number[]): Promise<void> {
-    const { filled, clock, random } = this.#options
-    const { fills = [], proofs = [] } = Object.groupBy(free, (partition) =>
-      filled.has(partition) ? 'proofs' : 'fills'
-    )
-    const partitions = [...fills.slice(0, fillsPerSession), ...proofs]
-    const findings = this.#findings
-    const outcome = await this.#outgoing.run({ peer, partitions, catchesUp: true }, runName)
-    const { rowsReceived: rows, dataBytesReceived: bytes } = outcome.counters
-    this.rowsReceived += rows
-    // Only the sessions of the present epoch count.
-    if (findings !== this.#current()) return this.#finish([], [], { rows, bytes })
-    const caughtUp = partitions.filter((partition) => this.#note(peer, partition, outcome))
-    this.#finish(partitions, caughtUp, { rows, bytes })
-    if (caughtUp.length > 0) {
-      this.#backoffs.delete(peer)
-      this.#lastProblem = ''
-      return
-    }
-    const failures = (this.#backoffs.get(peer)?.failures ?? 0) + 1
-    const untilMs = clock.monotonic() + backoffMs(failures, retry, random)
-    this.#backoffs.set(peer, { failures, untilMs })
+  /** Records what a session has shown about a partition. */
+  #note(peer: string, partition: number, { end, partitions }: SessionOutcome): void {
+    const found = this.#findings.get(partition)
+    if (found === undefined) return
+    const { verdict, reason } = partitions.get(partition) ?? {}
+    if (verdict === 'caughtUp') found.caughtUp.add(peer)
+    else if (end !== 'busy' && verdict !== 'busy') found.failed.add(peer)
+    if (reason === peerIsUnfilled) found.unfilled.add(peer)
+    else found.unfilled.delete(peer)
+  }
+
+  #noteProblem(peer: string, outcome: SessionOutcome, failures: number): void {
     const [first] = outcome.partitions.values()
     const isBusy = outcome.end === 'busy' || first?.verdict === 'busy'
-    if (!isBusy) this.#lastProblem = `${peer}: ${outcome.reason || first?.reason}`
+    if (failures === 0) this.#lastProblem = ''
+    else if (!isBusy) this.#lastProblem = `${peer}: ${outcome.reason || first?.reason}`
     else if (failures > usualRefusals) this.#lastProblem = `it waits for its turn with ${peer}`
   }
 
-  /** Records what a session has shown about a partition, and returns whether this node has caught up. */
-  #note(peer: string, partition: number, { end, partitions }: SessionOutcome): boolean {
-    const found = this.#findings.get(partition)
-    const { verdict, reason } = partitions.get(partition) ?? {}
-    if (verdict === 'caughtUp') found?.caughtUp.add(peer)
-    else if (end !== 'busy' && verdict !== 'busy') found?.failed.add(peer)
-    if (reason === peerIsUnfilled) found?.unfilled.add(peer)
-    else found?.unfilled.delete(peer)
-    return verdict === 'caughtUp'
-  }
-
+  /** Marks the partitions as filled that have caught up or have no source, and forgets the findings that are complete. */
   #finish(
     tried: readonly number[],
     caughtUp: readonly number[],
     moved: Omit<Moved, 'layout'>
   ): void {
-    const { filled, newestLayout, flushWatermarks } = this.#options
+    const { filled, newestLayout } = this.#options
     const orphaned = tried.filter((partition) => this.#hasNoSource(partition))
-    flushWatermarks()
     filled.add([...caughtUp, ...orphaned], { layout: newestLayout()?.id ?? '', ...moved })
     for (const partition of tried) {
       const found = this.#findings.get(partition)
