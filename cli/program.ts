@@ -38,7 +38,8 @@ const commands: Readonly<Record<string, () => Promise<Register>>> = {
   cert: async () => (await import('./cert/cert.ts')).registerCert,
   backup: async () => (await import('./backup/backup.ts')).registerBackup,
   doctor: async () => (await import('./doctor/doctor.ts')).registerDoctor,
-  completion: async () => (await import('./completion/completion.ts')).registerCompletion
+  completion: async () => (await import('./completion/completion.ts')).registerCompletion,
+  bench: async () => (await import('./bench/bench.ts')).registerBench
 }
 
 function commandsFor(firstArgument: string | undefined): (() => Promise<Register>)[] {

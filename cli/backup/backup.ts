@@ -21,7 +21,7 @@ export function registerBackup(program: Command, terminal: Terminal): void {
     ]
   })
   // These commands never fail over, because a directory target would then be on another machine.
-  const scope = { isForOneNode: true }
+  const scope = { usesOnlyGivenNodes: true }
   clusterAction(createCommand(backup), terminal, create, scope)
   clusterAction(listCommand(backup), terminal, list, scope)
   clusterAction(verifyCommand(backup), terminal, verify, scope)

@@ -45,14 +45,14 @@ export interface Invocation<Options = object> {
 }
 
 /**
- * Adds `--node` and `--json` to a command and sets its action. With `isForOneNode`, the command uses only the given
+ * Adds `--node` and `--json` to a command and sets its action. With `usesOnlyGivenNodes`, the command uses only the given
  * addresses and never a remembered member.
  */
 export function clusterAction<Options>(
   command: Command,
   terminal: Terminal,
   action: (invocation: Invocation<Options>, ...args: string[]) => Promise<void>,
-  { isForOneNode = false, hasJson = true } = {}
+  { usesOnlyGivenNodes = false, hasJson = true } = {}
 ): void {
   command.option(
     '--node <url>',
@@ -63,7 +63,11 @@ export function clusterAction<Options>(
     const options = optionsWithParent<Options & ClusterOptions>(command)
     checkTlsVariables(terminal)
     const nodes = nodeUrls(options, terminal)
-    const connection = new Connection(nodes, options.node === undefined && !isForOneNode, terminal)
+    const connection = new Connection(
+      nodes,
+      options.node === undefined && !usesOnlyGivenNodes,
+      terminal
+    )
     const client = await connection.open()
     const print: Invocation['print'] = (document, text) =>
       terminal.out(options.json ? json(document) : text(painter(terminal)))

@@ -44,3 +44,22 @@ export function wholeNumber(min: number, max: number): (text: string) => number 
     throw new InvalidArgumentError(`It takes a whole number from ${min} to ${max}.`)
   }
 }
+
+/** Returns a parser for a time in seconds, from `min` to one hour. */
+export function secondsFrom(min: number): (text: string) => number {
+  return (text) => {
+    const value = Number(text)
+    if (text.trim() !== '' && value >= min && value <= 3600) return value
+    throw new InvalidArgumentError(`It takes a number from ${min} to 3600.`)
+  }
+}
+
+/** Returns a parser for a comma-separated list of the allowed names. */
+export function listOf<Name extends string>(allowed: readonly Name[]): (text: string) => Name[] {
+  return (text) =>
+    text.split(',').map((given) => {
+      const name = allowed.find((candidate) => candidate === given.trim().toLowerCase())
+      if (name !== undefined) return name
+      throw new InvalidArgumentError(`It takes ${allowed.join(', ')}, not: ${given}.`)
+    })
+}

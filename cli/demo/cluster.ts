@@ -2,9 +2,9 @@ import { commandName } from '../../server/process/package-root.ts'
 import { removeOpeningMark } from '../../storage/leveldb/salvage/open-or-salvage.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import type { Terminal } from '../common/terminal.ts'
+import { waitFor, waitForMembers } from '../common/wait-for.ts'
 import { annealProgram, NodeProcess } from './node-process.ts'
 import { type DemoOptions, demoEnvironment, planDemo, portOption } from './plan.ts'
-import { waitFor, waitForMembers } from './wait-for.ts'
 
 /** Prints a line of progress. */
 export type Say = (line: string) => void

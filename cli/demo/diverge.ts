@@ -1,11 +1,11 @@
 import { cp, rename, rm } from 'node:fs/promises'
 import { commandName } from '../../server/process/package-root.ts'
 import { count } from '../common/format.ts'
+import { waitFor } from '../common/wait-for.ts'
 import { defaultNode } from '../connection/connection.ts'
 import type { DemoCluster, Say } from './cluster.ts'
 import { differingPartitions, readTrees } from './differing-partitions.ts'
 import type { NodeProcess } from './node-process.ts'
-import { waitFor } from './wait-for.ts'
 
 const bucket = 'demo'
 const writers = 64

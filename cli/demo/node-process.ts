@@ -2,11 +2,9 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { AnnealClient } from '../../client/index.ts'
-import { transportFor } from '../../client/transport.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { packageRoot } from '../../server/process/package-root.ts'
-import type { Access } from '../bench/run-load.ts'
-import { waitFor } from './wait-for.ts'
+import { waitFor } from '../common/wait-for.ts'
 
 export const annealProgram = join(packageRoot, 'bin', 'anneal.js')
 
@@ -20,8 +18,6 @@ export interface NodeProcessOptions {
   /** The flags of `anneal start`, by name. */
   readonly flags: Readonly<Record<'id' | 'data' | 'http' | 'peer' | 'seeds', string>>
   readonly env: NodeJS.ProcessEnv
-  /** For a node whose `env` turns on TLS or tokens. */
-  readonly access?: Access | undefined
   /** A command that replaces itself with the command in its further arguments. */
   readonly launcher?: readonly string[]
   /** Receives each line of output. Without it, errors quote the last lines. */
@@ -44,8 +40,8 @@ export class NodeProcess {
 
   constructor(options: NodeProcessOptions) {
     this.id = options.flags.id
-    this.url = `${options.access?.tls ? 'https' : 'http'}://${options.flags.http}`
-    this.client = new AnnealClient({ nodes: [this.url], ringAware: false, ...options.access })
+    this.url = `http://${options.flags.http}`
+    this.client = new AnnealClient({ nodes: [this.url], ringAware: false })
     this.options = options
   }
 
@@ -61,11 +57,10 @@ export class NodeProcess {
   async start(signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
     this.#spawn()
-    const send = transportFor(this.options.access?.tls ?? {})
     await waitFor(`node ${this.id} to become ready`, signal, async () => {
       this.assertRunning()
       const timeout = { signal: AbortSignal.timeout(1000) }
-      const response = await send(`${this.url}/readyz`, timeout).catch(() => null)
+      const response = await fetch(`${this.url}/readyz`, timeout).catch(() => null)
       return response?.status === 200
     })
   }

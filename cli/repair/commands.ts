@@ -32,7 +32,7 @@ export function registerRepairCommands(repair: Command, terminal: Terminal): voi
         const background = await client.switchRepair(name)
         await print(background, (paint) => `${formatBackground(background, paint)}\n`)
       },
-      { isForOneNode: true }
+      { usesOnlyGivenNodes: true }
     )
   }
   const show = addCommand(repair, 'status', {
@@ -54,7 +54,7 @@ export function registerRepairCommands(repair: Command, terminal: Terminal): voi
       const run = await client.cancelRepair(id)
       await print(run, () => `${runSummary(run)}\n`)
     },
-    { isForOneNode: true }
+    { usesOnlyGivenNodes: true }
   )
 }
 

@@ -11,7 +11,7 @@ export interface Standing {
   readonly rowsToFill: number
 }
 
-/** The rates of a node without client traffic, as measured by `anneal bench`. */
+/** The measured rates of a node without client traffic. */
 const perSecond = { rowsFilled: 30_000, partitionsProven: 100, rowsHandedOver: 20_000 }
 /** The minimum duration of a phase. Its sessions and messages take this long however few rows move. */
 const phaseSeconds = 1

@@ -1,5 +1,3 @@
-import type { Proof } from '../../cli/demo/differing-partitions.ts'
-
 /** One figure over several runs. */
 export interface Spread {
   readonly median: number
@@ -28,12 +26,4 @@ export function showNumber(value: number, digits = 0): string {
 export function row(label: string, cells: readonly (string | number)[], digits = 0): string {
   const texts = cells.map((cell) => (typeof cell === 'number' ? showNumber(cell, digits) : cell))
   return `${label.padEnd(34)}${texts.map((text) => text.padStart(14)).join('')}\n`
-}
-
-export function describeProof({ equal, partitions, rows, sampledKeys, findings }: Proof): string {
-  const compared =
-    `${partitions} roots over ${showNumber(rows)} keys, recomputed from the rows of every ` +
-    `node, and the digests of ${sampledKeys} keys`
-  if (equal) return `\nProof: all replicas hold equal bytes (${compared}).\n`
-  return `\nTHE REPLICAS DIFFER (${compared}):\n  ${findings.join('\n  ')}\n`
 }

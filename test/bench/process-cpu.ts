@@ -12,18 +12,3 @@ export async function readCpuMicros(pids: readonly number[]): Promise<number | n
   }
   return sum
 }
-
-/**
- * Returns the most anonymous resident memory (`RssAnon`) of any of the processes, in bytes; null if unknown. It leaves out
- * mapped table files, which the kernel can take back.
- */
-export async function readAnonymousBytes(pids: readonly number[]): Promise<number | null> {
-  let most: number | null = null
-  for (const pid of pids) {
-    const status = await readFile(`/proc/${pid}/status`, 'latin1').catch(() => '')
-    const kibibytes = /^RssAnon:\s*(\d+) kB$/m.exec(status)?.[1]
-    if (kibibytes === undefined) return null
-    most = Math.max(most ?? 0, Number(kibibytes) * 1024)
-  }
-  return most
-}

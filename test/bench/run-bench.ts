@@ -1,11 +1,11 @@
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
+import { join } from 'node:path'
 import { text } from 'node:stream/consumers'
-import { program } from '../house/program.ts'
 
-/** Runs `anneal bench` as a process. */
+/** Runs `npm run bench` as a process. */
 export async function runBench(...args: string[]) {
-  const child = spawn(process.execPath, [program, 'bench', ...args])
+  const child = spawn(process.execPath, [join(import.meta.dirname, 'run.ts'), ...args])
   const [stdout, stderr] = await Promise.all([
     text(child.stdout),
     text(child.stderr),

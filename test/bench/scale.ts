@@ -1,11 +1,15 @@
+import type { Command } from 'commander'
+import { prepareBucket } from '../../cli/bench/fill-bucket.ts'
+import { wholeNumber } from '../../cli/common/options.ts'
+import { waitForMembers } from '../../cli/common/wait-for.ts'
 import type { NodeProcess } from '../../cli/demo/node-process.ts'
-import { waitForMembers } from '../../cli/demo/wait-for.ts'
 import { AnnealClient } from '../../client/index.ts'
-import { type ClusterOptions, prepareBucket, type Watcher, withNodes } from './cluster.ts'
+import { type ClusterOptions, type Watcher, withNodes } from './cluster.ts'
 import { row, spread } from './figures.ts'
 import { readCpuMicros } from './process-cpu.ts'
+import { addBenchOptions, benchOptions, runBenchmark } from './run-benchmark.ts'
 
-export interface ScaleOptions extends ClusterOptions {
+interface ScaleOptions extends ClusterOptions {
   readonly members: number
   readonly keys: number
   readonly turns: number
@@ -15,7 +19,7 @@ export interface ScaleOptions extends ClusterOptions {
   readonly valueBytes: number
 }
 
-export type ScaleReport = Awaited<ReturnType<typeof compare>>[number]
+type ScaleReport = Awaited<ReturnType<typeof compare>>[number]
 
 interface Side {
   readonly nodes: readonly NodeProcess[]
@@ -24,15 +28,37 @@ interface Side {
 
 const bucket = 'bench-scale'
 
+export function registerScaleBench(bench: Command): void {
+  const command = bench
+    .command('scale')
+    .description('measure the CPU time of a request on three members and on more')
+    .option('--members <n>', 'members of the larger cluster', wholeNumber(4, 100), 12)
+    .option('--keys <n>', 'keys in each cluster', wholeNumber(1, 1e9), 2000)
+    .option('--turns <n>', 'runs of each cluster and workload', wholeNumber(1, 1000), 6)
+    .option('--seconds <n>', 'the length of a run', wholeNumber(1, 3600), 3)
+    .option('--warmup-seconds <n>', 'load before the first run', wholeNumber(0, 3600), 20)
+  addBenchOptions(command).action(() => {
+    const options = benchOptions<ScaleOptions>(command)
+    return runBenchmark(command, options, async (watcher) => {
+      const reports = await runScaleBenchmark(options, watcher)
+      return { report: { reports }, text: reports.map(formatScaleReport).join('\n'), errors: {} }
+    })
+  })
+}
+
 /**
  * Measures the server CPU time of a call of the TypeScript client, on three members and on more. Both clusters run at once
  * and get the load in turns. Rejects if a call fails.
  */
-export function runScaleBenchmark(options: ScaleOptions, watcher: Watcher): Promise<ScaleReport[]> {
+function runScaleBenchmark(options: ScaleOptions, watcher: Watcher): Promise<ScaleReport[]> {
   const prepare = async (nodes: readonly NodeProcess[]): Promise<Side> => {
     const urls = nodes.map(({ url }) => url)
     await waitForMembers(nodes, watcher.signal)
-    await prepareBucket(urls, bucket, 'lww', watcher.signal)
+    await prepareBucket(
+      nodes.map(({ client }) => client),
+      bucket,
+      'lww'
+    )
     return { nodes, client: new AnnealClient({ nodes: urls.slice(0, 1), timeoutMs: 60_000 }) }
   }
   return withNodes(3, options, watcher, (few) =>
@@ -92,7 +118,7 @@ async function measure(
   return ((await cpuMicros()) - before) / calls
 }
 
-export function formatScaleReport({ workload, members, few, many, ratio }: ScaleReport): string {
+function formatScaleReport({ workload, members, few, many, ratio }: ScaleReport): string {
   const line = (label: string, figure: ScaleReport['ratio'], digits: number) =>
     figure === null ? '' : row(`  ${label}`, [figure.median, figure.min, figure.max], digits)
   return [

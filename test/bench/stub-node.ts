@@ -28,8 +28,5 @@ if (process.env['ANNEAL_PARENT_PIPE'] === '1') {
 }
 await mkdir(`${values.data}`, { recursive: true })
 if (values.id !== process.env['STUB_HANGS']) {
-  const stub = new StubServer()
-  // A real node would learn this by gossip.
-  stub.buckets.set('/buckets/bench-put', { type: 'lww' })
-  await stub.listen(Number(values.http?.split(':')[1]))
+  await new StubServer().listen(Number(values.http?.split(':')[1]))
 }

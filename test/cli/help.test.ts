@@ -44,9 +44,9 @@ async function parse(args: readonly string[]): Promise<readonly string[]> {
   return reached
 }
 
-/** Groups such as `anneal bench` do nothing by themselves. */
+/** The group `anneal node` does nothing by itself. */
 function isRunnable(place: readonly string[]): boolean {
-  return place.length > 0 && !['bench', 'node'].includes(place.join(' '))
+  return place.length > 0 && place.join(' ') !== 'node'
 }
 
 test('the tests below cover more than 20 commands', () => {

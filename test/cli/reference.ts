@@ -15,16 +15,13 @@ export const blankTerminal: Terminal = {
   stdin: () => Readable.from([])
 }
 
-/** docs/how-to/benchmark.md describes `bench`. */
-const describedElsewhere = new Set(['bench', 'help'])
-
 /** The page describes these options once. */
 const commonOptions = new Set(['--node', '--json'])
 
 /** The table of all commands with their arguments and options, as Markdown. */
 export async function commandReference(): Promise<string> {
   const program = await createProgram(blankTerminal)
-  const commands = program.commands.filter((command) => !describedElsewhere.has(command.name()))
+  const commands = program.commands.filter((command) => command.name() !== 'help')
   const head = ['| command | purpose | options |', '| --- | --- | --- |']
   return [...head, ...commands.flatMap((command) => rowsOf(command, []))].join('\n')
 }

@@ -1,10 +1,11 @@
 import { randomBytes } from 'node:crypto'
+import { prepareBucket } from '../../../cli/bench/fill-bucket.ts'
 import { keyName } from '../../../cli/bench/keys.ts'
-import { waitFor } from '../../../cli/demo/wait-for.ts'
+import { runLoad } from '../../../cli/bench/run-load.ts'
+import { waitFor } from '../../../cli/common/wait-for.ts'
 import { type AnnealClient, AnnealClientError } from '../../../client/index.ts'
-import { type Cluster, prepareBucket } from '../cluster.ts'
-import type { GeneratorPool } from '../generator/pool.ts'
-import { measureRun } from '../load.ts'
+import type { Cluster } from '../cluster.ts'
+import { measureRun } from '../measure-run.ts'
 import { type CompareOptions, keysOf, keysPerBatch, type Store } from './store.ts'
 
 const lww = { bucket: 'bench-put', type: 'lww' } as const
@@ -19,15 +20,11 @@ const plans = {
 const batchesInFlight = 4
 
 /** Returns Anneal's side of the comparison. All requests go to the first node over HTTP. */
-export function annealStore(
-  nodes: Cluster,
-  options: CompareOptions,
-  generator: GeneratorPool,
-  signal: AbortSignal
-): Store {
+export function annealStore(nodes: Cluster, options: CompareOptions, signal: AbortSignal): Store {
   const { connections, valueBytes, workloads } = options
   const [{ url, client }] = nodes
-  const urls = nodes.map((node) => node.url)
+  const clients = nodes.map((node) => node.client)
+  const pids = nodes.map(({ pid }) => pid)
   const fill = async (bucket: string, count: number) => {
     let next = 0
     const sendBatches = async () => {
@@ -42,21 +39,24 @@ export function annealStore(
   }
   return {
     name: 'Anneal',
-    pids: nodes.map(({ pid }) => pid),
+    pids,
     async preload() {
       for (const { bucket, type } of [lww, consistent, counters]) {
-        await prepareBucket(urls, bucket, type, signal)
+        await prepareBucket(clients, bucket, type)
       }
       await fill(lww.bucket, options.keys)
       if (workloads.includes('consistent-put')) {
         await fill(consistent.bucket, keysOf('consistent-put', options))
       }
     },
-    run({ workload, keys: count, seed, durationMs }) {
-      const { bucket, operation } = plans[workload]
-      const keys = { kind: 'random', count, seed } as const
-      const plan = { urls: [url], bucket, operation, keys, connections, valueBytes, durationMs }
-      return measureRun(generator, { ...plan, distinctValues: true }, nodes)
+    async run({ workload, keys, durationMs }) {
+      const plan = { ...plans[workload], urls: [url], keys, connections, valueBytes }
+      const report = await measureRun(pids, () =>
+        runLoad({ ...plan, seconds: durationMs / 1000 }, signal)
+      )
+      signal.throwIfAborted()
+      for (const node of nodes) node.assertRunning()
+      return report
     },
     async readCounter() {
       const { value } = await client.increment(counters.bucket, keyName(0), { by: 0 })

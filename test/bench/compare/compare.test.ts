@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict'
-import { createHistogram } from 'node:perf_hooks'
 import { test } from 'node:test'
-import { summarizeRun } from '../load-report.ts'
+import { build as buildHistogram } from 'hdr-histogram-js'
+import { loadResultOf } from '../../../cli/bench/run-load.ts'
+import { measureRun } from '../measure-run.ts'
 import { takeTurns } from './compare.ts'
 import { errorsOf, formatCompareReport } from './report.ts'
 import type { CompareOptions, Store } from './store.ts'
 
-const options = { keys: 10, turns: 3, seconds: 1, warmupSeconds: 1, seed: 0 } as CompareOptions
+const options = { keys: 10, turns: 3, seconds: 1, warmupSeconds: 1 } as CompareOptions
 const watcher = { progress: () => {}, signal: new AbortController().signal }
 
 /** A store that completes `operations[turn]` operations in a second. Turn 0 is the warm-up. */
@@ -20,13 +21,12 @@ function fakeStore(
     pids: [],
     preload: async () => {},
     readCounter: async () => counter,
-    async run({ seed: turn }) {
+    async run({ turn }) {
       order.push(name)
-      const latencies = createHistogram()
-      for (let i = 0; i < (operations[turn] ?? 0); i++) latencies.record(1000)
+      const latencies = buildHistogram()
+      latencies.recordValueWithCount(1000, operations[turn] ?? 0)
       const errors = turn === 0 ? warmupErrors : {}
-      const result = { sections: [latencies], errors, reconnects: 0, retries: 0, elapsedMs: 1000 }
-      return summarizeRun(result, { server: null, generator: 0 })
+      return measureRun([], async () => loadResultOf(latencies, 1, errors))
     }
   }
 }

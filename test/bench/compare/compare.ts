@@ -1,10 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { addErrors } from '../../../cli/bench/statistics.ts'
 import { sum } from '../../../core/sum.ts'
 import { type Watcher, withCluster } from '../cluster.ts'
 import { spread } from '../figures.ts'
-import type { GeneratorPool } from '../generator/pool.ts'
-import { type RunReport, summarizeWorkload } from '../load-report.ts'
+import { addErrors, type RunReport, summarizeRuns } from '../measure-run.ts'
 import { readCpuMicros } from '../process-cpu.ts'
 import { annealStore } from './anneal-store.ts'
 import { withOtherStores } from './other-stores.ts'
@@ -20,14 +18,10 @@ const settling = { pollMs: 200, coreShareMax: 0.25, afterTurnMs: 2000, afterPrel
  * Measures Anneal, etcd and Valkey. All run at once and get the load in turns, so that a change in the speed of the
  * machine affects all alike. Rejects if the setup fails or a counter is wrong; errors under load go into the report.
  */
-export function runCompareBenchmark(
-  options: CompareOptions,
-  generator: GeneratorPool,
-  watcher: Watcher
-) {
+export function runCompareBenchmark(options: CompareOptions, watcher: Watcher) {
   return withCluster(options, watcher, (nodes) =>
     withOtherStores(options, watcher, async ({ stores: others, versions, skipped }) => {
-      const stores = [annealStore(nodes, options, generator, watcher.signal), ...others]
+      const stores = [annealStore(nodes, options, watcher.signal), ...others]
       for (const store of stores) {
         watcher.progress(`writing ${options.keys} keys to ${store.name}`)
         await store.preload()
@@ -56,7 +50,7 @@ export async function takeTurns(
     const durationMs = 1000 * (turn === 0 ? options.warmupSeconds : options.seconds)
     const first = turn % sides.length
     for (const { store, runs } of [...sides.slice(first), ...sides.slice(0, first)]) {
-      runs.push(await store.run({ workload, keys, seed: options.seed + turn, durationMs }))
+      runs.push(await store.run({ workload, keys, turn, durationMs }))
       await settle(store, settling.afterTurnMs, signal)
     }
   }
@@ -66,7 +60,7 @@ export async function takeTurns(
       opsPerSecond === 0 ? null : (sides[0]?.runs[turn]?.opsPerSecond ?? 0) / opsPerSecond
     )
     // The warm-up counts only with its errors.
-    const summary = { ...summarizeWorkload(workload, runs.slice(1)), errors: addErrors(runs) }
+    const summary = { ...summarizeRuns(runs.slice(1)), errors: addErrors(runs) }
     return { store: store.name, ratio: spread(ratios.slice(1)), ...summary }
   })
   return { workload, keys, stores: results }

@@ -1,10 +1,9 @@
 import { execFile } from 'node:child_process'
 import { join } from 'node:path'
-import { createHistogram } from 'node:perf_hooks'
 import { promisify } from 'node:util'
-import type { ErrorCounts } from '../../../cli/bench/statistics.ts'
-import { type RunReport, summarizeRun } from '../load-report.ts'
-import { readCpuMicros } from '../process-cpu.ts'
+import { build as buildHistogram } from 'hdr-histogram-js'
+import { type ErrorCounts, loadResultOf } from '../../../cli/bench/run-load.ts'
+import { measureRun, type RunReport } from '../measure-run.ts'
 import type { ComparedWorkload } from './store.ts'
 
 /** The type `plan` of go-generator/main.go. */
@@ -57,16 +56,14 @@ export class GoGenerator {
   }
 
   /** Runs a workload, and measures the CPU time of the servers with these pids. */
-  async measure(plan: GoPlan, pids: readonly number[]): Promise<RunReport> {
-    const before = await readCpuMicros(pids)
-    const { latencies, cpuMicros, ...result } = await this.run(plan)
-    const after = await readCpuMicros(pids)
-    const histogram = createHistogram()
-    for (const [micros, count] of Object.entries(latencies)) {
-      for (let i = 0; i < count; i++) histogram.record(Number(micros))
-    }
-    const server = before === null || after === null ? null : after - before
-    const load = { ...result, sections: [histogram], reconnects: 0 }
-    return summarizeRun(load, { server, generator: cpuMicros })
+  measure(plan: GoPlan, pids: readonly number[]): Promise<RunReport> {
+    return measureRun(pids, async () => {
+      const { latencies, elapsedMs, errors, cpuMicros } = await this.run(plan)
+      const histogram = buildHistogram()
+      for (const [micros, count] of Object.entries(latencies)) {
+        histogram.recordValueWithCount(Number(micros), count)
+      }
+      return { ...loadResultOf(histogram, elapsedMs / 1000, errors), generatorCpuMicros: cpuMicros }
+    })
   }
 }

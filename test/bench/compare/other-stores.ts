@@ -2,7 +2,7 @@ import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdirSync, rmSync } from 'node:fs'
 import { mkdtemp } from 'node:fs/promises'
 import { join, resolve } from 'node:path'
-import { waitFor } from '../../../cli/demo/wait-for.ts'
+import { waitFor } from '../../../cli/common/wait-for.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { withAnyPorts } from '../../../server/process/any-port.ts'
 import { runCommand } from '../../support/run-command.ts'
@@ -134,11 +134,11 @@ async function connect(
   generator: GoGenerator,
   signal: AbortSignal
 ): Promise<Store> {
-  const { keys, valueBytes, seed, connections: inFlight } = options
+  const { keys, valueBytes, connections: inFlight } = options
   const addresses = servers.map(({ address }) => address)
   const pids = servers.map(({ pid }) => pid)
   const sizes = { keys, keysPerBatch: keysPerBatch(options), valueBytes, inFlight }
-  const plan = { store: id, addresses, seed, ...sizes }
+  const plan = { store: id, addresses, seed: 0, ...sizes }
   const assertRunning = (): void => {
     for (const server of servers) server.assertRunning()
   }
@@ -150,8 +150,10 @@ async function connect(
     name,
     pids,
     preload: async () => void (await generator.run({ ...plan, operation: 'preload' })),
-    run: ({ workload, ...turn }) =>
-      generator.measure({ ...plan, ...turn, operation: workload }, pids).finally(assertRunning),
+    run: ({ workload, turn, ...run }) =>
+      generator
+        .measure({ ...plan, ...run, seed: turn, operation: workload }, pids)
+        .finally(assertRunning),
     readCounter: async () => (await generator.run({ ...plan, operation: 'counter' })).counter
   }
 }

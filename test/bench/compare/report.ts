@@ -1,5 +1,6 @@
-import { addErrors, describeErrors, type ErrorCounts } from '../../../cli/bench/statistics.ts'
+import { describeErrors, type ErrorCounts } from '../../../cli/bench/run-load.ts'
 import { row, type Spread, showNumber } from '../figures.ts'
+import { addErrors } from '../measure-run.ts'
 import type { CompareReport, Comparison } from './compare.ts'
 
 type Result = Comparison['stores'][number]

@@ -1,5 +1,5 @@
 import type { ClusterOptions } from '../cluster.ts'
-import type { RunReport } from '../load-report.ts'
+import type { RunReport } from '../measure-run.ts'
 
 export const comparedWorkloads = ['put', 'get', 'consistent-put', 'increment'] as const
 export type ComparedWorkload = (typeof comparedWorkloads)[number]
@@ -12,7 +12,6 @@ export interface CompareOptions extends ClusterOptions {
   readonly keys: number
   readonly connections: number
   readonly valueBytes: number
-  readonly seed: number
   /** The programs of the other stores, as paths or as names on the PATH. */
   readonly etcd: string
   readonly valkey: string
@@ -22,7 +21,8 @@ export interface CompareOptions extends ClusterOptions {
 export interface Turn {
   readonly workload: ComparedWorkload
   readonly keys: number
-  readonly seed: number
+  /** The number of the turn. Turn 0 is the warm-up. */
+  readonly turn: number
   readonly durationMs: number
 }
 

@@ -2,10 +2,7 @@ import { existsSync } from 'node:fs'
 import { mkdir, mkdtemp, rm } from 'node:fs/promises'
 import { join } from 'node:path'
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { addCommand } from '../../../cli/common/command.ts'
-import { CliExit, exitCodes } from '../../../cli/common/exit.ts'
 import { wholeNumber } from '../../../cli/common/options.ts'
-import type { Terminal } from '../../../cli/common/terminal.ts'
 import {
   mayCreateNamespaces,
   runInNamespaces,
@@ -22,12 +19,11 @@ import {
   scenarioNames
 } from './scenarios.ts'
 
-export function registerRegionsBench(bench: Command, terminal: Terminal): void {
+export function registerRegionsBench(bench: Command): void {
   const durability = new Option('--durability <mode>', 'the durability of writes')
-  const command = addCommand(bench, 'regions', {
-    summary: 'measure the traffic between regions; needs Linux and root',
-    examples: ['bench regions', 'bench regions --scenarios writes --regions 2 --nodes-per-region 3']
-  })
+  const command = bench
+    .command('regions')
+    .description('measure the traffic between regions; needs Linux and root')
     .addOption(listOption('--scenarios <list>', 'what to measure', scenarioName, scenarioNames))
     .option('--regions <n>', 'the number of regions', wholeNumber(1, regionNames.length), 3)
     .option('--nodes-per-region <n>', 'the nodes in each region', wholeNumber(1, 16), 4)
@@ -52,42 +48,37 @@ export function registerRegionsBench(bench: Command, terminal: Terminal): void {
     .option('--seconds <n>', 'the time to measure idle, rest and far', wholeNumber(1, 3600), 60)
     .option('--settle-seconds <n>', 'the wait before idle and rest', wholeNumber(0, 3600), 60)
     .option('--connections <n>', 'concurrent connections', wholeNumber(1, 10_000), 12)
-    .option('--threads <n>', 'load generator threads', wholeNumber(1, 64), 1)
     .option('--data <dir>', 'a directory on the disk to measure (default: the temporary directory)')
     .addOption(durability.choices(['fsync', 'os']).default('fsync'))
     .option('--json', 'print one JSON document')
     .option('--inside <dir>', 'set by the command itself, when it restarts in its namespaces')
   command.action(async () => {
     const { inside, ...options } = benchOptions<RegionsOptions & { inside?: string }>(command)
-    if (inside === undefined) return runIsolated(options)
+    if (inside === undefined) return runIsolated(command, options)
     await settleInNamespaces()
-    await runBenchmark(command, terminal, options, async (generator, watcher) => {
+    await runBenchmark(command, options, async (watcher) => {
       const reports: RegionsReport[] = []
-      await runRegionsBenchmark(
-        { ...options, directory: inside },
-        generator,
-        watcher,
-        async (report) => {
-          reports.push(report)
-          if (!command.getOptionValue('json'))
-            await terminal.out(`${formatRegionsReport(report)}\n`)
-        }
-      )
+      await runRegionsBenchmark({ ...options, directory: inside }, watcher, (report) => {
+        reports.push(report)
+        if (!command.getOptionValue('json'))
+          process.stdout.write(`${formatRegionsReport(report)}\n`)
+      })
       return { report: { reports }, text: '', errors: {} }
     }).finally(() => process.stdin.unref())
   })
 }
 
 /** Runs this command again in namespaces of its own, so that no network device outlives it. */
-async function runIsolated({ directory, program }: RegionsOptions): Promise<void> {
+async function runIsolated(command: Command, { directory }: RegionsOptions): Promise<void> {
   const obstacle = await findObstacle()
   if (obstacle !== null) {
-    throw new CliExit(exitCodes.failed, `this benchmark creates network namespaces: ${obstacle}`)
+    command.error(`error: this benchmark creates network namespaces: ${obstacle}`)
   }
   await mkdir(directory, { recursive: true })
   const data = await mkdtemp(join(directory, 'anneal-bench-'))
+  const [, program = '', ...args] = process.argv
   try {
-    process.exitCode = await runInNamespaces(program, [...process.argv.slice(2), '--inside', data])
+    process.exitCode = await runInNamespaces(program, [...args, '--inside', data])
   } finally {
     await rm(data, { recursive: true, force: true })
   }

@@ -1,6 +1,6 @@
 import { join } from 'node:path'
+import { waitForMembers } from '../../../cli/common/wait-for.ts'
 import { NodeProcess } from '../../../cli/demo/node-process.ts'
-import { waitForMembers } from '../../../cli/demo/wait-for.ts'
 import { addressesIn, launcherIn, Network, type Path } from '../../support/network/network.ts'
 import type { ClusterOptions, Watcher } from '../cluster.ts'
 

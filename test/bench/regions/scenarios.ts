@@ -1,11 +1,10 @@
 import { mkdtemp } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { describeErrors, mergeLatencies, quantileMs } from '../../../cli/bench/statistics.ts'
-import { waitForEqualTrees } from '../../../cli/demo/differing-partitions.ts'
-import { waitFor } from '../../../cli/demo/wait-for.ts'
-import type { Watcher } from '../cluster.ts'
-import type { GeneratorPool } from '../generator/pool.ts'
+import { fillBucket } from '../../../cli/bench/fill-bucket.ts'
+import { describeErrors, runLoad } from '../../../cli/bench/run-load.ts'
+import { waitFor } from '../../../cli/common/wait-for.ts'
+import { type Watcher, waitForEqualTrees } from '../cluster.ts'
 import {
   type LineQuality,
   type RegionalCluster,
@@ -42,7 +41,6 @@ export interface RegionsReport {
 interface Run extends Watcher {
   readonly options: RegionsOptions
   readonly cluster: RegionalCluster
-  readonly generator: GeneratorPool
 }
 
 const convergenceMs = 180_000
@@ -59,16 +57,15 @@ const scenarios: Record<ScenarioName, Scenario> = { writes, heal, idle, rest, fa
 /** Runs each scenario on a cluster of its own. Rejects if a request fails or the replicas stay different. */
 export async function runRegionsBenchmark(
   options: RegionsOptions,
-  generator: GeneratorPool,
   watcher: Watcher,
-  onReport: (report: RegionsReport) => Promise<void>
+  onReport: (report: RegionsReport) => void
 ): Promise<void> {
   for (const scenario of options.scenarios) {
     const shape = scenario === 'rest' ? { regions: 1, nodesPerRegion: 3 } : {}
     const directory = await mkdtemp(join(options.directory, `${scenario}-`))
     await withRegions({ ...options, ...shape, directory }, watcher, async (cluster) => {
-      const results = scenarios[scenario]({ ...watcher, options, cluster, generator })
-      for await (const result of results) await onReport({ scenario, ...result })
+      const results = scenarios[scenario]({ ...watcher, options, cluster })
+      for await (const result of results) onReport({ scenario, ...result })
     })
   }
 }
@@ -153,7 +150,7 @@ async function* far(run: Run) {
 
 /** Updates keys through the first region, and checks each second that all nodes see each other. */
 async function updateAcross(run: Run, count: number, line: LineQuality) {
-  const { cluster, generator, options, progress } = run
+  const { cluster, options, progress } = run
   const title = `a round trip of ${line.roundTripMs} ms with ${line.lossPercent} % loss`
   progress(title)
   await cluster.degradeLines(line)
@@ -169,18 +166,21 @@ async function updateAcross(run: Run, count: number, line: LineQuality) {
     }
   }
   const update = async () => {
-    const { sections, errors } = await generator.run({
-      ...planOf(run, 'bench', smallValueBytes),
-      urls: cluster.urls(cluster.regions[0]),
-      operation: 'update',
-      keys: { kind: 'random', count, seed: line.roundTripMs },
-      opsPerSecond: farOpsPerSecond,
-      durationMs: options.seconds * 1000
-    })
+    const { p50Ms, p99Ms, errors } = await runLoad(
+      {
+        ...planOf(run, 'bench', smallValueBytes),
+        urls: cluster.urls(cluster.regions[0]),
+        operation: 'update',
+        keys: count,
+        rate: farOpsPerSecond,
+        seconds: options.seconds
+      },
+      run.signal
+    )
     if (Object.keys(errors).length > 0)
       throw new Error(`requests failed: ${describeErrors(errors)}`)
-    figures['read and write, p50, ms'] = quantileMs(mergeLatencies(sections), 0.5)
-    figures['read and write, p99, ms'] = quantileMs(mergeLatencies(sections), 0.99)
+    figures['read and write, p50, ms'] = p50Ms
+    figures['read and write, p99, ms'] = p99Ms
   }
   return { title, figures, usage: await measure(cluster, () => Promise.all([watch(), update()])) }
 }
@@ -196,14 +196,16 @@ async function measureIdle(run: Run, keys: number): Promise<Usage> {
 }
 
 /** Writes new keys through all nodes, and returns the seconds that it took. */
-function write(run: Run, bucket: string, keys: number, valueBytes: number): Promise<number> {
+async function write(run: Run, bucket: string, keys: number, valueBytes: number): Promise<number> {
   run.progress(`writing ${keys} keys of ${valueBytes} bytes to bucket ${bucket}`)
-  return run.generator.fill(planOf(run, bucket, valueBytes), keys)
+  const startMs = performance.now()
+  await fillBucket({ ...planOf(run, bucket, valueBytes), keys, signal: run.signal })
+  return (performance.now() - startMs) / 1000
 }
 
 function planOf({ cluster, options: { connections } }: Run, bucket: string, valueBytes: number) {
   const urls = cluster.urls()
-  return { urls, bucket, valueBytes, connections, operation: 'put', distinctValues: true } as const
+  return { urls, bucket, valueBytes, connections, operation: 'put' } as const
 }
 
 async function converge({ cluster, signal }: Run): Promise<void> {

@@ -1,20 +1,16 @@
 import { type Command, InvalidArgumentError, Option } from 'commander'
-import { addErrors } from '../../../cli/bench/statistics.ts'
-import { addCommand } from '../../../cli/common/command.ts'
-import { CliExit, exitCodes } from '../../../cli/common/exit.ts'
 import { wholeNumber } from '../../../cli/common/options.ts'
-import type { Terminal } from '../../../cli/common/terminal.ts'
+import { addErrors } from '../measure-run.ts'
 import { addBenchOptions, benchOptions, runBenchmark } from '../run-benchmark.ts'
 import { type RepairOptions, runRepairBenchmark } from './repair.ts'
 import { formatRepairReport, type RepairScenario } from './report.ts'
 
 export const defaultScenarios = '0,3,1000,100000,empty,1000+load'
 
-export function registerRepairBench(bench: Command, terminal: Terminal): void {
-  const command = addCommand(bench, 'repair', {
-    summary: 'measure the duration and traffic of repairs',
-    examples: ['bench repair', 'bench repair --keys 100000 --scenarios 0,1000,empty+load --runs 1']
-  })
+export function registerRepairBench(bench: Command): void {
+  const command = bench
+    .command('repair')
+    .description('measure the duration and traffic of repairs')
     .addOption(
       new Option('--scenarios <list>', 'stale keys on one replica, or `empty`; `+load` adds load')
         .argParser(parseScenarios)
@@ -28,10 +24,10 @@ export function registerRepairBench(bench: Command, terminal: Terminal): void {
     const options = benchOptions<RepairOptions>(command)
     const large = options.scenarios.find(({ stale }) => stale !== 'all' && stale > options.keys)
     if (large !== undefined) {
-      throw new CliExit(exitCodes.usage, `scenario ${large.name} exceeds --keys ${options.keys}`)
+      command.error(`error: scenario ${large.name} exceeds --keys ${options.keys}`)
     }
-    return runBenchmark(command, terminal, options, async (generator, watcher) => {
-      const report = await runRepairBenchmark(options, generator, watcher)
+    return runBenchmark(command, options, async (watcher) => {
+      const report = await runRepairBenchmark(options, watcher)
       return { report, text: formatRepairReport(report), errors: addErrors(report.scenarios) }
     })
   })

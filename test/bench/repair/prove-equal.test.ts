@@ -3,8 +3,8 @@ import { once } from 'node:events'
 import { createServer, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { test } from 'node:test'
-import { proveEqual } from '../../../cli/demo/differing-partitions.ts'
 import { AnnealClient, type TreeStatus } from '../../../client/index.ts'
+import { proveEqual } from './prove-equal.ts'
 
 interface Replica {
   readonly trees: readonly TreeStatus[]

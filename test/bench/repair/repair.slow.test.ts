@@ -44,12 +44,3 @@ test('every scenario is repaired exactly, proven and reported, and nothing is le
     await rm(directory, { recursive: true })
   }
 })
-
-test('invalid scenarios are rejected before a node starts', async () => {
-  const tooMany = await runBench('repair', '--keys', '10', '--scenarios', '3,11')
-  assert.equal(tooMany.code, 2)
-  assert.match(tooMany.stderr, /scenario 11 exceeds --keys 10/)
-  const unknown = await runBench('repair', '--scenarios', '3,most')
-  assert.equal(unknown.code, 2)
-  assert.match(unknown.stderr, /not: most/)
-})

@@ -1,23 +1,20 @@
 import { rm } from 'node:fs/promises'
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { LoadPlan } from '../../../cli/bench/run-load.ts'
-import {
-  proveEqual,
-  readTrees,
-  sampleKeys,
-  waitForEqualTrees
-} from '../../../cli/demo/differing-partitions.ts'
-import { waitForMembers } from '../../../cli/demo/wait-for.ts'
+import { fillBucket, prepareBucket } from '../../../cli/bench/fill-bucket.ts'
+import { type LoadPlan, runLoad } from '../../../cli/bench/run-load.ts'
+import { waitForMembers } from '../../../cli/common/wait-for.ts'
+import { readTrees } from '../../../cli/demo/differing-partitions.ts'
 import { sum } from '../../../core/sum.ts'
-import { type Cluster, type Watcher, withCluster } from '../cluster.ts'
-import type { GeneratorPool } from '../generator/pool.ts'
-import { readCpuMicros } from '../process-cpu.ts'
 import {
-  type ForegroundOptions,
-  prepareForeground,
-  summarizePhase,
-  underLoad
-} from './foreground.ts'
+  type Cluster,
+  type ClusterOptions,
+  type Watcher,
+  waitForEqualTrees,
+  withCluster
+} from '../cluster.ts'
+import { addErrors } from '../measure-run.ts'
+import { readCpuMicros } from '../process-cpu.ts'
+import { proveEqual, sampleKeys } from './prove-equal.ts'
 import {
   type RepairReport,
   type RepairRunReport,
@@ -25,10 +22,14 @@ import {
   summarizeScenario
 } from './report.ts'
 
-export interface RepairOptions extends ForegroundOptions {
+export interface RepairOptions extends ClusterOptions {
   readonly scenarios: readonly RepairScenario[]
   readonly runs: number
   readonly keys: number
+  readonly valueBytes: number
+  readonly connections: number
+  /** Foreground writes per second. */
+  readonly loadRate: number
   /** How long the foreground load runs before the repair starts. */
   readonly loadSeconds: number
 }
@@ -41,12 +42,12 @@ const environment = {
 }
 const bucket = 'bench-repair'
 const convergenceMs = 10_000
-const warmupMs = 1000
+const warmupSeconds = 1
+const foregroundKeysMax = 20_000
 const sampledKeysPerRun = 30
 
 interface Bench extends RepairOptions, Watcher {
   readonly cluster: Cluster
-  readonly generator: GeneratorPool
   /** Some of the keys that were stale, for the final comparison. */
   readonly staleKeys: number[]
 }
@@ -57,23 +58,23 @@ interface Bench extends RepairOptions, Watcher {
  */
 export function runRepairBenchmark(
   options: RepairOptions,
-  generator: GeneratorPool,
   watcher: Watcher
 ): Promise<RepairReport> {
   return withCluster({ ...options, environment }, watcher, (cluster) =>
-    runScenarios({ ...options, ...watcher, cluster, generator, staleKeys: [] })
+    runScenarios({ ...options, ...watcher, cluster, staleKeys: [] })
   )
 }
 
 async function runScenarios(bench: Bench): Promise<RepairReport> {
-  const { cluster, generator, keys, connections, valueBytes, progress, signal } = bench
+  const { cluster, keys, connections, valueBytes, progress, signal } = bench
   const urls = cluster.map(({ url }) => url)
   await waitForMembers(cluster, signal)
   progress(`writing ${keys} keys`)
-  const writes = { urls, bucket, operation: 'put', connections, valueBytes } as const
-  const fillSeconds = await generator.fill(writes, keys)
+  const fillStartMs = performance.now()
+  await fillBucket({ urls, bucket, operation: 'put', keys, connections, valueBytes, signal })
+  const fillSeconds = (performance.now() - fillStartMs) / 1000
   const needsLoad = bench.scenarios.some((scenario) => scenario.underLoad)
-  const load = needsLoad ? await prepareForeground(generator, { ...bench, urls }, signal) : null
+  const load = needsLoad ? await prepareForeground(bench) : null
   // Writes that a replica missed during the fill must not count towards the first run.
   await repair(bench)
   await requireEqual(bench, 'the fill', convergenceMs)
@@ -99,7 +100,7 @@ async function runScenarios(bench: Bench): Promise<RepairReport> {
 /** Stops the third node, overwrites keys or deletes its data, and restarts it. Returns the number of rows it lacks. */
 async function makeStale(bench: Bench, { stale }: RepairScenario, run: number): Promise<number> {
   if (stale === 0) return 0
-  const { cluster, generator, keys, connections, valueBytes, signal } = bench
+  const { cluster, keys, connections, valueBytes, signal } = bench
   const [first, second, third] = cluster
   await third.stop()
   if (stale === 'all') {
@@ -108,7 +109,7 @@ async function makeStale(bench: Bench, { stale }: RepairScenario, run: number): 
     // Each run takes other keys. The same keys would sit together in LevelDB's newest tables.
     const from = ((run - 1) * stale) % (keys - stale + 1)
     const plan = { urls: [first.url, second.url], bucket, connections, valueBytes }
-    await generator.fill({ ...plan, operation: 'update' }, stale, from)
+    await fillBucket({ ...plan, operation: 'update', keys: stale, firstKey: from, signal })
     for (let i = 0; i < Math.min(stale, sampledKeysPerRun); i++) bench.staleKeys.push(from + i)
   }
   await third.start(signal)
@@ -145,15 +146,37 @@ async function repair({ cluster, signal }: Bench) {
   }
 }
 
+/** Fills the bucket of the foreground load. The load has a bucket of its own, so that it does not heal the keys under test. */
+async function prepareForeground(bench: Bench): Promise<LoadPlan> {
+  const { cluster, connections, valueBytes, signal } = bench
+  const urls = cluster.map(({ url }) => url)
+  const keys = Math.min(bench.keys, foregroundKeysMax)
+  const plan = {
+    urls,
+    bucket: 'bench-load',
+    operation: 'put',
+    keys,
+    connections,
+    valueBytes
+  } as const
+  await prepareBucket(
+    cluster.map(({ client }) => client),
+    plan.bucket,
+    'lww'
+  )
+  await fillBucket({ ...plan, signal })
+  return { ...plan, rate: bench.loadRate, seconds: bench.loadSeconds }
+}
+
 async function repairUnderLoad(bench: Bench, load: LoadPlan) {
-  const { generator, loadSeconds, signal } = bench
-  const { result, phases, errors } = await underLoad(generator, load, async (phase) => {
-    await sleep(warmupMs, undefined, { signal })
-    await phase('before', () => sleep(loadSeconds * 1000, undefined, { signal }))
-    return phase('during', () => repair(bench))
-  })
-  const before = summarizePhase(phases, 'before')
-  return { ...result, foreground: { before, during: summarizePhase(phases, 'during'), errors } }
+  await runLoad({ ...load, seconds: warmupSeconds }, bench.signal)
+  const before = await runLoad(load, bench.signal)
+  const repaired = new AbortController()
+  const [during, result] = await Promise.all([
+    runLoad({ ...load, seconds: Number.POSITIVE_INFINITY }, repaired.signal),
+    repair(bench).finally(() => repaired.abort())
+  ])
+  return { ...result, foreground: { before, during, errors: addErrors([before, during]) } }
 }
 
 async function requireEqual({ cluster, signal }: Bench, step: string, waitMs: number) {

@@ -1,7 +1,7 @@
-import { addErrors, type ErrorCounts } from '../../../cli/bench/statistics.ts'
-import type { Proof } from '../../../cli/demo/differing-partitions.ts'
-import { describeProof, row, type Spread, spread } from '../figures.ts'
-import type { summarizePhase } from './foreground.ts'
+import type { ErrorCounts, LoadResult } from '../../../cli/bench/run-load.ts'
+import { row, type Spread, showNumber, spread } from '../figures.ts'
+import { addErrors } from '../measure-run.ts'
+import type { Proof } from './prove-equal.ts'
 
 export interface RepairScenario {
   /** The scenario as written on the command line. */
@@ -21,8 +21,8 @@ export interface RepairRunReport {
   readonly rowsNeeded: number
   readonly serverCpuSeconds: number | null
   readonly foreground: {
-    readonly before: ReturnType<typeof summarizePhase>
-    readonly during: ReturnType<typeof summarizePhase>
+    readonly before: Pick<LoadResult, 'operations' | 'p50Ms' | 'p99Ms'>
+    readonly during: Pick<LoadResult, 'operations' | 'p50Ms' | 'p99Ms'>
     readonly errors: ErrorCounts
   } | null
 }
@@ -85,4 +85,12 @@ export function formatRepairReport({ scenarios, proof }: RepairReport): string {
     hasLoad ? line('foreground p99 during, ms', (report) => report.p99DuringMs, 2) : '',
     describeProof(proof)
   ].join('')
+}
+
+function describeProof({ equal, partitions, rows, sampledKeys, findings }: Proof): string {
+  const compared =
+    `${partitions} roots over ${showNumber(rows)} keys, recomputed from the rows of every ` +
+    `node, and the digests of ${sampledKeys} keys`
+  if (equal) return `\nProof: all replicas hold equal bytes (${compared}).\n`
+  return `\nTHE REPLICAS DIFFER (${compared}):\n  ${findings.join('\n  ')}\n`
 }

@@ -1,4 +1,4 @@
--- Reads of random keys, as `anneal bench load --workloads get` sends them; load the keys first.
+-- Reads of random keys, as `anneal bench --workloads get` sends them; load the keys first.
 --   wrk -t1 -c64 -d5s --latency -s get.lua http://127.0.0.1:8801 -- [KEYS] [BUCKET]
 
 local keys = 100000

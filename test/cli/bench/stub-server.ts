@@ -1,6 +1,7 @@
 import { once } from 'node:events'
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { AddressInfo, Socket } from 'node:net'
+import type { TestContext } from 'node:test'
 
 /** Returns true if it has handled the data request. `count` numbers those requests from 1. */
 export type Intercept = (
@@ -12,8 +13,8 @@ export type Intercept = (
 /** Serves the routes that benchmarks use from memory, and counts the requests. */
 export class StubServer {
   readonly calls = new Map<string, number>()
-  /** The paths of the data calls, by connection, in the order of arrival. */
-  readonly pathsBySocket = new Map<Socket, string[]>()
+  /** The connections that have carried data requests. */
+  readonly sockets = new Set<Socket>()
   readonly values = new Map<string, Buffer>()
   readonly buckets = new Map<string, object>()
   intercept: Intercept = () => false
@@ -67,8 +68,7 @@ export class StubServer {
   #serveData(request: IncomingMessage, response: ServerResponse, path: string, body: Buffer): void {
     const method = `${request.method}`
     this.calls.set(method, this.count(method) + 1)
-    const paths = this.pathsBySocket.get(request.socket) ?? []
-    this.pathsBySocket.set(request.socket, [...paths, path])
+    this.sockets.add(request.socket)
     this.#dataCalls++
     if (this.intercept(request, response, this.#dataCalls)) return
     const stored = this.values.get(path)
@@ -82,6 +82,14 @@ export class StubServer {
       response.writeHead(200, headers).end(stored)
     }
   }
+}
+
+/** Starts a stub that closes at the end of the test. */
+export async function startStub(t: TestContext): Promise<StubServer> {
+  const stub = new StubServer()
+  await stub.listen()
+  t.after(() => stub.close())
+  return stub
 }
 
 /** Returns null if the client disconnects. */

@@ -34,7 +34,7 @@ for (const shell of ['bash', 'zsh', 'fish'] as const) {
     assert.deepEqual(candidates('anneal get users ada --r a'), ['all'])
     assert.deepEqual(candidates('anneal completion z'), ['zsh'])
     assert.deepEqual(candidates('anneal help qua'), ['quarantine'])
-    assert.deepEqual(candidates('anneal bench load --durability '), ['both', 'fsync', 'os'])
+    assert.deepEqual(candidates('anneal bench --distribution '), ['uniform', 'zipfian'])
     assert.deepEqual(candidates('anneal doctor --data '), ['data dir'])
     assert.deepEqual(candidates('anneal get users '), [], 'no keys are made up')
   })
@@ -44,7 +44,7 @@ test('bash completes a value behind an equals sign', async (t) => {
   const complete = await shellWithScript(t, 'bash')
   if (complete === null) return t.skip('there is no bash here')
   assert.deepEqual(complete('anneal put b k --w=q'), ['quorum'])
-  assert.deepEqual(complete('anneal bench load --durability='), ['both', 'fsync', 'os'])
+  assert.deepEqual(complete('anneal bench --distribution='), ['uniform', 'zipfian'])
 })
 
 test('completion lists the supported shells', async () => {

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { createRandom } from '../../../cli/bench/keys.ts'
 import { differingPartitions } from '../../../cli/demo/differing-partitions.ts'
 import { AnnealClient, type ChangeRequest } from '../../../client/index.ts'
 import { ClusterProcess, freePorts } from '../../support/cluster-process.ts'
@@ -52,7 +51,6 @@ test('changes end by themselves although nodes are killed in the middle, and los
   await put(first.url, '/kv/b/first', 'seals the cluster')
   await fifth.start()
   const writing = clients.run(nodes)
-  const random = createRandom(Date.now())
   const requests: ChangeRequest[] = [
     { join: ['n5'] },
     { leave: ['n2'] },
@@ -62,7 +60,10 @@ test('changes end by themselves although nodes are killed in the middle, and los
   for (let round = 0; round < kills; round++) {
     await admin.stageChange(requests[round % requests.length] ?? {})
     await admin.commitChange((await admin.planChange()).digest, { force: true })
-    const [victim = first, delayMs] = [nodes[Math.floor(random() * nodes.length)], random() * 2500]
+    const [victim = first, delayMs] = [
+      nodes[Math.floor(Math.random() * nodes.length)],
+      Math.random() * 2500
+    ]
     await sleep(delayMs)
     t.diagnostic(`killing ${victim.id} after ${Math.round(delayMs)} ms`)
     await victim.end('SIGKILL')

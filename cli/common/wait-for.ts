@@ -9,7 +9,7 @@ const pollMs = 50
 /** Polls a condition until it holds. Rejects after two minutes, or with the reason of the signal. */
 export async function waitFor(
   what: string,
-  signal: AbortSignal,
+  signal: AbortSignal | null,
   condition: () => Promise<boolean>
 ): Promise<void> {
   const deadline = performance.now() + timeoutSeconds * 1000
@@ -18,7 +18,7 @@ export async function waitFor(
       throw new AnnealError('timeout', `timed out after ${timeoutSeconds} s waiting for ${what}`)
     }
     await sleep(pollMs)
-    signal.throwIfAborted()
+    signal?.throwIfAborted()
   }
 }
 
