@@ -20,8 +20,14 @@ export const siblingsCeiling = 1024
 /** The largest message on the small channel. A larger one goes over the bulk channel. */
 export const smallMessageBytesMax = 64 * kibi
 
-/** The most bytes of frames that are batched into one message. */
+/** The most bytes that a node handles as one batch of rows, or accepts from a peer without a reservation. */
 export const batchBytesMax = 256 * kibi
+
+/** The most bytes of frames in one message of a link. A larger frame travels in pieces of this size. */
+export const linkPayloadBytesMax = 64 * kibi
+
+/** The largest message of a link, before and after compression. It also bounds what an unauthenticated peer can send. */
+export const linkMessageBytesMax = 128 * kibi
 
 /** The most frames in one message. An empty frame has two bytes, but takes far more memory once it is decoded. */
 export const batchFramesMax = 8192
@@ -29,7 +35,7 @@ export const batchFramesMax = 8192
 /** How long a frame may wait to be batched. Anti-entropy treats an older difference as a lost write. */
 export const lingerMsMax = 1000
 
-/** The largest peer message, in both directions. */
+/** The largest request or response between peers, once its pieces are joined. */
 export const messageBytesMax = 256 * mebi
 
 /** The most unanswered requests on one link. The link refuses further ones as `overloaded`. */
@@ -133,7 +139,11 @@ assert(
   'the headers of every answer pass common proxies'
 )
 assert(inlineValueBytesMax < smallMessageBytesMax, 'inline values travel with the small messages')
-assert(smallMessageBytesMax <= batchBytesMax, 'a small message fits a batch')
+assert(smallMessageBytesMax <= batchBytesMax, 'a small message needs no reservation')
+assert(
+  linkPayloadBytesMax + 4 * batchFramesMax <= linkMessageBytesMax,
+  'a message of a link has room for the tag and the length of each frame'
+)
 assert(
   valueBytesCeiling * largestValuesPerObject < messageBytesMax,
   'a message holds the largest values that a key always has room for'

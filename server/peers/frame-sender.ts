@@ -1,18 +1,12 @@
-import {
-  batchBytesMax,
-  batchFramesMax,
-  lingerMsMax,
-  smallMessageBytesMax
-} from '../../core/limits.ts'
+import { batchFramesMax, lingerMsMax, linkPayloadBytesMax } from '../../core/limits.ts'
 import type { Connection, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Hold } from '../process/fair-share.ts'
-import { compressMessage } from './codec/compression.ts'
-import { type EncodedFrame, encodeLinkMessage } from './codec/frame-codec.ts'
-import { piecesOf } from './codec/pieces.ts'
+import type { EncodedFrame } from './codec/frame-codec.ts'
+import { compressMessage, encodeBatch, encodePieces } from './codec/link-codec.ts'
 import type { PeerTraffic } from './traffic.ts'
 
 /** What a sender knows about the peer at the other end. */
-export interface Route {
+export interface PeerRoute {
   readonly traffic: PeerTraffic
   readonly compresses: () => boolean
 }
@@ -24,25 +18,24 @@ type QueuedFrame = EncodedFrame & { readonly hold?: Hold }
 const waitingBytesMax = 64 * 1024 * 1024
 
 /**
- * Batches the frames of one event-loop tick into one message, because a message costs far more than a frame. Queues
- * frames under backpressure; callers check `isOverfull` first.
+ * Batches the frames of one event-loop tick into one message, because a message costs far more than a frame, and cuts
+ * large frames into pieces. It queues frames under backpressure, so callers check `isOverfull` first.
  */
 export class FrameSender {
   /** Set once the peer is known. */
-  route: Route | null = null
+  route: PeerRoute | null = null
   readonly #connection: Connection
   readonly #timers: Timers
   readonly #isAwaited: (id: number) => boolean
   #frames: QueuedFrame[] = []
   #bytes = 0
   /** The unsent pieces of the first frame, once its first piece has left. */
-  #pieces: { readonly frame: QueuedFrame; readonly rest: Iterator<Buffer, void> } | null = null
-  #scheduled = false
-  #full = false
-  /** Some frame must leave in this tick. It takes the lingering ones along. */
+  #pieces: { readonly frame: QueuedFrame; readonly rest: Iterator<Uint8Array, void> } | null = null
+  #isFlushScheduled = false
+  #isConnectionFull = false
+  /** Whether a queued frame must leave in this tick. The lingering frames then leave with it. */
   #isDue = false
-  /** Runs while frames linger. */
-  #linger: TimerHandle | null = null
+  #lingerTimer: TimerHandle | null = null
 
   constructor(connection: Connection, timers: Timers, isAwaited = (_id: number) => true) {
     this.#isAwaited = isAwaited
@@ -55,34 +48,28 @@ export class FrameSender {
   }
 
   get isOverfull(): boolean {
-    return this.#full && this.#bytes - (this.#frames[0]?.bytes ?? 0) > waitingBytesMax
+    return this.#isConnectionFull && this.#bytes - (this.#frames[0]?.bytes ?? 0) > waitingBytesMax
   }
 
   /** Whether a frame that is sent now joins a message that leaves in this tick anyway. */
   get hasOpenBatch(): boolean {
-    return this.#scheduled
+    return this.#isFlushScheduled
   }
 
   /** With `lingerMs`, the frame waits up to about that long for others to share its message. */
   send(frame: QueuedFrame, lingerMs = 0): void {
     this.#frames.push(frame)
     this.#bytes += frame.bytes
-    if (this.#full) return
-    if (lingerMs > 0 && this.#bytes < smallMessageBytesMax) {
-      this.#linger ??= this.#timers.set(() => this.#flush(), Math.min(lingerMs, lingerMsMax))
-      return
-    }
-    this.#isDue = true
-    if (this.#bytes >= batchBytesMax) this.#flush()
-    else if (!this.#scheduled) {
-      this.#scheduled = true
-      this.#timers.atEndOfTick(this.#endBatch)
-    }
+    if (this.#isConnectionFull) return
+    if (this.#bytes >= linkPayloadBytesMax) this.#flush()
+    else if (lingerMs > 0) {
+      this.#lingerTimer ??= this.#timers.set(() => this.#flush(), Math.min(lingerMs, lingerMsMax))
+    } else this.#flushAtEndOfTick()
   }
 
   /** Drops expired requests when the connection drains, so that they do not delay the others. */
   drained(): void {
-    this.#full = false
+    this.#isConnectionFull = false
     this.dropUnawaited()
     this.#flush()
   }
@@ -94,21 +81,28 @@ export class FrameSender {
   }
 
   close(): void {
-    for (const { hold } of this.#frames.splice(0)) hold?.release()
-    this.dropUnawaited()
+    this.#take(this.#frames.length)
+    this.#pieces = null
   }
 
-  readonly #endBatch = (): void => {
-    this.#scheduled = false
-    if (this.#isDue) this.#flush()
+  #flushAtEndOfTick(): void {
+    this.#isDue = true
+    if (this.#isFlushScheduled) return
+    this.#isFlushScheduled = true
+    this.#timers.atEndOfTick(() => {
+      this.#isFlushScheduled = false
+      if (this.#isDue) this.#flush()
+    })
   }
 
   #flush(): void {
     this.#isDue = false
-    if (this.#linger !== null) this.#timers.clear(this.#linger)
-    this.#linger = null
-    for (let first = this.#frames[0]; first !== undefined && !this.#full; first = this.#frames[0]) {
-      if (first.tail.length > 0) this.#sendPiece(first)
+    if (this.#lingerTimer !== null) this.#timers.clear(this.#lingerTimer)
+    this.#lingerTimer = null
+    while (!this.#isConnectionFull) {
+      const [first] = this.#frames
+      if (first === undefined) return
+      if (first.bytes > linkPayloadBytesMax) this.#sendPiece(first)
       else this.#sendBatch()
     }
   }
@@ -117,32 +111,31 @@ export class FrameSender {
     let count = 0
     let bytes = 0
     for (const frame of this.#frames) {
-      if (count === batchFramesMax || (count > 0 && bytes + frame.bytes > batchBytesMax)) break
       bytes += frame.bytes
+      if (count === batchFramesMax || bytes > linkPayloadBytesMax) break
       count++
     }
-    this.#sendMessage(encodeLinkMessage(this.#take(count, bytes)))
+    this.#sendMessage(encodeBatch(this.#take(count)))
   }
 
   #sendPiece(frame: QueuedFrame): void {
-    this.#pieces ??= { frame, rest: piecesOf(frame) }
+    this.#pieces ??= { frame, rest: encodePieces(frame) }
     const piece = this.#pieces.rest.next()
     if (!piece.done) return this.#sendMessage(piece.value)
     this.#pieces = null
-    this.#take(1, frame.bytes)
+    this.#take(1)
   }
 
-  #take(count: number, bytes: number): QueuedFrame[] {
-    const taken = this.#frames
-    this.#frames = taken.splice(count)
-    this.#bytes -= bytes
+  #take(count: number): QueuedFrame[] {
+    const taken = this.#frames.splice(0, count)
+    for (const { bytes } of taken) this.#bytes -= bytes
     for (const { hold } of taken) hold?.release()
     return taken
   }
 
-  #sendMessage(plain: Buffer): void {
+  #sendMessage(plain: Uint8Array): void {
     const message = this.route?.compresses() ? compressMessage(plain) : plain
     this.route?.traffic.countMessage(message.length)
-    this.#full = !this.#connection.send(message)
+    this.#isConnectionFull = !this.#connection.send(message)
   }
 }

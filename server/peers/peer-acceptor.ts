@@ -4,11 +4,11 @@ import type * as ports from '../../core/ports.ts'
 import type { Trace } from '../../core/trace.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
-import { decodeLinkMessage, encodeFrame } from './codec/frame-codec.ts'
-import { type Frame, isRequest, type Request, type Response } from './codec/frames.ts'
+import { type DecodedFrame, encodeFrame } from './codec/frame-codec.ts'
+import { isRequest, type Request, type Response } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
-import { PieceJoiner } from './codec/pieces.ts'
-import { FrameSender, type Route } from './frame-sender.ts'
+import { LinkDecoder } from './codec/link-codec.ts'
+import { FrameSender, type PeerRoute } from './frame-sender.ts'
 import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
@@ -45,7 +45,7 @@ export interface PeerAcceptorOptions {
   readonly memory: RequestMemory
   readonly epoch: () => string
   readonly handle: RequestHandler
-  readonly routeTo: (peer: AgreedPeer) => Route | null
+  readonly routeTo: (peer: AgreedPeer) => PeerRoute | null
   /** Called after the handshake, before the first request. */
   readonly onReady: (acceptor: PeerAcceptor, peer: Greeting) => void
   /** Called when an authenticated connection closes. */
@@ -64,7 +64,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   readonly connection: ports.Connection
   readonly #handshake: AcceptorHandshake
   readonly #sender: FrameSender
-  readonly #joiner = new PieceJoiner()
+  readonly #decoder = new LinkDecoder()
   readonly #timer: ports.TimerHandle
   #peer: AcceptedPeer | null = null
   #inFlight = 0
@@ -116,7 +116,6 @@ export class PeerAcceptor implements ports.ConnectionEvents {
       this.#peer = { peer: outcome.peer, linkMemory }
       this.#sender.route = this.#options.routeTo(outcome)
       this.connection.trust?.()
-      this.connection.allowIdle?.()
       this.#options.onReady(this, outcome.peer)
     } else if (outcome.kind === 'refused') {
       this.#options.onRefused(this.connection.remote, outcome.code, outcome.detail)
@@ -126,33 +125,23 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   }
 
   #receiveFrames(peer: AcceptedPeer, message: Uint8Array): void {
-    const unknown: number[] = []
-    let frames: Frame[]
+    let frames: DecodedFrame[]
     try {
-      frames = decodeLinkMessage(this.#joiner.receive(message), (id) => unknown.push(id))
+      frames = this.#decoder.decode(message)
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
       return this.connection.close(`malformed message: ${thrown.message}`)
     }
-    for (const id of unknown) this.#handle(peer, id, '', null)
-    for (const { id, epoch, body, traceparent } of frames) {
-      this.#handle(peer, id, epoch, isRequest(body) ? body : null, traceparent)
-    }
+    for (const frame of frames) this.#handle(peer, frame)
   }
 
-  /** `request` is null for a frame that holds no request of this release. */
-  #handle(
-    { peer, linkMemory }: AcceptedPeer,
-    id: number,
-    epoch: string,
-    request: Request | null,
-    traceparent?: string
-  ): void {
+  #handle({ peer, linkMemory }: AcceptedPeer, frame: DecodedFrame): void {
+    const { id, epoch, body: request, traceparent } = frame
     // Twice the sender's limit, because the sender stops counting requests that time out.
     if (this.#inFlight + this.#sender.waitingFrames >= 2 * linkRequestsInFlightMax) {
       return this.connection.close('more requests in flight than the protocol allows')
     }
-    if (request === null) {
+    if (request === null || !isRequest(request)) {
       const problem = `node ${this.#options.handshake.self.nodeId} does not know this request`
       return this.#fail(id, 'bad_request', `${problem}: run the same release on all nodes`)
     }
@@ -176,10 +165,10 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     this.#options.handle(request, origin, (response) => {
       this.#inFlight--
       if (this.#closed) return memory.release()
-      const frame = encodeFrame({ id, epoch: this.#options.epoch(), body: response })
-      const isLarge = frame.bytes > smallMessageBytesMax
-      memory.resize(isLarge ? frame.bytes : 0)
-      this.#sender.send(isLarge ? { ...frame, hold: memory } : frame, lingerMs)
+      const reply = encodeFrame({ id, epoch: this.#options.epoch(), body: response })
+      const isLarge = reply.bytes > smallMessageBytesMax
+      memory.resize(isLarge ? reply.bytes : 0)
+      this.#sender.send(isLarge ? { ...reply, hold: memory } : reply, lingerMs)
     })
   }
 

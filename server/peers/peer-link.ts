@@ -2,18 +2,12 @@ import { DecodeError } from '../../core/errors.ts'
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
 import type * as ports from '../../core/ports.ts'
 import type { Trace } from '../../core/trace.ts'
-import { decodeLinkMessage, type EncodedFrame, encodeFrame } from './codec/frame-codec.ts'
-import {
-  type Frame,
-  isRequest,
-  type Request,
-  type ReserveRequest,
-  type Response
-} from './codec/frames.ts'
+import { type DecodedFrame, type EncodedFrame, encodeFrame } from './codec/frame-codec.ts'
+import { isRequest, type Request, type ReserveRequest, type Response } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
-import { PieceJoiner } from './codec/pieces.ts'
+import { LinkDecoder } from './codec/link-codec.ts'
 import { type Cause, requestTable } from './codec/request-table.ts'
-import { FrameSender, type Route } from './frame-sender.ts'
+import { FrameSender, type PeerRoute } from './frame-sender.ts'
 import {
   type AgreedPeer,
   DialerHandshake,
@@ -62,7 +56,7 @@ export interface PeerLinkOptions {
   readonly random: ports.RandomSource
   readonly handshake: HandshakeOptions
   readonly epoch: () => string
-  readonly routeTo: (peer: AgreedPeer) => Route | null
+  readonly routeTo: (peer: AgreedPeer) => PeerRoute | null
   readonly events: {
     onReady(peer: Greeting, peerClockMs: number): void
     onHeard(): void
@@ -232,11 +226,11 @@ export class PeerLink {
   #dial(): void {
     const { transport, address, channel, timers } = this.#options
     const handshake = new DialerHandshake(this.#options.handshake)
-    const joiner = new PieceJoiner()
+    const decoder = new LinkDecoder()
     const connection = transport.dial(address, channel, {
       onOpen: () => connection.send(handshake.start()),
       onMessage: (message) => {
-        if (this.isReady) this.#receiveFrames(joiner, message)
+        if (this.isReady) this.#receiveFrames(decoder, message)
         else this.#shakeHands(handshake, message)
       },
       onRefused: (detail) => this.#refuse('tls', detail, true),
@@ -267,7 +261,6 @@ export class PeerLink {
       sender.route = this.#options.routeTo(outcome)
       this.#enter({ ...outcome, connection, sender })
       connection.trust?.()
-      connection.allowIdle?.()
       this.#backoffMs = backoffMsMin
       this.refusal = null
       events.onReady(outcome.peer, outcome.acceptorClockMs)
@@ -289,25 +282,20 @@ export class PeerLink {
     this.#options.events.onRefused(code, detail)
   }
 
-  #receiveFrames(joiner: PieceJoiner, message: Uint8Array): void {
+  #receiveFrames(decoder: LinkDecoder, message: Uint8Array): void {
     this.#options.events.onHeard()
-    let frames: Frame[]
+    let frames: DecodedFrame[]
     try {
-      frames = decodeLinkMessage(
-        joiner.receive(message),
-        (id) => this.#complete(id, lost),
-        this.#countResponse
-      )
+      frames = decoder.decode(message)
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
       return this.reconnect(`malformed message: ${thrown.message}`)
     }
-    for (const { id, body } of frames) this.#complete(id, isRequest(body) ? lost : body)
-  }
-
-  readonly #countResponse = (id: number, bytes: number): void => {
-    const counts = this.#pending.get(id)?.counts
-    if (counts !== undefined) counts.responseBytes += bytes
+    for (const { id, body, bytes } of frames) {
+      const counts = this.#pending.get(id)?.counts
+      if (counts !== undefined) counts.responseBytes += bytes
+      this.#complete(id, body === null || isRequest(body) ? lost : body)
+    }
   }
 
   /** Ignores late responses. */

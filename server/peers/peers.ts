@@ -16,7 +16,7 @@ import type { Greeting } from './codec/handshake-codec.ts'
 import type { ChannelOf } from './codec/request-table.ts'
 import { Discovery, refusedNow, type SeedState } from './discovery.ts'
 import { wrongAddressReason } from './foreign-cluster.ts'
-import type { Route } from './frame-sender.ts'
+import type { PeerRoute } from './frame-sender.ts'
 import type { AcceptorHandshakeOptions, AgreedPeer, SelfDescription } from './handshake.ts'
 import { hasOtherSecret } from './handshake-digests.ts'
 import { Heartbeats } from './heartbeats.ts'
@@ -476,7 +476,7 @@ export class Peers {
     return this.#ifUp(id)?.hasGossiped === true && channels.has('small') && channels.has('bulk')
   }
 
-  #routeTo({ peer: { nodeId } }: AgreedPeer): Route {
+  #routeTo({ peer: { nodeId } }: AgreedPeer): PeerRoute {
     return {
       traffic: this.traffic.with(nodeId),
       compresses: () => this.#options.compression && this.#cluster.isFar(nodeId)

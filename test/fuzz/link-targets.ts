@@ -1,18 +1,14 @@
 import fc from 'fast-check'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import type { Connection, ConnectionEvents, Timers, Transport } from '../../core/ports.ts'
-import {
-  decodeLinkMessage,
-  encodeFrame,
-  encodeLinkMessage
-} from '../../server/peers/codec/frame-codec.ts'
 import type { Frame, Request, Response } from '../../server/peers/codec/frames.ts'
 import { isRequest } from '../../server/peers/codec/frames.ts'
-import { PieceJoiner } from '../../server/peers/codec/pieces.ts'
+import { LinkDecoder } from '../../server/peers/codec/link-codec.ts'
 import { PeerAcceptor, type RequestHandler } from '../../server/peers/peer-acceptor.ts'
 import { type Outcome, PeerLink } from '../../server/peers/peer-link.ts'
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
-import { coldBodies, framesOf, hotBodies } from '../server/peers/codec/bodies.ts'
+import { anyBodies, framesOf } from '../server/peers/codec/bodies.ts'
+import { batchOf, decodeLinkMessage } from '../server/peers/codec/link-messages.ts'
 import { ampleMemory } from '../support/request-memory.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { acceptorOptions, answeredBy, dialedBy, dialerOptions } from './handshake-targets.ts'
@@ -105,16 +101,14 @@ function conversations(seed: string, bodies: fc.Arbitrary<Request | Response>): 
   const frames = fc
     .tuple(framesOf(bodies), ids, fc.boolean())
     .map(([frame, id, isLow]): Frame => (isLow ? { ...frame, id } : frame))
-  const messages = fc
-    .array(frames, { maxLength: 3 })
-    .map((all) => encodeLinkMessage(all.map(encodeFrame)))
+  const messages = fc.array(frames, { maxLength: 3 }).map(batchOf)
   const lists = fc.array(messages, { minLength: 1, maxLength: 3 })
   return mostlySmall(sample(lists, seed, 200).map(packMessages))
 }
 
 /** The accepting half of a link, with an authenticated peer that sends arbitrary messages. */
 export function peerAcceptorTarget(seed: string): FuzzTarget {
-  const corpus = conversations(seed, fc.oneof(hotBodies, coldBodies))
+  const corpus = conversations(seed, anyBodies)
   const hello = dialedBy(0)
   const donors = [packMessages(hello), packMessages(answeredBy(0))]
   const run = (input: Buffer): Verdict => {
@@ -137,11 +131,11 @@ export function peerAcceptorTarget(seed: string): FuzzTarget {
     for (const message of hello) acceptor.onMessage(message)
     mustHold(ready, 'a peer with the secret gets through')
     connection.taken()
-    const joiner = new PieceJoiner()
+    const decoder = new LinkDecoder()
     for (const message of unpackMessages(input)) {
       acceptor.onMessage(message)
       ticks.end()
-      const verdict = checkAnswers(connection, joiner, message)
+      const verdict = checkAnswers(connection, decoder, message)
       if (verdict === 'refused') return verdict
     }
     acceptor.onClose()
@@ -155,19 +149,17 @@ export function peerAcceptorTarget(seed: string): FuzzTarget {
  */
 function checkAnswers(
   connection: RecordedConnection,
-  joiner: PieceJoiner,
+  decoder: LinkDecoder,
   message: Buffer
 ): Verdict {
-  const unknown: number[] = []
-  const decode = () => decodeLinkMessage(joiner.receive(message), (id) => unknown.push(id))
-  const frames = attempt(decode, 'decode error')
+  const frames = attempt(() => decoder.decode(message), 'decode error')
   const { closedBecause } = connection
   mustHold(frames.ok === (closedBecause === null), 'what cannot be read, and that alone, closes')
   if (!frames.ok) {
     mustHold((closedBecause ?? '').length <= closeCharactersMax, 'a reason to close is short')
     return 'refused'
   }
-  const wanted = [...unknown, ...frames.value.map(({ id }) => id)]
+  const wanted = frames.value.map(({ id }) => id)
   for (const answer of connection.taken()) {
     for (const { id, body } of decodeLinkMessage(answer)) {
       mustHold(!isRequest(body), 'requests are answered by responses')
@@ -183,7 +175,7 @@ const requestsInFlight = 6
 
 /** The dialing half of a link, with requests in flight and a peer that sends arbitrary responses. */
 export function peerLinkTarget(seed: string): FuzzTarget {
-  const corpus = conversations(seed, fc.oneof(hotBodies, coldBodies))
+  const corpus = conversations(seed, anyBodies)
   const welcome = answeredBy(0)
   const donors = [packMessages(welcome), packMessages(dialedBy(0))]
   const run = (input: Buffer): Verdict => {
@@ -197,13 +189,10 @@ export function peerLinkTarget(seed: string): FuzzTarget {
       link.request({ kind: 'askSchedule' }, 1000, (outcome) => settled.push(outcome))
     }
     let verdict: Verdict = 'accepted'
-    const joiner = new PieceJoiner()
+    const decoder = new LinkDecoder()
     for (const message of unpackMessages(input)) {
       if (connection.closedBecause !== null) break
-      const { ok } = attempt(
-        () => decodeLinkMessage(joiner.receive(message), () => {}),
-        'decode error'
-      )
+      const { ok } = attempt(() => decoder.decode(message), 'decode error')
       events.onMessage(message)
       mustHold(
         ok === (connection.closedBecause === null),

@@ -8,13 +8,6 @@ import {
   metadataKind,
   validateMetadata
 } from '../../server/cluster/cluster-metadata.ts'
-import { decodeColdBody, encodeColdBody } from '../../server/peers/codec/cold-codec.ts'
-import {
-  decodeLinkMessage,
-  encodeFrame,
-  encodeLinkMessage
-} from '../../server/peers/codec/frame-codec.ts'
-import type { Request, Response } from '../../server/peers/codec/frames.ts'
 import {
   createGreeting,
   decodeHandshake,
@@ -22,22 +15,21 @@ import {
   type HandshakeStep
 } from '../../server/peers/codec/handshake-codec.ts'
 import { clusterId, documents, foundedRing, layoutOf, memberOf } from '../ring/arbitraries.ts'
-import { coldBodies, framesOf, hotBodies } from '../server/peers/codec/bodies.ts'
+import { anyBodies, framesOf } from '../server/peers/codec/bodies.ts'
+import { batchOf, decodeLinkMessage } from '../server/peers/codec/link-messages.ts'
 import { mutateFields } from './field-mutations.ts'
 import { attempt, type FuzzTarget, mustHold, type Verdict } from './fuzz-target.ts'
 import { mostlySmall, sample } from './samples.ts'
 
 /** Messages of frames, with bodies of every kind. */
 export function framesTarget(seed: string): FuzzTarget {
-  const messages = fc.array(framesOf(fc.oneof(hotBodies, coldBodies)), { maxLength: 4 })
-  const corpus = mostlySmall(
-    sample(messages, seed, 300).map((frames) => encodeLinkMessage(frames.map(encodeFrame)))
-  )
+  const messages = fc.array(framesOf(anyBodies), { maxLength: 4 })
+  const corpus = mostlySmall(sample(messages, seed, 300).map(batchOf))
   const run = (input: Buffer): Verdict => {
     const frames = attempt(() => decodeLinkMessage(input), 'decode error')
     if (!frames.ok) return 'refused'
-    const once = encodeLinkMessage(frames.value.map(encodeFrame))
-    const twice = encodeLinkMessage(decodeLinkMessage(once).map(encodeFrame))
+    const once = batchOf(frames.value)
+    const twice = batchOf(decodeLinkMessage(once))
     mustHold(equalBytes(once, twice), 'a round trip preserves frames')
     for (const { body } of frames.value) {
       if (body.kind !== 'failure' || body.code === 'epoch') continue
@@ -46,46 +38,6 @@ export function framesTarget(seed: string): FuzzTarget {
     return 'accepted'
   }
   return { name: 'frames', corpus, donors: corpus, mutate: mutateFields, run }
-}
-
-const kinds = [
-  'inspect',
-  'inspected',
-  'listKeys',
-  'keysListed',
-  'gossip',
-  'gossiped',
-  'peerCheck',
-  'peerCheckReply',
-  'report',
-  'reported'
-] as const
-type ColdKind = (typeof kinds)[number]
-type ColdBody = Extract<Request | Response, { kind: ColdKind }>
-
-function isCold(body: Request | Response): body is ColdBody {
-  return kinds.some((kind) => kind === body.kind)
-}
-
-/** Cold bodies, each decoded as every kind. */
-export function coldBodyTarget(seed: string): FuzzTarget {
-  const bodies = sample(coldBodies, seed, 300).filter(isCold)
-  const corpus = mostlySmall(bodies.map((body) => Buffer.from(encodeColdBody(body))))
-  const run = (input: Buffer): Verdict => {
-    let verdict: Verdict = 'refused'
-    for (const kind of kinds) {
-      const body = attempt(() => decodeColdBody(kind, input), 'decode error')
-      if (!body.ok) continue
-      verdict = 'accepted'
-      mustHold(body.value.kind === kind && isCold(body.value), 'a body is of the kind asked for')
-      const once = encodeColdBody(body.value)
-      const again = decodeColdBody(kind, once)
-      mustHold(isCold(again), 'a body is of the kind asked for')
-      mustHold(equalBytes(once, encodeColdBody(again)), 'a round trip preserves a body')
-    }
-    return verdict
-  }
-  return { name: 'cold-body', corpus, donors: corpus, mutate: mutateFields, run }
 }
 
 const bytes = fc.uint8Array({ maxLength: 40 })

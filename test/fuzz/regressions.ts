@@ -1,6 +1,10 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { ByteWriter } from '../../core/bytes.ts'
-import { ClusterMetadataSchema, LinkMessageSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import {
+  ClusterMetadataSchema,
+  FrameSchema,
+  LinkMessageSchema
+} from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { encodeRequest } from '../../repair/anti-entropy/messages.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
 import { createGreeting, encodeHandshake } from '../../server/peers/codec/handshake-codec.ts'
@@ -88,7 +92,8 @@ function memberWithState(state: string): Buffer {
 
 function failureWith(code: string): Buffer {
   const frame = { id: 1n, body: { case: 'failure' as const, value: { code } } }
-  return Buffer.from(toBinary(LinkMessageSchema, create(LinkMessageSchema, { frames: [frame] })))
+  const frames = [toBinary(FrameSchema, create(FrameSchema, frame))]
+  return Buffer.from(toBinary(LinkMessageSchema, create(LinkMessageSchema, { frames })))
 }
 
 function closeOf(partitions: number): Buffer {

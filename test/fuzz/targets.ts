@@ -2,7 +2,7 @@ import { antiEntropyRequestTarget, antiEntropyResponseTarget } from './anti-entr
 import type { FuzzTarget } from './fuzz-target.ts'
 import { acceptorHandshakeTarget, dialerHandshakeTarget } from './handshake-targets.ts'
 import { peerAcceptorTarget, peerLinkTarget } from './link-targets.ts'
-import { coldBodyTarget, framesTarget, handshakeTarget, metadataTarget } from './proto-targets.ts'
+import { framesTarget, handshakeTarget, metadataTarget } from './proto-targets.ts'
 import { redisRequestTarget } from './redis-targets.ts'
 import {
   identityTarget,
@@ -28,7 +28,6 @@ export const targets: Readonly<Record<string, (seed: string) => FuzzTarget>> = {
   identity: identityTarget,
   'object-key': objectKeyTarget,
   frames: framesTarget,
-  'cold-body': coldBodyTarget,
   metadata: metadataTarget,
   handshake: handshakeTarget,
   'acceptor-handshake': acceptorHandshakeTarget,

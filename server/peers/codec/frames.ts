@@ -1,7 +1,6 @@
 import type { ErrorCode } from '../../../core/errors.ts'
 import type { Plain } from '../../../core/protobuf.ts'
 import type * as schema from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import type { RequestFrame, ResponseFrame } from '../../../repair/anti-entropy/messages.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import type { FullDisk } from '../../process/disk-watch.ts'
@@ -27,7 +26,7 @@ export function isRequest(body: Request | Response): body is Request {
   return Object.hasOwn(requestTable, body.kind)
 }
 
-/** The fields that a codec converts. All other fields have the types of the generated code. */
+/** The fields that body-mapping.ts converts. All other fields have the types of the generated code. */
 interface Converted {
   ping: { fullDisk: FullDisk | null }
   pong: { fullDisk: FullDisk | null }
@@ -48,12 +47,10 @@ type Fields<Kind> = Kind extends keyof Converted
   ? Readonly<Converted[Kind]> & Omit<Generated<Kind>, keyof Converted[Kind]>
   : Generated<Kind>
 
-/** The body of one kind. Anti-entropy decodes its own messages. */
-export type Body<Kind extends BodyKind> = Kind extends 'antiEntropy'
-  ? RequestFrame
-  : Kind extends 'antiEntropyReply'
-    ? ResponseFrame
-    : { readonly kind: Kind } & Fields<Kind>
+/** The body of one kind, or the union of the bodies of several kinds. */
+export type Body<Kind extends BodyKind> = Kind extends unknown
+  ? { readonly kind: Kind } & Fields<Kind>
+  : never
 
 export type Ping = Body<'ping'>
 export type Pong = Body<'pong'>

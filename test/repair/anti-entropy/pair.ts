@@ -18,11 +18,8 @@ import {
 } from '../../../repair/anti-entropy/responder/responder.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { SessionReplica } from '../../../repair/anti-entropy/session-replica.ts'
-import {
-  decodeLinkMessage,
-  encodeFrame,
-  encodeLinkMessage
-} from '../../../server/peers/codec/frame-codec.ts'
+import { decodeFrame, encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
+import { encodeBatch } from '../../../server/peers/codec/link-codec.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
 import { tableName } from './memory-replica.ts'
@@ -254,11 +251,9 @@ export class Pair {
     arrive: (body: Body) => void
   ): void {
     const frame = encodeFrame({ id: 100, epoch: 'e'.repeat(32), body })
-    const message = encodeLinkMessage([frame])
-    if (counted) this.bytes += message.length
+    if (counted) this.bytes += encodeBatch([frame]).length + frame.attachment.length
     const deliver = () => {
-      const [decoded] = decodeLinkMessage(message)
-      const found = decoded?.body
+      const found = decodeFrame(frame.message, frame.attachment).body
       if (
         found?.kind === 'antiEntropy' ||
         found?.kind === 'antiEntropyReply' ||

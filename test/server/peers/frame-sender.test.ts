@@ -3,19 +3,20 @@ import { randomBytes } from 'node:crypto'
 import { test } from 'node:test'
 import { create, toBinary } from '@bufbuild/protobuf'
 import { DecodeError } from '../../../core/errors.ts'
-import { batchBytesMax } from '../../../core/limits.ts'
+import { linkPayloadBytesMax } from '../../../core/limits.ts'
 import type { Connection, Timers } from '../../../core/ports.ts'
 import { LinkMessageSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import { decodeLinkMessage, encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
+import { encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
 import type { Frame } from '../../../server/peers/codec/frames.ts'
-import { PieceJoiner, piecesOf } from '../../../server/peers/codec/pieces.ts'
+import { encodePieces, LinkDecoder } from '../../../server/peers/codec/link-codec.ts'
 import { FrameSender } from '../../../server/peers/frame-sender.ts'
+import { decodeLinkMessage } from './codec/link-messages.ts'
 
 const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTick: (callback) => callback() }
 
 /** A link whose connection is full after every message. */
 function slowLink(awaited: ReadonlySet<number>) {
-  const joiner = new PieceJoiner()
+  const decoder = new LinkDecoder()
   const received: Frame[] = []
   const lengths: number[] = []
   const connection: Connection = {
@@ -23,7 +24,7 @@ function slowLink(awaited: ReadonlySet<number>) {
     remote: 'peer',
     send: (message) => {
       lengths.push(message.length)
-      received.push(...decodeLinkMessage(joiner.receive(message)))
+      received.push(...decodeLinkMessage(message, decoder))
       return false
     },
     close: () => {}
@@ -59,26 +60,43 @@ test('expired requests are dropped when the connection drains, even between two 
   assert.ok(!sender.isOverfull)
 })
 
-test('a large value leaves in small messages, and arrives whole', () => {
-  const { sender, received, lengths, drain } = slowLink(new Set([1]))
-  const frame = { id: 1, epoch: 'e', body: replicate(randomBytes(1_000_000)) }
-  sender.send(encodeFrame(frame))
-  drain()
-  assert.deepEqual(received, [frame])
-  assert.ok(lengths.every((length) => length < batchBytesMax + 100))
+test('a large frame leaves in small messages and arrives whole, with or without an attachment', () => {
+  const large = randomBytes(1_000_000)
+  const bodies = [
+    replicate(large),
+    replicate(large.subarray(0, linkPayloadBytesMax)),
+    { kind: 'antiEntropy', payload: large },
+    { kind: 'notify', paths: [large, large] }
+  ] as const
+  for (const body of bodies) {
+    const { sender, received, lengths, drain } = slowLink(new Set([1]))
+    const frame = { id: 1, epoch: 'e', body }
+    sender.send(encodeFrame(frame))
+    drain()
+    assert.deepEqual(received, [frame])
+    assert.ok(lengths.every((length) => length < linkPayloadBytesMax + 100))
+  }
+})
+
+test('the frames for several replicas share a large value', () => {
+  const body = replicate(Buffer.alloc(1_000_000))
+  const frame = encodeFrame({ id: 1, epoch: 'e', body })
+  assert.equal(frame.attachment, body.object)
+  assert.ok(frame.message.length < 100)
 })
 
 test('a frame that lacks a piece is dropped, and a piece outside its message is refused', () => {
   const frame = encodeFrame({ id: 1, epoch: '', body: replicate(randomBytes(1_000_000)) })
-  const joiner = new PieceJoiner()
-  const pieces = [...piecesOf(frame)].toSpliced(2, 1)
-  assert.ok(pieces.every((piece) => joiner.receive(piece).length === 0))
+  const decoder = new LinkDecoder()
+  const pieces = [...encodePieces(frame)].toSpliced(2, 1)
+  assert.ok(pieces.every((piece) => decoder.decode(piece).length === 0))
   for (const piece of [
     { totalBytes: 2 ** 31 },
+    { totalBytes: 4, attachmentBytes: 5, data: Buffer.alloc(4) },
     { totalBytes: 4, offset: 2, data: Buffer.alloc(3) }
   ]) {
     const message = toBinary(LinkMessageSchema, create(LinkMessageSchema, { piece }))
-    assert.throws(() => joiner.receive(message), DecodeError)
+    assert.throws(() => decoder.decode(message), DecodeError)
   }
 })
 

@@ -1,17 +1,16 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
+import { create, toBinary } from '@bufbuild/protobuf'
 import { linkRequestsInFlightMax } from '../../../core/limits.ts'
 import type { Connection, Timers } from '../../../core/ports.ts'
-import {
-  decodeLinkMessage,
-  encodeFrame,
-  encodeLinkMessage
-} from '../../../server/peers/codec/frame-codec.ts'
+import { FrameSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
 import type { Frame, Request, Response } from '../../../server/peers/codec/frames.ts'
-import { PieceJoiner } from '../../../server/peers/codec/pieces.ts'
+import { encodeBatch, LinkDecoder } from '../../../server/peers/codec/link-codec.ts'
 import { PeerAcceptor } from '../../../server/peers/peer-acceptor.ts'
 import { acceptorOptions, dialedBy } from '../../fuzz/handshake-targets.ts'
 import { ampleMemory } from '../../support/request-memory.ts'
+import { decodeLinkMessage } from './codec/link-messages.ts'
 
 const timers: Timers = { set: () => ({}), clear: () => {}, atEndOfTick: (callback) => callback() }
 const nothing = new Uint8Array()
@@ -32,7 +31,7 @@ class Stalled implements Connection {
   readonly responses: Frame[] = []
   closedBecause: string | null = null
   handled = 0
-  readonly #joiner = new PieceJoiner()
+  readonly #decoder = new LinkDecoder()
   #takes = true
   #nextId = 1
   readonly #acceptor: PeerAcceptor
@@ -66,7 +65,7 @@ class Stalled implements Connection {
   }
 
   send(message: Uint8Array): boolean {
-    if (this.#nextId > 1) this.responses.push(...decodeLinkMessage(this.#joiner.receive(message)))
+    if (this.#nextId > 1) this.responses.push(...decodeLinkMessage(message, this.#decoder))
     return this.#takes
   }
 
@@ -77,23 +76,22 @@ class Stalled implements Connection {
   ask(times: number): void {
     for (let i = 0; i < times && this.closedBecause === null; i++) {
       const frame = encodeFrame({ id: this.#nextId++, epoch: '0123456789abcdef', body: request })
-      this.#acceptor.onMessage(encodeLinkMessage([frame]))
+      this.#acceptor.onMessage(encodeBatch([frame]))
     }
   }
 
   askWith(body: Request | Response): void {
-    this.#acceptor.onMessage(
-      encodeLinkMessage([encodeFrame({ id: this.#nextId++, epoch: '', body })])
-    )
+    this.#acceptor.onMessage(encodeBatch([encodeFrame({ id: this.#nextId++, epoch: '', body })]))
   }
 
   /** Sends an unknown request between two known ones. */
   askForNews(): void {
     const known = () => encodeFrame({ id: this.#nextId++, epoch: '', body: request })
     const [before, added, after] = [known(), known(), known()]
-    // This field number needs one more byte.
-    const unknown = { ...added, field: 1000, bytes: added.bytes + 1 }
-    this.#acceptor.onMessage(encodeLinkMessage([before, unknown, after]))
+    // The decoder skips an unknown body, which leaves a frame without one.
+    const message = toBinary(FrameSchema, create(FrameSchema, { id: BigInt(added.id) }))
+    const unknown = { ...added, message }
+    this.#acceptor.onMessage(encodeBatch([before, unknown, after]))
   }
 
   takeAll(): void {

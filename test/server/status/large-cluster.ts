@@ -1,8 +1,4 @@
-import {
-  decodeLinkMessage,
-  encodeFrame,
-  encodeLinkMessage
-} from '../../../server/peers/codec/frame-codec.ts'
+import { decodeFrame, encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
 import type { OverviewRequest, Request, Response } from '../../../server/peers/codec/frames.ts'
 import {
   systemClock as clock,
@@ -26,9 +22,9 @@ export function largeCluster(size: number, down: readonly string[] = []) {
   const running = ring.memberIds.filter((id) => !down.includes(id))
   const traffic = { requests: 0, bytes: 0 }
   const overWire = <Body extends Request | Response>(body: Body) => {
-    const message = encodeLinkMessage([encodeFrame({ id: 1, epoch: ring.epoch, body })])
-    traffic.bytes += message.length
-    return decodeLinkMessage(message)[0]?.body as Body
+    const frame = encodeFrame({ id: 1, epoch: ring.epoch, body })
+    traffic.bytes += frame.bytes
+    return decodeFrame(frame.message, frame.attachment).body as Body
   }
   const ask = async (peer: string, request: Request) => {
     if (down.includes(peer)) return null

@@ -1,4 +1,5 @@
 import { AnnealError } from '../../../core/errors.ts'
+import { linkMessageBytesMax } from '../../../core/limits.ts'
 import type {
   Acceptor,
   Channel,
@@ -86,7 +87,7 @@ export class SimNetwork implements EndpointNetwork {
     this.time = options.time
     this.#random = options.random.fork('network')
     this.#topology = new SimTopology(this.#random, options.latency ?? { minMs: 0.2, maxMs: 3 })
-    this.messageBytesMax = options.messageBytesMax ?? 256 * 1024 * 1024
+    this.messageBytesMax = options.messageBytesMax ?? linkMessageBytesMax
     this.sendWindowBytes = options.sendWindowBytes ?? 1024 * 1024
     this.#connectTimeoutMs = options.connectTimeoutMs ?? 5000
     this.#keepaliveMs = options.keepaliveMs ?? 10_000

@@ -1,7 +1,5 @@
-import type { MessageInitShape } from '@bufbuild/protobuf'
 import fc from 'fast-check'
 import { type ErrorCode, errorCodes } from '../../../../core/errors.ts'
-import type { FrameSchema } from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import type { Frame, Request, Response } from '../../../../server/peers/codec/frames.ts'
 
 const bytes = fc.oneof(
@@ -30,7 +28,7 @@ const kind = <Kind extends string>(name: Kind) => fc.constant(name)
 const failureCodes = fc.constantFrom<ErrorCode | 'epoch'>('epoch', ...errorCodes)
 
 /** The bodies of reads and writes. */
-export const hotBodies: fc.Arbitrary<Request | Response> = fc.oneof(
+const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record(
     {
       kind: kind('propose'),
@@ -221,7 +219,7 @@ const tablePage = {
 }
 
 /** The other bodies. */
-export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
+const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   fc.record({ kind: kind('ping'), ...heartbeat, alert: bool }, plain),
   fc.record(
     {
@@ -362,68 +360,10 @@ export const coldBodies: fc.Arbitrary<Request | Response> = fc.oneof(
   )
 )
 
+export const anyBodies = fc.oneof(dataBodies, controlBodies)
+
 export const framesOf = (bodies: fc.Arbitrary<Request | Response>): fc.Arbitrary<Frame> =>
   fc.record({ id: uint64, epoch: text, body: bodies }, plain)
-
-/** Converts a frame of `hotBodies` to the input of the generated code. */
-export function toGenerated({ id, epoch, body }: Frame): MessageInitShape<typeof FrameSchema> {
-  return { id: BigInt(id), epoch, body: bodyToGenerated(body) }
-}
-
-function bodyToGenerated(
-  body: Request | Response
-): NonNullable<MessageInitShape<typeof FrameSchema>['body']> {
-  switch (body.kind) {
-    case 'read':
-      return { case: 'read', value: body }
-    case 'readReply':
-      return { case: 'readReply', value: body }
-    case 'replicate':
-      return { case: 'replicate', value: body }
-    case 'relay':
-      return { case: 'relay', value: { ...body, receivers: [...body.receivers] } }
-    case 'relayed':
-      return { case: 'relayed', value: body }
-    case 'storeHint':
-      return { case: 'storeHint', value: body }
-    case 'acknowledged':
-      return { case: 'acknowledged', value: body }
-    case 'coordinate': {
-      const contentOf = (content: Pick<typeof body, 'meta' | 'expiresAtMs'>) => ({
-        meta: content.meta.map(([name, value]) => ({ name, value })),
-        expiresAtMs: BigInt(content.expiresAtMs)
-      })
-      const siblings = body.siblings.map((sibling) => ({ ...sibling, ...contentOf(sibling) }))
-      const times = {
-        ttlMs: BigInt(body.ttlMs),
-        notAfterMs: BigInt(body.notAfterMs)
-      }
-      return { case: 'coordinate', value: { ...body, ...times, ...contentOf(body), siblings } }
-    }
-    case 'coordinated':
-      return {
-        case: 'coordinated',
-        value: {
-          ...body,
-          expiresAtMs: BigInt(body.expiresAtMs)
-        }
-      }
-    case 'failure':
-      return { case: 'failure', value: body }
-    case 'propose':
-      return { case: body.kind, value: body }
-    case 'proposed':
-      return { case: body.kind, value: body }
-    case 'readAccepted':
-      return { case: body.kind, value: body }
-    case 'accept':
-      return { case: body.kind, value: body }
-    case 'vote':
-      return { case: body.kind, value: body }
-    default:
-      throw new Error(`${body.kind} is no body of the hot path`)
-  }
-}
 
 /** Normalizes a value for comparison: bytes become hex, and the library's `$` fields are dropped. */
 export function comparable(value: unknown): unknown {

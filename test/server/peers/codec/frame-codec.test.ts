@@ -1,22 +1,18 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
-import { create, equals, fromBinary, toBinary } from '@bufbuild/protobuf'
+import { create, fromBinary, toBinary } from '@bufbuild/protobuf'
 import fc from 'fast-check'
 import { ByteWriter, toHex } from '../../../../core/bytes.ts'
 import { DecodeError } from '../../../../core/errors.ts'
 import { FrameSchema, LinkMessageSchema } from '../../../../proto/gen/anneal/peer/v1/peer_pb.ts'
-import {
-  decodeLinkMessage,
-  encodeFrame,
-  encodeLinkMessage
-} from '../../../../server/peers/codec/frame-codec.ts'
+import { encodeFrame } from '../../../../server/peers/codec/frame-codec.ts'
 import type { Frame } from '../../../../server/peers/codec/frames.ts'
 import { lawRuns } from '../../../core/law-runs.ts'
 import { mutate, mutations } from '../../../storage/mutated-bytes.ts'
-import { coldBodies, comparable, framesOf, hotBodies, toGenerated } from './bodies.ts'
+import { anyBodies, comparable, framesOf } from './bodies.ts'
+import { batchOf, decodeLinkMessage } from './link-messages.ts'
 
-const hotFrames = framesOf(hotBodies)
-const anyFrames = framesOf(fc.oneof(hotBodies, coldBodies))
+const anyFrames = framesOf(anyBodies)
 
 /** Wraps any bytes as the only frame of a message. */
 function messageOf(frame: Uint8Array): Buffer {
@@ -27,9 +23,7 @@ function messageOf(frame: Uint8Array): Buffer {
 }
 
 function bytesOf(frame: Frame): Buffer {
-  const encoded = encodeFrame(frame)
-  const message = encodeLinkMessage([encoded])
-  return message.subarray(message.length - encoded.bytes)
+  return Buffer.from(encodeFrame(frame).message)
 }
 
 function decodeOne(frame: Uint8Array): Frame {
@@ -39,57 +33,10 @@ function decodeOne(frame: Uint8Array): Frame {
   return decoded
 }
 
-describe('the hand-written codec', () => {
-  test('writes the same bytes as the generated code', () => {
-    fc.assert(
-      fc.property(fc.array(hotFrames, { maxLength: 4 }), (frames) => {
-        const generated = create(LinkMessageSchema, { frames: frames.map(toGenerated) })
-        const message = encodeLinkMessage(frames.map(encodeFrame))
-        assert.equal(toHex(message), toHex(toBinary(LinkMessageSchema, generated)))
-      }),
-      lawRuns(1000)
-    )
-  })
-
-  test('reports the length of a frame, and shares the bytes of a repeated body', () => {
-    fc.assert(
-      fc.property(hotFrames, fc.nat(), (frame, id) => {
-        const other = { ...frame, id, epoch: `${frame.epoch}+` }
-        const [one, two] = [encodeFrame(frame), encodeFrame(other)]
-        assert.equal(one.body, two.body)
-        assert.equal(encodeLinkMessage([one]).length, messageOf(new Uint8Array(one.bytes)).length)
-        assert.equal(encodeLinkMessage([two]).length, messageOf(new Uint8Array(two.bytes)).length)
-        assert.deepEqual(comparable(decodeOne(bytesOf(other))), comparable(other))
-      }),
-      lawRuns(500)
-    )
-  })
-
-  test('writes frames that the generated code reads', () => {
-    fc.assert(
-      fc.property(hotFrames, (frame) => {
-        const read = fromBinary(FrameSchema, bytesOf(frame))
-        assert.ok(equals(FrameSchema, read, create(FrameSchema, toGenerated(frame))))
-      }),
-      lawRuns(500)
-    )
-  })
-
-  test('reads frames that the generated code writes', () => {
-    fc.assert(
-      fc.property(hotFrames, (frame) => {
-        const generated = toBinary(FrameSchema, create(FrameSchema, toGenerated(frame)))
-        assert.deepEqual(comparable(decodeOne(generated)), comparable(frame))
-      }),
-      lawRuns(500)
-    )
-  })
-})
-
 test('a batch of frames survives a round trip in order', () => {
   fc.assert(
     fc.property(fc.array(anyFrames, { maxLength: 6 }), (frames) => {
-      const message = encodeLinkMessage(frames.map(encodeFrame))
+      const message = batchOf(frames)
       assert.deepEqual(comparable(decodeLinkMessage(message)), comparable(frames))
       assert.equal(fromBinary(LinkMessageSchema, message).frames.length, frames.length)
     }),
@@ -126,7 +73,7 @@ describe('unknown fields', () => {
 
   test('are skipped in a body', () => {
     fc.assert(
-      fc.property(hotFrames, unknown, (frame, field) => {
+      fc.property(anyFrames, unknown, (frame, field) => {
         const { id, epoch } = frame
         const body = bodyBytes(frame)
         const extended = new ByteWriter()
@@ -189,7 +136,7 @@ describe('malformed messages', () => {
   test('throw only DecodeError if they are mutated', () => {
     fc.assert(
       fc.property(anyFrames, mutations, (frame, spoil) => {
-        decodesOrRefuses(mutate(encodeLinkMessage([encodeFrame(frame)]), spoil))
+        decodesOrRefuses(mutate(batchOf([frame]), spoil))
         decodesOrRefuses(messageOf(mutate(bytesOf(frame), spoil)))
       }),
       lawRuns(3000)
@@ -215,15 +162,27 @@ describe('malformed messages', () => {
     assert.throws(() => decodeOne(empty), DecodeError)
   })
 
-  test('text that is not UTF-8 is refused, as the generated code refuses it', () => {
+  test('text that is not UTF-8 is refused', () => {
     const valid = bytesOf({
       id: 1,
       epoch: '',
       body: { kind: 'acknowledged', quarantined: new Uint8Array() }
     })
     const frame = Buffer.concat([valid, Buffer.of(18, 2, 0xc3, 0x28)])
-    assert.throws(() => fromBinary(FrameSchema, frame))
     assert.throws(() => decodeOne(frame), DecodeError)
+  })
+
+  test('a clock out of range is refused', () => {
+    for (const clockMs of [Number.POSITIVE_INFINITY, Number.NaN, 1e300, -1]) {
+      const frame = create(FrameSchema, { body: { case: 'pong', value: { clockMs } } })
+      assert.throws(() => decodeOne(toBinary(FrameSchema, frame)), DecodeError, String(clockMs))
+    }
+  })
+
+  test('an integer above 2^53 is refused', () => {
+    const value = { ttlMs: 2n ** 53n }
+    const frame = create(FrameSchema, { body: { case: 'coordinate', value } })
+    assert.throws(() => decodeOne(toBinary(FrameSchema, frame)), DecodeError)
   })
 
   test('an unknown failure code becomes an internal error', () => {
@@ -249,17 +208,15 @@ describe('lists in a message have a limit', () => {
   const { coordinate, relay, read } = FrameSchema.field
   const messages = {
     frames: repeated(field(1, field(read.number))),
-    bodies: messageOf(repeated(field(read.number))),
+    read: messageOf(repeated(field(read.number))),
     receivers: messageOf(field(relay.number, repeated(field(5)))),
-    'meta entries': messageOf(field(coordinate.number, repeated(field(6)))),
-    siblings: messageOf(field(coordinate.number, repeated(field(91))))
+    meta: messageOf(field(coordinate.number, repeated(field(6)))),
+    siblings: messageOf(field(coordinate.number, repeated(field(91)))),
+    'a value': messageOf(field(coordinate.number, field(91, repeated(field(3)).subarray(0, 66))))
   }
   for (const [what, message] of Object.entries(messages)) {
-    test(`too many ${what} are refused`, () => {
-      assert.throws(
-        () => decodeLinkMessage(message),
-        new RegExp(`(more than \\d+|several) ${what}`)
-      )
+    test(`too many entries are refused: ${what}`, () => {
+      assert.throws(() => decodeLinkMessage(message), new RegExp(`${what} has more than \\d+`))
     })
   }
 })

@@ -3,7 +3,7 @@ import { describe, test } from 'node:test'
 import fc from 'fast-check'
 import { toHex } from '../../../../core/bytes.ts'
 import { DecodeError } from '../../../../core/errors.ts'
-import { encodeFrame, encodeLinkMessage } from '../../../../server/peers/codec/frame-codec.ts'
+import { encodeFrame } from '../../../../server/peers/codec/frame-codec.ts'
 import {
   createGreeting,
   decodeHandshake,
@@ -12,6 +12,7 @@ import {
   type Greeting,
   type HandshakeStep
 } from '../../../../server/peers/codec/handshake-codec.ts'
+import { encodeBatch } from '../../../../server/peers/codec/link-codec.ts'
 import { lawRuns } from '../../../core/law-runs.ts'
 import { mutate, mutations } from '../../../storage/mutated-bytes.ts'
 import { comparable } from './bodies.ts'
@@ -113,7 +114,7 @@ describe('a handshake', () => {
       epoch: 'e',
       body: { kind: 'acknowledged', quarantined: new Uint8Array() }
     })
-    assert.throws(() => decodeHandshake(encodeLinkMessage([frame])), DecodeError)
+    assert.throws(() => decodeHandshake(encodeBatch([frame])), DecodeError)
     assert.throws(() => decodeHandshake(Buffer.alloc(0)), DecodeError)
   })
 })

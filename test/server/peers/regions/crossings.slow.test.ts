@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { decodeLinkMessage } from '../../../../server/peers/codec/frame-codec.ts'
+import { decodeLinkMessage } from '../codec/link-messages.ts'
 import { FarCluster, roundTripMs } from './far-cluster.ts'
 
 const eu = ['n1', 'n2', 'n3']

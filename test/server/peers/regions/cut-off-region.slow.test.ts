@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
 import { toHex } from '../../../../core/bytes.ts'
-import { decodeLinkMessage } from '../../../../server/peers/codec/frame-codec.ts'
 import { atOnce } from '../../../sim/world/sim-disk.ts'
+import { decodeLinkMessage } from '../codec/link-messages.ts'
 import { FarCluster } from './far-cluster.ts'
 
 const regions = ['eu', 'us', 'ap']

@@ -4,8 +4,6 @@
 
 import type { GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
-import type { AntiEntropyRequest, AntiEntropyResponse } from "./anti_entropy_pb.ts";
-import { file_anneal_peer_v1_anti_entropy } from "./anti_entropy_pb.ts";
 import type { AskSchedule, HintsListed, LeavesRead, LeavesSummed, ListHints, ReadLeaves, ScheduleState, SumLeaves } from "./backup_pb.ts";
 import { file_anneal_peer_v1_backup } from "./backup_pb.ts";
 import type { Accept, AcceptLoss, AskBallots, Ballots, Prepare, Propose, Proposed, ReadAccepted, RedisState, RedisStateReply, Resign, Vote } from "./consistent_pb.ts";
@@ -20,16 +18,20 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKcAQoLTGlua01lc3NhZ2USJQoGZnJhbWVzGAEgAygLMhUuYW5uZWFsLnBlZXIudjEuRnJhbWUSLAoJaGFuZHNoYWtlGAIgASgLMhkuYW5uZWFsLnBlZXIudjEuSGFuZHNoYWtlEiQKBXBpZWNlGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUGllY2USEgoKY29tcHJlc3NlZBgyIAEoDCI6CgVQaWVjZRITCgt0b3RhbF9ieXRlcxgBIAEoDRIOCgZvZmZzZXQYAiABKA0SDAoEZGF0YRgDIAEoDCLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIpECCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJIskYCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIUCgt0cmFjZXBhcmVudBjIASABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIkCgRyZWFkGAQgASgLMhQuYW5uZWFsLnBlZXIudjEuUmVhZEgAEi4KCXJlcGxpY2F0ZRgFIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0ZUgAEjAKCmNvb3JkaW5hdGUYBiABKAsyGi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlSAASKgoHaW5zcGVjdBgHIAEoCzIXLmFubmVhbC5wZWVyLnYxLkluc3BlY3RIABItCglsaXN0X2tleXMYCCABKAsyGC5hbm5lYWwucGVlci52MS5MaXN0S2V5c0gAEigKBmdvc3NpcBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkdvc3NpcEgAEi8KCnN0b3JlX2hpbnQYCyABKAsyGS5hbm5lYWwucGVlci52MS5TdG9yZUhpbnRIABI2CgpwZWVyX2NoZWNrGAwgASgLMiAuYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVxdWVzdEgAEigKBnJlcG9ydBgNIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlcG9ydEgAEjoKDGFudGlfZW50cm9weRgQIAEoCzIiLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVxdWVzdEgAEjMKDGFza19wcm9ncmVzcxgRIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1Byb2dyZXNzSAASNwoOY29tcGFyZV9sZWF2ZXMYEiABKAsyHS5hbm5lYWwucGVlci52MS5Db21wYXJlTGVhdmVzSAASJAoEaW5pdBgTIAEoCzIULmFubmVhbC5wZWVyLnYxLkluaXRIABIkCgRwb25nGBQgASgLMhQuYW5uZWFsLnBlZXIudjEuUG9uZ0gAEi8KCnJlYWRfcmVwbHkYFSABKAsyGS5hbm5lYWwucGVlci52MS5SZWFkUmVwbHlIABI0CgxhY2tub3dsZWRnZWQYFiABKAsyHC5hbm5lYWwucGVlci52MS5BY2tub3dsZWRnZWRIABIyCgtjb29yZGluYXRlZBgXIAEoCzIbLmFubmVhbC5wZWVyLnYxLkNvb3JkaW5hdGVkSAASLgoJaW5zcGVjdGVkGBggASgLMhkuYW5uZWFsLnBlZXIudjEuSW5zcGVjdGVkSAASMQoLa2V5c19saXN0ZWQYGSABKAsyGi5hbm5lYWwucGVlci52MS5LZXlzTGlzdGVkSAASLAoIZ29zc2lwZWQYGiABKAsyGC5hbm5lYWwucGVlci52MS5Hb3NzaXBlZEgAEjoKEHBlZXJfY2hlY2tfcmVwbHkYHCABKAsyHi5hbm5lYWwucGVlci52MS5QZWVyQ2hlY2tSZXBseUgAEiwKCHJlcG9ydGVkGB0gASgLMhguYW5uZWFsLnBlZXIudjEuUmVwb3J0ZWRIABIqCgdmYWlsdXJlGB4gASgLMhcuYW5uZWFsLnBlZXIudjEuRmFpbHVyZUgAEkEKEmFudGlfZW50cm9weV9yZXBseRghIAEoCzIjLmFubmVhbC5wZWVyLnYxLkFudGlFbnRyb3B5UmVzcG9uc2VIABIsCghwcm9ncmVzcxgiIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb2dyZXNzSAASOQoPbGVhdmVzX2NvbXBhcmVkGCMgASgLMh4uYW5uZWFsLnBlZXIudjEuTGVhdmVzQ29tcGFyZWRIABIvCgphc2tfc3RhdHVzGGQgASgLMhkuYW5uZWFsLnBlZXIudjEuQXNrU3RhdHVzSAASMQoLbm9kZV9zdGF0dXMYZSABKAsyGi5hbm5lYWwucGVlci52MS5Ob2RlU3RhdHVzSAASKwoIYXNrX2xvYWQYaCABKAsyFy5hbm5lYWwucGVlci52MS5Bc2tMb2FkSAASJAoEbG9hZBhpIAEoCzIULmFubmVhbC5wZWVyLnYxLkxvYWRIABI1Cg1jb3VudF9idWNrZXRzGGogASgLMhwuYW5uZWFsLnBlZXIudjEuQ291bnRCdWNrZXRzSAASOQoPYnVja2V0c19jb3VudGVkGGsgASgLMh4uYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWRIABIiCgNhY3QYbCABKAsyEy5hbm5lYWwucGVlci52MS5BY3RIABImCgVhY3RlZBhtIAEoCzIVLmFubmVhbC5wZWVyLnYxLkFjdGVkSAASKgoHcmVzZXJ2ZRg8IAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlc2VydmVIABImCgVyZWxheRgyIAEoCzIVLmFubmVhbC5wZWVyLnYxLlJlbGF5SAASKgoHcmVsYXllZBgzIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRIABIvCgpzdW1fbGVhdmVzGFAgASgLMhkuYW5uZWFsLnBlZXIudjEuU3VtTGVhdmVzSAASMQoLcmVhZF9sZWF2ZXMYUSABKAsyGi5hbm5lYWwucGVlci52MS5SZWFkTGVhdmVzSAASLwoKbGlzdF9oaW50cxhSIAEoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RIaW50c0gAEjMKDGFza19zY2hlZHVsZRhTIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1NjaGVkdWxlSAASNQoNbGVhdmVzX3N1bW1lZBhUIAEoCzIcLmFubmVhbC5wZWVyLnYxLkxlYXZlc1N1bW1lZEgAEjEKC2xlYXZlc19yZWFkGFUgASgLMhouYW5uZWFsLnBlZXIudjEuTGVhdmVzUmVhZEgAEjMKDGhpbnRzX2xpc3RlZBhWIAEoCzIbLmFubmVhbC5wZWVyLnYxLkhpbnRzTGlzdGVkSAASNwoOc2NoZWR1bGVfc3RhdGUYVyABKAsyHS5hbm5lYWwucGVlci52MS5TY2hlZHVsZVN0YXRlSAASLgoJc3Vic2NyaWJlGHggASgLMhkuYW5uZWFsLnBlZXIudjEuU3Vic2NyaWJlSAASMAoKc3Vic2NyaWJlZBh5IAEoCzIaLmFubmVhbC5wZWVyLnYxLlN1YnNjcmliZWRIABIoCgZub3RpZnkYeiABKAsyFi5hbm5lYWwucGVlci52MS5Ob3RpZnlIABI3Cg5jaGVja19ib29rbWFyaxh7IAEoCzIdLmFubmVhbC5wZWVyLnYxLkNoZWNrQm9va21hcmtIABI7ChBib29rbWFya19jaGVja2VkGHwgASgLMh8uYW5uZWFsLnBlZXIudjEuQm9va21hcmtDaGVja2VkSAASKQoGcmVzaWduGIwBIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlc2lnbkgAEisKB3ByZXBhcmUYjQEgASgLMhcuYW5uZWFsLnBlZXIudjEuUHJlcGFyZUgAEjYKDXJlYWRfYWNjZXB0ZWQYjgEgASgLMhwuYW5uZWFsLnBlZXIudjEuUmVhZEFjY2VwdGVkSAASKQoGYWNjZXB0GI8BIAEoCzIWLmFubmVhbC5wZWVyLnYxLkFjY2VwdEgAEiUKBHZvdGUYkAEgASgLMhQuYW5uZWFsLnBlZXIudjEuVm90ZUgAEisKB3Byb3Bvc2UYkQEgASgLMhcuYW5uZWFsLnBlZXIudjEuUHJvcG9zZUgAEi0KCHByb3Bvc2VkGJIBIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb3Bvc2VkSAASMgoLYXNrX2JhbGxvdHMYkwEgASgLMhouYW5uZWFsLnBlZXIudjEuQXNrQmFsbG90c0gAEisKB2JhbGxvdHMYlAEgASgLMhcuYW5uZWFsLnBlZXIudjEuQmFsbG90c0gAEjIKC2FjY2VwdF9sb3NzGJsBIAEoCzIaLmFubmVhbC5wZWVyLnYxLkFjY2VwdExvc3NIABIyCgtyZWRpc19zdGF0ZRigASABKAsyGi5hbm5lYWwucGVlci52MS5SZWRpc1N0YXRlSAASPQoRcmVkaXNfc3RhdGVfcmVwbHkYoQEgASgLMh8uYW5uZWFsLnBlZXIudjEuUmVkaXNTdGF0ZVJlcGx5SABCBgoEYm9keSK8AQoEUGluZxIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIc3RvcHBpbmcYBSABKAgSFAoMdGFibGVfZGlnZXN0GAYgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEg0KBWFsZXJ0GCggASgIIm8KCVN1YnNjcmliZRIMCgRmZWVkGAEgASgNEhAKCGlzX2ZpcnN0GAIgASgIEgsKA2FkZBgDIAMoDBIOCgZyZW1vdmUYBCADKAwSGAoQd2FudHNfY2hlY2twb2ludBgFIAEoCBILCgNydW4YBiABKAEiKwoNQ2hlY2tCb29rbWFyaxILCgNydW4YASABKAESDQoFY291bnQYAiABKAEiIwoPQm9va21hcmtDaGVja2VkEhAKCGlzX2tub3duGAEgASgIIlsKClN1YnNjcmliZWQSEAoIaXNfa25vd24YASABKAgSDQoFZXBvY2gYAiABKAkSEQoJd2F0ZXJtYXJrGAMgASgMEhkKEWV4cGlyZWRfYmVmb3JlX21zGAQgASgBIhcKBk5vdGlmeRINCgVwYXRocxgBIAMoDCJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCLjAQoEUG9uZxIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESDwoHd2FsbF9tcxgNIAEoARIRCglhZ3JlZWRfbXMYDiABKAESEAoIc3RvcHBpbmcYBiABKAgSFAoMdGFibGVfZGlnZXN0GAcgASgMEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrInMKBFJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtvYmplY3RfaGFzaBgDIAEoDBIQCghmYWxsYmFjaxgEIAEoCBIWCg5yZXNlcnZlZF9ieXRlcxgFIAEoDRIPCgd3YWl0X21zGAYgASgNIn4KCVJlYWRSZXBseRIMCgRzYW1lGAEgASgIEg4KBm9iamVjdBgCIAEoDBIWCg53aXRoaGVsZF9ieXRlcxgDIAEoDRIPCgdkYW1hZ2VkGAQgASgIEhEKCXdhdGVybWFyaxgFIAEoDBIXCg9tYXlfbGFja193cml0ZXMYBiABKAgiPwoHUmVzZXJ2ZRINCgVieXRlcxgBIAEoDRIUCgxpc19mb3J3YXJkZWQYAiABKAgSDwoHd2FpdF9tcxgDIAEoDSJYCglSZXBsaWNhdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEg4KBnNlbmRlchgyIAEoCSLbAQoFUmVsYXkSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGc3luY2VkGAQgASgIEjEKCXJlY2VpdmVycxgFIAMoCzIeLmFubmVhbC5wZWVyLnYxLlJlbGF5LlJlY2VpdmVyEhIKCnRpbWVvdXRfbXMYBiABKA0SDwoHYXdhaXRlZBgHIAEoCBIRCglsaW5nZXJfbXMYCCABKA0aKgoIUmVjZWl2ZXISDAoEbm9kZRgBIAEoCRIQCghoaW50X2ZvchgCIAEoCSIZCgdSZWxheWVkEg4KBnN0b3JlZBgBIAEoDSJICglTdG9yZUhpbnQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIOCgZvYmplY3QYAyABKAwSDgoGdGFyZ2V0GAQgASgJIiMKDEFja25vd2xlZGdlZBITCgtxdWFyYW50aW5lZBgBIAEoDCLZAwoKQ29vcmRpbmF0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhEKCXRvbWJzdG9uZRgDIAEoCBINCgV2YWx1ZRgEIAEoDBIUCgxjb250ZW50X3R5cGUYBSABKAkSIgoEbWV0YRgGIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESDgoGdHRsX21zGAcgASgEEg8KB2NvbnRleHQYCCABKAwSFwoPY292ZXJzX2FsbF9oZWxkGAogASgIEhQKDHdyaXRlX3F1b3J1bRgLIAEoCRISCgp0aW1lb3V0X21zGAwgASgNEhUKDXJldHVybl9vYmplY3QYDSABKAgSDgoGc3RyaWN0GA4gASgIEhMKC2FzX2ZhbGxiYWNrGA8gASgIEhQKDGxvY2FsX3JlZ2lvbhgQIAEoCRIUCgxub3RfYWZ0ZXJfbXMYESABKAQSEgoKaGVhZHNfb25seRgSIAEoCBINCgVzdGFtcBgTIAEoDBISCgpvbmx5X3N0YW1wGBQgASgIEhUKDWV4cGlyZXNfYXRfbXMYWiABKAQSKQoIc2libGluZ3MYWyADKAsyFy5hbm5lYWwucGVlci52MS5TaWJsaW5nEg0KBXBhdGNoGFwgASgMImkKB1NpYmxpbmcSDQoFdmFsdWUYASABKAwSFAoMY29udGVudF90eXBlGAIgASgJEiIKBG1ldGEYAyADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEhUKDWV4cGlyZXNfYXRfbXMYBCABKAQiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIq8BCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhQKDGNvbnRlbnRfaGFzaBgDIAEoDBIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwSDgoGaGludGVkGAcgASgNEhIKCmhlYWRzX29ubHkYCCABKAgSFQoNZXhwaXJlc19hdF9tcxgJIAEoBBINCgVzdGFtcBgKIAEoDCImCgdJbnNwZWN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwiKgoJSW5zcGVjdGVkEg0KBXN0YXRlGAEgASgJEg4KBm9iamVjdBgCIAEoDCKMAQoITGlzdEtleXMSDgoGYnVja2V0GAEgASgMEg0KBXN0YXJ0GAIgASgMEgsKA2VuZBgDIAEoDBIPCgdyZXZlcnNlGAQgASgIEg0KBWxpbWl0GAUgASgNEg4KBm5vd19tcxgGIAEoARIRCgloaW50c19mb3IYByADKAkSEQoJd2l0aF9kZWFkGAggASgIIlMKCktleXNMaXN0ZWQSJwoEa2V5cxgBIAMoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RlZEtleRIMCgRsYXN0GAIgASgMEg4KBnNlcnZlZBgDIAEoDCJhCglMaXN0ZWRLZXkSCwoDa2V5GAEgASgMEhMKC29iamVjdF9oYXNoGAIgASgMEgwKBGxpdmUYAyABKAgSEwoLdmFsdWVfYnl0ZXMYBCABKA0SDwoHaGVhZGVycxgFIAEoDCKXAQoPQ2x1c3Rlck1ldGFkYXRhEicKB21lbWJlcnMYASADKAsyFi5hbm5lYWwucGVlci52MS5NZW1iZXISCgoCaWQYAyABKAkSJwoHbGF5b3V0cxgGIAMoCzIWLmFubmVhbC5wZWVyLnYxLkxheW91dBImCgZzdGFnZWQYByABKAsyFi5hbm5lYWwucGVlci52MS5TdGFnZWQioQEKBk1lbWJlchIKCgJpZBgBIAEoCRIPCgd2ZXJzaW9uGAIgASgEEg0KBXN0YXRlGAMgASgJEgwKBGh0dHAYBCABKAkSDAoEcGVlchgFIAEoCRIMCgR6b25lGAYgASgJEg4KBnJlZ2lvbhgHIAEoCRIOCgZ3ZWlnaHQYCCABKA0SDAoEaG9zdBgJIAEoCRITCgtzaGFyZWRfaHR0cBgKIAEoCSLOAgoGQnVja2V0EhIKCmdlbmVyYXRpb24YASABKAQSDAoEdHlwZRgCIAEoCRIyCgt0dGxfc2Vjb25kcxgDIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSKAoBchgEIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSKAoBdxgFIAEoCzIdLmFubmVhbC5wZWVyLnYxLkJ1Y2tldFNldHRpbmcSDgoGYWJvcnRzGAYgASgEEi0KB3Byb21pc2UYByABKAsyHC5hbm5lYWwucGVlci52MS5CdWNrZXRCYWxsb3QSMQoLcHJvcG9zZWRfYnkYCCABKAsyHC5hbm5lYWwucGVlci52MS5CdWNrZXRCYWxsb3QSKAoIcHJvcG9zZWQYCSABKAsyFi5hbm5lYWwucGVlci52MS5CdWNrZXQiOgoMQnVja2V0QmFsbG90Eg0KBXJvdW5kGAEgASgNEg0KBW5vbmNlGAIgASgJEgwKBG5vZGUYAyABKAkiPwoNQnVja2V0U2V0dGluZxIPCgd2ZXJzaW9uGAEgASgEEg4KBndyaXRlchgCIAEoCRINCgV2YWx1ZRgDIAEoCSI3CgtUYWJsZVJlY29yZBIMCgRraW5kGAEgASgJEgsKA2tleRgCIAEoCRINCgV2YWx1ZRgDIAEoDCKEAQoGR29zc2lwEhIKCmNsdXN0ZXJfaWQYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLmFubmVhbC5wZWVyLnYxLlRhYmxlUmVjb3JkEhIKCndhbnRzX3BhZ2UYAyABKAgSFQoNZ3JvdXBfZGlnZXN0cxgEIAEoDBINCgVhZnRlchgFIAEoCSKMAQoIR29zc2lwZWQSEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSDAoEbmV4dBgDIAEoCRIOCgZkaWdlc3QYBCABKAwSEgoKaXNfcGFydGlhbBgFIAEoCBIMCgRsb3NzGAYgASgJIq0BCgtBY2Nlc3NUb2tlbhIKCgJpZBgBIAEoCRIMCgRuYW1lGAIgASgJEgwKBHJvbGUYAyABKAkSDwoHYnVja2V0cxgEIAMoCRIMCgRoYXNoGAUgASgMEhIKCmNyZWF0ZWRfYnkYBiABKAkSFQoNY3JlYXRlZF9hdF9tcxgHIAEoBBIVCg1leHBpcmVzX2F0X21zGAggASgEEhUKDXJldm9rZWRfYXRfbXMYCSABKAQiTQoQUGVlckNoZWNrUmVxdWVzdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEgwKBGRvdHMYAyABKAwSDgoGYmFsbG90GAQgASgBIjIKDlBlZXJDaGVja1JlcGx5Eg0KBXZvdGVzGAEgASgMEhEKCXdhdGVybWFyaxgCIAEoDCKbAQoGUmVwb3J0EgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIOCgZ3YW50ZWQYBSABKAwSDQoFYWJvdXQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIp8BCghSZXBvcnRlZBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDwoHY29udGVudBgFIAEoDBIOCgZoaW50ZWQYBiABKAwSEAoIYXJjaGl2ZXMYByADKAwSFwoPd2FudGVkX2FyY2hpdmVzGAggASgMIqMBCg9SZWdpb25TdGF0ZW1lbnQSDwoHdmVjdG9ycxgBIAMoDBI3CgdyZWdpb25zGAIgAygLMiYuYW5uZWFsLnBlZXIudjEuUmVnaW9uU3RhdGVtZW50LlJlZ2lvbhpGCgZSZWdpb24SDAoEbmFtZRgBIAEoCRIWCg5nYXRoZXJlZF9pbmRleBgCIAEoDRIWCg5jb21wbGV0ZV9pbmRleBgDIAEoDSKIAQoNUmVsYXllZFByb29mcxIOCgZ0YWJsZXMYASADKAwSMwoGcHJvb2ZzGAIgAygLMiMuYW5uZWFsLnBlZXIudjEuUmVsYXllZFByb29mcy5Qcm9vZhoyCgVQcm9vZhIJCgFhGAEgASgJEgkKAWIYAiABKAkSEwoLdGFibGVfaW5kZXgYAyABKA0iOQoHRmFpbHVyZRIMCgRjb2RlGAEgASgJEg8KB21lc3NhZ2UYAiABKAkSDwoHZGV0YWlscxgDIAEoCTJUCghQZWVyTGluaxJICghFeGNoYW5nZRIbLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlGhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UoATABYgZwcm90bzM", [file_anneal_peer_v1_anti_entropy, file_anneal_peer_v1_backup, file_anneal_peer_v1_consistent, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKFAQoLTGlua01lc3NhZ2USDgoGZnJhbWVzGAEgAygMEiwKCWhhbmRzaGFrZRgCIAEoCzIZLmFubmVhbC5wZWVyLnYxLkhhbmRzaGFrZRIkCgVwaWVjZRgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlBpZWNlEhIKCmNvbXByZXNzZWQYMiABKAwiVAoFUGllY2USEwoLdG90YWxfYnl0ZXMYASABKA0SDgoGb2Zmc2V0GAIgASgNEgwKBGRhdGEYAyABKAwSGAoQYXR0YWNobWVudF9ieXRlcxgEIAEoDSLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIpECCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJIsAYCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIUCgt0cmFjZXBhcmVudBjIASABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIkCgRyZWFkGAQgASgLMhQuYW5uZWFsLnBlZXIudjEuUmVhZEgAEi4KCXJlcGxpY2F0ZRgFIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0ZUgAEjAKCmNvb3JkaW5hdGUYBiABKAsyGi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlSAASKgoHaW5zcGVjdBgHIAEoCzIXLmFubmVhbC5wZWVyLnYxLkluc3BlY3RIABItCglsaXN0X2tleXMYCCABKAsyGC5hbm5lYWwucGVlci52MS5MaXN0S2V5c0gAEigKBmdvc3NpcBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkdvc3NpcEgAEi8KCnN0b3JlX2hpbnQYCyABKAsyGS5hbm5lYWwucGVlci52MS5TdG9yZUhpbnRIABI2CgpwZWVyX2NoZWNrGAwgASgLMiAuYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVxdWVzdEgAEigKBnJlcG9ydBgNIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlcG9ydEgAEjYKDGFudGlfZW50cm9weRgQIAEoCzIeLmFubmVhbC5wZWVyLnYxLlNlc3Npb25NZXNzYWdlSAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRpbml0GBMgASgLMhQuYW5uZWFsLnBlZXIudjEuSW5pdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASPAoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMh4uYW5uZWFsLnBlZXIudjEuU2Vzc2lvbk1lc3NhZ2VIABIsCghwcm9ncmVzcxgiIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb2dyZXNzSAASOQoPbGVhdmVzX2NvbXBhcmVkGCMgASgLMh4uYW5uZWFsLnBlZXIudjEuTGVhdmVzQ29tcGFyZWRIABIvCgphc2tfc3RhdHVzGGQgASgLMhkuYW5uZWFsLnBlZXIudjEuQXNrU3RhdHVzSAASMQoLbm9kZV9zdGF0dXMYZSABKAsyGi5hbm5lYWwucGVlci52MS5Ob2RlU3RhdHVzSAASKwoIYXNrX2xvYWQYaCABKAsyFy5hbm5lYWwucGVlci52MS5Bc2tMb2FkSAASJAoEbG9hZBhpIAEoCzIULmFubmVhbC5wZWVyLnYxLkxvYWRIABI1Cg1jb3VudF9idWNrZXRzGGogASgLMhwuYW5uZWFsLnBlZXIudjEuQ291bnRCdWNrZXRzSAASOQoPYnVja2V0c19jb3VudGVkGGsgASgLMh4uYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWRIABIiCgNhY3QYbCABKAsyEy5hbm5lYWwucGVlci52MS5BY3RIABImCgVhY3RlZBhtIAEoCzIVLmFubmVhbC5wZWVyLnYxLkFjdGVkSAASKgoHcmVzZXJ2ZRg8IAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlc2VydmVIABImCgVyZWxheRgyIAEoCzIVLmFubmVhbC5wZWVyLnYxLlJlbGF5SAASKgoHcmVsYXllZBgzIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRIABIvCgpzdW1fbGVhdmVzGFAgASgLMhkuYW5uZWFsLnBlZXIudjEuU3VtTGVhdmVzSAASMQoLcmVhZF9sZWF2ZXMYUSABKAsyGi5hbm5lYWwucGVlci52MS5SZWFkTGVhdmVzSAASLwoKbGlzdF9oaW50cxhSIAEoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RIaW50c0gAEjMKDGFza19zY2hlZHVsZRhTIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1NjaGVkdWxlSAASNQoNbGVhdmVzX3N1bW1lZBhUIAEoCzIcLmFubmVhbC5wZWVyLnYxLkxlYXZlc1N1bW1lZEgAEjEKC2xlYXZlc19yZWFkGFUgASgLMhouYW5uZWFsLnBlZXIudjEuTGVhdmVzUmVhZEgAEjMKDGhpbnRzX2xpc3RlZBhWIAEoCzIbLmFubmVhbC5wZWVyLnYxLkhpbnRzTGlzdGVkSAASNwoOc2NoZWR1bGVfc3RhdGUYVyABKAsyHS5hbm5lYWwucGVlci52MS5TY2hlZHVsZVN0YXRlSAASLgoJc3Vic2NyaWJlGHggASgLMhkuYW5uZWFsLnBlZXIudjEuU3Vic2NyaWJlSAASMAoKc3Vic2NyaWJlZBh5IAEoCzIaLmFubmVhbC5wZWVyLnYxLlN1YnNjcmliZWRIABIoCgZub3RpZnkYeiABKAsyFi5hbm5lYWwucGVlci52MS5Ob3RpZnlIABI3Cg5jaGVja19ib29rbWFyaxh7IAEoCzIdLmFubmVhbC5wZWVyLnYxLkNoZWNrQm9va21hcmtIABI7ChBib29rbWFya19jaGVja2VkGHwgASgLMh8uYW5uZWFsLnBlZXIudjEuQm9va21hcmtDaGVja2VkSAASKQoGcmVzaWduGIwBIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlc2lnbkgAEisKB3ByZXBhcmUYjQEgASgLMhcuYW5uZWFsLnBlZXIudjEuUHJlcGFyZUgAEjYKDXJlYWRfYWNjZXB0ZWQYjgEgASgLMhwuYW5uZWFsLnBlZXIudjEuUmVhZEFjY2VwdGVkSAASKQoGYWNjZXB0GI8BIAEoCzIWLmFubmVhbC5wZWVyLnYxLkFjY2VwdEgAEiUKBHZvdGUYkAEgASgLMhQuYW5uZWFsLnBlZXIudjEuVm90ZUgAEisKB3Byb3Bvc2UYkQEgASgLMhcuYW5uZWFsLnBlZXIudjEuUHJvcG9zZUgAEi0KCHByb3Bvc2VkGJIBIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb3Bvc2VkSAASMgoLYXNrX2JhbGxvdHMYkwEgASgLMhouYW5uZWFsLnBlZXIudjEuQXNrQmFsbG90c0gAEisKB2JhbGxvdHMYlAEgASgLMhcuYW5uZWFsLnBlZXIudjEuQmFsbG90c0gAEjIKC2FjY2VwdF9sb3NzGJsBIAEoCzIaLmFubmVhbC5wZWVyLnYxLkFjY2VwdExvc3NIABIyCgtyZWRpc19zdGF0ZRigASABKAsyGi5hbm5lYWwucGVlci52MS5SZWRpc1N0YXRlSAASPQoRcmVkaXNfc3RhdGVfcmVwbHkYoQEgASgLMh8uYW5uZWFsLnBlZXIudjEuUmVkaXNTdGF0ZVJlcGx5SABCBgoEYm9keSIhCg5TZXNzaW9uTWVzc2FnZRIPCgdwYXlsb2FkGAEgASgMIrwBCgRQaW5nEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIUCgx0YWJsZV9kaWdlc3QYBiABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2sSDQoFYWxlcnQYKCABKAgibwoJU3Vic2NyaWJlEgwKBGZlZWQYASABKA0SEAoIaXNfZmlyc3QYAiABKAgSCwoDYWRkGAMgAygMEg4KBnJlbW92ZRgEIAMoDBIYChB3YW50c19jaGVja3BvaW50GAUgASgIEgsKA3J1bhgGIAEoASIrCg1DaGVja0Jvb2ttYXJrEgsKA3J1bhgBIAEoARINCgVjb3VudBgCIAEoASIjCg9Cb29rbWFya0NoZWNrZWQSEAoIaXNfa25vd24YASABKAgiWwoKU3Vic2NyaWJlZBIQCghpc19rbm93bhgBIAEoCBINCgVlcG9jaBgCIAEoCRIRCgl3YXRlcm1hcmsYAyABKAwSGQoRZXhwaXJlZF9iZWZvcmVfbXMYBCABKAEiFwoGTm90aWZ5Eg0KBXBhdGhzGAEgAygMIk8KCEZ1bGxEaXNrEhIKCmZyZWVfYnl0ZXMYASABKAQSFgoObWluX2ZyZWVfYnl0ZXMYAiABKAQSFwoPYWNjZXB0c19kZWxldGVzGAMgASgIIjoKCUhpbnRDb3VudBIOCgZ0YXJnZXQYASABKAkSDQoFY291bnQYAiABKA0SDgoGcGxhY2VzGAMgASgMIuMBCgRQb25nEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghjbG9ja19tcxgFIAEoARIPCgd3YWxsX21zGA0gASgBEhEKCWFncmVlZF9tcxgOIAEoARIQCghzdG9wcGluZxgGIAEoCBIUCgx0YWJsZV9kaWdlc3QYByABKAwSKwoJZnVsbF9kaXNrGAwgASgLMhguYW5uZWFsLnBlZXIudjEuRnVsbERpc2sicwoEUmVhZBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEhMKC29iamVjdF9oYXNoGAMgASgMEhAKCGZhbGxiYWNrGAQgASgIEhYKDnJlc2VydmVkX2J5dGVzGAUgASgNEg8KB3dhaXRfbXMYBiABKA0ifgoJUmVhZFJlcGx5EgwKBHNhbWUYASABKAgSDgoGb2JqZWN0GAIgASgMEhYKDndpdGhoZWxkX2J5dGVzGAMgASgNEg8KB2RhbWFnZWQYBCABKAgSEQoJd2F0ZXJtYXJrGAUgASgMEhcKD21heV9sYWNrX3dyaXRlcxgGIAEoCCI/CgdSZXNlcnZlEg0KBWJ5dGVzGAEgASgNEhQKDGlzX2ZvcndhcmRlZBgCIAEoCBIPCgd3YWl0X21zGAMgASgNIlgKCVJlcGxpY2F0ZRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSDgoGc2VuZGVyGDIgASgJItsBCgVSZWxheRIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZzeW5jZWQYBCABKAgSMQoJcmVjZWl2ZXJzGAUgAygLMh4uYW5uZWFsLnBlZXIudjEuUmVsYXkuUmVjZWl2ZXISEgoKdGltZW91dF9tcxgGIAEoDRIPCgdhd2FpdGVkGAcgASgIEhEKCWxpbmdlcl9tcxgIIAEoDRoqCghSZWNlaXZlchIMCgRub2RlGAEgASgJEhAKCGhpbnRfZm9yGAIgASgJIhkKB1JlbGF5ZWQSDgoGc3RvcmVkGAEgASgNIkgKCVN0b3JlSGludBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMEg4KBm9iamVjdBgDIAEoDBIOCgZ0YXJnZXQYBCABKAkiIwoMQWNrbm93bGVkZ2VkEhMKC3F1YXJhbnRpbmVkGAEgASgMItkDCgpDb29yZGluYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEQoJdG9tYnN0b25lGAMgASgIEg0KBXZhbHVlGAQgASgMEhQKDGNvbnRlbnRfdHlwZRgFIAEoCRIiCgRtZXRhGAYgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIOCgZ0dGxfbXMYByABKAQSDwoHY29udGV4dBgIIAEoDBIXCg9jb3ZlcnNfYWxsX2hlbGQYCiABKAgSFAoMd3JpdGVfcXVvcnVtGAsgASgJEhIKCnRpbWVvdXRfbXMYDCABKA0SFQoNcmV0dXJuX29iamVjdBgNIAEoCBIOCgZzdHJpY3QYDiABKAgSEwoLYXNfZmFsbGJhY2sYDyABKAgSFAoMbG9jYWxfcmVnaW9uGBAgASgJEhQKDG5vdF9hZnRlcl9tcxgRIAEoBBISCgpoZWFkc19vbmx5GBIgASgIEg0KBXN0YW1wGBMgASgMEhIKCm9ubHlfc3RhbXAYFCABKAgSFQoNZXhwaXJlc19hdF9tcxhaIAEoBBIpCghzaWJsaW5ncxhbIAMoCzIXLmFubmVhbC5wZWVyLnYxLlNpYmxpbmcSDQoFcGF0Y2gYXCABKAwiaQoHU2libGluZxINCgV2YWx1ZRgBIAEoDBIUCgxjb250ZW50X3R5cGUYAiABKAkSIgoEbWV0YRgDIAMoCzIULmFubmVhbC5wZWVyLnYxLk1ldGESFQoNZXhwaXJlc19hdF9tcxgEIAEoBCIjCgRNZXRhEgwKBG5hbWUYASABKAkSDQoFdmFsdWUYAiABKAkirwEKC0Nvb3JkaW5hdGVkEg8KB2NvbnRleHQYASABKAwSFAoMY29udGVudF9oYXNoGAMgASgMEhAKCGFuc3dlcmVkGAQgASgNEg0KBWFza2VkGAUgASgNEg4KBm9iamVjdBgGIAEoDBIOCgZoaW50ZWQYByABKA0SEgoKaGVhZHNfb25seRgIIAEoCBIVCg1leHBpcmVzX2F0X21zGAkgASgEEg0KBXN0YW1wGAogASgMIiYKB0luc3BlY3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDCIqCglJbnNwZWN0ZWQSDQoFc3RhdGUYASABKAkSDgoGb2JqZWN0GAIgASgMIowBCghMaXN0S2V5cxIOCgZidWNrZXQYASABKAwSDQoFc3RhcnQYAiABKAwSCwoDZW5kGAMgASgMEg8KB3JldmVyc2UYBCABKAgSDQoFbGltaXQYBSABKA0SDgoGbm93X21zGAYgASgBEhEKCWhpbnRzX2ZvchgHIAMoCRIRCgl3aXRoX2RlYWQYCCABKAgiUwoKS2V5c0xpc3RlZBInCgRrZXlzGAEgAygLMhkuYW5uZWFsLnBlZXIudjEuTGlzdGVkS2V5EgwKBGxhc3QYAiABKAwSDgoGc2VydmVkGAMgASgMImEKCUxpc3RlZEtleRILCgNrZXkYASABKAwSEwoLb2JqZWN0X2hhc2gYAiABKAwSDAoEbGl2ZRgDIAEoCBITCgt2YWx1ZV9ieXRlcxgEIAEoDRIPCgdoZWFkZXJzGAUgASgMIpcBCg9DbHVzdGVyTWV0YWRhdGESJwoHbWVtYmVycxgBIAMoCzIWLmFubmVhbC5wZWVyLnYxLk1lbWJlchIKCgJpZBgDIAEoCRInCgdsYXlvdXRzGAYgAygLMhYuYW5uZWFsLnBlZXIudjEuTGF5b3V0EiYKBnN0YWdlZBgHIAEoCzIWLmFubmVhbC5wZWVyLnYxLlN0YWdlZCKhAQoGTWVtYmVyEgoKAmlkGAEgASgJEg8KB3ZlcnNpb24YAiABKAQSDQoFc3RhdGUYAyABKAkSDAoEaHR0cBgEIAEoCRIMCgRwZWVyGAUgASgJEgwKBHpvbmUYBiABKAkSDgoGcmVnaW9uGAcgASgJEg4KBndlaWdodBgIIAEoDRIMCgRob3N0GAkgASgJEhMKC3NoYXJlZF9odHRwGAogASgJIs4CCgZCdWNrZXQSEgoKZ2VuZXJhdGlvbhgBIAEoBBIMCgR0eXBlGAIgASgJEjIKC3R0bF9zZWNvbmRzGAMgASgLMh0uYW5uZWFsLnBlZXIudjEuQnVja2V0U2V0dGluZxIoCgFyGAQgASgLMh0uYW5uZWFsLnBlZXIudjEuQnVja2V0U2V0dGluZxIoCgF3GAUgASgLMh0uYW5uZWFsLnBlZXIudjEuQnVja2V0U2V0dGluZxIOCgZhYm9ydHMYBiABKAQSLQoHcHJvbWlzZRgHIAEoCzIcLmFubmVhbC5wZWVyLnYxLkJ1Y2tldEJhbGxvdBIxCgtwcm9wb3NlZF9ieRgIIAEoCzIcLmFubmVhbC5wZWVyLnYxLkJ1Y2tldEJhbGxvdBIoCghwcm9wb3NlZBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkJ1Y2tldCI6CgxCdWNrZXRCYWxsb3QSDQoFcm91bmQYASABKA0SDQoFbm9uY2UYAiABKAkSDAoEbm9kZRgDIAEoCSI/Cg1CdWNrZXRTZXR0aW5nEg8KB3ZlcnNpb24YASABKAQSDgoGd3JpdGVyGAIgASgJEg0KBXZhbHVlGAMgASgJIjcKC1RhYmxlUmVjb3JkEgwKBGtpbmQYASABKAkSCwoDa2V5GAIgASgJEg0KBXZhbHVlGAMgASgMIoQBCgZHb3NzaXASEgoKY2x1c3Rlcl9pZBgBIAEoCRIsCgdyZWNvcmRzGAIgAygLMhsuYW5uZWFsLnBlZXIudjEuVGFibGVSZWNvcmQSEgoKd2FudHNfcGFnZRgDIAEoCBIVCg1ncm91cF9kaWdlc3RzGAQgASgMEg0KBWFmdGVyGAUgASgJIowBCghHb3NzaXBlZBISCgpjbHVzdGVyX2lkGAEgASgJEiwKB3JlY29yZHMYAiADKAsyGy5hbm5lYWwucGVlci52MS5UYWJsZVJlY29yZBIMCgRuZXh0GAMgASgJEg4KBmRpZ2VzdBgEIAEoDBISCgppc19wYXJ0aWFsGAUgASgIEgwKBGxvc3MYBiABKAkirQEKC0FjY2Vzc1Rva2VuEgoKAmlkGAEgASgJEgwKBG5hbWUYAiABKAkSDAoEcm9sZRgDIAEoCRIPCgdidWNrZXRzGAQgAygJEgwKBGhhc2gYBSABKAwSEgoKY3JlYXRlZF9ieRgGIAEoCRIVCg1jcmVhdGVkX2F0X21zGAcgASgEEhUKDWV4cGlyZXNfYXRfbXMYCCABKAQSFQoNcmV2b2tlZF9hdF9tcxgJIAEoBCJNChBQZWVyQ2hlY2tSZXF1ZXN0Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDAoEZG90cxgDIAEoDBIOCgZiYWxsb3QYBCABKAEiMgoOUGVlckNoZWNrUmVwbHkSDQoFdm90ZXMYASABKAwSEQoJd2F0ZXJtYXJrGAIgASgMIpsBCgZSZXBvcnQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg4KBndhbnRlZBgFIAEoDBINCgVhYm91dBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwinwEKCFJlcG9ydGVkEgwKBGxpdmUYASABKAwSFAoMc2V0dGxlZF9uYW1lGAIgASgMEg8KB3NldHRsZWQYAyABKAwSEgoKd2F0ZXJtYXJrcxgEIAEoDBIPCgdjb250ZW50GAUgASgMEg4KBmhpbnRlZBgGIAEoDBIQCghhcmNoaXZlcxgHIAMoDBIXCg93YW50ZWRfYXJjaGl2ZXMYCCABKAwiowEKD1JlZ2lvblN0YXRlbWVudBIPCgd2ZWN0b3JzGAEgAygMEjcKB3JlZ2lvbnMYAiADKAsyJi5hbm5lYWwucGVlci52MS5SZWdpb25TdGF0ZW1lbnQuUmVnaW9uGkYKBlJlZ2lvbhIMCgRuYW1lGAEgASgJEhYKDmdhdGhlcmVkX2luZGV4GAIgASgNEhYKDmNvbXBsZXRlX2luZGV4GAMgASgNIogBCg1SZWxheWVkUHJvb2ZzEg4KBnRhYmxlcxgBIAMoDBIzCgZwcm9vZnMYAiADKAsyIy5hbm5lYWwucGVlci52MS5SZWxheWVkUHJvb2ZzLlByb29mGjIKBVByb29mEgkKAWEYASABKAkSCQoBYhgCIAEoCRITCgt0YWJsZV9pbmRleBgDIAEoDSI5CgdGYWlsdXJlEgwKBGNvZGUYASABKAkSDwoHbWVzc2FnZRgCIAEoCRIPCgdkZXRhaWxzGAMgASgJMlQKCFBlZXJMaW5rEkgKCEV4Y2hhbmdlEhsuYW5uZWFsLnBlZXIudjEuTGlua01lc3NhZ2UaGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZSgBMAFiBnByb3RvMw", [file_anneal_peer_v1_backup, file_anneal_peer_v1_consistent, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
 
 /**
+ * At most 128 KiB, with exactly one of its fields.
+ *
  * @generated from message anneal.peer.v1.LinkMessage
  */
 export type LinkMessage = Message<"anneal.peer.v1.LinkMessage"> & {
   /**
-   * @generated from field: repeated anneal.peer.v1.Frame frames = 1;
+   * Encoded Frames, of at most 64 KiB together.
+   *
+   * @generated from field: repeated bytes frames = 1;
    */
-  frames: Frame[];
+  frames: Uint8Array[];
 
   /**
    * @generated from field: anneal.peer.v1.Handshake handshake = 2;
@@ -42,7 +44,7 @@ export type LinkMessage = Message<"anneal.peer.v1.LinkMessage"> & {
   piece?: Piece | undefined;
 
   /**
-   * Another LinkMessage of at most 2 MiB, compressed with zstd. It has frames or a piece, and this one has no other field.
+   * Another LinkMessage, compressed with zstd. It has frames or a piece.
    *
    * @generated from field: bytes compressed = 50;
    */
@@ -57,14 +59,17 @@ export const LinkMessageSchema: GenMessage<LinkMessage> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 0);
 
 /**
- * A part of another LinkMessage, whose one frame has a value of more than 256 KiB. The pieces follow each other directly.
- * Any other message ends the sequence, and the receiver drops what it has.
+ * A part of a frame of more than 64 KiB. The pieces of a frame follow each other directly. Any other message ends the
+ * sequence, and the receiver drops what it has.
+ *
+ * The joined data is an encoded Frame, followed by its attachment. The attachment is the content of the body's field
+ * `object`, `payload` or `value`, which the Frame then leaves empty.
  *
  * @generated from message anneal.peer.v1.Piece
  */
 export type Piece = Message<"anneal.peer.v1.Piece"> & {
   /**
-   * The length of the whole message.
+   * The length of the joined data.
    *
    * @generated from field: uint32 total_bytes = 1;
    */
@@ -79,6 +84,13 @@ export type Piece = Message<"anneal.peer.v1.Piece"> & {
    * @generated from field: bytes data = 3;
    */
   data: Uint8Array;
+
+  /**
+   * 0 if the frame has no attachment.
+   *
+   * @generated from field: uint32 attachment_bytes = 4;
+   */
+  attachmentBytes: number;
 };
 
 /**
@@ -412,9 +424,9 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "report";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.AntiEntropyRequest anti_entropy = 16;
+     * @generated from field: anneal.peer.v1.SessionMessage anti_entropy = 16;
      */
-    value: AntiEntropyRequest;
+    value: SessionMessage;
     case: "antiEntropy";
   } | {
     /**
@@ -496,9 +508,9 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
     case: "failure";
   } | {
     /**
-     * @generated from field: anneal.peer.v1.AntiEntropyResponse anti_entropy_reply = 33;
+     * @generated from field: anneal.peer.v1.SessionMessage anti_entropy_reply = 33;
      */
-    value: AntiEntropyResponse;
+    value: SessionMessage;
     case: "antiEntropyReply";
   } | {
     /**
@@ -739,6 +751,25 @@ export const FrameSchema: GenMessage<Frame> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 8);
 
 /**
+ * An encoded AntiEntropyRequest or AntiEntropyResponse. Sessions meter, cache and resend these bytes.
+ *
+ * @generated from message anneal.peer.v1.SessionMessage
+ */
+export type SessionMessage = Message<"anneal.peer.v1.SessionMessage"> & {
+  /**
+   * @generated from field: bytes payload = 1;
+   */
+  payload: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.SessionMessage.
+ * Use `create(SessionMessageSchema)` to create a new message.
+ */
+export const SessionMessageSchema: GenMessage<SessionMessage> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 9);
+
+/**
  * @generated from message anneal.peer.v1.Ping
  */
 export type Ping = Message<"anneal.peer.v1.Ping"> & {
@@ -795,7 +826,7 @@ export type Ping = Message<"anneal.peer.v1.Ping"> & {
  * Use `create(PingSchema)` to create a new message.
  */
 export const PingSchema: GenMessage<Ping> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 9);
+  messageDesc(file_anneal_peer_v1_peer, 10);
 
 /**
  * Opens, changes or renews the sender's subscription to the changes of the receiver's rows and hints.
@@ -850,7 +881,7 @@ export type Subscribe = Message<"anneal.peer.v1.Subscribe"> & {
  * Use `create(SubscribeSchema)` to create a new message.
  */
 export const SubscribeSchema: GenMessage<Subscribe> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 10);
+  messageDesc(file_anneal_peer_v1_peer, 11);
 
 /**
  * Asks whether the cluster has kept its data since a watching node gave a cursor this bookmark.
@@ -874,7 +905,7 @@ export type CheckBookmark = Message<"anneal.peer.v1.CheckBookmark"> & {
  * Use `create(CheckBookmarkSchema)` to create a new message.
  */
 export const CheckBookmarkSchema: GenMessage<CheckBookmark> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 11);
+  messageDesc(file_anneal_peer_v1_peer, 12);
 
 /**
  * @generated from message anneal.peer.v1.BookmarkChecked
@@ -891,7 +922,7 @@ export type BookmarkChecked = Message<"anneal.peer.v1.BookmarkChecked"> & {
  * Use `create(BookmarkCheckedSchema)` to create a new message.
  */
 export const BookmarkCheckedSchema: GenMessage<BookmarkChecked> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 12);
+  messageDesc(file_anneal_peer_v1_peer, 13);
 
 /**
  * @generated from message anneal.peer.v1.Subscribed
@@ -931,7 +962,7 @@ export type Subscribed = Message<"anneal.peer.v1.Subscribed"> & {
  * Use `create(SubscribedSchema)` to create a new message.
  */
 export const SubscribedSchema: GenMessage<Subscribed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 13);
+  messageDesc(file_anneal_peer_v1_peer, 14);
 
 /**
  * The paths of keys that have changed. The response is Acknowledged.
@@ -950,7 +981,7 @@ export type Notify = Message<"anneal.peer.v1.Notify"> & {
  * Use `create(NotifySchema)` to create a new message.
  */
 export const NotifySchema: GenMessage<Notify> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 14);
+  messageDesc(file_anneal_peer_v1_peer, 15);
 
 /**
  * @generated from message anneal.peer.v1.FullDisk
@@ -981,7 +1012,7 @@ export type FullDisk = Message<"anneal.peer.v1.FullDisk"> & {
  * Use `create(FullDiskSchema)` to create a new message.
  */
 export const FullDiskSchema: GenMessage<FullDisk> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 15);
+  messageDesc(file_anneal_peer_v1_peer, 16);
 
 /**
  * @generated from message anneal.peer.v1.HintCount
@@ -1010,7 +1041,7 @@ export type HintCount = Message<"anneal.peer.v1.HintCount"> & {
  * Use `create(HintCountSchema)` to create a new message.
  */
 export const HintCountSchema: GenMessage<HintCount> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 16);
+  messageDesc(file_anneal_peer_v1_peer, 17);
 
 /**
  * @generated from message anneal.peer.v1.Pong
@@ -1075,7 +1106,7 @@ export type Pong = Message<"anneal.peer.v1.Pong"> & {
  * Use `create(PongSchema)` to create a new message.
  */
 export const PongSchema: GenMessage<Pong> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 17);
+  messageDesc(file_anneal_peer_v1_peer, 18);
 
 /**
  * @generated from message anneal.peer.v1.Read
@@ -1125,7 +1156,7 @@ export type Read = Message<"anneal.peer.v1.Read"> & {
  * Use `create(ReadSchema)` to create a new message.
  */
 export const ReadSchema: GenMessage<Read> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 18);
+  messageDesc(file_anneal_peer_v1_peer, 19);
 
 /**
  * @generated from message anneal.peer.v1.ReadReply
@@ -1180,7 +1211,7 @@ export type ReadReply = Message<"anneal.peer.v1.ReadReply"> & {
  * Use `create(ReadReplySchema)` to create a new message.
  */
 export const ReadReplySchema: GenMessage<ReadReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 19);
+  messageDesc(file_anneal_peer_v1_peer, 20);
 
 /**
  * Asks for memory before a request of more than 256 KiB is sent on the same stream. The response is Acknowledged.
@@ -1213,7 +1244,7 @@ export type Reserve = Message<"anneal.peer.v1.Reserve"> & {
  * Use `create(ReserveSchema)` to create a new message.
  */
 export const ReserveSchema: GenMessage<Reserve> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 20);
+  messageDesc(file_anneal_peer_v1_peer, 21);
 
 /**
  * @generated from message anneal.peer.v1.Replicate
@@ -1256,7 +1287,7 @@ export type Replicate = Message<"anneal.peer.v1.Replicate"> & {
  * Use `create(ReplicateSchema)` to create a new message.
  */
 export const ReplicateSchema: GenMessage<Replicate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 21);
+  messageDesc(file_anneal_peer_v1_peer, 22);
 
 /**
  * Carries an object to another region once. The node that gets it passes it on to each receiver, as Replicate or
@@ -1321,7 +1352,7 @@ export type Relay = Message<"anneal.peer.v1.Relay"> & {
  * Use `create(RelaySchema)` to create a new message.
  */
 export const RelaySchema: GenMessage<Relay> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 22);
+  messageDesc(file_anneal_peer_v1_peer, 23);
 
 /**
  * @generated from message anneal.peer.v1.Relay.Receiver
@@ -1345,7 +1376,7 @@ export type Relay_Receiver = Message<"anneal.peer.v1.Relay.Receiver"> & {
  * Use `create(Relay_ReceiverSchema)` to create a new message.
  */
 export const Relay_ReceiverSchema: GenMessage<Relay_Receiver> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 22, 0);
+  messageDesc(file_anneal_peer_v1_peer, 23, 0);
 
 /**
  * @generated from message anneal.peer.v1.Relayed
@@ -1364,7 +1395,7 @@ export type Relayed = Message<"anneal.peer.v1.Relayed"> & {
  * Use `create(RelayedSchema)` to create a new message.
  */
 export const RelayedSchema: GenMessage<Relayed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 23);
+  messageDesc(file_anneal_peer_v1_peer, 24);
 
 /**
  * Stores a hint for an unreachable replica.
@@ -1402,7 +1433,7 @@ export type StoreHint = Message<"anneal.peer.v1.StoreHint"> & {
  * Use `create(StoreHintSchema)` to create a new message.
  */
 export const StoreHintSchema: GenMessage<StoreHint> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 24);
+  messageDesc(file_anneal_peer_v1_peer, 25);
 
 /**
  * The receiver has stored the object.
@@ -1423,7 +1454,7 @@ export type Acknowledged = Message<"anneal.peer.v1.Acknowledged"> & {
  * Use `create(AcknowledgedSchema)` to create a new message.
  */
 export const AcknowledgedSchema: GenMessage<Acknowledged> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 25);
+  messageDesc(file_anneal_peer_v1_peer, 26);
 
 /**
  * Forwards a write to its coordinator, which never forwards it again.
@@ -1569,7 +1600,7 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
  * Use `create(CoordinateSchema)` to create a new message.
  */
 export const CoordinateSchema: GenMessage<Coordinate> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 26);
+  messageDesc(file_anneal_peer_v1_peer, 27);
 
 /**
  * @generated from message anneal.peer.v1.Sibling
@@ -1603,7 +1634,7 @@ export type Sibling = Message<"anneal.peer.v1.Sibling"> & {
  * Use `create(SiblingSchema)` to create a new message.
  */
 export const SiblingSchema: GenMessage<Sibling> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 27);
+  messageDesc(file_anneal_peer_v1_peer, 28);
 
 /**
  * @generated from message anneal.peer.v1.Meta
@@ -1625,7 +1656,7 @@ export type Meta = Message<"anneal.peer.v1.Meta"> & {
  * Use `create(MetaSchema)` to create a new message.
  */
 export const MetaSchema: GenMessage<Meta> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 28);
+  messageDesc(file_anneal_peer_v1_peer, 29);
 
 /**
  * @generated from message anneal.peer.v1.Coordinated
@@ -1694,7 +1725,7 @@ export type Coordinated = Message<"anneal.peer.v1.Coordinated"> & {
  * Use `create(CoordinatedSchema)` to create a new message.
  */
 export const CoordinatedSchema: GenMessage<Coordinated> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 29);
+  messageDesc(file_anneal_peer_v1_peer, 30);
 
 /**
  * @generated from message anneal.peer.v1.Inspect
@@ -1716,7 +1747,7 @@ export type Inspect = Message<"anneal.peer.v1.Inspect"> & {
  * Use `create(InspectSchema)` to create a new message.
  */
 export const InspectSchema: GenMessage<Inspect> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 30);
+  messageDesc(file_anneal_peer_v1_peer, 31);
 
 /**
  * @generated from message anneal.peer.v1.Inspected
@@ -1740,7 +1771,7 @@ export type Inspected = Message<"anneal.peer.v1.Inspected"> & {
  * Use `create(InspectedSchema)` to create a new message.
  */
 export const InspectedSchema: GenMessage<Inspected> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 31);
+  messageDesc(file_anneal_peer_v1_peer, 32);
 
 /**
  * Asks for the first keys of a range, from all partitions that the receiver may serve.
@@ -1808,7 +1839,7 @@ export type ListKeys = Message<"anneal.peer.v1.ListKeys"> & {
  * Use `create(ListKeysSchema)` to create a new message.
  */
 export const ListKeysSchema: GenMessage<ListKeys> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 32);
+  messageDesc(file_anneal_peer_v1_peer, 33);
 
 /**
  * @generated from message anneal.peer.v1.KeysListed
@@ -1841,7 +1872,7 @@ export type KeysListed = Message<"anneal.peer.v1.KeysListed"> & {
  * Use `create(KeysListedSchema)` to create a new message.
  */
 export const KeysListedSchema: GenMessage<KeysListed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 33);
+  messageDesc(file_anneal_peer_v1_peer, 34);
 
 /**
  * @generated from message anneal.peer.v1.ListedKey
@@ -1884,7 +1915,7 @@ export type ListedKey = Message<"anneal.peer.v1.ListedKey"> & {
  * Use `create(ListedKeySchema)` to create a new message.
  */
 export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 34);
+  messageDesc(file_anneal_peer_v1_peer, 35);
 
 /**
  * The value of the record of the kind "cluster". Its key is empty, and the members are sorted by id.
@@ -1920,7 +1951,7 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
  * Use `create(ClusterMetadataSchema)` to create a new message.
  */
 export const ClusterMetadataSchema: GenMessage<ClusterMetadata> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 35);
+  messageDesc(file_anneal_peer_v1_peer, 36);
 
 /**
  * @generated from message anneal.peer.v1.Member
@@ -1984,7 +2015,7 @@ export type Member = Message<"anneal.peer.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
+  messageDesc(file_anneal_peer_v1_peer, 37);
 
 /**
  * The value of a record of the kind "bucket". Its key is the name of the bucket.
@@ -2053,7 +2084,7 @@ export type Bucket = Message<"anneal.peer.v1.Bucket"> & {
  * Use `create(BucketSchema)` to create a new message.
  */
 export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * A ballot in the decision about the next generation of a bucket.
@@ -2082,7 +2113,7 @@ export type BucketBallot = Message<"anneal.peer.v1.BucketBallot"> & {
  * Use `create(BucketBallotSchema)` to create a new message.
  */
 export const BucketBallotSchema: GenMessage<BucketBallot> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * The latest change of one property of a bucket.
@@ -2113,7 +2144,7 @@ export type BucketSetting = Message<"anneal.peer.v1.BucketSetting"> & {
  * Use `create(BucketSettingSchema)` to create a new message.
  */
 export const BucketSettingSchema: GenMessage<BucketSetting> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * One record of the gossiped table. The value is a ClusterMetadata, a Bucket, an AccessToken, a HistoryEntry and so on, by the kind.
@@ -2142,7 +2173,7 @@ export type TableRecord = Message<"anneal.peer.v1.TableRecord"> & {
  * Use `create(TableRecordSchema)` to create a new message.
  */
 export const TableRecordSchema: GenMessage<TableRecord> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * Sends records of the gossiped table, or asks for a page of it. The response follows once the sent records are durable.
@@ -2188,7 +2219,7 @@ export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
  * Use `create(GossipSchema)` to create a new message.
  */
 export const GossipSchema: GenMessage<Gossip> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41);
+  messageDesc(file_anneal_peer_v1_peer, 42);
 
 /**
  * @generated from message anneal.peer.v1.Gossiped
@@ -2242,7 +2273,7 @@ export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
  * Use `create(GossipedSchema)` to create a new message.
  */
 export const GossipedSchema: GenMessage<Gossiped> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42);
+  messageDesc(file_anneal_peer_v1_peer, 43);
 
 /**
  * An access token, without its secret. Of two records with one id, a revoked one wins.
@@ -2313,7 +2344,7 @@ export type AccessToken = Message<"anneal.peer.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43);
+  messageDesc(file_anneal_peer_v1_peer, 44);
 
 /**
  * Asks a replica to vote on versions that may be resurrected.
@@ -2351,7 +2382,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
  * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
 export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 44);
+  messageDesc(file_anneal_peer_v1_peer, 45);
 
 /**
  * @generated from message anneal.peer.v1.PeerCheckReply
@@ -2378,7 +2409,7 @@ export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
  * Use `create(PeerCheckReplySchema)` to create a new message.
  */
 export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 45);
+  messageDesc(file_anneal_peer_v1_peer, 46);
 
 /**
  * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
@@ -2454,7 +2485,7 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 46);
+  messageDesc(file_anneal_peer_v1_peer, 47);
 
 /**
  * The receiver's state after merging a Report. Fields of the same name have the same meaning.
@@ -2514,7 +2545,7 @@ export type Reported = Message<"anneal.peer.v1.Reported"> & {
  * Use `create(ReportedSchema)` to create a new message.
  */
 export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 47);
+  messageDesc(file_anneal_peer_v1_peer, 48);
 
 /**
  * The content of a `regions` fact in an anti-entropy session.
@@ -2540,7 +2571,7 @@ export type RegionStatement = Message<"anneal.peer.v1.RegionStatement"> & {
  * Use `create(RegionStatementSchema)` to create a new message.
  */
 export const RegionStatementSchema: GenMessage<RegionStatement> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 48);
+  messageDesc(file_anneal_peer_v1_peer, 49);
 
 /**
  * @generated from message anneal.peer.v1.RegionStatement.Region
@@ -2571,7 +2602,7 @@ export type RegionStatement_Region = Message<"anneal.peer.v1.RegionStatement.Reg
  * Use `create(RegionStatement_RegionSchema)` to create a new message.
  */
 export const RegionStatement_RegionSchema: GenMessage<RegionStatement_Region> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 48, 0);
+  messageDesc(file_anneal_peer_v1_peer, 49, 0);
 
 /**
  * The content of a `proofs` fact in an anti-entropy session.
@@ -2597,7 +2628,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 49);
+  messageDesc(file_anneal_peer_v1_peer, 50);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -2626,7 +2657,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 49, 0);
+  messageDesc(file_anneal_peer_v1_peer, 50, 0);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -2658,7 +2689,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 50);
+  messageDesc(file_anneal_peer_v1_peer, 51);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one
