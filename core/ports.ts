@@ -62,10 +62,8 @@ export interface Connection {
   readonly remote: string
   /** Queues a non-empty message. False means backpressure: wait for `onDrain`. Ignored after a close. */
   send(message: Uint8Array): boolean
-  /** Marks the peer as authenticated. Until then a transport may refuse large messages to protect its memory. */
+  /** Marks the peer as authenticated. Its connection is no longer displaced by new ones, and may be idle. */
   trust?(): void
-  /** Tells the transport that the peer accepts an idle connection with rare keepalives. */
-  allowIdle?(): void
   close(reason: string): void
 }
 

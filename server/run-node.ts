@@ -3,7 +3,7 @@ import { flushCompileCache } from 'node:module'
 import { setTimeout } from 'node:timers/promises'
 import type { Metric } from 'prom-client'
 import type { AnnealError } from '../core/errors.ts'
-import { contextEntriesMax, messageBytesMax } from '../core/limits.ts'
+import { contextEntriesMax, linkMessageBytesMax } from '../core/limits.ts'
 import type { Log } from '../core/ports.ts'
 import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
@@ -193,7 +193,11 @@ function portsOf(
     usage: parts.usage,
     tracer: parts.tracer,
     eventLoopDelayMs: parts.eventLoopDelayMs,
-    transport: createGrpcTransport({ messageBytesMax, keepaliveMs, tls: parts.tls.peer }),
+    transport: createGrpcTransport({
+      messageBytesMax: linkMessageBytesMax,
+      keepaliveMs,
+      tls: parts.tls.peer
+    }),
     clock: systemClock,
     boot: systemBoot(),
     timers: systemTimers,

@@ -1,7 +1,7 @@
 import { assert } from '../../../core/assert.ts'
 import { noBytes } from '../../../core/bytes.ts'
 import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
-import { Keepalive, onEveryBeat } from './keepalive.ts'
+import { Keepalive } from './keepalive.ts'
 
 interface MessageStream {
   write(message: Uint8Array, onWritten: () => void): unknown
@@ -12,18 +12,15 @@ interface GrpcConnectionOptions {
   readonly messageBytesMax: number
   readonly channel: Channel
   readonly remote: string
-  /** Whether the socket has shown activity of the peer since the last call. */
-  readonly isHeard: () => boolean
   /** Ends the stream and frees its resources. Called once. */
   readonly hangUp: (reason: string) => void
-  /** Lifts the limits for unauthenticated peers. */
-  readonly onTrust: () => void
+  readonly onTrust?: () => void
 }
 
 /** `send` signals backpressure while more than this is queued. */
 const sendWindowBytes = 1024 * 1024
 
-// Charged per message, so that many tiny messages fill the window too.
+/** Each message counts this much more, so that many tiny messages fill the window too. */
 const messageOverheadBytes = 256
 
 /**
@@ -34,13 +31,17 @@ export class GrpcConnection implements Connection {
   readonly channel: Channel
   readonly remote: string
   readonly #options: GrpcConnectionOptions
-  #state: 'connecting' | 'open' | 'closed' = 'connecting'
-  stream: MessageStream | null = null
+  readonly #keepalive = new Keepalive()
   events: ConnectionEvents | null = null
+  #isClosed = false
+  /** Null until the connection is open. */
+  #stream: MessageStream | null = null
+  /** The messages that were sent before the connection opened. */
+  readonly #early: Uint8Array[] = []
   #queuedBytes = 0
   #isFull = false
-  readonly #keepalive = new Keepalive()
-  #stopBeats = () => {}
+  #wasBackloggedAtBeat = false
+  #beatTimer: NodeJS.Timeout | undefined
 
   constructor(options: GrpcConnectionOptions) {
     this.channel = options.channel
@@ -49,70 +50,74 @@ export class GrpcConnection implements Connection {
   }
 
   get isClosed(): boolean {
-    return this.#state === 'closed'
+    return this.#isClosed
   }
 
   send(message: Uint8Array): boolean {
     assert(message.length > 0, 'empty messages are reserved for keepalives')
-    if (this.#state === 'closed' || this.stream === null) return false
+    if (this.#isClosed) return false
     const { messageBytesMax } = this.#options
     if (message.length > messageBytesMax) {
       this.close(`a message of ${message.length} bytes exceeds the limit of ${messageBytesMax}`)
       return false
     }
-    const bytes = message.length + messageOverheadBytes
-    this.#queuedBytes += bytes
+    this.#queuedBytes += message.length + messageOverheadBytes
     this.#keepalive.sent()
-    this.stream.write(message, () => {
-      this.#queuedBytes -= bytes
-      this.#drain()
-    })
+    this.#write(message)
     if (this.#queuedBytes > sendWindowBytes) this.#isFull = true
     return !this.#isFull
   }
 
   trust(): void {
-    this.#options.onTrust()
-  }
-
-  allowIdle(): void {
     this.#keepalive.mayIdle = true
+    this.#options.onTrust?.()
   }
 
   close(reason: string): void {
-    if (this.#state === 'closed') return
-    this.#state = 'closed'
-    this.#stopBeats()
+    if (this.#isClosed) return
+    this.#isClosed = true
+    clearInterval(this.#beatTimer)
     this.#options.hangUp(reason)
     queueMicrotask(() => this.events?.onClose(reason))
   }
 
-  opened(): void {
-    if (this.#state !== 'connecting') return
-    this.#state = 'open'
-    this.#stopBeats = onEveryBeat(this.#options.keepaliveMs, () => this.#beat())
+  opened(stream: MessageStream): void {
+    if (this.#isClosed) return
+    this.#stream = stream
+    this.#beatTimer = setInterval(() => this.#beat(), this.#options.keepaliveMs).unref()
+    for (const message of this.#early.splice(0)) this.#write(message)
     this.events?.onOpen()
-    this.#drain()
   }
 
   received(message: Uint8Array): void {
-    this.#keepalive.received(message.length > 0)
-    if (this.#state === 'open' && message.length > 0) this.events?.onMessage(message)
+    if (this.#isClosed || this.#stream === null) return
+    this.#keepalive.heard(message.length > 0)
+    if (message.length > 0) this.events?.onMessage(message)
+  }
+
+  #write(message: Uint8Array): void {
+    const bytes = message.length + messageOverheadBytes
+    if (this.#stream === null) this.#early.push(message)
+    else this.#stream.write(message, () => this.#written(bytes))
+  }
+
+  #written(bytes: number): void {
+    this.#queuedBytes -= bytes
+    // A backlog moves only when the peer acknowledges data. That must count as a sign of life, because Node.js does not
+    // read from an HTTP/2 socket while a write waits.
+    if (this.#wasBackloggedAtBeat) this.#keepalive.heard(false)
+    // Half of the window must be free, so that the sender refills it in large batches.
+    if (this.#isClosed || !this.#isFull || this.#queuedBytes > sendWindowBytes / 2) return
+    this.#isFull = false
+    this.events?.onDrain()
   }
 
   #beat(): void {
-    const { isHeard, keepaliveMs } = this.#options
-    const action = this.#keepalive.beat(isHeard())
+    this.#wasBackloggedAtBeat = this.#queuedBytes > 0
+    const action = this.#keepalive.beat()
     if (action === 'close') {
-      this.close(`nothing was heard for ${this.#keepalive.silentBeats * keepaliveMs} ms`)
-    } else if (action === 'send' && this.#queuedBytes === 0) this.stream?.write(noBytes, () => {})
-  }
-
-  // Waits until half of the window is free, so that the sender refills it in large batches.
-  #drain(): void {
-    if (!this.#isFull || this.#state !== 'open') return
-    if (this.#queuedBytes > sendWindowBytes / 2) return
-    this.#isFull = false
-    this.events?.onDrain()
+      const silentMs = this.#keepalive.silentBeats * this.#options.keepaliveMs
+      this.close(`nothing was heard for ${silentMs} ms`)
+    } else if (action === 'send' && this.#queuedBytes === 0) this.#stream?.write(noBytes, () => {})
   }
 }

@@ -1,18 +1,21 @@
-import { Client, Metadata } from '@grpc/grpc-js'
-import { AnnealError } from '../../../core/errors.ts'
+import { isIP } from 'node:net'
+import { checkServerIdentity } from 'node:tls'
+import { type ChannelOptions, Client, credentials, Metadata } from '@grpc/grpc-js'
+import { messageOf } from '../../../core/errors.ts'
 import type { Channel, Connection, ConnectionEvents } from '../../../core/ports.ts'
 import { formatAddress, parseAddress } from '../../config/address.ts'
 import { TlsRefusal } from '../../tls/endpoint.ts'
 import { GrpcConnection } from './connection.ts'
-import { DialCredentials, widenDialedMessages } from './internals.ts'
 import {
   channelHeader,
+  commonGrpcOptions,
   connectTimeoutMsDefault,
-  dialOptions,
   exchangePath,
   type GrpcTransportOptions,
-  passThrough
+  passThrough,
+  receiveWindowBytes
 } from './options.ts'
+import { probePeer } from './probe.ts'
 
 /** Makes one connection attempt, on a gRPC channel of its own that ends with the stream. */
 export function dialGrpc(
@@ -21,53 +24,74 @@ export function dialGrpc(
   events: ConnectionEvents,
   options: GrpcTransportOptions
 ): Connection {
-  let release = (): void => {}
-  const credentials = new DialCredentials(async (socket, capture) => {
-    if (!options.tls) {
-      capture(socket)
-      return socket
-    }
-    return options.tls.dial(socket, parseAddress(address).host, capture).catch((thrown) => {
-      if (thrown instanceof TlsRefusal && !connection.isClosed) events.onRefused?.(thrown.message)
-      throw thrown
-    })
-  })
+  const closed = new AbortController()
   const connection = new GrpcConnection({
     keepaliveMs: options.keepaliveMs,
     messageBytesMax: options.messageBytesMax,
     channel,
     remote: address,
-    isHeard: () => credentials.isHeard(),
-    hangUp: () => release(),
-    onTrust: () => widenDialedMessages(connection.stream, options.messageBytesMax)
+    hangUp: () => closed.abort()
   })
   connection.events = events
-  try {
-    const target = `dns:${formatAddress(parseAddress(address))}`
-    const client = new Client(target, credentials, dialOptions(options))
+  const timeoutMs = options.connectTimeoutMs ?? connectTimeoutMsDefault
+  const timeOut = () => connection.close(`${address} did not answer within ${timeoutMs} ms`)
+  const timer = setTimeout(timeOut, timeoutMs).unref()
+  closed.signal.addEventListener('abort', () => clearTimeout(timer))
+
+  async function openStream(): Promise<void> {
+    const client = await createClient(address, options, closed.signal)
+    if (connection.isClosed) return client.close()
     const metadata = new Metadata()
     metadata.set(channelHeader, channel)
     const stream = client.makeBidiStreamRequest(exchangePath, passThrough, passThrough, metadata)
-    const timeoutMs = options.connectTimeoutMs ?? connectTimeoutMsDefault
-    const timeOut = () => connection.close(`${address} did not answer within ${timeoutMs} ms`)
-    const timer = setTimeout(timeOut, timeoutMs).unref()
-    connection.stream = stream
+    closed.signal.addEventListener('abort', () => {
+      stream.cancel()
+      client.close()
+    })
     stream.once('metadata', () => {
       clearTimeout(timer)
-      connection.opened()
+      connection.opened(stream)
     })
     stream.on('data', (message: Uint8Array) => connection.received(message))
     // A status follows every error, but an error without a listener would end the process.
     stream.on('error', () => {})
     stream.once('status', ({ code, details }) => connection.close(details || `gRPC status ${code}`))
-    release = () => {
-      clearTimeout(timer)
-      stream.cancel()
-      client.close()
-      credentials.hangUp()
-    }
-  } catch (thrown) {
-    connection.close(AnnealError.from(thrown).message)
   }
+
+  openStream().catch((thrown) => {
+    if (thrown instanceof TlsRefusal && !connection.isClosed) events.onRefused?.(thrown.message)
+    connection.close(messageOf(thrown))
+  })
   return connection
+}
+
+async function createClient(
+  address: string,
+  options: GrpcTransportOptions,
+  signal: AbortSignal
+): Promise<Client> {
+  const { host, port } = parseAddress(address)
+  const { ip, usesTls } = await probePeer({ host, port }, options.tls, signal)
+  const target = `dns:${formatAddress({ host: ip, port })}`
+  const channelOptions: ChannelOptions = {
+    ...commonGrpcOptions(options),
+    'grpc.enable_retries': 0,
+    // Otherwise both channels share a TCP connection, and bulk messages delay small ones.
+    'grpc.use_local_subchannel_pool': 1,
+    'grpc.enable_http_proxy': 0,
+    'grpc.service_config_disable_resolution': 1,
+    'grpc-node.flow_control_window': receiveWindowBytes
+  }
+  if (options.tls === null || !usesTls) {
+    return new Client(target, credentials.createInsecure(), channelOptions)
+  }
+  const secure = credentials.createFromSecureContext(options.tls.options.files.current.context, {
+    checkServerIdentity: (_serverName, certificate) => checkServerIdentity(host, certificate)
+  })
+  // grpc-js always sends a server name, and TLS does not allow an IP address there.
+  const serverName = isIP(host) === 0 ? host : 'anneal.invalid'
+  return new Client(target, secure, {
+    ...channelOptions,
+    'grpc.ssl_target_name_override': serverName
+  })
 }

@@ -1,23 +1,28 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { createServer, type Server as NetServer, type Socket } from 'node:net'
 import { Metadata, Server, ServerCredentials, type ServerDuplexStream, status } from '@grpc/grpc-js'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Acceptor, Channel, Listener } from '../../../core/ports.ts'
 import { formatAddress, parseAddress } from '../../config/address.ts'
 import { connectionsWithin } from '../../process/open-file-limit.ts'
-import { SocketWatch } from '../../process/socket-watch.ts'
 import { GrpcConnection } from './connection.ts'
-import { limitMessages, widenReceiveWindow } from './internals.ts'
 import {
   channelHeader,
-  commonOptions,
+  commonGrpcOptions,
   connectTimeoutMsDefault,
   exchangePath,
   type GrpcTransportOptions,
   passThrough,
-  unauthenticatedBytesMax
+  receiveWindowBytes
 } from './options.ts'
 
 type AcceptedStream = ServerDuplexStream<Uint8Array, Uint8Array>
+
+interface Http2StreamEvent {
+  readonly stream: ServerHttp2Stream
+  readonly headers: IncomingHttpHeaders
+}
 
 interface AcceptedSocket {
   /** The TCP socket, and after a TLS handshake the socket above it. */
@@ -25,10 +30,15 @@ interface AcceptedSocket {
   /** Drops the socket unless a stream is opened on it in time. */
   readonly idleTimer: NodeJS.Timeout
   connection: GrpcConnection | null
+  /** The latest HTTP/2 stream on this socket, as Node.js has published it. */
+  http2: Http2StreamEvent | null
   readonly host: string
 }
 
-// The time a peer has to read the close reason before its socket is destroyed.
+/** Node.js publishes every incoming HTTP/2 stream on this diagnostics channel, before grpc-js sees it. */
+const streamCreated = 'http2.server.stream.created'
+
+/** The time that a peer has to read the close reason before its socket is destroyed. */
 const closeGraceMs = 1000
 const openFilesShare = 0.2
 const connectionsMax = 4096
@@ -42,7 +52,7 @@ export class GrpcListener implements Listener {
   readonly #options: GrpcTransportOptions
   readonly #server: Server
   readonly #netServer: NetServer
-  // By remote address and port, as `getPeer` reports them.
+  /** By remote address and port, as `getPeer` reports them. */
   readonly #sockets = new Map<string, AcceptedSocket>()
   /** The sockets whose peer is not authenticated yet, by host, the oldest first. */
   readonly #strangers = new Map<string, Set<AcceptedSocket>>()
@@ -53,7 +63,7 @@ export class GrpcListener implements Listener {
   constructor(acceptor: Acceptor, options: GrpcTransportOptions) {
     this.#acceptor = acceptor
     this.#options = options
-    this.#server = new Server({ ...commonOptions(options), 'grpc.max_concurrent_streams': 1 })
+    this.#server = new Server({ ...commonGrpcOptions(options), 'grpc.max_concurrent_streams': 1 })
     const accept = (stream: AcceptedStream) => this.#accept(stream)
     this.#server.register(exchangePath, accept, passThrough, passThrough, 'bidi')
     const injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure())
@@ -76,12 +86,11 @@ export class GrpcListener implements Listener {
   async listen(address: string): Promise<void> {
     const { host, port } = parseAddress(address)
     await new Promise<void>((resolve, reject) => {
-      this.#netServer.once('error', (cause) => reject(listenError(address, cause)))
+      // A later error is a failed accept, such as EMFILE. It costs only that connection, and is ignored.
+      this.#netServer.on('error', (cause) => reject(listenError(address, cause)))
       this.#netServer.listen({ host, port, exclusive: true }, resolve)
     })
-    this.#netServer.removeAllListeners('error')
-    // A failed accept, such as EMFILE, costs only that connection.
-    this.#netServer.on('error', () => {})
+    subscribe(streamCreated, this.#noteHttp2Stream)
     const bound = this.#netServer.address()
     const boundPort = typeof bound === 'object' && bound !== null ? bound.port : port
     this.address = formatAddress({ host, port: boundPort })
@@ -96,14 +105,15 @@ export class GrpcListener implements Listener {
     }
     await stopped
     this.#server.forceShutdown()
+    unsubscribe(streamCreated, this.#noteHttp2Stream)
   }
 
   #track(socket: Socket): AcceptedSocket {
-    const key = `${socket.remoteAddress}:${socket.remotePort}`
+    const key = remoteOf(socket)
     const timeoutMs = this.#options.connectTimeoutMs ?? connectTimeoutMsDefault
     const idleTimer = setTimeout(() => accepted.socket.destroy(), timeoutMs).unref()
     const host = socket.remoteAddress ?? ''
-    const accepted: AcceptedSocket = { socket, idleTimer, connection: null, host }
+    const accepted: AcceptedSocket = { socket, idleTimer, connection: null, http2: null, host }
     this.#sockets.set(key, accepted)
     this.#addStranger(accepted)
     socket.once('close', () => {
@@ -137,6 +147,14 @@ export class GrpcListener implements Listener {
     if (own.size === 0) this.#strangers.delete(accepted.host)
   }
 
+  /** The server of grpc-js has no option for its receive window and none against compression. Both need the HTTP/2 stream. */
+  readonly #noteHttp2Stream = (message: unknown): void => {
+    const event = message as Http2StreamEvent
+    const socket = event.stream.session?.socket
+    const accepted = socket && this.#sockets.get(remoteOf(socket))
+    if (accepted !== undefined) accepted.http2 = event
+  }
+
   #accept(stream: AcceptedStream): void {
     const remote = stream.getPeer()
     const accepted = this.#sockets.get(remote)
@@ -145,6 +163,9 @@ export class GrpcListener implements Listener {
       endStream(stream, status.UNAVAILABLE, 'this connection takes no further stream')
     } else if (channel !== 'small' && channel !== 'bulk') {
       endStream(stream, status.INVALID_ARGUMENT, `${channelHeader} must be small or bulk`)
+    } else if ((accepted.http2?.headers['grpc-encoding'] ?? 'identity') !== 'identity') {
+      // No node compresses this way, and one packet of such messages could inflate to a thousand times its size.
+      endStream(stream, status.UNIMPLEMENTED, 'gRPC compression is not supported')
     } else {
       clearTimeout(accepted.idleTimer)
       accepted.connection = this.#connect(stream, accepted, channel)
@@ -153,32 +174,33 @@ export class GrpcListener implements Listener {
 
   #connect(stream: AcceptedStream, accepted: AcceptedSocket, channel: Channel): GrpcConnection {
     const { socket } = accepted
-    const watch = new SocketWatch(socket)
     const connection = new GrpcConnection({
       keepaliveMs: this.#options.keepaliveMs,
       messageBytesMax: this.#options.messageBytesMax,
       channel,
       remote: stream.getPeer(),
-      isHeard: () => watch.hasMoved(),
       hangUp: (reason) => hangUp(stream, socket, reason),
-      onTrust: () => {
-        this.#removeStranger(accepted)
-        limitMessages(stream, this.#options.messageBytesMax)
-      }
+      onTrust: () => this.#removeStranger(accepted)
     })
-    limitMessages(stream, unauthenticatedBytesMax(this.#options))
-    connection.stream = stream
     connection.events = this.#acceptor(connection)
     if (connection.isClosed) return connection
-    widenReceiveWindow(stream)
+    const session = accepted.http2?.stream.session
+    if (session !== undefined && !session.destroyed) {
+      session.settings({ initialWindowSize: receiveWindowBytes })
+      session.setLocalWindowSize(receiveWindowBytes)
+    }
     // The headers signal to the dialer that the stream is accepted.
     stream.sendMetadata(new Metadata())
     stream.on('data', (message: Uint8Array) => connection.received(message))
     stream.once('end', () => connection.close('ended by the other side'))
     stream.once('cancelled', () => connection.close('closed by the other side, or lost'))
-    connection.opened()
+    connection.opened(stream)
     return connection
   }
+}
+
+function remoteOf({ remoteAddress, remotePort }: Socket): string {
+  return `${remoteAddress}:${remotePort}`
 }
 
 function hangUp(stream: AcceptedStream, socket: Socket, reason: string): void {

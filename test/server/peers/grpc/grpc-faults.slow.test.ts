@@ -111,8 +111,8 @@ describe('gRPC transport: a peer that is gone', () => {
     }
   })
 
-  test('receiving a large message over a slow link: stays connected', limit, async (context) => {
-    const messageBytesMax = 8 * 1024 * 1024
+  test('receiving a long backlog over a slow link: stays connected', limit, async (context) => {
+    const count = 128
     const ways = [
       ['dialer', 'acceptor'],
       ['acceptor', 'dialer']
@@ -139,8 +139,10 @@ describe('gRPC transport: a peer that is gone', () => {
         dialer: dialed,
         acceptor: { connection: acceptedConnection, recorder: accepted }
       }
-      ends[from].connection?.send(Buffer.alloc(messageBytesMax))
-      await journal.until(() => ends[to].recorder.messages.length === 1 || dialed.recorder.isClosed)
+      for (let i = 0; i < count; i++) ends[from].connection?.send(Buffer.alloc(messageBytesMax))
+      await journal.until(
+        () => ends[to].recorder.messages.length === count || dialed.recorder.isClosed
+      )
       assert.equal(dialed.recorder.closeReason, null, `sent by the ${from}`)
     }
   })

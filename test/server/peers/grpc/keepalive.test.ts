@@ -4,22 +4,20 @@ import { Keepalive } from '../../../../server/peers/grpc/keepalive.ts'
 
 /** Two ends of a connection. `beats` returns the keepalives that they sent, or throws if one closes. */
 function connect() {
-  const ends = [0, 1].map(() => ({ keepalive: new Keepalive(), isHeard: false }))
+  const ends = [0, 1].map(() => ({ keepalive: new Keepalive() }))
   for (const { keepalive } of ends) keepalive.mayIdle = true
   const line = { isCut: false }
-  const deliver = (from: number, what: 'data' | 'keepalive' | 'part') => {
+  const deliver = (from: number, what: 'data' | 'keepalive') => {
     const end = ends[1 - from]
     if (end === undefined || line.isCut) return
-    end.isHeard = true
-    if (what !== 'part') end.keepalive.received(what === 'data')
+    end.keepalive.heard(what === 'data')
   }
   const beats = (count: number, each = () => {}) => {
     let sent = 0
     for (let beat = 1; beat <= count; beat++) {
       each()
       for (const [i, end] of ends.entries()) {
-        const action = end.keepalive.beat(end.isHeard)
-        end.isHeard = false
+        const action = end.keepalive.beat()
         if (action === 'close') throw new Error(`closed at beat ${beat}`)
         if (action === 'wait') continue
         sent++
@@ -43,10 +41,10 @@ describe('a connection that may be idle', () => {
     assert.equal(beats(50), 1)
   })
 
-  it('stays open while a large message crawls through', () => {
+  it('stays open while the pieces of a large frame crawl through', () => {
     const { send, deliver, beats } = connect()
     send()
-    assert.ok(beats(50, () => deliver(0, 'part')) >= 50)
+    assert.ok(beats(50, () => deliver(0, 'data')) >= 50)
   })
 
   it('closes four beats after a message to a vanished peer', () => {

@@ -2,15 +2,22 @@ import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import { test } from 'node:test'
+import { Client, compressionAlgorithms, credentials, Metadata, status } from '@grpc/grpc-js'
+import { linkMessageBytesMax } from '../../../../core/limits.ts'
+import { exchangePath, passThrough } from '../../../../server/peers/grpc/options.ts'
 import { createGrpcTransport } from '../../../../server/peers/grpc/transport.ts'
 import { Journal, type Recorded, Recorder } from './recorder.ts'
 
-const options = { messageBytesMax: 2 ** 24, keepaliveMs: 60_000, connectTimeoutMs: 600_000 }
-const large = Buffer.alloc(2 ** 20)
+const options = {
+  messageBytesMax: linkMessageBytesMax,
+  keepaliveMs: 60_000,
+  connectTimeoutMs: 600_000
+}
 
-async function listen(connectionsMax: number) {
+async function listen(connectionsMax: number, messageBytesMax = options.messageBytesMax) {
   const journal = new Journal()
-  const transport = createGrpcTransport({ ...options, connectionsMax, tls: null })
+  const transport = createGrpcTransport({ ...options, messageBytesMax, connectionsMax, tls: null })
+  const dialer = createGrpcTransport({ ...options, tls: null })
   const accepted: Recorded[] = []
   const listener = await transport.listen('127.0.0.1:0', (connection) => {
     const recorder = new Recorder(journal)
@@ -19,24 +26,36 @@ async function listen(connectionsMax: number) {
   })
   async function dial() {
     const recorder = new Recorder(journal)
-    const connection = transport.dial(listener.address, 'small', recorder)
+    const connection = dialer.dial(listener.address, 'small', recorder)
     await journal.until(() => recorder.isOpen || recorder.isClosed)
     return { connection, recorder, far: accepted.at(-1)?.connection }
   }
-  return { journal, listener, dial }
+  return { journal, listener, dial, accepted }
 }
 
-test('a dialer takes a large message only from an authenticated peer', async (t) => {
-  const { journal, listener, dial } = await listen(16)
+test('a dialer refuses a large message', async (t) => {
+  const { journal, listener, dial } = await listen(16, 2 ** 20)
   t.after(() => listener.close())
-  for (const isTrusted of [false, true]) {
-    const { connection, recorder, far } = await dial()
-    if (isTrusted) connection.trust?.()
-    far?.send(large)
-    await journal.until(() => recorder.isClosed || recorder.messages.length > 0)
-    assert.equal(recorder.messages.length, isTrusted ? 1 : 0)
-    connection.close('done')
-  }
+  const { recorder, far } = await dial()
+  far?.send(Buffer.alloc(linkMessageBytesMax + 1))
+  await journal.until(() => recorder.isClosed || recorder.messages.length > 0)
+  assert.equal(recorder.messages.length, 0)
+})
+
+test('a listener refuses a stream with gRPC compression', async (t) => {
+  const { listener, accepted } = await listen(16)
+  t.after(() => listener.close())
+  const client = new Client(listener.address, credentials.createInsecure(), {
+    'grpc.default_compression_algorithm': compressionAlgorithms.gzip
+  })
+  t.after(() => client.close())
+  const metadata = new Metadata()
+  metadata.set('anneal-channel', 'small')
+  const stream = client.makeBidiStreamRequest(exchangePath, passThrough, passThrough, metadata)
+  stream.write(Buffer.alloc(1000))
+  const [{ code }] = await once(stream.resume(), 'error')
+  assert.equal(code, status.UNIMPLEMENTED)
+  assert.deepEqual(accepted, [])
 })
 
 test('connections without the secret neither keep a peer out nor displace one', async (t) => {

@@ -1,0 +1,47 @@
+import { once } from 'node:events'
+import { connect, type Socket } from 'node:net'
+import { addAbortSignal } from 'node:stream'
+import { TLSSocket } from 'node:tls'
+import type { TlsEndpoint } from '../../tls/endpoint.ts'
+
+/** The first bytes of an HTTP/2 client. A server answers them with its settings. */
+const http2Preface = 'PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'
+
+export interface ProbedPeer {
+  /** The IP address that answered. */
+  readonly ip: string
+  readonly usesTls: boolean
+}
+
+/**
+ * Checks on a short connection that a peer answers, and learns whether it speaks TLS.
+ *
+ * grpc-js opens its own sockets and does not expose them. It cannot say which certificate it has refused, and it never
+ * closes a socket whose peer stays silent, so a paused peer would cost one socket for each attempt. A node therefore
+ * hands an address to grpc-js only after this probe.
+ *
+ * Errors: TlsRefusal, the error of the socket, or an AbortError.
+ */
+export async function probePeer(
+  address: { readonly host: string; readonly port: number },
+  tls: TlsEndpoint | null,
+  signal: AbortSignal
+): Promise<ProbedPeer> {
+  const sockets: Socket[] = []
+  const track = (socket: Socket) => {
+    sockets.push(addAbortSignal(signal, socket).on('error', () => {}))
+  }
+  try {
+    const tcp = connect({ ...address, noDelay: true })
+    track(tcp)
+    await once(tcp, 'connect')
+    const ip = tcp.remoteAddress ?? address.host
+    const socket = tls === null ? tcp : await tls.dial(tcp, address.host, track)
+    socket.write(http2Preface)
+    const answer = await socket[Symbol.asyncIterator]().next()
+    if (answer.done) throw new Error('the peer closed the connection without an answer')
+    return { ip, usesTls: socket instanceof TLSSocket }
+  } finally {
+    for (const socket of sockets.reverse()) socket.destroy()
+  }
+}
