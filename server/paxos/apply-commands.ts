@@ -9,50 +9,51 @@ import {
 } from '../../storage/versions/version.ts'
 import { type Dot, emptyVector } from '../../storage/versions/version-vector.ts'
 import { type Command, notApplied, type Value } from './command.ts'
+import type { Submission } from './submission.ts'
 
 /** A key between two commands. */
-export interface KeyState {
+interface KeyState {
   readonly value: Value | null
   readonly revision: bigint
   readonly timeMs: number
 }
 
 /** What one command has done. It holds only if its round succeeds. */
-export interface Step<C extends Command> {
-  readonly command: C
+interface CommandResult {
+  readonly command: Submission
   readonly result: Uint8Array | AnnealError
   readonly hasWritten: boolean
   readonly revision: bigint
   readonly expiresAtMs: number
 }
 
-export interface Applied<C extends Command> {
+export interface AppliedCommands {
   readonly state: KeyState
   /** The number of revisions that were used. 0 if the key is unchanged. */
   readonly writes: number
-  /** The commands that were applied, which may be fewer than the round has. */
-  readonly steps: readonly Step<C>[]
+  /** One for each command that was applied. The round may have had no time for the last ones. */
+  readonly results: readonly CommandResult[]
 }
 
-export interface RoundRules {
+interface ApplyOptions {
   readonly key: Uint8Array
   readonly nowMs: number
   readonly ballot: number
   /** The number of revisions that the term has used. */
   readonly writesBefore: number
   /** Throws if the value, or a tombstone, cannot be written. */
-  readonly admit: (next: Value | null) => void
+  readonly checkWrite: (next: Value | null) => void
   /** Whether the round has time for another command. */
   readonly hasTime: () => boolean
 }
 
-/** Applies the commands of a round to the proposer's version, in order. It has no side effect. */
-export async function applyCommands<C extends Command>(
+/** Applies the commands of a round to the version that it has read, in order. It has no side effect. */
+export async function applyCommands(
   held: Version | null,
-  commands: readonly C[],
-  rules: RoundRules
-): Promise<Applied<C>> {
-  const { key, nowMs, ballot, writesBefore, admit, hasTime } = rules
+  commands: readonly Submission[],
+  options: ApplyOptions
+): Promise<AppliedCommands> {
+  const { key, nowMs, ballot, writesBefore, checkWrite, hasTime } = options
   let state = stateOf(held)
   let writes = 0
   const write = (value: Value | null) => {
@@ -64,30 +65,23 @@ export async function applyCommands<C extends Command>(
   if (held !== null && hasExpired(held, nowMs)) write(null)
   const run = async ({ change, argument }: Command): Promise<Uint8Array | AnnealError> => {
     const { value, revision, timeMs: modifiedMs } = state
+    const current = value && { ...value, revision }
+    const circumstances = { nowMs, key, revision, modifiedMs }
     try {
-      const { next, result = noBytes } = await change.apply(
-        value && { ...value, revision },
-        argument,
-        {
-          nowMs,
-          key,
-          revision,
-          modifiedMs
-        }
-      )
+      const { next, result = noBytes } = await change.apply(current, argument, circumstances)
       if (next === undefined) return result
-      admit(next)
+      checkWrite(next)
       write(next)
       return result
     } catch (thrown) {
       return notApplied(thrown)
     }
   }
-  const steps: Step<C>[] = []
+  const results: CommandResult[] = []
   for (const command of commands) {
     const before = writes
     const result = await run(command)
-    steps.push({
+    results.push({
       command,
       result,
       hasWritten: writes > before,
@@ -96,7 +90,7 @@ export async function applyCommands<C extends Command>(
     })
     if (!hasTime()) break
   }
-  return { state, writes, steps }
+  return { state, writes, results }
 }
 
 /** Creates the version that proposes a state. */

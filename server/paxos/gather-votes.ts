@@ -10,16 +10,17 @@ import type { PaxosContext } from './paxos-context.ts'
 import { VoteTally } from './vote-tally.ts'
 
 /** One request of a proposer to the replicas of a partition. */
-export interface Motion {
+export interface VoteRequest {
   readonly partition: number
   /** Monotonic. */
   readonly deadlineMs: number
-  readonly request: (starts: Uint8Array) => Body<'prepare'> | Body<'readAccepted'> | Body<'accept'>
+  /** Builds the message from the start counters that this node knows when it sends it (rule 12). */
+  readonly body: (starts: Uint8Array) => Body<'prepare'> | Body<'readAccepted'> | Body<'accept'>
   /** This node's own vote counts once this has resolved. Null if it counts at once. */
   readonly ownVote: Promise<unknown> | null
-  /** The commands that wait for the motion. The first sampled one gets its spans. */
+  /** The commands that wait for the request. The first sampled one gets its spans. */
   readonly commands: readonly { readonly trace?: Trace | undefined }[]
-  /** The motion fails as soon as this is false. It must be false once this node has stopped voting. */
+  /** The request fails as soon as this is false. It must be false once this node has stopped voting. */
   readonly isWanted: () => boolean
   /** Only a read has it. It receives the answer of each replica within reach, even of one that does not vote. */
   readonly onRow?: (replica: string, vote: Body<'vote'>) => void
@@ -30,14 +31,17 @@ const prompt = { isAwaited: true }
 const lingering = { lingerMs: spareLingerMs }
 
 /** Sends a request, and resends it unchanged, until a majority has granted it. Resolves with null if none does in time. */
-export function gatherVotes(context: PaxosContext, motion: Motion): Promise<VoteTally | null> {
-  return new Promise((resolve) => new Gathering(context, motion, resolve).send())
+export function gatherVotes(
+  context: PaxosContext,
+  request: VoteRequest
+): Promise<VoteTally | null> {
+  return new Promise((resolve) => new VoteGathering(context, request, resolve).send())
 }
 
-class Gathering {
+class VoteGathering {
   readonly #context: PaxosContext
-  readonly #motion: Motion
-  /** Null once the motion is decided. */
+  readonly #request: VoteRequest
+  /** Null once the request is decided. */
   #resolve: ((votes: VoteTally | null) => void) | null
   #tally: VoteTally
   #timer: TimerHandle | null = null
@@ -45,16 +49,20 @@ class Gathering {
   /** The peers whose rows a read still waits for, and the monotonic time at which it gives them up. */
   #unheard = { peers: new Set<string>(), untilMs: 0 }
 
-  constructor(context: PaxosContext, motion: Motion, resolve: (votes: VoteTally | null) => void) {
+  constructor(
+    context: PaxosContext,
+    request: VoteRequest,
+    resolve: (votes: VoteTally | null) => void
+  ) {
     this.#context = context
-    this.#motion = motion
+    this.#request = request
     this.#resolve = resolve
     this.#tally = this.#newTally()
   }
 
   send(): void {
     const { selfId, cluster, ballots, peers, spares, clock, openReads } = this.#context
-    const { partition, deadlineMs, request, isWanted, onRow } = this.#motion
+    const { partition, deadlineMs, isWanted, onRow } = this.#request
     const leftMs = deadlineMs - clock.monotonic()
     this.#timer = null
     if (leftMs <= 0 || !isWanted()) return this.#end(null)
@@ -64,7 +72,7 @@ class Gathering {
     const { unasked } = tally
     if (unasked.length === 0) return this.#decide()
     const others = unasked.filter((id) => id !== selfId)
-    const body = request(ballots.starts.encode(tally.replicas))
+    const body = this.#request.body(ballots.starts.encode(tally.replicas))
     const channel = 'object' in body && body.object.length > smallMessageBytesMax ? 'bulk' : 'small'
     const isFirstAccept = this.#sends++ === 0 && body.kind === 'accept'
     const spare = isFirstAccept
@@ -90,25 +98,25 @@ class Gathering {
   }
 
   get #sampled(): Trace | undefined {
-    for (const { trace } of this.#motion.commands) if (trace?.span) return trace
+    for (const { trace } of this.#request.commands) if (trace?.span) return trace
     return undefined
   }
 
   #noteWait(nodes: Trace['waitedFor']): void {
     if (this.#resolve === null) return
-    for (const { trace } of this.#motion.commands) noteWait(trace, nodes)
+    for (const { trace } of this.#request.commands) noteWait(trace, nodes)
   }
 
   #newTally(): VoteTally {
     const { selfId, cluster, ballots, clock } = this.#context
-    const { partition, onRow } = this.#motion
+    const { partition, onRow } = this.#request
     const others = cluster.ring.replicas(partition).filter((id) => id !== selfId)
     if (onRow) this.#unheard = { peers: new Set(others), untilMs: clock.monotonic() + reachMs }
     return new VoteTally(cluster.ring, partition, (id) => ballots.starts.of(id))
   }
 
   #voteHere(tally: VoteTally): void {
-    const { ownVote } = this.#motion
+    const { ownVote } = this.#request
     const grant = () => {
       // This node knows when it forgets a vote, so its start counter does not matter.
       tally.grant(this.#context.selfId, Number.POSITIVE_INFINITY)
@@ -136,7 +144,7 @@ class Gathering {
 
   #count(tally: VoteTally, replica: string, vote: Body<'vote'>): void {
     const { ballots } = this.#context
-    const { partition, onRow } = this.#motion
+    const { partition, onRow } = this.#request
     const start = ballots.starts.receive(tally.replicas, vote.starts, replica)
     ballots.raisePromise(partition, vote.promise)
     if (vote.refused) return tally.refuse(replica)
@@ -158,7 +166,7 @@ class Gathering {
   #decide(): void {
     const { cluster, timers, random } = this.#context
     if (this.#resolve === null) return
-    if (!this.#motion.isWanted()) return this.#end(null)
+    if (!this.#request.isWanted()) return this.#end(null)
     const tally = this.#tally
     if (tally.ring === cluster.ring) {
       const { result } = tally

@@ -1,8 +1,10 @@
+import { equalBytes } from '../../core/bytes.ts'
 import { concludeLone } from '../../repair/ingest/resurrection-rule.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { isLater } from '../../storage/versions/merge.ts'
 import { isLive, type Version } from '../../storage/versions/version.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { Round, RoundRead } from './round.ts'
 
 /** The version that each other replica has returned for a read, or null if it has no row. */
 export type FoundVersions = ReadonlyMap<string, Version | null>
@@ -27,6 +29,29 @@ export async function latestVersion(
   }
   if (own === null || !isLive(own, context.clock.now())) return own
   return (await checkLoneValue(context, key, own, found)) ? own : 'undecided'
+}
+
+/**
+ * Whether no later round can miss the version that this one has read (rule 3). Equal rows on a majority are not enough, because
+ * repair also copies versions that no majority has accepted.
+ */
+export function isChosen(
+  { context: { selfId, watermarks }, term }: Round,
+  { version, votes, found }: RoundRead,
+  own: Version | null
+): boolean {
+  if (version === null) return true
+  const isProven = watermarks.atOrBelow(term.partition, version.dot)
+  const agrees = (replica: string) => {
+    if (!votes.hasGranted(replica)) return false
+    const theirs = replica === selfId ? own : found.get(replica)
+    // A replica without a row may have collected the tombstone.
+    return theirs
+      ? equalBytes(theirs.contentHash, version.contentHash)
+      : version.tombstone && isProven
+  }
+  const wasAccepted = isProven || version.acceptance?.ballot === term.ballot
+  return wasAccepted && agrees(selfId) && votes.isMajority(agrees)
 }
 
 /** Rule 9 for a value that only the proposer has. Its row may have reverted after the others have collected the tombstone. */

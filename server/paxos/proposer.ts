@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { backoffMs } from '../../core/backoff.ts'
 import type { Trace } from '../../core/trace.ts'
 import { isVotingMajority } from '../../ring/quorum.ts'
@@ -6,7 +7,8 @@ import type { Terms } from './catch-up/partition-catch-up.ts'
 import { type Command, type CommandOutcome, outcomeUnknown } from './command.ts'
 import { gatherVotes } from './gather-votes.ts'
 import type { PaxosContext } from './paxos-context.ts'
-import { Round, type Submission } from './round.ts'
+import { runRound } from './round.ts'
+import { Submission } from './submission.ts'
 import { commandsPerRoundMax, Term } from './term.ts'
 
 /** The commands of one key that wait for their round. */
@@ -18,7 +20,7 @@ interface KeyQueue {
 }
 
 /** The latest term of this node in a partition, and its work. */
-interface Office {
+interface Leadership {
   readonly term: Term
   /** By the id of the key. */
   readonly queues: Map<string, KeyQueue>
@@ -38,7 +40,7 @@ export class Proposer implements Terms {
   /** Since the node started. */
   readonly counters = { takeovers: 0, rounds: 0, commands: 0 }
   readonly #context: PaxosContext
-  readonly #offices = new Map<number, Office>()
+  readonly #leaderships = new Map<number, Leadership>()
 
   constructor(context: PaxosContext) {
     this.#context = context
@@ -58,92 +60,92 @@ export class Proposer implements Terms {
 
   /** Whether this node has a term that takes commands, or is preparing one. */
   proposes(partition: number): boolean {
-    const term = this.#offices.get(partition)?.term
+    const term = this.#leaderships.get(partition)?.term
     return term !== undefined && term.state !== 'resigning' && term.lasts()
   }
 
   activeIn(partition: number): Term | null {
-    const term = this.#offices.get(partition)?.term
+    const term = this.#leaderships.get(partition)?.term
     return term?.state === 'active' && term.lasts() ? term : null
   }
 
+  /** Begins a term without a command, unless this node has one. */
   lead(partition: number): void {
-    this.#officeIn(partition)
+    this.#leadershipIn(partition)
   }
 
   /** Resolves with the outcome of the command, by `deadlineMs` of the monotonic clock. */
-  submit(
+  async submit(
     key: ObjectKey,
-    { change, argument }: Command,
+    command: Command,
     deadlineMs: number,
     trace?: Trace
   ): Promise<CommandOutcome> {
     const { clock, timers, partitionOf } = this.#context
-    const office = this.#officeIn(partitionOf(key))
-    if (office === null) return Promise.resolve('declined')
-    const { promise, resolve } = Promise.withResolvers<CommandOutcome>()
-    const answer = (outcome: CommandOutcome) => {
-      if (submission.state === 'answered') return
-      submission.state = 'answered'
-      timers.clear(timer)
-      resolve(outcome)
+    const leadership = this.#leadershipIn(partitionOf(key))
+    if (leadership === null) return 'declined'
+    const submission = new Submission(command, deadlineMs, trace)
+    const timeOut = () => {
+      const why = 'no majority of the replicas has confirmed the change in time'
+      submission.answer(
+        submission.state === 'proposed' ? outcomeUnknown('timeout', why) : 'declined'
+      )
     }
-    const submission: Submission = { change, argument, deadlineMs, state: 'waiting', answer, trace }
-    const timer = timers.set(
-      () => {
-        const why = 'no majority of the replicas has confirmed the change in time'
-        answer(submission.state === 'proposed' ? outcomeUnknown('timeout', why) : 'declined')
-      },
-      Math.max(0, Math.ceil(deadlineMs - clock.monotonic()))
-    )
-    const queue = office.queues.get(key.id) ?? { key, waiting: [], served: null }
-    office.queues.set(key.id, queue)
+    const timer = timers.set(timeOut, Math.max(0, Math.ceil(deadlineMs - clock.monotonic())))
+    const queue = leadership.queues.get(key.id) ?? { key, waiting: [], served: null }
+    leadership.queues.set(key.id, queue)
     queue.waiting.push(submission)
-    if (office.term.state === 'active') queue.served ??= this.#serve(office, queue)
-    return promise
+    if (leadership.term.state === 'active') queue.served ??= this.#serve(leadership, queue)
+    const outcome = await submission.outcome
+    timers.clear(timer)
+    return outcome
   }
 
   /** Gives the partition up for another proposer. Resolves when no round is in flight, so that no outcome becomes unknown. */
   async resign(partition: number): Promise<void> {
-    const office = this.#offices.get(partition)
-    if (office === undefined) return
+    const leadership = this.#leaderships.get(partition)
+    if (leadership === undefined) return
     if (this.proposes(partition)) {
-      office.term.state = office.term.state === 'active' ? 'resigning' : 'ended'
-      this.#backOff(office)
+      leadership.term.resign()
+      this.#backOff(leadership)
     }
-    await roundsOf(office)
+    await roundsOf(leadership)
   }
 
-  /** Returns the office with a term that takes commands. Begins one if necessary, and returns null if it may not. */
-  #officeIn(partition: number): Office | null {
-    const former = this.#offices.get(partition)
-    if (former?.term.state === 'active' && former.term.isSpent) former.term.state = 'resigning'
+  /** Returns the leadership with a term that takes commands. Begins one if necessary, and returns null if it may not. */
+  #leadershipIn(partition: number): Leadership | null {
+    const former = this.#leaderships.get(partition)
+    if (former?.term.state === 'active' && former.term.isSpent) former.term.resign()
     if (former !== undefined && this.proposes(partition)) return former
     if (!this.mayPropose(partition) || this.#context.clock.monotonic() < (former?.nextTermMs ?? 0))
       return null
     const term = new Term(this.#context, partition)
-    const office = { term, queues: new Map(), failures: former?.failures ?? 0, nextTermMs: 0 }
-    this.#offices.set(partition, office)
-    void this.#takeOver(office, former)
-    return office
+    const leadership = { term, queues: new Map(), failures: former?.failures ?? 0, nextTermMs: 0 }
+    this.#leaderships.set(partition, leadership)
+    void this.#takeOver(leadership, former)
+    return leadership
   }
 
-  async #takeOver(office: Office, former: Office | undefined): Promise<void> {
-    const { term } = office
+  async #takeOver(leadership: Leadership, former: Leadership | undefined): Promise<void> {
+    const { term } = leadership
     const isWon = await this.#prepare(term, former).catch(() => false)
     if (isWon && term.lasts()) {
-      term.state = 'active'
-      office.failures = 0
+      term.activate()
+      leadership.failures = 0
       this.counters.takeovers++
     } else {
-      term.state = 'ended'
-      office.failures++
-      this.#backOff(office)
+      term.end()
+      leadership.failures++
+      this.#backOff(leadership)
     }
-    for (const queue of office.queues.values()) queue.served = this.#serve(office, queue)
+    for (const queue of leadership.queues.values()) {
+      assert(queue.served === null, 'a key has one round at a time')
+      queue.served = this.#serve(leadership, queue)
+    }
   }
 
-  async #prepare(term: Term, former: Office | undefined): Promise<boolean> {
+  /** The first phase of Paxos, for all keys of the partition. Resolves with whether a majority has promised the ballot. */
+  async #prepare(term: Term, former: Leadership | undefined): Promise<boolean> {
     const { ballots, clock } = this.#context
     const { partition } = term
     await this.#askToResign(partition, former)
@@ -154,7 +156,7 @@ export class Proposer implements Terms {
     const votes = await gatherVotes(this.#context, {
       partition,
       deadlineMs: clock.monotonic() + prepareMs,
-      request: (starts) => ({ kind: 'prepare', partition, ballot: term.ballot, starts }),
+      body: (starts) => ({ kind: 'prepare', partition, ballot: term.ballot, starts }),
       ownVote: null,
       commands: [],
       isWanted: term.lasts
@@ -163,7 +165,7 @@ export class Proposer implements Terms {
   }
 
   /** Lets the rounds of earlier terms finish, and learns the promises of the peers. Safety does not depend on it. */
-  async #askToResign(partition: number, former: Office | undefined): Promise<void> {
+  async #askToResign(partition: number, former: Leadership | undefined): Promise<void> {
     const { selfId, ballots, cluster, peers, timers } = this.#context
     const ask = async (peer: string) => {
       const asking = peers.ask(peer, 'small', { kind: 'resign', partition }, resignMs)
@@ -180,26 +182,27 @@ export class Proposer implements Terms {
     timers.clear(timer)
   }
 
-  async #serve({ term, queues }: Office, { key, waiting }: KeyQueue): Promise<void> {
+  /** Runs the rounds of a key until its queue is empty. It declines the commands that outlast the term. */
+  async #serve({ term, queues }: Leadership, { key, waiting }: KeyQueue): Promise<void> {
     // The commands that arrive together share the first round.
     await null
     while (waiting.length > 0 && term.state === 'active' && term.lasts()) {
       const commands = waiting.splice(0, commandsPerRoundMax)
       this.counters.rounds++
       this.counters.commands += commands.length
-      await new Round(this.#context, term, key, commands).run()
+      await runRound({ context: this.#context, term, key, commands })
     }
     queues.delete(key.id)
     for (const command of waiting) command.answer('declined')
   }
 
-  #backOff(office: Office): void {
+  #backOff(leadership: Leadership): void {
     const { clock, random } = this.#context
-    office.nextTermMs = clock.monotonic() + backoffMs(office.failures, rivalry, random)
+    leadership.nextTermMs = clock.monotonic() + backoffMs(leadership.failures, rivalry, random)
   }
 }
 
-/** Resolves when the rounds of an office that takes no more commands have ended. */
-function roundsOf({ queues }: Office): Promise<unknown> {
+/** Resolves when the rounds of a leadership that takes no more commands have ended. */
+function roundsOf({ queues }: Leadership): Promise<unknown> {
   return Promise.all(queues.values().map(({ served }) => served))
 }

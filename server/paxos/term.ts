@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { writesPerTermMax } from '../../storage/versions/acceptance.ts'
 import type { PaxosContext } from './paxos-context.ts'
 
@@ -17,19 +18,31 @@ export class Term {
   readonly partition: number
   /** The dots of its versions have this incarnation, so that their counters order them. */
   readonly incarnation: string
-  state: TermState = 'preparing'
-  /** 0 until `chooseBallot`. */
-  ballot = 0
-  /** The number of revisions that it has used. */
-  writes = 0
   readonly #context: PaxosContext
   readonly #tenure: number
+  #state: TermState = 'preparing'
+  #ballot = 0
+  #writes = 0
 
   constructor(context: PaxosContext, partition: number) {
     this.partition = partition
     this.incarnation = context.store.dotGenerator.incarnation
     this.#context = context
     this.#tenure = context.ballots.tenureIn(partition)
+  }
+
+  get state(): TermState {
+    return this.#state
+  }
+
+  /** 0 until `chooseBallot`. */
+  get ballot(): number {
+    return this.#ballot
+  }
+
+  /** The number of revisions that the term has used. */
+  get writes(): number {
+    return this.#writes
   }
 
   /** Whether this node has been a voting replica since the term began. */
@@ -42,6 +55,7 @@ export class Term {
     )
   }
 
+  /** Whether the term may go on. It ends with a higher promise, a new incarnation, its last revisions or this node's vote. */
   readonly lasts = (): boolean => {
     const { ballots, store } = this.#context
     return (
@@ -62,7 +76,35 @@ export class Term {
   /** Takes a ballot above this node's promise, and promises it (rule 6). */
   chooseBallot(): void {
     const { ballots, eras } = this.#context
-    this.ballot = Math.max(ballots.rowOf(this.partition).promise + 1, eras.leastBallot())
-    ballots.raisePromise(this.partition, this.ballot)
+    assert(this.#ballot === 0, 'a term has one ballot')
+    this.#ballot = Math.max(ballots.rowOf(this.partition).promise + 1, eras.leastBallot())
+    ballots.raisePromise(this.partition, this.#ballot)
+  }
+
+  /** Call it when a majority has promised the ballot. */
+  activate(): void {
+    assert(
+      this.#state === 'preparing' && this.#ballot > 0,
+      'a term becomes active after its prepare phase'
+    )
+    this.#state = 'active'
+  }
+
+  useRevisions(count: number): void {
+    this.#writes += count
+    assert(
+      this.#writes <= writesPerTermMax,
+      "a term's revisions stay below those of the next ballot"
+    )
+  }
+
+  /** Lets the rounds in flight finish, and starts no other. */
+  resign(): void {
+    if (this.#state === 'active') this.#state = 'resigning'
+    else if (this.#state === 'preparing') this.end()
+  }
+
+  end(): void {
+    this.#state = 'ended'
   }
 }

@@ -268,7 +268,7 @@ export const restoreScripts = {
     await s.run('A', 'put')
     const term = s.node('A').requests.commands.proposer.activeIn(s.k.partition)
     assert.ok(term)
-    term.writes = Math.floor(0.9 * writesPerTermMax) - 5
+    term.useRevisions(Math.floor(0.9 * writesPerTermMax) - 5 - term.writes)
     const appends = [s.k, s.l].map(async (key) => {
       for (let i = 0; i < 10; i++)
         assert.equal(await key.run(s.node('A'), { kind: 'append', timeoutMs: 3000 }), null)

@@ -58,7 +58,7 @@ export const consistentMutants: readonly Mutant[] = [
       {
         file: round,
         find: 'same ? own : theirs',
-        replace: 'same || this.#context.ballots.isSettled(this.#term.partition) ? own : theirs'
+        replace: 'same || context.ballots.isSettled(term.partition) ? own : theirs'
       }
     ]
   },
@@ -84,8 +84,8 @@ export const consistentMutants: readonly Mutant[] = [
     edits: [
       {
         file: round,
-        find: 'this.#apply(latest)',
-        replace: 'this.#apply((await this.#withVersion((held) => held as never)) ?? null)'
+        find: 'apply(round, latest.version)',
+        replace: 'apply(round, await withOwnVersion(round, (own) => own))'
       }
     ]
   },
@@ -105,7 +105,7 @@ export const consistentMutants: readonly Mutant[] = [
       {
         file: gather,
         find: 'if (ownVote === null) grant()',
-        replace: 'if (this.#motion.onRow) this.#end(tally)\nelse if (ownVote === null) grant()'
+        replace: 'if (this.#request.onRow) this.#end(tally)\nelse if (ownVote === null) grant()'
       }
     ]
   },
@@ -114,34 +114,28 @@ export const consistentMutants: readonly Mutant[] = [
     rule: 'Rule 3: a read writes back a version that no majority has any more.',
     caughtBy: ['linearizable'],
     script: 'a read restores the majority of a version',
-    edits: [{ file: round, find: '&& votes.isMajority(agrees)', replace: '' }]
+    edits: [{ file: latest, find: '&& votes.isMajority(agrees)', replace: '' }]
   },
   {
     name: 'no-write-back',
     rule: 'Rule 3: a read writes back a row that may not be chosen.',
     caughtBy: ['linearizable'],
     script: 'a read writes back a version that repair has spread',
-    edits: [{ file: round, find: 'wasAccepted &&', replace: '' }]
+    edits: [{ file: latest, find: 'wasAccepted &&', replace: '' }]
   },
   {
     name: 'term-outlives-failed-round',
     rule: 'Rule 4: a failed round ends its term.',
     caughtBy: ['linearizable'],
     script: 'a version of a failed round is not taken for chosen',
-    edits: [
-      {
-        file: round,
-        find: "if (votes === null) term.state = 'ended'",
-        replace: 'if (votes === null) return'
-      }
-    ]
+    edits: [{ file: round, find: 'term.end()', replace: '' }]
   },
   {
     name: 'proposed-command-repeated',
     rule: 'Rule 4: a proposed command is never declined or applied again.',
     caughtBy: ['linearizable'],
     situation: consistentKeys,
-    edits: [{ file: round, find: "command.state = 'proposed'", replace: 'continue' }]
+    edits: [{ file: round, find: 'command.markProposed()', replace: 'continue' }]
   },
   {
     name: 'forwarded-command-repeated',

@@ -1,0 +1,60 @@
+/** The checks by which a round gives a command up while its outcome is still known. */
+import { AnnealError } from '../../core/errors.ts'
+import { isVotingMajority } from '../../ring/quorum.ts'
+import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
+import { isLater } from '../../storage/versions/merge.ts'
+import { checkForeignContent } from '../../storage/versions/object-codec.ts'
+import { timeMsMax } from '../../storage/versions/timestamp.ts'
+import type { Version } from '../../storage/versions/version.ts'
+import { checkValueSize } from '../quorum/write/value-limits.ts'
+import type { AppliedCommands } from './apply-commands.ts'
+import type { Value } from './command.ts'
+import type { Round } from './round.ts'
+import type { Submission } from './submission.ts'
+
+export function declineLateCommands(round: Round): void {
+  for (const command of round.commands) if (!isInTime(round, command)) command.answer('declined')
+}
+
+/** Refuses a value, or a tombstone, that the replicas would refuse. */
+export function checkWrite({ context, term, key }: Round, next: Value | null): void {
+  const { selfId, config, cluster, peers, accepts } = context
+  if (cluster.generations.isFenced(key.bucket, 'newWrites'))
+    throw bucketDropped(bucketNameOf(key.bucket))
+  const kind = next === null ? 'delete' : 'value'
+  const hasRoom = (id: string) =>
+    id === selfId || peers.fullDisk(id) === null || peers.accepts(id, kind)
+  if (!accepts(kind) || !isVotingMajority(cluster.ring, term.partition, hasRoom)) {
+    const message = "the disks of the key's replicas are full: delete keys, or add space"
+    throw new AnnealError('disk_full', message)
+  }
+  if (next === null) return
+  checkValueSize({ value: next.bytes, contentType: next.contentType }, config.limits)
+  checkForeignContent(next)
+  if (!Number.isInteger(next.expiresAtMs) || next.expiresAtMs > timeMsMax) {
+    throw new AnnealError('bad_parameter', `the expiry ${next.expiresAtMs} is out of range`)
+  }
+}
+
+/**
+ * Whether the results of the commands have become void while the round was waiting. That happens if the proposer's row has
+ * received a later version than the round has read, or if a change may no longer be proposed. For example, a command that was
+ * declined meanwhile is sent again, and would then take effect twice.
+ */
+export function mustStartAgain(
+  round: Round,
+  read: Version | null,
+  { results }: AppliedCommands,
+  own: Version | null
+): boolean {
+  if (own !== null && (read === null || isLater(own, read))) return true
+  const isFenced = round.context.cluster.generations.isFenced(round.key.bucket, 'newWrites')
+  const mayPropose = (command: Submission) =>
+    command.state === 'waiting' && isInTime(round, command) && !isFenced
+  return results.some(({ command, hasWritten }) => hasWritten && !mayPropose(command))
+}
+
+/** Whether the command's deadline is ahead, and this node knows the cluster's time. */
+function isInTime({ context: { clock } }: Round, { deadlineMs }: Submission): boolean {
+  return clock.monotonic() < deadlineMs && clock.isAgreed
+}
