@@ -148,21 +148,21 @@ function consistentHandlersOf(node: Node) {
   const { ring, store, writesRefused, foreground } = node
   const { local, ballots } = node.replica
   const { commands } = node.requests
-  const voter = new Acceptor({ ring, store, local, ballots, writesRefused })
+  const acceptor = new Acceptor({ ring, store, local, ballots, writesRefused })
   return {
     propose: (request, { nodeId, trace }) => commands.answerForwarded(request, nodeId, trace),
     async resign({ partition }, { nodeId }) {
       await commands.resign(partition, nodeId)
-      return voter.voteOf(partition, 'abstains')
+      return acceptor.voteOf(partition, 'abstains')
     },
-    prepare: (request, { nodeId }) => voter.prepare(request, nodeId),
+    prepare: (request, { nodeId }) => acceptor.prepare(request, nodeId),
     readAccepted(request, { nodeId }) {
       foreground.served()
-      return voter.read(request, nodeId)
+      return acceptor.read(request, nodeId)
     },
     accept(request, { nodeId, trace }) {
       foreground.served()
-      return afterBacklog(node, request, () => traceDisk(trace, voter.accept(request, nodeId)))
+      return afterBacklog(node, request, () => traceDisk(trace, acceptor.accept(request, nodeId)))
     },
     askBallots: async (request) => ({
       kind: 'ballots',

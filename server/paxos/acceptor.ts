@@ -13,7 +13,7 @@ import { type LocalReplica, needsToReceive } from '../replica/local-replica.ts'
 import { keyOf } from '../replica/object-key.ts'
 import type { Ballots } from './ballots.ts'
 
-interface VoterParts {
+interface AcceptorParts {
   readonly ring: () => Ring
   readonly store: Store
   readonly local: LocalReplica
@@ -21,7 +21,6 @@ interface VoterParts {
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
 }
 
-type Vote = Body<'vote'>
 type Verdict = 'granted' | 'refused' | 'abstains'
 
 /** The partition of a request, and the proposer that sent it. */
@@ -33,18 +32,22 @@ interface Origin {
 
 /**
  * Answers the three requests of a proposer: the acceptor of CASPaxos (Rystsov, 2018), with one promise for a whole
- * partition. A vote leaves only when what it relies on is synced, whatever `durability` says.
+ * partition. It sends a vote only after the promise and the version are synced, whatever `durability` says.
  *
- * Errors: methods throw or reject with DecodeError, `overloaded`, `disk_full` or the store's failure.
+ * Errors: methods reject with DecodeError, `overloaded`, `disk_full` or the store's failure.
  */
 export class Acceptor {
-  readonly #parts: VoterParts
+  readonly #parts: AcceptorParts
 
-  constructor(parts: VoterParts) {
+  constructor(parts: AcceptorParts) {
     this.#parts = parts
   }
 
-  prepare({ partition, ballot, starts }: Body<'prepare'>, sender: string): Vote | Promise<Vote> {
+  /** Promises to refuse all lower ballots in the partition. */
+  async prepare(
+    { partition, ballot, starts }: Body<'prepare'>,
+    sender: string
+  ): Promise<Body<'vote'>> {
     const { ballots } = this.#parts
     const origin = this.#originOf(partition, starts, sender)
     // Two proposers may choose the same ballot, and only one of them may win it.
@@ -54,8 +57,8 @@ export class Acceptor {
     )
   }
 
-  /** A replica that does not vote returns its row too. It may have the only intact copy of a write (rule 2). */
-  read(request: Body<'readAccepted'>, sender: string): Vote | Promise<Vote> {
+  /** Returns the accepted version of a key. A replica that does not vote returns it too, because it may have the only intact copy (rule 2). */
+  async read(request: Body<'readAccepted'>, sender: string): Promise<Body<'vote'>> {
     const { store } = this.#parts
     const key = keyOf(request.bucket, request.key)
     const origin = this.#originOf(this.#partitionOf(key), request.starts, sender)
@@ -77,8 +80,11 @@ export class Acceptor {
     )
   }
 
-  /** A replica that does not vote stores the version too, as it would from repair. */
-  accept({ bucket, key: name, object, starts }: Body<'accept'>, sender: string): Promise<Vote> {
+  /** Stores a version, unless its ballot is below the promise. A replica that does not vote stores it too, as it would from repair. */
+  async accept(
+    { bucket, key: name, object, starts }: Body<'accept'>,
+    sender: string
+  ): Promise<Body<'vote'>> {
     const { store, local, ballots, writesRefused } = this.#parts
     const key = keyOf(bucket, name)
     const partition = this.#partitionOf(key)
@@ -103,7 +109,8 @@ export class Acceptor {
     })
   }
 
-  voteOf(partition: number, verdict: Verdict): Vote {
+  /** Builds the answer to a proposer. It carries the promise and the start counters, whatever the verdict. */
+  voteOf(partition: number, verdict: Verdict): Body<'vote'> {
     const { ballots, ring } = this.#parts
     return {
       kind: 'vote',
@@ -131,10 +138,11 @@ export class Acceptor {
     return start < this.#parts.ballots.starts.of(sender)
   }
 
+  /** Merges the start counters of a request (rule 12). */
   #originOf(partition: number, starts: Uint8Array, sender: string): Origin {
     const replicas = this.#parts.ring().replicas(partition)
     if (!replicas.includes(sender))
-      throw new DecodeError('the proposer is no replica of the partition')
+      throw new DecodeError('the proposer is not a replica of the partition')
     return {
       partition,
       sender,
@@ -142,8 +150,9 @@ export class Acceptor {
     }
   }
 
-  #onceSynced(vote: Vote): Vote | Promise<Vote> {
-    return this.#parts.ballots.unsynced?.then(() => vote) ?? vote
+  async #onceSynced(vote: Body<'vote'>): Promise<Body<'vote'>> {
+    await this.#parts.ballots.unsynced
+    return vote
   }
 
   #partitionOf({ ringPosition }: ObjectKey): number {

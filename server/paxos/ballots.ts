@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import type { Log, RandomSource } from '../../core/ports.ts'
 import type { BallotRow, BallotStore } from '../../storage/rows/ballot-store.ts'
 import { checkedBallot } from '../../storage/versions/acceptance.ts'
@@ -22,7 +23,7 @@ const missingRow: BallotRow = { promise: 0, lowBound: firstBallot, disk: 'unsoun
 
 /**
  * This replica's part in the consistent keys of each partition: its ballot row, and whether it votes. A change takes effect
- * at once, and `unsynced` tells when a peer may be told. The rules are numbered as in docs/internals/consistent.md.
+ * at once, but a peer may learn of it only after `unsynced` has resolved. The rules are numbered as in docs/internals/consistent.md.
  */
 export class Ballots {
   readonly starts: StartCounters
@@ -32,7 +33,7 @@ export class Ballots {
   onOldVersion: (partition: number, ballot: number, sender: string | null) => void = () => {}
   readonly #options: BallotsOptions
   readonly #rows: Map<number, BallotRow>
-  /** Empty after a start. */
+  /** The partitions in which this replica votes. There are none after a start. */
   readonly #voting = new Set<number>()
   readonly #tenures: Uint32Array
   readonly #acceptedLosses = new Map<number, readonly string[]>()
@@ -67,7 +68,7 @@ export class Ballots {
     return this.#voting.has(partition)
   }
 
-  /** A number that changes with each new evidence against this replica. Work that began under another one is void. */
+  /** A number that grows whenever this replica loses its vote in the partition. Work that began in an earlier tenure is void. */
   tenureIn(partition: number): number {
     return this.#tenures[partition] ?? 0
   }
@@ -96,7 +97,10 @@ export class Ballots {
 
   /** Call it after the rows that the bound describes are staged. */
   raiseLowBound(partition: number, ballot: number): void {
-    if (ballot > this.rowOf(partition).lowBound) this.#change(partition, { lowBound: ballot })
+    const { promise, lowBound } = this.rowOf(partition)
+    if (ballot <= lowBound) return
+    assert(ballot <= promise, 'a replica has promised a ballot before it becomes the low bound')
+    this.#change(partition, { lowBound: ballot })
   }
 
   /** Call it before a version from another node is staged (rule 7). */
@@ -174,6 +178,7 @@ export class Ballots {
 
   #change(partition: number, change: Partial<BallotRow>): void {
     const row = { ...this.rowOf(partition), ...change }
+    assert(row.promise >= this.rowOf(partition).promise, 'a promise is never withdrawn')
     this.#rows.set(partition, row)
     this.#options.store.writeRow(partition, row)
     if (!this.isSettled(partition)) this.onChange()

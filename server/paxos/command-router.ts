@@ -1,13 +1,10 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { smallMessageBytesMax } from '../../core/limits.ts'
-import { noteWait, sampledOnly, type Trace } from '../../core/trace.ts'
+import type { Trace } from '../../core/trace.ts'
 import { isVotingMajority, majority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { bucketDropped, bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
-import { decodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body } from '../peers/codec/frames.ts'
-import { transferMs } from '../process/request-memory.ts'
 import { keyOf } from '../replica/object-key.ts'
 import {
   type ChangeFunction,
@@ -15,35 +12,16 @@ import {
   type CommandOutcome,
   type CommandReply,
   notApplied,
-  outcomeUnknown,
   readVersion
 } from './command.ts'
+import { forwardCommand, pauseMs, type RoutedCommand } from './forward-command.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { Proposer } from './proposer.ts'
-import { reservedBytesOf } from './reserved-read.ts'
-
-/** A command on its way to a proposer. */
-interface Journey {
-  readonly key: ObjectKey
-  readonly partition: number
-  readonly command: Command
-  /** Monotonic. */
-  readonly deadlineMs: number
-  /** How often it has been forwarded, and by which node. */
-  readonly hops: number
-  readonly sender: string | null
-  readonly trace: Trace | undefined
-}
 
 /** The second hop reaches a proposer that only the first node cannot reach. Without it, two replicas would compete. */
 const hopsMax = 2
 /** A replica that has declined a command is passed over for this long. */
 const declinedMs = 250
-const pauseMs = 15
-/** A read is sent again after this time, and the wait doubles with each attempt. Its proposer may have become silent. */
-const readPatienceMs = 800
-/** The time beyond the deadline in which the proposer's answer may still say that a command was not applied. */
-const lateAnswerMs = 100
 const timeoutMsMax = 3_600_000
 
 /**
@@ -100,7 +78,7 @@ export class CommandRouter {
       sender: null,
       trace
     })
-    if (outcome === 'declined') throw this.#unavailable(partition, timeoutMs)
+    if (outcome === 'declined') throw noVotesError(this.#context, partition, timeoutMs)
     if (!(outcome instanceof AnnealError)) return outcome
     if (outcome.details['applied'] === 'unknown') this.unknownOutcomes++
     throw outcome
@@ -156,19 +134,23 @@ export class CommandRouter {
     await Promise.allSettled(this.#forwarded)
   }
 
-  async #route(journey: Journey): Promise<CommandOutcome> {
+  async #route(routed: RoutedCommand): Promise<CommandOutcome> {
     const { selfId, clock, timers, cluster, isUp } = this.#context
-    const { key, partition, command, deadlineMs, sender } = journey
+    const { key, partition, command, deadlineMs, sender } = routed
     for (let forwards = 0; clock.monotonic() < deadlineMs; ) {
       if (cluster.generations.isDropped(key.bucket))
         return notApplied(bucketDropped(bucketNameOf(key.bucket)))
       if (sender !== null && !this.proposer.mayPropose(partition)) break
-      const chosen = this.#choose(journey)
+      const chosen = this.#choose(routed)
       if (chosen === null && !isVotingMajority(cluster.ring, partition, isUp)) break
       if (chosen !== null) {
         const outcome = await (chosen === selfId
-          ? this.proposer.submit(key, command, deadlineMs, journey.trace)
-          : this.#forward(journey, chosen, readPatienceMs * 2 ** forwards++))
+          ? this.proposer.submit(key, command, deadlineMs, routed.trace)
+          : forwardCommand(this.#context, routed, {
+              peer: chosen,
+              attempt: forwards++,
+              passOver: () => this.#passOver(partition, chosen)
+            }))
         if (outcome !== 'declined') return outcome
       }
       if (chosen === null || chosen === selfId)
@@ -178,7 +160,7 @@ export class CommandRouter {
   }
 
   /** Returns the first replica that is fit to propose. A replica that is stopping or has a full disk comes last. */
-  #choose({ partition, hops, sender }: Journey): string | null {
+  #choose({ partition, hops, sender }: RoutedCommand): string | null {
     const { selfId, cluster, peers, clock, accepts } = this.#context
     if (hops >= hopsMax) return selfId
     let lastResort: string | null = null
@@ -199,120 +181,40 @@ export class CommandRouter {
     return lastResort
   }
 
-  async #forward(journey: Journey, peer: string, patienceMs: number): Promise<CommandOutcome> {
-    const { peers, clock } = this.#context
-    const { change, argument: object } = journey.command
-    const { bucket, key } = journey.key
-    const leftMs = journey.deadlineMs - clock.monotonic()
-    const notAfterMs = peers.clockOf(peer) + leftMs
-    const body = {
-      kind: 'propose',
-      bucket,
-      key,
-      function: change.name,
-      notAfterMs,
-      hops: journey.hops + 1,
-      object
-    } as const
-    const bytes = reservedBytesOf(journey.command) ?? object.length
-    const channel = bytes > smallMessageBytesMax ? 'bulk' : 'small'
-    const timeoutMs = change.isReadOnly
-      ? Math.min(leftMs, patienceMs + transferMs(bytes))
-      : leftMs + lateAnswerMs
-    noteWait(journey.trace, peer)
-    const outcome = await peers.ask(peer, channel, body, timeoutMs, sampledOnly(journey.trace))
-    if (outcome.kind === 'proposed') {
-      const { object: result, revision, expiresAtMs, proposer, answered, asked } = outcome
-      return { result, revision, expiresAtMs, proposer, answered, asked }
-    }
-    if (outcome.kind === 'failure') return this.#judgeFailure(journey, peer, outcome)
-    const reason = outcome.kind === 'noResponse' ? outcome.reason : 'lost'
-    if (reason === 'overloaded') {
-      return notApplied(
-        new AnnealError(
-          reason,
-          `too many requests wait for the proposer ${peer}; try again in a second`
-        )
-      )
-    }
-    if (reason === 'timeout') {
-      return change.isReadOnly
-        ? 'declined'
-        : outcomeUnknown(reason, `the proposer ${peer} has not answered in time`)
-    }
-    this.#passOver(journey.partition, peer)
-    if (reason === 'unreachable' || change.isReadOnly) return 'declined'
-    return outcomeUnknown('quorum_unavailable', `the connection to the proposer ${peer} was lost`)
-  }
-
-  async #judgeFailure(
-    journey: Journey,
-    peer: string,
-    failure: Body<'failure'>
-  ): Promise<CommandOutcome> {
-    const { peers, cluster, clock } = this.#context
-    const { code, message } = failure
-    const details = decodeDetails(failure.details)
-    if (code === 'epoch') {
-      const { ring } = cluster
-      const leftMs = journey.deadlineMs - clock.monotonic()
-      await new Promise<void>((done) =>
-        peers.gossipMetadata(peer, Math.min(leftMs, readPatienceMs), done)
-      )
-      // Either the peer has learned this node's ring, or the gossip has failed.
-      if (ring === cluster.ring)
-        await new Promise<void>((resume) => this.#context.timers.set(resume, pauseMs))
-    } else if ('applied' in details) return new AnnealError(code, message, details)
-    else if (code === 'internal')
-      return outcomeUnknown('quorum_unavailable', `the proposer ${peer} has failed (${message})`)
-    else if (code === 'not_ready') this.#passOver(journey.partition, peer)
-    else return notApplied(new AnnealError(code, message))
-    return 'declined'
-  }
-
   #passOver(partition: number, peer: string): void {
     const declined = this.#declined.get(partition) ?? new Map<string, number>()
     this.#declined.set(partition, declined.set(peer, this.#context.clock.monotonic() + declinedMs))
   }
+}
 
-  #unavailable(partition: number, timeoutMs: number): AnnealError {
-    const { cluster, isUp } = this.#context
-    const replicas = cluster.ring.replicas(partition)
-    const down = replicas.filter((id) => !isUp(id))
-    const need = `a consistent key needs the votes of a majority of its replicas ${replicas.join(', ')}`
-    const advice =
-      'nothing was changed; retry, and run `anneal status` if this lasts. If a majority has lost its disks, see `anneal recover`'
-    if (down.length === 0) {
-      return new AnnealError(
-        'timeout',
-        `${need}, and did not get them within ${timeoutMs} ms: ${advice}`,
-        { applied: false }
-      )
-    }
-    const asked = replicas.length
-    // With a majority up, the missing votes are those of replicas that are catching up. `answered` is an upper bound.
-    if (isVotingMajority(cluster.ring, partition, isUp)) {
-      const message = `${need}, but cannot reach ${down.join(', ')}, and another replica is slow or must catch up before it votes: ${advice}`
-      const needed = majority(asked)
-      return new AnnealError('quorum_unavailable', message, {
-        applied: false,
-        needed,
-        answered: needed - 1,
-        asked,
-        down
-      })
-    }
-    const details = {
-      applied: false,
-      needed: majority(asked),
-      answered: asked - down.length,
-      asked,
-      down
-    }
-    return new AnnealError(
-      'quorum_unavailable',
-      `${need}, and cannot reach ${down.join(', ')}: ${advice}`,
-      details
-    )
+/** The error of a command that no replica could propose in time. */
+function noVotesError(
+  { cluster, isUp }: PaxosContext,
+  partition: number,
+  timeoutMs: number
+): AnnealError {
+  const replicas = cluster.ring.replicas(partition)
+  const down = replicas.filter((id) => !isUp(id))
+  const need = `a consistent key needs the votes of a majority of its replicas ${replicas.join(', ')}`
+  const advice =
+    'nothing was changed; retry, and run `anneal status` if this lasts. If a majority has lost its disks, see `anneal recover`'
+  if (down.length === 0) {
+    const message = `${need}, and did not get them within ${timeoutMs} ms: ${advice}`
+    return new AnnealError('timeout', message, { applied: false })
   }
+  const asked = replicas.length
+  const needed = majority(asked)
+  // With a majority up, the missing votes are those of replicas that are catching up. `answered` is then an upper bound.
+  const isMajorityUp = isVotingMajority(cluster.ring, partition, isUp)
+  const answered = isMajorityUp ? needed - 1 : asked - down.length
+  const message = isMajorityUp
+    ? `${need}, but cannot reach ${down.join(', ')}, and another replica is slow or must catch up before it votes: ${advice}`
+    : `${need}, and cannot reach ${down.join(', ')}: ${advice}`
+  return new AnnealError('quorum_unavailable', message, {
+    applied: false,
+    needed,
+    answered,
+    asked,
+    down
+  })
 }

@@ -1,4 +1,5 @@
-import { ByteReader, ByteWriter, equalBytes, ownBytes } from '../../core/bytes.ts'
+import { assert } from '../../core/assert.ts'
+import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { BallotStore } from '../../storage/rows/ballot-store.ts'
@@ -28,8 +29,8 @@ export class StartCounters {
   readonly #tag: number
   /** The latest counter of any earlier process with this id. */
   #earlier: number
+  /** The latest counter that this process has issued, or else the stored one. */
   #issued: number
-  #encoded = new WeakMap<readonly string[], Buffer>()
 
   constructor(options: StartCountersOptions, stored: Map<string, number>) {
     this.#options = options
@@ -53,10 +54,11 @@ export class StartCounters {
     this.hasStarted = true
     if (this.#issued > Math.max(this.of(selfId), this.#earlier)) return
     const start = (Math.floor(Math.max(this.#issued, this.#earlier) / tags) + 1) * tags + this.#tag
+    assert(start > this.of(selfId), 'a start counter only grows')
     this.#issued = start
     store.writeStart(selfId, start)
     store.unsynced?.then(
-      () => this.#set(selfId, start),
+      () => this.#known.set(selfId, start),
       () => {}
     )
   }
@@ -68,7 +70,7 @@ export class StartCounters {
       throw new DecodeError('a start counter is out of range')
     if (node !== selfId) {
       if (start <= this.of(node)) return
-      this.#set(node, start)
+      this.#known.set(node, start)
       store.writeStart(node, start)
     } else if (start > this.#earlier && !(start <= this.#issued && start % tags === this.#tag)) {
       this.#earlier = start
@@ -79,30 +81,20 @@ export class StartCounters {
 
   /** Returns the `starts` field of a message about a partition with these replicas. */
   encode(replicas: readonly string[]): Buffer {
-    const known = this.#encoded.get(replicas)
-    if (known !== undefined) return known
     const writer = new ByteWriter()
     for (const id of replicas) writer.varint(this.of(id))
-    const encoded = ownBytes(writer.finish())
-    this.#encoded.set(replicas, encoded)
-    return encoded
+    return ownBytes(writer.finish())
   }
 
   /** Merges the `starts` field of a message, and returns the start that its sender had. Errors: DecodeError. */
   receive(replicas: readonly string[], starts: Uint8Array, sender: string): number {
-    if (equalBytes(starts, this.encode(replicas))) return this.of(sender)
     const reader = new ByteReader(starts)
-    let senders = 0
+    let startOfSender = 0
     for (const id of replicas) {
       const start = reader.varint()
       this.learn(id, start)
-      if (id === sender) senders = start
+      if (id === sender) startOfSender = start
     }
-    return senders
-  }
-
-  #set(node: string, start: number): void {
-    this.#known.set(node, start)
-    this.#encoded = new WeakMap()
+    return startOfSender
   }
 }

@@ -6,8 +6,8 @@ import { checkedBallot } from '../../../storage/versions/acceptance.ts'
 import { type Ballots, firstBallot } from '../ballots.ts'
 import type { PeerBallots } from './ballot-goals.ts'
 
-type Question = Plain<schema.AskBallots>
-type Answer = Plain<schema.Ballots>
+type BallotQuestion = Plain<schema.AskBallots>
+type BallotAnswer = Plain<schema.Ballots>
 
 interface BallotExchangeOptions {
   readonly selfId: string
@@ -15,7 +15,7 @@ interface BallotExchangeOptions {
   readonly ring: () => Ring
   readonly proposes: (partition: number) => boolean
   /** Resolves with null if the peer does not answer in this ring epoch. */
-  readonly request: (peer: string, question: Question) => Promise<Answer | null>
+  readonly request: (peer: string, question: BallotQuestion) => Promise<BallotAnswer | null>
 }
 
 /** Exchanges promises and start counters with a peer, so that the promise travels with the rows of a catch-up (rule 7). */
@@ -38,7 +38,7 @@ export class BallotExchange {
   }
 
   /** Errors: DecodeError, or the store's failure. */
-  async answer({ partitions, promises, startCounters }: Question): Promise<Answer> {
+  async answer({ partitions, promises, startCounters }: BallotQuestion): Promise<BallotAnswer> {
     const { ballots, proposes, ring } = this.#options
     const count = ring().partitions
     if (partitions.length > count || partitions.some((partition) => partition >= count)) {
@@ -73,12 +73,7 @@ export class BallotExchange {
     const answer = await request(peer, { partitions, promises, startCounters: ballots.starts.all })
     if (answer?.states.length !== partitions.length) return null
     const { states, startCounters, isInUse } = answer
-    if (
-      states.some(
-        ({ promise, lowBound }) => checkedBallot(lowBound) > Math.max(promise, firstBallot)
-      )
-    )
-      return null
+    if (!states.every(isPlausible)) return null
     this.#learn(startCounters)
     for (const [i, partition] of partitions.entries())
       ballots.raisePromise(partition, states[i]?.promise ?? 0)
@@ -86,11 +81,16 @@ export class BallotExchange {
     return states.map((state) => ({ ...state, start, isInUse }))
   }
 
-  #learn(counters: Answer['startCounters']): void {
+  #learn(counters: BallotAnswer['startCounters']): void {
     const { ballots, ring } = this.#options
     const { memberIds } = ring()
     for (const { node, start } of counters)
       if (memberIds.includes(node)) ballots.starts.learn(node, start)
     if (!ballots.starts.hasStarted) ballots.starts.raise()
   }
+}
+
+/** Errors: DecodeError if a ballot is out of range. */
+function isPlausible({ promise, lowBound }: Plain<schema.BallotState>): boolean {
+  return checkedBallot(lowBound) <= Math.max(checkedBallot(promise), firstBallot)
 }

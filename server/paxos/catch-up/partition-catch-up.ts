@@ -40,6 +40,7 @@ export interface PartitionCatchUpOptions {
 /** The progress towards one goal. New evidence against this replica, or a new term, begins another attempt. */
 export interface CatchUpAttempt {
   readonly goal: BallotGoal
+  /** Changes with the goal, the tenure and the ballot. */
   readonly name: string
   readonly heard: Map<string, PeerBallots>
   readonly caughtUp: Map<string, PeerBallots>
@@ -118,15 +119,23 @@ export class PartitionCatchUp {
       this.#options.onLoss(view.row.promise)
       ballots.markRestored(partition)
     }
-    if (attempt.goal === 'vote') {
-      const isTrusted = hasWaited && standings.may('serve', partition) && mayVoteOnTrust(view)
-      if (isTrusted || hasCaughtUpToVote(view)) this.#beginVoting(view)
-    } else if (attempt.goal === 'complete') {
-      if (hasCompleted(view)) this.#completedInTenure = ballots.tenureIn(partition)
-    } else if (attempt.goal === 'term') this.#concludeTerm(view)
-    else if (mustLead(view)) terms.lead(partition)
-    // The source may raise its low bound again.
-    else attempt.caughtUp.clear()
+    switch (attempt.goal) {
+      case 'vote': {
+        const isTrusted = hasWaited && standings.may('serve', partition) && mayVoteOnTrust(view)
+        if (isTrusted || hasCaughtUpToVote(view)) this.#beginVoting(view)
+        break
+      }
+      case 'complete':
+        if (hasCompleted(view)) this.#completedInTenure = ballots.tenureIn(partition)
+        break
+      case 'term':
+        this.#concludeTerm(view)
+        break
+      case 'adopt':
+        if (mustLead(view)) terms.lead(partition)
+        // A source may raise its low bound again, and then needs another session.
+        else attempt.caughtUp.clear()
+    }
   }
 
   #beginVoting(view: ReplicaView): void {
@@ -134,6 +143,7 @@ export class PartitionCatchUp {
     this.#options.ballots.beginVoting(this.partition)
   }
 
+  /** Rule 8: the proposer sets its low bound when it has caught up with all replicas. */
   #concludeTerm({ selfId, ring, partition, caughtUp }: ReplicaView): void {
     const term = this.#options.terms.activeIn(partition)
     const counts = (id: string) => id === selfId || caughtUp.has(id)
@@ -169,6 +179,7 @@ export class PartitionCatchUp {
     })
   }
 
+  /** Drops the answers from before a peer's latest start (rule 12), and returns what this replica knows now. */
   #viewOf({ heard, caughtUp }: CatchUpAttempt): ReplicaView {
     const { selfId, ballots, isUp, declaredDead } = this.#options
     const { partition } = this

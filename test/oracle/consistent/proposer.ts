@@ -1,10 +1,10 @@
 import type { Operation } from '../../sim/consistent/linearizability.ts'
+import { requestOf } from './acceptor.ts'
 import { type Key, keys } from './disk.ts'
 import { gather } from './messages.ts'
 import type { Node, Term } from './node.ts'
 import { lasts, leaseTicks, mayPropose, Round } from './round.ts'
 import { catchUp } from './sessions.ts'
-import { requestOf } from './voter.ts'
 import { phaseOf, skewTicksMax, type World } from './world.ts'
 
 /** The time raises the ballots so slowly here that rivals often choose the same one. */

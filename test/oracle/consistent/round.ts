@@ -1,9 +1,9 @@
 import { type Answer, effectOf, type Operation } from '../../sim/consistent/linearizability.ts'
+import { requestOf } from './acceptor.ts'
 import { type Content, covers, isDead, isLater, type Key, type Row, setRow } from './disk.ts'
 import { checkLoneValue, ingest } from './ingest.ts'
 import { gather, resendTicks } from './messages.ts'
 import type { Node, Term } from './node.ts'
-import { requestOf } from './voter.ts'
 import type { NodeTest, World } from './world.ts'
 
 export const leaseTicks = 30

@@ -1,7 +1,7 @@
 import { consistentKeys, consistentRows } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
-const voter = 'server/paxos/acceptor.ts'
+const acceptor = 'server/paxos/acceptor.ts'
 const round = 'server/paxos/round.ts'
 const gather = 'server/paxos/gather-votes.ts'
 const latest = 'server/paxos/latest-version.ts'
@@ -27,7 +27,7 @@ export const consistentMutants: readonly Mutant[] = [
     rule: 'Rule 1: a ballot is promised once.',
     caughtBy: ['linearizable'],
     script: 'two proposers cannot win one ballot',
-    edits: [{ file: voter, find: "isTaken ? 'refused'", replace: "false ? 'refused'" }]
+    edits: [{ file: acceptor, find: "isTaken ? 'refused'", replace: "false ? 'refused'" }]
   },
   {
     name: 'lower-ballot-granted',
@@ -36,7 +36,7 @@ export const consistentMutants: readonly Mutant[] = [
     script: 'a deposed proposer confirms no write',
     edits: [
       {
-        file: voter,
+        file: acceptor,
         find: "if (ballot < ballots.rowOf(partition).promise) return 'refused'",
         replace: ''
       }
@@ -74,7 +74,7 @@ export const consistentMutants: readonly Mutant[] = [
     rule: 'Rule 2: a replica that does not vote returns its row.',
     caughtBy: ['linearizable'],
     script: 'a replica that does not vote yet outvotes a vanished row',
-    edits: [{ file: voter, find: 'vote.refused ||', replace: '!vote.granted ||' }]
+    edits: [{ file: acceptor, find: 'vote.refused ||', replace: '!vote.granted ||' }]
   },
   {
     name: 'row-read-twice',
@@ -144,7 +144,7 @@ export const consistentMutants: readonly Mutant[] = [
     script: 'a forwarded write is not repeated when its proposer crashes',
     edits: [
       {
-        file: 'server/paxos/command-router.ts',
+        file: 'server/paxos/forward-command.ts',
         find: "reason === 'unreachable' || change.isReadOnly",
         replace: 'true'
       }
