@@ -10,7 +10,7 @@ import type { Body, NodeCondition, Pong, Request, Response } from '../peers/code
 import { type RequestKind, requestTable } from '../peers/codec/request-table.ts'
 import { answerGossip } from '../peers/metadata-gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
-import type { PeerHandler } from '../peers/peers.ts'
+import type { PeerHandler } from '../peers/peer-mesh.ts'
 import { passOn } from '../peers/regions/act-as-relay.ts'
 import { outOfMemory } from '../process/request-memory.ts'
 import { notStored } from '../quorum/write/write-errors.ts'

@@ -1,13 +1,13 @@
+import { backoffMs } from '../../core/backoff.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { linkRequestsInFlightMax } from '../../core/limits.ts'
 import type * as ports from '../../core/ports.ts'
 import type { Trace } from '../../core/trace.ts'
-import { type DecodedFrame, type EncodedFrame, encodeFrame } from './codec/frame-codec.ts'
-import { isRequest, type Request, type ReserveRequest, type Response } from './codec/frames.ts'
+import type { DecodedFrame } from './codec/frame-codec.ts'
+import type { Request, Response } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import { LinkDecoder } from './codec/link-codec.ts'
-import { type Cause, requestTable } from './codec/request-table.ts'
-import { FrameSender, type PeerRoute } from './frame-sender.ts'
+import type { Cause } from './codec/request-table.ts'
+import type { PeerRoute } from './frame-sender.ts'
 import {
   type AgreedPeer,
   DialerHandshake,
@@ -15,8 +15,7 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
-import { reservationFor } from './link-memory.ts'
-import type { RequestCounts } from './traffic.ts'
+import { LinkRequests } from './link-requests.ts'
 
 /** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
 export type Outcome =
@@ -65,44 +64,24 @@ export interface PeerLinkOptions {
   }
 }
 
-interface Pending {
-  deadlineMs: number
-  readonly sentMs: number
-  readonly counts: RequestCounts | undefined
-  readonly callback: (outcome: Outcome) => void
-  /** The frame of a large request, until the peer has reserved memory for it. */
-  unsent: EncodedFrame | null
-}
-
 type LinkState =
   | { kind: 'new' | 'closed' }
   | { kind: 'backoff'; timer: ports.TimerHandle }
   | { kind: 'handshaking' | 'refused'; connection: ports.Connection; timer: ports.TimerHandle }
-  | ({ kind: 'ready'; connection: ports.Connection; sender: FrameSender } & AgreedPeer)
+  | { kind: 'ready'; connection: ports.Connection; peer: Greeting; requests: LinkRequests }
 
-const backoffMsMin = 100
 export const backoffMsMax = 2000
-/** The granularity of request deadlines. */
-const sweepMsMin = 25
-const lost: Outcome = { kind: 'noResponse', reason: 'lost' }
-const timedOut: Outcome = { kind: 'noResponse', reason: 'timeout' }
-const overloaded: Outcome = { kind: 'noResponse', reason: 'overloaded' }
+const backoffLimits = { minMs: 100, maxMs: backoffMsMax }
 
-/**
- * An outgoing connection to a peer: dials with backoff, shakes hands, and multiplexes requests by
- * id. Every request gets exactly one outcome, by its deadline at the latest.
- */
+/** An outgoing link to a peer. It dials with backoff, shakes hands, and then carries requests until it has to dial again. */
 export class PeerLink {
   readonly address: string
   /** Why the last handshake failed, if one of the two nodes is misconfigured. */
   refusal: string | null = null
   readonly #options: PeerLinkOptions
-  readonly #pending = new Map<number, Pending>()
   #state: LinkState = { kind: 'new' }
-  #nextId = 1
-  #backoffMs = backoffMsMin
-  #sweepTimer: ports.TimerHandle | null = null
-  #sweepAtMs = Number.POSITIVE_INFINITY
+  /** The attempts that have failed since the link was last ready. */
+  #failures = 0
 
   constructor(options: PeerLinkOptions) {
     this.#options = options
@@ -118,11 +97,11 @@ export class PeerLink {
   }
 
   get inFlight(): number {
-    return this.#pending.size
+    return this.#requests?.inFlight ?? 0
   }
 
   get hasOpenBatch(): boolean {
-    return this.#state.kind === 'ready' && this.#state.sender.hasOpenBatch
+    return this.#requests?.sender.hasOpenBatch === true
   }
 
   start(): void {
@@ -139,15 +118,14 @@ export class PeerLink {
     if (!('connection' in state)) return
     const { timers, random, events } = this.#options
     if (state.kind !== 'refused') this.refusal = null
-    const timer = timers.set(() => this.#dial(), this.#backoffMs * (0.5 + random.fraction() / 2))
-    this.#backoffMs = Math.min(backoffMsMax, 2 * this.#backoffMs)
+    const timer = timers.set(() => this.#dial(), backoffMs(++this.#failures, backoffLimits, random))
     this.#disconnect(reason, { kind: 'backoff', timer })
     events.onDown(reason)
   }
 
   /** Like `reconnect`, with the longest backoff. */
   backOff(reason: string): void {
-    this.#backoffMs = backoffMsMax
+    this.#failures = Number.POSITIVE_INFINITY
     this.reconnect(reason)
   }
 
@@ -161,53 +139,16 @@ export class PeerLink {
     callback: (outcome: Outcome) => void,
     options?: SendOptions
   ): void {
-    const state = this.#state
-    if (state.kind !== 'ready') return callback({ kind: 'noResponse', reason: 'unreachable' })
-    if (this.#pending.size >= linkRequestsInFlightMax || state.sender.isOverfull) {
-      return callback(overloaded)
-    }
-    if (options?.cancellation?.isCancelled) return callback(timedOut)
-    const id = this.#nextId++
-    const sentMs = this.#options.clock.monotonic()
-    const deadlineMs = sentMs + timeoutMs
-    const frame = encodeFrame({
-      id,
-      epoch: this.#options.epoch(),
-      body,
-      traceparent: options?.traceparent
-    })
-    const counts = state.sender.route?.traffic.countRequest(
-      options?.cause ?? requestTable[body.kind].cause,
-      frame.bytes
-    )
-    const reservation = reservationFor(body, timeoutMs)
-    const unsent = reservation === null ? null : frame
-    this.#pending.set(id, { deadlineMs, sentMs, counts, callback, unsent })
-    this.#sweepBy(deadlineMs)
-    options?.cancellation?.listeners.push(this.#expire.bind(this, id))
-    if (reservation === null) state.sender.send(frame, options?.lingerMs)
-    else this.#reserveFor(id, reservation, timeoutMs, options?.cause)
+    if (this.#requests === null) callback({ kind: 'noResponse', reason: 'unreachable' })
+    else this.#requests.request(body, timeoutMs, callback, options)
   }
 
-  /** Sends a large request once the peer has room for it. */
-  #reserveFor(id: number, reservation: ReserveRequest, timeoutMs: number, cause: Cause = 'write') {
-    const onOutcome = (outcome: Outcome) => {
-      const pending = this.#pending.get(id)
-      if (!pending?.unsent) return
-      if (outcome.kind === 'noResponse') return this.#complete(id, outcome)
-      if (outcome.kind !== 'acknowledged') return this.#complete(id, overloaded)
-      if (this.#state.kind === 'ready') this.#state.sender.send(pending.unsent)
-      pending.unsent = null
-    }
-    this.request(reservation, timeoutMs, onOutcome, { cause })
+  get #requests(): LinkRequests | null {
+    return this.#state.kind === 'ready' ? this.#state.requests : null
   }
 
-  /** Lets the next sweep end a request. */
-  #expire(id: number): void {
-    const pending = this.#pending.get(id)
-    if (pending === undefined) return
-    pending.deadlineMs = 0
-    this.#sweepBy(0)
+  #uses(connection: ports.Connection): boolean {
+    return 'connection' in this.#state && this.#state.connection === connection
   }
 
   #enter(state: LinkState): void {
@@ -219,27 +160,24 @@ export class PeerLink {
     const state = this.#state
     this.#enter(next)
     if ('connection' in state) state.connection.close(reason)
-    this.#clearSweepTimer()
-    for (const id of [...this.#pending.keys()]) this.#complete(id, lost)
+    if (state.kind === 'ready') state.requests.close()
   }
 
   #dial(): void {
     const { transport, address, channel, timers } = this.#options
     const handshake = new DialerHandshake(this.#options.handshake)
     const decoder = new LinkDecoder()
-    const connection = transport.dial(address, channel, {
+    const connection: ports.Connection = transport.dial(address, channel, {
       onOpen: () => connection.send(handshake.start()),
       onMessage: (message) => {
+        if (!this.#uses(connection)) return
         if (this.isReady) this.#receiveFrames(decoder, message)
         else this.#shakeHands(handshake, message)
       },
       onRefused: (detail) => this.#refuse('tls', detail, true),
-      onDrain: () => {
-        if (this.#state.kind === 'ready') this.#state.sender.drained()
-      },
+      onDrain: () => this.#requests?.sender.drained(),
       onClose: (reason) => {
-        const state = this.#state
-        if ('connection' in state && state.connection === connection) this.reconnect(reason)
+        if (this.#uses(connection)) this.reconnect(reason)
       }
     })
     const timer = timers.set(() => this.reconnect('the handshake timed out'), handshakeTimeoutMs)
@@ -249,24 +187,19 @@ export class PeerLink {
   #shakeHands(handshake: DialerHandshake, message: Uint8Array): void {
     if (this.#state.kind !== 'handshaking') return
     const { connection } = this.#state
-    const { timers, events } = this.#options
+    const { routeTo, events } = this.#options
     const outcome = handshake.receive(message)
     if (outcome.send !== null) connection.send(outcome.send)
     if (outcome.kind === 'ready') {
-      const sender = new FrameSender(
-        connection,
-        timers,
-        (id) => this.#pending.get(id) !== undefined
-      )
-      sender.route = this.#options.routeTo(outcome)
-      this.#enter({ ...outcome, connection, sender })
+      const requests = new LinkRequests(connection, routeTo(outcome), this.#options)
+      this.#enter({ kind: 'ready', connection, peer: outcome.peer, requests })
       connection.trust?.()
-      this.#backoffMs = backoffMsMin
+      this.#failures = 0
       this.refusal = null
       events.onReady(outcome.peer, outcome.acceptorClockMs)
     } else if (outcome.kind === 'refused') {
       const { code, detail, send } = outcome
-      // Another cluster, or a copy of a member that this node turns away, is no fault of this node.
+      // This node is not misconfigured if it meets itself or another cluster, or if it refuses a copy of a member.
       const isHarmless =
         code === 'itself' || code === 'cluster_id' || (code === 'address' && send !== null)
       this.#refuse(code, detail, !isHarmless)
@@ -291,52 +224,6 @@ export class PeerLink {
       if (!(thrown instanceof DecodeError)) throw thrown
       return this.reconnect(`malformed message: ${thrown.message}`)
     }
-    for (const { id, body, bytes } of frames) {
-      const counts = this.#pending.get(id)?.counts
-      if (counts !== undefined) counts.responseBytes += bytes
-      this.#complete(id, body === null || isRequest(body) ? lost : body)
-    }
-  }
-
-  /** Ignores late responses. */
-  #complete(id: number, outcome: Outcome): void {
-    const pending = this.#pending.get(id)
-    if (pending === undefined) return
-    this.#pending.delete(id)
-    if (outcome.kind === 'pong' && this.#state.kind === 'ready') {
-      const elapsedMs = this.#options.clock.monotonic() - pending.sentMs
-      this.#state.sender.route?.traffic.roundTrip.observe(elapsedMs)
-    }
-    pending.callback(outcome)
-  }
-
-  /** One timer serves all deadlines, since few requests reach theirs. */
-  #sweepBy(deadlineMs: number): void {
-    if (deadlineMs >= this.#sweepAtMs) return
-    const { clock, timers } = this.#options
-    const nowMs = clock.monotonic()
-    const sweepAtMs = Math.max(deadlineMs, nowMs + sweepMsMin)
-    if (sweepAtMs >= this.#sweepAtMs) return
-    this.#clearSweepTimer()
-    this.#sweepAtMs = sweepAtMs
-    this.#sweepTimer = timers.set(() => this.#sweep(), sweepAtMs - nowMs)
-  }
-
-  #sweep(): void {
-    this.#clearSweepTimer()
-    const nowMs = this.#options.clock.monotonic()
-    let firstMs = Number.POSITIVE_INFINITY
-    for (const [id, { deadlineMs }] of [...this.#pending]) {
-      if (deadlineMs > nowMs) firstMs = Math.min(firstMs, deadlineMs)
-      else this.#complete(id, timedOut)
-    }
-    if (this.#state.kind === 'ready') this.#state.sender.dropUnawaited()
-    this.#sweepBy(firstMs)
-  }
-
-  #clearSweepTimer(): void {
-    if (this.#sweepTimer !== null) this.#options.timers.clear(this.#sweepTimer)
-    this.#sweepTimer = null
-    this.#sweepAtMs = Number.POSITIVE_INFINITY
+    this.#requests?.receive(frames)
   }
 }

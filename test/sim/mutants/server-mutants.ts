@@ -361,7 +361,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: shortOutages,
     edits: [
       {
-        file: 'server/peers/peer-link.ts',
+        file: 'server/peers/link-requests.ts',
         find: 'for (const id of [...this.#pending.keys()]) this.#complete(id, lost)',
         replace: 'for (const [id] of this.#pending.entries()) this.#pending.delete(id)'
       }
@@ -374,7 +374,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: shortOutages,
     edits: [
       {
-        file: 'server/peers/peer-link.ts',
+        file: 'server/peers/link-requests.ts',
         find: 'if (deadlineMs > nowMs)',
         replace: 'if (deadlineMs > nowMs / 1e9)'
       }

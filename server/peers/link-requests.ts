@@ -1,0 +1,162 @@
+import { linkRequestsInFlightMax } from '../../core/limits.ts'
+import type { Clock, Connection, TimerHandle, Timers } from '../../core/ports.ts'
+import { type DecodedFrame, type EncodedFrame, encodeFrame } from './codec/frame-codec.ts'
+import { isRequest, type Request, type ReserveRequest } from './codec/frames.ts'
+import { type Cause, requestTable } from './codec/request-table.ts'
+import { FrameSender, type PeerRoute } from './frame-sender.ts'
+import { reservationFor } from './link-memory.ts'
+import type { Outcome, SendOptions } from './peer-link.ts'
+import type { RequestCounts } from './traffic.ts'
+
+interface LinkRequestsOptions {
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly epoch: () => string
+}
+
+interface PendingRequest {
+  deadlineMs: number
+  readonly sentMs: number
+  readonly counts: RequestCounts | undefined
+  readonly callback: (outcome: Outcome) => void
+  /** The frame of a large request, until the peer has reserved memory for it. */
+  unsent: EncodedFrame | null
+}
+
+/** The granularity of request deadlines. */
+const sweepMsMin = 25
+const lost: Outcome = { kind: 'noResponse', reason: 'lost' }
+const timedOut: Outcome = { kind: 'noResponse', reason: 'timeout' }
+const overloaded: Outcome = { kind: 'noResponse', reason: 'overloaded' }
+
+/**
+ * Multiplexes requests by id over one authenticated connection. Every request gets exactly one outcome, by its deadline
+ * at the latest.
+ */
+export class LinkRequests {
+  readonly sender: FrameSender
+  readonly #options: LinkRequestsOptions
+  readonly #pending = new Map<number, PendingRequest>()
+  #nextId = 1
+  #sweepTimer: TimerHandle | null = null
+  #sweepAtMs = Number.POSITIVE_INFINITY
+
+  constructor(connection: Connection, route: PeerRoute | null, options: LinkRequestsOptions) {
+    this.#options = options
+    this.sender = new FrameSender(connection, options.timers, (id) => this.#pending.has(id))
+    this.sender.route = route
+  }
+
+  get inFlight(): number {
+    return this.#pending.size
+  }
+
+  request(
+    body: Request,
+    timeoutMs: number,
+    callback: (outcome: Outcome) => void,
+    options?: SendOptions
+  ): void {
+    if (this.#pending.size >= linkRequestsInFlightMax || this.sender.isOverfull) {
+      return callback(overloaded)
+    }
+    if (options?.cancellation?.isCancelled) return callback(timedOut)
+    const id = this.#nextId++
+    const sentMs = this.#options.clock.monotonic()
+    const deadlineMs = sentMs + timeoutMs
+    const frame = encodeFrame({
+      id,
+      epoch: this.#options.epoch(),
+      body,
+      traceparent: options?.traceparent
+    })
+    const counts = this.sender.route?.traffic.countRequest(
+      options?.cause ?? requestTable[body.kind].cause,
+      frame.bytes
+    )
+    const reservation = reservationFor(body, timeoutMs)
+    const unsent = reservation === null ? null : frame
+    this.#pending.set(id, { deadlineMs, sentMs, counts, callback, unsent })
+    this.#sweepBy(deadlineMs)
+    options?.cancellation?.listeners.push(() => this.#expire(id))
+    if (reservation === null) this.sender.send(frame, options?.lingerMs)
+    else this.#reserveFor(id, reservation, timeoutMs, options?.cause)
+  }
+
+  /** Completes the requests that the frames answer. */
+  receive(frames: readonly DecodedFrame[]): void {
+    for (const { id, body, bytes } of frames) {
+      const counts = this.#pending.get(id)?.counts
+      if (counts !== undefined) counts.responseBytes += bytes
+      this.#complete(id, body === null || isRequest(body) ? lost : body)
+    }
+  }
+
+  /** Ends all requests, because the connection is gone. */
+  close(): void {
+    this.#clearSweepTimer()
+    for (const id of [...this.#pending.keys()]) this.#complete(id, lost)
+  }
+
+  /** Sends a large request once the peer has room for it. */
+  #reserveFor(id: number, reservation: ReserveRequest, timeoutMs: number, cause: Cause = 'write') {
+    const onOutcome = (outcome: Outcome) => {
+      const pending = this.#pending.get(id)
+      if (!pending?.unsent) return
+      if (outcome.kind === 'noResponse') return this.#complete(id, outcome)
+      if (outcome.kind !== 'acknowledged') return this.#complete(id, overloaded)
+      this.sender.send(pending.unsent)
+      pending.unsent = null
+    }
+    this.request(reservation, timeoutMs, onOutcome, { cause })
+  }
+
+  /** Lets the next sweep end a request. */
+  #expire(id: number): void {
+    const pending = this.#pending.get(id)
+    if (pending === undefined) return
+    pending.deadlineMs = 0
+    this.#sweepBy(0)
+  }
+
+  /** Ignores late responses. */
+  #complete(id: number, outcome: Outcome): void {
+    const pending = this.#pending.get(id)
+    if (pending === undefined) return
+    this.#pending.delete(id)
+    if (outcome.kind === 'pong') {
+      const elapsedMs = this.#options.clock.monotonic() - pending.sentMs
+      this.sender.route?.traffic.roundTrip.observe(elapsedMs)
+    }
+    pending.callback(outcome)
+  }
+
+  /** One timer serves all deadlines, since few requests reach theirs. */
+  #sweepBy(deadlineMs: number): void {
+    const { clock, timers } = this.#options
+    const nowMs = clock.monotonic()
+    const sweepAtMs = Math.max(deadlineMs, nowMs + sweepMsMin)
+    if (sweepAtMs >= this.#sweepAtMs) return
+    this.#clearSweepTimer()
+    this.#sweepAtMs = sweepAtMs
+    this.#sweepTimer = timers.set(() => this.#sweep(), sweepAtMs - nowMs)
+  }
+
+  #sweep(): void {
+    this.#clearSweepTimer()
+    const nowMs = this.#options.clock.monotonic()
+    let firstMs = Number.POSITIVE_INFINITY
+    for (const [id, { deadlineMs }] of [...this.#pending]) {
+      if (deadlineMs > nowMs) firstMs = Math.min(firstMs, deadlineMs)
+      else this.#complete(id, timedOut)
+    }
+    this.sender.dropUnawaited()
+    this.#sweepBy(firstMs)
+  }
+
+  #clearSweepTimer(): void {
+    if (this.#sweepTimer !== null) this.#options.timers.clear(this.#sweepTimer)
+    this.#sweepTimer = null
+    this.#sweepAtMs = Number.POSITIVE_INFINITY
+  }
+}

@@ -1,0 +1,239 @@
+import { assert } from '../../core/assert.ts'
+import { equalBytes } from '../../core/bytes.ts'
+import type * as ports from '../../core/ports.ts'
+import type { ClusterKeys } from '../../core/secrets.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import type { DataDirectory } from '../cluster/data-directory.ts'
+import type { RequestMemory } from '../process/request-memory.ts'
+import type { NodeCondition, Pong } from './codec/frames.ts'
+import type { Greeting } from './codec/handshake-codec.ts'
+import { Discovery, refusedNow } from './discovery.ts'
+import { wrongAddressReason } from './foreign-cluster.ts'
+import type { PeerRoute } from './frame-sender.ts'
+import type { AcceptorHandshakeOptions, AgreedPeer, SelfDescription } from './handshake.ts'
+import { Heartbeats } from './heartbeats.ts'
+import { gossip } from './metadata-gossip.ts'
+import { PeerAcceptor, type PeerAcceptorOptions, type RequestHandler } from './peer-acceptor.ts'
+import { RefusalLog } from './refusal-log.ts'
+import type { RemoteNode } from './remote-node.ts'
+import { StartupWait } from './startup-wait.ts'
+import { Traffic } from './traffic.ts'
+
+export interface PeerMeshOptions {
+  readonly self: SelfDescription
+  readonly directory: DataDirectory
+  readonly listenAddress: string
+  readonly seeds: readonly string[]
+  readonly heartbeatMs: number
+  /** Whether messages to other regions are compressed. */
+  readonly compression: boolean
+  readonly transport: ports.Transport
+  readonly memory: RequestMemory
+  readonly clock: ports.Clock
+  readonly timers: ports.Timers
+  /** The links schedule their messages with these timers, which may wait for the reads of a tick. */
+  readonly linkTimers: ports.Timers
+  readonly random: ports.RandomSource
+  readonly log: ports.Log
+  readonly keys: ClusterKeys
+}
+
+/** The local node, as the links see it. */
+export interface PeerHandler {
+  readonly handle: RequestHandler
+  readonly onUp: (id: string) => void
+  readonly onPong: (id: string, pong: Pong, askedMs: number) => void
+  readonly condition: () => NodeCondition
+}
+
+/** A peer is down after this many heartbeat intervals of silence. */
+const silentHeartbeats = 3.5
+
+/** Keeps this node connected with its peers. It dials them, accepts their links, pings them, and follows the metadata. */
+export class PeerMesh {
+  readonly traffic = new Traffic()
+  readonly refusals: RefusalLog
+  readonly discovery: Discovery
+  readonly heartbeats: Heartbeats
+  readonly startup: StartupWait
+  /** A peer is down after this much silence. */
+  readonly silenceMs: number
+  readonly #options: PeerMeshOptions
+  readonly #cluster: ClusterState
+  readonly #handshake: AcceptorHandshakeOptions
+  /** The incoming links that have passed the handshake. */
+  readonly #accepted = new Set<PeerAcceptor>()
+  #wasEmpty: boolean
+  #handler: PeerHandler | null = null
+  #listener: ports.Listener | null = null
+
+  constructor(options: PeerMeshOptions, cluster: ClusterState) {
+    const { clock } = options
+    this.#options = options
+    this.#cluster = cluster
+    this.#wasEmpty = cluster.id === null
+    this.#handshake = this.#handshakeOptions()
+    this.silenceMs = options.heartbeatMs * silentHeartbeats
+    this.refusals = new RefusalLog(options.log, clock)
+    this.discovery = new Discovery({
+      ...options,
+      cluster,
+      silenceMs: this.silenceMs,
+      timers: options.linkTimers,
+      handshake: this.#handshake,
+      refusals: this.refusals,
+      routeTo: (peer) => this.#routeTo(peer),
+      epoch: () => cluster.ring.epoch,
+      hasDialedIn: (id) => this.#incomingChannels(id).size > 0,
+      onLinked: (id, remote) => this.#onLinked(id, remote)
+    })
+    this.heartbeats = new Heartbeats({
+      ...options,
+      cluster,
+      silenceMs: this.silenceMs,
+      linked: this.discovery.linked,
+      condition: () => this.#node.condition(),
+      onPong: (id, pong, askedMs) => this.#node.onPong(id, pong, askedMs),
+      roundTripMsTo: (id) => this.traffic.with(id).roundTrip.smoothedMs
+    })
+    this.startup = new StartupWait({
+      cluster,
+      clock,
+      discovery: this.discovery,
+      isUp: (id) => this.ifUp(id) !== undefined,
+      // The gossip is needed too, because this node may have missed the drop of a bucket.
+      isFullyLinked: (id) =>
+        this.ifUp(id)?.hasGossiped === true && this.#incomingChannels(id).size === 2
+    })
+    cluster.onChange(() => this.#onClusterChange())
+  }
+
+  /** Errors: AnnealError if the address cannot be bound. */
+  async listen(handler: PeerHandler): Promise<void> {
+    this.#handler = handler
+    const { transport, listenAddress, linkTimers, memory } = this.#options
+    const options: PeerAcceptorOptions = {
+      handshake: this.#handshake,
+      timers: linkTimers,
+      memory,
+      handle: (request, origin, respond) => {
+        if (request.kind === 'read' || request.kind === 'replicate') this.heartbeats.useRegion()
+        handler.handle(request, origin, respond)
+      },
+      routeTo: (peer) => this.#routeTo(peer),
+      epoch: () => this.#cluster.ring.epoch,
+      onReady: (acceptor, peer) => {
+        this.#accepted.add(acceptor)
+        this.discovery.dialBack(peer, acceptor.connection.channel)
+      },
+      onGone: (acceptor) => {
+        this.#accepted.delete(acceptor)
+        if (acceptor.connection.channel !== 'small') return
+        this.discovery.linked.get(acceptor.peer?.nodeId ?? '')?.hints.lostAnnouncements()
+      },
+      onRefused: (remote, code, detail) => this.refusals.refused(remote, code, detail, 'incoming')
+    }
+    const accept = (connection: ports.Connection) => new PeerAcceptor(connection, options)
+    this.#listener = await transport.listen(listenAddress, accept)
+  }
+
+  /** Starts to dial and to ping the peers. */
+  start(afterBeat: () => void): void {
+    this.heartbeats.run(() => {
+      this.discovery.refresh()
+      afterBeat()
+    })
+  }
+
+  async close(): Promise<void> {
+    this.heartbeats.stop()
+    this.discovery.close()
+    await this.#listener?.close()
+  }
+
+  /** Returns the peer if both links to it are ready and it has not fallen silent. */
+  ifUp(id: string): RemoteNode | undefined {
+    const remote = this.discovery.linked.get(id)
+    return remote?.isReady && remote.detector.isUp(this.listenedMs) ? remote : undefined
+  }
+
+  /**
+   * The monotonic time up to which this node has read its links. While its own heartbeat is overdue, the messages of
+   * the peers may be waiting unread.
+   */
+  get listenedMs(): number {
+    return Math.min(this.#options.clock.monotonic(), this.heartbeats.pauses.dueMs)
+  }
+
+  get #node(): PeerHandler {
+    assert(this.#handler !== null, 'a node listens before it dials')
+    return this.#handler
+  }
+
+  #incomingChannels(id: string): ReadonlySet<ports.Channel> {
+    const incoming = this.#accepted.values().filter(({ peer }) => peer?.nodeId === id)
+    return new Set(incoming.map(({ connection }) => connection.channel))
+  }
+
+  #routeTo({ peer: { nodeId } }: AgreedPeer): PeerRoute {
+    return {
+      traffic: this.traffic.with(nodeId),
+      compresses: () => this.#options.compression && this.#cluster.isFar(nodeId)
+    }
+  }
+
+  #handshakeOptions(): AcceptorHandshakeOptions {
+    const cluster = this.#cluster
+    const { seeds, self, keys, random, clock } = this.#options
+    return {
+      self,
+      keys,
+      random,
+      clock,
+      cluster: {
+        get id() {
+          return cluster.id
+        },
+        get isMisplaced() {
+          return cluster.isMisplaced
+        },
+        seeds: () => seeds.filter((seed) => !this.discovery.isOwnAddress(seed)),
+        knowsAddress: (address) =>
+          [self.peerAddress, ...seeds, ...cluster.others.map(({ peer }) => peer)].includes(address),
+        record: (id) => cluster.metadata.members.get(id)
+      },
+      isTaken: (id, process) => !equalBytes(this.ifUp(id)?.small.peer?.process ?? process, process)
+    }
+  }
+
+  #onLinked(id: string, remote: RemoteNode): void {
+    this.heartbeats.ping(remote)
+    gossip(this.#cluster, remote, () => {
+      this.discovery.refresh()
+      if (this.#cluster.id !== null) this.#node.onUp(id)
+    })
+  }
+
+  #onClusterChange(): void {
+    const isRefused = (peer: Greeting) =>
+      this.#cluster.isForeign(peer.clusterId) ||
+      wrongAddressReason(this.#handshake.cluster, peer) !== null
+    this.discovery.dropRefused(isRefused)
+    for (const { peer, connection } of this.#accepted) {
+      if (peer !== null && isRefused(peer)) connection.close(refusedNow)
+    }
+    this.discovery.refresh()
+    if (this.#wasEmpty && this.#cluster.id !== null) return this.#onEnteredCluster()
+    for (const remote of this.discovery.linked.values()) gossip(this.#cluster, remote)
+  }
+
+  /** The node starts over as a member. It must hear from each peer again before it is ready. */
+  #onEnteredCluster(): void {
+    this.#wasEmpty = false
+    this.startup.restart()
+    for (const [id, remote] of this.discovery.linked) {
+      remote.hasGossiped = false
+      this.#onLinked(id, remote)
+    }
+  }
+}

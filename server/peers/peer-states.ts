@@ -1,0 +1,191 @@
+import type { WriteKind } from '../../storage/versions/write-kind.ts'
+import type { ClusterState } from '../cluster/cluster-state.ts'
+import { restoredNotice } from '../cluster/data-directory.ts'
+import type { FullDisk } from '../process/disk-watch.ts'
+import type { SeedState } from './discovery.ts'
+import { hasOtherSecret } from './handshake-digests.ts'
+import type { PeerMesh, PeerMeshOptions } from './peer-mesh.ts'
+import type { RemoteNode } from './remote-node.ts'
+import type { RoundTrip } from './round-trip.ts'
+import type { Traffic } from './traffic.ts'
+
+/** A link in use is pinged in every interval, so a peer that is silent for this many has missed a ping. */
+const unresponsiveHeartbeats = 1.75
+const unresponsiveMsMin = 1000
+
+/** What this node knows about its peers, from their links and heartbeats. No method sends anything. */
+export class PeerStates {
+  readonly traffic: Traffic
+  protected readonly options: PeerMeshOptions
+  protected readonly cluster: ClusterState
+  protected readonly mesh: PeerMesh
+  readonly #linked: ReadonlyMap<string, RemoteNode>
+
+  constructor(options: PeerMeshOptions, cluster: ClusterState, mesh: PeerMesh) {
+    this.traffic = mesh.traffic
+    this.options = options
+    this.cluster = cluster
+    this.mesh = mesh
+    this.#linked = mesh.discovery.linked
+  }
+
+  isUp(id: string): boolean {
+    return this.mesh.ifUp(id) !== undefined
+  }
+
+  /** Whether the peer is up and has missed no ping. A request that cannot be repeated goes only to such a peer. */
+  isResponsive(id: string): boolean {
+    const patienceMs = Math.max(
+      this.options.heartbeatMs * unresponsiveHeartbeats,
+      unresponsiveMsMin
+    )
+    return this.mesh.ifUp(id)?.detector.hasHeardAfter(this.mesh.listenedMs - patienceMs) === true
+  }
+
+  /** How long the peer has been up without a break; 0 if it is down. */
+  upForMs(id: string): number {
+    const remote = this.mesh.ifUp(id)
+    return remote === undefined ? 0 : this.#nowMs - remote.detector.upSinceMs
+  }
+
+  /** Whether the peer is up and accepts writes of this kind. */
+  accepts(id: string, kind: WriteKind): boolean {
+    const remote = this.mesh.ifUp(id)
+    if (remote === undefined) return false
+    if (remote.pong === null || remote.pong.acceptsWrites) return true
+    // A replica that has no room for a move still acknowledges the versions that it holds.
+    return kind !== 'value' && remote.pong.fullDisk?.acceptsDeletes === true
+  }
+
+  fullDisk(id: string): FullDisk | null {
+    return this.#linked.get(id)?.pong?.fullDisk ?? null
+  }
+
+  isStopping(id: string): boolean {
+    return this.#linked.get(id)?.pong?.stopping === true
+  }
+
+  /** Whether the peer refuses some reads until anti-entropy has brought it up to date. */
+  isBehind(id: string): boolean {
+    return this.mesh.ifUp(id)?.pong?.behind === true
+  }
+
+  get isAnyBehind(): boolean {
+    return [...this.#linked.keys()].some((id) => this.isBehind(id))
+  }
+
+  /** Whether the peer is linked and at another step of a change of the secret. */
+  hasOtherSecret(id: string): boolean {
+    return hasOtherSecret(this.options.keys, this.#linked.get(id)?.small.peer ?? null)
+  }
+
+  /** A lower bound on the peer's monotonic clock; 0 without a link. */
+  clockOf(id: string): number {
+    return this.#linked.get(id)?.clock.at(this.#nowMs) ?? 0
+  }
+
+  /** Whether this process has just been paused. See `PauseDetector`. */
+  get wasPaused(): boolean {
+    return this.mesh.heartbeats.pauses.wasPaused(this.#nowMs)
+  }
+
+  wasPausedSince(sinceMs: number): boolean {
+    return this.mesh.heartbeats.pauses.wasPaused(this.#nowMs, sinceMs)
+  }
+
+  /** The number of hints for the target on the peers that are up. */
+  hintsFor(target: string): number {
+    const all = [...this.#linked.keys()].flatMap((id) => this.mesh.ifUp(id)?.pong?.hints ?? [])
+    return all.reduce((sum, hints) => sum + (hints.target === target ? hints.count : 0), 0)
+  }
+
+  /** False if `hintHolders` is empty for every target. */
+  get hasHintHolders(): boolean {
+    const sinceMs = this.#nowMs - this.mesh.silenceMs
+    for (const { hints } of this.#linked.values()) if (!hints.areNone(sinceMs)) return true
+    return false
+  }
+
+  /**
+   * The peers that are up and may hold hints for the target in this partition. A peer must have reported its hints
+   * recently to be left out, unless it is one of `replicas`.
+   */
+  hintHolders(
+    target: string,
+    partition: number,
+    replicas: readonly string[] = []
+  ): readonly string[] {
+    const recentMs = this.#nowMs - this.mesh.silenceMs
+    return [...this.#linked].flatMap(([id, { hints }]) => {
+      const sinceMs = replicas.includes(id) ? Number.NEGATIVE_INFINITY : recentMs
+      return id !== target && hints.mayBeFor(target, partition, sinceMs) && this.isUp(id)
+        ? [id]
+        : []
+    })
+  }
+
+  roundTripTo(id: string): RoundTrip {
+    return this.traffic.with(id).roundTrip
+  }
+
+  /** Whether a small request to the peer would share its message with earlier ones. */
+  hasOpenBatch(id: string): boolean {
+    return this.#linked.get(id)?.small.hasOpenBatch === true
+  }
+
+  /** The number of small requests that wait for the peer's response. */
+  backlogOf(id: string): number {
+    return this.#linked.get(id)?.small.inFlight ?? 0
+  }
+
+  /** The members that a starting node waits for. See `StartupWait`. */
+  get awaited(): readonly string[] {
+    return this.mesh.startup.awaited
+  }
+
+  /** Whether a member has accepted a connection, but has yet to answer its first ping. */
+  get expectsFirstPong(): boolean {
+    return this.cluster.others.some(({ peer }) => {
+      const remote = this.mesh.discovery.dialed.get(peer)
+      return remote?.small.isReady === true && remote.pong === null
+    })
+  }
+
+  /** What this empty node knows of its seeds. */
+  get seeds(): readonly SeedState[] {
+    const isUp = (id: string) => this.isUp(id)
+    return this.options.seeds.map((seed) => this.mesh.discovery.stateOfSeed(seed, isUp))
+  }
+
+  /** The dialed addresses whose last handshake was refused, except those of other clusters. */
+  get refusals(): readonly { readonly address: string; readonly detail: string }[] {
+    return [...this.mesh.discovery.dialed].flatMap(([address, { small, bulk }]) => {
+      const detail = small.refusal ?? bulk.refusal
+      return detail === null ? [] : [{ address, detail }]
+    })
+  }
+
+  /** The recent refusals between this node and nodes of other clusters. */
+  get foreignRefusals(): readonly string[] {
+    return this.mesh.refusals.foreign().map(({ detail }) => detail)
+  }
+
+  /** Why the other nodes do not use this member although they may be running, or null. */
+  get isolationReason(): string | null {
+    const cluster = this.cluster
+    if (cluster.isMisplaced) return cluster.misplacedNotice
+    if (this.#linked.size > 0 || cluster.others.length === 0) return null
+    const reachesPeer = this.mesh.discovery.links.some(({ isReady }) => isReady)
+    if (this.options.directory.isUnconfirmed && reachesPeer) return restoredNotice
+    return this.refusals[0]?.detail ?? null
+  }
+
+  /** The number of requests that wait for a response. */
+  get inFlight(): number {
+    return this.mesh.discovery.links.reduce((sum, link) => sum + link.inFlight, 0)
+  }
+
+  get #nowMs(): number {
+    return this.options.clock.monotonic()
+  }
+}
