@@ -6,14 +6,8 @@ export function compareBytes(a: Uint8Array, b: Uint8Array): number {
 }
 
 export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
-  if (a.length !== b.length) return false
-  if (a.length > loopedBytesMax) return Buffer.compare(a, b) === 0
-  for (let i = 0; i < a.length; i++) if (a[i] !== b[i]) return false
-  return true
+  return Buffer.compare(a, b) === 0
 }
-
-// A loop compares a digest faster than a native call.
-const loopedBytesMax = 32
 
 /** Copies long-lived bytes out of Node's buffer pool, where they would pin a whole slab. */
 export function ownBytes(bytes: Uint8Array): Buffer {
@@ -35,12 +29,6 @@ export function asBuffer(bytes: Uint8Array): Buffer {
 /** The maximum size of a varint. */
 export const varintRoom = 8
 
-export function varintLength(value: number): number {
-  let length = 1
-  for (let rest = value; rest > 0x7f; rest = Math.floor(rest / 128)) length++
-  return length
-}
-
 const initialCapacity = 256
 export const noBytes: Buffer = Buffer.alloc(0)
 
@@ -48,8 +36,6 @@ export const noBytes: Buffer = Buffer.alloc(0)
 export class ByteWriter {
   #buffer: Buffer
   #length = 0
-  /** The last result of `finish`. A reused writer often writes the same length again. */
-  #view: Buffer = noBytes
 
   constructor(capacity = initialCapacity) {
     this.#buffer = Buffer.allocUnsafe(capacity)
@@ -61,9 +47,7 @@ export class ByteWriter {
 
   /** Returns a view of the bytes written. */
   finish(): Buffer {
-    if (this.#length === this.#buffer.length) return this.#buffer
-    if (this.#view.length !== this.#length) this.#view = this.#buffer.subarray(0, this.#length)
-    return this.#view
+    return this.#buffer.subarray(0, this.#length)
   }
 
   toText(encoding: BufferEncoding): string {
@@ -99,13 +83,9 @@ export class ByteWriter {
   varint(value: number): this {
     this.#grow(varintRoom)
     let rest = value
-    while (rest > 0x7fffffff) {
-      this.#buffer[this.#length++] = (rest % 128) | 0x80
-      rest = Math.floor(rest / 128)
-    }
     while (rest > 0x7f) {
       this.#buffer[this.#length++] = (rest & 0x7f) | 0x80
-      rest >>>= 7
+      rest = Math.floor(rest / 128)
     }
     this.#buffer[this.#length++] = rest
     return this
@@ -124,8 +104,7 @@ export class ByteWriter {
 
   latin1(value: string): this {
     this.#grow(value.length)
-    // The values are short ids, for which a loop is faster than a native call.
-    for (let i = 0; i < value.length; i++) this.#buffer[this.#length++] = value.charCodeAt(i)
+    this.#length += this.#buffer.write(value, this.#length, 'latin1')
     return this
   }
 
@@ -144,32 +123,7 @@ export class ByteWriter {
     const larger = Buffer.allocUnsafe(Math.max(wanted, this.#buffer.length * 2))
     this.#buffer.copy(larger, 0, 0, this.#length)
     this.#buffer = larger
-    this.#view = noBytes
   }
-}
-
-const recentTexts = new Array<string>(256).fill('')
-const recentTextBytesMax = 32
-
-/**
- * Decodes a short text with one byte for each character. Returns null if it is longer, or has a byte above `byteMax`.
- * Rows and frames repeat a few actors, content types and ring epochs, which are found here without a new string.
- */
-function recentText(bytes: Buffer, start: number, length: number, byteMax: number): string | null {
-  if (length > recentTextBytesMax) return null
-  let slot = length
-  for (let i = start; i < start + length; i++) {
-    const byte = bytes[i] ?? 0
-    if (byte > byteMax) return null
-    slot = (slot * 31 + byte) & 0xff
-  }
-  const recent = recentTexts[slot] ?? ''
-  let same = 0
-  while (same < length && recent.charCodeAt(same) === bytes[start + same]) same++
-  if (same === length && recent.length === length) return recent
-  const text = bytes.toString('latin1', start, start + length)
-  recentTexts[slot] = text
-  return text
 }
 
 /** Reads what ByteWriter wrote. Throws DecodeError for truncated or invalid input. */
@@ -193,8 +147,7 @@ export class ByteReader {
   }
 
   uint8(): number {
-    const at = this.#take(1)
-    return this.#buffer[at] as number
+    return this.#buffer.readUInt8(this.#take(1))
   }
 
   /** Reads the format byte that stored records begin with. */
@@ -261,21 +214,14 @@ export class ByteReader {
 
   latin1(length: number): string {
     const at = this.#take(length)
-    return (
-      recentText(this.#buffer, at, length, 0xff) ?? this.#buffer.toString('latin1', at, at + length)
-    )
+    return this.#buffer.toString('latin1', at, at + length)
   }
 
   string(): string {
-    const at = this.#take(this.varint())
-    const ascii = recentText(this.#buffer, at, this.#offset - at, 0x7f)
-    if (ascii !== null) return ascii
-    const text = this.#buffer.toString('utf8', at, this.#offset)
+    const bytes = this.lengthPrefixed()
+    const text = bytes.toString()
     // Invalid bytes decode to U+FFFD, but valid text may contain it too.
-    if (
-      text.includes('\ufffd') &&
-      !equalBytes(Buffer.from(text), this.#buffer.subarray(at, this.#offset))
-    ) {
+    if (text.includes('\ufffd') && !bytes.equals(Buffer.from(text))) {
       throw new DecodeError('text that is not UTF-8')
     }
     return text

@@ -9,6 +9,5 @@ export const expectedMarks = new Set<Set<string>>()
  * `name` must be a string literal that no other mark has.
  */
 export function mark(name: string): void {
-  if (expectedMarks.size === 0) return
   for (const missing of expectedMarks) missing.delete(name)
 }

@@ -66,19 +66,6 @@ export class AnnealError extends Error {
   }
 }
 
-/** Creates the error of an ordinary outcome, such as an unmet condition. It has no stack trace, which is most of an error's cost. */
-export function expectedError(
-  code: ErrorCode,
-  message: string,
-  details?: ErrorDetails
-): AnnealError {
-  const limit = Reflect.get(Error, 'stackTraceLimit')
-  Reflect.set(Error, 'stackTraceLimit', 0)
-  const error = new AnnealError(code, message, details)
-  Reflect.set(Error, 'stackTraceLimit', limit)
-  return error
-}
-
 export function messageOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown)
 }

@@ -7,25 +7,10 @@ export type Hasher = (...parts: readonly Uint8Array[]) => Uint8Array
 export const digestBytes = 16
 export const checksumBytes = 8
 
-/** Short inputs are joined here first, because a call of `update` costs more than the copy. */
-const scratch = new Uint8Array(2048)
-const scratchByLength = new Array<Uint8Array | undefined>(scratch.length + 1)
-
 function hasherOf(state: IHasher): Hasher {
   return (...parts) => {
     state.init()
-    let length = 0
-    for (const part of parts) {
-      if (length + part.length <= scratch.length) scratch.set(part, length)
-      length += part.length
-    }
-    if (length > scratch.length) {
-      for (const part of parts) state.update(part)
-    } else {
-      const joined = scratchByLength[length] ?? scratch.subarray(0, length)
-      scratchByLength[length] = joined
-      state.update(joined)
-    }
+    for (const part of parts) state.update(part)
     return state.digest('binary')
   }
 }

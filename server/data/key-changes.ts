@@ -3,7 +3,7 @@
  * byte for its verdict and then a text, because a lost compare-and-set is too common to be thrown.
  */
 import { asBuffer, ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { expectedError } from '../../core/errors.ts'
+import { AnnealError } from '../../core/errors.ts'
 import type { ChangeFunction, Command, CurrentValue, Effect, Value } from '../paxos/command.ts'
 import { type Conditions, unmetCondition } from './conditions.ts'
 
@@ -106,7 +106,7 @@ export function textOfResult(result: Uint8Array): string {
   const verdict = verdicts[result[0] ?? -1] ?? 'internal'
   const text = asBuffer(result).toString('latin1', 1)
   if (verdict === 'applied') return text
-  throw expectedError(verdict, text, { applied: verdict === 'internal' ? 'unknown' : false })
+  throw new AnnealError(verdict, text, { applied: verdict === 'internal' ? 'unknown' : false })
 }
 
 /** Parses a signed integer of 64 bits as Redis does: without a plus sign, leading zeros or spaces. Returns null for any other text. */

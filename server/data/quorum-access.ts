@@ -1,5 +1,5 @@
 import { toHex } from '../../core/bytes.ts'
-import { expectedError } from '../../core/errors.ts'
+import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { bytesOf, type Write } from '../../storage/versions/apply-write.ts'
@@ -185,7 +185,7 @@ export function checkConditions(
     conditions,
     view.state === 'found' ? { etag: view.etag, modifiedMs } : null
   )
-  if (unmet !== null) throw expectedError('precondition_failed', unmet)
+  if (unmet !== null) throw new AnnealError('precondition_failed', unmet)
 }
 
 export function asShownAt(nowMs: number): (version: Version) => Version {

@@ -113,7 +113,9 @@ export class Peers extends PeerStates {
   async announceCondition(): Promise<void> {
     const announcements = [...this.mesh.discovery.linked].map(async ([id, remote]) => {
       while (this.mesh.ifUp(id) === remote) {
-        const outcome = await new Promise<Outcome>((done) => this.mesh.heartbeats.ping(remote, done))
+        const outcome = await new Promise<Outcome>((done) =>
+          this.mesh.heartbeats.ping(remote, done)
+        )
         if (outcome.kind === 'pong') return
         // An overloaded link refuses the ping at once, and the peer has learned nothing.
         await new Promise<void>((resume) => this.options.timers.set(resume, announceRetryMs))
