@@ -4,12 +4,17 @@ import { basename, join } from 'node:path'
 import { build, type OutputFile, type Plugin } from 'esbuild'
 
 const root = join(import.meta.dirname, '..')
-const programs = ['cli/main.ts', 'storage/leveldb/salvage/salvage-process.ts']
+const programs = [
+  'cli/main.ts',
+  'storage/leveldb/salvage/salvage-process.ts',
+  'server/redis/scripts/script-worker.ts'
+]
 /**
  * classic-level has a native module, and must share the classes of abstract-level with the bundle.
+ * lua-redis-wasm loads its WebAssembly from its own folder.
  * The Redis client is large, and only `anneal import` loads it.
  */
-export const external = ['classic-level', 'abstract-level', '@redis/client']
+export const external = ['classic-level', 'abstract-level', 'lua-redis-wasm', '@redis/client']
 // CommonJS libraries load the modules of Node.js with `require`.
 const requireShim = [
   "import { createRequire as requireFrom } from 'node:module'",

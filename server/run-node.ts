@@ -36,6 +36,7 @@ import type { SupervisorLink } from './process/supervisor-link.ts'
 import { systemBoot, systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
 import { openTracing, type Tracing } from './process/tracing.ts'
 import { type UsageProbe, usageProbe } from './process/usage.ts'
+import { redisChanges } from './redis/commands/command-list.ts'
 import { RedisListener } from './redis/redis-listener.ts'
 import { SupervisedNode } from './supervisor/supervised-node.ts'
 import { type NodeTls, openTls, reloadTls } from './tls/node-tls.ts'
@@ -203,6 +204,7 @@ function portsOf(
     timers: systemTimers,
     random: systemRandom,
     release: packageVersion,
+    changeFunctions: redisChanges,
     environment: process.env,
     readDisk: () => readDisk(config.node.data),
     contextEntriesMax

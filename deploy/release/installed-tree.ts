@@ -8,7 +8,7 @@ import { readManifest, root } from './manifest.ts'
 import { thirdPartyLicences } from './third-parties.ts'
 
 /** The bundle imports these packages, or reads files from them. */
-const runtimePackages = [...external, 'uplot', 'lua-redis-wasm']
+const runtimePackages = [...external, 'uplot']
 const unusedFile = /\.(map|d\.[cm]?ts)$|\/classic-level\/deps$/
 
 /** Writes the server's package with the libraries that it needs, so that installing it downloads nothing. */

@@ -10,9 +10,6 @@ import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { Routes } from '../quorum/routes.ts'
 import { SlowPeers } from '../quorum/slow-peers.ts'
 import { SpareReplicas } from '../quorum/spare-replicas.ts'
-import { redisChanges } from '../redis/commands/command-list.ts'
-import { limitedRedisChanges } from '../redis/commands/reply-limit.ts'
-import { scriptChanges } from '../redis/scripts/script-turns.ts'
 import { Watches } from '../watch/watches.ts'
 import { backupMetrics } from './metrics/backup-metrics.ts'
 import { clusterMetrics } from './metrics/cluster-metrics.ts'
@@ -77,14 +74,16 @@ export async function createNode(ports: NodePorts): Promise<Node> {
   }
 }
 
-async function assemble(core: NodeCore, { database, tracer }: NodePorts): Promise<Node> {
+async function assemble(
+  core: NodeCore,
+  { database, tracer, changeFunctions }: NodePorts
+): Promise<Node> {
   const replica = await openReplica(core)
   const governor = openGovernor(core, replica)
   const handoff = await openHints(core, replica, governor.budget)
   const context = coordinatorContext(core, replica, handoff)
   const requests = openRequests(context, replica.ballots)
-  // A peer may forward Redis commands even if this node does not listen for them.
-  requests.commands.register([...redisChanges, ...limitedRedisChanges, ...scriptChanges])
+  requests.commands.register(changeFunctions)
   const history = openHistory(core)
   const repair = openRepair(core, { replica, governor, handoff, requests, history })
   const node = new Node(core, {

@@ -4,6 +4,7 @@ import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Tracer } from '../../core/trace.ts'
 import type { Database } from '../../storage/rows/database.ts'
 import type { Config } from '../config/schema.ts'
+import type { ChangeFunction } from '../paxos/command.ts'
 import type { DiskSpace } from '../process/disk-watch.ts'
 import type { UsageProbe } from '../process/usage.ts'
 import type { NodeTls } from '../tls/node-tls.ts'
@@ -31,6 +32,8 @@ export interface NodePorts {
   /** Distinguishes the data directory from a copy of it; empty if the file system cannot. */
   readonly directoryMark: string
   readonly release: string
+  /** The change functions of Redis. A peer may forward their commands even if this node does not listen for Redis clients. */
+  readonly changeFunctions: readonly ChangeFunction[]
   /** Null if there is no disk to watch. */
   readonly readDisk: (() => Promise<DiskSpace>) | null
   /** Measures the process and its data directory. Null in the simulator. */

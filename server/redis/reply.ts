@@ -44,6 +44,10 @@ export function encodeReply(reply: Reply, protocol: Protocol): Buffer {
   return Buffer.from(encode(reply, protocol), 'latin1')
 }
 
+export function isErrorReply(encoded: Uint8Array): boolean {
+  return encoded[0] === '-'.charCodeAt(0)
+}
+
 function encode(reply: Reply, protocol: Protocol): string {
   if (typeof reply === 'string') return bulk(reply)
   if (typeof reply === 'boolean')

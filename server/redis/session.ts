@@ -11,6 +11,7 @@ import type { ParserLimits } from './connection/request-parser.ts'
 import type { Databases } from './databases.ts'
 import { asByteString } from './error-replies.ts'
 import { type Protocol, ReplyError } from './reply.ts'
+import type { ScriptSender } from './scripts/script-job.ts'
 
 /** What the connections of one node share. */
 export interface RedisServer {
@@ -100,6 +101,11 @@ export class Session implements Caller {
 
   get subscriptionCount(): number {
     return this.subscriptions.subscribe.size + this.subscriptions.psubscribe.size
+  }
+
+  get scriptSender(): ScriptSender {
+    const token = this.credential?.hash.toString('base64', 0, 16) ?? ''
+    return { token, connection: `${this.server.node.id} ${this.id}` }
   }
 
   describe() {

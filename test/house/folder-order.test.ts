@@ -14,7 +14,6 @@ const order = [
   'server/http',
   'server/redis',
   'server/node',
-  'server/redis/commands',
   'server/status',
   'server/membership',
   'server/watch',
@@ -40,13 +39,7 @@ const order = [
 const pureFolders = /^(core|proto|ring|repair|storage(?!\/leveldb)|server\/peers\/codec)\//
 const purePackages = /^(@bufbuild\/protobuf|@noble\/hashes|hash-wasm|typebox|node:zlib)(\/|$)/
 
-/** These run on a key's proposer, and form one layer with the Redis commands. */
-const withRedisCommands = /^server\/redis\/(reply\.ts|scripts\/)/
-
-const folderOf = (path: string) =>
-  withRedisCommands.test(path)
-    ? 'server/redis/commands'
-    : order.findLast((folder) => path.startsWith(`${folder}/`))
+const folderOf = (path: string) => order.findLast((folder) => path.startsWith(`${folder}/`))
 
 function importsIn(folders: readonly string[]): { file: string; specifier: string }[] {
   return folders

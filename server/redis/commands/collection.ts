@@ -128,13 +128,6 @@ export class Collection<T extends CollectionType = CollectionType> {
     return this.#items.delete(member)
   }
 
-  copy(): Collection<T> {
-    const copy = new Collection(this.type)
-    copy.#items = new Map(this.#items)
-    copy.#bytes = this.#bytes
-    return copy
-  }
-
   encode(): Buffer {
     return Buffer.from(
       `[${this.#inOrder()

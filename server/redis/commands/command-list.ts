@@ -3,18 +3,22 @@ import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { valueBytesCeiling } from '../../../core/limits.ts'
 import type { ChangeFunction, Command } from '../../paxos/command.ts'
-import { byteString, encodeReply, type Protocol, type Reply } from '../reply.ts'
+import { encodeReply, type Protocol } from '../reply.ts'
+import type { ScriptSender } from '../scripts/script-job.ts'
+import { scriptRunner } from '../scripts/script-runner.ts'
 import { execute } from './key-command.ts'
-import { OpenKey, stepsMax } from './open-key.ts'
-import { keyCommands } from './table.ts'
+import { OpenKey } from './open-key.ts'
+import { isReadOnlyCommand, isScript, keyCommands } from './table.ts'
 
-/** A command as the client has sent it, with its name and its key. A string is a byte string. */
-export type Words = readonly (Uint8Array | string)[]
-
-export interface ListOptions {
+export interface CommandListOptions {
   readonly protocol: Protocol
   /** `limits.maxValueBytes`. A command that would exceed it fails alone. */
   readonly valueBytesMax: number
+  /**
+   * A list with larger replies has no effect, and only reports their size. A short command can have a long reply, so the
+   * sender cannot know beforehand how much memory to reserve. There is no limit by default.
+   */
+  readonly replyBytesMax?: number
   /**
    * A transaction runs all of its commands, or fails as a whole. Any other list stops early when it has become expensive.
    * It then has fewer replies than commands, but at least one, and the caller sends the remaining commands again.
@@ -22,32 +26,55 @@ export interface ListOptions {
   readonly isTransaction: boolean
   /** The list runs only if the key has this revision. WATCH gets it from the `CommandReply` of an empty list. */
   readonly watchedRevision?: bigint | undefined
+  /** Only scripts need it. */
+  readonly sender?: ScriptSender | null
 }
 
-const pipelineReplyBytesMax = 256 * 1024
+/** What a list has used so far. `steps` are those of `OpenKey`. */
+interface ListCost {
+  readonly replyBytes: number
+  readonly steps: number
+  readonly scriptMs: number
+}
+
+const pipelineCostMax: ListCost = { replyBytes: 256 * 1024, steps: 2_500_000, scriptMs: 50 }
+const transactionCostMax = { steps: 50_000_000, scriptMs: 5000 }
+/** The first byte of a result. The result is empty if the watched key has changed. */
+const resultKind = { replies: 1, repliesOfSlowScripts: 2, repliesTooLarge: 3 }
 
 const readList = listFunction('redis-read', true)
 const writeList = listFunction('redis-write', false)
 export const redisChanges: readonly ChangeFunction[] = [readList, writeList]
 
-/** Packs commands of `keyCommands` that all name the same key. `repliesOf` unpacks the result. */
-export function listCommand(commands: readonly Words[], options: ListOptions): Command {
+/** Packs commands that all name the same key. Their words are byte strings. `repliesOf` unpacks the result. */
+export function listCommand(
+  commands: readonly (readonly string[])[],
+  options: CommandListOptions
+): Command {
   const writer = new ByteWriter()
     .uint8(options.protocol)
     .varint(options.valueBytesMax)
+    .varint(options.replyBytesMax ?? 2 ** 32 - 1)
     .uint8(Number(options.isTransaction))
     .string(options.watchedRevision?.toString() ?? '')
+    .string(options.sender?.token ?? '')
+    .string(options.sender?.connection ?? '')
   for (const words of commands) {
     writer.varint(words.length)
-    for (const word of words) {
-      if (typeof word === 'string') writer.varint(word.length).latin1(word)
-      else writer.lengthPrefixed(word)
-    }
+    for (const word of words) writer.varint(word.length).latin1(word)
   }
-  const isReadOnly = commands.every(
-    ([name = '']) => keyCommands.get(textOf(name).toLowerCase())?.isReadOnly
-  )
-  return { change: isReadOnly ? readList : writeList, argument: writer.finish() }
+  const change = commands.every(isReadOnlyCommand) ? readList : writeList
+  return { change, argument: writer.finish() }
+}
+
+/** Returns the size of replies that were over `replyBytesMax`, or null if they were not. */
+export function neededReplyBytes(result: Uint8Array): number | null {
+  return result[0] === resultKind.repliesTooLarge ? new ByteReader(result, 1).varint() : null
+}
+
+/** Whether the scripts of a list have taken long, including their wait for other scripts. */
+export function hadSlowScripts(result: Uint8Array): boolean {
+  return result[0] === resultKind.repliesOfSlowScripts
 }
 
 /** Returns the encoded reply of each command that has run, or null if the watched key has changed. */
@@ -59,36 +86,47 @@ export function repliesOf(result: Uint8Array): Buffer[] | null {
   return replies
 }
 
-function textOf(word: Uint8Array | string): string {
-  return typeof word === 'string' ? word : byteString(word)
-}
-
 function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
-  const apply: ChangeFunction['apply'] = (current, argument, { nowMs, revision }) => {
+  const apply: ChangeFunction['apply'] = async (current, argument, { nowMs, revision }) => {
     const reader = new ByteReader(argument)
-    const protocol = reader.uint8() === 3 ? 3 : 2
-    const key = new OpenKey(current, nowMs, Math.min(reader.varint(), valueBytesCeiling))
-    const [isTransaction, watched] = [reader.uint8() === 1, reader.string()]
+    const { protocol, valueBytesMax, replyBytesMax, isTransaction, watched, sender } =
+      readOptions(reader)
     if (watched !== '' && watched !== String(revision)) return {}
-    const replies = new ByteWriter().uint8(1)
+    const key = new OpenKey(current, nowMs, valueBytesMax)
+    const replies = new ByteWriter().uint8(resultKind.replies)
+    let scriptMs = 0
     while (reader.remaining > 0) {
-      replies.lengthPrefixed(encodeReply(run(key, readWords(reader), isReadOnly), protocol))
-      if (reader.remaining > 0 && !mayContinue(key, replies.length, isTransaction)) break
+      const words = readWords(reader)
+      if (isReadOnly && !isReadOnlyCommand(words))
+        throw new DecodeError('a list of reads has a Redis command that writes')
+      if (isScript(words)) {
+        const startMs = performance.now()
+        replies.lengthPrefixed(await runScript(key, words, protocol, sender))
+        scriptMs += performance.now() - startMs
+      } else replies.lengthPrefixed(runCommand(key, words, protocol))
+      const cost = { replyBytes: replies.length, steps: key.steps, scriptMs }
+      if (reader.remaining > 0 && !mayContinue(key, cost, isTransaction)) break
     }
+    if (replies.length > replyBytesMax)
+      return {
+        result: new ByteWriter().uint8(resultKind.repliesTooLarge).varint(replies.length).finish()
+      }
     const [next, result] = [key.close(), replies.finish()]
+    if (scriptMs > pipelineCostMax.scriptMs) result[0] = resultKind.repliesOfSlowScripts
     return next === undefined ? { result } : { next, result }
   }
   return { name, isReadOnly, apply }
 }
 
-/** Errors: `value_too_large` for a transaction that cannot continue. */
-function mayContinue(key: OpenKey, replyBytes: number, isTransaction: boolean): boolean {
-  if (!isTransaction) return replyBytes <= pipelineReplyBytesMax && key.steps <= stepsMax / 10
-  if (replyBytes <= key.replyBytesMax && key.steps <= 2 * stepsMax) return true
-  throw new AnnealError(
-    'value_too_large',
-    'the transaction does too much work, or its replies are too large: split it'
-  )
+function readOptions(reader: ByteReader) {
+  return {
+    protocol: reader.uint8() === 3 ? 3 : 2,
+    valueBytesMax: Math.min(reader.varint(), valueBytesCeiling),
+    replyBytesMax: reader.varint(),
+    isTransaction: reader.uint8() === 1,
+    watched: reader.string(),
+    sender: { token: reader.string(), connection: reader.string() }
+  } as const
 }
 
 function readWords(reader: ByteReader): string[] {
@@ -97,9 +135,40 @@ function readWords(reader: ByteReader): string[] {
   return words
 }
 
-function run(key: OpenKey, words: readonly string[], isReadOnly: boolean): Reply {
+function runCommand(key: OpenKey, words: readonly string[], protocol: Protocol): Uint8Array {
   const command = keyCommands.get(words[0]?.toLowerCase() ?? '')
-  if (command === undefined || (isReadOnly && !command.isReadOnly))
-    throw new DecodeError('a list has an unknown Redis command, or a write among reads')
-  return execute(command, key, words)
+  if (command === undefined) throw new DecodeError('a list has an unknown Redis command')
+  return encodeReply(execute(command, key, words), protocol)
+}
+
+/** The script works on a copy of the value, so one that is stopped has changed nothing. */
+async function runScript(
+  key: OpenKey,
+  words: readonly string[],
+  protocol: Protocol,
+  sender: ScriptSender
+): Promise<Uint8Array> {
+  const { reply, next } = await scriptRunner.run({
+    sender,
+    mode: isReadOnlyCommand(words) ? 'read' : 'write',
+    args: words.slice(1),
+    value: key.value(),
+    nowMs: Number(key.nowMs),
+    valueBytesMax: key.valueBytesMax,
+    protocol
+  })
+  if (next !== undefined) key.setValue(next)
+  return reply
+}
+
+/** Errors: `value_too_large` for a transaction that cannot continue. */
+function mayContinue(key: OpenKey, cost: ListCost, isTransaction: boolean): boolean {
+  const isWithin = (max: ListCost) =>
+    cost.replyBytes <= max.replyBytes && cost.steps <= max.steps && cost.scriptMs <= max.scriptMs
+  if (!isTransaction) return isWithin(pipelineCostMax)
+  if (isWithin({ ...transactionCostMax, replyBytes: key.replyBytesMax })) return true
+  throw new AnnealError(
+    'value_too_large',
+    'the transaction does too much work, or its replies are too large: split it'
+  )
 }

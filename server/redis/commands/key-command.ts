@@ -9,7 +9,6 @@ export interface KeyCommand {
   /** The number of words, including the name. A negative number is a minimum. */
   readonly arity: number
   readonly isReadOnly: boolean
-  /** The key is word 1, except in the group `scripts`, where it is word 3. */
   readonly group: 'keys' | 'strings' | 'hashes' | 'sets' | 'sorted sets' | 'scripts'
   /** What differs from Valkey, as a sentence for the reference. */
   readonly note?: string

@@ -13,10 +13,11 @@ import {
   type KeyCommand,
   optionOf
 } from './key-command.ts'
-import { type OpenKey, stepsMax } from './open-key.ts'
+import type { OpenKey } from './open-key.ts'
 
 export const scanNote = 'It returns all matches at once, as Valkey does for a small collection.'
 const int64Max = 2n ** 63n - 1n
+const matchStepsMax = 25_000_000
 const repeatsMax = 100_000
 export const randomNote = `A negative count asks for at most ${repeatsMax} members.`
 
@@ -92,7 +93,7 @@ export function scan(type: CollectionType): KeyCommand['run'] {
 
 function matching(key: OpenKey, entries: readonly Entry<CollectionType>[], pattern: string) {
   const steps = entries.reduce((sum, [member]) => sum + (member.length + 1) * pattern.length, 0)
-  if (steps > stepsMax)
+  if (steps > matchStepsMax)
     fail('the pattern is too long for a collection of this size: use a shorter one')
   key.steps += steps
   return entries.filter(([member]) => matchesGlob(pattern, member))

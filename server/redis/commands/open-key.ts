@@ -9,8 +9,7 @@ export const storedExpiryMsMax = Date.UTC(10_000) - 1
 /** Redis allows any expiry of 63 bits. A row holds `storedExpiryMsMax` for a later one, and this metadata entry holds the exact time. */
 const lateExpiryName = 'redis-expires-at'
 
-/** The most steps of one script. A step takes a few nanoseconds, and an instruction of Lua takes a few steps. */
-export const stepsMax = 25_000_000
+/** The cost of one entry of a collection. See `OpenKey.steps`. */
 const entrySteps = 30
 
 /**
@@ -23,13 +22,11 @@ let lastClosed: { readonly bytes: Uint8Array; readonly collection: Collection } 
 export class OpenKey {
   readonly nowMs: bigint
   readonly valueBytesMax: number
-  /** An estimate of the work so far. Commands block the event loop, so scripts and lists are limited by it. */
+  /** An estimate of the work so far, in steps of a few nanoseconds. Commands block the event loop, so it limits a list. */
   steps = 0
   #stored: Value | null
   /** Null until the stored value is decoded. */
   #content: string | Collection | null = null
-  /** A checkpoint refers to this collection, so a change must copy it. */
-  #saved: unknown = null
   #expiresAtMs: bigint | null
   #isChanged = false
 
@@ -79,7 +76,7 @@ export class OpenKey {
   /** Adds or replaces entries, and returns the number of new members. */
   put<T extends CollectionType>(type: T, entries: readonly Entry<T>[]): number {
     if (entries.length === 0) return 0
-    const collection = this.#writable(type)
+    const collection = this.collection(type)
     const before = collection.size
     collection.put(entries, (bytes) => this.checkSize(bytes))
     this.#content = collection
@@ -89,7 +86,7 @@ export class OpenKey {
 
   /** Returns the number of members that were present. The key goes with its last member. */
   remove(type: CollectionType, members: readonly string[]): number {
-    const collection = this.#writable(type)
+    const collection = this.collection(type)
     const removed = members.filter((member) => collection.delete(member)).length
     if (removed > 0) this.#isChanged = true
     if (collection.size === 0) this.delete()
@@ -135,21 +132,22 @@ export class OpenKey {
     )
   }
 
-  /** Returns a function that undoes all later changes. */
-  checkpoint(): () => void {
-    const [stored, content, expiresAtMs, isChanged] = [
-      this.#stored,
-      this.#content,
-      this.#expiresAtMs,
-      this.#isChanged
-    ]
-    this.#saved = content
-    return () => {
-      this.#stored = stored
-      this.#content = content
-      this.#expiresAtMs = expiresAtMs
-      this.#isChanged = isChanged
-    }
+  /** Returns the value with all changes so far, for a script. */
+  value(): Value | null {
+    const next = this.close()
+    if (next !== undefined) this.#stored = next
+    this.#content = null
+    // The commands that follow decode the value again.
+    this.steps += this.#stored?.bytes.length ?? 0
+    return this.#stored
+  }
+
+  /** Replaces the value by the one that a script has left. */
+  setValue(value: Value | null): void {
+    this.#stored = value
+    this.#content = null
+    this.#expiresAtMs = value && expiryOf(value)
+    this.#isChanged = true
   }
 
   /** Returns the value to store, null for a delete, or undefined if nothing has changed. */
@@ -163,15 +161,6 @@ export class OpenKey {
   #decoded(): string | Collection | null {
     this.#content ??= this.#stored && decode(this.#stored)
     return this.#content
-  }
-
-  #writable<T extends CollectionType>(type: T): Collection<T> {
-    const collection = this.collection(type)
-    if (collection !== this.#saved) return collection
-    this.steps += collection.size * entrySteps
-    const copy = collection.copy()
-    this.#content = copy
-    return copy
   }
 
   #encoded(): Value | null {

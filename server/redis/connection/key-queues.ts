@@ -1,18 +1,21 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
-import { type Command, notApplied } from '../../paxos/command.ts'
-import { systemTimers } from '../../process/system-ports.ts'
-import { listCommand, repliesOf } from '../commands/command-list.ts'
-import { neededReplyBytes, withReplyLimit } from '../commands/reply-limit.ts'
+import { notApplied } from '../../paxos/command.ts'
+import {
+  hadSlowScripts,
+  listCommand,
+  neededReplyBytes,
+  repliesOf
+} from '../commands/command-list.ts'
+import { isScript } from '../commands/table.ts'
 import { bucketOf, storedKeyOf } from '../databases.ts'
 import { replyTooLarge } from '../error-replies.ts'
 import type { Protocol } from '../reply.ts'
-import { inTurn, type Turn, turnOf } from '../scripts/script-turns.ts'
+import type { ScriptSender } from '../scripts/script-job.ts'
 import type { Session } from '../session.ts'
 import type { ReplyQueue, Slot } from './reply-queue.ts'
 import { bytesOfWords } from './request-parser.ts'
-import { ScriptPace } from './script-pace.ts'
 
 /** One command on a key, or the commands of a transaction on that key. */
 export interface KeyWork {
@@ -27,6 +30,8 @@ interface Job {
   readonly work: KeyWork
   readonly slot: Slot
   readonly protocol: Protocol
+  /** Null if the work has no script. */
+  readonly sender: ScriptSender | null
   readonly bytes: number
   readonly resolve: (replies: Buffer[] | null) => void
   readonly reject: (error: AnnealError) => void
@@ -45,7 +50,8 @@ interface List {
   readonly jobs: readonly Job[]
   readonly bytes: number
   readonly replyBytesMax: number
-  readonly hasScripts: boolean
+  /** The sender of its scripts, or null if it has none. */
+  readonly sender: ScriptSender | null
 }
 
 /** A list with larger replies has no effect, and runs again once memory is reserved for them. */
@@ -53,6 +59,7 @@ const smallReplyBytes = 32 * 1024
 const batchBytesMax = 256 * 1024
 const batchListsMax = 64
 const runningListsMax = 256
+const scriptWindowMax = 64
 const listJobsMax = 512
 
 /**
@@ -68,11 +75,15 @@ export class KeyQueues {
   readonly #ready = new Set<Queue>()
   /** The lists that wait for memory. Only the first reply of the connection may take it, because it holds up all others. */
   readonly #large = new Map<Slot | undefined, List[]>()
-  readonly #pace = new ScriptPace<Queue>((held) => {
-    for (const queue of held) this.#ready.add(queue)
-    this.wake()
-  })
+  /** The queues that wait for one of the running lists with scripts to end. */
+  readonly #heldScripts: Queue[] = []
   #runningLists = 0
+  #runningScriptLists = 0
+  /**
+   * How many lists with scripts may run at once. It grows while they are quick, and falls to 1 after a slow one. Otherwise
+   * a pipeline of endless scripts would fill the node's limit of requests while it waits for the script worker.
+   */
+  #scriptWindow = 1
   #runningBytes = 0
   #isStartDue = false
 
@@ -95,8 +106,9 @@ export class KeyQueues {
     }
     this.length++
     const { protocol } = this.#session
+    const sender = work.commands.some(isScript) ? this.#session.scriptSender : null
     return new Promise((resolve, reject) =>
-      queue.jobs.push({ work, slot, protocol, bytes, resolve, reject })
+      queue.jobs.push({ work, slot, protocol, sender, bytes, resolve, reject })
     )
   }
 
@@ -129,10 +141,14 @@ export class KeyQueues {
   #nextBatch(): List[] {
     const lists: List[] = []
     let bytes = 0
+    let scriptLists = this.#runningScriptLists
     for (const queue of this.#ready) {
       const list = listOf(queue)
       this.#ready.delete(queue)
-      if (list.hasScripts && !this.#pace.admit(queue)) continue
+      if (list.sender !== null && ++scriptLists > this.#scriptWindow) {
+        this.#heldScripts.push(queue)
+        continue
+      }
       bytes += list.bytes
       if (lists.push(list) === batchListsMax || bytes >= batchBytesMax) break
     }
@@ -148,12 +164,14 @@ export class KeyQueues {
     const isReadOnly = lists.every(({ jobs }) => jobs.every(({ work }) => work.isReadOnly))
     const ticket = session.ticket(isReadOnly ? 'redisRead' : 'redisWrite')
     const memory = session.memory.part()
+    const scriptLists = lists.filter(({ sender }) => sender !== null).length
     this.#runningLists += lists.length
+    this.#runningScriptLists += scriptLists
     this.#runningBytes += bytes
     try {
       ticket.checkReady()
       // A closed connection no longer slows its commands down, and they could read gigabytes or run for minutes in vain.
-      if ((isReadOnly || this.#pace.isSlowed) && session.socket.destroyed)
+      if ((isReadOnly || scriptLists > 0) && session.socket.destroyed)
         throw new AnnealError('not_ready', 'the client has disconnected')
       await ticket.start(bytes, lists.length)
       const { gateway, node } = session.server
@@ -171,13 +189,16 @@ export class KeyQueues {
     }
     memory.release()
     this.#runningLists -= lists.length
+    this.#runningScriptLists -= scriptLists
     this.#runningBytes -= bytes
+    const room = Math.max(0, this.#scriptWindow - this.#runningScriptLists)
+    for (const queue of this.#heldScripts.splice(0, room)) this.#ready.add(queue)
     this.wake()
   }
 
   /** Resolves with the outcome as an HTTP status, for the metrics. */
   async #runList(list: List): Promise<number> {
-    const { node, limits } = this.#session.server
+    const { node, limits, databases } = this.#session.server
     const { work, protocol, slot } = list.first
     try {
       if (Math.max(list.bytes, slot.replyBytes + list.replyBytesMax) > limits.replyBytesMax)
@@ -187,20 +208,19 @@ export class KeyQueues {
         {
           protocol,
           valueBytesMax: node.config.limits.maxValueBytes,
+          replyBytesMax: list.replyBytesMax,
+          sender: list.sender,
           isTransaction: work.transaction !== null,
           watchedRevision: work.transaction?.watchedRevision
         }
       )
-      const { outcome, restMs } = await this.#send(
-        list,
-        withReplyLimit(command, list.replyBytesMax)
-      )
-      if (outcome === null) {
-        this.#postpone(list, restMs)
-        return 200
-      }
-      const neededBytes = neededReplyBytes(outcome)
-      if (neededBytes === null) this.#answer(list, repliesOf(outcome))
+      const { result } = await databases.run(this.#session, work.database, work.key, command)
+      if (list.sender !== null)
+        this.#scriptWindow = hadSlowScripts(result)
+          ? 1
+          : Math.min(scriptWindowMax, this.#scriptWindow + 1)
+      const neededBytes = neededReplyBytes(result)
+      if (neededBytes === null) this.#answer(list, repliesOf(result))
       else this.#retryLarge({ ...list, replyBytesMax: neededBytes + smallReplyBytes })
       return 200
     } catch (thrown) {
@@ -208,30 +228,6 @@ export class KeyQueues {
       this.#fail(list, error)
       return error.status
     }
-  }
-
-  async #send({ first: { work }, hasScripts }: List, command: Command): Promise<Turn<Uint8Array>> {
-    const { databases } = this.#session.server
-    const reply = await databases.run(
-      this.#session,
-      work.database,
-      work.key,
-      hasScripts ? inTurn(command) : command
-    )
-    if (!hasScripts) return { outcome: reply.result, restMs: 0 }
-    const turn = turnOf(reply.result)
-    this.#pace.finish(turn.restMs)
-    return turn
-  }
-
-  /** A list keeps the size of its replies. Otherwise a long script would spend each of its turns on finding that size again. */
-  #postpone(list: List, restMs: number): void {
-    if (list.replyBytesMax === smallReplyBytes) this.#ready.add(list.queue)
-    else
-      systemTimers.set(() => {
-        this.#retryLarge(list)
-        this.wake()
-      }, restMs)
   }
 
   #retryLarge(list: List): void {
@@ -258,8 +254,8 @@ export class KeyQueues {
   }
 
   /** The waiting commands of the key fail too. A command whose outcome is unknown could otherwise take effect after them. */
-  #fail({ queue, jobs, hasScripts }: List, error: AnnealError): void {
-    if (hasScripts) this.#pace.finish(0)
+  #fail({ queue, jobs, sender }: List, error: AnnealError): void {
+    if (sender !== null) this.#scriptWindow = 1
     const message = `an earlier command on this key has failed (${error.code}), so this one was not sent; retry`
     const skipped = new AnnealError('not_ready', message, { applied: false })
     for (const [i, { reject }] of queue.jobs.entries()) reject(i < jobs.length ? error : skipped)
@@ -273,14 +269,15 @@ function listOf(queue: Queue): List {
   assert(first !== undefined, 'a queue has a job')
   const jobs: Job[] = []
   let bytes = 0
+  let sender = first.sender
   for (const job of queue.jobs) {
     const isAlone = first.work.transaction !== null || job.work.transaction !== null
     if (job !== first && (isAlone || bytes + job.bytes > batchBytesMax)) break
+    // The client may have sent another access token between two scripts.
+    sender ??= job.sender
+    if (job.sender !== null && job.sender.token !== sender?.token) break
     bytes += job.bytes
     if (jobs.push(job) === listJobsMax) break
   }
-  const hasScripts = jobs.some(({ work }) =>
-    work.commands.some(([name]) => name?.startsWith('eval'))
-  )
-  return { queue, first, jobs, bytes, replyBytesMax: smallReplyBytes, hasScripts }
+  return { queue, first, jobs, bytes, replyBytesMax: smallReplyBytes, sender }
 }

@@ -1,7 +1,7 @@
 import { assert } from '../../../core/assert.ts'
 import type { Role } from '../../cluster/access/permissions.ts'
 import { fail } from '../commands/key-command.ts'
-import { keyCommands } from '../commands/table.ts'
+import { isReadOnlyCommand } from '../commands/table.ts'
 import type { KeyWork } from '../connection/key-queues.ts'
 import { encodeReply, type Protocol, type Reply } from '../reply.ts'
 import type { Session } from '../session.ts'
@@ -81,9 +81,9 @@ export class Call {
     this.pipeline = pipeline
   }
 
-  /** Runs a command of `keyCommands`, named in lower case, and resolves with its encoded reply. Errors: AnnealError. */
+  /** Runs a script or a command of `keyCommands`, and resolves with its encoded reply. Errors: AnnealError. */
   async onKey(key: string, words: readonly string[]): Promise<Buffer> {
-    const isReadOnly = keyCommands.get(words[0] ?? '')?.isReadOnly === true
+    const isReadOnly = isReadOnlyCommand(words)
     const { database } = this.session
     const replies = await this.pipeline.run({
       database,

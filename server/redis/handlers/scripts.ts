@@ -1,17 +1,20 @@
 import { hash } from 'node:crypto'
+import { asBuffer } from '../../../core/bytes.ts'
 import { fail, integerOf, optionOf } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
 import { refuse } from '../error-replies.ts'
-import { error, ok, type Reply, ReplyError } from '../reply.ts'
-import { checkScript } from '../scripts/eval.ts'
-import { inLocalTurn } from '../scripts/script-turns.ts'
+import { error, isErrorReply, ok, ReplyError } from '../reply.ts'
+import { scriptRunner } from '../scripts/script-runner.ts'
 import type { Session } from '../session.ts'
 import { type Answer, type Call, checkKey, Encoded, type Handler, handlersOf } from './handler.ts'
 
 const define = handlersOf('scripts')
 const shaLength = 40
 /** The script that each session compiled last. `SCRIPT LOAD` needs the verdict twice: to share the script, and to reply. */
-const lastCompiled = new WeakMap<Session, { readonly sha: string; readonly verdict: Reply }>()
+const lastCompiled = new WeakMap<
+  Session,
+  { readonly sha: string; readonly verdict: Encoded | null }
+>()
 
 export const scriptHandlers: readonly Handler[] = [
   ...evalHandlers('', 'write'),
@@ -115,14 +118,21 @@ async function share(session: Session, source: string): Promise<void> {
   await session.admit('other', () => stateOf(session).share('scripts', shaOf(source), source))
 }
 
-/** A few kilobytes can take as long to compile as an endless loop takes to stop, so compiling takes turns too. */
-async function compileError(session: Session, source: string): Promise<Reply> {
-  const { server, socket } = session
+/** Returns null if the script compiles. A few kilobytes can take seconds to compile, so the worker does it. */
+async function compileError(session: Session, source: string): Promise<Encoded | null> {
   const sha = shaOf(source)
   const last = lastCompiled.get(session)
   if (last?.sha === sha) return last.verdict
-  const compile = () => checkScript(source, Math.floor(server.node.clock.now()))
-  const verdict = await inLocalTurn(compile, () => !socket.destroyed)
+  const { reply } = await scriptRunner.run({
+    sender: session.scriptSender,
+    mode: 'compile',
+    args: [source, '0'],
+    value: null,
+    nowMs: 0,
+    valueBytesMax: 0,
+    protocol: 2
+  })
+  const verdict = isErrorReply(reply) ? new Encoded([asBuffer(reply)]) : null
   lastCompiled.set(session, { sha, verdict })
   return verdict
 }

@@ -6,7 +6,7 @@ import { readVersion } from '../../paxos/command.ts'
 import { fail, failArity } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
 import { partlyApplied, refuse } from '../error-replies.ts'
-import { encodeReply, ok } from '../reply.ts'
+import { encodeReply, isErrorReply, ok } from '../reply.ts'
 import { type Answer, type Call, Encoded, type Handler, handlersOf } from './handler.ts'
 
 const note = 'It is atomic for each key, and not across keys.'
@@ -28,8 +28,6 @@ export const severalKeysHandlers: readonly Handler[] = [
     note: 'It writes the new key, and then deletes the old one unless that has changed meanwhile. Other clients may see both keys, and two concurrent renames of one key may both succeed.'
   })
 ]
-
-const isError = (reply: Buffer) => reply[0] === 0x2d
 
 /** Waits for all keys, also after a failure, so that the error can say whether any key may have changed. */
 async function allReplies(
@@ -56,7 +54,7 @@ function counting(name: string, role: 'read' | 'write'): Handler {
       byKey.map(([key, same]) => call.onKey(key, [name, ...same])),
       role
     )
-    const failed = replies.find(isError)
+    const failed = replies.find(isErrorReply)
     return failed
       ? new Encoded([failed])
       : replies.reduce((sum, reply) => sum + Number(reply.toString('latin1', 1)), 0)
@@ -70,7 +68,7 @@ async function getAll(call: Call, keys: readonly string[]): Promise<Answer> {
     keys.map((key) => call.onKey(key, ['get', key])),
     'read'
   )
-  return Encoded.array(replies.map((reply) => [isError(reply) ? missing : reply]))
+  return Encoded.array(replies.map((reply) => [isErrorReply(reply) ? missing : reply]))
 }
 
 /** Returns the last value of each key. */
@@ -88,7 +86,7 @@ async function setAll(call: Call, args: readonly string[]): Promise<Answer> {
   const running = valuesOf(call, 'mset', args).map(([key, value]) =>
     call.onKey(key, ['set', key, value])
   )
-  const failed = (await allReplies(running, 'write')).find(isError)
+  const failed = (await allReplies(running, 'write')).find(isErrorReply)
   return failed ? new Encoded([failed]) : ok
 }
 

@@ -1,15 +1,16 @@
 /**
- * Lua code that runs once, before the snapshot. It gives scripts the API of Valkey where the engine's own differs, and
- * defines `__run`, which runs one script. It reaches `answerPrelude` through the engine's `redis.pcall`.
+ * The Lua program that runs one script. It gives the script the API of Valkey where the engine's own differs. The engine's
+ * globals are read-only, so the script gets the replacements as local variables. `LuaSandbox` answers the calls of `host`.
  */
 export const prelude = `
 local host, setresp, sha1hex = redis.pcall, redis.setresp, redis.sha1hex
 local protected, format, tonumber32 = pcall, string.format, tonumber
+local redis, string = setmetatable({}, {__index = redis}), setmetatable({}, {__index = string})
 local protocol = 2
 
 local function textOf(number)
   if number % 1 == 0 and math.abs(number) <= 2^62 then return format('%.0f', number + 0) end
-  return host('double', struct.pack('<d', number))
+  return host('#double', struct.pack('<d', number))
 end
 
 local function call(...)
@@ -19,7 +20,7 @@ local function call(...)
     if kind == 'number' then words[i] = textOf(words[i])
     elseif kind ~= 'string' then return {err = 'ERR Command arguments must be strings or integers'} end
   end
-  local reply = host(protocol == 2 and 'resp2' or 'resp3', unpack(words))
+  local reply = host(unpack(words))
   if protocol == 2 then return reply end
   for i = 1, type(reply) == 'table' and #reply or 0 do reply[i] = reply[i] or nil end
   return reply or nil
@@ -60,15 +61,16 @@ function redis.set_repl() end
 redis.REPL_NONE, redis.REPL_AOF, redis.REPL_SLAVE, redis.REPL_REPLICA, redis.REPL_ALL = 0, 1, 2, 2, 3
 redis.REDIS_VERSION, redis.REDIS_VERSION_NUM = '7.2.4', 0x070204
 
+local function worded(text)
+  return (text:gsub('__RLUA_E__:global%-read:(.*)', "Script attempted to access nonexistent global variable '%1'"))
+end
+
 local function plainError(ok, ...)
+  if not ok and type(...) == 'string' then return false, worded(...) end
   if not ok and type(...) == 'table' and type((...).err) == 'string' then return false, (...).err end
   return ok, ...
 end
-function pcall(...) return plainError(protected(...)) end
-
-getmetatable(_G).__index = function(_, name)
-  error("Script attempted to access nonexistent global variable '" .. tostring(name) .. "'", 2)
-end
+local function pcall(...) return plainError(protected(...)) end
 
 -- A C long has 32 bits in WebAssembly, which would cut off a time in milliseconds in the next two functions.
 function string.format(pattern, ...)
@@ -78,13 +80,13 @@ function string.format(pattern, ...)
     i = i + 1
     local number = string.find('diuoxX', letter, 1, true) and tonumber32(values[i])
     if not number or (number >= 0 and number < 2^31) then return end
-    values[i] = host('integer', struct.pack('<d', number), flags, width, precision, letter)
+    values[i] = host('#integer', struct.pack('<d', number), flags, width, precision, letter)
     return '%s'
   end)
   return format(widened, unpack(values, 1, select('#', ...)))
 end
 
-function tonumber(text, base)
+local function tonumber(text, base)
   local number = tonumber32(text, base)
   if number ~= 2^32 - 1 or (base or 10) == 10 then return number end
   number = 0
@@ -118,21 +120,73 @@ local function tagged(value, depth)
   return list
 end
 
-function __run()
-  local source, seed, runs = unpack(host('script'))
-  local script, problem = loadstring(source, '@user_script')
-  if not script then return {'error', 'ERR Error compiling script (new function): ' .. problem} end
-  if runs == 0 then return {'null'} end
-  math.randomseed(seed)
-  local line
-  local ok, result = xpcall(script, function(thrown)
-    for level = 2, 8 do line = line or select(2, protected(error, '', level)):match('^user_script:(%d+)') end
-    return thrown
-  end)
-  if ok then return tagged(result, 0) end
-  -- A tail call leaves no frame to take the line from.
-  line = line or source:find('\\n') and '?' or 1
-  local text = type(result) ~= 'table' and 'ERR ' .. tostring(result) or result.err or 'ERR unknown error'
-  return {'error', tostring(text) .. ' script: on @user_script:' .. line .. '.'}
+local function readOnly(library)
+  local function refuse() error('Attempt to modify a readonly table', 2) end
+  return setmetatable({}, {__index = library, __newindex = refuse})
 end
+
+local function widePattern(pattern)
+  return {format = function(_, ...) return string.format(pattern, ...) end}
+end
+
+-- Undoes all that an earlier script can have changed in this engine.
+local function reset(seed)
+  math.randomseed(seed)
+  collectgarbage('setpause', 200)
+  collectgarbage('setstepmul', 200)
+  collectgarbage(gcinfo() > 4096 and 'collect' or 'restart')
+  cjson.encode_sparse_array(false, 2, 10)
+  cjson.encode_number_precision(14)
+  cjson.encode_keep_buffer(true)
+  cjson.encode_invalid_numbers(false)
+  cjson.decode_invalid_numbers(true)
+  cjson.decode_array_with_array_mt(false)
+  -- Valkey allows 1000 levels, which overflow the engine's C stack.
+  cjson.encode_max_depth(200)
+  cjson.decode_max_depth(200)
+end
+
+local source, seed, runs = unpack(host('#script'))
+reset(seed)
+local compiled, problem = loadstring(source, '@user_script')
+if not compiled then return {'error', 'ERR Error compiling script (new function): ' .. problem} end
+if runs == 0 then return {'null'} end
+
+-- The locals are on the script's first line, so that its line numbers stay.
+local locals = 'local redis, server, string, pcall, tonumber, __widePattern = ... '
+local bind = assert(loadstring(locals .. 'return function(...) ' .. source .. '\\nend', '@user_script'))
+local api = readOnly(redis)
+local script = bind(api, api, readOnly(string), pcall, tonumber, widePattern)
+local line
+local ok, result = xpcall(script, function(thrown)
+  for level = 2, 8 do line = line or select(2, protected(error, '', level)):match('^user_script:(%d+)') end
+  return thrown
+end)
+
+-- The engine checks its instruction limit every 1000 instructions. If the script has caught that error, this loop raises it again.
+for _ = 1, 1000 do end
+
+if ok then return tagged(result, 0) end
+-- A tail call leaves no frame to take the line from.
+line = line or source:find('\\n') and '?' or 1
+local text = type(result) ~= 'table' and 'ERR ' .. tostring(result) or result.err or 'ERR unknown error'
+return {'error', worded(tostring(text)) .. ' script: on @user_script:' .. line .. '.'}
 `
+
+const longBracket = String.raw`\[(?<level>=*)\[[^]*?\]\k<level>\]`
+const quoted = String.raw`'(?:\\[^]|[^'\\])*'|"(?:\\[^]|[^"\\])*"`
+/** Matches `("…"):format`, and also comments and other strings, so that nothing inside them is taken for it. */
+const literalFormat = new RegExp(
+  String.raw`\(\s*(?<pattern>${quoted})\s*\)(?=\s*:\s*format\b)|(?:--)?${longBracket}|--.*|${quoted}`,
+  'g'
+)
+
+/**
+ * Makes `("%d"):format(n)` use the prelude's `string.format`. A method of a string is always the engine's own, which cuts
+ * an integer off at 32 bits.
+ */
+export function withWidePatterns(source: string): string {
+  return source.replace(literalFormat, (whole, pattern?: string) =>
+    pattern === undefined ? whole : `(__widePattern${whole})`
+  )
+}

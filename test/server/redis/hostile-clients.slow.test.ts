@@ -101,7 +101,7 @@ for (const [name, input] of Object.entries(attacks)) {
   })
 }
 
-test('long scripts that must wait for their turn run exactly once, also if they only read', async (t) => {
+test('long scripts that wait for each other run exactly once, also if they only read', async (t) => {
   const script = (command: string, key: string) => [
     'EVAL',
     `local n = redis.call('${command}', KEYS[1]) for i = 1, 3e5 do end return tonumber(n)`,

@@ -4,6 +4,7 @@ import { deriveKeys } from '../../../core/secrets.ts'
 import type { Config } from '../../../server/config/schema.ts'
 import { createNode } from '../../../server/node/create-node.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { redisChanges } from '../../../server/redis/commands/command-list.ts'
 import { noTls } from '../../../server/tls/node-tls.ts'
 import { openBatchChain } from '../../../storage/leveldb/batch-chain.ts'
 import { NodeTime } from './node-time.ts'
@@ -121,6 +122,7 @@ export class SimNode {
         sharedHttp: '',
         directoryMark: this.directoryMark,
         release: 'simulated',
+        changeFunctions: redisChanges,
         contextEntriesMax,
         auditLog: log,
         usage: null,

@@ -9,37 +9,37 @@ const holding = (contentType: string, text: string) =>
   })
 const hashType = 'application/vnd.anneal.hash+json'
 
-test('a watched list runs only at its revision, and a command without effect keeps the revision', () => {
+test('a watched list runs only at its revision, and a command without effect keeps the revision', async () => {
   const key = new LocalKey()
-  key.run('SADD', 'k', 'a')
-  key.list([
+  await key.run('SADD', 'k', 'a')
+  await key.list([
     ['SADD', 'k', 'a'],
     ['SREM', 'k', 'b'],
     ['SETNX', 'k', 'v'],
     ['PERSIST', 'k']
   ])
-  assert.equal(key.list([['DEL', 'k']], { watchedRevision: 0n }), null)
-  assert.deepEqual(key.list([['DEL', 'k']], { watchedRevision: 1n }), [':1\r\n'])
+  assert.equal(await key.list([['DEL', 'k']], { watchedRevision: 0n }), null)
+  assert.deepEqual(await key.list([['DEL', 'k']], { watchedRevision: 1n }), [':1\r\n'])
 })
 
-test('collections are stored as readable JSON', () => {
-  const stored = (...words: string[]) => {
+test('collections are stored as readable JSON', async () => {
+  const stored = async (...words: string[]) => {
     const key = new LocalKey()
-    key.run(...words)
+    await key.run(...words)
     return `${key.value?.contentType} ${key.value?.bytes}`
   }
   assert.equal(
-    stored('HSET', 'k', 'a', '\xc3\xa9', '\xff', ''),
+    await stored('HSET', 'k', 'a', '\xc3\xa9', '\xff', ''),
     `${hashType} [["a","é"],[{"base64":"/w=="},""]]`
   )
-  assert.equal(stored('SADD', 'k', 'a', 'b'), 'application/vnd.anneal.set+json ["a","b"]')
+  assert.equal(await stored('SADD', 'k', 'a', 'b'), 'application/vnd.anneal.set+json ["a","b"]')
   assert.equal(
-    stored('ZADD', 'k', 'inf', 'a', '1.5', 'b'),
+    await stored('ZADD', 'k', 'inf', 'a', '1.5', 'b'),
     'application/vnd.anneal.sorted-set+json [["b",1.5],["a","Infinity"]]'
   )
 })
 
-test('a forged collection is a string, or is put in order', () => {
+test('a forged collection is a string, or is put in order', async () => {
   for (const text of [
     '',
     '[]',
@@ -51,7 +51,7 @@ test('a forged collection is a string, or is put in order', () => {
     '['.repeat(1e5)
   ]) {
     assert.deepEqual(
-      holding(hashType, text).list([
+      await holding(hashType, text).list([
         ['TYPE', 'k'],
         ['STRLEN', 'k'],
         ['DEL', 'k']
@@ -60,20 +60,20 @@ test('a forged collection is a string, or is put in order', () => {
     )
   }
   const unsorted = holding('application/vnd.anneal.sorted-set+json', '[["a",1],["b",2],["a",3]]')
-  assert.equal(unsorted.run('ZRANGE', 'k', '0', '-1'), '*2\r\n$1\r\nb\r\n$1\r\na\r\n')
+  assert.equal(await unsorted.run('ZRANGE', 'k', '0', '-1'), '*2\r\n$1\r\nb\r\n$1\r\na\r\n')
 })
 
-test('a list that runs again on the same value has the same effect', () => {
+test('a list that runs again on the same value has the same effect', async () => {
   const key = new LocalKey()
-  key.run('HSET', 'k', 'n', '1')
+  await key.run('HSET', 'k', 'n', '1')
   const { value } = key
   for (let attempt = 0; attempt < 3; attempt++)
-    assert.equal(Object.assign(key, { value }).run('HINCRBY', 'k', 'n', '1'), ':2\r\n')
+    assert.equal(await Object.assign(key, { value }).run('HINCRBY', 'k', 'n', '1'), ':2\r\n')
 })
 
-test('a command that would exceed the largest value fails alone', () => {
+test('a command that would exceed the largest value fails alone', async () => {
   const key = new LocalKey()
-  const replies = key.list(
+  const replies = await key.list(
     [
       ['SADD', 'k', 'a'],
       ['SADD', 'k', 'b', 'c'],
@@ -85,45 +85,52 @@ test('a command that would exceed the largest value fails alone', () => {
   assert.equal(String(key.value?.bytes), '["a","d"]')
 })
 
-test('offsets, counts and repeated fields cannot allocate without bound', () => {
+test('offsets, counts and repeated fields cannot allocate without bound', async () => {
   const key = new LocalKey()
-  assert.match(key.run('SETRANGE', 'k', '500000000', 'x'), /limits.maxValueBytes/)
-  key.run('HSET', 'k', 'a', 'x'.repeat(1e6))
-  assert.match(key.run('HRANDFIELD', 'k', '-4000000000'), /out of range/)
-  assert.match(key.run('HRANDFIELD', 'k', '-9999', 'WITHVALUES'), /^-ERR the reply would have/)
-  assert.match(key.run('HMGET', 'k', ...Array(9999).fill('a')), /^-ERR the reply would have/)
+  assert.match(await key.run('SETRANGE', 'k', '500000000', 'x'), /limits.maxValueBytes/)
+  await key.run('HSET', 'k', 'a', 'x'.repeat(1e6))
+  assert.match(await key.run('HRANDFIELD', 'k', '-4000000000'), /out of range/)
+  assert.match(
+    await key.run('HRANDFIELD', 'k', '-9999', 'WITHVALUES'),
+    /^-ERR the reply would have/
+  )
+  assert.match(await key.run('HMGET', 'k', ...Array(9999).fill('a')), /^-ERR the reply would have/)
   const reads = Array(9999).fill(['HVALS', 'k'])
-  assert.equal(key.list(reads)?.length, 1)
-  assert.throws(() => key.list(reads, { isTransaction: true }), { code: 'value_too_large' })
+  assert.equal((await key.list(reads))?.length, 1)
+  await assert.rejects(key.list(reads, { isTransaction: true }), { code: 'value_too_large' })
 })
 
-test('random members are members, and repeat only for a negative count', () => {
+test('random members are members, and repeat only for a negative count', async () => {
   const key = new LocalKey()
-  key.run('SADD', 'k', 'a', 'b', 'c')
-  const members = (...words: string[]) => key.run(...words).match(/[abc]/g) ?? []
-  assert.equal(members('SRANDMEMBER', 'k', '-7').length, 7)
-  assert.equal(
-    new Set(Array.from({ length: 200 }, () => members('SRANDMEMBER', 'k', '2').join())).size,
-    3
+  await key.run('SADD', 'k', 'a', 'b', 'c')
+  const members = async (...words: string[]) => (await key.run(...words)).match(/[abc]/g) ?? []
+  assert.equal((await members('SRANDMEMBER', 'k', '-7')).length, 7)
+  const draws = await Promise.all(
+    Array.from({ length: 200 }, () => members('SRANDMEMBER', 'k', '2'))
   )
-  assert.deepEqual([...members('SPOP', 'k'), ...members('SPOP', 'k', '2')].sort(), ['a', 'b', 'c'])
+  assert.equal(new Set(draws.map(String)).size, 3)
+  assert.deepEqual([...(await members('SPOP', 'k')), ...(await members('SPOP', 'k', '2'))].sort(), [
+    'a',
+    'b',
+    'c'
+  ])
   assert.equal(key.value, null)
 })
 
-test('an expiry beyond the range of a row is kept exactly', () => {
+test('an expiry beyond the range of a row is kept exactly', async () => {
   const key = new LocalKey()
-  key.run('SET', 'k', 'v', 'PXAT', '9223372036854775807')
+  await key.run('SET', 'k', 'v', 'PXAT', '9223372036854775807')
   assert.equal(key.value?.expiresAtMs, storedExpiryMsMax)
-  assert.equal(key.run('PEXPIRETIME', 'k'), ':9223372036854775807\r\n')
+  assert.equal(await key.run('PEXPIRETIME', 'k'), ':9223372036854775807\r\n')
 })
 
-test('changing a string keeps its content type, and replacing it does not', () => {
+test('changing a string keeps its content type, and replacing it does not', async () => {
   const key = holding('text/plain', '1')
-  key.list([
+  await key.list([
     ['INCR', 'k'],
     ['EXPIRE', 'k', '9']
   ])
   assert.equal(key.value.contentType, 'text/plain')
-  key.run('SET', 'k', 'v')
+  await key.run('SET', 'k', 'v')
   assert.equal(key.value.contentType, 'application/octet-stream')
 })

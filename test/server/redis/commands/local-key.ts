@@ -1,6 +1,6 @@
-import type { Effect, Value } from '../../../../server/paxos/command.ts'
+import type { Value } from '../../../../server/paxos/command.ts'
 import {
-  type ListOptions,
+  type CommandListOptions,
   listCommand,
   repliesOf
 } from '../../../../server/redis/commands/command-list.ts'
@@ -9,26 +9,28 @@ import {
 export class LocalKey {
   value: Value | null = null
   revision = 0n
+  sender = { token: 'a', connection: 'a' }
   nowMs = 1_800_000_000_000
 
   /** Returns the encoded replies, or null if the watched revision is outdated. */
-  list(
+  async list(
     commands: readonly (readonly string[])[],
-    options: Partial<ListOptions> = {}
-  ): string[] | null {
+    options: Partial<CommandListOptions> = {}
+  ): Promise<string[] | null> {
     const { value, revision, nowMs } = this
     const { change, argument } = listCommand(commands, {
       protocol: 2,
       valueBytesMax: 2 ** 20,
       isTransaction: false,
+      sender: this.sender,
       ...options
     })
     const circumstances = { nowMs, revision, modifiedMs: 0, key: Buffer.from('k') }
-    const { next, result = Buffer.of() } = change.apply(
+    const { next, result = Buffer.of() } = await change.apply(
       value && { ...value, revision },
       argument,
       circumstances
-    ) as Effect
+    )
     if (next !== undefined) {
       this.value = next
       this.revision++
@@ -36,12 +38,12 @@ export class LocalKey {
     return repliesOf(result)?.map((reply) => reply.toString('latin1')) ?? null
   }
 
-  run(...words: string[]): string {
-    return this.list([words])?.[0] ?? ''
+  async run(...words: string[]): Promise<string> {
+    return (await this.list([words]))?.[0] ?? ''
   }
 
   /** Runs a script with the key `k`. */
-  script(source: string, ...args: string[]): string {
+  script(source: string, ...args: string[]): Promise<string> {
     return this.run('EVAL', source, '1', 'k', ...args)
   }
 }

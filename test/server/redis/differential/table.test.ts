@@ -17,7 +17,9 @@ function localPipeline(protocol: Protocol, length: number): Pipeline {
     const replies: string[] = []
     while (replies.length < commands.length)
       replies.push(
-        ...(key.list(commands.slice(replies.length, replies.length + length), { protocol }) ?? [])
+        ...((await key.list(commands.slice(replies.length, replies.length + length), {
+          protocol
+        })) ?? [])
       )
     return replies
   }
