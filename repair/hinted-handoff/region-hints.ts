@@ -13,14 +13,14 @@ export interface RegionHintsOptions {
   readonly otherRegionOf: (id: string) => string | null
 }
 
-interface Claim {
+export interface HintClaim {
   /** The further targets whose hints are delivered with this one. */
   readonly companions: readonly string[]
   /** Releases the claim. Call it when all outcomes are known. */
   readonly release: () => void
 }
 
-const noClaim: Claim = { companions: [], release: () => {} }
+const noClaim: HintClaim = { companions: [], release: () => {} }
 
 /**
  * Sends each hinted row to another region only once. After a network partition, a node holds the same hint for each
@@ -57,7 +57,7 @@ export class RegionHints {
   }
 
   /** Claims a hint that goes to its own target in another region, and the equal hints for that region. */
-  claim(hint: Hint, receivers: readonly string[]): Claim {
+  claim(hint: Hint, receivers: readonly string[]): HintClaim {
     const { hints, replicasOf, canTake, isUp, otherRegionOf } = this.#options
     const { target, key, objectHash } = hint
     const region = otherRegionOf(target)

@@ -4,6 +4,13 @@ import type { RandomSource } from '../../core/ports.ts'
 /** `refused` concerns one hint. `backpressure`: the receiver is overloaded, full or unreachable. */
 export type DeliveryVerdict = 'acknowledged' | 'refused' | 'backpressure'
 
+/** A receiver's answer to one hint. */
+export interface DeliveryOutcome {
+  readonly verdict: DeliveryVerdict
+  /** A metric label. */
+  readonly reason: string
+}
+
 const sizeAtStart = 8
 const sizeMax = 128
 const bytesInFlightMax = 4 * 1024 * 1024

@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Log } from '../../../core/ports.ts'
 import {
-  type DeliveryOutcome,
   HintDelivery,
   type HintDeliveryOptions
 } from '../../../repair/hinted-handoff/hint-delivery.ts'
+import type { DeliveryOutcome } from '../../../repair/hinted-handoff/send-window.ts'
 import { HintStore } from '../../../storage/hints/hint-store.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'

@@ -63,11 +63,11 @@ export const repairMutants: readonly Mutant[] = [
     situation: hintsThatExpire,
     edits: [
       {
-        file: 'repair/hinted-handoff/hint-delivery.ts',
-        find: "if (route.kind === 'wait') {",
-        replace: `if (hintAgeMs(hint.storedMs, this.#options.clock.now()) >= this.#options.maxAgeMs)
-      return void this.#delete(hint, { how: 'handOver', reliesOnOwnRow: true, epoch }, queue)
-    if (route.kind === 'wait') {`
+        file: 'repair/hinted-handoff/hint-pass.ts',
+        find: "if (route.kind === 'wait') return",
+        replace: `if (this.#options.clock.now() - hint.storedMs >= this.#options.maxAgeMs)
+      return void this.#delete(hint, { how: 'handOver', reliesOnOwnRow: true, epoch })
+    if (route.kind === 'wait') return`
       }
     ]
   },

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { hintAgeMs, routeHint } from '../../../repair/hinted-handoff/hint-delivery.ts'
+import { hintAgeMs, routeHint } from '../../../repair/hinted-handoff/hint-route.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 
 const ids = ['a', 'b', 'c', 'd', 'e']

@@ -1,0 +1,255 @@
+import { assert } from '../../core/assert.ts'
+import type { Log, RandomSource } from '../../core/ports.ts'
+import { hintRowKey } from '../../storage/hints/hint-row.ts'
+import type { Hint, HintStore } from '../../storage/hints/hint-store.ts'
+import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
+import type { Needs } from '../../storage/rows/row-loader.ts'
+import type { Store } from '../../storage/rows/store.ts'
+import type { Generations } from '../../storage/rows/stored-bucket.ts'
+import type { Versions } from '../../storage/versions/version.ts'
+import { kindOfObject } from '../../storage/versions/write-kind.ts'
+import type { Budget } from '../pacing/budget.ts'
+import { rateFractionMin } from '../pacing/rate-control.ts'
+import { currentRoute, type HintRoute, type HintRouteOptions } from './hint-route.ts'
+import type { HintClaim, RegionHints } from './region-hints.ts'
+import type { DeliveryOutcome, DeliveryVerdict } from './send-window.ts'
+import type { TargetQueue } from './target-queue.ts'
+
+export interface HintPassOptions extends HintRouteOptions {
+  readonly store: Pick<Store, 'withRows'>
+  readonly hints: HintStore
+  readonly random: RandomSource
+  readonly log: Log
+  readonly budget: Budget
+  readonly generations: Generations
+  readonly partitionOf: (key: ObjectKey) => number
+  readonly ringEpoch: () => string
+  /** Sends an object to nodes, possibly this one, and reports on each. An acknowledgement means it is synced there. */
+  readonly send: (
+    to: readonly string[],
+    key: ObjectKey,
+    versions: Versions,
+    bytesInFlight: number,
+    done: (node: string, outcome: DeliveryOutcome) => void
+  ) => void
+  /** Called when a hint went to other replicas. Its target then needs anti-entropy in the partition soon. */
+  readonly onRangeMissed: (partition: number, target: string) => void
+}
+
+/** The totals of all passes since the node started. */
+export interface DeliveryTotals {
+  delivered: number
+  expired: number
+  /** The number of failed sends, by reason. */
+  readonly failures: Map<string, number>
+  /** The number of hints that have left this node, by target. */
+  readonly doneByTarget: Map<string, number>
+}
+
+type OnVerdict = (to: string, verdict: DeliveryVerdict) => void
+
+interface Deletion {
+  /** The kind of the hint's route, or `drop` if its bucket was dropped. */
+  readonly how: 'deliver' | 'handOver' | 'drop'
+  /** See `HintStore.deleteIfUnchanged`. */
+  readonly reliesOnOwnRow: boolean
+  /** The ring epoch in which the receivers were replicas. */
+  readonly epoch: string
+}
+
+const expiryCheckEveryMs = 30_000
+const sliceHints = 32
+/** Under client load, hints go in bursts of this size, so that each side syncs once per burst. */
+const burstWhenBusy = 32
+/**
+ * The most sleep per unit of work. It is lower than for anti-entropy, because most of the work here is waiting for the
+ * target.
+ */
+const sleepPerWorkMax = 2
+
+/**
+ * One scan over the hints of one target. It routes each hint, sends it, and deletes it once enough receivers have it.
+ * Every step can be repeated: merging is idempotent, and a hint is deleted only if it is unchanged since it was sent.
+ */
+export class HintPass {
+  readonly #options: HintPassOptions
+  readonly #queue: TargetQueue
+  readonly #regions: RegionHints
+  readonly #totals: DeliveryTotals
+  /**
+   * Counts the hints that this pass did not deliver. A hint is `stranded` if its target is no longer a replica and too
+   * few replicas have taken it, or if another pass had claimed it.
+   */
+  readonly #left = { overdue: 0, stranded: 0, refused: 0 }
+
+  constructor(
+    options: HintPassOptions,
+    queue: TargetQueue,
+    regions: RegionHints,
+    totals: DeliveryTotals
+  ) {
+    this.#options = options
+    this.#queue = queue
+    this.#regions = regions
+    this.#totals = totals
+  }
+
+  async run(): Promise<void> {
+    const { store, hints, ringEpoch, generations, clock, random } = this.#options
+    const queue = this.#queue
+    const epoch = ringEpoch()
+    const { drops } = generations
+    const isFullPass = queue.from === null
+    queue.nextExpiryCheckMs = clock.monotonic() + expiryCheckEveryMs
+    let workingSinceMs = clock.monotonic()
+    do {
+      const slice = await hints.scan(queue.target, queue.from, sliceHints)
+      for (const hint of slice.hints) {
+        workingSinceMs = await this.#yieldToClients(workingSinceMs)
+        await store.withRows(hint.key, this.#needsOf(hint), () => this.#deliver(hint))
+        if (queue.isHalted) return queue.drain()
+      }
+      queue.from = slice.next
+    } while (queue.from !== null)
+    await queue.drain()
+    if (this.#left.refused > 0) queue.window.backOff(clock.monotonic(), random)
+    if (!isFullPass) return
+    queue.overdue = this.#left.overdue
+    queue.drops = drops
+    if (this.#left.stranded === 0) queue.epoch = epoch
+  }
+
+  /** Sleeps between bursts. Hints rarely reach the byte limit, so a lower rate lengthens the sleep. */
+  async #yieldToClients(workingSinceMs: number): Promise<number> {
+    const { budget } = this.#options
+    if (budget.isBusy) {
+      if (this.#queue.window.canExtendBurst(burstWhenBusy)) return workingSinceMs
+      await this.#queue.drain()
+    }
+    const sleepPerWork = sleepPerWorkMax / Math.max(budget.rateFraction, rateFractionMin)
+    return budget.giveWay(workingSinceMs, sleepPerWork)
+  }
+
+  /** The rows that `#deliver` reads. This node's own row matters only if the hint cannot go to its target. */
+  #needsOf(hint: Hint): Needs {
+    const { selfId, hints, replicasOf, canTake } = this.#options
+    const { target, key, versions } = hint
+    const replicas = replicasOf(key)
+    const isDirect = replicas.includes(target) && canTake(target, kindOfObject(versions))
+    return {
+      row: !isDirect && replicas.includes(selfId),
+      systemRows: () => hints.rowsOf(this.#regions.targetsRead(hint), key)
+    }
+  }
+
+  /** Resolves when the hint is on its way, or stays here. It reads the rows of `#needsOf` before its first wait. */
+  async #deliver(hint: Hint): Promise<void> {
+    const { selfId, ringEpoch, generations } = this.#options
+    if (this.#regions.isTakenAlong(hint)) {
+      this.#left.stranded++
+      return
+    }
+    const epoch = ringEpoch()
+    if (generations.isDropped(hint.key.bucket)) {
+      return void this.#delete(hint, { how: 'drop', reliesOnOwnRow: false, epoch })
+    }
+    const route = currentRoute(hint, this.#options)
+    if (route.kind === 'wait') return this.#countWaiting(hint, route)
+    assert(route.isEnough(route.to), 'a hint is routed to enough nodes to be deleted')
+
+    const reliesOnOwnRow = hint.target === selfId || !route.to.includes(hint.target)
+    const deletion = { how: route.kind, reliesOnOwnRow, epoch }
+    const acknowledged: string[] = []
+    if (route.isEnough(acknowledged)) return void this.#delete(hint, deletion)
+    await this.#sendToAll(hint, route.to, (to, verdict) => {
+      // A receiver outside the route is a companion: it had an equal hint, which was delivered with this one.
+      const isCompanion = !route.to.includes(to)
+      if (verdict !== 'acknowledged') {
+        if (isCompanion) return
+        if (verdict === 'refused') this.#left.refused++
+        if (route.kind === 'deliver' && to !== hint.target) this.#left.stranded++
+        return
+      }
+      // In another ring epoch, the receivers may no longer be replicas.
+      if (this.#queue.isClosed || epoch !== ringEpoch()) return
+      if (isCompanion) {
+        void this.#delete({ ...hint, target: to }, { how: 'deliver', reliesOnOwnRow: false, epoch })
+      } else if (!route.isEnough(acknowledged)) {
+        acknowledged.push(to)
+        if (route.isEnough(acknowledged)) void this.#delete(hint, deletion)
+      }
+    })
+  }
+
+  #countWaiting({ target }: Hint, route: Extract<HintRoute, { kind: 'wait' }>): void {
+    if (route.overdue) this.#left.overdue++
+    if (!route.isForTarget) this.#left.stranded++
+    else if (this.#options.canTake(target, 'delete')) this.#left.refused++
+  }
+
+  /**
+   * A backoff holds a hint back only before its first receiver has it. Otherwise a replica that refuses every hint would
+   * keep them all from the replicas after it, which may be a majority.
+   */
+  async #sendToAll(hint: Hint, to: readonly string[], onVerdict: OnVerdict): Promise<void> {
+    const queue = this.#queue
+    for (const [i, group] of this.#regions.group(to).entries()) {
+      const claim = this.#regions.claim(hint, group)
+      await queue.untilRoom()
+      await this.#options.budget.take(hint.bytes, group[0] ?? hint.target)
+      if (i === 0 ? queue.isHalted : queue.isClosed) return claim.release()
+      this.#send(hint, group, claim, onVerdict)
+    }
+  }
+
+  /** Sends a hint to one node, or to several in one other region. */
+  #send(hint: Hint, group: readonly string[], claim: HintClaim, onVerdict: OnVerdict): void {
+    const { clock, random, send } = this.#options
+    const { failures } = this.#totals
+    const queue = this.#queue
+    const { window } = queue
+    const receivers = [...group, ...claim.companions]
+    let outstanding = receivers.length
+    let worst: DeliveryVerdict = 'acknowledged'
+    window.onSend(hint.bytes)
+    send(receivers, hint.key, hint.versions, window.bytesInFlight, (to, { verdict, reason }) => {
+      // A companion's failure concerns the queue of that target.
+      if (verdict !== 'acknowledged' && group.includes(to)) {
+        failures.set(reason, (failures.get(reason) ?? 0) + 1)
+        if (worst !== 'backpressure') worst = verdict
+      }
+      onVerdict(to, verdict)
+      if (--outstanding > 0) return
+      claim.release()
+      // A hint that fails alone may be the cause, so the next pass resumes after it.
+      if (worst === 'backpressure' && window.wasAlone) {
+        queue.from = rowAfter(hintRowKey(hint.target, hint.key))
+      }
+      window.onResponse(worst, hint.bytes, clock.monotonic(), random)
+      queue.wake()
+    })
+  }
+
+  /** Deletes a hint unless it has changed since it was read. Never rejects. */
+  async #delete({ target, key, objectHash }: Hint, deletion: Deletion): Promise<void> {
+    const { hints, onRangeMissed, partitionOf, ringEpoch, log } = this.#options
+    const { how, reliesOnOwnRow, epoch } = deletion
+    const totals = this.#totals
+    // The partition is marked first, so that a crash in between costs an extra repair instead of a missing one.
+    if (how === 'handOver') onRangeMissed(partitionOf(key), target)
+    this.#queue.deleting++
+    try {
+      await hints.withHints([target], key, () => {
+        if (epoch !== ringEpoch()) return
+        if (hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow) !== 'deleted') return
+        if (how === 'deliver') totals.delivered++
+        if (how === 'handOver') totals.expired++
+        totals.doneByTarget.set(target, (totals.doneByTarget.get(target) ?? 0) + 1)
+      })
+    } catch (error) {
+      log.debug({ target, error }, 'could not delete a delivered hint; it will be sent again')
+    }
+    this.#queue.deleting--
+    this.#queue.wake()
+  }
+}

@@ -1,0 +1,70 @@
+import type { Clock } from '../../core/ports.ts'
+import { SendWindow } from './send-window.ts'
+
+interface TargetQueueOptions {
+  readonly target: string
+  /** Whether the target is in another region. */
+  readonly isFar: boolean
+  readonly clock: Clock
+  /** Whether hint delivery has stopped. */
+  readonly isClosed: () => boolean
+}
+
+/** The state of the delivery to one target, which lasts from one pass over its hints to the next. */
+export class TargetQueue {
+  readonly target: string
+  readonly window: SendWindow
+  /** The running pass. It never rejects. */
+  pass: Promise<void> | null = null
+  /** The row key at which the next pass resumes, so that an undeliverable hint does not block the rest. */
+  from: Buffer | null = null
+  /** The ring epoch of the last full pass that left no hint stranded. */
+  epoch = ''
+  /** `Generations.drops` at the start of the last full pass. */
+  drops = 0
+  nextExpiryCheckMs = 0
+  /** The number of expired hints that the last full pass could not hand over. */
+  overdue = 0
+  /** The number of deletions that wait for their hint to be read again. */
+  deleting = 0
+  readonly #options: TargetQueueOptions
+  #resume = () => {}
+
+  constructor(options: TargetQueueOptions) {
+    this.#options = options
+    this.target = options.target
+    this.window = new SendWindow(options.isFar)
+  }
+
+  get isClosed(): boolean {
+    return this.#options.isClosed()
+  }
+
+  /** Whether no further hint may be sent now. */
+  get isHalted(): boolean {
+    return this.isClosed || this.window.isBackingOff(this.#options.clock.monotonic())
+  }
+
+  /** Makes a waiting pass check its condition again. */
+  wake(): void {
+    this.#resume()
+  }
+
+  /** Resolves when the window has room for another hint, or delivery has stopped. */
+  untilRoom(): Promise<void> {
+    return this.#until(() => this.window.hasRoom)
+  }
+
+  /** Resolves when no hint is in flight or being deleted, or delivery has stopped. */
+  drain(): Promise<void> {
+    return this.#until(() => this.window.inFlight === 0 && this.deleting === 0)
+  }
+
+  async #until(condition: () => boolean): Promise<void> {
+    while (!this.isClosed && !condition()) {
+      await new Promise<void>((resolve) => {
+        this.#resume = resolve
+      })
+    }
+  }
+}
