@@ -1,3 +1,4 @@
+import { LRUCache } from 'lru-cache'
 import { asBuffer } from '../../../core/bytes.ts'
 import { leavesPerPartition } from '../../../core/limits.ts'
 import { sum } from '../../../core/sum.ts'
@@ -29,7 +30,7 @@ import type { ComparedLeaf, ComparedRow, RowToShip, ShippedRow } from '../sessio
 import type { SessionPorts, SessionWorker } from '../session-worker.ts'
 import { partitionOfLeaf, type SnapshotTrees } from '../tree-nodes.ts'
 
-interface Session extends SessionPorts {
+interface ResponderLeavesParts extends SessionPorts {
   readonly id: Uint8Array
   readonly worker: SessionWorker
   readonly facts: PeerFacts
@@ -47,15 +48,24 @@ interface DescribedRow extends RowHeader {
   readonly versions: readonly (RowHeader['versions'][number] & Pick<Version, 'size'>)[]
 }
 
+const recentRowsMax = 8192
+
 /** Compares leaves for the responder, and remembers the rows that the following transfers refer to. */
 export class ResponderLeaves {
-  readonly #session: Session
+  readonly #session: ResponderLeavesParts
   /** The rows that were described, by leaf. An evicted leaf is listed again. */
-  readonly #described = new RecentRows<number, DescribedRow>()
+  readonly #described = new LRUCache<number, readonly DescribedRow[]>({
+    maxSize: recentRowsMax,
+    // A leaf with more rows is kept too, or each fetch would list it again.
+    sizeCalculation: (rows) => Math.min(rows.length, recentRowsMax)
+  })
   /** The rows with collectable versions, by key. The next pass finds an evicted row again. */
-  readonly #collectable = new RecentRows<string, ComparedRow>()
+  readonly #collectable = new LRUCache<string, ComparedRow>({
+    maxSize: recentRowsMax,
+    sizeCalculation: () => 1
+  })
 
-  constructor(session: Session) {
+  constructor(session: ResponderLeavesParts) {
     this.#session = session
   }
 
@@ -83,7 +93,7 @@ export class ResponderLeaves {
         if (!ours.delete(name) && !stored.has(name)) unmatched.push(position)
       }
       if (unmatched.length > unmatchedBefore) {
-        for (const row of collectable) this.#collectable.set(row.key.id, [row])
+        for (const row of collectable) this.#collectable.set(row.key.id, row)
       }
       headers.push(this.#describe(listing, [...ours.values()]))
       await worker.giveWay()
@@ -111,9 +121,9 @@ export class ResponderLeaves {
   }
 
   /** Returns the versions that supersede shipped rows, which the initiator could not see in the comparison. */
-  supersedingDots(shipped: readonly ShippedRow[]): RowToShip[] {
+  supersedingRows(shipped: readonly ShippedRow[]): RowToShip[] {
     return shipped.flatMap(({ key, object }) => {
-      const stored = this.#collectable.get(key.id)?.[0]
+      const stored = this.#collectable.get(key.id)
       if (stored === undefined) return []
       const mode = modeOf(key)
       const dots = supersedingDots(stored.versions, decodeForeignObject(object), mode)
@@ -142,7 +152,9 @@ export class ResponderLeaves {
         return { dot, causalContext, size, timeMs: modeOf(key) === 'lww' ? rankOf(version) : null }
       })
     }))
-    this.#described.set(partition * leavesPerPartition + leaf, described)
+    const number = partition * leavesPerPartition + leaf
+    if (described.length === 0) this.#described.delete(number)
+    else this.#described.set(number, described)
     return described
   }
 }
@@ -160,32 +172,4 @@ function decodeLeaves(deltas: readonly number[], trees: SnapshotTrees): number[]
   for (const leaf of leaves)
     checkMessage(trees.has(partitionOfLeaf(leaf)), 'a leaf is out of range')
   return leaves
-}
-
-const recentRowsMax = 8192
-
-/** A map of row lists that evicts the oldest lists beyond `recentRowsMax` rows. */
-class RecentRows<Key, Row> {
-  readonly #lists = new Map<Key, readonly Row[]>()
-  #rows = 0
-
-  get(key: Key): readonly Row[] | undefined {
-    return this.#lists.get(key)
-  }
-
-  set(key: Key, rows: readonly Row[]): void {
-    this.#delete(key)
-    if (rows.length === 0) return
-    this.#rows += rows.length
-    for (const oldest of this.#lists.keys()) {
-      if (this.#rows <= recentRowsMax) break
-      this.#delete(oldest)
-    }
-    this.#lists.set(key, rows)
-  }
-
-  #delete(key: Key): void {
-    this.#rows -= this.#lists.get(key)?.length ?? 0
-    this.#lists.delete(key)
-  }
 }

@@ -197,7 +197,7 @@ export class ResponderSession {
     this.report.bytesReceived += sum(shipped.map(rowBytes))
 
     const taken = shipped.filter((_, i) => outcomes[i]?.kind === 'taken')
-    const superseding = this.#countSent(await this.worker.read(this.#leaves.supersedingDots(taken)))
+    const superseding = this.#countSent(await this.worker.read(this.#leaves.supersedingRows(taken)))
     const { handled, rows } = await this.#fetch(fetches)
     const current = request.wantsRoots ? await this.worker.snapshots([...trees.keys()]) : []
     const value = {
