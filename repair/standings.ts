@@ -1,6 +1,7 @@
 import { partitionOf } from '../ring/ring-position.ts'
 import type { ObjectKey } from '../storage/rows/keys.ts'
 import type { Role } from './membership/filled-partitions.ts'
+import type { PeerWatermarks } from './tombstones/peer-watermarks.ts'
 import type { StartupReadGate } from './tombstones/startup-read-gate.ts'
 import type { Watermarks } from './tombstones/watermarks.ts'
 
@@ -56,7 +57,9 @@ export function allows(standing: Standing, right: Right): boolean {
 interface StandingsOptions {
   readonly partitions: number
   readonly roleIn: (partition: number) => Role
-  readonly watermarks: Pick<Watermarks, 'isBehind' | 'doubt' | 'partitionsAhead' | 'mayLackWrites'>
+  readonly watermarks: Pick<Watermarks, 'doubt' | 'mayLackWrites'> & {
+    readonly ofPeers: Pick<PeerWatermarks, 'isBehind' | 'partitionsAhead'>
+  }
   /** Whether the data directory was found empty, outdated or damaged, and is not yet repaired. */
   readonly hadLoss: () => boolean
   readonly startupGate: Pick<StartupReadGate, 'isClosed' | 'opened'>
@@ -76,29 +79,18 @@ export class Standings {
   }
 
   standingOf(partition: number, asking: string | null = null): Standing {
-    const { watermarks, isConfirmed } = this.#options
-    const limited = this.#limitedStanding(partition, asking)
-    if (limited !== null) return limited
+    const { roleIn, watermarks, startupGate, isConfirmed } = this.#options
+    const role = roleIn(partition)
+    if (role !== 'filled') return role === 'none' ? 'outside' : 'unfilled'
+    if (watermarks.ofPeers.isBehind(partition)) return 'behind'
+    if (startupGate.isClosed(partition, asking)) return 'starting'
     if (watermarks.doubt(partition) !== null) return 'damaged'
     return isConfirmed(partition) ? 'trusted' : 'unconfirmed'
   }
 
-  /** The standing, if it is one that serves no reads. */
-  #limitedStanding(partition: number, asking: string | null): Standing | null {
-    const { roleIn, watermarks, startupGate } = this.#options
-    const role = roleIn(partition)
-    if (role !== 'filled') return role === 'none' ? 'outside' : 'unfilled'
-    if (watermarks.isBehind(partition)) return 'behind'
-    return startupGate.isClosed(partition, asking) ? 'starting' : null
-  }
-
   /** Whether the standing of the partition, or of the key's partition, includes the right. */
   may(right: Right, subject: number | ObjectKey, asking: string | null = null): boolean {
-    const partition = this.#partitionOf(subject)
-    if (!allows('damaged', right)) return allows(this.standingOf(partition, asking), right)
-    // Every request asks, and damage makes no difference to these rights.
-    const limited = this.#limitedStanding(partition, asking)
-    return limited === null || allows(limited, right)
+    return allows(this.standingOf(this.#partitionOf(subject), asking), right)
   }
 
   /** Resolves when the partition is no longer `starting`, or after a second. Null if there is nothing to wait for. */
@@ -121,7 +113,7 @@ export class Standings {
   }
 
   get partitionsBehind(): number {
-    const { partitionsAhead } = this.#options.watermarks
+    const { partitionsAhead } = this.#options.watermarks.ofPeers
     return partitionsAhead.filter((partition) => this.standingOf(partition) === 'behind').length
   }
 

@@ -7,6 +7,10 @@ import type { HintedDots } from './remote-hints.ts'
 
 /** The maximum number of incarnations in one question about hints. */
 export const aboutMax = 256
+/** The most watermarks or archives that one message asks for. The receiver asks again for the rest. */
+export const wantedMax = 512
+/** The most bytes of watermarks, or of archives, in one message. */
+export const contentBytesMax = 256 * 1024
 const nameBytes = 8
 const noName = '00'.repeat(nameBytes)
 

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, noBytes, toHex } from '../../core/bytes.ts'
+import { noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Plain } from '../../core/protobuf.ts'
@@ -6,35 +6,22 @@ import type * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import {
   aboutMax,
+  contentBytesMax,
   decodeHintedDots,
-  decodeNames,
   encodeHintedDots,
-  encodeNames
+  wantedMax
 } from './gossip-codec.ts'
 import { decodeIds, encodeIds } from './incarnation-archives.ts'
 import type { HintedDots } from './remote-hints.ts'
 import type { ReportTable } from './report-table.ts'
 import { decodeTable, encodeTable } from './report-table-codec.ts'
 import { Reporter, type ReporterOptions } from './reporter.ts'
-import type { StartupReadGate } from './startup-read-gate.ts'
-import {
-  decodeWatermark,
-  encodeWatermark,
-  nameOfContent,
-  nameOfWatermark,
-  type WatermarkVector
-} from './watermark-vector.ts'
-import type { Watermarks } from './watermarks.ts'
+import { WatermarkExchange, type WatermarkExchangeOptions } from './watermark-exchange.ts'
 
 type Report = Plain<schema.Report> & { readonly kind: 'report' }
 type Reported = Plain<schema.Reported> & { readonly kind: 'reported' }
 
-export interface ReportGossipOptions extends ReporterOptions {
-  readonly watermarks: Watermarks
-  readonly startupGate: Pick<StartupReadGate, 'heard' | 'hasHeard'>
-  readonly partitions: number
-  /** Whether both this node and the peer are replicas of the partition. */
-  readonly isShared: (partition: number, peer: string) => boolean
+export interface ReportGossipOptions extends ReporterOptions, WatermarkExchangeOptions {
   readonly isUp: (peer: string) => boolean
   readonly regionOf: (id: string) => string
   /** Resolves with null if the peer does not answer. */
@@ -49,20 +36,18 @@ export interface ReportGossipOptions extends ReporterOptions {
 const startupPollMs = 200
 /** How often a node gossips with each peer while there are updates, and while it is idle. */
 const gossipEveryMs = { updates: 30_000, idle: 900_000 }
-// Limits of one message. The receiver asks again for the rest.
-const wantedMax = 512
-const contentBytesMax = 256 * 1024
 const syncRoundsMax = 32
 
 /**
  * Spreads reports, archives and watermarks. A node learns at its first contact that it is behind.
  *
- * Updates go to a node's *partners*: its own region, and one node of each other region. The rest of that region has them
- * from there.
+ * Updates go to a node's *partners*: its own region, and one node of each other region. That node passes them on
+ * within its region.
  */
 export class ReportGossip {
   readonly #options: ReportGossipOptions
   readonly #reporter: Reporter
+  readonly #exchange: WatermarkExchange
   /**
    * The last complete gossip with each peer: its time, and the table if both had it. A peer in this region loses its
    * entry when it is down.
@@ -75,6 +60,10 @@ export class ReportGossip {
   constructor(options: ReportGossipOptions) {
     this.#options = options
     this.#reporter = new Reporter(options, options.watermarks.reports)
+    this.#exchange = new WatermarkExchange(options, async (peer, wanted) => {
+      const answer = await this.#ask(peer, { wanted })
+      return answer?.content ?? noBytes
+    })
   }
 
   start(): void {
@@ -107,7 +96,7 @@ export class ReportGossip {
     return due.filter((_, i) => !answered[i])
   }
 
-  /** After a cut between regions, only partners gossip at once. A peer that has restarted knows no contacts, so it asks all. */
+  /** After a cut between regions, only partners gossip at once. A node that has restarted has no contacts, so it asks every peer. */
   cameUp(peer: string): void {
     const partners = this.#partners()
     if (partners.has(peer) || !this.#contacts.has(peer)) void this.gossipWith(peer, partners)
@@ -125,7 +114,7 @@ export class ReportGossip {
       const { table } = this.#options.watermarks.reports
       const isShared = encodeTable(table).live.equals(answer.live)
       const contact = { atMs: this.#options.clock.monotonic(), table: isShared ? table : null }
-      if (await this.#hear(peer, answer.watermarks)) this.#contacts.set(peer, contact)
+      if (await this.#exchange.hear(peer, answer.watermarks)) this.#contacts.set(peer, contact)
       return true
     } catch (thrown) {
       if (thrown instanceof DecodeError) return false
@@ -139,7 +128,7 @@ export class ReportGossip {
     const about = new Set(decodeIds(request.about, aboutMax))
     this.#reporter.report()
     const wantedArchives = this.#learn(request)
-    void this.#hear(peer, request.watermarks).catch(() => {})
+    void this.#exchange.hear(peer, request.watermarks).catch(() => {})
     const { live, settled, settledName } = encodeTable(watermarks.reports.table)
     // The peer must not end the running incarnation as an orphan, even if a full table omits it.
     const mayAnswer = about.size > 0 && !about.has(dotGenerator.incarnation)
@@ -148,8 +137,8 @@ export class ReportGossip {
       live: request.live.length === 0 ? noBytes : live,
       settledName,
       settled: settledName.equals(request.settledName) ? noBytes : settled,
-      watermarks: this.#namesFor(peer),
-      content: this.#vectorsFor(request),
+      watermarks: this.#exchange.namesFor(peer),
+      content: this.#exchange.contentsOf(request.wanted),
       hinted: encodeHintedDots(mayAnswer ? hinted(about) : null),
       archives: this.#archivesFor(request),
       wantedArchives
@@ -212,7 +201,11 @@ export class ReportGossip {
       // The peer may have the report of an incarnation that looks like an orphan here.
       const isFull = isPartner || ids.some((id) => id !== dotGenerator.incarnation)
       const live = isFull ? encodeTable(watermarks.reports.table).live : noBytes
-      const answer = await this.#ask(peer, { live, about, watermarks: this.#namesFor(peer) })
+      const answer = await this.#ask(peer, {
+        live,
+        about,
+        watermarks: this.#exchange.namesFor(peer)
+      })
       if (answer === null) return null
       this.#learn(answer)
       hinted = decodeHintedDots(answer.hinted)
@@ -249,54 +242,6 @@ export class ReportGossip {
     const body = { ...emptyFields, settledName, ...fields }
     const answer = await this.#options.request(peer, body)
     return this.#closed ? null : answer
-  }
-
-  #namesFor(peer: string): Buffer {
-    const { watermarks, partitions, isShared } = this.#options
-    const names = Array.from({ length: partitions }, (_, partition) => {
-      const vector = watermarks.vector(partition)
-      return vector.size > 0 && isShared(partition, peer) ? nameOfWatermark(vector) : null
-    })
-    return encodeNames(names)
-  }
-
-  /** Notes a peer's watermarks. Resolves with whether all of them could be fetched. */
-  async #hear(peer: string, encoded: Uint8Array): Promise<boolean> {
-    const { watermarks, partitions, isShared, startupGate } = this.#options
-    const names = decodeNames(encoded, partitions)
-    const missing = new Set(names.filter((name) => name !== null))
-    const vectors = new Map<string | null, WatermarkVector>()
-    for (const name of missing) {
-      const vector = watermarks.vectorNamed(name)
-      if (vector !== null && missing.delete(name)) vectors.set(name, vector)
-    }
-    for (let before = 0; missing.size > 0 && missing.size !== before; ) {
-      before = missing.size
-      const wanted = Buffer.from([...missing].slice(0, wantedMax).join(''), 'hex')
-      const reader = new ByteReader((await this.#ask(peer, { wanted }))?.content ?? noBytes)
-      while (reader.remaining > 0) {
-        const content = reader.lengthPrefixed()
-        const name = nameOfContent(content)
-        if (missing.delete(name)) vectors.set(name, decodeWatermark(content))
-      }
-    }
-    names.forEach((name, partition) => {
-      const vector = vectors.get(name)
-      if (vector !== undefined && isShared(partition, peer)) watermarks.hear(partition, vector)
-    })
-    const isComplete = names.length > 0 && missing.size === 0
-    if (isComplete) startupGate.heard(peer)
-    return isComplete
-  }
-
-  #vectorsFor({ wanted }: Report): Buffer {
-    const writer = new ByteWriter(64)
-    for (const id of decodeIds(wanted, wantedMax)) {
-      const vector = this.#options.watermarks.vectorNamed(toHex(encodeIds([id])))
-      if (vector !== null) writer.lengthPrefixed(encodeWatermark(vector))
-      if (writer.length >= contentBytesMax) break
-    }
-    return writer.finish()
   }
 
   #archivesFor({ wantedArchives }: Report | Reported): Buffer[] {

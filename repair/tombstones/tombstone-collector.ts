@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { documentDueMs, dueTimeOf } from '../../storage/rows/due-index.ts'
 import {
@@ -11,28 +12,17 @@ import {
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { rowUncached } from '../../storage/rows/row-loader.ts'
 import type { NewRow, Store } from '../../storage/rows/store.ts'
-import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import { withoutCollectable } from '../../storage/versions/merge.ts'
-import {
-  deadSinceMs,
-  isLive,
-  type Version,
-  withoutExpiredValues
-} from '../../storage/versions/version.ts'
+import { isLive, type Version, withoutExpiredValues } from '../../storage/versions/version.ts'
+import { type CollectionRuleOptions, mayCollect } from './collection-rule.ts'
 import { CollectionWait, DueBacklog } from './due-backlog.ts'
-import type { Watermarks } from './watermarks.ts'
 
-export interface TombstoneCollectorOptions {
+export interface TombstoneCollectorOptions extends CollectionRuleOptions {
   readonly store: Store
-  readonly watermarks: Pick<Watermarks, 'collectable' | 'atOrBelow' | 'flush' | 'reports'>
   /** The cluster's time, or 0 while it is unconfirmed. */
   readonly agreedMs: () => number
   readonly partitions: number
-  /** The minimum age of a collected tombstone. Safety does not depend on it. */
-  readonly graceMs: number
   readonly isReplica: (partition: number) => boolean
-  /** Whether a fallback may hold a write of the partition. */
-  readonly mayHaveHints: (partition: number) => boolean
   /** Called for each dead version, before its removal is staged. */
   readonly onCollect: (key: ObjectKey, partition: number, version: Version) => void
   /** Tries to supersede the states of a deleted or expired document with a plain tombstone. */
@@ -40,7 +30,7 @@ export interface TombstoneCollectorOptions {
 }
 
 /** The progress in one index. */
-interface Queue {
+interface IndexQueue {
   readonly kind: DueKind
   /** An entry is due this long after its time. */
   readonly delayMs: number
@@ -52,7 +42,7 @@ interface Queue {
 }
 
 /** A range of an index that remains to be read. */
-interface Visit {
+interface IndexVisit {
   from: Buffer
   readonly to: Buffer
   /** Null for a range that is read for the first time. */
@@ -73,9 +63,9 @@ export class TombstoneCollector {
   /** Since the node started. `added` counts the index entries of writes, and `visited` the rows that were read. */
   readonly counters = { added: 0, visited: 0, expired: 0, collected: 0 }
   readonly #options: TombstoneCollectorOptions
-  readonly #queues: Readonly<Record<DueKind, Queue>>
+  readonly #queues: Readonly<Record<DueKind, IndexQueue>>
   /** A round handles the due expiries, and then the due tombstones. */
-  #round: { readonly queue: Queue; readonly visits: Visit[] } | null = null
+  #round: { readonly queue: IndexQueue; readonly visits: IndexVisit[] } | null = null
   /** The value of `expiredBeforeMs` when the round began. */
   #roundFromMs = 0
   #isChangingRow = false
@@ -84,7 +74,7 @@ export class TombstoneCollector {
 
   constructor(options: TombstoneCollectorOptions) {
     this.#options = options
-    const queue = (kind: DueKind, delayMs: number): Queue => {
+    const queue = (kind: DueKind, delayMs: number): IndexQueue => {
       return { kind, delayMs, frontierMs: 0, nextMs: 0, backlog: new DueBacklog() }
     }
     this.#queues = { expiry: queue('expiry', 0), tombstone: queue('tombstone', options.graceMs) }
@@ -146,7 +136,7 @@ export class TombstoneCollector {
   }
 
   /** Lists the spans whose wait is over, and the entries that have become due. */
-  #plan(queue: Queue) {
+  #plan(queue: IndexQueue) {
     const { partitions, watermarks } = this.#options
     const { kind, delayMs, backlog } = queue
     if (backlog.isEmpty && queue.nextMs === Number.POSITIVE_INFINITY) return { queue, visits: [] }
@@ -160,7 +150,7 @@ export class TombstoneCollector {
         return dots.values().some((dot) => watermarks.atOrBelow(partition, dot))
       }
     )
-    const visits = released.map(({ firstMs, lastMs, partitions }): Visit => {
+    const visits = released.map(({ firstMs, lastMs, partitions }): IndexVisit => {
       const { from, to } = dueRange(kind, firstMs, lastMs + 1)
       return { from, to, partitions }
     })
@@ -175,7 +165,7 @@ export class TombstoneCollector {
   }
 
   /** Looks up the first entry that is not due, so that the index is not read again before then. */
-  async #findNext(queue: Queue): Promise<void> {
+  async #findNext(queue: IndexQueue): Promise<void> {
     const { store } = this.#options
     const { to, from: first } = dueRange(queue.kind, queue.frontierMs)
     for (let from: Buffer | null = first; from !== null; ) {
@@ -189,7 +179,7 @@ export class TombstoneCollector {
   }
 
   /** Resolves with the number of entries that it has read, and at least 1. */
-  async #visitSlice(visit: Visit, limit: number): Promise<number> {
+  async #visitSlice(visit: IndexVisit, limit: number): Promise<number> {
     const { store } = this.#options
     const { rows, next } = await store.scanReadableSystemRows(visit, limit)
     visit.from = next ?? visit.to
@@ -239,6 +229,7 @@ export class TombstoneCollector {
       this.#postpone(entry)
       return true
     }
+    assert(this.#options.isReplica(this.#partitionOf(entry)), 'only a replica collects tombstones')
     // Once the tombstone is gone, only the stored watermark keeps its value from returning.
     watermarks.flush()
     const wait = new CollectionWait()
@@ -270,21 +261,23 @@ export class TombstoneCollector {
     )
   }
 
-  /** Removes from a row what may go, and adds to `wait` what the rest needs. */
+  /** Returns the reduced row, or null if it stays as it is. Adds to `wait` what its dead versions wait for. */
   #reduce(entry: DueEntry, row: Row, nowMs: number, wait: CollectionWait): NewRow | null {
+    const { key } = entry
+    const partition = this.#partitionOf(entry)
     const held = row.versions
     this.#noteDocument(entry, row, nowMs, wait)
-    const mayGo = (version: Version) =>
-      this.#mayGo(this.#partitionOf(entry), version, nowMs, wait) && !this.#awaitsHints(entry, wait)
-    const staying = withoutCollectable(held, mayGo)
+    const staying = withoutCollectable(held, (version) =>
+      mayCollect(this.#options, { key, partition, version, nowMs }, wait)
+    )
     const versions = withoutExpiredValues(staying, nowMs)
     if (versions === held) return null
     const values = (some: readonly Version[]) => some.filter(({ tombstone }) => !tombstone).length
     this.counters.expired += values(held) - values(versions)
-    this.counters.collected += held.length - staying.length
-    for (const version of held) {
-      if (staying.includes(version)) continue
-      this.#options.onCollect(entry.key, this.#partitionOf(entry), version)
+    for (const version of held.filter((one) => !staying.includes(one))) {
+      assert(!isLive(version, nowMs), 'only a dead version is collected')
+      this.counters.collected++
+      this.#options.onCollect(key, partition, version)
     }
     // After a collection, the next write needs a new actor, or its interval would cover the collected dots.
     return { versions, localActor: staying === held ? row.localActor : null }
@@ -300,32 +293,6 @@ export class TombstoneCollector {
     const { min, max } = documentRetryMs
     wait.untilMs = Math.max(dueMs, nowMs + Math.min(max, Math.max(min, (nowMs - dueMs) / 4)))
     if (dueMs <= nowMs) this.#documents.push(key)
-  }
-
-  #mayGo(partition: number, version: Version, nowMs: number, wait: CollectionWait): boolean {
-    const { watermarks, graceMs } = this.#options
-    if (isLive(version, nowMs)) return false
-    const dueMs = deadSinceMs(version) + graceMs
-    if (nowMs < dueMs) {
-      wait.untilMs = Math.min(wait.untilMs, dueMs)
-      return false
-    }
-    if (watermarks.collectable(partition, version, nowMs)) return true
-    watermarks.reports.noteOrphans(version)
-    const past = [...version.causalContext].map(([actor, counter]) => ({ actor, counter }))
-    const unproven = [version.dot, ...past].find((dot) => !watermarks.atOrBelow(partition, dot))
-    if (unproven !== undefined) wait.awaitDot(unproven)
-    return false
-  }
-
-  /**
-   * In an `lww` bucket, a dead version also beats older writes that it does not name, so the watermark says nothing about
-   * them. Such a write would count as new if its hint arrived after the collection.
-   */
-  #awaitsHints(entry: DueEntry, wait: CollectionWait): boolean {
-    wait.awaitsHints =
-      typeOf(entry.key) === 'lww' && this.#options.mayHaveHints(this.#partitionOf(entry))
-    return wait.awaitsHints
   }
 
   #waitOf(entry: DueEntry): CollectionWait {

@@ -1,12 +1,10 @@
 import { create, toBinary } from '@bufbuild/protobuf'
+import { LRUCache } from 'lru-cache'
 import { ownBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
-import {
-  RegionStatementSchema,
-  RelayedProofsSchema
-} from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
+import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { deadForMs, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type {
@@ -17,9 +15,9 @@ import type {
   ProofNote
 } from '../anti-entropy/session-replica.ts'
 import type { Standings } from '../standings.ts'
-import { memoize } from './memoize.ts'
 import { makePair } from './pair-proofs.ts'
 import type { RegionStatement } from './region-chain.ts'
+import { decodeStatement, encodeStatement, fingerprintOf } from './region-statement-codec.ts'
 import type { ReportTable } from './report-table.ts'
 import { nameOfTable, packTable, unpackTable } from './report-table-codec.ts'
 import {
@@ -31,9 +29,7 @@ import {
   joinWatermarks,
   nameOfContent,
   nameOfWatermark,
-  noWatermark,
-  sortedByKey,
-  type WatermarkVector
+  noWatermark
 } from './watermark-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
@@ -42,19 +38,24 @@ const factsKeptMax = 64
 const statementsKeptMax = 2048
 const relayLimits = new Map(RelayedProofsSchema.fields.map((field) => [field, 4096]))
 
+interface KnownStatement {
+  readonly content: Uint8Array
+  readonly statement: RegionStatement
+}
+
 /**
  * Connects anti-entropy sessions to the watermarks. A session offers tables, watermarks and relayed
  * proofs by name, transfers the unknown ones, and records its own proof at the end.
  */
 export class WatermarkFacts {
   readonly #watermarks: Watermarks
-  readonly #tables = new Map<string, ReportTable>()
+  readonly #tables = new LRUCache<string, ReportTable>({ max: factsKeptMax })
   /** Tables with an archive that this node lacked when it received them. */
   readonly #incomplete = new WeakSet<ReportTable>()
-  readonly #relayed = new Map<string, Uint8Array>()
+  readonly #relayed = new LRUCache<string, Uint8Array>({ max: factsKeptMax })
   /** `voidCount` at the start of the latest session, by peer and partition. */
   readonly #voidsAtStart = new Map<string, number>()
-  readonly #statements = new Map<string, { content: Uint8Array; statement: RegionStatement }>()
+  readonly #statements = new LRUCache<string, KnownStatement>({ max: statementsKeptMax })
   /** By peer and partition: the fingerprints of the latest statement that was offered, and that a session has proven. */
   readonly #offered = new Map<string, string>()
   readonly #told = new Map<string, string>()
@@ -65,7 +66,7 @@ export class WatermarkFacts {
     this.#watermarks = watermarks
   }
 
-  /** Whether this node's statement about the regions has grown since the peer took it over. */
+  /** Whether this node's statement about the regions has grown since the peer adopted it. */
   hasUpdatesFor(peer: string, partition: number): boolean {
     const statement = this.#statementFor(peer, partition)
     return statement !== null && fingerprintOf(statement) !== this.#told.get(`${peer} ${partition}`)
@@ -77,7 +78,8 @@ export class WatermarkFacts {
    */
   awaitsConfirmation(peer: string, partition: number): boolean {
     return (
-      !this.#standings.may('vouch', partition) && !this.#watermarks.isProvenWith(peer, partition)
+      !this.#standings.may('vouch', partition) &&
+      !this.#watermarks.sessions.isProvenWith(peer, partition)
     )
   }
 
@@ -85,11 +87,11 @@ export class WatermarkFacts {
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
     const watermarks = this.#watermarks
     for (const partition of partitions) {
-      const times = watermarks.voidCount(partition)
+      const times = watermarks.sessions.voidCount(partition)
       if (times > 0) this.#voidsAtStart.set(`${peer} ${partition}`, times)
     }
     const { table } = watermarks.reports
-    keep(this.#tables, nameOfTable(table), table)
+    this.#tables.set(nameOfTable(table), table)
     const offers: FactOffer[] = [{ kind: 'table', name: nameOfTable(table), partitions }]
     for (const [vector, group] of Map.groupBy(partitions, (one) => watermarks.vector(one))) {
       if (vector.size === 0) continue
@@ -117,7 +119,7 @@ export class WatermarkFacts {
     if (kind === 'table') {
       const { table } = this.#watermarks.reports
       const known = nameOfTable(table) === name ? table : this.#tables.get(name)
-      if (known !== undefined) keep(this.#tables, name, known)
+      if (known !== undefined) this.#tables.set(name, known)
       return known !== undefined
     }
     if (kind === 'regions') return this.#statements.has(name)
@@ -146,14 +148,14 @@ export class WatermarkFacts {
       const table = unpackTable(content)
       if (watermarks.reports.missingArchives(table).length > 0) this.#incomplete.add(table)
       watermarks.reports.learn(table)
-      keep(this.#tables, name, table)
+      this.#tables.set(name, table)
     } else if (kind === 'regions') {
       const statement = decodeStatement(content, (vector) => watermarks.remember(vector))
-      keep(this.#statements, name, { content: ownBytes(content), statement }, statementsKeptMax)
+      this.#statements.set(name, { content: ownBytes(content), statement })
     } else if (kind === 'floor' || kind === 'doubt') watermarks.remember(decodeWatermark(content))
     else if (kind === 'watermark') {
       const vector = watermarks.vectorNamed(name) ?? decodeWatermark(content)
-      for (const partition of partitions) watermarks.hear(partition, vector)
+      for (const partition of partitions) watermarks.ofPeers.hear(partition, vector)
     } else {
       const relayed = decodeMessage(RelayedProofsSchema, content, relayLimits)
       const tables = relayed.tables.map(
@@ -164,7 +166,7 @@ export class WatermarkFacts {
         if (table === undefined) throw new DecodeError('relayed proof refers to a missing table')
         watermarks.hearProof({ pair: makePair(a, b), table, partitions })
       }
-      keep(this.#relayed, name, ownBytes(content))
+      this.#relayed.set(name, ownBytes(content))
     }
   }
 
@@ -201,7 +203,6 @@ export class WatermarkFacts {
       mark('a table with missing archives is not proven')
       throw new AnnealError('not_ready', `reports from node ${peer} are still incomplete; retry`)
     }
-    keep(this.#tables, name, table)
     const valid = this.#unvoided(partitions, peer)
     if (!isOneWay) this.#watermarks.prepareProof(valid, peer, table)
     return valid
@@ -245,7 +246,7 @@ export class WatermarkFacts {
       this.#offered.set(`${peer} ${partition}`, fingerprint)
       if (!offers.has(fingerprint)) {
         const content = encodeStatement(statement)
-        keep(this.#statements, nameOfContent(content), { content, statement }, statementsKeptMax)
+        this.#statements.set(nameOfContent(content), { content, statement })
         offers.set(fingerprint, { kind: 'regions', name: nameOfContent(content), partitions: [] })
       }
       offers.get(fingerprint)?.partitions.push(partition)
@@ -257,7 +258,7 @@ export class WatermarkFacts {
   #unvoided(partitions: readonly number[], peer: string): number[] {
     return partitions.filter((partition) => {
       const before = this.#voidsAtStart.get(`${peer} ${partition}`) ?? 0
-      return before === this.#watermarks.voidCount(partition)
+      return before === this.#watermarks.sessions.voidCount(partition)
     })
   }
 
@@ -278,59 +279,8 @@ export class WatermarkFacts {
       const proofs = known.map(({ pair, table }) => ({ ...pair, tableIndex: indexOf(table) }))
       const message = create(RelayedProofsSchema, { tables: [...tables.values()], proofs })
       const content = ownBytes(toBinary(RelayedProofsSchema, message))
-      keep(this.#relayed, nameOfContent(content), content)
+      this.#relayed.set(nameOfContent(content), content)
       return { kind: 'proofs', name: nameOfContent(content), partitions: group }
     })
   }
-}
-
-/** Stores a value and evicts the least recently stored one. */
-function keep<T>(map: Map<string, T>, name: string, value: T, sizeMax = factsKeptMax): void {
-  map.delete(name)
-  map.set(name, value)
-  const [oldest = name] = map.keys()
-  if (map.size > sizeMax) map.delete(oldest)
-}
-
-const limits = new Map(RegionStatementSchema.fields.map((field) => [field, 256]))
-
-/** Equal for equal statements, and cheaper than their encoding. */
-const fingerprintOf = memoize(({ gathered, complete }: RegionStatement): string =>
-  [gathered, complete]
-    .flatMap((vectors) => sortedByKey(vectors))
-    .map(([region, vector]) => `${region} ${nameOfWatermark(vector)}`)
-    .join()
-)
-
-function encodeStatement({ gathered, complete }: RegionStatement): Buffer {
-  const vectors = new Map<string, Buffer>()
-  const indexOf = (vector: WatermarkVector) => {
-    vectors.set(nameOfWatermark(vector), encodeWatermark(vector))
-    return [...vectors.keys()].indexOf(nameOfWatermark(vector))
-  }
-  const regions = sortedByKey(gathered).map(([name, vector]) => ({
-    name,
-    gatheredIndex: indexOf(vector),
-    completeIndex: indexOf(complete.get(name) ?? noWatermark)
-  }))
-  const message = create(RegionStatementSchema, { vectors: [...vectors.values()], regions })
-  return ownBytes(toBinary(RegionStatementSchema, message))
-}
-
-/** `intern` binds a vector to this node's archives. Errors: DecodeError. */
-function decodeStatement(
-  content: Uint8Array,
-  intern: (vector: WatermarkVector) => WatermarkVector
-): RegionStatement {
-  const message = decodeMessage(RegionStatementSchema, content, limits)
-  const vectors = message.vectors.map((bytes) => intern(decodeWatermark(bytes)))
-  const byRegion = (field: 'gatheredIndex' | 'completeIndex') =>
-    new Map(
-      message.regions.map((region) => {
-        const vector = vectors[region[field]]
-        if (vector === undefined) throw new DecodeError('a statement refers to a missing vector')
-        return [region.name, vector]
-      })
-    )
-  return { gathered: byRegion('gatheredIndex'), complete: byRegion('completeIndex') }
 }

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import type { ListChange } from '../../storage/rows/watermark-store.ts'
 import { isLive, type Version } from '../../storage/versions/version.ts'
@@ -6,9 +7,11 @@ import { IncarnationArchives } from './incarnation-archives.ts'
 import { KnownReports } from './known-reports.ts'
 import { includes, makePair, type PairProof } from './pair-proofs.ts'
 import { PartitionVectors } from './partition-vectors.ts'
+import { PeerWatermarks } from './peer-watermarks.ts'
 import { about, leastOf, RegionChain, type RegionStatement } from './region-chain.ts'
 import { ReplicaProofs } from './replica-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
+import { SessionEvidence } from './session-evidence.ts'
 import { WatermarkLag } from './watermark-lag.ts'
 import {
   coversVersion,
@@ -56,22 +59,16 @@ type Lists<T> = ReadonlyMap<string, Map<number, T>>
 export class Watermarks {
   readonly reports: KnownReports
   readonly lag: WatermarkLag
-  /** Called when a partition turns out to be behind. */
-  onBehind: (partition: number) => void = () => {}
+  readonly ofPeers: PeerWatermarks
+  readonly sessions = new SessionEvidence()
   /** Called after a session of this node has ended equal. */
   onProof: () => void = () => {}
   readonly #options: WatermarksOptions
   readonly #proofs: ReplicaProofs
   readonly #vectors: PartitionVectors
   readonly #chain: RegionChain
-  /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
-  readonly #ahead = new Map<number, WatermarkVector>()
-  readonly #wereBehind = new Set<number>()
-  readonly #voidCount = new Map<number, number>()
   /** The partitions that were found damaged while the ring was unknown. */
   readonly #deferredDamage = new Set<number>()
-  /** The peers that each partition has been equal with since startup. */
-  readonly #equalWith = new Map<number, Set<string>>()
 
   constructor(options: WatermarksOptions) {
     const { selfId, replicasOf, regionOf, isChanging, onChange } = options
@@ -93,6 +90,11 @@ export class Watermarks {
         const pairs = peers.map((peer) => makePair(selfId, peer))
         return this.#proofs.provenBy(pairs, partition)
       }
+    })
+    this.ofPeers = new PeerWatermarks({
+      vectors: this.#vectors,
+      floor: (partition) => this.floor(partition),
+      isReplica: (partition) => this.#isReplica(partition)
     })
     this.lag = new WatermarkLag({
       selfId,
@@ -163,7 +165,7 @@ export class Watermarks {
       if (this.#isInDoubt(partition)) {
         this.#raiseDoubt(partition, this.#proofs.ownFloorWithVoided(partition))
       }
-      this.#catchUp(partition)
+      this.ofPeers.recheck(partition)
     }
   }
 
@@ -173,17 +175,13 @@ export class Watermarks {
     if (peer === selfId) return
     this.#note({ pair: makePair(selfId, peer), table, partitions })
     for (const partition of partitions) {
-      const equal = this.#equalWith.get(partition) ?? new Set([selfId])
-      this.#equalWith.set(partition, equal.add(peer))
-      const isInSync = replicasOf(partition).every((id) => equal.has(id))
+      this.sessions.noteEqual(peer, partition)
+      const isInSync = replicasOf(partition).every(
+        (id) => id === selfId || this.sessions.isProvenWith(id, partition)
+      )
       if (isInSync && this.#isReplica(partition)) onInSync(partition)
     }
     this.onProof()
-  }
-
-  /** Whether a session with the peer has proven the partition since the start, and since any damage. */
-  isProvenWith(peer: string, partition: number): boolean {
-    return this.#equalWith.get(partition)?.has(peer) === true
   }
 
   /**
@@ -191,12 +189,15 @@ export class Watermarks {
    * because that peer may have missed a write too. `hadLoss` is evidence against the whole directory.
    */
   mayLackWrites(partition: number, hadLoss: boolean): boolean {
-    if (!hadLoss && !this.#wereBehind.has(partition) && !this.#isInDoubt(partition)) return false
+    if (!hadLoss && !this.ofPeers.hasBeenBehind(partition) && !this.#isInDoubt(partition))
+      return false
     const { replicasOf, selfId, regionOf } = this.#options
     // In a chain of proofs, most replicas never compare with another region.
     const isPartner = (id: string) =>
       id !== selfId && (regionOf(id) === regionOf(selfId) || !this.#isChained(partition))
-    return replicasOf(partition).some((id) => isPartner(id) && !this.isProvenWith(id, partition))
+    return replicasOf(partition).some(
+      (id) => isPartner(id) && !this.sessions.isProvenWith(id, partition)
+    )
   }
 
   /** Records a relayed proof. For its own pairs, a node trusts only its disk. */
@@ -227,7 +228,7 @@ export class Watermarks {
     return regionOf(peer) === region ? statement : about(region, statement)
   }
 
-  /** Takes over the statement that a peer made before a session, as far as the session proved `table`. */
+  /** Adopts the statement that a peer made before a session, as far as the session proved `table`. */
   adopt(partition: number, peer: string, statement: RegionStatement, table: ReportTable): void {
     if (!this.#isChained(partition)) return
     this.#chain.adopt(partition, peer, statement, this.reports.vectorAt(table, partition))
@@ -240,12 +241,15 @@ export class Watermarks {
     this.#raise(partition, meetWatermarks(this.#vectors.intern(vector), proven))
   }
 
-  /** Like `join`, for the peer's floor. Without it, a new replica would be behind every watermark that its source lags. */
+  /**
+   * Like `join`, for the peer's floor. Without it, a new replica whose source has not yet concluded the latest watermark
+   * would be behind.
+   */
   joinFloor(partition: number, vector: WatermarkVector, table: ReportTable): void {
     if (this.#isInDoubt(partition)) return
     const proven = meetWatermarks(this.remember(vector), this.reports.vectorAt(table, partition))
     this.#vectors.set('floor', partition, joinWatermarks(this.keptFloor(partition), proven))
-    this.#catchUp(partition)
+    this.ofPeers.recheck(partition)
   }
 
   /** Makes a peer's vector available to `vectorNamed`. */
@@ -255,7 +259,7 @@ export class Watermarks {
 
   /**
    * Drops all proofs before a layout changes the ring. An old proof may predate a row that a former replica hands over.
-   * A partition that this node gives up loses its watermark too: if it returns, its absences prove nothing.
+   * A partition that this node gives up loses its watermark too. If the node regains it, a missing row is no sign of a delete.
    */
   endEpoch(isKept: (partition: number) => boolean): void {
     for (let partition = 0; partition < this.#options.partitions; partition++) {
@@ -266,21 +270,10 @@ export class Watermarks {
       mark('a replica that gives a partition up forgets its watermark')
       this.#vectors.set('watermark', partition, null)
       this.#vectors.set('doubt', partition, null)
-      this.#equalWith.delete(partition)
+      this.sessions.forgetEqual(partition)
     }
     this.#proofs.dropAll()
     this.flush()
-  }
-
-  /** Notes a peer's watermark, to detect that this node is behind. */
-  hear(partition: number, vector: WatermarkVector): void {
-    const wasBehind = this.isBehind(partition)
-    const heard = this.#vectors.intern(vector)
-    this.#ahead.set(partition, joinWatermarks(this.#ahead.get(partition) ?? noWatermark, heard))
-    this.#catchUp(partition)
-    if (wasBehind || !this.isBehind(partition)) return
-    this.#wereBehind.add(partition)
-    this.onBehind(partition)
   }
 
   /**
@@ -294,12 +287,13 @@ export class Watermarks {
     // A sole replica has no peer that could end the doubt.
     if (this.#proofs.ownPairs(partition).length === 0) return
     this.#raiseDoubt(partition, this.floor(partition))
-    this.#voidSessions(partition)
-    this.#equalWith.delete(partition)
+    this.sessions.voidRunning(partition)
+    this.sessions.forgetEqual(partition)
     this.#proofs.voidOwn(partition)
     this.#vectors.set('watermark', partition, null)
     this.#vectors.set('floor', partition, null)
     this.#forgetChain(partition)
+    assert(this.floor(partition).size === 0, 'a damaged partition has no floor')
   }
 
   /**
@@ -307,37 +301,16 @@ export class Watermarks {
    * a session that has not seen it went on to its proof, the replica would vouch for a resurrected version.
    */
   noteUnchecked(partition: number, dot: Dot): void {
-    const ahead = this.#ahead.get(partition)
-    if (ahead !== undefined && isAtOrBelow(ahead, dot)) {
-      mark('an unchecked version voids the running sessions')
-      this.#voidSessions(partition)
-    }
+    if (!this.ofPeers.isAheadAt(partition, dot)) return
+    mark('an unchecked version voids the running sessions')
+    this.sessions.voidRunning(partition)
   }
 
-  /** A session during which this number changes proves nothing. */
-  voidCount(partition: number): number {
-    return this.#voidCount.get(partition) ?? 0
-  }
-
-  /**
-   * Whether the disk is new or an old copy, so that it must serve no reads of the partition. Damage
-   * alone does not count, because it resurrects nothing.
-   */
-  isBehind(partition: number): boolean {
-    const ahead = this.#ahead.get(partition)
-    return ahead !== undefined && !descendsWatermark(this.#vectors.get('doubt', partition), ahead)
-  }
-
-  /** The partitions in which a peer's watermark exceeds this node's floor. */
-  get partitionsAhead(): readonly number[] {
-    return [...this.#ahead.keys()]
-  }
-
-  /** Applies the current ring. */
+  /** Reconsiders the watermarks after a change of the ring. */
   reevaluate(): void {
     this.#chain.invalidate()
     for (const partition of this.#deferredDamage) this.markDamaged(partition)
-    for (const partition of this.#ahead.keys()) this.#catchUp(partition)
+    for (const partition of this.ofPeers.partitionsAhead) this.ofPeers.recheck(partition)
     this.#concludeAlone()
   }
 
@@ -345,10 +318,6 @@ export class Watermarks {
     const { isChanging, isRingUnknown } = this.#options
     if (isChanging() || isRingUnknown() || this.#isInDoubt(partition)) return false
     return this.#chain.appliesTo(partition) && this.#isReplica(partition)
-  }
-
-  #voidSessions(partition: number): void {
-    this.#voidCount.set(partition, this.voidCount(partition) + 1)
   }
 
   #forgetChain(partition: number): void {
@@ -390,22 +359,12 @@ export class Watermarks {
     else if (!descendsWatermark(before, proven)) {
       this.#vectors.set('watermark', partition, joinWatermarks(before, proven))
     }
-    this.#catchUp(partition)
+    this.ofPeers.recheck(partition)
   }
 
   #raiseDoubt(partition: number, proven: WatermarkVector): void {
     const before = this.#vectors.get('doubt', partition)
     this.#vectors.set('doubt', partition, joinWatermarks(before, proven))
-  }
-
-  #catchUp(partition: number): void {
-    const ahead = this.#ahead.get(partition)
-    if (ahead === undefined) return
-    const isCaughtUp =
-      !this.#isReplica(partition) ||
-      descendsWatermark(this.vector(partition), ahead) ||
-      descendsWatermark(this.floor(partition), ahead)
-    if (isCaughtUp) this.#ahead.delete(partition)
   }
 
   #isInDoubt(partition: number): boolean {

@@ -35,7 +35,7 @@ export async function openReplica(core: NodeCore) {
   const standings = createStandings(core, filled, watermarks, startupGate)
   watermarks.onProof = () => endLossIfRepaired(core, standings)
   const ballots = await openBallots(core)
-  watermarks.onBehind = (partition) => {
+  watermarks.ofPeers.onBehind = (partition) => {
     ballots.markDamaged(partition)
     if (filled.has(partition)) cluster.standing.setHadLoss(true)
   }

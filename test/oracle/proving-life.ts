@@ -312,7 +312,7 @@ class Running {
     let shown: Versions = []
     for (let i = 0; i < 2; i++) {
       const replica = this.#any(this.#replicas)
-      if (replica.up && !replica.watermarks.isBehind(partition)) {
+      if (replica.up && !replica.watermarks.ofPeers.isBehind(partition)) {
         shown = merge(shown, replica.held(), this.#mode)
       }
     }
@@ -372,8 +372,8 @@ class Running {
     const { table } = a.watermarks.reports
     b.watermarks.reports.learn(table)
     const [vectorOfA, vectorOfB] = [a.watermarks.vector(partition), b.watermarks.vector(partition)]
-    a.watermarks.hear(partition, vectorOfB)
-    b.watermarks.hear(partition, vectorOfA)
+    a.watermarks.ofPeers.hear(partition, vectorOfB)
+    b.watermarks.ofPeers.hear(partition, vectorOfA)
     if (this.#rules.watermarkNeedsEqualPairs) {
       await this.#shipDifferences(a, b)
       await this.#shipDifferences(a, b)

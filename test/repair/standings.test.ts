@@ -17,9 +17,8 @@ const cases = (['none', 'unfilled', 'filled'] as Role[]).flatMap((role) =>
       roleIn: () => role,
       watermarks: {
         mayLackWrites: () => false,
-        isBehind: () => has('isBehind'),
         doubt: () => (has('isDamaged') ? noWatermark : null),
-        partitionsAhead: [0]
+        ofPeers: { isBehind: () => has('isBehind'), partitionsAhead: [0] }
       },
       startupGate: { isClosed: () => has('isStarting'), opened: () => null },
       isConfirmed: () => !has('hasCrashed')

@@ -632,7 +632,8 @@ class Life {
     if (this.#faults.lostSynced || this.#faults.tampered > 0) return
     for (const { id, replica, cluster } of this.#nodes) {
       for (let partition = 0; partition < cluster.ring.partitions; partition++) {
-        if (!replica.watermarks.isBehind(partition) || !replica.filled.has(partition)) continue
+        if (!replica.watermarks.ofPeers.isBehind(partition) || !replica.filled.has(partition))
+          continue
         this.#violate('behind', `${id} mistakes its disk for an old copy in partition ${partition}`)
         return
       }

@@ -51,7 +51,7 @@ test('a session proves nothing if an empty replica takes an old version from els
   expectMarks(t, 'an unchecked version voids the running sessions')
   const { watermarks, ingest } = await openReplica(await memoryDatabase())
   const [deleted, fresh] = [await writtenElsewhere('deleted'), await writtenElsewhere('fresh')]
-  watermarks.hear(0, new Map(deleted.map(({ dot }) => [incarnationOf(dot.actor), ended])))
+  watermarks.ofPeers.hear(0, new Map(deleted.map(({ dot }) => [incarnationOf(dot.actor), ended])))
   const facts = new WatermarkFacts(watermarks, standingsOf(watermarks))
   const provenAround = async (arriving: Versions) => {
     const table = facts.offers([0], 'n2')[0]?.name ?? ''

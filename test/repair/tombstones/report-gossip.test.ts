@@ -72,7 +72,7 @@ test('one round of gossip fetches all watermarks of a peer, however many differ'
   assert.equal(await back.gossip.gossipWith('n2'), true)
   assert.equal(back.startupGate.hasHeard('n2'), true)
   assert.deepEqual(
-    numbers.filter((partition) => !back.watermarks.isBehind(partition)),
+    numbers.filter((partition) => !back.watermarks.ofPeers.isBehind(partition)),
     [],
     'each of them is above what this node can answer for'
   )

@@ -86,8 +86,8 @@ describe('after a membership change', () => {
   }
 
   function isBehind({ watermarks }: ReturnType<typeof node>, upTo: number): boolean {
-    watermarks.hear(0, new Map([['incarn.1', upTo]]))
-    return watermarks.isBehind(0)
+    watermarks.ofPeers.hear(0, new Map([['incarn.1', upTo]]))
+    return watermarks.ofPeers.isBehind(0)
   }
 
   test('a replica is not behind a watermark that is based on its dropped proofs', () => {
@@ -149,12 +149,12 @@ describe('a fact in a session', () => {
     n1.watermarks.noteProof(partitions, 'n3', tableOf(9))
     n1.watermarks.hearProof({ pair: makePair('n2', 'n3'), table: tableOf(9), partitions })
     const { offers } = tell(n1, n3, 'n1', 'n3')
-    assert.equal(n3.watermarks.isBehind(1), true)
+    assert.equal(n3.watermarks.ofPeers.isBehind(1), true)
     const table = offers.find(({ kind }) => kind === 'table')?.name ?? ''
     n3.facts.noteProof({ peer: 'n1', isOneWay: false, partitions: [1], table, watermarks: offers })
-    assert.equal(n3.watermarks.isBehind(1), false)
+    assert.equal(n3.watermarks.ofPeers.isBehind(1), false)
     assert.equal(n3.watermarks.atOrBelow(1, { actor, counter: 9 }), true)
-    assert.equal(n3.watermarks.isBehind(0), true)
+    assert.equal(n3.watermarks.ofPeers.isBehind(0), true)
   })
 
   test('retains no larger buffer in the cache', () => {

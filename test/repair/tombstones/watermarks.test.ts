@@ -121,15 +121,15 @@ describe('a watermark', () => {
     const { watermarks } = open('n1')
     proveAll(watermarks, tableOf(7))
     watermarks.markDamaged(0)
-    watermarks.hear(0, vectorOf(7))
-    assert.equal(watermarks.isBehind(0), false, 'damage is no reason to answer no reads')
+    watermarks.ofPeers.hear(0, vectorOf(7))
+    assert.equal(watermarks.ofPeers.isBehind(0), false, 'damage is no reason to answer no reads')
     watermarks.noteProof([0], 'n2', tableOf(8))
     watermarks.join(0, vectorOf(7), tableOf(8))
     assert.equal(watermarks.vector(0).size, 0)
     watermarks.noteProof([0], 'n3', tableOf(8))
     watermarks.join(0, vectorOf(7), tableOf(8))
     assert.equal(watermarks.atOrBelow(0, { actor, counter: 7 }), true)
-    assert.equal(watermarks.isBehind(0), false)
+    assert.equal(watermarks.ofPeers.isBehind(0), false)
   })
 
   test('of a peer that combines proofs from before and after the damage does not block reads', () => {
@@ -140,10 +140,10 @@ describe('a watermark', () => {
     // n3 is down from now on, and n2 knows its proof with n1.
     watermarks.prepareProof([0], 'n2', tableOf(9))
     watermarks.noteProof([0], 'n2', tableOf(9))
-    watermarks.hear(0, vectorOf(7))
-    assert.equal(watermarks.isBehind(0), false)
-    watermarks.hear(0, vectorOf(8))
-    assert.equal(watermarks.isBehind(0), true, 'it was never proven equal to n3 that far')
+    watermarks.ofPeers.hear(0, vectorOf(7))
+    assert.equal(watermarks.ofPeers.isBehind(0), false)
+    watermarks.ofPeers.hear(0, vectorOf(8))
+    assert.equal(watermarks.ofPeers.isBehind(0), true, 'it was never proven equal to n3 that far')
   })
 
   test('of such a peer does not block reads after a restart either', async () => {
@@ -156,10 +156,10 @@ describe('a watermark', () => {
     const { watermarks: restarted } = await openReplica(database)
     restarted.prepareProof([0], 'n2', tableOf(9))
     restarted.noteProof([0], 'n2', tableOf(9))
-    restarted.hear(0, vectorOf(7))
-    assert.equal(restarted.isBehind(0), false)
-    restarted.hear(0, vectorOf(8))
-    assert.equal(restarted.isBehind(0), true, 'it was never proven equal to n3 that far')
+    restarted.ofPeers.hear(0, vectorOf(7))
+    assert.equal(restarted.ofPeers.isBehind(0), false)
+    restarted.ofPeers.hear(0, vectorOf(8))
+    assert.equal(restarted.ofPeers.isBehind(0), true, 'it was never proven equal to n3 that far')
   })
 
   test('is cheap to void once for each leaf of a partition', () => {
@@ -192,8 +192,8 @@ describe('a watermark', () => {
     watermarks.markDamaged(0)
     await settle()
     const { watermarks: restarted } = await openReplica(database)
-    restarted.hear(0, vectorOf(7))
-    assert.equal(restarted.isBehind(0), false, 'it is the same disk')
+    restarted.ofPeers.hear(0, vectorOf(7))
+    assert.equal(restarted.ofPeers.isBehind(0), false, 'it is the same disk')
     restarted.noteProof([0], 'n2', tableOf(8))
     restarted.join(0, vectorOf(7), tableOf(8))
     assert.equal(restarted.vector(0).size, 0, 'the two may have lost the same')
@@ -206,19 +206,19 @@ describe('a watermark', () => {
     for (const isHeardFirst of [true, false]) {
       const { watermarks } = open('n1')
       proveAll(watermarks, tableOf(3))
-      if (isHeardFirst) watermarks.hear(0, vectorOf(7))
+      if (isHeardFirst) watermarks.ofPeers.hear(0, vectorOf(7))
       watermarks.markDamaged(0)
-      watermarks.hear(0, vectorOf(7))
+      watermarks.ofPeers.hear(0, vectorOf(7))
       assert.equal(
-        watermarks.isBehind(0),
+        watermarks.ofPeers.isBehind(0),
         true,
         'peers have collected versions that this node may hold'
       )
       watermarks.markDamaged(0)
-      assert.equal(watermarks.isBehind(0), true, 'further damage changes nothing')
+      assert.equal(watermarks.ofPeers.isBehind(0), true, 'further damage changes nothing')
       watermarks.noteProof([0], 'n2', tableOf(8))
       watermarks.join(0, vectorOf(7), tableOf(8))
-      assert.equal(watermarks.isBehind(0), false)
+      assert.equal(watermarks.ofPeers.isBehind(0), false)
       assert.equal(watermarks.vector(0).size, 0, 'a missing version is still no evidence')
     }
   })
@@ -316,7 +316,7 @@ test('recent watermarks of peers stay available by name', () => {
   const isNamed = (counter: number) =>
     watermarks.vectorNamed(nameOfWatermark(vectorOf(counter))) !== null
   for (let counter = 1; counter <= 200; counter++) {
-    watermarks.hear(3, vectorOf(counter))
+    watermarks.ofPeers.hear(3, vectorOf(counter))
     watermarks.noteProof(all, 'n2', tableOf(counter))
     const isRecent = isNamed(counter) && isNamed(Math.max(1, counter - 10))
     assert.ok(isRecent, `${counter} were named, and the last ones are not known any more`)
@@ -343,11 +343,11 @@ describe('a node is behind', () => {
     const { watermarks } = open('n1')
     watermarks.noteProof(all, 'n2', tableOf(5))
     watermarks.noteProof(all, 'n3', tableOf(5))
-    watermarks.hear(0, vectorOf(5))
-    assert.equal(watermarks.isBehind(0), false, 'the peer has only concluded first')
-    watermarks.hear(0, vectorOf(6))
-    assert.equal(watermarks.isBehind(0), true)
-    assert.equal(watermarks.isBehind(1), false)
+    watermarks.ofPeers.hear(0, vectorOf(5))
+    assert.equal(watermarks.ofPeers.isBehind(0), false, 'the peer has only concluded first')
+    watermarks.ofPeers.hear(0, vectorOf(6))
+    assert.equal(watermarks.ofPeers.isBehind(0), true)
+    assert.equal(watermarks.ofPeers.isBehind(1), false)
   })
 
   test('not if the last answer of a prepared session was lost', () => {
@@ -359,26 +359,26 @@ describe('a node is behind', () => {
       changes.slice(-2),
       [0, 1].map((partition) => ({ ...saved, partition }))
     )
-    watermarks.hear(0, vectorOf(6))
-    assert.equal(watermarks.isBehind(0), false)
-    watermarks.hear(2, vectorOf(6))
-    assert.equal(watermarks.isBehind(2), true, 'no proof was prepared for this partition')
+    watermarks.ofPeers.hear(0, vectorOf(6))
+    assert.equal(watermarks.ofPeers.isBehind(0), false)
+    watermarks.ofPeers.hear(2, vectorOf(6))
+    assert.equal(watermarks.ofPeers.isBehind(2), true, 'no proof was prepared for this partition')
     watermarks.hearProof({ pair: makePair('n2', 'n3'), table: tableOf(6), partitions: all })
     assert.equal(watermarks.vector(0).size, 0, 'it is no proof')
   })
 
   test('until a session ends equal', () => {
     const { watermarks } = open('n1')
-    watermarks.hear(0, vectorOf(6))
+    watermarks.ofPeers.hear(0, vectorOf(6))
     watermarks.join(0, vectorOf(6), tableOf(5))
-    assert.equal(watermarks.isBehind(0), true)
+    assert.equal(watermarks.ofPeers.isBehind(0), true)
     watermarks.join(0, vectorOf(6), tableOf(ended))
-    assert.equal(watermarks.isBehind(0), false)
+    assert.equal(watermarks.ofPeers.isBehind(0), false)
   })
 
   test('only in partitions that it holds', () => {
     const { watermarks } = open('n1')
-    watermarks.hear(3, vectorOf(6))
-    assert.equal(watermarks.isBehind(3), false)
+    watermarks.ofPeers.hear(3, vectorOf(6))
+    assert.equal(watermarks.ofPeers.isBehind(3), false)
   })
 })

@@ -23,7 +23,7 @@ it('an old disk does not give a deleted value to a new replica', async (t) => {
   cluster.host('n1').replaceDisk(image)
   await cluster.startNodes('n1')
   await cluster.until('n1 is behind', () =>
-    cluster.node('n1').replica.watermarks.isBehind(partition)
+    cluster.node('n1').replica.watermarks.ofPeers.isBehind(partition)
   )
   await cluster.cut(['n4'], ['n2', 'n3'])
   await cluster.change('n1', { replace: { n2: 'n4' } })

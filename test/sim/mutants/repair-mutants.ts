@@ -17,7 +17,7 @@ import {
 import type { Mutant } from './mutant.ts'
 
 const ingestRule = 'repair/ingest/resurrection-rule.ts'
-const collection = 'repair/tombstones/tombstone-collector.ts'
+const collection = 'repair/tombstones/collection-rule.ts'
 const ingest = 'repair/ingest/ingest.ts'
 const hashTrees = 'storage/merkle/merkle-trees.ts'
 const responder = 'repair/anti-entropy/responder/responder-session.ts'
@@ -233,9 +233,9 @@ export const repairMutants: readonly Mutant[] = [
     script: 'an old disk does not serve a value whose tombstone was collected',
     edits: [
       {
-        file: 'repair/tombstones/watermarks.ts',
-        find: 'return ahead !== undefined &&',
-        replace: 'return false &&'
+        file: 'repair/tombstones/peer-watermarks.ts',
+        find: 'ahead !== undefined && !descendsWatermark(',
+        replace: 'false && !descendsWatermark('
       }
     ]
   },

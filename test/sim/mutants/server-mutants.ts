@@ -167,9 +167,9 @@ export const serverMutants: readonly Mutant[] = [
     script: 'a hint arrives long after an lww delete',
     edits: [
       {
-        file: 'repair/tombstones/tombstone-collector.ts',
-        find: 'return wait.awaitsHints',
-        replace: 'return false'
+        file: 'repair/tombstones/collection-rule.ts',
+        find: 'return !wait.awaitsHints',
+        replace: 'return true'
       }
     ]
   },

@@ -22,7 +22,7 @@ async function denied({ isNamed }: { isNamed: boolean }) {
   const [version] = versions
   assert.ok(version !== undefined)
   const watermark: WatermarkVector = new Map([[incarnationOf(version.dot.actor), 1 << 20]])
-  if (isNamed) replica.watermarks.hear(0, watermark)
+  if (isNamed) replica.watermarks.ofPeers.hear(0, watermark)
   const replicas = ['n2', 'n3', 'n4']
   const resurrections = new ResurrectionCheck({
     selfId: 'n1',

@@ -1,0 +1,84 @@
+import type { Dot } from '../../storage/versions/version-vector.ts'
+import type { PartitionVectors } from './partition-vectors.ts'
+import {
+  descendsWatermark,
+  isAtOrBelow,
+  joinWatermarks,
+  noWatermark,
+  type WatermarkVector
+} from './watermark-vector.ts'
+
+interface PeerWatermarksOptions {
+  readonly vectors: Pick<PartitionVectors, 'get' | 'intern'>
+  /** See `Watermarks.floor`. */
+  readonly floor: (partition: number) => WatermarkVector
+  readonly isReplica: (partition: number) => boolean
+}
+
+/**
+ * Compares the peers' watermarks with this node's floor. A watermark exceeds the floor only if this node has lost data,
+ * which is how a node learns that its disk is new or an old copy.
+ */
+export class PeerWatermarks {
+  /** Called when a partition turns out to be behind. */
+  onBehind: (partition: number) => void = () => {}
+  readonly #options: PeerWatermarksOptions
+  /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
+  readonly #ahead = new Map<number, WatermarkVector>()
+  readonly #wereBehind = new Set<number>()
+
+  constructor(options: PeerWatermarksOptions) {
+    this.#options = options
+  }
+
+  /** The partitions in which a peer's watermark exceeds this node's floor. */
+  get partitionsAhead(): readonly number[] {
+    return [...this.#ahead.keys()]
+  }
+
+  /** Records a peer's watermark. */
+  hear(partition: number, vector: WatermarkVector): void {
+    const wasBehind = this.isBehind(partition)
+    const heard = this.#options.vectors.intern(vector)
+    this.#ahead.set(partition, joinWatermarks(this.#ahead.get(partition) ?? noWatermark, heard))
+    this.recheck(partition)
+    if (wasBehind || !this.isBehind(partition)) return
+    this.#wereBehind.add(partition)
+    this.onBehind(partition)
+  }
+
+  /** Forgets the peers' watermarks if the floor has reached them. Call it when the floor or the ring has changed. */
+  recheck(partition: number): void {
+    const { vectors, floor, isReplica } = this.#options
+    const ahead = this.#ahead.get(partition)
+    if (ahead === undefined) return
+    const isCaughtUp =
+      !isReplica(partition) ||
+      descendsWatermark(vectors.get('watermark', partition), ahead) ||
+      descendsWatermark(floor(partition), ahead)
+    if (isCaughtUp) this.#ahead.delete(partition)
+  }
+
+  /**
+   * Whether the disk is new or an old copy, so that it must serve no reads of the partition. Damage
+   * alone does not count, because it resurrects nothing.
+   */
+  isBehind(partition: number): boolean {
+    const ahead = this.#ahead.get(partition)
+    return (
+      ahead !== undefined &&
+      !descendsWatermark(this.#options.vectors.get('doubt', partition), ahead)
+    )
+  }
+
+  /** Whether the partition has been behind at any time since the start. */
+  hasBeenBehind(partition: number): boolean {
+    return this.#wereBehind.has(partition)
+  }
+
+  /** Whether a peer's watermark exceeds this node's floor and covers the dot. */
+  isAheadAt(partition: number, dot: Dot): boolean {
+    const ahead = this.#ahead.get(partition)
+    return ahead !== undefined && isAtOrBelow(ahead, dot)
+  }
+}

@@ -1,0 +1,31 @@
+/** Records, in memory, what the sessions since the start have shown about each partition. */
+export class SessionEvidence {
+  /** The peers that each partition has been equal with. */
+  readonly #equalWith = new Map<number, Set<string>>()
+  readonly #voidCount = new Map<number, number>()
+
+  noteEqual(peer: string, partition: number): void {
+    const peers = this.#equalWith.get(partition) ?? new Set()
+    this.#equalWith.set(partition, peers.add(peer))
+  }
+
+  /** Forgets the finished sessions, because the rows that they compared may be gone. */
+  forgetEqual(partition: number): void {
+    this.#equalWith.delete(partition)
+  }
+
+  /** Whether a session with the peer has proven the partition since the start, and since any damage. */
+  isProvenWith(peer: string, partition: number): boolean {
+    return this.#equalWith.get(partition)?.has(peer) === true
+  }
+
+  /** Keeps the running sessions from proving the partition. */
+  voidRunning(partition: number): void {
+    this.#voidCount.set(partition, this.voidCount(partition) + 1)
+  }
+
+  /** The number of calls of `voidRunning`. A session during which it changes proves nothing. */
+  voidCount(partition: number): number {
+    return this.#voidCount.get(partition) ?? 0
+  }
+}
