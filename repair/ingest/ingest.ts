@@ -1,5 +1,5 @@
+import { assert } from '../../core/assert.ts'
 import { asBuffer, noBytes } from '../../core/bytes.ts'
-import { mark } from '../../core/coverage-marks.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
@@ -9,33 +9,23 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { rowOnly } from '../../storage/rows/row-loader.ts'
-import {
-  type Change,
-  DamagedRowError,
-  type Mutation,
-  type Store
-} from '../../storage/rows/store.ts'
-import { bucketNameOf, type Generations, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
+import type { Change, Mutation } from '../../storage/rows/store.ts'
+import { bucketNameOf, modeOf, typeOf } from '../../storage/rows/stored-bucket.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
 import { hasDot, isLive, sameVersions, type Versions } from '../../storage/versions/version.ts'
 import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
-import type { Standings } from '../standings.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
-import type { Watermarks } from '../tombstones/watermarks.ts'
 import type { PeerCheck } from './peer-check.ts'
 import {
   type Conclusions,
-  conclude,
-  concludeAccepted,
-  concludeInDoubt,
   decideIngest,
   type IngestDecision,
   noConclusions,
-  type PeerCheckVotes,
-  voteOn
+  tallyFor
 } from './resurrection-rule.ts'
+import { Witness, type WitnessOptions } from './witness.ts'
 
 /** The outcome of an ingest. An object is either taken whole, apart from quarantined versions, or refused. */
 export type ReceiveOutcome =
@@ -51,46 +41,41 @@ interface IngestBallots {
   markDamaged(partition: number): void
 }
 
-interface IngestOptions {
+interface IngestOptions extends WitnessOptions {
   readonly selfId: string
-  readonly store: Store
   readonly clock: Clock
   /** The cluster's time, or 0 while it is unconfirmed. */
   readonly agreedMs: () => number
   readonly graceMs: number
   readonly log: Log
-  readonly partitions: number
-  readonly standings: Pick<Standings, 'may' | 'standingOf'>
-  readonly watermarks: Watermarks
   readonly ballots: IngestBallots
   readonly quarantine: QuarantineStore
   readonly peerCheck: PeerCheck
-  readonly generations: Generations
-  /**
-   * Verifies the key's leaf against the Merkle tree; a mismatch voids the partition's watermark.
-   * Resolves with false if the tree may itself have missed rows in a crash.
-   */
-  readonly checkRows: (key: ObjectKey) => Promise<boolean>
 }
 
 const taken: ReceiveOutcome = { kind: 'taken' }
 const peerChecksMax = 3
-const reason = 'all other replicas have deleted or superseded this version'
-const undecided =
-  'cannot tell whether this version was deleted: a replica is unreachable or not yet repaired; retry'
-const notReplica = 'this node is no longer a replica of the key; retry'
-const unknownGeneration = "this node has not heard of the bucket's generation; retry"
-const full =
-  'cannot store a resurrected version: the quarantine is full; restore or drop entries with `anneal quarantine`'
+const quarantineReason = 'all other replicas have deleted or superseded this version'
+const refusals = {
+  undecided:
+    'cannot tell whether this version was deleted: a replica is unreachable or not yet repaired; retry',
+  notReplica: 'this node is no longer a replica of the key; retry',
+  unknownGeneration: "this node has not heard of the bucket's generation; retry",
+  sessionEnded: 'the anti-entropy session has ended',
+  quarantineFull:
+    'cannot store a resurrected version: the quarantine is full; restore or drop entries with `anneal quarantine`'
+}
 
 /** Merges objects from peers into the store, and quarantines resurrected versions. */
 export class Ingest {
+  readonly witness: Witness
   readonly #options: IngestOptions
   /** `regained` counts versions that were lost here and taken again. */
   readonly counters = { resurrections: 0, peerChecks: 0, regained: 0, refused: 0 }
 
   constructor(options: IngestOptions) {
     this.#options = options
+    this.witness = new Witness(options)
   }
 
   /**
@@ -103,12 +88,14 @@ export class Ingest {
     sender: string | null,
     bytes: Uint8Array | null = null
   ): Promise<ReceiveOutcome> {
-    if (!this.#options.standings.may('store', key)) return Promise.resolve(this.#refuse(notReplica))
+    if (!this.#options.standings.may('store', key))
+      return Promise.resolve(this.#refuse('notReplica'))
     const watermark = this.#watermarkOf(key)
     const incoming = { versions: arriving, bytes, sender, isOutsideSession: true }
     const { result, durable } = this.#merge(key, incoming, watermark)
-    if (result.kind === 'take') return durable.then(isTaken)
-    return this.#askPeers(key, incoming, sender, result.suspects, watermark)
+    if (result.kind === 'take') return durable.then(() => taken)
+    assert(result.kind === 'askPeers', 'only a peer check refuses an object')
+    return this.#askPeers(key, incoming, result.suspects, watermark)
   }
 
   /**
@@ -122,71 +109,19 @@ export class Ingest {
     bytes: Uint8Array,
     isWanted: () => boolean
   ): ReceiveOutcome | Promise<ReceiveOutcome> {
-    if (this.#options.generations.isUnknown(key.bucket)) return this.#refuse(unknownGeneration)
+    if (this.#options.generations.isUnknown(key.bucket)) return this.#refuse('unknownGeneration')
     const watermark = this.#watermarkOf(key)
     const incoming = { versions: arriving, bytes, sender, isOutsideSession: false }
     const { result } = this.#merge(key, incoming, watermark)
     if (result.kind === 'take') return taken
-    return this.#askPeers(key, incoming, sender, result.suspects, watermark, isWanted)
+    assert(result.kind === 'askPeers', 'only a peer check refuses an object')
+    return this.#askPeers(key, incoming, result.suspects, watermark, isWanted)
   }
 
   /** The 8-byte name of the key's watermark; empty if there is none. */
   watermarkName(key: ObjectKey): Uint8Array {
     const watermark = this.#options.watermarks.vector(this.#partitionOf(key))
     return watermark.size === 0 ? noBytes : Buffer.from(nameOfWatermark(watermark), 'hex')
-  }
-
-  /** Answers a peer check. Before it votes `lacks`, the replica verifies that it has lost no rows. */
-  async votes(key: ObjectKey, dots: readonly Dot[], ballot = 0): Promise<PeerCheckVotes> {
-    const vote = () =>
-      this.#options.store.withRows(key, rowOnly, () => this.#votesNow(key, dots, ballot))
-    const unchecked = await vote()
-    if (!unchecked.votes.includes('lacks')) return unchecked
-    const isSure = await this.#checkRows(key)
-    if (isSure === null) return { ...unchecked, votes: dots.map(() => 'unknown') }
-    const checked = await vote()
-    if (isSure) return checked
-    mark('a replica that may have lost rows votes unsure')
-    const votes = checked.votes.map((one) => (one === 'lacks' ? 'unsure' : one))
-    return { ...checked, votes }
-  }
-
-  /**
-   * Answers a peer's check like `votes`. The peer weighs a held version by this node's floor, so the answer also says
-   * whether damage has lowered that floor.
-   */
-  async votesForPeer(key: ObjectKey, dots: readonly Dot[], ballot = 0): Promise<PeerCheckVotes> {
-    const { votes, floor } = await this.votes(key, dots, ballot)
-    const isDamaged = this.#options.standings.standingOf(this.#partitionOf(key)) === 'damaged'
-    return { votes: votes.map((vote) => (vote === 'has' && isDamaged ? 'damaged' : vote)), floor }
-  }
-
-  #votesNow(key: ObjectKey, dots: readonly Dot[], ballot: number): PeerCheckVotes {
-    const { store, watermarks, standings } = this.#options
-    const partition = this.#partitionOf(key)
-    const floor = watermarks.floor(partition)
-    if (!standings.may('witness', partition)) return { floor, votes: dots.map(() => 'unfilled') }
-    const isUnsound = ballot > 0 && this.#options.ballots.rowOf(partition).disk === 'unsound'
-    if (isUnsound) return { floor, votes: dots.map(() => 'unfilled') }
-    // A dropped row is missing without having been deleted.
-    if (this.#options.generations.isDropped(key.bucket))
-      return { floor, votes: dots.map(() => 'unknown') }
-    const watermark = watermarks.vector(partition)
-    try {
-      const held = store.read(key)?.versions ?? []
-      const behind = !standings.may('serve', partition)
-      const mode = modeOf(key)
-      const isOld = this.#isBelowLowBound(key, ballot)
-      const votes = dots.map((dot) => voteOn(dot, held, watermark, behind, mode, isOld))
-      // The unproven version of a consistent key may be the tombstone that the asking replica has collected.
-      return {
-        floor,
-        votes: votes.map((one) => (ballot > 0 && one === 'unsure' ? 'unknown' : one))
-      }
-    } catch (thrown) {
-      if (!(thrown instanceof DamagedRowError)) throw thrown
-      return { floor, votes: dots.map(() => 'unknown') }
-    }
   }
 
   /** Moves versions that a peer found to be resurrected from the row to the quarantine. */
@@ -210,43 +145,50 @@ export class Ingest {
     return store.withRows(key, { row: true, values: (row) => row.versions.filter(isNamed) }, move)
   }
 
+  /**
+   * Runs a peer check on the suspects, and merges the object by its conclusions. The check is repeated if the
+   * watermark or the row has changed meanwhile.
+   */
   async #askPeers(
     key: ObjectKey,
     incoming: Incoming,
-    sender: string | null,
-    doubtful: Versions,
-    askedAt: WatermarkVector,
+    firstSuspects: Versions,
+    firstWatermark: WatermarkVector,
     isWanted = () => true
   ): Promise<ReceiveOutcome> {
     const { peerCheck, store } = this.#options
     const ballot = ballotOf(key, incoming.versions)
-    const mayBeCollected = ballot > 0 && this.#mayBeCollected(key, doubtful)
-    let suspects = doubtful
-    let watermark = askedAt
+    const mayBeCollected = ballot > 0 && this.#mayBeCollected(key, firstSuspects)
+    let suspects = firstSuspects
+    let watermark = firstWatermark
     let isUnsure = false
     for (let round = 0; round < peerChecksMax && !peerCheck.isBusy; round++) {
+      assert(suspects.length > 0, 'a peer check has a suspect')
       this.counters.peerChecks++
       const dots = suspects.map(({ dot }) => dot)
       const inDoubt = this.#isInDoubt(key)
-      const decide =
-        ballot > 0
-          ? concludeAccepted(inDoubt, mayBeCollected)
-          : inDoubt
-            ? concludeInDoubt
-            : conclude
+      const decide = tallyFor(ballot, inDoubt, mayBeCollected)
       const own = isUnsure ? dots.map(() => 'unsure' as const) : null
-      const answers = await peerCheck.ask(key, dots, sender, watermark, own, decide, ballot)
-      const isAgainst = [...answers.values()].some((conclusion) => conclusion !== 'take')
+      const answers = await peerCheck.ask(
+        key,
+        dots,
+        incoming.sender,
+        watermark,
+        own,
+        decide,
+        ballot
+      )
+      const isAgainst = answers.values().some((conclusion) => conclusion !== 'take')
       if (isAgainst && !inDoubt && !isUnsure) {
         // If this node silently lost the row, it must take the version, which may be the last copy.
-        const isSure = await this.#checkRows(key)
-        if (isSure === null) return this.#refuse(undecided)
-        isUnsure = !isSure
+        const leaf = await this.witness.checkLeaf(key)
+        if (leaf === 'unreadable') return this.#refuse('undecided')
+        isUnsure = leaf === 'unconfirmed'
         if (isUnsure) continue
       }
       const merged = await store.withRows(key, rowOnly, () => {
-        if (!isWanted()) return 'the anti-entropy session has ended'
-        if (!this.#options.standings.may('store', key)) return notReplica
+        if (!isWanted()) return 'sessionEnded'
+        if (!this.#options.standings.may('store', key)) return 'notReplica'
         const isCurrent = watermark === this.#watermarkOf(key) && inDoubt === this.#isInDoubt(key)
         watermark = this.#watermarkOf(key)
         // If the watermark has risen, a version that a voter held may have been deleted since.
@@ -262,10 +204,11 @@ export class Ingest {
         if (result.quarantined.length === 0) return taken
         return { kind: 'quarantined', dots: result.quarantined.map(({ dot }) => dot) }
       }
-      if (result.kind === 'refuse') return this.#refuse(result.isFull ? full : undecided)
+      if (result.kind === 'refuse')
+        return this.#refuse(result.isFull ? 'quarantineFull' : 'undecided')
       suspects = result.suspects
     }
-    return this.#refuse(undecided)
+    return this.#refuse('undecided')
   }
 
   /** Whether a live value arrives for a key without a row. The row must be loaded. */
@@ -275,18 +218,9 @@ export class Ingest {
     return !hasRow && arriving.some((version) => isLive(version, clock.now()))
   }
 
-  /** Verifies the rows of the key's leaf. Resolves with null if they are unreadable. */
-  async #checkRows(key: ObjectKey): Promise<boolean | null> {
-    try {
-      return await this.#options.checkRows(key)
-    } catch {
-      return null
-    }
-  }
-
-  #refuse(reason: string): ReceiveOutcome {
+  #refuse(why: keyof typeof refusals): ReceiveOutcome {
     this.counters.refused++
-    return { kind: 'refused', reason }
+    return { kind: 'refused', reason: refusals[why] }
   }
 
   /** Decides and merges in one mutation, so that the row cannot change in between. */
@@ -300,7 +234,7 @@ export class Ingest {
     const mode = modeOf(key)
     const nowMs = agreedMs()
     const ballot = ballotOf(key, arriving.versions)
-    const isBelowLowBound = this.#isBelowLowBound(key, ballot)
+    const isBelowLowBound = this.witness.isBelowLowBound(key, ballot)
     const rules = {
       mode,
       watermark,
@@ -327,7 +261,6 @@ export class Ingest {
       const localActor = current?.localActor ?? null
       return { next: { versions, localActor, objectBytes }, result: judged }
     }
-    if (conclusions.size === 0) return store.mutate(key, change)
     return store.mutate(key, change, ({ result }) =>
       result.kind === 'take'
         ? this.#quarantineRows(key, result.quarantined, arriving.sender ?? '')
@@ -346,7 +279,13 @@ export class Ingest {
     if (versions.length === 0) return []
     const { clock, log, quarantine } = this.#options
     const sinceMs = clock.now()
-    const entries = versions.map((version) => ({ key, version, reason, from, sinceMs }))
+    const entries = versions.map((version) => ({
+      key,
+      version,
+      reason: quarantineReason,
+      from,
+      sinceMs
+    }))
     const changes = quarantine.add(entries)
     if (changes.length === 0) return changes
     this.counters.resurrections += changes.length
@@ -361,11 +300,6 @@ export class Ingest {
   #watermarkOf(key: ObjectKey): WatermarkVector {
     const partition = this.#partitionOf(key)
     return this.#options.watermarks.doubt(partition) ?? this.#options.watermarks.vector(partition)
-  }
-
-  /** Rule 9 of consistent buckets. `ballot` is 0 for any other key. */
-  #isBelowLowBound(key: ObjectKey, ballot: number): boolean {
-    return ballot > 0 && ballot < this.#options.ballots.rowOf(this.#partitionOf(key)).lowBound
   }
 
   #isInDoubt(key: ObjectKey): boolean {
@@ -401,9 +335,8 @@ function bytesOf(versions: Versions, { versions: arriving, bytes }: Incoming): B
   return isSame ? asBuffer(bytes) : null
 }
 
+/** `isFull`: the object is refused because the quarantine has no room. */
 type Judged = IngestDecision & { readonly isFull?: boolean }
 
 /** An object of an earlier generation counts as taken, so that its sender does not offer it again. */
 const discarded: Judged = { kind: 'take', versions: [], quarantined: [] }
-
-const isTaken = (): ReceiveOutcome => taken

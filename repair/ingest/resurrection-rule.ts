@@ -59,8 +59,6 @@ export type IngestDecision =
   | { readonly kind: 'take'; readonly versions: Versions; readonly quarantined: Versions }
   | { readonly kind: 'askPeers' | 'refuse'; readonly suspects: Versions }
 
-const nothing: Versions = []
-
 /**
  * Decides whether incoming versions may be merged into a row.
  *
@@ -77,7 +75,7 @@ export function decideIngest(
   const { watermark, isBelowLowBound = false } = rules
   const wasHere = ({ dot }: Version) => isBelowLowBound || isAtOrBelow(watermark, dot)
   if (!arriving.some(wasHere)) {
-    return { kind: 'take', versions: arriving, quarantined: nothing }
+    return { kind: 'take', versions: arriving, quarantined: [] }
   }
   const versions: Version[] = []
   const quarantined: Version[] = []
@@ -139,6 +137,16 @@ export function voteOn(
     (version) => hasReplaced(version) && !isAtOrBelow(watermark, version.dot)
   )
   return isReplaced ? 'unsure' : 'lacks'
+}
+
+/** Chooses the tally of an ingest's peer check. `ballot` is 0 unless the key is consistent. */
+export function tallyFor(
+  ballot: number,
+  inDoubt: boolean,
+  mayBeCollected: boolean
+): typeof conclude {
+  if (ballot > 0) return concludeAccepted(inDoubt, mayBeCollected)
+  return inDoubt ? concludeInDoubt : conclude
 }
 
 /**

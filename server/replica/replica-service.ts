@@ -125,7 +125,7 @@ export class ReplicaService {
   async vote(request: PeerCheckRequest): Promise<Response> {
     const { ingest } = this.#parts
     const key = keyOf(request.bucket, request.key)
-    const { votes, floor } = await ingest.votesForPeer(
+    const { votes, floor } = await ingest.witness.votesForPeer(
       key,
       decodeDots(request.dots),
       request.ballot

@@ -367,7 +367,9 @@ function peerCheckOf(id: string, life: ProvingLife, { reports }: Watermarks): Pe
     reports,
     request: async (peer, { dots }) => {
       if (!life.nodeOf(peer).up) return null
-      const { votes, floor } = await life.nodeOf(peer).ingest.votes(keyIn(life), decodeDots(dots))
+      const { votes, floor } = await life
+        .nodeOf(peer)
+        .ingest.witness.votes(keyIn(life), decodeDots(dots))
       const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote))
       return { votes: codes, watermark: encodeWatermark(floor) }
     }

@@ -104,7 +104,7 @@ export class ResurrectionCheck {
   ): Promise<Conclusions> {
     const { selfId, partitionOf, peerCheck, ingest, replicasOf, watermarks } = this.#context
     const votesHere = sender !== selfId && replicasOf(key).includes(selfId)
-    const own = votesHere ? (await ingest.votes(key, dots)).votes : null
+    const own = votesHere ? (await ingest.witness.votes(key, dots)).votes : null
     const watermark = required ?? watermarks.vector(partitionOf(key))
     return peerCheck.ask(key, dots, sender, watermark, own, decide)
   }

@@ -312,7 +312,7 @@ export const storageMutants: readonly Mutant[] = [
     edits: [
       {
         file: ingest,
-        find: "if (result.kind === 'take') return durable.then(isTaken)",
+        find: "if (result.kind === 'take') return durable.then(() => taken)",
         replace: "if (result.kind === 'take') return durable ? Promise.resolve(taken) : durable"
       }
     ]
