@@ -1,33 +1,17 @@
-import { noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { type Tracer, traceDisk } from '../../core/trace.ts'
-import { compareLeaves } from '../../repair/membership/handover.ts'
+import type { Tracer } from '../../core/trace.ts'
 import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import type { Fence } from '../cluster/buckets/transition.ts'
-import { Acceptor } from '../paxos/acceptor.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
-import type { Body, NodeCondition, Pong, Request, Response } from '../peers/codec/frames.ts'
+import type { NodeCondition, Pong, Request, Response } from '../peers/codec/frames.ts'
 import { type RequestKind, requestTable } from '../peers/codec/request-table.ts'
-import { answerGossip } from '../peers/metadata-gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peer-mesh.ts'
-import { passOn } from '../peers/regions/act-as-relay.ts'
-import { outOfMemory } from '../process/request-memory.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
-import { keyOf } from '../replica/object-key.ts'
-import { ReplicaService } from '../replica/replica-service.ts'
-import { answerAction } from './member-actions.ts'
 import type { Node } from './node.ts'
+import { callHandler, type PeerHandlers, peerHandlersOf, removedError } from './peer-handlers.ts'
 
 type Respond = (response: Response) => void
-
-/** Answers one kind of peer request. If it throws or rejects, the sender gets a failure. */
-type Handler<Kind extends RequestKind> = (
-  request: Body<Kind>,
-  origin: RequestOrigin
-) => Response | Promise<Response>
-
-type Handlers = { readonly [Kind in RequestKind]: Handler<Kind> }
 
 const servedWhileEmpty = new Set<RequestKind>(['ping', 'gossip', 'init', 'askStatus', 'askLoad'])
 /** The requests that read or write keys for a client. */
@@ -46,141 +30,19 @@ const keyRequests = new Set<RequestKind>([
 const confirmations = new Set<RequestKind>(['replicate', 'storeHint', 'accept'])
 const learnTimeoutMs = 2000
 
-/** Maps each request of the request table to the part of the node that answers it. */
-function handlersOf(node: Node, service: PeerService): Handlers {
-  const replica = new ReplicaService({
-    handoff: node.handoff,
-    cluster: node.cluster,
-    store: node.store,
-    writesRefused: node.writesRefused,
-    local: node.replica.local,
-    ingest: node.replica.ingest,
-    standings: node.replica.standings
-  })
-  return {
-    ...consistentHandlersOf(node),
-    ...operatorHandlersOf(node),
-    ping(request, { nodeId }) {
-      node.peers.receivePing(nodeId, request)
-      return {
-        kind: 'pong',
-        tableDigest: node.cluster.table.digest,
-        clockMs: node.clock.monotonic(),
-        ...node.clock.report,
-        ...service.condition()
-      }
-    },
-    gossip: (request, { nodeId }) => answerGossip(node.cluster, request, nodeId),
-    askSchedule: () => ({ kind: 'scheduleState', ...node.backup.schedule.state }),
-    async reserve(request, { linkMemory }) {
-      if (await linkMemory.grant(request)) return { kind: 'acknowledged', quarantined: noBytes }
-      throw outOfMemory(request.bytes)
-    },
-    read(request, origin) {
-      node.foreground.served()
-      return replica.read(request, origin)
-    },
-    replicate(request, { nodeId, trace }) {
-      node.foreground.served()
-      return afterBacklog(node, request, () =>
-        traceDisk(trace, replica.replicate(request, request.sender || nodeId))
-      )
-    },
-    relay: (request, origin) => passOn(node, request, origin, service.handle),
-    coordinate(request, { memory, trace }) {
-      if (node.isReady) return node.requests.writes.answerForwarded(request, memory, trace)
-      throw new AnnealError('not_ready', 'this node is starting or stopping')
-    },
-    storeHint: (request) => afterBacklog(node, request, () => replica.storeHint(request)),
-    inspect: ({ bucket, key }) => node.replica.local.inspect(keyOf(bucket, key)),
-    listKeys: (request, { nodeId }) => node.requests.listings.answer(request, nodeId),
-    redisState: (request) => node.requests.redisState.answer(request),
-    countBuckets: (request, { nodeId }) => node.requests.countBuckets(request, nodeId),
-    ...watchHandlersOf(node),
-    antiEntropy: (request, origin) =>
-      new Promise((respond) => node.repair.service.incoming.handle(request, origin, respond)),
-    peerCheck: (request) => replica.vote(request),
-    report: (request, { nodeId }) => node.repair.reports.answer(request, nodeId),
-    init: (request, { nodeId }) => node.founding.answer(request, nodeId),
-    askProgress: ({ wantsSizes }) => node.repair.membership.progress(wantsSizes),
-    async compareLeaves({ partition, digests }) {
-      if (!node.isReplica(partition)) throw new DecodeError('not a replica of the partition')
-      return { kind: 'leavesCompared', equal: await compareLeaves(node, partition, digests) }
-    },
-    sumLeaves: (request, { nodeId }) => node.backup.leaves.answer(request, nodeId),
-    readLeaves: (request, { nodeId }) => node.backup.leaves.answer(request, nodeId),
-    listHints: (request, { nodeId }) => node.backup.leaves.answer(request, nodeId)
-  }
-}
-
-function watchHandlersOf({ watches: { subscriptions } }: Node) {
-  return {
-    subscribe: (request, { nodeId }) => subscriptions.notifier.answer(request, nodeId),
-    checkBookmark: (bookmark) => ({
-      kind: 'bookmarkChecked',
-      isKnown: subscriptions.bookmarks.knows(bookmark)
-    }),
-    notify(request) {
-      subscriptions.receive(request)
-      return { kind: 'acknowledged', quarantined: noBytes }
-    }
-  } satisfies Partial<Handlers>
-}
-
-function operatorHandlersOf(node: Node) {
-  return {
-    acceptLoss({ partitions, absent }, { nodeId }) {
-      if (node.cluster.isRemoved(nodeId)) throw removedError(nodeId)
-      node.cluster.standing.trust()
-      node.repair.ballots.catchUps.acceptLoss(partitions, absent)
-      return { kind: 'acknowledged', quarantined: noBytes }
-    },
-    askStatus: (request) => node.overview.answer(request),
-    askLoad: (request) => node.overview.answer(request),
-    act(request, { nodeId }) {
-      if (node.cluster.isRemoved(nodeId)) throw removedError(nodeId)
-      return answerAction(node, request)
-    }
-  } satisfies Partial<Handlers>
-}
-
-function consistentHandlersOf(node: Node) {
-  const { ring, store, writesRefused, foreground } = node
-  const { local, ballots } = node.replica
-  const { commands } = node.requests
-  const acceptor = new Acceptor({ ring, store, local, ballots, writesRefused })
-  return {
-    propose: (request, { nodeId, trace }) => commands.answerForwarded(request, nodeId, trace),
-    async resign({ partition }, { nodeId }) {
-      await commands.resign(partition, nodeId)
-      return acceptor.voteOf(partition, 'abstains')
-    },
-    prepare: (request, { nodeId }) => acceptor.prepare(request, nodeId),
-    readAccepted(request, { nodeId }) {
-      foreground.served()
-      return acceptor.read(request, nodeId)
-    },
-    accept(request, { nodeId, trace }) {
-      foreground.served()
-      return afterBacklog(node, request, () => traceDisk(trace, acceptor.accept(request, nodeId)))
-    },
-    askBallots: async (request) => ({
-      kind: 'ballots',
-      ...(await node.repair.ballots.exchange.answer(request))
-    })
-  } satisfies Partial<Handlers>
-}
-
-/** Answers the requests of peers by passing each to the responsible part of the node. */
+/**
+ * Answers the requests of peers. It checks the ring epoch and the bucket's generation, passes the request to its handler,
+ * and turns an error into a failure.
+ */
 export class PeerService implements PeerHandler {
   readonly #node: Node
-  readonly #handlers: Handlers
+  readonly #handlers: PeerHandlers
   readonly #tracer: Tracer | null
 
   constructor(node: Node, tracer: Tracer | null = null) {
     this.#node = node
     this.#tracer = tracer
-    this.#handlers = handlersOf(node, this)
+    this.#handlers = peerHandlersOf(node, this)
   }
 
   readonly onUp = (id: string): void => {
@@ -322,32 +184,4 @@ export class PeerService implements PeerHandler {
     if (code === 'internal') log.error(fields, 'a peer request failed')
     return { kind: 'failure', code, message, details: encodeDetails(error.details) }
   }
-}
-
-/** Stores a large object once the disk has caught up. Its reservation bounds the requests that wait here. */
-function afterBacklog(
-  node: Node,
-  request: { readonly object: Uint8Array },
-  store: () => Promise<Response>
-): Promise<Response> {
-  if (!node.store.mustWait(request.object.length)) return store()
-  const { epoch } = node.cluster.ring
-  return node.store.written().then(() => {
-    if (node.cluster.ring.epoch === epoch) return afterBacklog(node, request, store)
-    throw new AnnealError('not_ready', 'the members changed before the object was stored; retry')
-  })
-}
-
-/** Calls the handler of a request. The type parameter lets the compiler match the two. */
-function callHandler<Kind extends RequestKind>(
-  handlers: Handlers,
-  kind: Kind,
-  request: Body<Kind>,
-  origin: RequestOrigin
-) {
-  return handlers[kind](request, origin)
-}
-
-function removedError(id: string): AnnealError {
-  return new AnnealError('not_ready', `node ${id} was removed from the cluster`)
 }

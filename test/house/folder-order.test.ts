@@ -37,7 +37,8 @@ const order = [
 
 /** These folders get time, randomness and I/O through `core/ports.ts`, so that the simulator can run them. */
 const pureFolders = /^(core|proto|ring|repair|storage(?!\/leveldb)|server\/peers\/codec)\//
-const purePackages = /^(@bufbuild\/protobuf|@noble\/hashes|hash-wasm|lru-cache|typebox|node:zlib)(\/|$)/
+const purePackages =
+  /^(@bufbuild\/protobuf|@noble\/hashes|hash-wasm|lru-cache|typebox|node:zlib)(\/|$)/
 
 const folderOf = (path: string) => order.findLast((folder) => path.startsWith(`${folder}/`))
 
