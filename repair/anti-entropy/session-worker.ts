@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
@@ -27,8 +28,9 @@ const batchSize = 8
 /** An estimate of the processor time for listing the differing leaves of one partition. */
 const listingMs = 2
 /**
- * The partitions that urgent repair lists at once. On a busy node each listing earns the longest sleep, however little it reads.
- * A restarted replica differs in all partitions, and one at a time it would not vote for half a minute.
+ * The partitions that urgent repair lists at once. On a busy node, the longest sleep follows each listing,
+ * however little it reads. A restarted replica differs in all partitions. If it listed them one at a time, it would not
+ * vote for half a minute.
  */
 const urgentListings = 16
 
@@ -40,9 +42,9 @@ export class SessionWorker {
   readonly #ports: SessionPorts
   readonly #peer: string
   readonly #timers = new Set<TimerHandle>()
-  readonly #ingesting = new Gate()
-  readonly #listing = new Gate()
-  readonly #slicing = new Gate()
+  readonly #ingesting = new Mutex()
+  readonly #listing = new Mutex()
+  readonly #slicing = new Mutex()
   #busySinceMs = 0
   #stopped = false
 
@@ -229,7 +231,7 @@ export function* batches<T>(items: Iterable<T>, size: number): Generator<T[]> {
 }
 
 /** A first-in, first-out lock for async work. */
-class Gate {
+class Mutex {
   #taken = false
   readonly #waiting: (() => void)[] = []
 
@@ -259,6 +261,7 @@ class Gate {
   }
 
   #leave(): void {
+    assert(this.#taken, 'only a held lock is released')
     const next = this.#waiting.shift()
     if (next === undefined) this.#taken = false
     else next()

@@ -49,6 +49,7 @@ export class SendWindow {
     return this.inFlight < this.size && this.bytesInFlight < bytesInFlightMax
   }
 
+  /** Whether only one hint was sent since the window was last empty. */
   get wasAlone(): boolean {
     return this.#burst === 1
   }

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { RunningSession } from '../anti-entropy/initiator/initiator.ts'
@@ -85,10 +86,11 @@ export class OutgoingSessions {
     return ![...this.#byPeer.values()].some(({ unfinished }) => unfinished.has(partition))
   }
 
-  /** Runs a session and records each partition in the ledger as it finishes. Never rejects. */
+  /** Runs a session and records each partition in the ledger as it finishes. A failure is an outcome. */
   async run(request: SessionRequest, run: string | null): Promise<SessionOutcome> {
     const { peer } = request
     const { clock } = this.#options
+    assert(!this.#byPeer.has(peer), 'a node initiates one session at a time with each peer')
     const entry: Entry = {
       peer,
       run,

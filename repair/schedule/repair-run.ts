@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { backoffMs } from '../../core/backoff.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
 import {
@@ -223,6 +224,7 @@ export class PeerWork {
 
   /** Returns the request for a session over these of the remaining partitions. */
   start(partitions: readonly number[]) {
+    assert(this.session === null, 'a run has one session at a time with each peer')
     const { dryRun } = this.#options
     const session = { partitions: partitions.length, counters: noCounters, progress: noProgress }
     this.session = session

@@ -1,6 +1,7 @@
+import { assert } from '../../core/assert.ts'
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 
-/** The events that the entries of one partition in one span wait for. Any of them is worth another visit. */
+/** The events that the entries of one partition in one span wait for. Any of these events causes another visit. */
 export class CollectionWait {
   /** The entries that a visit has left in place. */
   count = 0
@@ -120,7 +121,7 @@ export class DueBacklog {
     const lengths = spans.slice(1).map(({ lastMs }, i) => lastMs - (spans[i]?.firstMs ?? 0))
     const at = lengths.indexOf(Math.min(...lengths))
     const [kept, [joined]] = [spans[at], spans.splice(at + 1, 1)]
-    if (kept === undefined || joined === undefined) return
+    assert(kept !== undefined && joined !== undefined, 'a full backlog has two neighbouring spans')
     kept.lastMs = joined.lastMs
     for (const [partition, wait] of joined.waits) {
       const own = kept.waits.get(partition)

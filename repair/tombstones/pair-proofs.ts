@@ -14,7 +14,7 @@ export function makePair(one: string, other: string): ReplicaPair {
   return one < other ? { a: one, b: other } : { a: other, b: one }
 }
 
-export function includes({ a, b }: ReplicaPair, member: string): boolean {
+export function pairIncludes({ a, b }: ReplicaPair, member: string): boolean {
   return a === member || b === member
 }
 

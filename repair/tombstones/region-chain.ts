@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import {
   joinWatermarks,
   meetWatermarks,
@@ -9,7 +10,7 @@ type ByName = ReadonlyMap<string, WatermarkVector>
 
 /** What one replica tells another about a partition. Both maps are by region. */
 export interface RegionStatement {
-  /** The sender has every write up to this vector that lay in the region. */
+  /** The sender has every write up to this vector that was stored in the region. */
   readonly gathered: ByName
   /** Every replica of the region has every write up to this vector. */
   readonly complete: ByName
@@ -19,7 +20,7 @@ interface RegionChainOptions {
   readonly selfId: string
   readonly replicasOf: (partition: number) => readonly string[]
   readonly regionOf: (id: string) => string
-  /** What this node has proven with each of these peers. With none, all that is reported. */
+  /** The counters that this node has proven with each of these peers. Without peers, they are the reported counters. */
   readonly provenWith: (peers: readonly string[], partition: number) => WatermarkVector
 }
 
@@ -48,7 +49,7 @@ export class RegionChain {
     return regions > 1 && regions < replicas.length
   }
 
-  /** All that this node can state. */
+  /** Returns this node's statement about all regions. */
   statement(partition: number): RegionStatement {
     const statement = this.#statements.get(partition) ?? this.#derive(partition)
     this.#statements.set(partition, statement)
@@ -61,7 +62,7 @@ export class RegionChain {
     else this.#statements.delete(partition)
   }
 
-  /** Takes over the statement that a peer made before a session, as far as the session has `proven`. */
+  /** Adopts the statement that a peer made before a session, as far as the session has `proven`. */
   adopt(
     partition: number,
     peer: string,
@@ -118,11 +119,15 @@ export class RegionChain {
 
 /** The minimum over all regions. */
 export function leastOf(vectors: ByName): WatermarkVector {
+  assert(vectors.size > 0, 'a partition has a replica in some region')
   return vectors.values().reduce(meetWatermarks)
 }
 
-/** The part of a statement that concerns one region. Only that crosses to another. */
-export function about(region: string, { gathered, complete }: RegionStatement): RegionStatement {
+/** Returns the part of a statement that concerns one region. Only this part is sent to other regions. */
+export function statementAbout(
+  region: string,
+  { gathered, complete }: RegionStatement
+): RegionStatement {
   const pick = (vectors: ByName) => new Map([...vectors].filter(([name]) => name === region))
   return { gathered: pick(gathered), complete: pick(complete) }
 }

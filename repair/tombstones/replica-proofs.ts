@@ -1,7 +1,7 @@
 import { mark } from '../../core/coverage-marks.ts'
 import type { ListChange } from '../../storage/rows/watermark-store.ts'
 import type { KnownReports } from './known-reports.ts'
-import { includes, makePair, PairProofs, type ReplicaPair } from './pair-proofs.ts'
+import { makePair, PairProofs, pairIncludes, type ReplicaPair } from './pair-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
 import {
   joinWatermarks,
@@ -51,7 +51,7 @@ export class ReplicaProofs {
   }
 
   ownPairs(partition: number): ReplicaPair[] {
-    return this.pairs(partition).filter((pair) => includes(pair, this.#options.selfId))
+    return this.pairs(partition).filter((pair) => pairIncludes(pair, this.#options.selfId))
   }
 
   /** The minimum that the pairs have proven, counting the proofs in `others` too. */

@@ -35,7 +35,8 @@ export class Reporter {
 
   /**
    * The unsettled incarnations that this node reports on, each with its member: its own, those of
-   * removed members, and orphans. The table supplies own ones that a lost or old disk forgot.
+   * removed members, and orphans. The table supplies the node's own incarnations that a lost or old disk
+   * has forgotten.
    */
   unsettled(): Map<Incarnation, string> {
     const { selfId, dotGenerator, members, remoteHints } = this.#options

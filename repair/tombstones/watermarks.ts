@@ -5,10 +5,10 @@ import { isLive, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { IncarnationArchives } from './incarnation-archives.ts'
 import { KnownReports } from './known-reports.ts'
-import { includes, makePair, type PairProof } from './pair-proofs.ts'
+import { makePair, type PairProof, pairIncludes } from './pair-proofs.ts'
 import { PartitionVectors } from './partition-vectors.ts'
 import { PeerWatermarks } from './peer-watermarks.ts'
-import { about, leastOf, RegionChain, type RegionStatement } from './region-chain.ts'
+import { leastOf, RegionChain, type RegionStatement, statementAbout } from './region-chain.ts'
 import { ReplicaProofs } from './replica-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
 import { SessionEvidence } from './session-evidence.ts'
@@ -203,7 +203,7 @@ export class Watermarks {
   /** Records a relayed proof. For its own pairs, a node trusts only its disk. */
   hearProof(proof: PairProof): void {
     const isReadable = this.reports.missingArchives(proof.table).length === 0
-    if (isReadable && !includes(proof.pair, this.#options.selfId)) this.#note(proof)
+    if (isReadable && !pairIncludes(proof.pair, this.#options.selfId)) this.#note(proof)
   }
 
   /** The proofs to relay to a peer. It has the proofs of its own pairs. */
@@ -212,7 +212,7 @@ export class Watermarks {
     return this.#proofs
       .pairs(partition)
       .map((pair) => ({ pair, table: this.#proofs.recorded.tableOf(pair, partition) }))
-      .filter(({ pair, table }) => table !== emptyTable && !includes(pair, peer))
+      .filter(({ pair, table }) => table !== emptyTable && !pairIncludes(pair, peer))
   }
 
   /** This node's link in the partition's chain of proofs, or null. Call it only if the node may vouch; see `Standing`. */
@@ -225,7 +225,7 @@ export class Watermarks {
     const floor = joinWatermarks(stated, leastOf(statement.gathered))
     if (floor !== stated) this.#vectors.set('stated', partition, floor)
     const region = regionOf(selfId)
-    return regionOf(peer) === region ? statement : about(region, statement)
+    return regionOf(peer) === region ? statement : statementAbout(region, statement)
   }
 
   /** Adopts the statement that a peer made before a session, as far as the session proved `table`. */

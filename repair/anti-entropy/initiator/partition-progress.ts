@@ -1,3 +1,4 @@
+import { assert } from '../../../core/assert.ts'
 import {
   foundByDryRun,
   nothingShipped,
@@ -99,6 +100,10 @@ export class PartitionProgress {
   }
 
   startPass(keys: number, catchesUp: boolean): void {
+    assert(
+      this.phase === 'waiting' || this.phase === 'again',
+      'a pass opens only a partition that is due'
+    )
     this.phase = 'comparing'
     this.needsRecheck = false
     this.hasOnlyNewWrites = catchesUp
@@ -108,6 +113,7 @@ export class PartitionProgress {
   }
 
   endPass(dryRun: boolean): void {
+    assert(this.phase === 'comparing', 'a pass ends only for an open partition')
     this.hasHadWholePass ||= this.#missing === ''
     if (this.obstacle !== '') this.end('differs', this.obstacle)
     else if (dryRun && this.#shipped.differences > 0) this.end('differs', foundByDryRun)

@@ -1,3 +1,4 @@
+import { assert } from '../../../core/assert.ts'
 import { noBytes } from '../../../core/bytes.ts'
 import { sum } from '../../../core/sum.ts'
 import { decodeRanges, encodeDotLists, encodeRanges } from '../column-codec.ts'
@@ -90,6 +91,13 @@ async function closePartitions(context: SessionContext): Promise<void> {
   const { peer, table, catchesUp: isOneWay = false } = context.spec
   const candidates = context.inPhase('equal').map(({ partition }) => partition)
   if (candidates.length === 0 && context.quarantined.length === 0) return
+  for (const partition of candidates) {
+    assert(!context.spec.dryRun, 'a dry run proves nothing')
+    assert(
+      context.progressOf(partition).obstacle === '',
+      'a partition with an obstacle is not proven'
+    )
+  }
   const unsettled = new Set(replica.unsettled(candidates))
   const proof = { peer, partitions: candidates, table, isOneWay }
   const equal = await worker.run(() =>

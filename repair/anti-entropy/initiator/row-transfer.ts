@@ -1,3 +1,4 @@
+import { assert } from '../../../core/assert.ts'
 import { equalBytes } from '../../../core/bytes.ts'
 import type { Rows, TransferResponse } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import {
@@ -24,6 +25,7 @@ const partitionOf = ({ leaf }: RowTransfer) => partitionOfLeaf(leaf)
 
 /** Ships the versions that the peer lacks and fetches the versions that this node lacks, in the same round trips. */
 export async function transferRows(context: SessionContext, transfers: readonly RowTransfer[]) {
+  assert(!context.spec.dryRun, 'a dry run transfers no rows')
   const { counters } = context
   const ships = transfers.filter(({ ship }) => ship !== null)
   const fetches = transfers.filter(({ fetch }) => fetch.length > 0)
@@ -93,10 +95,8 @@ async function transferBatch(
     if (!received.has(prefixOf(fetch.keyDigest)))
       progress.miss('the peer did not send rows that it listed')
   }
-  for (const [i, tree] of (wantsRoots
-    ? await context.worker.snapshots(partitions)
-    : []
-  ).entries()) {
+  const trees = wantsRoots ? await context.worker.snapshots(partitions) : []
+  for (const [i, tree] of trees.entries()) {
     const root = roots[i]
     if (tree && root && equalBytes(tree.root, root)) {
       context.progressOf(tree.partition).needsRecheck = false
