@@ -10,7 +10,7 @@ const timeoutMs = 20_000
 const quarantinedMax = 100
 
 /**
- * What an operator can have any member do through another one. No action takes a backup target or a secret, so a peer
+ * The actions that an operator can request of any member through another member. No action takes a backup target or a secret, so a peer
  * cannot make this node write to a place that its settings do not name.
  */
 const actions = {

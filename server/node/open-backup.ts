@@ -92,7 +92,7 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
     plan: target === null ? null : { intervalMs, at },
     canRun: () => node.isReady && node.clock.isAgreed,
     async run() {
-      // One incomplete backup in each interval saves what can be read. The retries wait for a complete one.
+      // The first attempt of an interval may save an incomplete backup of the readable keys. A retry must be complete.
       const hasSaved = jobs.all.some(
         (job) =>
           job.action === 'create' &&

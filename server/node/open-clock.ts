@@ -7,7 +7,7 @@ import type { NodePorts } from './node-ports.ts'
 /** Holds the id of the machine's boot, and the cluster's time at that boot. */
 const bootRow = 'boot-time'
 
-/** Connects the cluster's clock to the members and their heartbeats. The time outlasts a restart, but not a reboot. */
+/** Connects the cluster's clock to the members and their heartbeats. The saved time survives a restart, but not a reboot. */
 export function openClock(
   { clock: system, boot, config }: NodePorts,
   store: Store,

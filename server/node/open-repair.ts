@@ -55,7 +55,6 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     membership,
     requestFailures,
     trees: treesSourceOf(core.trees, core.keeper, core.isReplica),
-    hints: { backlog: () => handoff.store.backlog(), flush: () => handoff.delivery.flush() },
     start(): void {
       reports.start()
       handoff.delivery.start()

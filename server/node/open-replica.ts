@@ -8,14 +8,13 @@ import { StartupReadGate } from '../../repair/tombstones/startup-read-gate.ts'
 import { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { WatermarkAges } from '../../repair/tombstones/watermark-lag.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
-import { type Layout, layoutsSince } from '../../ring/layout.ts'
-import type { Ring } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { BallotStore } from '../../storage/rows/ballot-store.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
 import { Ballots } from '../paxos/ballots.ts'
 import { LocalReplica } from '../replica/local-replica.ts'
+import { enterLayout } from './enter-layout.ts'
 import type { NodeCore } from './open-core.ts'
 
 export type Replica = Awaited<ReturnType<typeof openReplica>>
@@ -170,35 +169,4 @@ function openNodeWatermarks(core: NodeCore, ages: WatermarkAges) {
       store.renewIncarnation('a peer reports writes that this node does not remember')
     }
   })
-}
-
-/** Makes this node a new replica of every partition that it gains, even of one that it held before. */
-function enterLayout(
-  core: NodeCore,
-  {
-    watermarks,
-    filled,
-    ballots
-  }: { watermarks: Watermarks; filled: FilledPartitions; ballots: Ballots },
-  next: Ring,
-  layouts: readonly Layout[]
-): void {
-  const { selfId, cluster, trees, store } = core
-  const { ring, metadata } = cluster
-  // A cancel does not wait for a new node. One that was down may learn of it only when it joins again.
-  const [base] = layoutsSince(layouts, 'complete')
-  const isKnown = layoutsSince(metadata.layouts, 'complete').some(({ id }) => id === base?.id)
-  const isKept = (partition: number) =>
-    next.holds(partition, selfId) &&
-    (isKnown ? ring.holds(partition, selfId) : ring.replicas(partition).includes(selfId))
-  watermarks.endEpoch(isKept)
-  for (let i = 0; i < ring.partitions; i++) if (!isKept(i)) ballots.markUnsound(i)
-  filled.enter(isKept, metadata.id !== null)
-  // A leftover row lacks the writes that this node has since coordinated as a fallback.
-  const regainsRows = Array.from({ length: ring.partitions }).some(
-    (_, i) => next.holds(i, selfId) && !ring.holds(i, selfId) && trees.keysIn(i) !== 0
-  )
-  // The members report the incarnations of a node that has left as ended.
-  const leaves = !next.memberIds.includes(selfId)
-  if ((regainsRows || leaves) && store.dotGenerator.counter > 0) store.dotGenerator.renew()
 }

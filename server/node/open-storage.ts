@@ -26,7 +26,7 @@ import { type MemoryBudget, memoryBudget } from '../config/memory-budget.ts'
 import { processCount } from '../config/processes.ts'
 import { DiskWatch } from '../process/disk-watch.ts'
 import { keyOf } from '../replica/object-key.ts'
-import { checkIdentity } from './fixed-settings.ts'
+import { checkFixedSettings } from './fixed-settings.ts'
 import type { NodeMetrics } from './metrics/node-metrics.ts'
 import type { NodePorts } from './node-ports.ts'
 
@@ -53,7 +53,7 @@ interface Observers {
   readonly marks: PriorityMarks
 }
 
-/** Opens the store and its hash trees. Throws `ConfigError` for another node's directory. */
+/** Opens the store and its Merkle trees. Throws `ConfigError` for another node's directory. */
 export async function openNodeStorage(ports: StoragePorts, observers: Observers) {
   const { config } = ports
   const { partitions } = config.cluster
@@ -130,7 +130,7 @@ async function loadOrClose(
   { marks }: Observers
 ) {
   try {
-    await checkIdentity(store, ports.config)
+    await checkFixedSettings(store, ports.config)
     await counts.load(store)
     return await openTreeKeeper(ports, store, trees, marks)
   } catch (thrown) {
@@ -139,7 +139,7 @@ async function loadOrClose(
   }
 }
 
-/** Has the key index or the counts checked, if the damaged row is one of theirs. */
+/** Requests a check of the key index or of the counts, if the damaged row belongs to them. */
 function doubtDerivedRows([kind]: Buffer, counts: BucketCounts, indexCheck: IndexCheck): void {
   if (kind === indexPrefix) indexCheck.noteDamagedEntry()
   else if (kind === countsRange.from[0]) counts.doubtAll()
@@ -150,7 +150,7 @@ function createThrottle({ database, clock, timers }: StoragePorts, budget: Memor
   return new WriteThrottle({ disk: database, memoryBytesMax, clock, timers })
 }
 
-/** Restores the hash trees. After a salvage, every partition is marked for repair first. */
+/** Restores the Merkle trees. After a salvage, every partition is marked for repair first. */
 async function openTreeKeeper(
   ports: StoragePorts,
   store: Store,

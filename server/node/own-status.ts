@@ -11,7 +11,7 @@ import { storageReport } from './storage-report.ts'
 /** The time that nodes need to find each other when they start together. */
 const startMs = 5000
 
-/** Reads what this node tells its peers about itself. */
+/** Collects the status that this node reports to its peers. */
 export class OwnStatus {
   readonly #node: Omit<Node, 'overview' | 'backup'>
   readonly #repairs: OwnRepairs
@@ -28,7 +28,7 @@ export class OwnStatus {
   }
 
   status(load: NodeLoad): NodeStatus {
-    const { repair, trees, disk, clock } = this.#node
+    const { repair, handoff, trees, disk, clock } = this.#node
     const { state, reason } = repair.governor.pace
     const partitions = Array.from({ length: trees.partitions }, (_, i) => i)
     // After a crash, the trees count too few rows until their leaves are recounted.
@@ -45,7 +45,7 @@ export class OwnStatus {
       entropy: repair.entropy.byRegion.filter(
         (each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0
       ),
-      hints: hintsReport(repair.hints).map((each) => ({
+      hints: hintsReport(handoff.store).map((each) => ({
         ...each,
         oldestSeconds: each.oldestSeconds ?? 0
       }))

@@ -27,7 +27,7 @@ export class Readiness {
     this.#founding = founding
   }
 
-  /** Whether all `checks` pass. It builds no messages, because every request asks. */
+  /** Whether all `checks` pass. It builds no messages, because it runs for every request. */
   get servesData(): boolean {
     const { cluster, failure } = this.#sources
     const { self } = cluster

@@ -130,7 +130,7 @@ function describeStatus(node: Node) {
       strangers: peers.foreignRefusals,
       shortage: node.shortage
     },
-    hints: summarizeHints(repair.hints),
+    hints: summarizeHints(node.handoff.store),
     repair: repairStatusReport(repair.service, repair.governor, clock.now())
   }
 }

@@ -18,11 +18,11 @@ const trees = {
 
 /** `/admin/hints` and `/admin/trees`. */
 export function registerHintAndTreeRoutes(app: App, node: Node): void {
-  app.get('/admin/hints', { schema: list }, () => hintsReport(node.repair.hints))
+  app.get('/admin/hints', { schema: list }, () => hintsReport(node.handoff.store))
 
   app.post('/admin/hints/flush', { schema: flush }, async () => {
-    await node.repair.hints.flush()
-    return hintsReport(node.repair.hints)
+    await node.handoff.delivery.flush()
+    return hintsReport(node.handoff.store)
   })
 
   app.get('/admin/trees', { schema: trees }, (request) =>

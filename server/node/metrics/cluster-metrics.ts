@@ -1,22 +1,14 @@
-import { findingKinds, healthStates, type Overview } from '../../status/schemas.ts'
+import { findingKinds, healthStates } from '../../status/schemas.ts'
 import type { Node } from '../node.ts'
 import type { MetricTable } from './node-metrics.ts'
-
-/** How long a description is reused, so that the metrics of one scrape share it. */
-const keepMs = 100
+import { perScrape } from './per-scrape.ts'
 
 /**
  * The metrics of the cluster's health, as far as this node knows it. A scrape asks no peer, so an alert must take the
  * worst value of all nodes.
  */
 export function clusterMetrics({ overview, clock }: Node): MetricTable {
-  let latest: { readonly atMs: number; readonly value: Overview } | null = null
-  const read = () => {
-    if (latest === null || clock.monotonic() - latest.atMs > keepMs) {
-      latest = { value: overview.describeAlone(), atMs: clock.monotonic() }
-    }
-    return latest.value
-  }
+  const read = perScrape(clock, () => overview.describeAlone())
   const problems = (kind: string) =>
     read().findings.filter((each) => each.kind === kind && each.severity === 'problem').length
   return {

@@ -2,9 +2,9 @@ import { hintsReport } from '../../../repair/hinted-handoff/hints-report.ts'
 import type { Node } from '../node.ts'
 import type { MetricTable } from './node-metrics.ts'
 
-export function hintMetrics({ repair, handoff: { store, delivery } }: Node): MetricTable {
+export function hintMetrics({ handoff: { store, delivery } }: Node): MetricTable {
   const backlog = (field: 'count' | 'bytes' | 'oldestSeconds') => () =>
-    hintsReport(repair.hints).map((hints) => [hints.target, hints[field] ?? 0] as const)
+    hintsReport(store).map((hints) => [hints.target, hints[field] ?? 0] as const)
   return {
     anneal_hints: ['Hints waiting on this node', backlog('count'), 'target'],
     anneal_hints_bytes: ['Size of the waiting hints', backlog('bytes'), 'target'],

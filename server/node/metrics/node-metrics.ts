@@ -39,8 +39,12 @@ export class NodeMetrics {
   )
   readonly #overloaded = this.#counter('anneal_http_overloaded_total', 'Requests shed under load')
   readonly #problems = this.#counter('anneal_http_problems_total', 'Error responses', 'code')
-  /** The response counts. They are a plain list, because a labelled counter would build a string for every request. */
-  readonly #responses: { operation: string; status: number; count: number }[] = []
+  readonly #responses = this.#counter(
+    'anneal_http_responses_total',
+    'HTTP responses',
+    'operation',
+    'status'
+  )
 
   #sharedHostOf: SharedHostOf = () => null
 
@@ -48,8 +52,6 @@ export class NodeMetrics {
     // A series must exist at 0 for `rate` to see its first increase.
     for (const code of errorCodes) this.#problems.inc({ code }, 0)
     for (const outcome of readRepairOutcomes) this.readRepairs.inc({ outcome }, 0)
-    const read = () => this.#responses.map((r): Sample => [[r.operation, `${r.status}`], r.count])
-    this.expose({ anneal_http_responses_total: ['HTTP responses', read, 'operation', 'status'] })
   }
 
   countProblem(code: ErrorCode): void {
@@ -58,9 +60,7 @@ export class NodeMetrics {
   }
 
   countResponse(operation: string, status: number): void {
-    const entry = this.#responses.find((r) => r.status === status && r.operation === operation)
-    if (entry !== undefined) entry.count++
-    else this.#responses.push({ operation, status, count: 1 })
+    this.#responses.inc({ operation, status: String(status) })
   }
 
   /**

@@ -1,6 +1,7 @@
 import type { Node } from '../node.ts'
-import { type WatermarkReport, watermarkReport } from '../watermark-report.ts'
+import { watermarkReport } from '../watermark-report.ts'
 import type { MetricTable } from './node-metrics.ts'
+import { perScrape } from './per-scrape.ts'
 
 export function tombstoneMetrics({
   cluster,
@@ -50,17 +51,8 @@ export function tombstoneMetrics({
   }
 }
 
-const scrapeMs = 100
-
 export function watermarkMetrics(node: Node): MetricTable {
-  let cached: { report: WatermarkReport; atMs: number } | null = null
-  // The report visits every partition, so the gauges of one scrape share it.
-  const report = () => {
-    if (cached === null || node.clock.monotonic() - cached.atMs > scrapeMs) {
-      cached = { report: watermarkReport(node), atMs: node.clock.monotonic() }
-    }
-    return cached.report
-  }
+  const report = perScrape(node.clock, () => watermarkReport(node))
   return {
     anneal_watermark_partitions_unproven: [
       'Partitions in which a pair of replicas has no proof',

@@ -437,7 +437,7 @@ describe('hinted handoff', () => {
     keepWaiting()
     await cluster.time.advance(5000)
     await back(at, [second])
-    const all = cluster.nodes.map(({ node }) => node?.repair.hints.flush())
+    const all = cluster.nodes.map(({ node }) => node?.handoff.delivery.flush())
     await cluster.settle(Promise.all(all), 15_000)
   })
 

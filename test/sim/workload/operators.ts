@@ -103,7 +103,8 @@ export class Operators {
     if (dice < 35) this.#repair(host)
     else if (dice < 50) this.#repairAtOnce()
     else if (dice < 65) void this.#pause(node, !node.repair.service.isPaused)
-    else if (dice < 75) void this.#ask(node, 'to deliver hints', () => node.repair.hints.flush())
+    else if (dice < 75)
+      void this.#ask(node, 'to deliver hints', () => node.handoff.delivery.flush())
     else if (dice < 85) {
       const name = this.#random.pick(this.#options.keys)
       void this.#ask(node, `to repair ${name}`, () => repairKey(node, name))
@@ -242,9 +243,9 @@ function verifyTrees({ repair }: Node): Promise<unknown> {
 }
 
 async function readReports(node: Node): Promise<void> {
-  const { service, governor, hints } = node.repair
+  const { service, governor } = node.repair
   repairReport(service, governor, node.clock.now())
   watermarkReport(node)
-  hintsReport(hints)
+  hintsReport(node.handoff.store)
   await node.quarantine.list(1000)
 }
