@@ -118,7 +118,7 @@ export class PeerCheck {
     const replace = (from: PeerCheckVote, to: PeerCheckVote) =>
       answer.votes.map((vote) => (vote === from ? to : vote))
     if (descendsWatermark(answer.floor, watermark)) return replace('damaged', 'has')
-    // An unknown entry may be an archive of the very entries that seem to be missing.
+    // An unknown entry of the floor may be an archive that lists the entries which seem to be missing.
     const { reports } = this.#options
     const isOpaque = [...answer.floor].some(([id, at]) => at === ended && reports.upTo(id) === null)
     if (isOpaque) mark('a floor with an unknown archive shows no old disk')

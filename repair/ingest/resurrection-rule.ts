@@ -202,7 +202,7 @@ export function concludeInDoubt(
 }
 
 /**
- * Returns the tally for a consistent key, where the word of a sender whose disk is no old copy is enough. Otherwise the
+ * Returns the tally for a consistent key, where the sender's vote decides unless its disk is an old copy. Otherwise the
  * proofs of a lost disk could add up, and an intact replica would lose an accepted version to the quarantine.
  *
  * The exception is a live value for which an undamaged receiver has no row (`mayBeCollected`). The sender's row may have reverted.

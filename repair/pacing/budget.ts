@@ -13,7 +13,7 @@ export interface BudgetOptions {
 interface BudgetOwner {
   readonly requestsPerSecond: () => number
   readonly onTake: () => void
-  /** See `Load.isUrgent`. */
+  /** See `LoadSample.isUrgent`. */
   readonly isUrgent: () => boolean
 }
 

@@ -15,7 +15,7 @@ interface BackgroundTasksOptions {
 /** Repeats tasks, with jitter so that nodes started together do not work in step. */
 export class BackgroundTasks {
   readonly #options: BackgroundTasksOptions
-  /** Has the tasks that wait for their next run. */
+  /** The timers of the tasks that wait for their next run, by name. */
   readonly #timers = new Map<string, TimerHandle>()
   readonly #lastRuns = new Map<string, Promise<void>>()
   #isStopped = false

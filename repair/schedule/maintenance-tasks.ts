@@ -119,16 +119,16 @@ function indexAndCountsTask(parts: MaintenanceParts): BackgroundTask {
   }
 }
 
-/** A key with a ttl is visited when it expires, when its grace period ends, and after its proof. One more catches up. */
+/** A key with a ttl is visited when it expires, when its grace period ends, and after its proof. A fourth visit shrinks the backlog. */
 const visitsPerEntry = 4
 /** Collection slows down while repair is paused, but never stops. */
 const collectedAtOnceMin = 16
-/** A stopping node waits for the running task. */
+/** The longest run of deleting dropped rows. It is short, because a stopping node waits for the running task. */
 const droppingMsMax = 200
 
 /**
- * Collects within the governor's budget, and beyond it as fast as writes add index entries. That part is a cost of the
- * writes: if it yielded to them, dead rows would fill the disk.
+ * Collects within the governor's budget, and beyond it as fast as writes add index entries. The second part does not
+ * yield to the writes, or dead rows would fill the disk.
  */
 function collectionTask({
   tombstoneCollector,

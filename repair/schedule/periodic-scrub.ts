@@ -20,7 +20,7 @@ export interface PeriodicScrubOptions {
   readonly intervalMs: number
 }
 
-/** A small database need not wait for the period. This rate costs about a hundredth of a core. */
+/** The least rate, at which a small database is done long before the period ends. It costs about a hundredth of a core. */
 const rowsPerMsMin = 1
 /** After a pass, the scrub sleeps one interval for this many rows, so that a small database is not reread endlessly. */
 const rowsPerIntervalOfSleep = 500
@@ -32,7 +32,7 @@ const rowsPerStep = 400
 const sleepMsMax = 14 * 24 * 3_600_000
 const recordEveryMs = 60_000
 const recordName = 'scrub'
-/** The next leaf 4 | the time that the pass has taken 6 */
+/** The record holds the next leaf in 4 bytes, and the milliseconds that the pass has taken in 6. */
 const recordBytes = 10
 
 /**
@@ -63,7 +63,7 @@ export class PeriodicScrub {
     return this.#position / this.#leafCount
   }
 
-  /** A background task. */
+  /** Scrubs the next rows, and resolves with the delay before the next step, in milliseconds. */
   readonly run = async (): Promise<number> => {
     const { keeper, governor, clock, pollMs, periodMs, intervalMs } = this.#options
     if (periodMs === 0 || governor.pace.state === 'paused') return pollMs

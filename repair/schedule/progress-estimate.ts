@@ -25,7 +25,7 @@ const samplesPerWindow = 256
 /** The last pass, which confirms that the partitions are equal. */
 const confirmSeconds = 0.3
 const confirmMsMax = 2000
-/** The fraction falls only if that much more work has turned up. */
+/** The reported fraction falls only if new work would lower it by more than this. */
 const setbackMin = 0.1
 
 /**

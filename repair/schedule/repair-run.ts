@@ -144,7 +144,7 @@ export class RepairRun {
 export class PeerWork {
   readonly peer: string
   readonly remaining: Set<number>
-  /** The number of partitions that the run has compared with this peer, or has yet to. */
+  /** The number of partitions to compare with this peer, including the finished ones. */
   total: number
   /** The running session and the number of partitions it has not finished. */
   session: { partitions: number; counters: SessionCounters; progress: SessionProgress } | null =

@@ -188,7 +188,7 @@ export class RepairService {
     this.wake()
   }
 
-  /** Call it at once: a session that outlived its ring epoch would record a proof in the next one. */
+  /** Call it as soon as the ring changes. A session that outlived its ring epoch would record a proof in the next one. */
   ringChanged(): void {
     this.#followRing()
     this.wake()
@@ -211,7 +211,7 @@ export class RepairService {
     this.ledger.record(peer, outcomes, { since, nowMs: clock.now() })
   }
 
-  /** Rows cross to a region once, and its delegate passes them on. */
+  /** Schedules sessions within this region after rows came from another, so that each row crosses only once. */
   #shipped(peer: string, rows: Record<'rowsSent' | 'rowsReceived', number>): void {
     const { clock, isFar } = this.#options
     if (rows.rowsSent + rows.rowsReceived > 0) this.#planner.repaired()

@@ -30,16 +30,17 @@ export const fullRoundIntervals = 15
 /** When the rows stop changing, this many early rounds follow, `stagesPerInterval` in one interval. */
 const stagesMax = 8
 export const stagesPerInterval = 10
-/** Longer than the backoff of a link. */
+/** The time within which all links to a region reconnect. It is longer than the backoff of a link. */
 const returnMs = 5000
 
 /**
  * Chooses the partitions of a background round (docs/decisions/0033-repair-between-regions.md).
  *
  * - A partition is compared if it has changed, if its watermark waits for a proof, or in the full round.
- * - Between two regions, only the two *delegates* of a partition compare it. The other pairs do so once after the start
- *   and in the full round, when the rows have spread, as a check that does not rely on a third node. They go on while
- *   one of them needs a proof with the other before it may vouch for its rows.
+ * - Between two regions, only the two *delegates* of a partition compare it.
+ * - The other pairs compare once after the start and in the full round, as a check that does not rely on a third node.
+ *   They wait until the delegates have spread the rows. They also compare while one of the two may not vouch for its
+ *   rows until it has a proof with the other.
  */
 export class RoundPlanner {
   readonly #options: RoundPlannerOptions
@@ -74,20 +75,20 @@ export class RoundPlanner {
     this.#equalAt.set(peer, equalAt.set(partition, this.#options.changesIn(partition)))
   }
 
-  /** A session has shipped rows to or from this node. */
+  /** Records that a session has shipped rows to or from this node. */
   repaired(): void {
     this.#repairedMs = this.#options.clock.monotonic()
   }
 
-  /** Forgets what was equal: the peer may have another disk now. */
+  /** Forgets which partitions were equal, because the peer may have another disk now. */
   forget(peer: string): void {
     const equalAt = this.#equalAt.get(peer)
     for (const partition of equalAt?.keys() ?? []) equalAt?.set(partition, -1)
   }
 
   /**
-   * Whether a session of the peer stands for this node's next round. The peer does not know of the sessions that this
-   * node needs after its start, and under load its rounds would put them off until the full round.
+   * Whether a session of the peer counts as this node's next round. The peer does not know of the sessions that this
+   * node needs after its start, and under load its rounds would postpone them until the full round.
    */
   isWholeRound(peer: string, shared: readonly number[], equal: ReadonlySetLike<number>): boolean {
     const rest = shared.filter((partition) => !equal.has(partition))

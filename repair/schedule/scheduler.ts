@@ -12,7 +12,7 @@ interface SchedulerOptions {
   readonly start: (session: BackgroundSession) => void
 }
 
-/** What this node knows about a peer at one step. */
+/** The state of a peer at one step of the scheduler. */
 export interface RepairPeer {
   readonly id: string
   readonly up: boolean
@@ -190,7 +190,7 @@ export class Scheduler {
     return !isStalled && nowMs - startedMs < hintWaitIntervalsMax * intervalMs
   }
 
-  /** Returns one entry for each reason. The entry that starts first takes the partitions of the others along. */
+  /** Returns one entry for each reason. Each entry has the partitions of all reasons, so one session serves them all. */
   #entries(peer: RepairPeer, state: PeerState, nowMs: number): QueueEntry[] {
     const isRoundDue = roundReasons.some((reason) => (state.dueMs.get(reason) ?? Infinity) <= nowMs)
     const round = isRoundDue ? peer.round() : []

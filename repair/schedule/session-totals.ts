@@ -54,7 +54,7 @@ export class SessionTotals {
     return peers
   }
 
-  /** By peer, the rows that this node's sessions have repaired, and have yet to. Filling a new replica is no repair. */
+  /** By peer, the rows that this node's sessions have shipped and have yet to ship. Catch-ups do not count. */
   get initiated(): Map<string, Record<'converged' | 'backlog', number>> {
     const rows = new Map(
       [...this.#shipped].map(([peer, converged]) => [peer, { converged, backlog: 0 }])

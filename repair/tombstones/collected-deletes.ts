@@ -23,7 +23,7 @@ export interface Collected {
 /** Buckets share the records by a hash of their names, so that the number of records is bounded. */
 const slots = 1024
 const entriesMax = 256
-/** More than the clocks of two nodes differ. It matters only for the omitted entries. */
+/** An upper bound on the difference between two clocks. It matters only for the omitted entries. */
 const clockMarginMs = 24 * 3600 * 1000
 /** After this many changes within a second, a record is rounded up, so that a mass collection does not rewrite it for each row. */
 const exactChangesMax = 64

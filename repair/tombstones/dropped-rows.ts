@@ -89,7 +89,7 @@ export class DroppedRows {
     this.deleted++
   }
 
-  /** Versions that were quarantined before the drop go with their bucket. */
+  /** Deletes the quarantined versions of dropped buckets, and ends the walk once none is left. */
   async #endWalk(): Promise<void> {
     const { quarantine, generations } = this.#options
     if (quarantine.count > 0) {

@@ -34,7 +34,7 @@ interface IndexQueue {
   readonly kind: DueKind
   /** An entry is due this long after its time. */
   readonly delayMs: number
-  /** Each entry before this time is in `backlog` or in a planned visit. LevelDB's deletion markers lie there too. */
+  /** Each entry before this time is in `backlog` or in a planned visit. So scans skip LevelDB's deletion markers. */
   frontierMs: number
   /** No entry from the frontier on has an earlier time. */
   nextMs: number

@@ -52,7 +52,7 @@ export class WatermarkLag {
     return isAllUp && !isChanging() && !this.#isAtReports(partition)
   }
 
-  /** A chain has no fixed pairs, so the pairs of this node stand for it. */
+  /** The pairs whose proofs the watermark needs. A chain has no fixed pairs, so this node's own pairs are reported. */
   #awaitedPairs(partition: number): ReplicaPair[] {
     const { chain, proofs } = this.#options
     if (!chain.appliesTo(partition)) return proofs.pairs(partition)
