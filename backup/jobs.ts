@@ -12,13 +12,13 @@ import type { Courtesy } from './read/backup-reader.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
 import { type Destination, Restore, type RestoreRequest } from './read/restore-backup.ts'
 import { verifyBackups } from './read/verify-backups.ts'
-import { type Environment, s3AccessOf, withCaBundle } from './target/s3-access.ts'
+import { type AwsVariables, s3AccessOf, withCaBundle } from './target/s3-access.ts'
 import { backupFailed } from './target/target.ts'
 
 export interface JobsOptions {
   readonly courtesy: Courtesy
   readonly settings: { readonly target: string | null; readonly key: string | null }
-  readonly environment: Environment
+  readonly environment: AwsVariables
   /** Reads the file that `AWS_CA_BUNDLE` names. */
   readonly readFile: (path: string) => string
   readonly knownTargets: KnownTargets

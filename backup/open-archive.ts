@@ -13,7 +13,7 @@ export interface Access {
 /** Opens a target together with the key to its files. Errors: `bad_parameter`. */
 export function openArchive({ target, key, s3 }: Access, signal: AbortSignal): Archive {
   return {
-    target: openTarget(target, s3 ?? null, signal),
+    target: openTarget(target, s3 ?? {}, signal),
     envelope: new Envelope(key ?? null),
     signal
   }

@@ -1,7 +1,6 @@
 import { isAbsolute, resolve } from 'node:path'
 import { AnnealError } from '../../core/errors.ts'
 import { DirectoryTarget } from './directory.ts'
-import { S3Target } from './s3.ts'
 import { checkS3Access, type S3Access } from './s3-access.ts'
 import type { Target } from './target.ts'
 
@@ -9,7 +8,7 @@ import type { Target } from './target.ts'
  * Opens a directory or S3 target. Errors: `bad_parameter`. The messages do not quote the name, which may contain
  * credentials.
  */
-export function openTarget(name: string, access: S3Access | null, signal: AbortSignal): Target {
+export function openTarget(name: string, access: S3Access, signal: AbortSignal): Target {
   if (isAbsolute(name) && !name.includes('\0')) return new DirectoryTarget(resolve(name))
   const [, bucket, prefix = ''] = /^s3:\/\/(\w[\w.-]*)(\/[^?#@]*)?$/.exec(name) ?? []
   const segments = prefix.split('/').filter((segment) => segment !== '')
@@ -17,11 +16,18 @@ export function openTarget(name: string, access: S3Access | null, signal: AbortS
     const message = 'the target must be an absolute path or s3://bucket/prefix, without credentials'
     throw new AnnealError('bad_parameter', message)
   }
-  if (access === null) {
-    const message =
-      'an S3 target needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the command or for the node'
-    throw new AnnealError('bad_parameter', message)
-  }
   checkS3Access(access)
-  return new S3Target(bucket, segments, access, signal)
+  // The AWS SDK is large, so only a process that uses S3 loads it.
+  const loading = import('./s3-target.ts').then(
+    ({ S3Target }) => new S3Target(bucket, segments, access, signal)
+  )
+  // Each call reports a failure. There may be no call.
+  loading.catch(() => {})
+  return {
+    name: ['s3:/', bucket, ...segments].join('/'),
+    list: async (folder) => (await loading).list(folder),
+    read: async (path, range) => (await loading).read(path, range),
+    write: async (path, content) => (await loading).write(path, content),
+    remove: async (path) => (await loading).remove(path)
+  }
 }

@@ -2,8 +2,9 @@ import { AnnealError, messageOf } from '../../core/errors.ts'
 
 /** How to reach an S3-compatible store. */
 export interface S3Access {
-  readonly accessKeyId: string
-  readonly secretAccessKey: string
+  /** Without keys, the AWS SDK looks for the credentials of this process. A request must therefore always have them. */
+  readonly accessKeyId?: string
+  readonly secretAccessKey?: string
   readonly sessionToken?: string
   readonly region?: string
   /** Default: Amazon S3. */
@@ -12,19 +13,17 @@ export interface S3Access {
   readonly caBundle?: string
 }
 
-export type Environment = Readonly<Record<string, string | undefined>>
+export type AwsVariables = Readonly<Record<string, string | undefined>>
 
-/** Reads the usual `AWS_*` variables. Null without credentials. */
-export function s3AccessOf(env: Environment): S3Access | null {
+/** Reads the usual `AWS_*` variables. */
+export function s3AccessOf(env: AwsVariables): S3Access {
   const { AWS_ACCESS_KEY_ID: accessKeyId, AWS_SECRET_ACCESS_KEY: secretAccessKey } = env
-  if (!accessKeyId || !secretAccessKey) return null
   const sessionToken = env['AWS_SESSION_TOKEN']
   const region = env['AWS_REGION'] || env['AWS_DEFAULT_REGION']
   const endpoint = env['AWS_ENDPOINT_URL_S3'] || env['AWS_ENDPOINT_URL']
   return {
-    accessKeyId,
-    secretAccessKey,
-    ...(sessionToken && { sessionToken }),
+    ...(accessKeyId &&
+      secretAccessKey && { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) }),
     ...(region && { region }),
     ...(endpoint && { endpoint })
   }
@@ -33,7 +32,7 @@ export function s3AccessOf(env: Environment): S3Access | null {
 /** Adds the file that `AWS_CA_BUNDLE` names, unless there is a bundle already. Errors: `bad_parameter`. */
 export function withCaBundle(
   access: S3Access,
-  env: Environment,
+  env: AwsVariables,
   readFile: (path: string) => string
 ): S3Access {
   const path = env['AWS_CA_BUNDLE']
@@ -62,7 +61,7 @@ export function checkS3Access({
   const refuse = (message: string): never => {
     throw new AnnealError('bad_parameter', message)
   }
-  if (!/^[!-~]+$/.test(accessKeyId + sessionToken)) {
+  if (accessKeyId !== undefined && !/^[!-~]+$/.test(accessKeyId + sessionToken)) {
     refuse('AWS_ACCESS_KEY_ID or AWS_SESSION_TOKEN contains a space or a special character')
   }
   if (caBundle?.includes('-----END CERTIFICATE-----') === false) {

@@ -1,6 +1,11 @@
 import { resolve } from 'node:path'
 import type { Access } from '../../backup/open-archive.ts'
-import { s3AccessOf, withCaBundle } from '../../backup/target/s3-access.ts'
+import {
+  type AwsVariables,
+  type S3Access,
+  s3AccessOf,
+  withCaBundle
+} from '../../backup/target/s3-access.ts'
 import {
   AnnealClientError,
   type BackupAccess,
@@ -107,7 +112,11 @@ async function onNodeOrHere<T>(
     }
   }
   if (target === undefined) throw new CliExit(exitCodes.usage, '--local needs a target')
-  return here({ ...secrets, target })
+  return here({
+    ...secrets,
+    target,
+    ...(target.startsWith('s3:') && { s3: s3AccessHere(terminal.env) })
+  })
 }
 
 function jobRequest(call: Invocation<Flags>, target: string | undefined) {
@@ -127,15 +136,19 @@ function accessOf(
   // A user who has set the variable expects encryption. Ignoring it would write a plain backup.
   const keyFile = options.keyFile ?? terminal.env['ANNEAL_BACKUP__KEY_FILE']
   const isUrl = target !== undefined && /^\w+:\//.test(target)
-  const credentials = isUrl ? s3AccessOf(terminal.env) : null
-  const s3 = credentials && withCaBundle(credentials, terminal.env, readFile)
+  const s3 = isUrl ? s3AccessHere(terminal.env) : {}
+  const { accessKeyId, secretAccessKey } = s3
   return {
     ...(target !== undefined && { target: isUrl ? target : resolve(target) }),
     ...(options.unencrypted
       ? { unencrypted: true }
       : keyFile !== undefined && { key: readKey(keyFile) }),
-    ...(s3 && { s3 })
+    ...(accessKeyId && secretAccessKey && { s3: { ...s3, accessKeyId, secretAccessKey } })
   }
+}
+
+function s3AccessHere(env: AwsVariables): S3Access {
+  return withCaBundle(s3AccessOf(env), env, readFile)
 }
 
 function readFile(path: string): string {

@@ -5,8 +5,8 @@ import { once } from 'node:events'
 import { mkdir, readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
-import { S3Target } from '../../backup/target/s3.ts'
 import { s3AccessOf } from '../../backup/target/s3-access.ts'
+import { S3Target } from '../../backup/target/s3-target.ts'
 import { AnnealClient, type BackupJob } from '../../client/index.ts'
 import { filesIn } from '../backup/backed-up-cluster.ts'
 import { skipWithoutS3, startS3 } from '../backup/s3-server.ts'
@@ -33,7 +33,9 @@ async function job(args: readonly string[], env = {}): Promise<BackupJob> {
 const countIn = async (bucket: string) => (await client.list(bucket, { limit: 1000 })).keys.length
 
 before(async () => {
-  cluster = await ClusterProcess.start()
+  // The nodes must find no credentials of this machine.
+  const env = { AWS_EC2_METADATA_DISABLED: 'true', AWS_PROFILE: 'missing' }
+  cluster = await ClusterProcess.start({ env })
   client = new AnnealClient({ nodes: [cluster.node(1).url], timeoutMs: 60_000 })
   await client.batch(
     keys.map((key) => ({ op: 'put', bucket: 'carts', key, value: randomBytes(1024) }))
@@ -104,7 +106,6 @@ test('a full target is named, and holds no backup', async (t) => {
 test('wrong usage is refused, without quoting a secret', async () => {
   for (const [args, message] of [
     [['create', 's3://key:hunter2@bucket/prefix'], /without credentials/],
-    [['create', 's3://bucket/prefix'], /needs credentials/],
     [['create'], /give a target/]
   ] as const) {
     const { code, err } = await backup(args)
@@ -112,6 +113,12 @@ test('wrong usage is refused, without quoting a secret', async () => {
     assert.match(err, message)
     assert.doesNotMatch(err, /hunter2/)
   }
+})
+
+test('a node that finds no S3 credentials says so', async () => {
+  const { code, err } = await backup(['create', 's3://bucket/prefix'])
+  assert.equal(code, 1, err)
+  assert.match(err, /needs credentials/)
 })
 
 test('an encrypted backup goes to S3 and back', { skip: skipWithoutS3 }, async (t) => {
@@ -151,7 +158,6 @@ test('an encrypted backup goes to S3 and back', { skip: skipWithoutS3 }, async (
   await mkdir(join(store, 'backups/many/packs'), { recursive: true })
   for (let i = 0; i < 1001; i++) await writeFile(join(store, `backups/many/packs/${i}`), '')
   const access = s3AccessOf(env)
-  assert.ok(access)
   // A second server, because the first one has cached the listing of the bucket.
   const fresh = await startS3(store)
   t.after(fresh.stop)

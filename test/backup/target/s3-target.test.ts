@@ -6,8 +6,8 @@ import { createServer as createSecureServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
 import { type TestContext, test } from 'node:test'
-import { S3Target } from '../../../backup/target/s3.ts'
 import { withCaBundle } from '../../../backup/target/s3-access.ts'
+import { S3Target } from '../../../backup/target/s3-target.ts'
 import { newAuthority, nodeTexts } from '../../server/tls/certificates.ts'
 
 const range = { start: 0, length: 100_000 }
@@ -65,9 +65,36 @@ test('an endless object, listing or refusal is cut off', async (t) => {
   const crowded = await storeWith(t, (_, response) => {
     const entries = Array.from({ length: 1000 }, () => `<Contents><Key>${files++}</Key></Contents>`)
     const next = `<IsTruncated>true</IsTruncated><NextContinuationToken>${files}</NextContinuationToken>`
-    response.end(`${entries.join('')}${next}</ListBucketResult>`)
+    response.end(`<ListBucketResult>${entries.join('')}${next}</ListBucketResult>`)
   })
   await assert.rejects(crowded.list('locks'), /more than 10000 files/)
+})
+
+test('an empty answer, a web page or a part of a listing is not taken for a listing', async (t) => {
+  const part = '<ListBucketResult><IsTruncated>false</IsTruncated><Contents><Key>a</Key></Contents>'
+  for (const page of ['', '<html><body>Welcome</body></html>', part]) {
+    const store = await storeWith(t, (_, response) => response.end(page))
+    await assert.rejects(store.list('packs'), /does not answer like S3/)
+  }
+})
+
+test("without keys, the container's role signs the requests", async (t) => {
+  const role = {
+    AccessKeyId: 'role',
+    SecretAccessKey: 's',
+    Token: 't',
+    Expiration: '2999-01-01T00:00:00Z'
+  }
+  const server = createServer(({ url, headers }, response) =>
+    response.end(url === '/role' ? JSON.stringify(role) : headers.authorization)
+  )
+  const { endpoint } = await accessTo(t, server)
+  t.mock.property(process, 'env', {
+    HOME: '/nonexistent',
+    AWS_CONTAINER_CREDENTIALS_FULL_URI: `${endpoint}/role`
+  })
+  const store = new S3Target('b', [], { endpoint }, t.signal)
+  assert.match(String(await store.read('packs/one', range)), /Credential=role\//)
 })
 
 test('AWS_CA_BUNDLE names the authority of the store', async (t) => {

@@ -1,0 +1,222 @@
+import { createHash } from 'node:crypto'
+import { setTimeout as sleep, setImmediate as yieldTurn } from 'node:timers/promises'
+import {
+  DeleteObjectCommand,
+  GetObjectCommand,
+  ListObjectsV2Command,
+  PutObjectCommand,
+  type S3Client
+} from '@aws-sdk/client-s3'
+import { asBuffer, noBytes } from '../../core/bytes.ts'
+import { type AnnealError, messageOf } from '../../core/errors.ts'
+import type { S3Access } from './s3-access.ts'
+import { bytesPerMsMin, createS3Client, limitResponse } from './s3-client.ts'
+import {
+  type ByteRange,
+  backupFailed,
+  checkFileCount,
+  type FilePath,
+  type Folder,
+  type Target
+} from './target.ts'
+
+/** The fields of the SDK's errors that tell them apart. */
+interface S3Failure extends Error {
+  /** The store's error code. */
+  readonly Code?: string
+  /** The code of a network error. */
+  readonly code?: string
+  readonly $metadata?: { readonly httpStatusCode?: number }
+}
+
+const attemptsMax = 6
+const stallsMax = 2
+const firstRetryMs = 200
+const defaultSilenceMs = 15_000
+/** A page has up to 1000 keys of up to 1 KiB. */
+const pageBytesMax = 2 * 1024 * 1024
+const pagesMax = 5000
+const passingStatuses = [408, 429, 500, 502, 503, 504]
+const nameCharactersMax = 255
+const hashedAtOnceBytes = 512 * 1024
+
+/** The place of a middleware that sees the response before the SDK does. */
+const innermost = { step: 'deserialize', priority: 'low' } as const
+
+const notS3 = 'the endpoint does not answer like S3'
+const fullAdvice = 'the target is full; free some space and run the command again'
+const advice: Readonly<Record<string, string>> = {
+  AccessDenied: 'the credentials need permission to list, get, put and delete objects there',
+  InvalidAccessKeyId: 'check AWS_ACCESS_KEY_ID',
+  SignatureDoesNotMatch: 'check AWS_SECRET_ACCESS_KEY and AWS_REGION',
+  ExpiredToken: 'renew AWS_SESSION_TOKEN',
+  AuthorizationHeaderMalformed: 'check AWS_REGION',
+  PermanentRedirect: 'check AWS_REGION',
+  NoSuchBucket: 'create the bucket first',
+  RequestTimeTooSkewed: 'correct the clock of this machine',
+  QuotaExceeded: fullAdvice,
+  XMinioStorageFull: fullAdvice
+}
+
+/** A prefix in a bucket of an S3-compatible store. */
+export class S3Target implements Target {
+  readonly name: string
+  readonly #client: S3Client
+  readonly #bucket: string
+  /** Empty, or ends with a slash. */
+  readonly #prefix: string
+  readonly #signal: AbortSignal
+  readonly #silenceMs: number
+
+  constructor(
+    bucket: string,
+    segments: readonly string[],
+    access: S3Access,
+    signal: AbortSignal,
+    silenceMs = defaultSilenceMs
+  ) {
+    this.name = ['s3:/', bucket, ...segments].join('/')
+    this.#client = createS3Client(access, silenceMs)
+    this.#bucket = bucket
+    this.#prefix = segments.map((segment) => `${segment}/`).join('')
+    this.#signal = signal
+    this.#silenceMs = silenceMs
+  }
+
+  async list(folder: Folder): Promise<ReadonlyMap<string, number>> {
+    const sizes = new Map<string, number>()
+    const query = { Bucket: this.#bucket, Prefix: `${this.#prefix}${folder}/`, Delimiter: '/' }
+    const failed = (reason: string) => backupFailed(`cannot list ${this.name}/${folder}: ${reason}`)
+    let token: string | undefined
+    for (let pages = 0; pages < pagesMax; pages++) {
+      const command = new ListObjectsV2Command({ ...query, ContinuationToken: token })
+      command.middlewareStack.add(this.#limit(pageBytesMax), innermost)
+      const page = await this.#retry('list', folder, () =>
+        this.#client.send(command, this.#sendOptions())
+      )
+      // An empty listing would make every backup look deleted.
+      if (page.IsTruncated === undefined && page.Name === undefined) throw failed(notS3)
+      for (const { Key: key = '', Size: size = 0 } of page.Contents ?? []) {
+        const name = key.slice(key.lastIndexOf('/') + 1).slice(0, nameCharactersMax)
+        // A slice of a string would keep the whole page in memory.
+        sizes.set(String(Buffer.from(name)), size)
+      }
+      checkFileCount(this, folder, sizes.size)
+      if (!page.IsTruncated) return sizes
+      if (page.NextContinuationToken === token) throw failed('the store repeats a page')
+      token = page.NextContinuationToken
+    }
+    throw failed(`the listing has more than ${pagesMax} pages`)
+  }
+
+  read(path: FilePath, { start, length }: ByteRange): Promise<Buffer | null> {
+    const range = `bytes=${start}-${start + length - 1}`
+    const command = new GetObjectCommand({ ...this.#objectAt(path), Range: range })
+    command.middlewareStack.add(this.#limit(length), innermost)
+    return this.#retry('read', path, async () => {
+      try {
+        const { Body: body } = await this.#client.send(command, this.#sendOptions())
+        return asBuffer((await body?.transformToByteArray()) ?? noBytes)
+      } catch (thrown) {
+        const { Code: code, $metadata } = thrown as S3Failure
+        if (code === 'NoSuchKey') return null
+        if ($metadata?.httpStatusCode === 416) return noBytes
+        throw thrown
+      }
+    })
+  }
+
+  async write(path: FilePath, content: Uint8Array = noBytes): Promise<void> {
+    const command = new PutObjectCommand({
+      ...this.#objectAt(path),
+      Body: content,
+      // A bucket with Object Lock refuses an upload without it.
+      ContentMD5: await md5Of(content)
+    })
+    command.middlewareStack.add(this.#limit(0), innermost)
+    await this.#retry('write', path, () =>
+      this.#client.send(command, this.#sendOptions(content.length))
+    )
+  }
+
+  async remove(path: FilePath): Promise<void> {
+    const command = new DeleteObjectCommand(this.#objectAt(path))
+    command.middlewareStack.add(this.#limit(0), innermost)
+    await this.#retry('delete', path, () =>
+      this.#client.send(command, { requestTimeout: this.#silenceMs }).catch((thrown: S3Failure) => {
+        if (thrown.Code !== 'NoSuchKey') throw thrown
+      })
+    )
+  }
+
+  #objectAt(path: FilePath) {
+    return { Bucket: this.#bucket, Key: this.#prefix + path }
+  }
+
+  #limit(bytesMax: number) {
+    return limitResponse(bytesMax, this.#silenceMs)
+  }
+
+  #sendOptions(uploadBytes = 0) {
+    const requestTimeout = this.#silenceMs + Math.ceil(uploadBytes / bytesPerMsMin)
+    return { abortSignal: this.#signal, requestTimeout }
+  }
+
+  /** Retries network errors and server errors for about six seconds. The SDK's own retries would give up within one. */
+  async #retry<T>(verb: string, path: string, send: () => Promise<T>): Promise<T> {
+    for (let attempt = 1, stalls = 0; ; attempt++) {
+      try {
+        return await send()
+      } catch (thrown) {
+        const failure = thrown as S3Failure
+        if (failure.name === 'CredentialsProviderError') throw missingCredentials()
+        if (isStall(failure)) stalls++
+        const status = failure.$metadata?.httpStatusCode
+        const mayPass = status === undefined || passingStatuses.includes(status)
+        if (!mayPass || attempt === attemptsMax || stalls === stallsMax || this.#signal.aborted)
+          throw backupFailed(`cannot ${verb} ${this.name}/${path}: ${describeFailure(failure)}`)
+      }
+      await sleep(firstRetryMs * 2 ** (attempt - 1))
+    }
+  }
+}
+
+async function md5Of(content: Uint8Array): Promise<string> {
+  const md5 = createHash('md5')
+  for (let start = 0; start < content.length; start += hashedAtOnceBytes) {
+    md5.update(content.subarray(start, start + hashedAtOnceBytes))
+    await yieldTurn()
+  }
+  return md5.digest('base64')
+}
+
+/** The SDK also names a connection that was reset a `TimeoutError`. */
+function isStall({ name, code }: S3Failure): boolean {
+  return name === 'TimeoutError' && code !== 'ECONNRESET' && code !== 'EPIPE'
+}
+
+/** Describes a refusal by its code alone. The rest of it may quote the signed request, with the session token. */
+function describeFailure(failure: S3Failure): string {
+  const status = failure.$metadata?.httpStatusCode
+  if (status === undefined) return describeNetworkError(failure)
+  if (status < 300) return notS3
+  const code = /^\w{1,64}$/.exec(failure.Code ?? '')?.[0] ?? ''
+  const known = Object.hasOwn(advice, code) ? advice[code] : undefined
+  const hint = status === 507 ? fullAdvice : known
+  return `the store answered ${status} ${code}`.trim() + (hint ? `; ${hint}` : '')
+}
+
+function describeNetworkError(failure: S3Failure): string {
+  if (isStall(failure)) return 'the request timed out'
+  const { code = '' } = failure
+  const isDistrusted = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code)
+  const hint = isDistrusted ? "; set AWS_CA_BUNDLE to a file with the store's CA" : ''
+  // The error for a host with several addresses has no message.
+  return (messageOf(failure).split('\n')[0] || code) + hint
+}
+
+function missingCredentials(): AnnealError {
+  return backupFailed(
+    'an S3 target needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the command or for the node, or give the node a role or a profile'
+  )
+}
