@@ -2,9 +2,9 @@ import { type Command, Option } from 'commander'
 import type { BucketProperties, NamedBucket } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
-import { confirm } from './common/confirm.ts'
 import { printable, showDuration, table } from './common/format.ts'
 import { quorumOption, timeToLive } from './common/options.ts'
+import { confirm } from './common/require-confirmation.ts'
 import type { Terminal } from './common/terminal.ts'
 
 type BucketOptions = Partial<BucketProperties> & { readonly reset?: boolean }

@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
-import { confirm } from './common/confirm.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable } from './common/format.ts'
+import { confirm } from './common/require-confirmation.ts'
 import type { Terminal } from './common/terminal.ts'
 import { showWarnings } from './node/wording.ts'
 

@@ -17,7 +17,7 @@ import { readSmallFile } from '../../server/config/small-file.ts'
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { count, printable } from '../common/format.ts'
-import { follow, onNode, type RunningJob } from './follow.ts'
+import { follow, onNode, type RunningJob } from './backup-job.ts'
 import { showListing } from './wording.ts'
 
 interface Flags {

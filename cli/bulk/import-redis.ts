@@ -6,9 +6,9 @@ import type { Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
 import { count, printable } from '../common/format.ts'
 import type { Terminal } from '../common/terminal.ts'
-import { giveType } from './give-type.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { RedisSource, tooLarge } from './redis-source.ts'
+import { giveType } from './set-type-if-unused.ts'
 
 type RedisImport = Invocation<{ readonly into?: string; readonly ifAbsent?: boolean }>
 

@@ -8,10 +8,10 @@ import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
 import { count, printable } from '../common/format.ts'
 import { quorumOption, timeToLive } from '../common/options.ts'
 import { isStyled, type Terminal } from '../common/terminal.ts'
-import { giveType } from './give-type.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { BadLine, type LineSibling, parseLine } from './line-format.ts'
 import { firstCall } from './retry.ts'
+import { giveType } from './set-type-if-unused.ts'
 import { splitLines } from './split-lines.ts'
 
 type Import = Invocation<{

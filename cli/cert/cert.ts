@@ -3,7 +3,7 @@ import { addCommand } from '../common/command.ts'
 import { table } from '../common/format.ts'
 import { directoryName, wholeNumber } from '../common/options.ts'
 import { json, type Terminal } from '../common/terminal.ts'
-import type { Created, CreateOptions } from './create.ts'
+import type { Created, CreateOptions } from './create-certificates.ts'
 
 export function registerCert(program: Command, terminal: Terminal): void {
   const cert = addCommand(program, 'cert', {
@@ -31,7 +31,7 @@ export function registerCert(program: Command, terminal: Terminal): void {
     .option('--renew', 'replace existing certificates and their keys, and keep their hosts')
     .option('--json', 'print one JSON document')
     .action(async (names: string[], options: CreateOptions & { json?: boolean }) => {
-      const { createCertificates } = await import('./create.ts')
+      const { createCertificates } = await import('./create-certificates.ts')
       const created = await createCertificates(names, options)
       await terminal.out(options.json ? json(created) : describe(created))
     })

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import type { AnnealClient } from '../../client/index.ts'
 import { agentFor, tlsFromEnvironment } from '../../client/tls.ts'
-import { Connection, defaultNode } from '../connection/connection.ts'
+import { Connection, defaultNode } from '../connection/cluster-connection.ts'
 import { CliExit, exitCodes } from './exit.ts'
 import { json, type Paint, painter, type Terminal } from './terminal.ts'
 

@@ -5,8 +5,8 @@ import { tmpdir, userInfo } from 'node:os'
 import { dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { CliExit, type ExitCode, exitCodes, exitFor } from '../common/exit.ts'
-import type { DemoCommand } from './actions.ts'
-import type { Say } from './cluster.ts'
+import type { DemoCommand } from './demo-actions.ts'
+import type { Say } from './demo-cluster.ts'
 
 /** The demo answers a command with any number of lines, then `done` or `failed`. */
 type Answer =

@@ -1,7 +1,7 @@
 import { spawnSync } from 'node:child_process'
 import { readFileSync } from 'node:fs'
 import type { Terminal } from '../common/terminal.ts'
-import type { DemoCommand } from './actions.ts'
+import type { DemoCommand } from './demo-actions.ts'
 
 type KeyCommand = DemoCommand | { readonly kind: 'help' } | { readonly kind: 'stop' }
 

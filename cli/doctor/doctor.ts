@@ -5,8 +5,8 @@ import { printable, table } from '../common/format.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
 import { historyShown, historyTable } from '../status/wording.ts'
 import { type Check, exitCodeFor } from './check.ts'
-import { checkCluster } from './cluster.ts'
-import { checkMachine } from './machine.ts'
+import { checkCluster } from './check-cluster.ts'
+import { checkMachine } from './check-machine.ts'
 
 const tones = { ok: 'good', warn: 'warning', fail: 'bad' } as const
 

@@ -8,7 +8,7 @@ import { painter } from '../common/terminal.ts'
 import { hasCode, refusal } from './commit.ts'
 import { isCancelledSince, isCommitted, isFinished } from './goal.ts'
 import { planSummary } from './plan.ts'
-import { isTransient, readMembership, watchMembership } from './watch.ts'
+import { isTransient, readMembership, watchMembership } from './watch-membership.ts'
 import { nodeCommand, showWarnings } from './wording.ts'
 
 type Now = Invocation<{ readonly force?: boolean }>

@@ -6,7 +6,7 @@ import { addCommand, clusterAction, type Invocation } from '../common/command.ts
 import { count, printable, showDuration, table } from '../common/format.ts'
 import { countMembers, hostColumns, linesByHost } from '../common/hosts.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
-import { watchMembership } from './watch.ts'
+import { watchMembership } from './watch-membership.ts'
 import { nodeCommand, showProgress, showSteps, showWaits } from './wording.ts'
 
 export function registerNodeStatus(node: Command, terminal: Terminal): void {

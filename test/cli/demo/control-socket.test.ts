@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
 import { type TestContext, test } from 'node:test'
 import { CliExit, exitCodes } from '../../../cli/common/exit.ts'
-import type { DemoCommand } from '../../../cli/demo/actions.ts'
 import { controlPath, listenForCommands, sendCommand } from '../../../cli/demo/control-socket.ts'
+import type { DemoCommand } from '../../../cli/demo/demo-actions.ts'
 
 const kill: DemoCommand = { kind: 'kill', node: 'n2' }
 

@@ -1,11 +1,11 @@
 import { buffer } from 'node:stream/consumers'
 import { type Command, InvalidArgumentError } from 'commander'
-import type { PatchOperation, Quorum, WriteResult } from '../client/index.ts'
-import { addCommand, addKeyArguments, clusterAction, type Invocation } from './common/command.ts'
-import { CliExit, exitCodes } from './common/exit.ts'
-import { count, printable } from './common/format.ts'
-import { quorumOption, timeToLive } from './common/options.ts'
-import type { Terminal } from './common/terminal.ts'
+import type { PatchOperation, Quorum, WriteResult } from '../../client/index.ts'
+import { addCommand, addKeyArguments, clusterAction, type Invocation } from '../common/command.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
+import { count, printable } from '../common/format.ts'
+import { quorumOption, timeToLive } from '../common/options.ts'
+import type { Terminal } from '../common/terminal.ts'
 
 type Write = Invocation<{
   readonly context?: string

@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
-import type { WatchEvent, WatchOptions } from '../client/index.ts'
-import { addCommand, clusterAction, type Invocation } from './common/command.ts'
-import { printable } from './common/format.ts'
-import type { Terminal } from './common/terminal.ts'
+import type { WatchEvent, WatchOptions } from '../../client/index.ts'
+import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { printable } from '../common/format.ts'
+import type { Terminal } from '../common/terminal.ts'
 
 export function registerWatch(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'watch', {

@@ -1,12 +1,12 @@
 import { isUtf8 } from 'node:buffer'
 import type { Command } from 'commander'
-import type { GetResult, ReadOptions, Sibling } from '../client/index.ts'
-import { Collection } from '../server/redis/commands/collection.ts'
-import { addCommand, addKeyArguments, clusterAction } from './common/command.ts'
-import { CliExit, exitCodes } from './common/exit.ts'
-import { count, printable, table } from './common/format.ts'
-import { quorumOption } from './common/options.ts'
-import { json, type Terminal } from './common/terminal.ts'
+import type { GetResult, ReadOptions, Sibling } from '../../client/index.ts'
+import { Collection } from '../../server/redis/commands/collection.ts'
+import { addCommand, addKeyArguments, clusterAction } from '../common/command.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
+import { count, printable, table } from '../common/format.ts'
+import { quorumOption } from '../common/options.ts'
+import { json, type Terminal } from '../common/terminal.ts'
 
 const previewBytesMax = 60
 const membersShown = 1000
