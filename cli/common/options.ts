@@ -30,6 +30,13 @@ function parseQuorum(text: string): Quorum {
   throw new InvalidArgumentError(`It takes a number, or ${quorumNames.join(', ')}.`)
 }
 
+export function ifMatchOption(): Option {
+  return new Option(
+    '--if-match <etag>',
+    'only if the key has this ETag; atomic only in a consistent bucket'
+  )
+}
+
 /** Rejects an empty name. It usually comes from an unset variable and would mean the working directory. */
 export function directoryName(text: string): string {
   if (text !== '') return text

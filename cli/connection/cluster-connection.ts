@@ -1,5 +1,3 @@
-import { mkdirSync, readFileSync, renameSync, writeFileSync } from 'node:fs'
-import { dirname, isAbsolute, join } from 'node:path'
 import {
   AnnealClient,
   type AnnealClientOptions,
@@ -11,6 +9,12 @@ import { messageOf } from '../../core/errors.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import type { Terminal } from '../common/terminal.ts'
+import {
+  fileOfKnownMembers,
+  type KnownMembers,
+  readKnownMembers,
+  writeKnownMembers
+} from './known-members.ts'
 
 export const defaultNode = 'http://127.0.0.1:8801'
 
@@ -175,48 +179,5 @@ function parseNodes(nodes: readonly string[]): readonly string[] {
   } catch {
     const problem = `${JSON.stringify(nodes.join())} is not the URL of a node`
     throw new CliExit(exitCodes.usage, `${problem}; use one such as ${defaultNode}`)
-  }
-}
-
-/** Remembers the members of a cluster between commands, in one file for each address that the user has named. */
-
-interface KnownMembers {
-  readonly clusterIds: readonly string[]
-  readonly epoch: string | null
-  readonly learnedAtMs: number
-  readonly members: readonly { readonly id: string; readonly http: string }[]
-}
-
-/** Returns the path of the cache file for a URL, or null if the environment names no cache directory. */
-function fileOfKnownMembers(url: string, env: Terminal['env']): string | null {
-  const home = env['HOME'] && join(env['HOME'], '.cache')
-  const cache = [env['XDG_CACHE_HOME'], env['LOCALAPPDATA'], home].find(
-    (path) => path && isAbsolute(path)
-  )
-  return cache ? join(cache, 'anneal', 'members', `${encodeURIComponent(url)}.json`) : null
-}
-
-/** Reads the cache file. Returns null if it is missing or damaged. */
-function readKnownMembers(file: string): KnownMembers | null {
-  try {
-    const known: KnownMembers = JSON.parse(readFileSync(file, 'utf8'))
-    const texts = [
-      ...known.clusterIds.values(),
-      ...known.members.flatMap(({ id, http }) => [id, http])
-    ]
-    return texts.every((text) => typeof text === 'string') ? known : null
-  } catch {
-    return null
-  }
-}
-
-function writeKnownMembers(file: string, known: KnownMembers): void {
-  try {
-    mkdirSync(dirname(file), { recursive: true, mode: 0o700 })
-    const temporary = `${file}.${process.pid}`
-    writeFileSync(temporary, JSON.stringify(known), { mode: 0o600 })
-    renameSync(temporary, file)
-  } catch {
-    // A command must also work on a read-only file system.
   }
 }

@@ -39,35 +39,6 @@ export function registerCommit(node: Command, terminal: Terminal): void {
   })
 }
 
-export function registerDiscard(node: Command, terminal: Terminal): void {
-  const command = addCommand(node, 'discard', {
-    summary: 'forget the staged steps',
-    details: 'A running change continues; `anneal node cancel` stops it.',
-    examples: ['node discard']
-  })
-  clusterAction(command, terminal, async ({ client, print }) => {
-    await client.discardChange()
-    await print({ staged: [] }, () => 'nothing is staged now\n')
-  })
-}
-
-export function registerCancel(node: Command, terminal: Terminal): void {
-  const command = addCommand(node, 'cancel', {
-    summary: 'go back to the members before the running change',
-    details:
-      'A change that has reached its handover is complete. To undo it, or a cancel, commit a new change.',
-    examples: ['node cancel']
-  })
-  clusterAction(command, terminal, async ({ client, options, print }) => {
-    const layout = await client.cancelChange()
-    await print({ layout }, () =>
-      layout === null
-        ? 'there is no change to cancel\n'
-        : `cancelled: layout ${layout} restores the previous members\nnext: ${nodeCommand('status --watch', options)}\n`
-    )
-  })
-}
-
 export function hasCode(thrown: unknown, ...codes: readonly string[]): thrown is AnnealClientError {
   return thrown instanceof AnnealClientError && codes.includes(thrown.code)
 }

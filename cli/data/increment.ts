@@ -1,0 +1,43 @@
+import { type Command, InvalidArgumentError } from 'commander'
+import { addCommand, addKeyArguments, clusterAction, type Invocation } from '../common/command.ts'
+import { ifMatchOption, timeToLive } from '../common/options.ts'
+import type { Terminal } from '../common/terminal.ts'
+
+type IncrementCommand = Invocation<{
+  readonly by?: bigint
+  readonly ttl?: number
+  readonly ifMatch?: string
+}>
+
+export function registerIncrement(program: Command, terminal: Terminal): void {
+  const command = addCommand(program, 'increment', {
+    summary: 'add to a number in a consistent bucket',
+    details:
+      'A key without a value starts at 0. The command prints the new number. It never resends an increment that may have been applied.',
+    examples: ['increment limits ada --ttl 1m', 'increment stock tea --by -2']
+  })
+  addKeyArguments(command)
+    .addOption(ifMatchOption())
+    .option('--by <number>', 'the amount, which may be negative (default: 1)', parseAmount)
+    .option('--ttl <time>', "time to live of a new key (default: the bucket's)", timeToLive)
+  clusterAction(command, terminal, increment)
+}
+
+function parseAmount(text: string): bigint {
+  if (/^-?\d+$/.test(text)) return BigInt(text)
+  throw new InvalidArgumentError('It must be a whole number.')
+}
+
+async function increment(
+  { client, options, print }: IncrementCommand,
+  bucket: string,
+  key: string
+) {
+  const { by, ttl: ttlSeconds, ifMatch } = options
+  const { value, etag, revision, expires } = await client.increment(bucket, key, {
+    by,
+    ttlSeconds,
+    ifMatch
+  })
+  await print({ bucket, key, value, etag, revision, expires }, () => `${value}\n`)
+}

@@ -1,0 +1,45 @@
+import type { Command } from 'commander'
+import type { Quorum, WriteResult } from '../../client/index.ts'
+import type { Invocation } from '../common/command.ts'
+import { CliExit, exitCodes } from '../common/exit.ts'
+import { printable } from '../common/format.ts'
+import { ifMatchOption, quorumOption } from '../common/options.ts'
+
+/** The options that `put` and `delete` share. Only `put` has `ifAbsent`. */
+export interface ReadThenWriteOptions {
+  readonly context?: string
+  readonly blind?: boolean
+  readonly ifMatch?: string
+  readonly ifAbsent?: boolean
+  readonly r?: Quorum
+  readonly w?: Quorum
+}
+
+export function addWriteOptions(command: Command): Command {
+  return command
+    .addOption(ifMatchOption())
+    .option('--context <context>', 'use this causal context instead of reading first')
+    .option('--blind', 'do not read first')
+    .addOption(quorumOption('r', 'the quorum of the initial read'))
+    .addOption(quorumOption('w', 'the write quorum'))
+}
+
+/** Reads the key unless an option replaces the read, passes the causal context to `write`, and prints the result. */
+export async function readThenWrite(
+  { client, options, terminal, print }: Invocation<ReadThenWriteOptions>,
+  bucket: string,
+  key: string,
+  write: (context?: string) => Promise<{ result?: WriteResult; text: string }>
+): Promise<void> {
+  const { blind, context, r, ifMatch, ifAbsent } = options
+  if (blind && context !== undefined) {
+    throw new CliExit(exitCodes.usage, '--blind and --context exclude each other')
+  }
+  const skipsRead = blind || ifAbsent || (context ?? ifMatch) !== undefined
+  const read = skipsRead ? null : await client.get(bucket, key, { r })
+  const { result, text } = await write(read?.context ?? context)
+  const written = result ?? { context: null, etag: null, expires: null }
+  const siblingsSettled = read?.kind === 'siblings' ? read.siblings.length : 0
+  await print({ bucket, key, ...written, siblingsSettled }, () => `${printable(text)}\n`)
+  if (siblingsSettled > 0) terminal.err(`anneal: this replaced ${siblingsSettled} siblings\n`)
+}
