@@ -4,7 +4,7 @@ import { showSize } from '../core/show-size.ts'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
 import { printable, showDuration, table } from './common/format.ts'
 import { quorumOption, timeToLive } from './common/options.ts'
-import { confirm } from './common/require-confirmation.ts'
+import { requireConfirmation } from './common/require-confirmation.ts'
 import type { Terminal } from './common/terminal.ts'
 
 type BucketOptions = Partial<BucketProperties> & { readonly reset?: boolean }
@@ -68,7 +68,11 @@ async function dropBucket(
 ) {
   const name = `bucket ${printable(bucket)}`
   if (!options.yes)
-    await confirm(terminal, `Drop ${name} with all its keys?`, `${name} was not dropped`)
+    await requireConfirmation(
+      terminal,
+      `Drop ${name} with all its keys?`,
+      `${name} was not dropped`
+    )
   await client.dropBucket(bucket)
   await print({ bucket, dropped: true }, () => `dropped ${name}\n`)
 }

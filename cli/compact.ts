@@ -6,7 +6,12 @@ import { addCommand, clusterAction } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable } from './common/format.ts'
 import type { Paint, Terminal } from './common/terminal.ts'
-import { askDataHolders, isDegraded, type Reply, replyTable } from './connection/data-holders.ts'
+import {
+  askDataHolders,
+  isDegraded,
+  type MemberReply,
+  replyTable
+} from './connection/data-holders.ts'
 
 const watchMs = 500
 
@@ -41,11 +46,11 @@ export function registerCompact(program: Command, terminal: Terminal): void {
   })
 }
 
-function isRunning({ answer }: Reply<Compaction>): boolean {
+function isRunning({ answer }: MemberReply<Compaction>): boolean {
   return answer?.state === 'running'
 }
 
-async function refresh(reply: Reply<Compaction>): Promise<Reply<Compaction>> {
+async function refresh(reply: MemberReply<Compaction>): Promise<MemberReply<Compaction>> {
   if (reply.failure !== null || !isRunning(reply)) return reply
   const { member, client } = reply
   const failed = (failure: string) => ({ member, answer: null, failure, isOutOfReach: false })
@@ -59,14 +64,14 @@ async function refresh(reply: Reply<Compaction>): Promise<Reply<Compaction>> {
   }
 }
 
-function showProgress(replies: readonly Reply<Compaction>[]): string {
+function showProgress(replies: readonly MemberReply<Compaction>[]): string {
   const parts = replies.flatMap(({ member, answer }) =>
     answer === null ? [] : `${printable(member.id)} ${Math.floor(answer.progress * 100)} %`
   )
   return `compacting: ${parts.join(', ')}\n`
 }
 
-function formatCompactions(replies: readonly Reply<Compaction>[], paint: Paint): string {
+function formatCompactions(replies: readonly MemberReply<Compaction>[], paint: Paint): string {
   const rows = replies.flatMap(({ member, answer }) => {
     if (answer === null) return []
     const { liveBytes, deadBytes } = answer.storage

@@ -5,7 +5,12 @@ import { addCommand, clusterAction } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { showDuration } from './common/format.ts'
 import type { Paint, Terminal } from './common/terminal.ts'
-import { askDataHolders, isDegraded, type Reply, replyTable } from './connection/data-holders.ts'
+import {
+  askDataHolders,
+  isDegraded,
+  type MemberReply,
+  replyTable
+} from './connection/data-holders.ts'
 
 export function registerHints(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'hints', {
@@ -25,7 +30,10 @@ export function registerHints(program: Command, terminal: Terminal): void {
   })
 }
 
-function formatHints(replies: readonly Reply<readonly HintBacklog[]>[], paint: Paint): string {
+function formatHints(
+  replies: readonly MemberReply<readonly HintBacklog[]>[],
+  paint: Paint
+): string {
   const rows = replies.flatMap(({ member, answer }) =>
     (answer ?? []).map(({ target, count, bytes, oldestSeconds }) => {
       const age = oldestSeconds === null ? '-' : showDuration(oldestSeconds)

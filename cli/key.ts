@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import type { KeyStatus } from '../client/index.ts'
 import { addCommand, addKeyArguments, clusterAction } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
-import { count, printable, table } from './common/format.ts'
+import { printable, showCount, table } from './common/format.ts'
 import type { Paint, Terminal } from './common/terminal.ts'
 
 type Replica = KeyStatus['replicas'][number]
@@ -39,7 +39,7 @@ function formatKey(name: string, { partition, leaf, replicas }: KeyStatus, paint
 function cell({ versions }: Replica, etag: string): string {
   const version = versions?.find((candidate) => candidate.etag === etag)
   if (version === undefined) return '-'
-  const content = version.tombstone ? 'deleted' : count(version.bytes, 'byte')
+  const content = version.tombstone ? 'deleted' : showCount(version.bytes, 'byte')
   const expiry = version.expires ? `, expires ${version.expires}` : ''
   const ballot = version.ballot === undefined ? '' : `, ballot ${version.ballot}`
   return printable(`${content}, ${version.lastModified}${expiry}${ballot}`)

@@ -2,7 +2,7 @@ import { CommanderError } from 'commander'
 import { AnnealClientError } from '../client/index.ts'
 import { redact } from '../core/redaction.ts'
 import { CliExit, type ExitCode, exitCodes, exitFor } from './common/exit.ts'
-import { json, processTerminal, type Terminal } from './common/terminal.ts'
+import { processTerminal, showJson, type Terminal } from './common/terminal.ts'
 import { createProgram } from './program.ts'
 
 /** Runs a command line and sets the exit code of the process. */
@@ -32,7 +32,7 @@ export async function runCommand(args: readonly string[], terminal: Terminal): P
       terminal.err(`anneal: ${args[0] === 'start' ? redact(exit.message) : exit.message}\n`)
     const isFailure = exit.exitCode !== exitCodes.ok && exit.message !== ''
     if (isFailure && args.includes('--json') && !hasOutput) {
-      await terminal.out(json({ error: problemOf(thrown, exit) }))
+      await terminal.out(showJson({ error: problemOf(thrown, exit) }))
     }
     return exit.exitCode
   }

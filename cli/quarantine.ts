@@ -5,7 +5,12 @@ import { addCommand, clusterAction, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable } from './common/format.ts'
 import type { Terminal } from './common/terminal.ts'
-import { askDataHolders, isDegraded, type Reply, replyTable } from './connection/data-holders.ts'
+import {
+  askDataHolders,
+  isDegraded,
+  type MemberReply,
+  replyTable
+} from './connection/data-holders.ts'
 
 const actions = [
   {
@@ -124,7 +129,7 @@ function ignoreNotFound(error: AnnealClientError): void {
 }
 
 /** Lists each version once, with the members that hold it. */
-function versionsOf(replies: readonly Reply<readonly QuarantineEntry[]>[]): Version[] {
+function versionsOf(replies: readonly MemberReply<readonly QuarantineEntry[]>[]): Version[] {
   const versions = new Map<string, Version>()
   for (const reply of replies) {
     if (reply.failure !== null) continue

@@ -2,7 +2,7 @@ import type { Command } from 'commander'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable } from './common/format.ts'
-import { confirm } from './common/require-confirmation.ts'
+import { requireConfirmation } from './common/require-confirmation.ts'
 import type { Terminal } from './common/terminal.ts'
 import { showWarnings } from './node/wording.ts'
 
@@ -26,7 +26,7 @@ async function recover({
   const isNeeded = plan.partitions.length > 0
   if (isNeeded && !options.yes) {
     for (const warning of plan.warnings) terminal.err(`warning: ${printable(warning)}\n`)
-    await confirm(terminal, 'Go on without those writes?', 'nothing was changed')
+    await requireConfirmation(terminal, 'Go on without those writes?', 'nothing was changed')
   }
   const done = isNeeded ? await client.recover() : plan
   const outcome =

@@ -16,11 +16,11 @@ import { messageOf } from '../../core/errors.ts'
 import { readSmallFile } from '../../server/config/small-file.ts'
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
-import { count, printable } from '../common/format.ts'
-import { follow, onNode, type RunningJob } from './backup-job.ts'
+import { printable, showCount } from '../common/format.ts'
+import { followBackupJob, type RunningBackupJob, startJobOnNode } from './backup-job.ts'
 import { showListing } from './wording.ts'
 
-interface Flags {
+interface BackupFlags {
   readonly keyFile?: string
   readonly unencrypted?: boolean
   readonly revive?: number
@@ -29,17 +29,22 @@ interface Flags {
   readonly watch?: boolean
 }
 
-type Call<Action extends keyof BackupRequests> = Invocation<Flags & BackupRequests[Action]>
+type BackupCommand<Action extends keyof BackupRequests> = Invocation<
+  BackupFlags & BackupRequests[Action]
+>
 
-export async function create(call: Call<'create'>, target?: string): Promise<void> {
+export async function createBackup(call: BackupCommand<'create'>, target?: string): Promise<void> {
   const request = {
     ...jobRequest(call, target),
     ...pick(call.options, 'keep', 'full', 'verify', 'allowIncomplete', 'startAfresh')
   }
-  await follow(call, await onNode(call.client, 'create', request))
+  await followBackupJob(call, await startJobOnNode(call.client, 'create', request))
 }
 
-export async function restore(call: Call<'restore'>, target?: string): Promise<void> {
+export async function restoreBackup(
+  call: BackupCommand<'restore'>,
+  target?: string
+): Promise<void> {
   const { options } = call
   if (options.into !== undefined && options.bucket === undefined) {
     throw new CliExit(exitCodes.usage, '--into needs --bucket, the one bucket to restore')
@@ -50,23 +55,23 @@ export async function restore(call: Call<'restore'>, target?: string): Promise<v
     ...pick(options, 'allowIncomplete', 'properties'),
     ...(options.revive !== undefined && { reviveSeconds: options.revive })
   }
-  await follow(call, await onNode(call.client, 'restore', request))
+  await followBackupJob(call, await startJobOnNode(call.client, 'restore', request))
 }
 
-export async function verify(call: Call<'verify'>, target?: string): Promise<void> {
+export async function verifyBackups(call: BackupCommand<'verify'>, target?: string): Promise<void> {
   const request = { ...jobRequest(call, target), ...pick(call.options, 'backup') }
-  const here = async (access: Access): Promise<RunningJob> => {
+  const here = async (access: Access): Promise<RunningBackupJob> => {
     const { verifyHere } = await import('../../backup/without-node.ts')
     const job = verifyHere({ ...request, ...access })
     return { status: async () => job.status(), cancel: async () => job.cancel('it was cancelled') }
   }
-  await follow(
+  await followBackupJob(
     call,
-    await onNodeOrHere(call, request, () => onNode(call.client, 'verify', request), here)
+    await onNodeOrHere(call, request, () => startJobOnNode(call.client, 'verify', request), here)
   )
 }
 
-export async function list(call: Invocation<Flags>, target?: string): Promise<void> {
+export async function listBackups(call: Invocation<BackupFlags>, target?: string): Promise<void> {
   const access = accessOf(call, target)
   const listing = await onNodeOrHere<BackupListing>(
     call,
@@ -85,11 +90,11 @@ export async function list(call: Invocation<Flags>, target?: string): Promise<vo
   }
 }
 
-export async function cancel({ client, print }: Invocation): Promise<void> {
+export async function cancelBackupJobs({ client, print }: Invocation): Promise<void> {
   const running = (await client.backupJobs()).filter(({ state }) => state === 'running')
   for (const { id } of running) await client.cancelBackupJob(id)
   const cancelled = running.map(({ id }) => id)
-  await print({ cancelled }, () => `cancelled ${count(cancelled.length, 'job')}\n`)
+  await print({ cancelled }, () => `cancelled ${showCount(cancelled.length, 'job')}\n`)
 }
 
 /**
@@ -97,7 +102,7 @@ export async function cancel({ client, print }: Invocation): Promise<void> {
  * is gone.
  */
 async function onNodeOrHere<T>(
-  { options, terminal }: Invocation<Flags>,
+  { options, terminal }: Invocation<BackupFlags>,
   { target, ...secrets }: BackupAccess,
   remote: () => Promise<T>,
   here: (access: Access) => Promise<T>
@@ -119,7 +124,7 @@ async function onNodeOrHere<T>(
   })
 }
 
-function jobRequest(call: Invocation<Flags>, target: string | undefined) {
+function jobRequest(call: Invocation<BackupFlags>, target: string | undefined) {
   const { rate } = call.options
   return {
     ...accessOf(call, target),
@@ -128,7 +133,7 @@ function jobRequest(call: Invocation<Flags>, target: string | undefined) {
 }
 
 function accessOf(
-  { options, terminal }: Invocation<Flags>,
+  { options, terminal }: Invocation<BackupFlags>,
   target: string | undefined
 ): BackupAccess {
   // An empty target usually comes from an unset variable, and would mean the working directory.

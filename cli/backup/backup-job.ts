@@ -9,20 +9,20 @@ import type { Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { isStyled } from '../common/terminal.ts'
-import { progressLine, showOutcome } from './wording.ts'
+import { showBackupProgress, showOutcome } from './wording.ts'
 
-export interface RunningJob {
+export interface RunningBackupJob {
   status(): Promise<BackupJob>
   cancel(): Promise<unknown>
 }
 
 const pollsPerSecond = 10
 
-export async function onNode<Action extends keyof BackupRequests>(
+export async function startJobOnNode<Action extends keyof BackupRequests>(
   client: AnnealClient,
   action: Action,
   request: BackupRequests[Action]
-): Promise<RunningJob> {
+): Promise<RunningBackupJob> {
   const { id } = await client.startBackupJob(action, request)
   const explain = (thrown: unknown): never => {
     if (!(thrown instanceof AnnealClientError)) throw thrown
@@ -37,9 +37,9 @@ export async function onNode<Action extends keyof BackupRequests>(
 }
 
 /** Shows a job's progress and then its outcome. Ctrl-C cancels the job. */
-export async function follow(
+export async function followBackupJob(
   { options, terminal, print }: Invocation<{ readonly watch?: boolean; readonly dryRun?: boolean }>,
-  running: RunningJob
+  running: RunningBackupJob
 ): Promise<void> {
   const isRedrawn = isStyled(terminal) && !options.json
   const cancel = () => void running.cancel().catch(() => {})
@@ -50,11 +50,11 @@ export async function follow(
     for (let poll = 1; job.state === 'running'; poll++) {
       const isLineDue = poll % pollsPerSecond === 0
       if (isRedrawn)
-        void terminal.out(`\r\u001b[K${progressLine(job).slice(0, terminal.columns - 1)}`)
-      else if (isLineDue && options.watch) terminal.err(`${progressLine(job)}\n`)
+        void terminal.out(`\r\u001b[K${showBackupProgress(job).slice(0, terminal.columns - 1)}`)
+      else if (isLineDue && options.watch) terminal.err(`${showBackupProgress(job)}\n`)
       else if (isLineDue && job.phase === 'waiting' && job.reason && !told.has(job.reason)) {
         told.add(job.reason)
-        terminal.err(`${progressLine(job)}\n`)
+        terminal.err(`${showBackupProgress(job)}\n`)
       }
       await sleep(1000 / pollsPerSecond)
       job = await running.status()

@@ -4,7 +4,13 @@ import { parseByteSize } from '../../server/config/byte-size.ts'
 import { addCommand, clusterAction } from '../common/command.ts'
 import { timeToLive } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
-import { cancel, create, list, restore, verify } from './actions.ts'
+import {
+  cancelBackupJobs,
+  createBackup,
+  listBackups,
+  restoreBackup,
+  verifyBackups
+} from './actions.ts'
 
 const aboutTarget =
   "The target is a directory on the node's machine, or s3://bucket/prefix. S3 credentials come from the AWS_* variables of this command, or else from those of the node."
@@ -22,15 +28,15 @@ export function registerBackup(program: Command, terminal: Terminal): void {
   })
   // These commands never fail over, because a directory target would then be on another machine.
   const scope = { usesOnlyGivenNodes: true }
-  clusterAction(createCommand(backup), terminal, create, scope)
-  clusterAction(listCommand(backup), terminal, list, scope)
-  clusterAction(verifyCommand(backup), terminal, verify, scope)
-  clusterAction(restoreCommand(backup), terminal, restore, scope)
+  clusterAction(createCommand(backup), terminal, createBackup, scope)
+  clusterAction(listCommand(backup), terminal, listBackups, scope)
+  clusterAction(verifyCommand(backup), terminal, verifyBackups, scope)
+  clusterAction(restoreCommand(backup), terminal, restoreBackup, scope)
   const cancelCommand = addCommand(backup, 'cancel', {
     summary: 'stop the backups, checks and restores that run on a node',
     examples: ['backup cancel --node http://10.0.0.7:8801']
   })
-  clusterAction(cancelCommand, terminal, cancel, scope)
+  clusterAction(cancelCommand, terminal, cancelBackupJobs, scope)
 }
 
 function createCommand(backup: Command): Command {

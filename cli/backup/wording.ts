@@ -1,9 +1,9 @@
 import type { BackupJob, BackupListing } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
-import { count, printable, showDuration, table } from '../common/format.ts'
+import { printable, showCount, showDuration, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 
-export function progressLine(job: BackupJob): string {
+export function showBackupProgress(job: BackupJob): string {
   const { phase, progress, etaSeconds, reason } = job
   if (phase === 'waiting') return printable(`waiting${reason === null ? '' : `: ${reason}`}`)
   // The most useful figures come first, because a narrow terminal cuts off the end.
@@ -11,8 +11,8 @@ export function progressLine(job: BackupJob): string {
     `${phase} ${String(Math.floor(progress * 100)).padStart(3)} %`,
     ...(etaSeconds === null ? [] : [`${showDuration(etaSeconds)} left`]),
     ...(reason === null ? [] : [reason]),
-    ...(job.action === 'create' ? [`${count(job.rowsSent, 'row')} sent`] : []),
-    phase === 'restoring' ? `${job.restored} of ${count(job.keys, 'key')}` : showSize(job.bytes)
+    ...(job.action === 'create' ? [`${showCount(job.rowsSent, 'row')} sent`] : []),
+    phase === 'restoring' ? `${job.restored} of ${showCount(job.keys, 'key')}` : showSize(job.bytes)
   ]
   return printable(parts.join('  '))
 }
@@ -31,18 +31,18 @@ function summaryOf(job: BackupJob, isDryRun: boolean): readonly [string, string]
   const { backup, target, rows, keys } = job
   const size = showSize(job.bytes)
   if (job.action === 'create') {
-    const figures = `${count(rows, 'row')}, ${job.rowsSent} of them sent, ${size} written`
+    const figures = `${showCount(rows, 'row')}, ${job.rowsSent} of them sent, ${size} written`
     return [`backup ${backup} is complete in ${target}`, figures]
   }
   if (job.action === 'verify') {
     return [
       `no damage found in ${target}`,
-      `${count(keys, 'key')} in backup ${backup}, ${size} read`
+      `${showCount(keys, 'key')} in backup ${backup}, ${size} read`
     ]
   }
   const verb = isDryRun ? 'dry run: would restore' : 'restored'
   const figures = `${keys} matched, ${job.skipped} left alone`
-  return [`${verb} ${count(job.restored, 'key')} from backup ${backup}`, figures]
+  return [`${verb} ${showCount(job.restored, 'key')} from backup ${backup}`, figures]
 }
 
 export function showListing({ target, backups, problems }: BackupListing, paint: Paint): string {
@@ -68,7 +68,7 @@ function showState(
   missingNodes: readonly string[],
   paint: Paint
 ): string {
-  if (badPacks.length > 0) return paint('bad', count(badPacks.length, 'bad pack'))
+  if (badPacks.length > 0) return paint('bad', showCount(badPacks.length, 'bad pack'))
   if (missingNodes.length === 0) return 'complete'
   return paint('bad', printable(`incomplete, without ${missingNodes.join(' ')}`))
 }

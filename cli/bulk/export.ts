@@ -2,11 +2,11 @@ import type { Command } from 'commander'
 import type { AnnealClient, BatchResult, ListOptions, Quorum, Sibling } from '../../client/index.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
-import { count, printable } from '../common/format.ts'
+import { printable, showCount } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { formatLine } from './line-format.ts'
-import { errorOf, firstCall, pagesOfKeys, withRetries } from './retry.ts'
+import { batchErrorOf, firstCall, pagesOfKeys, withRetries } from './retry.ts'
 
 const pageKeys = 2000
 /** The sizes of the values are unknown before they are read, so a batch starts small and adapts to this size. */
@@ -58,7 +58,7 @@ async function exportBucket(
   if (!terminal.isOutClosed()) await terminal.out(formatLine({ bucket, type }, last, false))
   if (terminal.isOutClosed())
     throw new CliExit(exitCodes.failed, 'the export is incomplete: its output was closed')
-  terminal.err(`anneal: exported ${count(keys, 'key')} of ${printable(bucket)}\n`)
+  terminal.err(`anneal: exported ${showCount(keys, 'key')} of ${printable(bucket)}\n`)
 }
 
 async function* readBucket(client: AnnealClient, bucket: string, { prefix, r }: ListOptions) {
@@ -97,7 +97,7 @@ async function readKeys(
     if (result.siblings !== undefined) entries.push({ key, siblings: result.siblings })
     else if (hasValue(result)) entries.push({ key, siblings: [result] })
     else if (result.code === 'not_found') continue
-    else if (index === 0) throw errorOf(result, client)
+    else if (index === 0) throw batchErrorOf(result, client)
     else return { entries, done: index }
   }
   return { entries, done: keys.length }

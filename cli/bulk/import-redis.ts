@@ -4,11 +4,11 @@ import { bucketOf, databaseCount, storedKeyOf } from '../../server/redis/databas
 import { byteString } from '../../server/redis/reply.ts'
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
-import { count, printable } from '../common/format.ts'
+import { printable, showCount } from '../common/format.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { RedisSource, tooLarge } from './redis-source.ts'
-import { giveType } from './set-type-if-unused.ts'
+import { setTypeIfUnused } from './set-type-if-unused.ts'
 
 type RedisImport = Invocation<{ readonly into?: string; readonly ifAbsent?: boolean }>
 
@@ -26,7 +26,7 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
     )
   }
   url.password ||= encodeURIComponent(terminal.env['REDISCLI_AUTH'] ?? '')
-  const [source, tally] = [new RedisSource(url), new Tally(terminal)]
+  const [source, report] = [new RedisSource(url), new RedisImportReport(terminal)]
   try {
     await source.connect()
     const databases =
@@ -37,20 +37,20 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
         `--into takes one database, and the server has ${databases.join(', ')}: end the URL with one, such as /0`
       )
     }
-    for (const database of databases) await copyDatabase(invocation, source, database, tally)
+    for (const database of databases) await copyDatabase(invocation, source, database, report)
   } catch (thrown) {
-    if (tally.counts.keys === 0) throw thrown
+    if (report.counts.keys === 0) throw thrown
     const { exitCode, message } = exitFor(thrown)
     throw new CliExit(
       exitCode,
-      `${message}\nthe import stopped and has ${tally.summary}; it is safe to run it again`
+      `${message}\nthe import stopped and has ${report.summary}; it is safe to run it again`
     )
   } finally {
     source.close()
   }
   await print(
-    { ...tally.counts, skipped: Object.fromEntries(tally.skipped) },
-    () => `${tally.summary}\n`
+    { ...report.counts, skipped: Object.fromEntries(report.skipped) },
+    () => `${report.summary}\n`
   )
 }
 
@@ -58,11 +58,11 @@ async function copyDatabase(
   { client, options, terminal }: RedisImport,
   source: RedisSource,
   database: number,
-  tally: Tally
+  report: RedisImportReport
 ): Promise<void> {
   const { into, ifAbsent = false } = options
   const bucket = into ?? bucketOf(database)
-  const kept = await giveType(client, bucket, 'consistent')
+  const kept = await setTypeIfUnused(client, bucket, 'consistent')
   if (kept !== null)
     throw new CliExit(
       exitCodes.failed,
@@ -76,21 +76,21 @@ async function copyDatabase(
   const writer = new KeyWriter(client, {
     ifAbsent,
     w: undefined,
-    report: (line, result) => tally.noteResult(line, result)
+    onResult: (line, result) => report.noteResult(line, result)
   })
   for await (const found of source.keysOf(database)) {
     const place = {
-      number: ++tally.counts.keys,
+      number: ++report.counts.keys,
       bucket,
       key: keyText(storedKeyOf(byteString(found.key)))
     }
-    if ('skipped' in found) tally.noteSkipped(place, found.skipped)
+    if ('skipped' in found) report.noteSkipped(place, found.skipped)
     else await writer.add({ ...place, siblings: [found.sibling] })
   }
   await writer.finish()
 }
 
-class Tally {
+class RedisImportReport {
   readonly counts = { keys: 0, written: 0, kept: 0, expired: 0 }
   /** By reason. */
   readonly skipped = new Map<string, number>()
@@ -127,7 +127,7 @@ class Tally {
   get summary(): string {
     const { written, kept, expired } = this.counts
     const parts = [
-      `imported ${count(written, 'key')}`,
+      `imported ${showCount(written, 'key')}`,
       kept > 0 && `skipped ${kept} that had a value`,
       expired > 0 && `skipped ${expired} that expired meanwhile`,
       ...[...this.skipped].map(([reason, keys]) => `skipped ${keys} (${printable(reason)})`)

@@ -5,16 +5,16 @@ import { messageOf } from '../../core/errors.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
-import { count, printable } from '../common/format.ts'
+import { printable, showCount } from '../common/format.ts'
 import { quorumOption, timeToLive } from '../common/options.ts'
 import { isStyled, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { BadLine, type LineSibling, parseLine } from './line-format.ts'
 import { firstCall } from './retry.ts'
-import { giveType } from './set-type-if-unused.ts'
+import { setTypeIfUnused } from './set-type-if-unused.ts'
 import { splitLines } from './split-lines.ts'
 
-type Import = Invocation<{
+type ImportCommand = Invocation<{
   readonly into?: string
   readonly ifAbsent?: boolean
   readonly partial?: boolean
@@ -60,7 +60,7 @@ export function registerImport(program: Command, terminal: Terminal): void {
 }
 
 /** Counts the outcomes of the lines. */
-class Tally {
+class ImportReport {
   readonly counts = {
     lines: 0,
     written: 0,
@@ -113,19 +113,19 @@ class Tally {
   get summary(): string {
     const { written, kept, expired, revived, siblingsDropped, bad } = this.counts
     const parts = [
-      `imported ${count(written, 'key')}`,
+      `imported ${showCount(written, 'key')}`,
       kept > 0 && `skipped ${kept} that had a value`,
       expired > 0 && `skipped ${expired} that had expired (--revive imports them)`,
-      revived > 0 && `found ${count(revived, 'expired value')} to revive`,
+      revived > 0 && `found ${showCount(revived, 'expired value')} to revive`,
       siblingsDropped > 0 &&
-        `left out ${count(siblingsDropped, 'sibling')} (expired, or in an lww bucket)`,
-      bad > 0 && `skipped ${count(bad, 'bad line')}`
+        `left out ${showCount(siblingsDropped, 'sibling')} (expired, or in an lww bucket)`,
+      bad > 0 && `skipped ${showCount(bad, 'bad line')}`
     ]
     return parts.filter(Boolean).join(', ')
   }
 }
 
-async function importKeys(invocation: Import, file?: string): Promise<void> {
+async function importKeys(invocation: ImportCommand, file?: string): Promise<void> {
   const { client, options, terminal, print } = invocation
   if (file === undefined && terminal.stdinIsInteractive) {
     throw new CliExit(exitCodes.usage, 'no input: name a file, or pipe NDJSON to the command')
@@ -136,20 +136,20 @@ async function importKeys(invocation: Import, file?: string): Promise<void> {
     const { importRedis } = await import('./import-redis.ts')
     return importRedis(invocation, file)
   }
-  const tally = new Tally(terminal)
+  const report = new ImportReport(terminal)
   const hasProgress = isStyled(terminal) && !options.json
   try {
-    await importLines(invocation, chunksOf(file ?? '-', terminal), tally, hasProgress)
+    await importLines(invocation, chunksOf(file ?? '-', terminal), report, hasProgress)
   } catch (thrown) {
-    if (tally.counts.lines === 0) throw thrown
+    if (report.counts.lines === 0) throw thrown
     const { exitCode, message } = exitFor(thrown)
-    const state = `the import stopped near line ${tally.counts.lines} and has ${tally.summary}`
+    const state = `the import stopped near line ${report.counts.lines} and has ${report.summary}`
     throw new CliExit(exitCode, `${message}\n${state}; it is safe to run it again`)
   } finally {
     if (hasProgress) await terminal.out(clearLine)
   }
-  const { counts, badLines, whyCutShort } = tally
-  await print({ ...counts, badLines, cutShort: whyCutShort !== null }, () => `${tally.summary}\n`)
+  const { counts, badLines, whyCutShort } = report
+  await print({ ...counts, badLines, cutShort: whyCutShort !== null }, () => `${report.summary}\n`)
   if (whyCutShort !== null && !options.partial) {
     throw new CliExit(exitCodes.failed, `${whyCutShort}; export again, or accept it with --partial`)
   }
@@ -157,24 +157,24 @@ async function importKeys(invocation: Import, file?: string): Promise<void> {
 }
 
 async function importLines(
-  { client, options, terminal }: Import,
+  { client, options, terminal }: ImportCommand,
   chunks: AsyncIterable<Uint8Array>,
-  tally: Tally,
+  report: ImportReport,
   hasProgress: boolean
 ): Promise<void> {
   const { into, ifAbsent = false, w, revive } = options
   const writer = new KeyWriter(client, {
     ifAbsent,
     w,
-    report: (line, result) => tally.noteResult(line, result)
+    onResult: (line, result) => report.noteResult(line, result)
   })
   const typed = new Set<string>()
   for await (const bytes of splitLines(chunks, lineMebibytesMax * 1024 * 1024)) {
-    const number = ++tally.counts.lines
+    const number = ++report.counts.lines
     try {
       if (bytes === null) throw new BadLine(`it is longer than ${lineMebibytesMax} MiB`)
       const line = parseLine(bytes)
-      if (line !== null) tally.noteLine(line.bucket, line.more)
+      if (line !== null) report.noteLine(line.bucket, line.more)
       const bucket = into ?? line?.bucket
       if (line?.type !== undefined && bucket !== undefined && !typed.has(bucket)) {
         typed.add(bucket)
@@ -184,25 +184,25 @@ async function importLines(
       if (bucket === undefined) throw new BadLine('it names no bucket; add one, or use --into')
       const { key, siblings: given } = line.entry
       const siblings = revive === undefined ? given : given.map((one) => revived(one, revive))
-      tally.counts.revived += siblings.filter((one, i) => one !== given[i]).length
+      report.counts.revived += siblings.filter((one, i) => one !== given[i]).length
       await writer.add({ number, bucket, key, siblings })
     } catch (thrown) {
       if (!(thrown instanceof BadLine)) throw thrown
-      tally.noteBadLine(number, thrown.message)
+      report.noteBadLine(number, thrown.message)
     }
     if (hasProgress && number % linesPerProgress === 0)
-      await terminal.out(`${clearLine}${tally.counts.written} keys imported\r`)
+      await terminal.out(`${clearLine}${report.counts.written} keys imported\r`)
   }
   await writer.finish()
 }
 
 /** Gives a bucket the type of an export. If it keeps another type, that is an error only for documents. */
 async function adoptType(
-  { client, terminal }: Pick<Import, 'client' | 'terminal'>,
+  { client, terminal }: Pick<ImportCommand, 'client' | 'terminal'>,
   bucket: string,
   type: BucketType
 ): Promise<void> {
-  const kept = await giveType(client, bucket, type)
+  const kept = await setTypeIfUnused(client, bucket, type)
   if (kept === null) return
   const problem = `the export has the type ${type}, but ${kept.problem}`
   if (kept.held !== 'crdt' && type !== 'crdt') return terminal.err(`anneal: ${problem}\n`)

@@ -8,7 +8,7 @@ import {
 } from '../../client/index.ts'
 import { equalBytes } from '../../core/bytes.ts'
 import type { LineSibling } from './line-format.ts'
-import { errorOf, withRetries } from './retry.ts'
+import { batchErrorOf, withRetries } from './retry.ts'
 
 export interface KeyLine {
   /** Counted from 1. */
@@ -22,7 +22,7 @@ export interface KeyWriterOptions {
   readonly ifAbsent: boolean
   readonly w: Quorum | undefined
   /** Receives the outcome of each line, or a refusal that concerns only that line. */
-  report(line: KeyLine, result: BatchResult): void
+  onResult(line: KeyLine, result: BatchResult): void
 }
 
 const batchKeysMax = 250
@@ -98,7 +98,7 @@ export class KeyWriter {
         )
     for (const [index, line] of lines.entries()) {
       this.#unfinished.delete(idOf(line))
-      this.#options.report(line, results[index] ?? { status: 0 })
+      this.#options.onResult(line, results[index] ?? { status: 0 })
     }
   }
 
@@ -136,7 +136,7 @@ export class KeyWriter {
   async #hasOtherValue({ bucket, key, siblings }: KeyLine): Promise<boolean> {
     return withRetries(async () => {
       const [read = { status: 0 }] = await this.#client.batch([{ op: 'get', bucket, key }])
-      if (![200, 300, 404].includes(read.status)) throw errorOf(read, this.#client)
+      if (![200, 300, 404].includes(read.status)) throw batchErrorOf(read, this.#client)
       const held = read.siblings?.map(({ value }) => value) ?? (read.value ? [read.value] : [])
       return held.some((value) => !siblings.some((given) => equalBytes(value, given.value)))
     })
@@ -163,7 +163,7 @@ export class KeyWriter {
         // While some keys are refused as overloaded, the timeouts of others are no reason to give up.
         else if (failure === null || answer.code === 'overloaded') failure = answer
       }
-      if (failure !== null) throw errorOf(failure, this.#client)
+      if (failure !== null) throw batchErrorOf(failure, this.#client)
     })
     return operations.flatMap((operation) => results.get(operation) ?? [])
   }

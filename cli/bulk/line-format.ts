@@ -14,7 +14,7 @@ export interface LineSibling extends NewSibling {
   readonly meta: ReadonlyMap<string, string>
 }
 
-export interface Line {
+export interface ParsedLine {
   readonly bucket: string | undefined
   /** The type of the exported bucket. An export omits the default. */
   readonly type: BucketType | undefined
@@ -50,7 +50,7 @@ export function formatLine(
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
 /** Returns null for a blank line. Also takes the fields of `anneal get --json`. Errors: BadLine. */
-export function parseLine(bytes: Uint8Array): Line | null {
+export function parseLine(bytes: Uint8Array): ParsedLine | null {
   const parsed = parseJson(bytes)
   if (parsed === undefined) return null
   const {

@@ -3,7 +3,7 @@ import type { ListOptions } from '../../client/index.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { printable } from '../common/format.ts'
 import { quorumOption, wholeNumber } from '../common/options.ts'
-import { json, type Terminal } from '../common/terminal.ts'
+import { showJson, type Terminal } from '../common/terminal.ts'
 import { pagesOfKeys } from './retry.ts'
 
 const pageKeysMax = 5000
@@ -50,7 +50,7 @@ async function list({ client, options, terminal }: Invocation<ListOptions>, buck
     if (found > limit || terminal.isOutClosed()) break
   }
   const more = found > limit
-  if (options.json) return terminal.out(json({ bucket, keys: pages.flat(), more }))
+  if (options.json) return terminal.out(showJson({ bucket, keys: pages.flat(), more }))
   if (more) terminal.err(`anneal: there are more keys than --limit ${limit}\n`)
   const which =
     (prefix ? ` that start with ${prefix}` : '') + (start || end ? ' in that range' : '')

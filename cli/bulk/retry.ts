@@ -35,7 +35,7 @@ export function firstCall<T>(call: () => Promise<T>): Promise<T> {
 }
 
 /** Converts the failure of one operation of a batch. */
-export function errorOf(result: BatchResult, client: AnnealClient): AnnealClientError {
+export function batchErrorOf(result: BatchResult, client: AnnealClient): AnnealClientError {
   return AnnealClientError.fromAnswer(client.nodes[0] ?? '', result.status, JSON.stringify(result))
 }
 

@@ -7,7 +7,7 @@ import { withRetries } from './retry.ts'
  * Gives a bucket a type, unless it has keys or a type already. An import never drops a bucket.
  * Returns null if the bucket has that type now.
  */
-export async function giveType(
+export async function setTypeIfUnused(
   client: AnnealClient,
   bucket: string,
   type: BucketType

@@ -15,7 +15,7 @@ export interface Validity {
   readonly untilMs: number
 }
 
-export interface Subject extends Validity {
+export interface CertificateSubject extends Validity {
   readonly name: string
   /** The DNS names and IP addresses of a node. A certificate without any is for a client. */
   readonly hosts: readonly string[]
@@ -34,7 +34,10 @@ export function createAuthority(validity: Validity): Promise<KeyPair> {
 }
 
 /** Issues a certificate with a new key. Rejects unless `authority` comes from `createAuthority`. */
-export function issue(authority: KeyPair, subject: Subject): Promise<KeyPair> {
+export function issueCertificate(
+  authority: KeyPair,
+  subject: CertificateSubject
+): Promise<KeyPair> {
   const { name, hosts } = subject
   const { serverAuth, clientAuth } = x509.ExtendedKeyUsage
   const isNode = hosts.length > 0

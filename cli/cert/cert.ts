@@ -2,8 +2,8 @@ import type { Command } from 'commander'
 import { addCommand } from '../common/command.ts'
 import { table } from '../common/format.ts'
 import { directoryName, wholeNumber } from '../common/options.ts'
-import { json, type Terminal } from '../common/terminal.ts'
-import type { Created, CreateOptions } from './create-certificates.ts'
+import { showJson, type Terminal } from '../common/terminal.ts'
+import type { CertificateOptions, CreatedCertificates } from './create-certificates.ts'
 
 export function registerCert(program: Command, terminal: Terminal): void {
   const cert = addCommand(program, 'cert', {
@@ -30,10 +30,10 @@ export function registerCert(program: Command, terminal: Terminal): void {
     .option('--client', 'create client certificates, which no server can use')
     .option('--renew', 'replace existing certificates and their keys, and keep their hosts')
     .option('--json', 'print one JSON document')
-    .action(async (names: string[], options: CreateOptions & { json?: boolean }) => {
+    .action(async (names: string[], options: CertificateOptions & { json?: boolean }) => {
       const { createCertificates } = await import('./create-certificates.ts')
       const created = await createCertificates(names, options)
-      await terminal.out(options.json ? json(created) : describe(created))
+      await terminal.out(options.json ? showJson(created) : describe(created))
     })
 }
 
@@ -41,7 +41,7 @@ function appendHosts(written: string, earlier: readonly string[]): readonly stri
   return [...earlier, ...written.split(',')]
 }
 
-function describe({ ca, certificates }: Created): string {
+function describe({ ca, certificates }: CreatedCertificates): string {
   const rows = certificates.map(({ cert, key, expires, hosts }) => [
     cert,
     key,

@@ -6,9 +6,9 @@ import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
 import { readSmallFile } from '../../server/config/small-file.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
-import { certificateOf, createAuthority, issue, type KeyPair } from './authority.ts'
+import { certificateOf, createAuthority, issueCertificate, type KeyPair } from './authority.ts'
 
-export interface CreateOptions {
+export interface CertificateOptions {
   readonly dir: string
   readonly host: readonly string[]
   readonly days: number
@@ -16,7 +16,7 @@ export interface CreateOptions {
   readonly renew?: boolean
 }
 
-export type Created = Awaited<ReturnType<typeof create>>
+export type CreatedCertificates = Awaited<ReturnType<typeof create>>
 
 const dayMs = 86_400_000
 const authorityDays = 3653
@@ -28,14 +28,14 @@ const namePattern = /^[A-Za-z0-9][\w.-]{0,63}$/
 const hostPattern = /^(?=.{1,253}$)(\*\.)?[\w-]+(\.[\w-]+)*$/
 
 /** Writes the certificates and keys, and a CA if the directory has none. Errors: CliExit. */
-export function createCertificates(names: readonly string[], options: CreateOptions) {
+export function createCertificates(names: readonly string[], options: CertificateOptions) {
   return create(names, options).catch((thrown: unknown) => {
     if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown
     throw new CliExit(exitCodes.failed, `cannot use ${options.dir}: ${thrown.message}`)
   })
 }
 
-async function create(names: readonly string[], options: CreateOptions) {
+async function create(names: readonly string[], options: CertificateOptions) {
   const { dir, days } = options
   const subjects = names.map((name) => subjectOf(name, options))
   const twice = subjects.find(({ name }, at) => subjects.findIndex((s) => s.name === name) < at)
@@ -47,13 +47,16 @@ async function create(names: readonly string[], options: CreateOptions) {
   const certificates = []
   for (const subject of subjects) {
     const paths = pathsOf(dir, subject.name)
-    await writePair(paths, await issue(pair, { ...subject, fromMs: nowMs - backdateMs, untilMs }))
+    await writePair(
+      paths,
+      await issueCertificate(pair, { ...subject, fromMs: nowMs - backdateMs, untilMs })
+    )
     certificates.push({ ...subject, ...paths, expires: new Date(untilMs).toISOString() })
   }
   return { ca, certificates }
 }
 
-function subjectOf(written: string, { dir, host, client, renew }: CreateOptions) {
+function subjectOf(written: string, { dir, host, client, renew }: CertificateOptions) {
   const [name = '', ...lists] = written.split('=')
   if (!namePattern.test(name) || name.toLowerCase() === 'ca') {
     const allowed = 'up to 64 letters, digits, dots, dashes and underscores, other than "ca"'

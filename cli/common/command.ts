@@ -1,11 +1,11 @@
 import type { Command } from 'commander'
 import type { AnnealClient } from '../../client/index.ts'
 import { agentFor, tlsFromEnvironment } from '../../client/tls.ts'
-import { Connection, defaultNode } from '../connection/cluster-connection.ts'
+import { ClusterConnection, defaultNode } from '../connection/cluster-connection.ts'
 import { CliExit, exitCodes } from './exit.ts'
-import { json, type Paint, painter, type Terminal } from './terminal.ts'
+import { type Paint, painter, showJson, type Terminal } from './terminal.ts'
 
-interface Help {
+export interface CommandHelp {
   /** The line in the list of commands. As a sentence, it also starts the command's own help. */
   readonly summary: string
   readonly details?: string
@@ -13,7 +13,7 @@ interface Help {
   readonly examples: readonly string[]
 }
 
-export function addCommand(parent: Command, name: string, help: Help): Command {
+export function addCommand(parent: Command, name: string, help: CommandHelp): Command {
   const { summary, details = '', examples } = help
   const sentence = `${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`
   const heading = examples.length === 1 ? '\nExample:' : '\nExamples:'
@@ -37,7 +37,7 @@ interface ClusterOptions {
 export interface Invocation<Options = object> {
   readonly client: AnnealClient
   /** The connection for calls to one particular member. */
-  readonly connection: Connection
+  readonly connection: ClusterConnection
   readonly options: Options & ClusterOptions
   readonly terminal: Terminal
   /** Prints the document if `--json` is set, otherwise the text. */
@@ -63,14 +63,14 @@ export function clusterAction<Options>(
     const options = optionsWithParent<Options & ClusterOptions>(command)
     checkTlsVariables(terminal)
     const nodes = nodeUrls(options, terminal)
-    const connection = new Connection(
+    const connection = new ClusterConnection(
       nodes,
       options.node === undefined && !usesOnlyGivenNodes,
       terminal
     )
     const client = await connection.open()
     const print: Invocation['print'] = (document, text) =>
-      terminal.out(options.json ? json(document) : text(painter(terminal)))
+      terminal.out(options.json ? showJson(document) : text(painter(terminal)))
     try {
       await action({ client, connection, options, terminal, print }, ...command.args)
     } finally {

@@ -39,6 +39,6 @@ export function showDuration(seconds: number): string {
 }
 
 /** Formats "1 key" or "2 keys". */
-export function count(number: number, word: string): string {
+export function showCount(number: number, word: string): string {
   return `${number} ${word}${number === 1 ? '' : 's'}`
 }

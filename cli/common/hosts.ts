@@ -1,5 +1,5 @@
 import { HostNames } from '../../ring/membership/host-names.ts'
-import { count, printable } from './format.ts'
+import { printable, showCount } from './format.ts'
 
 interface Hosted {
   readonly id: string
@@ -9,12 +9,12 @@ interface Hosted {
 /** Formats "3 members", or "3 hosts, 12 members" if a host has several. */
 export function countMembers(members: readonly Hosted[]): string {
   const hosts = new Set(members.map(({ host }) => host)).size
-  const all = count(members.length, 'member')
-  return hosts === members.length ? all : `${count(hosts, 'host')}, ${all}`
+  const all = showCount(members.length, 'member')
+  return hosts === members.length ? all : `${showCount(hosts, 'host')}, ${all}`
 }
 
 /** The nodes that one line of a table stands for. */
-export interface Line<Node> {
+export interface HostLine<Node> {
   readonly name: string
   readonly nodes: readonly Node[]
   /** The node whose state the line shows. */
@@ -31,7 +31,7 @@ export function linesByHost<Node extends Hosted>(
   nodes: readonly Node[],
   stateOf: (node: Node) => string = () => '',
   rankOf: (node: Node) => number = () => 0
-): Line<Node>[] {
+): HostLine<Node>[] {
   const hosts = new HostNames(nodes)
   return [...Map.groupBy(nodes, ({ id }) => hosts.hostOf(id))].flatMap(([name, group]) => {
     const model = group.reduce((best, node) => (rankOf(node) < rankOf(best) ? node : best))
@@ -53,7 +53,7 @@ export function hostColumns<Node extends Hosted>(
   isUp: (node: Node) => boolean
 ) {
   const { isShared } = new HostNames(nodes)
-  const cells = ({ name, nodes: group, isDetail }: Line<Node>) => {
+  const cells = ({ name, nodes: group, isDetail }: HostLine<Node>) => {
     const up = group.filter(isUp).length
     const processes = up === group.length ? `${up}` : `${up} of ${group.length}`
     return isShared ? [printable(name), isDetail ? '' : processes] : [printable(name)]

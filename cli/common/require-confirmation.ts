@@ -2,7 +2,7 @@ import { CliExit, exitCodes } from './exit.ts'
 import type { Terminal } from './terminal.ts'
 
 /** Asks the user a question. Unless the answer is yes, it ends the command with the message `otherwise`. */
-export async function confirm(
+export async function requireConfirmation(
   terminal: Terminal,
   question: string,
   otherwise: string

@@ -68,7 +68,7 @@ export function painter(terminal: Terminal): Paint {
     isStyled(terminal) ? styleText(colors[tone], text, { validateStream: false }) : text
 }
 
-export function json(document: unknown): string {
+export function showJson(document: unknown): string {
   const exact = (_: string, value: unknown) => (typeof value === 'bigint' ? String(value) : value)
   return `${JSON.stringify(document, exact, 2)}\n`
 }

@@ -1,8 +1,8 @@
 import {
-  branches,
+  caseBranches,
+  casePatterns,
   optionsWithValue,
-  patterns,
-  quote,
+  shellQuote,
   type TreeCommand,
   type TreeOption
 } from './command-tree.ts'
@@ -21,23 +21,23 @@ _anneal() {
       continue
     fi
     case "$place \${COMP_WORDS[i]}" in
-      ${patterns(tree, ' | ')}) place="$place \${COMP_WORDS[i]}" ;;
-      ${patterns(optionsWithValue(tree), ' | ')}) option=\${COMP_WORDS[i]} ;;
+      ${casePatterns(tree, ' | ')}) place="$place \${COMP_WORDS[i]}" ;;
+      ${casePatterns(optionsWithValue(tree), ' | ')}) option=\${COMP_WORDS[i]} ;;
     esac
   done
   [[ $current == '=' ]] && current=''
   COMPREPLY=()
   if [[ $option != '' ]]; then
     case "$place $option" in
-${branches(optionsWithValue(tree), offerValue)}
+${caseBranches(optionsWithValue(tree), offerValue)}
     esac
   elif [[ $current == -* ]]; then
     case "$place" in
-${branches(tree, ({ options }) => offer(options.flatMap(({ names }) => names)))}
+${caseBranches(tree, ({ options }) => offer(options.flatMap(({ names }) => names)))}
     esac
   else
     case "$place" in
-${branches(tree, ({ words }) => offer(words.map(({ name }) => name)))}
+${caseBranches(tree, ({ words }) => offer(words.map(({ name }) => name)))}
     esac
   fi
   [[ $words == '' ]] || COMPREPLY=($(compgen -W "$words" -- "$current"))
@@ -48,7 +48,7 @@ complete -F _anneal anneal
 }
 
 function offer(words: readonly string[]): string {
-  return `words=${quote(words.join(' '))}`
+  return `words=${shellQuote(words.join(' '))}`
 }
 
 function offerValue({ value, choices }: TreeOption): string {

@@ -64,18 +64,21 @@ export function optionsWithValue(tree: readonly TreeCommand[]) {
 }
 
 /** Quotes a word for bash, zsh and fish. Fish treats backslashes inside quotes specially, so they go outside. */
-export function quote(text: string): string {
+export function shellQuote(text: string): string {
   return `'${text.replaceAll(/['\\]/g, "'\\$&'")}'`
 }
 
-export function patterns(entries: readonly { readonly path: string }[], separator: string): string {
-  return entries.map(({ path }) => quote(path)).join(separator)
+export function casePatterns(
+  entries: readonly { readonly path: string }[],
+  separator: string
+): string {
+  return entries.map(({ path }) => shellQuote(path)).join(separator)
 }
 
 /** Writes the branches of a `case` statement, one for each path. */
-export function branches<T extends { readonly path: string }>(
+export function caseBranches<T extends { readonly path: string }>(
   entries: readonly T[],
   body: (entry: T) => string
 ): string {
-  return entries.map((entry) => `      ${quote(entry.path)}) ${body(entry)} ;;`).join('\n')
+  return entries.map((entry) => `      ${shellQuote(entry.path)}) ${body(entry)} ;;`).join('\n')
 }

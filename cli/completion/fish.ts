@@ -1,7 +1,7 @@
 import {
+  casePatterns,
   optionsWithValue,
-  patterns,
-  quote,
+  shellQuote,
   type TreeCommand,
   type TreeOption
 } from './command-tree.ts'
@@ -18,9 +18,9 @@ function __anneal_place
             continue
         end
         switch "$place $word"
-            case ${patterns(tree, ' ')}
+            case ${casePatterns(tree, ' ')}
                 set place "$place $word"
-            case ${patterns(optionsWithValue(tree), ' ')}
+            case ${casePatterns(optionsWithValue(tree), ' ')}
                 set skip yes
         end
     end
@@ -38,10 +38,14 @@ ${tree.flatMap(rules).join('\n')}
 
 function rules({ path, words, options }: TreeCommand): string[] {
   // The path is quoted twice, because fish evaluates the condition as a command.
-  const rule = `complete -c anneal -n ${quote(`__anneal_at ${quote(path)}`)}`
+  const rule = `complete -c anneal -n ${shellQuote(`__anneal_at ${shellQuote(path)}`)}`
   return [
-    ...words.map(({ name, description }) => `${rule} -a ${quote(name)} -d ${quote(description)}`),
-    ...options.map((option) => `${rule} ${optionFlags(option)} -d ${quote(option.description)}`)
+    ...words.map(
+      ({ name, description }) => `${rule} -a ${shellQuote(name)} -d ${shellQuote(description)}`
+    ),
+    ...options.map(
+      (option) => `${rule} ${optionFlags(option)} -d ${shellQuote(option.description)}`
+    )
   ]
 }
 
@@ -50,7 +54,7 @@ function optionFlags({ names, value, choices }: TreeOption): string {
   const valueFlags = {
     none: '',
     text: '-x',
-    choice: `-x -a ${quote(choices.join(' '))}`,
+    choice: `-x -a ${shellQuote(choices.join(' '))}`,
     file: '-r -F',
     directory: "-x -a '(__fish_complete_directories)'"
   }

@@ -1,9 +1,9 @@
 import {
-  branches,
   type Candidate,
+  caseBranches,
+  casePatterns,
   optionsWithValue,
-  patterns,
-  quote,
+  shellQuote,
   type TreeCommand,
   type TreeOption
 } from './command-tree.ts'
@@ -23,8 +23,8 @@ _anneal() {
       continue
     fi
     case "$place $word" in
-      ${patterns(tree, '|')}) place="$place $word" ;;
-      ${patterns(optionsWithValue(tree), '|')}) option=$word ;;
+      ${casePatterns(tree, '|')}) place="$place $word" ;;
+      ${casePatterns(optionsWithValue(tree), '|')}) option=$word ;;
     esac
   done
   if [[ -z $option && $PREFIX == --*=* ]]; then
@@ -33,16 +33,16 @@ _anneal() {
   fi
   if [[ -n $option ]]; then
     case "$place $option" in
-${branches(optionsWithValue(tree), offerValue)}
+${caseBranches(optionsWithValue(tree), offerValue)}
     esac
   elif [[ $PREFIX == -* ]]; then
     case "$place" in
-${branches(tree, ({ options }) => offer(options.flatMap(spellings)))}
+${caseBranches(tree, ({ options }) => offer(options.flatMap(spellings)))}
     esac
     _describe -o 'option' candidates
   else
     case "$place" in
-${branches(tree, ({ words }) => offer(words))}
+${caseBranches(tree, ({ words }) => offer(words))}
     esac
     _describe 'command' candidates
   fi
@@ -58,12 +58,12 @@ fi
 
 function offer(candidates: readonly Candidate[]): string {
   const described = candidates.map(({ name, description }) =>
-    quote(description === '' ? name : `${name}:${description}`)
+    shellQuote(description === '' ? name : `${name}:${description}`)
   )
   return `candidates=(${described.join(' ')})`
 }
 
 function offerValue({ value, choices }: TreeOption): string {
   if (value === 'file') return '_files'
-  return value === 'directory' ? '_files -/' : `compadd -- ${choices.map(quote).join(' ')}`
+  return value === 'directory' ? '_files -/' : `compadd -- ${choices.map(shellQuote).join(' ')}`
 }

@@ -33,7 +33,7 @@ interface Reached extends NodeIdentity {
  * Finds the nodes that a command talks to (decision 0038). It uses the addresses that the user has given, and
  * otherwise only an address that the cluster has named and at which the expected node of that cluster answers.
  */
-export class Connection {
+export class ClusterConnection {
   readonly #terminal: Terminal
   readonly #given: readonly string[]
   readonly #token: TokenOption

@@ -5,7 +5,7 @@ import { printable, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 
 /** A member's answer, or the reason why there is none. */
-export type Reply<T> = { readonly member: MemberStatus } & (
+export type MemberReply<T> = { readonly member: MemberStatus } & (
   | { readonly answer: T; readonly client: AnnealClient; readonly failure: null }
   | {
       readonly answer: null
@@ -19,10 +19,10 @@ export type Reply<T> = { readonly member: MemberStatus } & (
 export async function askDataHolders<T>(
   { client: entry, connection }: Pick<Invocation, 'client' | 'connection'>,
   ask: (client: AnnealClient) => Promise<T>
-): Promise<Reply<T>[]> {
+): Promise<MemberReply<T>[]> {
   const { node, cluster } = await entry.status()
   const [entryUrl] = entry.nodes
-  const askOne = async (member: MemberStatus): Promise<Reply<T>> => {
+  const askOne = async (member: MemberStatus): Promise<MemberReply<T>> => {
     const reached = await connection.reach(member, cluster.id ?? null)
     const isEntry = async () => member.id === node.id && !(await entry.identify()).isSharedPort
     const url = reached ?? ((await isEntry()) ? entryUrl : undefined)
@@ -54,13 +54,13 @@ function whyNotReached({ id, http, up }: MemberStatus): string {
 }
 
 /** Whether a member is down or has failed. */
-export function isDegraded(replies: readonly Reply<unknown>[]): boolean {
+export function isDegraded(replies: readonly MemberReply<unknown>[]): boolean {
   return replies.some((reply) => reply.failure !== null && !reply.isOutOfReach)
 }
 
 /** One line for each member that did not answer. */
-export function showFailures(replies: readonly Reply<unknown>[], paint: Paint): string {
-  const lineOf = (reply: Reply<unknown>) =>
+export function showFailures(replies: readonly MemberReply<unknown>[], paint: Paint): string {
+  const lineOf = (reply: MemberReply<unknown>) =>
     reply.failure === null
       ? ''
       : `${paint(reply.isOutOfReach ? 'warning' : 'bad', printable(reply.failure))}\n`
@@ -71,7 +71,7 @@ export function showFailures(replies: readonly Reply<unknown>[], paint: Paint): 
 export function replyTable(
   head: readonly string[],
   rows: readonly string[][],
-  replies: readonly Reply<unknown>[],
+  replies: readonly MemberReply<unknown>[],
   paint: Paint
 ): string {
   const failures = showFailures(replies, paint)

@@ -4,9 +4,9 @@ import type { GetResult, ReadOptions, Sibling } from '../../client/index.ts'
 import { Collection } from '../../server/redis/commands/collection.ts'
 import { addCommand, addKeyArguments, clusterAction } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
-import { count, printable, table } from '../common/format.ts'
+import { printable, showCount, table } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
-import { json, type Terminal } from '../common/terminal.ts'
+import { showJson, type Terminal } from '../common/terminal.ts'
 
 const previewBytesMax = 60
 const membersShown = 1000
@@ -25,7 +25,9 @@ export function registerGet(program: Command, terminal: Terminal): void {
   clusterAction<ReadOptions>(command, terminal, async ({ client, options }, bucket, key) => {
     const result = await client.get(bucket, key, options)
     if (!options.json) return show(printable(`${bucket}/${key}`), result, terminal)
-    await terminal.out(json({ bucket, key, ...resultDocument(result), context: result.context }))
+    await terminal.out(
+      showJson({ bucket, key, ...resultDocument(result), context: result.context })
+    )
     if (result.kind !== 'value') throw new CliExit(exitCodes.failed)
   })
 }
@@ -63,7 +65,7 @@ function collectionTable(collection: Collection): string {
     .map((entry) => entry.slice(0, head.length).map(String).map(cellOf))
   const rest =
     collection.size > membersShown ? '… redirect the output to get all of them as JSON\n' : ''
-  return `a ${name} with ${count(collection.size, head[0])}\n${table(head, rows)}${rest}`
+  return `a ${name} with ${showCount(collection.size, head[0])}\n${table(head, rows)}${rest}`
 }
 
 function cellOf(byteString: string): string {
@@ -76,7 +78,13 @@ function siblingRow({ etag, value, lastModified, expires }: Sibling): string[] {
   const start = Buffer.from(value.subarray(0, previewBytesMax)).toString('utf8')
   const more = value.length > previewBytesMax ? '…' : ''
   const preview = start.includes('\ufffd') ? '(binary)' : printable(start + more)
-  return [printable(etag), count(value.length, 'byte'), lastModified, expires ?? 'never', preview]
+  return [
+    printable(etag),
+    showCount(value.length, 'byte'),
+    lastModified,
+    expires ?? 'never',
+    preview
+  ]
 }
 
 function resultDocument(result: GetResult): object {

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import { addCommand, addKeyArguments, clusterAction, type Invocation } from '../common/command.ts'
-import { count } from '../common/format.ts'
+import { showCount } from '../common/format.ts'
 import { timeToLive } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { addWriteOptions, type ReadThenWriteOptions, readThenWrite } from './read-then-write.ts'
@@ -52,6 +52,9 @@ async function put(
       w
     })
     const expiry = result.expires === null ? '' : `, which expires at ${result.expires}`
-    return { result, text: `stored ${count(value.length, 'byte')} as ${bucket}/${key}${expiry}` }
+    return {
+      result,
+      text: `stored ${showCount(value.length, 'byte')} as ${bucket}/${key}${expiry}`
+    }
   })
 }

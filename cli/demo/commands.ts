@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
-import { addCommand, optionsWithParent } from '../common/command.ts'
+import { addCommand, type CommandHelp, optionsWithParent } from '../common/command.ts'
 import { printable } from '../common/format.ts'
 import { wholeNumber } from '../common/options.ts'
-import { json, type Terminal } from '../common/terminal.ts'
+import { showJson, type Terminal } from '../common/terminal.ts'
 import { controlPath, sendCommand } from './control-socket.ts'
 import type { DemoCommand } from './demo-actions.ts'
 import { divergedKeys } from './keyboard.ts'
@@ -11,7 +11,7 @@ import { defaultHttpPort, portMax } from './plan.ts'
 /** Adds `anneal demo kill`, `revive`, `diverge` and `repair`, which control a running demo. */
 export function registerDemoCommands(demo: Command, terminal: Terminal): void {
   const port = wholeNumber(1, portMax)
-  const add = (kind: DemoCommand['kind'], help: Parameters<typeof addCommand>[2]): Command => {
+  const add = (kind: DemoCommand['kind'], help: CommandHelp): Command => {
     const command = addCommand(demo, kind, help)
       .option('--http-port <port>', 'the first HTTP port of the demo', port, defaultHttpPort)
       .option('--json', 'print one JSON document')
@@ -45,5 +45,5 @@ async function send(kind: DemoCommand['kind'], command: Command, terminal: Termi
   const result = await sendCommand(controlPath(options.httpPort), request, (line) => {
     if (!options.json) void terminal.out(`${printable(line)}\n`)
   })
-  if (options.json) await terminal.out(json(result))
+  if (options.json) await terminal.out(showJson(result))
 }

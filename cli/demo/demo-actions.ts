@@ -1,8 +1,8 @@
 import { commandName } from '../../server/process/package-root.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
-import { count } from '../common/format.ts'
-import { followRepair, progressLine, runSummary } from '../repair/progress.ts'
-import { type DemoCluster, listIds, type Say } from './demo-cluster.ts'
+import { showCount } from '../common/format.ts'
+import { followRepair, showRepairProgress, showRepairSummary } from '../repair/progress.ts'
+import { type DemoCluster, type Say, showNodeIds } from './demo-cluster.ts'
 import { differingPartitions, readTrees } from './differing-partitions.ts'
 import { diverge } from './diverge.ts'
 import type { NodeProcess } from './node-process.ts'
@@ -44,7 +44,7 @@ export class DemoActions {
       refuse(`${node.id} is the last running node; Ctrl-C stops the demo`)
     }
     await this.#cluster.kill(node)
-    say(`killed ${node.id} (SIGKILL); still running: ${listIds(this.#cluster.running)}`)
+    say(`killed ${node.id} (SIGKILL); still running: ${showNodeIds(this.#cluster.running)}`)
     return { killed: node.id }
   }
 
@@ -57,7 +57,7 @@ export class DemoActions {
       for (const { client } of nodes) await client.switchRepair('resume')
     }
     if (nodes.length === 0) say(`${id ?? 'every node'} is running`)
-    else say(`restarted ${listIds(nodes)}; the other nodes deliver the missed writes`)
+    else say(`restarted ${showNodeIds(nodes)}; the other nodes deliver the missed writes`)
     return { revived: nodes.map((node) => node.id) }
   }
 
@@ -101,9 +101,9 @@ async function repairDemo(cluster: DemoCluster, nodes: readonly NodeProcess[], s
     say(`${id} compares its partitions with the other replicas`)
     const runId = await client.startRepair()
     const last = await followRepair(client, runId, cluster.signal, (run, progress, isLineDue) => {
-      if (isLineDue) say(`  ${progressLine(run, progress)}`)
+      if (isLineDue) say(`  ${showRepairProgress(run, progress)}`)
     })
-    for (const line of runSummary(last).split('\n')) say(`  ${line}`)
+    for (const line of showRepairSummary(last).split('\n')) say(`  ${line}`)
     repairs.push(last)
   }
   for (const { client } of cluster.running) await client.switchRepair('resume')
@@ -113,8 +113,8 @@ async function repairDemo(cluster: DemoCluster, nodes: readonly NodeProcess[], s
   const equal =
     cluster.down.length === 0
       ? `all replicas are equal: ${all} of ${all} roots`
-      : `the running replicas are equal; down and not compared: ${listIds(cluster.down)}`
-  const result = differing === 0 ? equal : `${count(differing, 'partition')} of ${all} differ`
+      : `the running replicas are equal; down and not compared: ${showNodeIds(cluster.down)}`
+  const result = differing === 0 ? equal : `${showCount(differing, 'partition')} of ${all} differ`
   say(`${result}; background repair resumed`)
   return { repairs, partitionsDiffering: differing }
 }

@@ -48,7 +48,7 @@ export class DemoCluster {
     const found = this.nodes.find((node) => node.id === id)
     if (found !== undefined) return found
     const problem = `the demo has no node ${JSON.stringify(id)}`
-    throw new CliExit(exitCodes.usage, `${problem}; it has ${listIds(this.nodes)}`)
+    throw new CliExit(exitCodes.usage, `${problem}; it has ${showNodeIds(this.nodes)}`)
   }
 
   /** Starts nodes and waits until all running nodes see each other. */
@@ -82,6 +82,6 @@ export class DemoCluster {
   }
 }
 
-export function listIds(nodes: readonly NodeProcess[]): string {
+export function showNodeIds(nodes: readonly NodeProcess[]): string {
   return nodes.map(({ id }) => id).join(', ')
 }

@@ -8,11 +8,11 @@ import { commandName } from '../../server/process/package-root.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 import { addCommand } from '../common/command.ts'
 import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
-import { count, table } from '../common/format.ts'
+import { showCount, table } from '../common/format.ts'
 import { requireFree } from '../common/free-ports.ts'
 import { directoryName, wholeNumber } from '../common/options.ts'
 import { onStopSignal, type Terminal } from '../common/terminal.ts'
-import { Connection } from '../connection/cluster-connection.ts'
+import { ClusterConnection } from '../connection/cluster-connection.ts'
 import { registerDemoCommands } from './commands.ts'
 import { controlPath, listenForCommands } from './control-socket.ts'
 import { DemoActions } from './demo-actions.ts'
@@ -111,7 +111,7 @@ async function requireFreePorts(options: DemoOptions): Promise<void> {
  * Writes the cache of members, so that the user's first command finds the other nodes even if the first node is killed.
  */
 async function rememberMembers({ httpPort }: DemoOptions, terminal: Terminal): Promise<void> {
-  const connection = new Connection([`http://127.0.0.1:${httpPort}`], true, terminal)
+  const connection = new ClusterConnection([`http://127.0.0.1:${httpPort}`], true, terminal)
   await connection.open()
   await connection.close()
 }
@@ -170,7 +170,7 @@ function welcome(
   const path = 'kv/demo/greeting'
   const port = portOption(httpPort)
   return [
-    `Anneal runs on this machine: ${count(nodes.length, 'node')}, ready after ${seconds.toFixed(1)} s.\n\n`,
+    `Anneal runs on this machine: ${showCount(nodes.length, 'node')}, ready after ${seconds.toFixed(1)} s.\n\n`,
     table(['  node', 'HTTP', 'peers', 'pid'], rows),
     '\nWrite on one node, read on another:\n\n',
     `  curl -X PUT -H 'Content-Type: text/plain' --data 'hello' ${first?.url}/${path}\n`,

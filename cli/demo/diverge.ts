@@ -1,6 +1,6 @@
 import { cp, rename, rm } from 'node:fs/promises'
 import { commandName } from '../../server/process/package-root.ts'
-import { count } from '../common/format.ts'
+import { showCount } from '../common/format.ts'
 import { waitFor } from '../common/wait-for.ts'
 import { defaultNode } from '../connection/cluster-connection.ts'
 import type { DemoCluster, Say } from './demo-cluster.ts'
@@ -32,7 +32,7 @@ export async function diverge(cluster: DemoCluster, node: NodeProcess, keys: num
     await rm(copy, { recursive: true, force: true })
     await cp(data, copy, { recursive: true })
   })
-  say(`copied the data of ${id}; writing ${count(keys, 'key')} to all replicas`)
+  say(`copied the data of ${id}; writing ${showCount(keys, 'key')} to all replicas`)
   const exampleKey = await writeKeys(first, keys)
   for (const { client } of cluster.running) {
     const isDrained = async () => (await client.hints()).every((backlog) => backlog.count === 0)
@@ -43,7 +43,7 @@ export async function diverge(cluster: DemoCluster, node: NodeProcess, keys: num
     await rename(copy, data)
   })
   const found = await compare(cluster, node)
-  const loss = `${count(found.keysMissing, 'key')} missing in ${count(found.partitionsDiffering, 'partition')}`
+  const loss = `${showCount(found.keysMissing, 'key')} missing in ${showCount(found.partitionsDiffering, 'partition')}`
   say(`${id} is back with the old copy: ${loss}`)
   const nodeOption = first.url === defaultNode ? '' : ` --node ${first.url}`
   say(`  one of them: ${commandName} key ${bucket} ${exampleKey}${nodeOption}`)

@@ -1,11 +1,11 @@
 import { type AnnealClient, AnnealClientError } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
 import type { Finding } from '../../server/status/schemas.ts'
-import { count } from '../common/format.ts'
-import { showProgress, showSteps } from '../node/wording.ts'
+import { showCount } from '../common/format.ts'
+import { showChangeProgress, showSteps } from '../node/wording.ts'
 import { fetchReport, isMember, type StatusReport } from '../status/report.ts'
-import { showRepairs, showReplicas } from '../status/wording.ts'
-import { type Check, clusterCheck, grade, machineCheck } from './check.ts'
+import { showRepairs, showReplicaHealth } from '../status/wording.ts'
+import { clusterCheck, type DoctorCheck, grade, machineCheck } from './check.ts'
 
 /** The name of each check, and what it says if nothing is wrong. */
 const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) => string]> = {
@@ -17,7 +17,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
     ({ change }) =>
       change === null
         ? 'no change is running'
-        : `a change is running (${showSteps(change.changes)}), ${showProgress(change)}`
+        : `a change is running (${showSteps(change.changes)}), ${showChangeProgress(change)}`
   ],
   identity: [
     'identity',
@@ -31,7 +31,7 @@ const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) 
   quarantine: ['quarantine', () => 'nothing is in quarantine'],
   certificates: ['certificates', showExpiry],
   transitions: ['transitions', () => 'no change of TLS, tokens or the secret is unfinished'],
-  differences: ['replicas', ({ replicas }) => showReplicas(replicas)],
+  differences: ['replicas', ({ replicas }) => showReplicaHealth(replicas)],
   verification: [
     'repair age',
     ({ replicas }) =>
@@ -58,7 +58,7 @@ export async function checkCluster(client: AnnealClient) {
       thrown.status === 401 ? 'set ANNEAL_TOKEN' : 'start a node, or name one with --node'
     return { checks: [machineCheck('reachability', 'fail', thrown.message, advice)], report: null }
   }
-  const all = Object.entries(checks).map(([kind, [name, ok]]): Check => {
+  const all = Object.entries(checks).map(([kind, [name, ok]]): DoctorCheck => {
     const found = report.findings.filter((each) => each.kind === kind)
     const has = (severity: Finding['severity']) => found.some((each) => each.severity === severity)
     const outcome = grade({ warn: has('warning'), fail: has('problem') })
@@ -72,7 +72,7 @@ export async function checkCluster(client: AnnealClient) {
 function showAnswers({ members }: StatusReport): string {
   const counted = members.filter(isMember)
   const hosts = new Set(counted.map(({ host }) => host)).size
-  const where = hosts < counted.length ? `, on ${count(hosts, 'host')}` : ''
+  const where = hosts < counted.length ? `, on ${showCount(hosts, 'host')}` : ''
   return `${counted.filter(({ reachable }) => reachable).length} of ${counted.length} members answer${where}`
 }
 

@@ -6,7 +6,7 @@ import { showSize } from '../../core/show-size.ts'
 import { openFileLimit } from '../../server/process/open-file-limit.ts'
 import { type ReadAhead, readAheadOf } from '../../server/process/read-ahead.ts'
 import { freeSpace, openFilesAdvice, openFilesWanted } from '../../server/status/machine-limits.ts'
-import { type Check, grade, machineCheck } from './check.ts'
+import { type DoctorCheck, grade, machineCheck } from './check.ts'
 
 const openFilesNeeded = 1024
 const fsyncRounds = 20
@@ -35,7 +35,7 @@ const realProbes: MachineProbes = {
 export async function checkMachine(
   directory: string,
   probes: MachineProbes = realProbes
-): Promise<readonly Check[]> {
+): Promise<readonly DoctorCheck[]> {
   const advice = `${directory} must exist and be writable; choose another directory with --data`
   const failed = (name: string) => (thrown: unknown) =>
     machineCheck(name, 'fail', messageOf(thrown), advice)
@@ -48,14 +48,14 @@ export async function checkMachine(
   ]
 }
 
-function nodeVersion(): Check {
+function nodeVersion(): DoctorCheck {
   const major = Number.parseInt(process.versions.node, 10)
   const outcome = major >= 24 ? 'ok' : 'warn'
   const advice = 'Anneal is tested with Node.js 24; upgrade when you can'
   return machineCheck('Node.js', outcome, process.version, advice)
 }
 
-function openFiles(): Check {
+function openFiles(): DoctorCheck {
   const limit = openFileLimit()
   if (limit === null) {
     return machineCheck('open files', 'warn', 'the limit is unknown', 'check `ulimit -n`')
@@ -65,7 +65,7 @@ function openFiles(): Check {
   return machineCheck('open files', outcome, finding, openFilesAdvice)
 }
 
-async function freeDisk(directory: string, { space }: MachineProbes): Promise<Check> {
+async function freeDisk(directory: string, { space }: MachineProbes): Promise<DoctorCheck> {
   const { free, size } = await space(directory)
   const { isLow, needed, shown } = freeSpace(free, size)
   const outcome = grade({ warn: isLow, fail: free < needed })
@@ -73,7 +73,7 @@ async function freeDisk(directory: string, { space }: MachineProbes): Promise<Ch
   return machineCheck('free disk', outcome, `${shown} in ${directory}`, advice)
 }
 
-function readAhead(found: ReadAhead | null): readonly Check[] {
+function readAhead(found: ReadAhead | null): readonly DoctorCheck[] {
   if (found === null) return []
   const { device, kibibytes, isLarge, advice } = found
   return [
@@ -81,7 +81,10 @@ function readAhead(found: ReadAhead | null): readonly Check[] {
   ]
 }
 
-async function fsyncLatency(directory: string, { sync, nowMs }: MachineProbes): Promise<Check> {
+async function fsyncLatency(
+  directory: string,
+  { sync, nowMs }: MachineProbes
+): Promise<DoctorCheck> {
   const block = randomBytes(fsyncBlockBytes)
   const latenciesMs: number[] = []
   const path = join(directory, `.anneal-doctor-${process.pid}`)

@@ -1,10 +1,10 @@
 import { type ExitCode, exitCodes } from '../common/exit.ts'
 
-export type Outcome = 'ok' | 'warn' | 'fail'
+export type CheckOutcome = 'ok' | 'warn' | 'fail'
 
-export interface Check {
+export interface DoctorCheck {
   readonly name: string
-  readonly outcome: Outcome
+  readonly outcome: CheckOutcome
   readonly finding: string
   /** Empty if the outcome is `ok`. */
   readonly advice: string
@@ -12,22 +12,32 @@ export interface Check {
   readonly isAboutCluster: boolean
 }
 
-export function clusterCheck(name: string, outcome: Outcome, finding: string, advice = ''): Check {
+export function clusterCheck(
+  name: string,
+  outcome: CheckOutcome,
+  finding: string,
+  advice = ''
+): DoctorCheck {
   return { name, outcome, finding, advice: outcome === 'ok' ? '' : advice, isAboutCluster: true }
 }
 
-export function machineCheck(name: string, outcome: Outcome, finding: string, advice = ''): Check {
+export function machineCheck(
+  name: string,
+  outcome: CheckOutcome,
+  finding: string,
+  advice = ''
+): DoctorCheck {
   return { ...clusterCheck(name, outcome, finding, advice), isAboutCluster: false }
 }
 
 /** Returns 1 for a failure on this machine, otherwise 3 for a failure in the cluster. Warnings do not count. */
-export function exitCodeFor(checks: readonly Check[]): ExitCode {
+export function exitCodeFor(checks: readonly DoctorCheck[]): ExitCode {
   const failed = checks.filter(({ outcome }) => outcome === 'fail')
   if (failed.length === 0) return exitCodes.ok
   return failed.some((check) => !check.isAboutCluster) ? exitCodes.failed : exitCodes.degraded
 }
 
-export function grade({ warn, fail }: { warn: boolean; fail: boolean }): Outcome {
+export function grade({ warn, fail }: { warn: boolean; fail: boolean }): CheckOutcome {
   if (fail) return 'fail'
   return warn ? 'warn' : 'ok'
 }

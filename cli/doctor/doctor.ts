@@ -4,7 +4,7 @@ import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
 import { historyShown, historyTable } from '../status/wording.ts'
-import { type Check, exitCodeFor } from './check.ts'
+import { type DoctorCheck, exitCodeFor } from './check.ts'
 import { checkCluster } from './check-cluster.ts'
 import { checkMachine } from './check-machine.ts'
 
@@ -32,7 +32,7 @@ export function registerDoctor(program: Command, terminal: Terminal): void {
   })
 }
 
-function formatChecks(checks: readonly Check[], paint: Paint): string {
+function formatChecks(checks: readonly DoctorCheck[], paint: Paint): string {
   const rows = checks.map(({ name, outcome, finding }) => [
     paint(tones[outcome], outcome),
     name,

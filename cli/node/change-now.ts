@@ -5,13 +5,13 @@ import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { countMembers } from '../common/hosts.ts'
 import { painter } from '../common/terminal.ts'
-import { hasCode, refusal } from './commit.ts'
+import { hasCode, warningsError } from './commit.ts'
 import { isCancelledSince, isCommitted, isFinished } from './goal.ts'
 import { planSummary } from './plan.ts'
-import { isTransient, readMembership, watchMembership } from './watch-membership.ts'
+import { isTransientError, readMembership, watchMembership } from './watch-membership.ts'
 import { nodeCommand, showWarnings } from './wording.ts'
 
-type Now = Invocation<{ readonly force?: boolean }>
+type ChangeCommand = Invocation<{ readonly force?: boolean }>
 
 const attemptsMax = 20
 /** Each attempt may pause this much longer than the last, so that concurrent changes stop colliding. */
@@ -21,7 +21,7 @@ const backoffMs = 200
  * Stages and commits a request, and waits until it is carried out. Several commands may do this at once: one may
  * commit the steps of another, or supersede its change. So each round starts from what the cluster reports.
  */
-export async function changeNow(invocation: Now, request: ChangeRequest): Promise<void> {
+export async function changeNow(invocation: ChangeCommand, request: ChangeRequest): Promise<void> {
   const first = await invocation.client.membership()
   if (first.members.every(({ waiting }) => waiting)) {
     throw new CliExit(
@@ -55,12 +55,16 @@ export async function changeNow(invocation: Now, request: ChangeRequest): Promis
 }
 
 /** Stages the request and commits it once. Returns false if the attempt should be repeated. */
-async function tryCommit(invocation: Now, request: ChangeRequest, before: MembershipStatus) {
+async function tryCommit(
+  invocation: ChangeCommand,
+  request: ChangeRequest,
+  before: MembershipStatus
+) {
   try {
     await invocation.client.stageChange(withoutDeparted(request, before))
     return await commitStaged(invocation, before)
   } catch (thrown) {
-    if (isTransient(thrown) || hasCode(thrown, 'plan_changed')) return false
+    if (isTransientError(thrown) || hasCode(thrown, 'plan_changed')) return false
     if (!hasCode(thrown, 'impossible_change')) throw thrown
     // The step is refused if a concurrent change has already committed it, which is not an error.
     if ((await readMembership(invocation)).layout === before.layout) throw thrown
@@ -73,7 +77,10 @@ function withoutDeparted(request: ChangeRequest, membership: MembershipStatus): 
   return { leave: request.leave.filter((id) => !isCommitted({ leave: [id] }, membership)) }
 }
 
-async function commitStaged({ client, options, terminal }: Now, before: MembershipStatus) {
+async function commitStaged(
+  { client, options, terminal }: ChangeCommand,
+  before: MembershipStatus
+) {
   const plan = await client.planChange()
   if (plan.changes.length === 0) return false
   try {
@@ -83,10 +90,10 @@ async function commitStaged({ client, options, terminal }: Now, before: Membersh
     return true
   } catch (thrown) {
     if (!hasCode(thrown, 'plan_has_warnings')) throw thrown
-    if (before.staged.length > 0) throw refusal(thrown, plan, '; the steps are still staged')
+    if (before.staged.length > 0) throw warningsError(thrown, plan, '; the steps are still staged')
     // Otherwise the next commit would carry out the refused steps.
     await client.discardChange()
-    throw refusal(thrown, plan)
+    throw warningsError(thrown, plan)
   }
 }
 

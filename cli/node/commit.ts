@@ -26,7 +26,7 @@ export function registerCommit(node: Command, terminal: Terminal): void {
     const layout = await client
       .commitChange(options.digest ?? plan.digest, { force: options.force === true })
       .catch((thrown: unknown) => {
-        if (hasCode(thrown, 'plan_has_warnings')) throw refusal(thrown, plan)
+        if (hasCode(thrown, 'plan_has_warnings')) throw warningsError(thrown, plan)
         if (!hasCode(thrown, 'plan_changed')) throw thrown
         const advice = `check it again with ${nodeCommand('plan', options)}`
         throw reworded(thrown, `the plan has changed, so nothing was committed; ${advice}`)
@@ -44,7 +44,11 @@ export function hasCode(thrown: unknown, ...codes: readonly string[]): thrown is
 }
 
 /** Rewords `plan_has_warnings` with the warnings and the flag that accepts them. */
-export function refusal(error: AnnealClientError, plan: ChangePlan, more = ''): AnnealClientError {
+export function warningsError(
+  error: AnnealClientError,
+  plan: ChangePlan,
+  more = ''
+): AnnealClientError {
   const { warnings: current } = error.problem
   const warnings: readonly unknown[] = Array.isArray(current) ? current : plan.warnings
   const lines = [

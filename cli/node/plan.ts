@@ -4,7 +4,7 @@ import { showSize } from '../../core/show-size.ts'
 import { sum } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
-import { count, printable, showDuration, table } from '../common/format.ts'
+import { printable, showCount, showDuration, table } from '../common/format.ts'
 import { linesByHost } from '../common/hosts.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
 import { nodeCommand, showSteps, showWarnings } from './wording.ts'
@@ -34,8 +34,8 @@ export function planSummary({
   etaSeconds
 }: ChangePlan): string {
   const total = (field: 'partitions' | 'rows' | 'bytes') => sum(moves.map((move) => move[field]))
-  const copies = `${count(total('partitions'), 'new replica')} of ${count(partitions.length, 'partition')}`
-  const data = `${count(total('rows'), 'row')} (${showSize(total('bytes'))})`
+  const copies = `${showCount(total('partitions'), 'new replica')} of ${showCount(partitions.length, 'partition')}`
+  const data = `${showCount(total('rows'), 'row')} (${showSize(total('bytes'))})`
   const time = showDuration(Math.max(1, Math.ceil(etaSeconds)))
   const totals = moves.length === 0 ? 'no rows move' : `${copies}: ${data} move in about ${time}`
   const dead = new HostNames(nodes)
@@ -64,7 +64,7 @@ function nodeTable({ nodes }: ChangePlan): string {
     const total = (field: Figure) => sum(group.map((node) => node[field]))
     const holders = (field: Figure) => group.filter((node) => node[field] > 0).length
     const amount = (rows: Figure, bytes: Figure) =>
-      total(rows) === 0 ? '-' : `${count(total(rows), 'row')}, ${showSize(total(bytes))}`
+      total(rows) === 0 ? '-' : `${showCount(total(rows), 'row')}, ${showSize(total(bytes))}`
     const freeBytes = Math.min(...group.flatMap((node) => node.freeBytes ?? []))
     return [
       printable(name),

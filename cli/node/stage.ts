@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { ChangeRequest, ChangeStep } from '../../client/index.ts'
-import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CommandHelp, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { wholeNumber } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
@@ -15,7 +15,6 @@ interface StagingOptions {
   readonly peer?: string
 }
 
-type Help = Parameters<typeof addCommand>[2]
 type ToRequest = (args: readonly string[], options: StagingOptions) => ChangeRequest
 
 const helps = {
@@ -52,7 +51,7 @@ const helps = {
     summary: 'stage another number of replicas',
     examples: ['node replicas 5']
   }
-} satisfies Record<string, Help>
+} satisfies Record<string, CommandHelp>
 
 const forceHelps: Readonly<Record<string, string>> = {
   remove: 'even if data may be lost',

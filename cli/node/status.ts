@@ -3,11 +3,11 @@ import type { MembershipStatus, PastChange, RingMember } from '../../client/inde
 import { sum } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
-import { count, printable, showDuration, table } from '../common/format.ts'
+import { printable, showCount, showDuration, table } from '../common/format.ts'
 import { countMembers, hostColumns, linesByHost } from '../common/hosts.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
 import { watchMembership } from './watch-membership.ts'
-import { nodeCommand, showProgress, showSteps, showWaits } from './wording.ts'
+import { nodeCommand, showChangeProgress, showSteps, showWaits } from './wording.ts'
 
 export function registerNodeStatus(node: Command, terminal: Terminal): void {
   const command = addCommand(node, 'status', {
@@ -36,11 +36,16 @@ function formatMembership(
   const phase = change === null ? paint('good', printable(state)) : paint('warning', change.phase)
   const size = countMembers(members.filter(({ waiting }) => !waiting))
   const sections = [
-    [`layout ${layout}: ${phase}, ${size}, ${count(replicas, 'replica')} of each key\n`],
+    [`layout ${layout}: ${phase}, ${size}, ${showCount(replicas, 'replica')} of each key\n`],
     [memberTable(members, paint)],
     change === null
       ? []
-      : [`change: ${showSteps(change.changes)}`, showProgress(change), ...showWaits(change), ''],
+      : [
+          `change: ${showSteps(change.changes)}`,
+          showChangeProgress(change),
+          ...showWaits(change),
+          ''
+        ],
     nextSteps(membership, options),
     history.length === 0 ? [] : [historyTable(history)]
   ]

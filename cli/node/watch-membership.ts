@@ -3,7 +3,7 @@ import { AnnealClientError, type MembershipStatus } from '../../client/index.ts'
 import type { Invocation } from '../common/command.ts'
 import { printable } from '../common/format.ts'
 import { isStyled } from '../common/terminal.ts'
-import { showProgress, showWaits } from './wording.ts'
+import { showChangeProgress, showWaits } from './wording.ts'
 
 /** The pause between polls doubles from the first value to the second. */
 const pauseMs = { first: 100, max: 1000 }
@@ -16,7 +16,7 @@ const redrawnLinesMax = 12
 type Show = (lines: readonly string[], topic?: string) => void
 
 /** Whether a call may succeed if it is repeated. */
-export function isTransient(thrown: unknown): thrown is AnnealClientError {
+export function isTransientError(thrown: unknown): thrown is AnnealClientError {
   if (!(thrown instanceof AnnealClientError)) return false
   return thrown.code === 'unreachable' || [429, 502, 503, 504].includes(thrown.status)
 }
@@ -32,7 +32,7 @@ export async function watchMembership(
   try {
     for (let ms = pauseMs.first; !isOver(membership); ms = Math.min(2 * ms, pauseMs.max)) {
       const { change } = membership
-      if (change !== null) show([showProgress(change), ...showWaits(change)], change.phase)
+      if (change !== null) show([showChangeProgress(change), ...showWaits(change)], change.phase)
       await sleep(ms)
       membership = await readMembership(invocation, (line) => show([line], 'outage'))
     }
@@ -52,7 +52,7 @@ export async function readMembership(
     try {
       return await client.membership()
     } catch (thrown) {
-      if (!isTransient(thrown) || performance.now() > deadlineMs) throw thrown
+      if (!isTransientError(thrown) || performance.now() > deadlineMs) throw thrown
       onOutage(`${printable(thrown.message)}; retrying`)
       await sleep(ms)
     }

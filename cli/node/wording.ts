@@ -2,7 +2,7 @@ import type { ChangeStep, RunningChange } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
 import { sum } from '../../core/sum.ts'
 import type { Invocation } from '../common/command.ts'
-import { count, printable, showDuration } from '../common/format.ts'
+import { printable, showCount, showDuration } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 
 /** Formats steps as "join n4, leave n2". */
@@ -34,14 +34,14 @@ export function showWarnings(warnings: readonly string[], paint: Paint): string 
 }
 
 /** Formats the progress of a change. The most useful figures come first, because a narrow terminal cuts off the end. */
-export function showProgress(change: RunningChange): string {
+export function showChangeProgress(change: RunningChange): string {
   const { phase, partitions, progress, etaSeconds, rowsMoved, bytesMoved } = change
   const parts = [
     ...(progress === undefined ? [] : [`${Math.floor(progress * 100)} % overall`]),
     ...(etaSeconds ? [`${showDuration(Math.ceil(etaSeconds))} left`] : []),
-    `${count(rowsMoved, 'row')} moved (${showSize(bytesMoved)})`
+    `${showCount(rowsMoved, 'row')} moved (${showSize(bytesMoved)})`
   ]
-  const inPhase = `${phase}: ${partitions.done} of ${count(partitions.total, 'partition')}`
+  const inPhase = `${phase}: ${partitions.done} of ${showCount(partitions.total, 'partition')}`
   return printable(`${inPhase}; ${parts.join(', ')}`)
 }
 
@@ -50,7 +50,7 @@ export function showWaits({ waitingFor }: RunningChange): string[] {
   const groups = Map.groupBy(waitingFor, ({ node, name = node, reason }) => `${name} ${reason}`)
   return [...groups].map(([sentence, group]) => {
     const partitions = sum(group.map((wait) => wait.partitions))
-    const extent = partitions === 0 ? '' : ` in ${count(partitions, 'partition')}`
+    const extent = partitions === 0 ? '' : ` in ${showCount(partitions, 'partition')}`
     return printable(`waiting for ${group[0]?.name ?? group[0]?.node}${extent}: ${sentence}`)
   })
 }

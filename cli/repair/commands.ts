@@ -6,15 +6,15 @@ import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
 import { askDataHolders, isDegraded, showFailures } from '../connection/data-holders.ts'
-import { statusReport } from '../status/report.ts'
+import { statusReportOf } from '../status/report.ts'
 import {
   activityLines,
+  asSentence,
   historyShown,
   historyTable,
-  sentence,
-  showReplicas
+  showReplicaHealth
 } from '../status/wording.ts'
-import { runSummary } from './progress.ts'
+import { showRepairSummary } from './progress.ts'
 
 /** Adds `anneal repair pause`, `resume`, `status` and `cancel`. */
 export function registerRepairCommands(repair: Command, terminal: Terminal): void {
@@ -52,7 +52,7 @@ export function registerRepairCommands(repair: Command, terminal: Terminal): voi
     terminal,
     async ({ client, print }, id) => {
       const run = await client.cancelRepair(id)
-      await print(run, () => `${runSummary(run)}\n`)
+      await print(run, () => `${showRepairSummary(run)}\n`)
     },
     { usesOnlyGivenNodes: true }
   )
@@ -83,9 +83,9 @@ function formatBackground({ state, reason }: BackgroundRepair, paint: Paint): st
 }
 
 function formatCluster(status: ClusterStatus, paint: Paint): string {
-  const report = statusReport(status)
+  const report = statusReportOf(status)
   const past = report.history.filter(({ kind }) => kind === 'repair').slice(0, historyShown)
-  const lines = [sentence(showReplicas(report.replicas)), ...activityLines(report)]
+  const lines = [asSentence(showReplicaHealth(report.replicas)), ...activityLines(report)]
   const sections = [
     `${lines.join('\n')}\n`,
     historyTable(past, paint),

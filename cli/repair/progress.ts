@@ -1,7 +1,7 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AnnealClient, RepairRunStatus } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
-import { count, printable, showDuration } from '../common/format.ts'
+import { printable, showCount, showDuration } from '../common/format.ts'
 
 const barCells = 16
 const pollsPerSecond = 5
@@ -44,34 +44,37 @@ export class RepairProgress {
   }
 }
 
-export function progressLine(run: RepairRunStatus, { fraction, rowsPerSecond }: Progress): string {
+export function showRepairProgress(
+  run: RepairRunStatus,
+  { fraction, rowsPerSecond }: Progress
+): string {
   const { etaSeconds: eta } = run
   // The most useful figures come first, because a narrow terminal cuts off the end.
   const parts = [
     `${String(Math.floor(fraction * 100)).padStart(3)} %`,
     ...(eta === null ? [] : [`${showDuration(Math.ceil(eta))} left`]),
     `${Math.round(rowsPerSecond)} rows/s`,
-    count(run.differences, 'difference')
+    showCount(run.differences, 'difference')
   ]
   return printable(parts.join('  '))
 }
 
-export function progressBar(run: RepairRunStatus, progress: Progress, columns: number): string {
+export function showRepairBar(run: RepairRunStatus, progress: Progress, columns: number): string {
   const filled = Math.round(progress.fraction * barCells)
   const bar = `${'#'.repeat(filled)}${'.'.repeat(barCells - filled)}`
-  return `[${bar}] ${progressLine(run, progress)}`.slice(0, Math.max(columns - 1, 1))
+  return `[${bar}] ${showRepairProgress(run, progress)}`.slice(0, Math.max(columns - 1, 1))
 }
 
-export function runSummary(run: RepairRunStatus): string {
+export function showRepairSummary(run: RepairRunStatus): string {
   const ended = Date.parse(run.finishedAt ?? run.startedAt)
   const seconds = Math.max(0, (ended - Date.parse(run.startedAt)) / 1000)
   const compared = `${run.partitions.done} of ${run.partitions.total} partitions compared`
-  const found = count(run.differences, 'difference')
+  const found = showCount(run.differences, 'difference')
   const shipped = `${run.rowsSent} rows sent, ${run.rowsReceived} received`
   const outcome = run.state === 'done' && run.skipped.length > 0 ? 'incomplete' : run.state
   const lines = [
     `repair ${outcome}${run.dryRun ? ' (dry run: nothing was shipped)' : ''}: ${compared}, ${found}`,
-    `${shipped}, ${showSize(run.dataBytes)} of rows, ${showSize(run.indexBytes)} of index, ${count(run.roundTrips, 'round trip')}, ${seconds.toFixed(1)} s`
+    `${shipped}, ${showSize(run.dataBytes)} of rows, ${showSize(run.indexBytes)} of index, ${showCount(run.roundTrips, 'round trip')}, ${seconds.toFixed(1)} s`
   ]
   if (run.skipped.length > 0) lines.push(printable(`not reached: ${run.skipped.join(', ')}`))
   if (run.reason !== null) lines.push(printable(run.reason))

@@ -7,9 +7,9 @@ import { wholeNumber } from '../common/options.ts'
 import { isStyled, type Terminal } from '../common/terminal.ts'
 import { askDataHolders, isDegraded, showFailures } from '../connection/data-holders.ts'
 import { registerRepairCommands } from './commands.ts'
-import { followRepair, progressBar, progressLine, runSummary } from './progress.ts'
+import { followRepair, showRepairBar, showRepairProgress, showRepairSummary } from './progress.ts'
 
-type Repair = Invocation<{
+type RepairCommand = Invocation<{
   readonly full?: boolean
   readonly dryRun?: boolean
   readonly partition?: readonly number[]
@@ -38,7 +38,7 @@ export function registerRepair(program: Command, terminal: Terminal): void {
   registerRepairCommands(command, terminal)
 }
 
-async function repair(invocation: Repair): Promise<void> {
+async function repair(invocation: RepairCommand): Promise<void> {
   const { client, options, print } = invocation
   const runs: (RepairRunStatus & { readonly node?: string })[] = []
   const replies = options.all ? await askDataHolders(invocation, (one) => one.identify()) : []
@@ -49,7 +49,7 @@ async function repair(invocation: Repair): Promise<void> {
   if (!options.all) runs.push(await repairNode(client, invocation))
   await print(options.all ? { runs } : runs[0], (paint) => {
     const summaries = runs.map((run) => {
-      const text = paint(outcomeOf(run) === 'ok' ? 'good' : 'bad', runSummary(run))
+      const text = paint(outcomeOf(run) === 'ok' ? 'good' : 'bad', showRepairSummary(run))
       return run.node === undefined ? `${text}\n` : `${printable(run.node)}: ${text}\n`
     })
     return summaries.join('') + showFailures(replies, paint)
@@ -69,7 +69,7 @@ function outcomeOf({ state, skipped }: RepairRunStatus): keyof typeof exitCodes 
 }
 
 /** Starts a repair and shows its progress until it ends or the user presses Ctrl-C. */
-async function repairNode(entry: AnnealClient, { connection, options, terminal }: Repair) {
+async function repairNode(entry: AnnealClient, { connection, options, terminal }: RepairCommand) {
   const id = await entry.startRepair({
     mode: options.full ? 'full' : 'incremental',
     dryRun: options.dryRun === true,
@@ -85,9 +85,9 @@ async function repairNode(entry: AnnealClient, { connection, options, terminal }
   const last = await followRepair(client, id, interruption.signal, (run, progress, isLineDue) => {
     const isOver = run.state !== 'running'
     if (hasBar) {
-      void terminal.out(`\r\u001b[K${isOver ? '' : progressBar(run, progress, terminal.columns)}`)
+      void terminal.out(`\r\u001b[K${isOver ? '' : showRepairBar(run, progress, terminal.columns)}`)
     } else if (options.watch && (isOver || isLineDue)) {
-      terminal.err(`${progressLine(run, progress)}\n`)
+      terminal.err(`${showRepairProgress(run, progress)}\n`)
     }
   }).finally(() => process.off('SIGINT', interrupt))
   if (last.state !== 'running') return last

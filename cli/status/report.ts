@@ -1,7 +1,7 @@
 import type { AnnealClient, ClusterStatus } from '../../client/index.ts'
 import type { Overview } from '../../server/status/schemas.ts'
 
-export type StatusReport = ReturnType<typeof statusReport>
+export type StatusReport = ReturnType<typeof statusReportOf>
 export type NodeOverview = Overview['nodes'][number]
 
 export function isMember({ waiting, membership }: NodeOverview): boolean {
@@ -10,11 +10,11 @@ export function isMember({ waiting, membership }: NodeOverview): boolean {
 
 /** Fetches the status of the whole cluster from one node, which asks the others. */
 export async function fetchReport(client: AnnealClient): Promise<StatusReport> {
-  return statusReport(await client.status())
+  return statusReportOf(await client.status())
 }
 
 /** The document of `anneal status --json`. */
-export function statusReport(status: ClusterStatus) {
+export function statusReportOf(status: ClusterStatus) {
   // The client's type does not list all fields of the overview.
   const overview = status.overview as Overview
   const { nodes, ...rest } = overview

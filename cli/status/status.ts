@@ -10,11 +10,11 @@ import { fetchReport, isMember, type StatusReport } from './report.ts'
 import { memberTable, storageTable } from './tables.ts'
 import {
   activityLines,
+  asSentence,
   historyShown,
   historyTable,
   hotKeyTable,
-  sentence,
-  showReplicas
+  showReplicaHealth
 } from './wording.ts'
 
 interface StatusOptions {
@@ -89,8 +89,8 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
   const id = report.id === null ? '' : ` (id ${printable(report.id)})`
   const heading = [
     `cluster ${printable(report.cluster)}${id}: ${facts.join(', ')}`,
-    sentence(health.summary),
-    sentence(showReplicas(report.replicas))
+    asSentence(health.summary),
+    asSentence(showReplicaHealth(report.replicas))
   ]
   const findings = report.findings.flatMap(({ severity, text, advice }) => [
     paint(

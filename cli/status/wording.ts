@@ -2,7 +2,7 @@ import { amount, names, repairName } from '../../core/wording.ts'
 import type { Overview } from '../../server/status/schemas.ts'
 import { printable, showDuration, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
-import { showProgress, showSteps } from '../node/wording.ts'
+import { showChangeProgress, showSteps } from '../node/wording.ts'
 
 export const historyShown = 5
 
@@ -14,7 +14,7 @@ const outcomeTones = new Map<string, Parameters<Paint>[0]>([
 ])
 
 /** Ends a message of a node with a full stop. The message may start with a node id, which keeps its case. */
-export function sentence(text: string): string {
+export function asSentence(text: string): string {
   return printable(`${text}.`).replace(
     /^(all|no|the|there|host|process|processes) /,
     (word) => word.charAt(0).toUpperCase() + word.slice(1)
@@ -25,7 +25,7 @@ export function ago(time: string): string {
   return `${showDuration(Math.max(0, Date.now() - Date.parse(time)) / 1000)} ago`
 }
 
-export function showReplicas({ summary, verifiedAt }: Overview['replicas']): string {
+export function showReplicaHealth({ summary, verifiedAt }: Overview['replicas']): string {
   return verifiedAt === null ? summary : `${summary}; last verified ${ago(verifiedAt)}`
 }
 
@@ -61,10 +61,10 @@ export function activityLines({
   entropy
 }: Pick<Overview, 'repairs' | 'change' | 'waits' | 'entropy'>) {
   return [
-    ...(change ? [`running: ${showSteps(change.changes)}, ${showProgress(change)}`] : []),
+    ...(change ? [`running: ${showSteps(change.changes)}, ${showChangeProgress(change)}`] : []),
     ...showRepairs(repairs).map((text) => `running: ${text}`),
     ...entropy.map(({ summary }) => `entropy: ${summary}`),
-    ...waits.map(({ summary }) => sentence(summary))
+    ...waits.map(({ summary }) => asSentence(summary))
   ].map(printable)
 }
 

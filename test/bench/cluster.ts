@@ -2,7 +2,7 @@ import { rmSync } from 'node:fs'
 import { mkdir, mkdtemp, rm, statfs } from 'node:fs/promises'
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { count } from '../../cli/common/format.ts'
+import { showCount } from '../../cli/common/format.ts'
 import { differingPartitions, readTrees } from '../../cli/demo/differing-partitions.ts'
 import { NodeProcess } from '../../cli/demo/node-process.ts'
 import { assert } from '../../core/assert.ts'
@@ -49,7 +49,7 @@ export async function withNodes<T>(
   work: (nodes: readonly NodeProcess[]) => Promise<T>
 ): Promise<T> {
   const { directory, durability } = options
-  progress(`starting ${count(size, 'node')} with durability ${durability}`)
+  progress(`starting ${showCount(size, 'node')} with durability ${durability}`)
   await mkdir(directory, { recursive: true })
   if (durability === 'fsync' && (await statfs(directory)).type === tmpfsType) {
     progress(

@@ -2,7 +2,7 @@ import { availableParallelism, constants, cpus, release, tmpdir } from 'node:os'
 import { type Command, Option } from 'commander'
 import { describeErrors, type ErrorCounts } from '../../cli/bench/run-load.ts'
 import { wholeNumber } from '../../cli/common/options.ts'
-import { json, onStopSignal } from '../../cli/common/terminal.ts'
+import { onStopSignal, showJson } from '../../cli/common/terminal.ts'
 import { messageOf } from '../../core/errors.ts'
 import { valueBytesCeiling } from '../../core/limits.ts'
 import { program } from '../house/program.ts'
@@ -51,7 +51,9 @@ export async function runBenchmark(
   })
   try {
     const { report, text, errors } = await run({ progress, signal })
-    process.stdout.write(command.getOptionValue('json') ? json({ ...heading, ...report }) : text)
+    process.stdout.write(
+      command.getOptionValue('json') ? showJson({ ...heading, ...report }) : text
+    )
     if ('proof' in report && !report.proof.equal) throw new Error('the replicas are not equal')
     if (Object.keys(errors).length > 0)
       throw new Error(`requests failed: ${describeErrors(errors)}`)

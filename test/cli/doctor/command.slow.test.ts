@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
-import type { Check } from '../../../cli/doctor/check.ts'
+import type { DoctorCheck } from '../../../cli/doctor/check.ts'
 import { ClusterProcess } from '../../support/cluster-process.ts'
 import { runAnneal } from '../../support/run-anneal.ts'
 
@@ -14,9 +14,9 @@ before(async () => {
 
 after(() => cluster?.stop())
 
-async function examine(): Promise<{ exitCode: unknown; of: (name: string) => Check }> {
+async function examine(): Promise<{ exitCode: unknown; of: (name: string) => DoctorCheck }> {
   const { exitCode, stdout } = await runAnneal(['doctor', '--json', '--node', cluster.node(1).url])
-  const { checks }: { checks: readonly Check[] } = JSON.parse(stdout.toString())
+  const { checks }: { checks: readonly DoctorCheck[] } = JSON.parse(stdout.toString())
   const of = (name: string) => {
     const check = checks.find((other) => other.name === name)
     assert.ok(check !== undefined, `${name} in ${stdout}`)

@@ -4,7 +4,7 @@ import { mkdtempSync, readdirSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { type TestContext, test } from 'node:test'
-import { type Check, exitCodeFor } from '../../../cli/doctor/check.ts'
+import { type DoctorCheck, exitCodeFor } from '../../../cli/doctor/check.ts'
 import { checkMachine, type MachineProbes } from '../../../cli/doctor/check-machine.ts'
 import { program } from '../../house/program.ts'
 import { startDescribedCluster } from '../described-cluster.ts'
@@ -13,9 +13,9 @@ import { type Outcome, run } from '../fake-terminal.ts'
 
 const gibi = 1024 ** 3
 
-function checksOf(outcome: Outcome): ReadonlyMap<string, Check> {
+function checksOf(outcome: Outcome): ReadonlyMap<string, DoctorCheck> {
   const { checks } = JSON.parse(outcome.stdout)
-  return new Map(checks.map((check: Check) => [check.name, check]))
+  return new Map(checks.map((check: DoctorCheck) => [check.name, check]))
 }
 
 function temporaryDirectory(t: TestContext): string {
@@ -63,7 +63,7 @@ test('doctor checks the machine and the cluster, and leaves no file behind', asy
 test('low file limits: doctor fails in a shell that allows few open files', async (t) => {
   const directory = temporaryDirectory(t)
   const doctor = (limit: number) =>
-    new Promise<Check | undefined>((resolve) => {
+    new Promise<DoctorCheck | undefined>((resolve) => {
       const command = `ulimit -n ${limit} && exec "$0" "$@"`
       const args = [program, 'doctor', '--json', '--data', directory, '--node', deadAddress]
       execFile('bash', ['-c', command, process.execPath, ...args], (_, stdout, stderr) =>
@@ -154,7 +154,7 @@ test('findings become warnings and failures with advice, and a missing node is a
 })
 
 test('the exit code of doctor is 1 for this machine, else 3 for the cluster, else 0', () => {
-  const check = (outcome: Check['outcome'], isAboutCluster: boolean): Check => {
+  const check = (outcome: DoctorCheck['outcome'], isAboutCluster: boolean): DoctorCheck => {
     return { name: '', outcome, finding: '', advice: '', isAboutCluster }
   }
   assert.equal(exitCodeFor([check('ok', true), check('warn', true), check('warn', false)]), 0)

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, test } from 'node:test'
-import type { Check } from '../../../cli/doctor/check.ts'
+import type { DoctorCheck } from '../../../cli/doctor/check.ts'
 import { ClusterProcess, membersOf } from '../../support/cluster-process.ts'
 import { describe, get, put } from '../../support/kv-client.ts'
 import { runAnneal } from '../../support/run-anneal.ts'
@@ -22,9 +22,9 @@ async function clusterIdOf(node: ServerProcess): Promise<string> {
   return cluster.id
 }
 
-async function identityCheck(node: ServerProcess): Promise<Check> {
+async function identityCheck(node: ServerProcess): Promise<DoctorCheck> {
   const { stdout } = await runAnneal(['doctor', '--json', '--node', node.url])
-  const { checks }: { checks: readonly Check[] } = JSON.parse(stdout.toString())
+  const { checks }: { checks: readonly DoctorCheck[] } = JSON.parse(stdout.toString())
   return checks.find(({ name }) => name === 'identity') ?? assert.fail(stdout.toString())
 }
 

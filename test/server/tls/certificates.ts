@@ -1,7 +1,12 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
-import { createAuthority, issue, type KeyPair, type Subject } from '../../../cli/cert/authority.ts'
+import {
+  type CertificateSubject,
+  createAuthority,
+  issueCertificate,
+  type KeyPair
+} from '../../../cli/cert/authority.ts'
 import { CredentialFiles } from '../../../server/tls/credential-files.ts'
 import type { PemTexts } from '../../../server/tls/credentials.ts'
 import { TlsEndpoint } from '../../../server/tls/endpoint.ts'
@@ -17,8 +22,8 @@ export function newAuthority(): Promise<KeyPair> {
 }
 
 /** The files of a node on loopback. */
-export async function nodeTexts(authority: KeyPair, subject: Partial<Subject> = {}) {
-  const pair = await issue(authority, {
+export async function nodeTexts(authority: KeyPair, subject: Partial<CertificateSubject> = {}) {
+  const pair = await issueCertificate(authority, {
     name: 'node',
     hosts: ['127.0.0.1'],
     ...days(-1, 100),
