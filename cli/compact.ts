@@ -10,6 +10,7 @@ import {
   askDataHolders,
   isDegraded,
   type MemberReply,
+  repliesDocument,
   replyTable
 } from './connection/data-holders.ts'
 
@@ -19,24 +20,22 @@ export function registerCompact(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'compact', {
     summary: 'give the disk space of dead rows back now',
     details:
-      'Every node rewrites all its tables, which slows its requests. Nodes also do this by themselves, more slowly, where rows have died. The exit code is 1 if a compaction fails, and 3 if a member is down.',
+      'Every node rewrites all its tables, which slows its requests. Nodes also do this by themselves, more slowly, for tables with many dead rows. The exit code is 1 if a compaction fails, and 3 if a member is down.',
     examples: ['compact', 'compact --watch']
   }).option('--watch', 'show the progress until all nodes have finished')
   clusterAction<{ readonly watch?: boolean }>(command, terminal, async (invocation) => {
     let replies = await askDataHolders(invocation, (member) => member.compact())
-    for (let shown = ''; invocation.options.watch && replies.some(isRunning); ) {
+    let shown = ''
+    while (invocation.options.watch && replies.some(isRunning)) {
       const line = showProgress(replies)
       if (line !== shown && !invocation.options.json) terminal.err(line)
       shown = line
       await sleep(watchMs)
       replies = await Promise.all(replies.map(refresh))
     }
-    const nodes = replies.map(({ member, answer, failure }) => ({
-      node: member.id,
-      compaction: answer,
-      failure
-    }))
-    await invocation.print({ nodes }, (paint) => formatCompactions(replies, paint))
+    await invocation.print(repliesDocument(replies, 'compaction'), (paint) =>
+      formatCompactions(replies, paint)
+    )
     for (const { member, answer } of replies) {
       if (answer?.state !== 'failed') continue
       const message = `${member.id} did not finish: ${answer.reason}`

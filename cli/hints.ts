@@ -9,6 +9,7 @@ import {
   askDataHolders,
   isDegraded,
   type MemberReply,
+  repliesDocument,
   replyTable
 } from './connection/data-holders.ts'
 
@@ -20,12 +21,9 @@ export function registerHints(program: Command, terminal: Terminal): void {
   })
   clusterAction(command, terminal, async (invocation) => {
     const replies = await askDataHolders(invocation, (member) => member.hints())
-    const nodes = replies.map(({ member, answer, failure }) => ({
-      node: member.id,
-      hints: answer,
-      failure
-    }))
-    await invocation.print({ nodes }, (paint) => formatHints(replies, paint))
+    await invocation.print(repliesDocument(replies, 'hints'), (paint) =>
+      formatHints(replies, paint)
+    )
     if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
   })
 }

@@ -42,6 +42,7 @@ const commands: Readonly<Record<string, () => Promise<Register>>> = {
   bench: async () => (await import('./bench/bench.ts')).registerBench
 }
 
+/** Returns the commands to load. The help and the completion scripts need all of them. */
 function commandsFor(firstArgument: string | undefined): (() => Promise<Register>)[] {
   if (firstArgument === '--version') return []
   const named = Object.entries(commands).find(

@@ -9,6 +9,7 @@ import {
   askDataHolders,
   isDegraded,
   type MemberReply,
+  repliesDocument,
   replyTable
 } from './connection/data-holders.ts'
 
@@ -60,12 +61,7 @@ export function registerQuarantine(program: Command, terminal: Terminal): void {
 
 async function list(invocation: Invocation): Promise<void> {
   const replies = await askDataHolders(invocation, (member) => member.quarantine())
-  const nodes = replies.map(({ member, answer, failure }) => ({
-    node: member.id,
-    entries: answer,
-    failure
-  }))
-  await invocation.print({ nodes }, (paint) => {
+  await invocation.print(repliesDocument(replies, 'entries'), (paint) => {
     const rows = versionsOf(replies).map((version) => [
       version.id,
       `${version.bucket}/${version.key}`,
@@ -87,7 +83,8 @@ async function apply(
 ): Promise<void> {
   const { options, terminal, print } = selection
   const isBulk = options.all === true || options.from !== undefined
-  if (isBulk === ids.length > 0) {
+  const hasIds = ids.length > 0
+  if (isBulk === hasIds) {
     throw new CliExit(exitCodes.usage, 'select versions either by id, or with --all or --from')
   }
   const replies = await askDataHolders(selection, (member) => member.quarantine())

@@ -46,7 +46,7 @@ export function registerStart(program: Command, terminal: Terminal): void {
     })
 }
 
-/** Runs the node in a thread of its own, whose heap the settings size, or supervises several processes that do. */
+/** Runs the node in a worker thread, so that the settings can limit its heap. With several processes, it supervises them. */
 async function start(flags: ConfigFlags, terminal: Terminal): Promise<number> {
   const assignment = await receiveAssignment()
   if (assignment !== null) return runNodeThread(assignment.config, assignment)

@@ -2,11 +2,11 @@ import { type Command, InvalidArgumentError, Option } from 'commander'
 import type { Role, TokenInfo } from '../client/index.ts'
 import { roles } from '../server/cluster/access/permissions.ts'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
-import { printable, table } from './common/format.ts'
+import { printable, showIsoTime, table } from './common/format.ts'
 import { timeToLive } from './common/options.ts'
 import type { Terminal } from './common/terminal.ts'
 
-interface CreateOptions {
+interface TokenFlags {
   readonly role: Role
   readonly bucket?: readonly string[]
   readonly expires?: number
@@ -52,7 +52,7 @@ function addPattern(pattern: string, earlier: readonly string[] = []): string[] 
 }
 
 /** Creates a token. Only the token goes to stdout, so that a script can capture it. */
-async function create(invocation: Invocation<CreateOptions>, name: string): Promise<void> {
+async function create(invocation: Invocation<TokenFlags>, name: string): Promise<void> {
   const { client, options, terminal, print } = invocation
   const { role, bucket: buckets, expires } = options
   const expiresInSeconds = expires || undefined
@@ -103,5 +103,5 @@ function formatTokens(tokens: readonly TokenInfo[]): string {
 }
 
 function showTime(time: string | null): string {
-  return time?.replace(/\.\d+Z$/, 'Z') ?? 'never'
+  return time === null ? 'never' : showIsoTime(time)
 }

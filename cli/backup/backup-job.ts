@@ -8,7 +8,7 @@ import {
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
-import { isStyled } from '../common/terminal.ts'
+import { clearLine, isStyled } from '../common/terminal.ts'
 import { showBackupProgress, showOutcome } from './wording.ts'
 
 export interface RunningBackupJob {
@@ -26,8 +26,9 @@ export async function startJobOnNode<Action extends keyof BackupRequests>(
   const { id } = await client.startBackupJob(action, request)
   const explain = (thrown: unknown): never => {
     if (!(thrown instanceof AnnealClientError)) throw thrown
-    const left = action === 'restore' ? 'the restore may be incomplete' : 'its outcome is unknown'
-    const message = `lost the node that runs the job, and ${left}; run the command again (${thrown.message})`
+    const consequence =
+      action === 'restore' ? 'the restore may be incomplete' : 'its outcome is unknown'
+    const message = `lost the node that runs the job, and ${consequence}; run the command again (${thrown.message})`
     throw new CliExit(exitCodes.failed, message)
   }
   return {
@@ -43,17 +44,22 @@ export async function followBackupJob(
 ): Promise<void> {
   const isRedrawn = isStyled(terminal) && !options.json
   const cancel = () => void running.cancel().catch(() => {})
-  const told = new Set<string>()
+  const shownReasons = new Set<string>()
   process.once('SIGINT', cancel)
   let job = await running.status()
   try {
     for (let poll = 1; job.state === 'running'; poll++) {
       const isLineDue = poll % pollsPerSecond === 0
       if (isRedrawn)
-        void terminal.out(`\r\u001b[K${showBackupProgress(job).slice(0, terminal.columns - 1)}`)
+        void terminal.out(`${clearLine}${showBackupProgress(job).slice(0, terminal.columns - 1)}`)
       else if (isLineDue && options.watch) terminal.err(`${showBackupProgress(job)}\n`)
-      else if (isLineDue && job.phase === 'waiting' && job.reason && !told.has(job.reason)) {
-        told.add(job.reason)
+      else if (
+        isLineDue &&
+        job.phase === 'waiting' &&
+        job.reason &&
+        !shownReasons.has(job.reason)
+      ) {
+        shownReasons.add(job.reason)
         terminal.err(`${showBackupProgress(job)}\n`)
       }
       await sleep(1000 / pollsPerSecond)
@@ -61,7 +67,7 @@ export async function followBackupJob(
     }
   } finally {
     process.off('SIGINT', cancel)
-    if (isRedrawn) await terminal.out('\r\u001b[K')
+    if (isRedrawn) await terminal.out(clearLine)
   }
   await print(job, (paint) => showOutcome(job, options.dryRun === true, paint))
   if (job.state === 'done') return

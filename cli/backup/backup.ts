@@ -2,7 +2,7 @@ import { type Command, InvalidArgumentError } from 'commander'
 import { keepPattern, keepWords } from '../../backup/create/retention-rule.ts'
 import { parseByteSize } from '../../server/config/byte-size.ts'
 import { addCommand, clusterAction } from '../common/command.ts'
-import { timeToLive } from '../common/options.ts'
+import { reviveOption } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 import {
   cancelBackupJobs,
@@ -42,7 +42,7 @@ export function registerBackup(program: Command, terminal: Terminal): void {
 function createCommand(backup: Command): Command {
   const command = addCommand(backup, 'create', {
     summary: 'write a backup',
-    details: `It holds every write that was acknowledged before it began. Only what the target lacks is sent, so an interrupted backup continues when you run the command again.\n\n${aboutTarget}`,
+    details: `The backup holds every write that was acknowledged before it began. The node sends only the data that the target lacks, so an interrupted backup continues when you run the command again.\n\n${aboutTarget}`,
     examples: [
       'backup create /var/backups/anneal',
       'backup create s3://backups/shop --keep 7d,4w --key-file backup.key'
@@ -86,7 +86,7 @@ function restoreCommand(backup: Command): Command {
   const command = addCommand(backup, 'restore', {
     summary: 'write the values of a backup into the cluster',
     details:
-      'It checks the whole backup first. Values replace what their keys hold now, and other keys stay. A bucket that is in use keeps its properties. An interrupted restore can be run again.',
+      'The command checks the whole backup first. Values replace what their keys hold now, and other keys stay. A bucket that is in use keeps its properties. An interrupted restore can be run again.',
     examples: [
       'backup restore /var/backups/anneal --dry-run',
       'backup restore s3://backups/shop --bucket carts --into carts-yesterday --backup 41'
@@ -101,11 +101,7 @@ function restoreCommand(backup: Command): Command {
     .option('--skip-damaged', 'restore the intact part of a damaged backup')
     .option('--allow-incomplete', 'restore a backup that may lack acknowledged writes')
     .option('--properties', 'give the saved properties also to buckets that are in use')
-    .option(
-      '--revive <ttl>',
-      'give expired values this time to live, such as 7d; 0 for none',
-      timeToLive
-    )
+    .addOption(reviveOption())
     .option('--unencrypted', aboutUnencrypted)
   return addJobOptions(command)
 }

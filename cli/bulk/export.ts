@@ -23,7 +23,7 @@ export function registerExport(program: Command, terminal: Terminal): void {
     summary: 'write the keys of a bucket to stdout, as NDJSON',
     details:
       'Each line has a key with all its siblings. The last line has "more":false, so that `anneal import` notices an export that was cut short. ' +
-      'An export is no snapshot: a key that changes meanwhile may appear in either state.',
+      'An export is not a snapshot: a key that changes meanwhile may appear in either state.',
     examples: ['export users > users.ndjson', 'export users --prefix ada | gzip > ada.ndjson.gz']
   })
     .argument('<bucket>', 'the bucket name')
@@ -78,8 +78,8 @@ async function* readBucket(client: AnnealClient, bucket: string, { prefix, r }: 
 }
 
 /**
- * Reads the keys up to the first that fails, and throws only if that is the very first. A key may have been deleted
- * since it was listed.
+ * Reads keys in one batch, and returns the results before the first failure. It throws if the first key fails. A key that
+ * was deleted after the listing is skipped.
  */
 async function readKeys(
   client: AnnealClient,

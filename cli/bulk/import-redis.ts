@@ -12,7 +12,7 @@ import { setTypeIfUnused } from './set-type-if-unused.ts'
 
 type RedisImport = Invocation<{ readonly into?: string; readonly ifAbsent?: boolean }>
 
-/** stderr names this many skipped keys for each reason. */
+/** The import names this many skipped keys for each reason. */
 const namedMax = 10
 
 /** Copies the database that the URL names, or all of them, into the buckets that Redis clients see. */
@@ -26,7 +26,8 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
     )
   }
   url.password ||= encodeURIComponent(terminal.env['REDISCLI_AUTH'] ?? '')
-  const [source, report] = [new RedisSource(url), new RedisImportReport(terminal)]
+  const source = new RedisSource(url)
+  const report = new RedisImportReport(terminal)
   try {
     await source.connect()
     const databases =
@@ -92,7 +93,7 @@ async function copyDatabase(
 
 class RedisImportReport {
   readonly counts = { keys: 0, written: 0, kept: 0, expired: 0 }
-  /** By reason. */
+  /** The number of skipped keys for each reason. */
   readonly skipped = new Map<string, number>()
   readonly #terminal: Terminal
 

@@ -6,8 +6,8 @@ import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
-import { quorumOption, timeToLive } from '../common/options.ts'
-import { isStyled, type Terminal } from '../common/terminal.ts'
+import { quorumOption, reviveOption } from '../common/options.ts'
+import { clearLine, isStyled, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { BadLine, type LineSibling, parseLine } from './line-format.ts'
 import { firstCall } from './retry.ts'
@@ -25,10 +25,9 @@ type ImportCommand = Invocation<{
 
 /** The longest line. It has room for the largest key, with 64 MiB of siblings, in base64. */
 const lineMebibytesMax = 96
-/** stderr names all bad lines, and the JSON document only the first. */
+/** The JSON document lists at most this many bad lines. Stderr names all of them. */
 const badLinesKeptMax = 100
 const linesPerProgress = 2000
-const clearLine = '\r\u001b[K'
 
 export function registerImport(program: Command, terminal: Terminal): void {
   const command = addCommand(program, 'import', {
@@ -49,11 +48,7 @@ export function registerImport(program: Command, terminal: Terminal): void {
     )
     .option('--into <bucket>', 'write to this bucket instead of the one in each line')
     .option('--if-absent', 'skip the keys that have a value')
-    .option(
-      '--revive <ttl>',
-      'give expired values this time to live, such as 7d; 0 for none',
-      timeToLive
-    )
+    .addOption(reviveOption())
     .option('--partial', 'accept an empty input, or an export without its last line')
     .addOption(quorumOption('w', 'the write quorum'))
   clusterAction(command, terminal, importKeys)

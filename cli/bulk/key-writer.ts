@@ -1,4 +1,3 @@
-/** Sends the keys of an import to the cluster, in a few concurrent batches. */
 import {
   type AnnealClient,
   AnnealClientError,
@@ -11,7 +10,7 @@ import type { LineSibling } from './line-format.ts'
 import { batchErrorOf, withRetries } from './retry.ts'
 
 export interface KeyLine {
-  /** Counted from 1. */
+  /** The number of the line, from 1. */
   readonly number: number
   readonly bucket: string
   readonly key: string
@@ -29,14 +28,16 @@ const batchKeysMax = 250
 /** A node accepts a body of 1 MiB at the least. */
 const batchBytesMax = 1000 * 1024
 const batchesInFlightMax = 3
+/** The statuses that refuse only one line. The import continues after them. */
 const lineStatuses = [400, 409, 413]
 
+/** Sends the keys of an import to the cluster, in a few concurrent batches. */
 export class KeyWriter {
   readonly #client: AnnealClient
   readonly #options: KeyWriterOptions
   #batch: KeyLine[] = []
   #batchBytes = 0
-  /** Oldest first. A batch that has failed sets `#failure` and resolves. */
+  /** The batches in flight, oldest first. A batch that has failed sets `#failure` and resolves. */
   readonly #inFlight: Promise<void>[] = []
   /** The keys of `#batch` and `#inFlight`. */
   readonly #unfinished = new Set<string>()
@@ -47,7 +48,7 @@ export class KeyWriter {
     this.#options = options
   }
 
-  /** Resolves when there is room for the next line. Errors: as `finish`. */
+  /** Resolves when there is room for the next line. Rejects as `finish` does. */
   async add(line: KeyLine): Promise<void> {
     // Lines of one key must be applied in order, which retries and concurrent batches would not keep.
     if (this.#unfinished.has(idOf(line))) await this.finish()
@@ -102,7 +103,7 @@ export class KeyWriter {
     }
   }
 
-  /** Sends siblings that may not fit one request one by one. The latest goes last, so that it wins in an `lww` bucket. */
+  /** Writes each sibling of a large key in a request of its own. The latest goes last, so that it wins in an `lww` bucket. */
   async #setInParts(line: KeyLine): Promise<BatchResult> {
     const { bucket, key, siblings } = line
     if (this.#options.ifAbsent && (await this.#hasOtherValue(line)))

@@ -1,4 +1,3 @@
-/** Reads the keys of a running Redis or Valkey. */
 import { createClient, ErrorReply, RESP_TYPES } from '@redis/client'
 import { messageOf } from '../../core/errors.ts'
 import { valueBytesCeiling } from '../../core/limits.ts'
@@ -17,6 +16,13 @@ export type SourceKey = { readonly key: Buffer } & (
   | { readonly skipped: string }
 )
 
+interface DescribedKey {
+  readonly key: Buffer
+  readonly type: string
+  /** The memory that the key takes on the server. */
+  readonly bytes: number
+}
+
 export const tooLarge = 'too large'
 const readCommands = new Map([
   ['string', ['GET']],
@@ -29,7 +35,7 @@ const bytesAtOnce = 16 * 2 ** 20
 const unknownBytes = 2 ** 18
 const asBuffers = { typeMapping: { [RESP_TYPES.BLOB_STRING]: Buffer } }
 
-/** Errors of all methods: CliExit, which never shows the password. */
+/** Reads the keys of a running Redis or Valkey. All methods throw CliExit, whose message never has the password. */
 export class RedisSource {
   readonly #client
   readonly #host: string
@@ -67,21 +73,15 @@ export class RedisSource {
     do {
       const [next, keys] = await this.#send<[Buffer, Buffer[]]>(['SCAN', cursor, 'COUNT', '500'])
       cursor = String(next)
-      const waiting = await Promise.all(keys.map((key) => this.#describe(key)))
-      while (waiting.length > 0) {
-        let total = 0
-        const fitting = waiting.filter(({ bytes }, i) => {
-          total += bytes
-          return i === 0 || total <= bytesAtOnce
-        })
-        waiting.splice(0, fitting.length)
-        for (const found of await Promise.all(fitting.map((one) => this.#read(one))))
-          if (found !== null) yield found
+      const described = await Promise.all(keys.map((key) => this.#describe(key)))
+      for (const group of groupsBySize(described)) {
+        const found = await Promise.all(group.map((key) => this.#read(key)))
+        yield* found.filter((key) => key !== null)
       }
     } while (cursor !== '0')
   }
 
-  async #describe(key: Buffer) {
+  async #describe(key: Buffer): Promise<DescribedKey> {
     const [type, bytes] = await Promise.all([
       this.#send<string>(['TYPE', key]),
       this.#send<number | null>(['MEMORY', 'USAGE', key], unknownBytes)
@@ -89,16 +89,8 @@ export class RedisSource {
     return { key, type, bytes: bytes ?? 0 }
   }
 
-  /** Returns null if the key has gone. */
-  async #read({
-    key,
-    type,
-    bytes
-  }: {
-    key: Buffer
-    type: string
-    bytes: number
-  }): Promise<SourceKey | null> {
+  /** Returns null if the key no longer exists. */
+  async #read({ key, type, bytes }: DescribedKey): Promise<SourceKey | null> {
     if (type === 'none') return null
     const [name, ...args] = readCommands.get(type) ?? []
     if (name === undefined) return { key, skipped: type }
@@ -128,7 +120,7 @@ export class RedisSource {
     return { key, sibling: { ...storedValue(type, content), meta: new Map(), expires } }
   }
 
-  /** A copy would keep such fields for ever. An older server does not know the command, and has none. */
+  /** Whether fields of a hash expire, which their copies would not. An older server lacks the command and such fields. */
   async #hasExpiringFields(key: Buffer, content: Buffer[]): Promise<boolean> {
     const fields = content.filter((_, i) => i % 2 === 0)
     const times = await this.#send<number[]>(
@@ -138,7 +130,7 @@ export class RedisSource {
     return times.some((leftMs) => leftMs >= 0)
   }
 
-  /** `ifRefused` takes the place of an error reply. */
+  /** Sends a command. If the server replies with an error and `ifRefused` is given, it returns that instead. */
   #send<T>(words: (string | Buffer)[], ifRefused?: T): Promise<T> {
     return this.#client
       .sendCommand<T>(words, { ...asBuffers, timeout: 60_000 })
@@ -153,6 +145,22 @@ export class RedisSource {
       printable(`cannot read from the Redis server at ${this.#host}: ${messageOf(thrown)}`)
     )
   }
+}
+
+/** Splits keys into groups of at most `bytesAtOnce`, which bounds the memory. A larger key is a group of its own. */
+function* groupsBySize(keys: readonly DescribedKey[]): Generator<DescribedKey[]> {
+  let group: DescribedKey[] = []
+  let bytes = 0
+  for (const key of keys) {
+    if (group.length > 0 && bytes + key.bytes > bytesAtOnce) {
+      yield group
+      group = []
+      bytes = 0
+    }
+    group.push(key)
+    bytes += key.bytes
+  }
+  yield group
 }
 
 function storedValue(type: string, content: Buffer | Buffer[]) {

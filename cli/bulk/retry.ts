@@ -12,8 +12,8 @@ const firstPauseMs = 200
 const longestPauseMs = 2000
 
 /**
- * Repeats a call that is safe to repeat, while it fails with a transient error. An overloaded node is alive, so it is
- * waited for without a limit. Other errors end the retries after `patienceMs`.
+ * Repeats a call that is safe to repeat, while it fails with a transient error. The retries have no limit while the
+ * node is overloaded, because it is alive. Other errors end the retries after `patienceMs`.
  */
 export async function withRetries<T>(call: () => Promise<T>, patienceMs = retryForMs): Promise<T> {
   let deadlineMs = performance.now() + patienceMs

@@ -5,7 +5,7 @@ import { withRetries } from './retry.ts'
 
 /**
  * Gives a bucket a type, unless it has keys or a type already. An import never drops a bucket.
- * Returns null if the bucket has that type now.
+ * Returns null if the bucket has that type now, and otherwise the type that it keeps, with the reason.
  */
 export async function setTypeIfUnused(
   client: AnnealClient,

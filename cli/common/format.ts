@@ -38,6 +38,11 @@ export function showDuration(seconds: number): string {
   return `${Math.floor(whole / 86_400)}d ${Math.floor((whole % 86_400) / 3600)}h`
 }
 
+/** Formats an ISO time without its milliseconds. */
+export function showIsoTime(time: string): string {
+  return time.replace(/\.\d+Z$/, 'Z')
+}
+
 /** Formats "1 key" or "2 keys". */
 export function showCount(number: number, word: string): string {
   return `${number} ${word}${number === 1 ? '' : 's'}`

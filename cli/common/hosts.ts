@@ -13,7 +13,7 @@ export function countMembers(members: readonly Hosted[]): string {
   return hosts === members.length ? all : `${showCount(hosts, 'host')}, ${all}`
 }
 
-/** The nodes that one line of a table stands for. */
+/** One line of a table of hosts, with the nodes that it sums up. */
 export interface HostLine<Node> {
   readonly name: string
   readonly nodes: readonly Node[]

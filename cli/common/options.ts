@@ -37,6 +37,13 @@ export function ifMatchOption(): Option {
   )
 }
 
+export function reviveOption(): Option {
+  return new Option(
+    '--revive <ttl>',
+    'give expired values this time to live, such as 7d; 0 for none'
+  ).argParser(timeToLive)
+}
+
 /** Rejects an empty name. It usually comes from an unset variable and would mean the working directory. */
 export function directoryName(text: string): string {
   if (text !== '') return text

@@ -54,6 +54,9 @@ export function onStopSignal(handler: (signal: NodeJS.Signals) => void): () => v
   }
 }
 
+/** Moves the cursor to the start of its line, and erases the line. */
+export const clearLine = '\r\u001b[K'
+
 const colors = { good: 'green', warning: 'yellow', bad: 'red' } as const
 
 export type Paint = (tone: keyof typeof colors, text: string) => string

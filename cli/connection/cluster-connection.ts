@@ -18,7 +18,7 @@ import {
 
 export const defaultNode = 'http://127.0.0.1:8801'
 
-/** A node that takes longer to identify itself is tried last. */
+/** A node that takes longer than this to identify itself is tried last. */
 const probeTimeoutMs = 1500
 /** How long the remembered members stay valid. They must expire, because an address can change within a ring epoch. */
 const relearnAfterMs = 10 * 60_000
@@ -30,8 +30,8 @@ interface Reached extends NodeIdentity {
 }
 
 /**
- * Finds the nodes that a command talks to (decision 0038). It uses the addresses that the user has given, and
- * otherwise only an address that the cluster has named and at which the expected node of that cluster answers.
+ * Finds the nodes that a command talks to (decision 0038). It prefers the addresses that the user has given. It uses an
+ * address that the cluster has advertised only after it has checked the identity of the node that answers there.
  */
 export class ClusterConnection {
   readonly #terminal: Terminal
@@ -90,7 +90,7 @@ export class ClusterConnection {
    * may be unreachable from here, or lead to another server, although the member is up. The result is then null.
    */
   async reach(member: Member, clusterId: string | null): Promise<string | null> {
-    // A node that belongs to no cluster yet names none.
+    // An empty node reports no cluster id.
     const isMember = ({ node, clusterIds, isSharedPort }: Reached) =>
       node === member.id &&
       !isSharedPort &&

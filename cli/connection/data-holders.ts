@@ -53,6 +53,16 @@ function whyNotReached({ id, http, up }: MemberStatus): string {
   return `${id} is up, but was not asked: ${http} does not lead to it from here; add an address that does to ANNEAL_NODE`
 }
 
+/** Returns the `--json` document of the replies, with each answer under the name `field`. */
+export function repliesDocument(replies: readonly MemberReply<unknown>[], field: string): object {
+  const nodes = replies.map(({ member, answer, failure }) => ({
+    node: member.id,
+    [field]: answer,
+    failure
+  }))
+  return { nodes }
+}
+
 /** Whether a member is down or has failed. */
 export function isDegraded(replies: readonly MemberReply<unknown>[]): boolean {
   return replies.some((reply) => reply.failure !== null && !reply.isOutOfReach)
@@ -75,13 +85,8 @@ export function replyTable(
   paint: Paint
 ): string {
   const failures = showFailures(replies, paint)
-  if (rows.length > 0)
-    return (
-      table(
-        head,
-        rows.map((row) => row.map(printable))
-      ) + failures
-    )
+  const cells = rows.map((row) => row.map(printable))
+  if (cells.length > 0) return table(head, cells) + failures
   const asked = replies.filter(({ failure }) => failure === null).map(({ member }) => member.id)
   return failures === '' || asked.length === 0
     ? failures

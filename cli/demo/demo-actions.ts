@@ -100,8 +100,8 @@ async function repairDemo(cluster: DemoCluster, nodes: readonly NodeProcess[], s
   for (const { id, client } of nodes.filter((node) => node.isRunning)) {
     say(`${id} compares its partitions with the other replicas`)
     const runId = await client.startRepair()
-    const last = await followRepair(client, runId, cluster.signal, (run, progress, isLineDue) => {
-      if (isLineDue) say(`  ${showRepairProgress(run, progress)}`)
+    const last = await followRepair(client, runId, cluster.signal, (run, rate, isLineDue) => {
+      if (isLineDue) say(`  ${showRepairProgress(run, rate)}`)
     })
     for (const line of showRepairSummary(last).split('\n')) say(`  ${line}`)
     repairs.push(last)

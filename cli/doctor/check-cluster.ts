@@ -53,7 +53,7 @@ export async function checkCluster(client: AnnealClient) {
     report = await fetchReport(client)
   } catch (thrown) {
     if (!(thrown instanceof AnnealClientError)) throw thrown
-    // No node answered, so this is not a degraded cluster.
+    // No node answered. That gets the exit code of a failure, and not that of a degraded cluster.
     const advice =
       thrown.status === 401 ? 'set ANNEAL_TOKEN' : 'start a node, or name one with --node'
     return { checks: [machineCheck('reachability', 'fail', thrown.message, advice)], report: null }

@@ -3,7 +3,7 @@ import type { MembershipStatus, PastChange, RingMember } from '../../client/inde
 import { sum } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
-import { printable, showCount, showDuration, table } from '../common/format.ts'
+import { printable, showCount, showDuration, showIsoTime, table } from '../common/format.ts'
 import { countMembers, hostColumns, linesByHost } from '../common/hosts.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
 import { watchMembership } from './watch-membership.ts'
@@ -105,7 +105,7 @@ function historyTable(history: readonly PastChange[]): string {
     const tookMs = finished === null ? null : Date.parse(finished) - Date.parse(started)
     const took = tookMs === null ? '-' : showDuration(Math.max(0, tookMs) / 1000)
     const rows = finished === null ? '-' : `${rowsMoved}`
-    const start = started.replace(/\.\d+Z$/, 'Z')
+    const start = showIsoTime(started)
     return [`${layout}`, start, took, rows, outcome, showSteps(changes)].map(printable)
   })
   return table(['layout', 'started', 'took', 'rows', 'outcome', 'change'], lines)

@@ -17,8 +17,7 @@ type Show = (lines: readonly string[], topic?: string) => void
 
 /** Whether a call may succeed if it is repeated. */
 export function isTransientError(thrown: unknown): thrown is AnnealClientError {
-  if (!(thrown instanceof AnnealClientError)) return false
-  return thrown.code === 'unreachable' || [429, 502, 503, 504].includes(thrown.status)
+  return thrown instanceof AnnealClientError && thrown.isTransient
 }
 
 /** Polls the membership and shows the progress of its change until `isOver`. Returns the last status. */

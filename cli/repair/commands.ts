@@ -5,7 +5,12 @@ import { addCommand, clusterAction, type Invocation } from '../common/command.ts
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
 import type { Paint, Terminal } from '../common/terminal.ts'
-import { askDataHolders, isDegraded, showFailures } from '../connection/data-holders.ts'
+import {
+  askDataHolders,
+  isDegraded,
+  repliesDocument,
+  showFailures
+} from '../connection/data-holders.ts'
 import { statusReportOf } from '../status/report.ts'
 import {
   activityLines,
@@ -60,14 +65,9 @@ export function registerRepairCommands(repair: Command, terminal: Terminal): voi
 
 async function switchAll(invocation: Invocation, to: 'pause' | 'resume'): Promise<void> {
   const replies = await askDataHolders(invocation, (client) => client.switchRepair(to))
-  const nodes = replies.map(({ member, answer, failure }) => ({
-    node: member.id,
-    background: answer,
-    failure
-  }))
-  await invocation.print({ nodes }, (paint) => {
-    const lines = nodes.map(({ node, background }) =>
-      background ? `${printable(node)}: ${formatBackground(background, paint)}\n` : ''
+  await invocation.print(repliesDocument(replies, 'background'), (paint) => {
+    const lines = replies.map(({ member, answer }) =>
+      answer ? `${printable(member.id)}: ${formatBackground(answer, paint)}\n` : ''
     )
     return lines.join('') + showFailures(replies, paint)
   })

@@ -7,51 +7,41 @@ const barCells = 16
 const pollsPerSecond = 5
 const rateWindowMs = 3000
 
-export interface Progress {
-  /** The completed fraction, from 0 to 1. */
-  readonly fraction: number
-  readonly rowsPerSecond: number
-}
-
 /** Polls a repair until it ends or `signal` aborts, and returns its last status. `isLineDue` is true once a second. */
 export async function followRepair(
   client: AnnealClient,
   id: string,
   signal: AbortSignal,
-  show: (run: RepairRunStatus, progress: Progress, isLineDue: boolean) => void
+  show: (run: RepairRunStatus, rowsPerSecond: number, isLineDue: boolean) => void
 ): Promise<RepairRunStatus> {
-  const progress = new RepairProgress()
+  const rate = new RowRate()
   for (let poll = 1; ; poll++) {
     const run = await client.repairRun(id)
-    show(run, progress.observe(run, performance.now()), poll % pollsPerSecond === 0)
+    show(run, rate.observe(run, performance.now()), poll % pollsPerSecond === 0)
     if (run.state !== 'running' || signal.aborted) return run
     await sleep(1000 / pollsPerSecond)
   }
 }
 
-/** Derives the rate from successive statuses of one repair. Times are monotonic milliseconds. */
-export class RepairProgress {
+/** Derives the rows per second from successive statuses of one repair. Times are monotonic milliseconds. */
+class RowRate {
   #samples: readonly { readonly atMs: number; readonly rows: number }[] = []
 
-  observe(run: RepairRunStatus, nowMs: number): Progress {
+  observe(run: RepairRunStatus, nowMs: number): number {
     const rows = run.rowsSent + run.rowsReceived
     const recent = this.#samples.filter(({ atMs }) => atMs >= nowMs - rateWindowMs)
     this.#samples = [...recent, { atMs: nowMs, rows }]
     const [first] = this.#samples
     const elapsedMs = nowMs - (first?.atMs ?? nowMs)
-    const rowsPerSecond = elapsedMs === 0 ? 0 : ((rows - (first?.rows ?? 0)) / elapsedMs) * 1000
-    return { fraction: run.progress, rowsPerSecond }
+    return elapsedMs === 0 ? 0 : ((rows - (first?.rows ?? 0)) / elapsedMs) * 1000
   }
 }
 
-export function showRepairProgress(
-  run: RepairRunStatus,
-  { fraction, rowsPerSecond }: Progress
-): string {
+export function showRepairProgress(run: RepairRunStatus, rowsPerSecond: number): string {
   const { etaSeconds: eta } = run
   // The most useful figures come first, because a narrow terminal cuts off the end.
   const parts = [
-    `${String(Math.floor(fraction * 100)).padStart(3)} %`,
+    `${String(Math.floor(run.progress * 100)).padStart(3)} %`,
     ...(eta === null ? [] : [`${showDuration(Math.ceil(eta))} left`]),
     `${Math.round(rowsPerSecond)} rows/s`,
     showCount(run.differences, 'difference')
@@ -59,10 +49,14 @@ export function showRepairProgress(
   return printable(parts.join('  '))
 }
 
-export function showRepairBar(run: RepairRunStatus, progress: Progress, columns: number): string {
-  const filled = Math.round(progress.fraction * barCells)
+export function showRepairBar(
+  run: RepairRunStatus,
+  rowsPerSecond: number,
+  columns: number
+): string {
+  const filled = Math.round(run.progress * barCells)
   const bar = `${'#'.repeat(filled)}${'.'.repeat(barCells - filled)}`
-  return `[${bar}] ${showRepairProgress(run, progress)}`.slice(0, Math.max(columns - 1, 1))
+  return `[${bar}] ${showRepairProgress(run, rowsPerSecond)}`.slice(0, Math.max(columns - 1, 1))
 }
 
 export function showRepairSummary(run: RepairRunStatus): string {

@@ -4,7 +4,7 @@ import { addCommand, clusterAction, type Invocation } from '../common/command.ts
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { wholeNumber } from '../common/options.ts'
-import { isStyled, type Terminal } from '../common/terminal.ts'
+import { clearLine, isStyled, type Terminal } from '../common/terminal.ts'
 import { askDataHolders, isDegraded, showFailures } from '../connection/data-holders.ts'
 import { registerRepairCommands } from './commands.ts'
 import { followRepair, showRepairBar, showRepairProgress, showRepairSummary } from './progress.ts'
@@ -82,12 +82,12 @@ async function repairNode(entry: AnnealClient, { connection, options, terminal }
   const interruption = new AbortController()
   const interrupt = () => interruption.abort()
   process.once('SIGINT', interrupt)
-  const last = await followRepair(client, id, interruption.signal, (run, progress, isLineDue) => {
+  const last = await followRepair(client, id, interruption.signal, (run, rate, isLineDue) => {
     const isOver = run.state !== 'running'
     if (hasBar) {
-      void terminal.out(`\r\u001b[K${isOver ? '' : showRepairBar(run, progress, terminal.columns)}`)
+      void terminal.out(`${clearLine}${isOver ? '' : showRepairBar(run, rate, terminal.columns)}`)
     } else if (options.watch && (isOver || isLineDue)) {
-      terminal.err(`${showRepairProgress(run, progress)}\n`)
+      terminal.err(`${showRepairProgress(run, rate)}\n`)
     }
   }).finally(() => process.off('SIGINT', interrupt))
   if (last.state !== 'running') return last

@@ -8,6 +8,10 @@ export function isMember({ waiting, membership }: NodeOverview): boolean {
   return !waiting && membership !== 'left'
 }
 
+export function isAnswering({ state }: NodeOverview): boolean {
+  return state !== 'down' && state !== 'silent'
+}
+
 /** Fetches the status of the whole cluster from one node, which asks the others. */
 export async function fetchReport(client: AnnealClient): Promise<StatusReport> {
   return statusReportOf(await client.status())
@@ -26,7 +30,7 @@ export function statusReportOf(status: ClusterStatus) {
   const witnesses = nodes.filter(({ waiting, version }) => !waiting && version !== null)
   const members = nodes.map((node) => ({
     ...node,
-    reachable: node.state !== 'down' && node.state !== 'silent',
+    reachable: isAnswering(node),
     upAsSeenBy: Object.fromEntries(witnesses.map(({ id }) => [id, !node.downAsSeenBy.includes(id)]))
   }))
   const degraded = ['degraded', 'unavailable'].includes(overview.health.state)

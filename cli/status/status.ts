@@ -57,14 +57,14 @@ async function watch({ client, options, terminal }: Invocation<StatusOptions>): 
   let report: StatusReport | string = await fetchReport(client)
   const stopping = new AbortController()
   const release = onStopSignal(() => stopping.abort())
-  // The reader of a pipe has gone away.
-  process.stdout.once('error', () => stopping.abort())
-  for (let shown = ''; !stopping.signal.aborted; ) {
+  let shown = ''
+  while (!stopping.signal.aborted) {
     const text =
       typeof report === 'string' ? report : formatStatus(report, painter(terminal), options)
     const gist = text.replaceAll(/\d+[dhms]\b|[\d.]+\/s|\s/g, '')
     if (isStyled(terminal)) await terminal.out(`\u001b[H\u001b[2J${text}`)
     else if (gist !== shown) await terminal.out(`${new Date().toISOString()}\n${text}\n`)
+    if (terminal.isOutClosed()) break
     shown = gist
     const nodes = typeof report === 'string' ? 0 : report.members.length
     const pauseMs = Math.max(watchMs.min, nodes * watchMs.perNode)

@@ -3,12 +3,12 @@ import { sum } from '../../core/sum.ts'
 import { printable, showDuration, table } from '../common/format.ts'
 import { hostColumns, linesByHost } from '../common/hosts.ts'
 import type { Paint } from '../common/terminal.ts'
-import type { NodeOverview } from './report.ts'
+import { isAnswering, type NodeOverview } from './report.ts'
 
 /** One line for each host, which adds up its processes. Its uptime is that of its youngest process. */
 export function memberTable(
   members: readonly NodeOverview[],
-  isMixed: boolean,
+  hasMixedVersions: boolean,
   paint: Paint
 ): string {
   const hasZones = members.some(({ zone, region }) => zone + region !== '')
@@ -16,39 +16,28 @@ export function memberTable(
   const lines = linesByHost(members, (member) => `${stateOf(member)} ${member.version}`, rankOf)
   const rows = lines.map((line) => {
     const { model, nodes } = line
-    const show = (
-      figureOf: (node: NodeOverview) => number | null | undefined,
-      format: (figures: number[]) => string
+    const uptimes = nodes.flatMap(({ uptimeSeconds }) => uptimeSeconds ?? [])
+    const total = (
+      figureOf: (node: NodeOverview) => number | null,
+      show: (sum: number) => string
     ) => {
       const figures = nodes.flatMap((node) => figureOf(node) ?? [])
-      return figures.length === 0 ? '-' : format(figures)
+      return figures.length === 0 ? '-' : show(sum(figures))
     }
     return [
       ...cells(line),
       paint(isAnswering(model) ? 'good' : 'bad', printable(stateOf(model))),
       ...(hasZones ? [printable([model.region, model.zone].filter(Boolean).join('/') || '-')] : []),
-      ...(isMixed ? [printable(model.version ?? '-')] : []),
-      show(
-        ({ uptimeSeconds }) => uptimeSeconds,
-        (all) => showDuration(Math.min(...all))
-      ),
-      show(
-        ({ keys }) => keys,
-        (all) => `${sum(all)}`
-      ),
-      show(
-        ({ dataBytes }) => dataBytes,
-        (all) => showSize(sum(all))
-      ),
-      show(
-        ({ hints }) => hints?.count,
-        (all) => `${sum(all)}`
-      ),
+      ...(hasMixedVersions ? [printable(model.version ?? '-')] : []),
+      uptimes.length === 0 ? '-' : showDuration(Math.min(...uptimes)),
+      total(({ keys }) => keys, String),
+      total(({ dataBytes }) => dataBytes, showSize),
+      total(({ hints }) => hints?.count ?? null, String),
       lastVerified(nodes),
       printable(line.isDetail ? model.http : model.sharedHttp || model.http)
     ]
   })
-  const more = [...(hasZones ? ['zone'] : []), ...(isMixed ? ['version'] : [])]
+  const more = [...(hasZones ? ['zone'] : []), ...(hasMixedVersions ? ['version'] : [])]
   return table(
     [...head, 'state', ...more, 'uptime', 'keys', 'on disk', 'hints', 'verified', 'http'],
     rows
@@ -70,10 +59,7 @@ export function storageTable(members: readonly NodeOverview[]): string {
   return rows.length === 0 ? '' : table(head, rows)
 }
 
-function isAnswering({ state }: NodeOverview): boolean {
-  return state !== 'down' && state !== 'silent'
-}
-
+/** Orders the processes of a host by their health. The healthiest has the lowest rank. */
 function rankOf(node: NodeOverview): number {
   const flaws = [node.state === 'down', node.state !== 'ready', node.membership !== 'normal']
   return flaws.reduce((rank, isFlawed) => 2 * rank + Number(isFlawed), 0)

@@ -21,7 +21,7 @@ export function asSentence(text: string): string {
   )
 }
 
-export function ago(time: string): string {
+function ago(time: string): string {
   return `${showDuration(Math.max(0, Date.now() - Date.parse(time)) / 1000)} ago`
 }
 
@@ -53,7 +53,7 @@ function showRepair(repair: Repair): string {
   return `${repairName(kind)} on ${node} with ${names(peers)}: ${parts.join(', ')}`
 }
 
-/** One line for everything that runs or waits. */
+/** Returns one line for each activity that is running or waiting. */
 export function activityLines({
   repairs,
   change,

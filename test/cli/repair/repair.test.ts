@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
-import { RepairProgress, showRepairProgress } from '../../../cli/repair/progress.ts'
+import { showRepairProgress } from '../../../cli/repair/progress.ts'
 import type { RepairRunStatus } from '../../../client/admin-types.ts'
 import { describeCluster } from '../../../server/status/describe-cluster.ts'
 import { fakeView } from '../../server/status/fake-view.ts'
@@ -135,8 +135,7 @@ test('repair draws no bar with NO_COLOR or --json', async (t) => {
 
 test("the progress is the node's estimate, not the share of the partitions", () => {
   const run: RepairRunStatus = { ...finished, ...running, partitions: { done: 8, total: 16 } }
-  const lineOf = (one: RepairRunStatus) =>
-    showRepairProgress(one, new RepairProgress().observe(one, 0))
+  const lineOf = (one: RepairRunStatus) => showRepairProgress(one, 0)
   assert.match(lineOf({ ...run, progress: 0.125 }), /^ 12 % {2}1m 30s left/)
 })
 
