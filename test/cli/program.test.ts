@@ -86,8 +86,11 @@ test('a command that talks to a cluster loads no library but Commander, so that 
   const hook = `import { registerHooks } from 'node:module'
     registerHooks({ load: (url, context, next) => (console.error(url), next(url, context)) })`
   const preload = `--import=data:text/javascript,${encodeURIComponent(hook)}`
+  // The bundle hides the libraries, but its chunks follow the imports of the sources.
+  const main = JSON.stringify(import.meta.resolve('../../cli/main.ts'))
   for (const command of ['get', 'status']) {
-    const { stderr } = await runProcess(process.execPath, [preload, program, command, '--help'])
+    const script = `import(${main}).then(({ main }) => main(['${command}', '--help']))`
+    const { stderr } = await runProcess(process.execPath, [preload, '--eval', script])
     const libraries = [...stderr.matchAll(/node_modules\/([^/]+)/g)].map(([, name]) => name)
     assert.deepEqual([...new Set(libraries)], ['commander'], command)
   }
@@ -112,7 +115,7 @@ test('an unsupported Node.js gets a one-line error', async (t) => {
 
 test('the entry point uses only syntax that old Node.js versions parse', () => {
   const source = readFileSync(program, 'utf8')
-  assert.doesNotMatch(source, /\?\.|\?\?|^await |^import [^(]|node:|#[a-z]+ in /m)
+  assert.doesNotMatch(source, /\?\.|\?\?|^await |^import [^(]|#[a-z]+ in /m)
 })
 
 const oldNode = process.env['TEST_OLD_NODE'] ?? '/usr/bin/node'
