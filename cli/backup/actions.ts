@@ -33,7 +33,10 @@ type BackupCommand<Action extends keyof BackupRequests> = Invocation<
   BackupFlags & BackupRequests[Action]
 >
 
-export async function createBackup(call: BackupCommand<'create'>, target?: string): Promise<void> {
+export async function runBackupCreate(
+  call: BackupCommand<'create'>,
+  target?: string
+): Promise<void> {
   const request = {
     ...jobRequest(call, target),
     ...pick(call.options, 'keep', 'full', 'verify', 'allowIncomplete', 'startAfresh')
@@ -41,7 +44,7 @@ export async function createBackup(call: BackupCommand<'create'>, target?: strin
   await followBackupJob(call, await startJobOnNode(call.client, 'create', request))
 }
 
-export async function restoreBackup(
+export async function runBackupRestore(
   call: BackupCommand<'restore'>,
   target?: string
 ): Promise<void> {
@@ -58,7 +61,10 @@ export async function restoreBackup(
   await followBackupJob(call, await startJobOnNode(call.client, 'restore', request))
 }
 
-export async function verifyBackups(call: BackupCommand<'verify'>, target?: string): Promise<void> {
+export async function runBackupVerify(
+  call: BackupCommand<'verify'>,
+  target?: string
+): Promise<void> {
   const request = { ...jobRequest(call, target), ...pick(call.options, 'backup') }
   const here = async (access: Access): Promise<RunningBackupJob> => {
     const { verifyHere } = await import('../../backup/without-node.ts')
@@ -71,7 +77,7 @@ export async function verifyBackups(call: BackupCommand<'verify'>, target?: stri
   )
 }
 
-export async function listBackups(call: Invocation<BackupFlags>, target?: string): Promise<void> {
+export async function runBackupList(call: Invocation<BackupFlags>, target?: string): Promise<void> {
   const access = accessOf(call, target)
   const listing = await onNodeOrHere<BackupListing>(
     call,
@@ -90,7 +96,7 @@ export async function listBackups(call: Invocation<BackupFlags>, target?: string
   }
 }
 
-export async function cancelBackupJobs({ client, print }: Invocation): Promise<void> {
+export async function runBackupCancel({ client, print }: Invocation): Promise<void> {
   const running = (await client.backupJobs()).filter(({ state }) => state === 'running')
   for (const { id } of running) await client.cancelBackupJob(id)
   const cancelled = running.map(({ id }) => id)

@@ -5,11 +5,11 @@ import { addCommand, clusterAction } from '../common/command.ts'
 import { reviveOption } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 import {
-  cancelBackupJobs,
-  createBackup,
-  listBackups,
-  restoreBackup,
-  verifyBackups
+  runBackupCancel,
+  runBackupCreate,
+  runBackupList,
+  runBackupRestore,
+  runBackupVerify
 } from './actions.ts'
 
 const aboutTarget =
@@ -28,15 +28,15 @@ export function registerBackup(program: Command, terminal: Terminal): void {
   })
   // These commands never fail over, because a directory target would then be on another machine.
   const scope = { usesOnlyGivenNodes: true }
-  clusterAction(createCommand(backup), terminal, createBackup, scope)
-  clusterAction(listCommand(backup), terminal, listBackups, scope)
-  clusterAction(verifyCommand(backup), terminal, verifyBackups, scope)
-  clusterAction(restoreCommand(backup), terminal, restoreBackup, scope)
+  clusterAction(createCommand(backup), terminal, runBackupCreate, scope)
+  clusterAction(listCommand(backup), terminal, runBackupList, scope)
+  clusterAction(verifyCommand(backup), terminal, runBackupVerify, scope)
+  clusterAction(restoreCommand(backup), terminal, runBackupRestore, scope)
   const cancelCommand = addCommand(backup, 'cancel', {
     summary: 'stop the backups, checks and restores that run on a node',
     examples: ['backup cancel --node http://10.0.0.7:8801']
   })
-  clusterAction(cancelCommand, terminal, cancelBackupJobs, scope)
+  clusterAction(cancelCommand, terminal, runBackupCancel, scope)
 }
 
 function createCommand(backup: Command): Command {
