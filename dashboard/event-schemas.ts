@@ -1,6 +1,6 @@
 import { type Static, Type } from 'typebox'
 import { count, problems, type Responses, text } from '../core/schema-parts.ts'
-import { membershipSchema, type planSchema } from '../server/membership/schemas.ts'
+import { membershipSchema } from '../server/membership/schemas.ts'
 import { mapSchema, overviewSchema } from '../server/status/schemas.ts'
 
 const { nodes, history, hotKeys, ...summary } = overviewSchema.properties
@@ -20,12 +20,7 @@ export const eventSchemas = {
   })
 }
 
-/** The latest data of every event. */
-export type Snapshot = { [Name in keyof typeof eventSchemas]: Static<(typeof eventSchemas)[Name]> }
-export type StateEvent = Snapshot['state']
-export type Membership = Snapshot['membership']
-export type Step = Membership['staged'][number]
-export type Plan = Static<typeof planSchema>
+export type StateEvent = Static<typeof eventSchemas.state>
 
 export const eventResponses: Responses = {
   200: {

@@ -1,7 +1,6 @@
 import { createHash } from 'node:crypto'
 import { readdirSync, readFileSync } from 'node:fs'
-import { createRequire } from 'node:module'
-import { dirname, extname, join } from 'node:path'
+import { extname, join } from 'node:path'
 import type { FastifyInstance } from 'fastify'
 import { type Grant, hasAllBuckets } from '../server/cluster/access/permissions.ts'
 import { overloaded } from '../server/gateway/admission-ticket.ts'
@@ -12,8 +11,8 @@ import { DashboardState } from './dashboard-state.ts'
 import { EventFeed } from './event-feed.ts'
 import { eventResponses } from './event-schemas.ts'
 
+/** `deploy/bundle.ts` writes the page's files into this folder, beside the bundle of the server. */
 const folder = join(import.meta.dirname, 'page')
-const plotFolder = dirname(createRequire(import.meta.url).resolve('uplot'))
 
 const contentTypes = new Map([
   ['.html', 'text/html; charset=utf-8'],
@@ -93,8 +92,6 @@ function registerPageRoutes(app: FastifyInstance): void {
   for (const name of readdirSync(folder)) {
     serve(app, name === 'index.html' ? '/' : `/dashboard/${name}`, join(folder, name))
   }
-  serve(app, '/dashboard/uplot.js', join(plotFolder, 'uPlot.esm.js'))
-  serve(app, '/dashboard/uplot.css', join(plotFolder, 'uPlot.min.css'))
 }
 
 function serve(app: FastifyInstance, path: string, file: string): void {

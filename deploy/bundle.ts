@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { cp, mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
+import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { build, type OutputFile, type Plugin } from 'esbuild'
 
@@ -24,8 +24,7 @@ const requireShim = [
 /** Bundles the server's programs with their libraries into `dist/server` of a package (decision 0011). */
 export async function bundleServer(packageFolder: string, plugins: Plugin[] = []): Promise<void> {
   const server = join(packageFolder, 'dist', 'server')
-  await mkdir(server, { recursive: true })
-  await cp(join(root, 'dashboard', 'page'), join(server, 'page'), { recursive: true })
+  await bundlePage(join(server, 'page'))
   const { outputFiles } = await build({
     absWorkingDir: root,
     entryPoints: programs,
@@ -50,8 +49,30 @@ export async function bundleServer(packageFolder: string, plugins: Plugin[] = []
   await replaceFiles(server, outputFiles)
 }
 
+/** Bundles the dashboard's page for the browser. `dashboard/routes.ts` serves the files of the folder. */
+async function bundlePage(folder: string): Promise<void> {
+  const { outputFiles } = await build({
+    absWorkingDir: join(root, 'dashboard', 'page'),
+    entryPoints: {
+      index: 'index.html',
+      icon: 'icon.svg',
+      main: 'main.tsx',
+      style: 'style.css',
+      uplot: 'uplot/dist/uPlot.min.css'
+    },
+    loader: { '.html': 'copy', '.svg': 'copy' },
+    outdir: folder,
+    write: false,
+    bundle: true,
+    format: 'esm',
+    logLevel: 'warning'
+  })
+  await replaceFiles(folder, outputFiles)
+}
+
 /** Replaces the files of a folder one by one, because several nodes of a checkout may build and start at the same time. */
 async function replaceFiles(folder: string, files: readonly OutputFile[]): Promise<void> {
+  await mkdir(folder, { recursive: true })
   const names = files.map(({ path }) => basename(path))
   for (const { path, contents } of files) {
     const temporary = join(folder, '..', randomUUID())

@@ -7,8 +7,6 @@ import { bundleServer, external } from '../bundle.ts'
 import { readManifest, root } from './manifest.ts'
 import { thirdPartyLicences } from './third-parties.ts'
 
-/** The bundle imports these packages, or reads files from them. */
-const runtimePackages = [...external, 'uplot']
 const unusedFile = /\.(map|d\.[cm]?ts)$|\/classic-level\/deps$/
 
 /** Writes the server's package with the libraries that it needs, so that installing it downloads nothing. */
@@ -18,7 +16,7 @@ export async function writePackage(folder: string): Promise<void> {
     await cp(join(root, name), join(folder, name), { recursive: true })
   }
   await writeFile(join(folder, 'THIRD-PARTY-LICENSES'), thirdPartyLicences())
-  const needed = new Set(runtimePackages)
+  const needed = new Set(external)
   const dependencies: Record<string, string> = {}
   for (const name of needed) {
     const source = join(root, 'node_modules', name)

@@ -41,7 +41,7 @@ async function tourOf(start: string): Promise<string> {
     exec 3<> /dev/tcp/${redis?.replace(':', '/')}
     printf 'EVAL "return 6*7" 1 k\\r\\n' >&3
     head -n 1 <&3 | grep :42
-    curl -sfL http://${http}/dashboard/uplot.js | grep uPlot > /dev/null`
+    curl -sfL http://${http}/dashboard/main.js | grep uPlot > /dev/null`
 }
 
 test('the checksums cover the files', async () => {

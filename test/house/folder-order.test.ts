@@ -49,7 +49,7 @@ function importsIn(folders: readonly string[]): { file: string; specifier: strin
         join(folder, file)
       )
     )
-    .filter((file) => /\.[jt]s$/.test(file) && !/\/(dist|node_modules)\//.test(file))
+    .filter((file) => /\.(js|tsx?)$/.test(file) && !/\/(dist|node_modules)\//.test(file))
     .flatMap((file) =>
       [...readFileSync(join(root, file), 'utf8').matchAll(importPattern)].map(
         ([, specifier = '']) => ({ file, specifier })

@@ -1,7 +1,6 @@
 import type { FastifyRequest } from 'fastify'
 import { type Static, Type } from 'typebox'
 import {
-  count,
   empty,
   json,
   nullable,
@@ -9,49 +8,24 @@ import {
   optionalFields,
   text
 } from '../../../core/schema-parts.ts'
-import { bucketTypes } from '../../../storage/rows/stored-bucket.ts'
-import {
-  type BucketProperties,
-  isDefault,
-  ttlSecondsMax
-} from '../../cluster/buckets/bucket-record.ts'
+import { type BucketProperties, isDefault } from '../../cluster/buckets/bucket-record.ts'
 import { changeBucket, dropBucket } from '../../data/change-bucket.ts'
 import type { Node } from '../../node/node.ts'
 import { spread } from '../../peers/spread-records.ts'
 import { quorumOf } from '../kv/request-options.ts'
 import type { App } from '../response.ts'
-import { bucketParams as params, quorumMark } from '../schemas/data.ts'
+import {
+  bucketPageSchema,
+  bucketPropertyFields,
+  bucketSchema,
+  bucketSizeFields
+} from '../schemas/buckets.ts'
+import { bucketParams as params } from '../schemas/data.ts'
 import { listBuckets, sizeOfBucket } from './bucket-list.ts'
 
-const asNumber = Type.Integer({ ...quorumMark, minimum: 1 })
-const quorum = Type.Union([asNumber, Type.String(quorumMark), Type.Null()], quorumMark)
-const fields = {
-  bucket: text('Ignored in a request, so that a response can be sent back unchanged'),
-  type: Type.Enum(bucketTypes, {
-    description:
-      'What happens to concurrent writes. Only a bucket without keys can get another type'
-  }),
-  ttl: nullable(Type.Integer({ minimum: 0, maximum: ttlSecondsMax }), {
-    description: 'Seconds until a value without its own ttl expires; null or 0: never'
-  }),
-  r: quorum,
-  w: quorum
-}
-const size = {
-  keys: count('The keys that have a value. Ignored in a request'),
-  bytes: count('The bytes of those values, without the other copies. Ignored in a request')
-}
-const bucket = Type.Object({ ...fields, ...size })
-const one = { 200: json('The properties', Type.Object(fields)) }
-const withSize = { 200: json('The properties and the size', bucket) }
-const page = Type.Object({
-  buckets: Type.Array(bucket),
-  cursor: Type.Optional(text('Absent on the last page')),
-  isEstimate: Type.Optional(
-    Type.Boolean({ description: 'Present if a partition is unreachable or is being counted again' })
-  )
-})
-const all = { 200: json('The buckets, in the order of their bytes', page) }
+const one = { 200: json('The properties', Type.Object(bucketPropertyFields)) }
+const withSize = { 200: json('The properties and the size', bucketSchema) }
+const all = { 200: json('The buckets, in the order of their bytes', bucketPageSchema) }
 /** All buckets with properties fit on one page. */
 const pageBucketsMax = 20_000
 const catchUpMs = 500
@@ -91,7 +65,11 @@ const bucketSchemas = {
     { 204: empty('Dropped') },
     ...errors
   ),
-  body: optionalFields({ ...fields, ...size, type: nullable(fields.type) })
+  body: optionalFields({
+    ...bucketPropertyFields,
+    ...bucketSizeFields,
+    type: nullable(bucketPropertyFields.type)
+  })
 }
 
 /** `/buckets`: the properties of the buckets, which every node holds, their sizes, and drops. */

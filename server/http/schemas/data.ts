@@ -98,7 +98,7 @@ const oneValue = {
   },
   content: { '*/*': { schema: bytes } }
 }
-const sibling = Type.Object({
+export const siblingSchema = Type.Object({
   value: text('base64'),
   contentType: Type.String(),
   lastModified: dateTime,
@@ -109,7 +109,7 @@ const sibling = Type.Object({
 })
 const siblingList = Type.Object({
   detail: text('How to resolve the conflict'),
-  siblings: Type.Array(sibling)
+  siblings: Type.Array(siblingSchema)
 })
 const siblings = {
   description: 'Siblings: the values of concurrent writes',

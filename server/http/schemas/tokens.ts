@@ -94,6 +94,7 @@ export const revokeTokenSchema = {
 }
 
 const name = nullable(text('Null on a node without authentication'))
+export const ownTokenSchema = Type.Object({ name, role, buckets, expires })
 export const whoamiSchema = operation('tokens', 'Show what the token of this request allows', {
-  200: json('The token', Type.Object({ name, role, buckets, expires }))
+  200: json('The token', ownTokenSchema)
 })

@@ -1,0 +1,208 @@
+import type { BackupJobJson, BackupListJson } from '../api-types.ts'
+import { callMembers } from './api/call-members.ts'
+import { Card } from './components/card.tsx'
+import { ConfirmButton } from './components/confirm-button.tsx'
+import type { ActionToConfirm } from './components/dialogs.tsx'
+import { Mark, OutcomeMark } from './components/mark.tsx'
+import { DataTable, ScrollRegion, TableRow } from './components/table.tsx'
+import { EmptyNote, Note, Notice, ViewError, WithCode } from './components/text.tsx'
+import {
+  countText,
+  durationText,
+  errorText,
+  nodesText,
+  percentText,
+  sizeText,
+  timeText,
+  tookText
+} from './format.ts'
+import { type Polling, usePolled } from './hooks/use-polled.ts'
+
+interface MemberBackups {
+  schedule: { intervalMs: number; at: string } | null
+  jobs: BackupJobJson[]
+}
+
+interface BackupActivity {
+  /** The jobs of all members, the newest first. */
+  readonly jobs: (BackupJobJson & { node: string })[]
+  /** The first member that has a `backup.target`. */
+  readonly scheduler: { node: string; intervalMs: number; at: string } | undefined
+  readonly failure: string
+}
+
+interface TargetListing {
+  /** Changes when a job ends. */
+  readonly version: string
+  readonly expiresMs: number
+  readonly list: BackupListJson | undefined
+  readonly error: string
+}
+
+const jobNames = { create: 'Backup', verify: 'Verification', restore: 'Restore' }
+/** A listing reads every manifest in the target, so it is repeated only this often, or when a job has ended. */
+const listingMs = 60_000
+
+export function BackupsView({ polling, isAdmin }: { polling: Polling; isAdmin: boolean }) {
+  const isEnabled = polling.isEnabled && isAdmin
+  const { data: activity, error } = usePolled(fetchActivity, { ...polling, isEnabled })
+  const scheduler = activity?.scheduler
+  const aside = (
+    <>
+      <p id="schedule" class="quiet">
+        {scheduler &&
+          `A backup runs every ${durationText(scheduler.intervalMs / 1000)}, aligned to ${scheduler.at} UTC.`}
+      </p>
+      {scheduler && (
+        <ConfirmButton id="start-backup" class="primary" confirmation={startBackup(scheduler.node)}>
+          Back up now…
+        </ConfirmButton>
+      )}
+    </>
+  )
+  const placeholder = isAdmin
+    ? 'Loading…'
+    : 'Only an access token with the role `admin` for all buckets can list the backups.'
+  return (
+    <>
+      <ViewError text={error} />
+      <Card heading="Backups" headingId="stored-title" aside={aside}>
+        <ScrollRegion id="stored" aria-labelledby="stored-title">
+          {activity ? (
+            <StoredBackups activity={activity} polling={polling} />
+          ) : (
+            <EmptyNote text={placeholder} />
+          )}
+        </ScrollRegion>
+      </Card>
+      <Card heading="Recent jobs" headingId="jobs-title" data-needs="admin">
+        <ScrollRegion id="jobs" aria-labelledby="jobs-title">
+          <Notice text={activity?.failure ?? ''} />
+          {activity ? <JobTable jobs={activity.jobs} /> : <EmptyNote text="Loading…" />}
+        </ScrollRegion>
+      </Card>
+    </>
+  )
+}
+
+async function fetchActivity(): Promise<BackupActivity> {
+  const { answers, failure } = await callMembers<MemberBackups>('GET', 'backups')
+  const jobs = answers
+    .flatMap(({ node, result }) => result.jobs.map((job) => ({ ...job, node })))
+    .sort((a, b) => b.startedAt.localeCompare(a.startedAt))
+  const [scheduler] = answers.flatMap(({ node, result: { schedule } }) =>
+    schedule === null ? [] : { node, ...schedule }
+  )
+  return { jobs, scheduler, failure }
+}
+
+function startBackup(node: string): ActionToConfirm {
+  return {
+    title: 'Back up the cluster?',
+    text: `${node} saves the data of the whole cluster to its target. No earlier backup is deleted.`,
+    action: 'Back up',
+    async run() {
+      await callMembers('POST', `backups?node=${node}`)
+      return 'The backup has started.'
+    }
+  }
+}
+
+function StoredBackups({ activity, polling }: { activity: BackupActivity; polling: Polling }) {
+  const node = activity.scheduler?.node
+  const version = `${node} ${activity.jobs.flatMap(({ finishedAt }) => finishedAt ?? [])}`
+
+  async function listTarget(previous: TargetListing | null): Promise<TargetListing> {
+    if (previous?.version === version && performance.now() < previous.expiresMs) return previous
+    const expiresMs = performance.now() + listingMs
+    try {
+      const { answers } = await callMembers<BackupListJson>('GET', `backups/stored?node=${node}`)
+      return { version, expiresMs, list: answers[0]?.result, error: '' }
+    } catch (thrown) {
+      return { version, expiresMs, list: undefined, error: errorText(thrown) }
+    }
+  }
+
+  const isEnabled = polling.isEnabled && node !== undefined
+  const { data: listing } = usePolled(listTarget, { ...polling, isEnabled, reloadOn: version })
+  if (node === undefined) {
+    return (
+      <EmptyNote text="No running member has a backup schedule. Set `backup.target` to a directory or an S3 bucket." />
+    )
+  }
+  if (listing === null) return <EmptyNote text="Loading…" />
+  if (listing.list === undefined) return <Notice text={listing.error} />
+  const { target, encrypted, backups, problems } = listing.list
+  return (
+    <>
+      <Note>
+        <WithCode
+          text={`${node} writes ${encrypted ? 'encrypted' : 'unencrypted'} backups to \`${target}\`.`}
+        />
+      </Note>
+      {problems.map((text) => (
+        <Notice text={text} />
+      ))}
+      <BackupTable backups={backups.toReversed()} />
+    </>
+  )
+}
+
+function BackupTable({ backups }: { backups: BackupListJson['backups'] }) {
+  if (backups.length === 0) return <EmptyNote text="The target holds no backup yet." />
+  return (
+    <DataTable head={['Backup', 'State', 'Started', 'Took', 'Rows', 'Size', 'Added']}>
+      {backups.map((backup) => (
+        <TableRow
+          key={backup.id}
+          cells={[
+            <code>{backup.id}</code>,
+            <BackupMark backup={backup} />,
+            timeText(backup.startedAt),
+            tookText(backup),
+            countText(backup.rows),
+            sizeText(backup.bytes),
+            sizeText(backup.addedBytes)
+          ]}
+        />
+      ))}
+    </DataTable>
+  )
+}
+
+function BackupMark({ backup }: { backup: BackupListJson['backups'][number] }) {
+  if (backup.badPacks.length > 0) return <Mark tone="bad" text="damaged" />
+  if (backup.complete) return <Mark tone="good" text="complete" />
+  return <Mark tone="warn" text={`without ${nodesText(backup.missingNodes)}`} />
+}
+
+function JobTable({ jobs }: { jobs: BackupActivity['jobs'] }) {
+  if (jobs.length === 0) return <EmptyNote text="No member has run a job since it started." />
+  return (
+    <DataTable head={['Job', 'Outcome', 'Node', 'Started', 'Took', 'Rows', 'Transferred']}>
+      {jobs.map((job) => (
+        <TableRow
+          key={`${job.node} ${job.id}`}
+          cells={[
+            <span class="prose">
+              {jobNames[job.action]}
+              {[job.target, job.reason, ...job.problems, ...job.notes].map((text) => (
+                <small>{text}</small>
+              ))}
+            </span>,
+            job.state === 'running' ? (
+              <Mark tone="busy" text={`${job.phase}, ${percentText(job.progress)}`} />
+            ) : (
+              <OutcomeMark outcome={job.state} />
+            ),
+            job.node,
+            timeText(job.startedAt),
+            tookText(job),
+            countText(job.rows),
+            sizeText(job.bytes)
+          ]}
+        />
+      ))}
+    </DataTable>
+  )
+}

@@ -1,0 +1,85 @@
+import { amount } from '../../core/wording.ts'
+import type { BucketPageJson } from '../api-types.ts'
+import { callNode, encodePathSegment } from './api/call-node.ts'
+import { Card } from './components/card.tsx'
+import { ConfirmButton } from './components/confirm-button.tsx'
+import type { ActionToConfirm } from './components/dialogs.tsx'
+import { DataLink } from './components/links.tsx'
+import { DataTable, ScrollRegion, TableRow } from './components/table.tsx'
+import { EmptyNote, ViewError } from './components/text.tsx'
+import { countText, durationText, printableName, sizeText } from './format.ts'
+import { type Polling, usePolled } from './hooks/use-polled.ts'
+
+const head = ['Bucket', 'Type', 'Keys', 'Size', 'Time to live', 'Read quorum', 'Write quorum', '']
+
+export function fetchBucketPage(): Promise<BucketPageJson> {
+  return callNode('GET', '/buckets?limit=1000')
+}
+
+export function BucketsView({ polling }: { polling: Polling }) {
+  const { data: page, error } = usePolled(fetchBucketPage, polling)
+  const note = (
+    <p id="bucket-table-note" class="quiet">
+      {page && noteOn(page)}
+    </p>
+  )
+  return (
+    <>
+      <ViewError text={error} />
+      <Card heading="Buckets" headingId="bucket-table-title" aside={note}>
+        <ScrollRegion id="bucket-table" kind="tall" aria-labelledby="bucket-table-title">
+          {page ? <BucketTable buckets={page.buckets} /> : <EmptyNote text="Loading…" />}
+        </ScrollRegion>
+      </Card>
+    </>
+  )
+}
+
+function noteOn({ buckets, cursor, isEstimate }: BucketPageJson): string {
+  const sizes = isEstimate
+    ? 'The sizes are estimates at the moment.'
+    : 'A size counts one copy of each value.'
+  return cursor ? `These are the first ${amount(buckets.length, 'bucket')}. ${sizes}` : sizes
+}
+
+function BucketTable({ buckets }: { buckets: BucketPageJson['buckets'] }) {
+  if (buckets.length === 0) {
+    return <EmptyNote text="There are no buckets yet. The first write to a bucket creates it." />
+  }
+  return (
+    <DataTable head={head}>
+      {buckets.map(({ bucket, type, ttl, r, w, keys, bytes }) => (
+        <TableRow
+          key={bucket}
+          cells={[
+            <DataLink bucket={bucket} />,
+            <span class="tag">{type}</span>,
+            countText(keys),
+            sizeText(bytes),
+            ttl ? durationText(ttl) : <span class="unset">none</span>,
+            r ?? <span class="unset">default</span>,
+            w ?? <span class="unset">default</span>,
+            <div class="row-buttons" data-needs="bucket-admin">
+              <ConfirmButton name="Drop…" confirmation={dropBucket(bucket)}>
+                Drop…
+              </ConfirmButton>
+            </div>
+          ]}
+        />
+      ))}
+    </DataTable>
+  )
+}
+
+function dropBucket(bucket: string): ActionToConfirm {
+  return {
+    title: 'Drop this bucket?',
+    text: `This deletes the bucket "${printableName(bucket)}" with all its keys and properties, on every member.`,
+    acknowledgement: 'I understand that this cannot be undone',
+    action: 'Drop',
+    async run() {
+      await callNode('DELETE', `/buckets/${encodePathSegment(bucket)}`)
+      return 'The bucket is dropped.'
+    }
+  }
+}

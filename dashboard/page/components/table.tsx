@@ -1,0 +1,35 @@
+import type { ComponentChildren, HTMLAttributes } from 'preact'
+
+/** A table whose children are its rows. */
+export function DataTable({ head, children }: { head: string[]; children: ComponentChildren }) {
+  return (
+    <table>
+      <thead>
+        <tr>
+          {head.map((text) => (
+            <th scope="col">{text}</th>
+          ))}
+        </tr>
+      </thead>
+      <tbody>{children}</tbody>
+    </table>
+  )
+}
+
+/** A row whose first cell names its subject. */
+export function TableRow({ cells: [subject, ...values] }: { cells: ComponentChildren[] }) {
+  return (
+    <tr>
+      <th scope="row">{subject}</th>
+      {values.map((value) => (
+        <td>{value}</td>
+      ))}
+    </tr>
+  )
+}
+
+/** A region that the keyboard can scroll. It needs a label. */
+export function ScrollRegion(props: HTMLAttributes<HTMLDivElement> & { kind?: 'tall' | 'events' }) {
+  const { kind = '', ...attributes } = props
+  return <div class={`scroll ${kind}`} tabIndex={0} role="region" {...attributes} />
+}

@@ -1,0 +1,30 @@
+import type { Ref } from 'preact'
+import { printableName } from '../format.ts'
+
+interface ChoiceListProps {
+  id: string
+  choices: readonly { name: string; detail?: string }[]
+  current: string | undefined
+  onChoose: (name: string) => void
+  listRef?: Ref<HTMLUListElement>
+}
+
+/** A list with one button for each bucket or key. */
+export function ChoiceList({ id, choices, current, onChoose, listRef = null }: ChoiceListProps) {
+  return (
+    <ul id={id} class="choices" ref={listRef}>
+      {choices.map(({ name, detail }) => (
+        <li key={name}>
+          <button
+            type="button"
+            aria-current={name === current ? 'true' : undefined}
+            onClick={() => onChoose(name)}
+          >
+            <span>{printableName(name)}</span>
+            <small>{detail}</small>
+          </button>
+        </li>
+      ))}
+    </ul>
+  )
+}

@@ -1,0 +1,115 @@
+import { useLayoutEffect, useState } from 'preact/hooks'
+import { amount } from '../../../core/wording.ts'
+import type { BucketPageJson } from '../../api-types.ts'
+import { fetchBucketPage } from '../buckets-view.tsx'
+import { Card } from '../components/card.tsx'
+import { sizeText } from '../format.ts'
+import { type Polling, usePolled } from '../hooks/use-polled.ts'
+import type { PageRoute } from '../hooks/use-route.ts'
+import { ChoiceList } from './choice-list.tsx'
+import { type FindEntry, FindForm } from './find-form.tsx'
+import { KeyCard } from './key-card.tsx'
+import { KeysCard } from './keys-card.tsx'
+import type { KeySelection } from './live-key-list.ts'
+import { useOpenKey } from './use-open-key.ts'
+
+/** The browser for data: the buckets, the keys of one bucket, and one key. */
+export function DataBrowser({ polling, route }: { polling: Polling; route: PageRoute }) {
+  const [entry, setEntry] = useState<FindEntry>({ bucket: '', key: '' })
+  const [selection, select] = useState<KeySelection | null>(null)
+  // Counts the changes that make the lists of buckets and keys out of date.
+  const [changes, setChanges] = useState(0)
+  const onListChange = () => setChanges((count) => count + 1)
+  const openKey = useOpenKey(onListChange)
+
+  function list(bucket: string, prefix: string): void {
+    select({ bucket, prefix })
+    recordInUrl({ bucket, prefix })
+  }
+
+  function open(bucket: string, key: string): void {
+    const listed = selection?.bucket === bucket ? selection : { bucket, prefix: '' }
+    select(listed)
+    recordInUrl(listed, key)
+    openKey.open({ bucket, key })
+  }
+
+  function chooseBucket(bucket: string): void {
+    setEntry({ bucket, key: '' })
+    list(bucket, '')
+  }
+
+  function onBucketReset(bucket: string): void {
+    openKey.closeIn(bucket)
+    onListChange()
+  }
+
+  // Shows the bucket or key that the URL names, so that links, reloading and the back button work.
+  useLayoutEffect(() => {
+    const { bucket, prefix = '', key } = Object.fromEntries(route.parameters)
+    if (route.view !== 'data' || !bucket) return
+    setEntry({ ...entry, bucket })
+    if (selection?.bucket !== bucket || selection.prefix !== prefix) select({ bucket, prefix })
+    if (key) openKey.open({ bucket, key })
+  }, [route])
+
+  return (
+    <>
+      <FindForm entry={entry} onChange={setEntry} onList={list} onOpen={open} />
+      <div class="browser">
+        <BucketChoices
+          polling={{ ...polling, reloadOn: changes }}
+          current={selection?.bucket}
+          onChoose={chooseBucket}
+        />
+        <KeysCard
+          key={selection}
+          selection={selection}
+          isShown={polling.isEnabled}
+          reloadOn={changes}
+          current={openKey.shown?.name}
+          onOpen={open}
+          onReset={onBucketReset}
+        />
+        <KeyCard openKey={openKey} />
+      </div>
+    </>
+  )
+}
+
+/** Adds an entry to the browser's history, which causes no `hashchange`. */
+function recordInUrl({ bucket, prefix }: KeySelection, key?: string): void {
+  const query = new URLSearchParams({ bucket, ...(prefix && { prefix }), ...(key && { key }) })
+  if (location.hash !== `#data?${query}`) history.pushState(null, '', `#data?${query}`)
+}
+
+interface BucketChoicesProps {
+  polling: Polling
+  current: string | undefined
+  onChoose: (bucket: string) => void
+}
+
+function BucketChoices({ polling, current, onChoose }: BucketChoicesProps) {
+  const { data: page, error } = usePolled(fetchBucketPage, polling)
+  const about = page?.isEstimate ? 'about ' : ''
+  const choices = (page?.buckets ?? []).map(({ bucket, type, keys, bytes }) => ({
+    name: bucket,
+    detail: `${type} · ${about}${amount(keys, 'key')} · ${sizeText(bytes)}`
+  }))
+  return (
+    <Card heading="Buckets" headingId="buckets-title">
+      <ChoiceList id="buckets" choices={choices} current={current} onChoose={onChoose} />
+      <p id="buckets-note" class="quiet">
+        {error || noteOn(page)}
+      </p>
+    </Card>
+  )
+}
+
+function noteOn(page: BucketPageJson | null): string {
+  if (page === null) return 'Listing…'
+  if (page.buckets.length === 0) {
+    return 'No bucket has a key. Enter a bucket and a key above to write one.'
+  }
+  return page.cursor ? 'There are more buckets. Enter their names above.' : ''
+}

@@ -1,0 +1,50 @@
+import { callNode } from '../api/call-node.ts'
+
+export const keysPerPage = 100
+
+/** The keys of a bucket from `start` on and before `next`, in the order of their bytes. */
+export interface ShownKeyPage {
+  readonly start: string
+  readonly keys: readonly string[]
+  /** The start of the next page, or null on the last page. */
+  readonly next: string | null
+}
+
+export async function fetchKeyPage(
+  { bucket, prefix }: { bucket: string; prefix: string },
+  start: string,
+  signal: AbortSignal
+): Promise<ShownKeyPage> {
+  const keys: string[] = []
+  let cursor: string | null = ''
+  // A response may end early, for example among many deleted keys.
+  while (cursor !== null && keys.length <= keysPerPage && !signal.aborted) {
+    const limit = String(keysPerPage + 1 - keys.length)
+    const query = new URLSearchParams({ prefix, cursor, limit, ...(start && { start }) })
+    const path: string = `/kv/${encodeURIComponent(bucket)}?${query}`
+    const listed = await callNode<{ keys: string[]; cursor: string | null }>('GET', path)
+    keys.push(...listed.keys)
+    cursor = listed.cursor
+  }
+  return { start, keys: keys.slice(0, keysPerPage), next: keys[keysPerPage] ?? null }
+}
+
+/** Returns the page after a key was written or deleted, or the same page if that does not change it. */
+export function withKeyChange(page: ShownKeyPage, key: string, isPresent: boolean): ShownKeyPage {
+  const { start, next } = page
+  const isOnPage = compareUtf8(key, start) >= 0 && (next === null || compareUtf8(key, next) < 0)
+  if (!isOnPage || page.keys.includes(key) === isPresent) return page
+  const keys = isPresent
+    ? [...page.keys, key].sort(compareUtf8)
+    : page.keys.filter((other) => other !== key)
+  return { start, keys: keys.slice(0, keysPerPage), next: keys[keysPerPage] ?? next }
+}
+
+const encoder = new TextEncoder()
+
+/** Compares by UTF-8 bytes, as a listing does. The operator `<` differs for keys with emoji. */
+function compareUtf8(a: string, b: string): number {
+  const [left, right] = [encoder.encode(a), encoder.encode(b)]
+  const at = left.findIndex((byte, i) => byte !== right[i])
+  return at === -1 ? left.length - right.length : (left[at] ?? 0) - (right[at] ?? -1)
+}

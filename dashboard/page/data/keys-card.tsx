@@ -1,0 +1,105 @@
+import { useEffect, useRef, useState } from 'preact/hooks'
+import { Card } from '../components/card.tsx'
+import { Mark } from '../components/mark.tsx'
+import { Note } from '../components/text.tsx'
+import { printableName } from '../format.ts'
+import { useTabVisible } from '../hooks/use-tab-visible.ts'
+import { ChoiceList } from './choice-list.tsx'
+import type { KeyAddress } from './key-requests.ts'
+import { type KeyListState, type KeySelection, LiveKeyList } from './live-key-list.ts'
+
+const watchMarks = {
+  live: { tone: 'good', text: 'Live' },
+  delayed: { tone: 'busy', text: 'Delayed' },
+  reconnecting: { tone: 'warn', text: 'Reconnecting…' }
+} as const
+
+interface KeysCardProps {
+  /** Must not change. Mount a new card for another selection. */
+  selection: KeySelection | null
+  isShown: boolean
+  /** A change of this value lists the page again. */
+  reloadOn: unknown
+  current: KeyAddress | undefined
+  onOpen: (bucket: string, key: string) => void
+  onReset: (bucket: string) => void
+}
+
+export function KeysCard(props: KeysCardProps) {
+  const { selection, current, onOpen } = props
+  const { bucket = '', prefix = '' } = selection ?? {}
+  const { list, state } = useLiveKeyList(props)
+  const { page, watch } = state
+  const scroller = useRef<HTMLUListElement>(null)
+  const hasPrevious = page !== null && page.start !== ''
+  const hasNext = page !== null && page.next !== null
+
+  function turn(direction: 'previous' | 'next'): void {
+    scroller.current?.scrollTo(0, 0)
+    list?.turn(direction)
+  }
+
+  const heading = selection
+    ? `Keys of ${printableName(bucket)}${prefix && ` that start with ${prefix}`}`
+    : 'Keys'
+  const status = (
+    <small id="keys-live" role="status">
+      {watch !== 'starting' && <Mark {...watchMarks[watch]} />}
+    </small>
+  )
+  return (
+    <Card heading={heading} headingId="keys-title" aside={status}>
+      <ChoiceList
+        id="keys"
+        choices={(page?.keys ?? []).map((name) => ({ name }))}
+        current={current?.bucket === bucket ? current.key : undefined}
+        onChoose={(key) => onOpen(bucket, key)}
+        listRef={scroller}
+      />
+      <div id="keys-note">
+        {selection ? <ListNote {...state} /> : <Note>Choose a bucket.</Note>}
+      </div>
+      <div id="key-pages" class="actions" hidden={!hasPrevious && !hasNext}>
+        <button
+          type="button"
+          id="previous-keys"
+          disabled={!hasPrevious}
+          onClick={() => turn('previous')}
+        >
+          Previous
+        </button>
+        <button type="button" id="next-keys" disabled={!hasNext} onClick={() => turn('next')}>
+          Next
+        </button>
+      </div>
+    </Card>
+  )
+}
+
+function useLiveKeyList({ selection, isShown, reloadOn, onReset }: KeysCardProps) {
+  const [state, onState] = useState<KeyListState>({ page: null, error: '', watch: 'starting' })
+  const [list] = useState(
+    () =>
+      selection && new LiveKeyList(selection, { onState, onReset: () => onReset(selection.bucket) })
+  )
+  // A browser opens at most six connections to a node, so the watches of hidden tabs would block the requests of the visible one.
+  const isVisible = useTabVisible() && isShown
+
+  useEffect(() => {
+    void list?.list()
+  }, [list, reloadOn])
+
+  useEffect(() => {
+    const stop = new AbortController()
+    if (isVisible) void list?.follow(stop.signal)
+    return () => stop.abort()
+  }, [list, isVisible])
+
+  return { list, state }
+}
+
+function ListNote({ page, error }: KeyListState) {
+  if (error !== '') return <p class="error">{error}</p>
+  if (page === null) return <Note>Listing…</Note>
+  return page.keys.length === 0 && page.next === null ? <Note>None found.</Note> : null
+}

@@ -1,0 +1,145 @@
+import { readEventStream } from '../api/read-event-stream.ts'
+import { errorText } from '../format.ts'
+import { pauseFor } from '../pause-for.ts'
+import { fetchKeyPage, keysPerPage, type ShownKeyPage, withKeyChange } from './key-page.ts'
+
+export interface KeySelection {
+  readonly bucket: string
+  readonly prefix: string
+}
+
+export interface KeyListState {
+  /** Null until the first listing has arrived. */
+  readonly page: ShownKeyPage | null
+  /** Why the last listing failed, or empty. */
+  readonly error: string
+  readonly watch: 'starting' | 'live' | 'delayed' | 'reconnecting'
+}
+
+interface KeyListListener {
+  onState(state: KeyListState): void
+  /** The bucket was dropped or got a new type. */
+  onReset(): void
+}
+
+const retryMsMin = 1000
+const retryMsMax = 15_000
+/** A quiet watch sends its cursor every 15 seconds. */
+const silentMs = 35_000
+/** Each event costs the cluster a read. After this many in one period, the watch pauses for a period. */
+const eventsPerPeriodMax = 1000
+const periodMs = 5000
+
+/**
+ * Holds one page of a bucket's keys, and keeps it current with a watch. The watch leaves out the
+ * present keys, and the page is listed again after every reconnection, so the cost does not depend
+ * on the size of the bucket.
+ */
+export class LiveKeyList {
+  readonly #selection: KeySelection
+  readonly #listener: KeyListListener
+  #state: KeyListState = { page: null, error: '', watch: 'starting' }
+  /** The starts of the pages up to the one that is shown. */
+  #starts = ['']
+  /** The changes that arrived during the running listing, which may have missed them. Null while none runs. */
+  #changesWhileListing: Map<string, boolean> | null = null
+  #needsListing = false
+  #signal = AbortSignal.abort()
+
+  constructor(selection: KeySelection, listener: KeyListListener) {
+    this.#selection = selection
+    this.#listener = listener
+  }
+
+  /** Lists the page and follows its changes until the signal aborts. */
+  async follow(signal: AbortSignal): Promise<void> {
+    this.#signal = signal
+    this.#update({ watch: 'starting' })
+    void this.list()
+    for (let retryMs = retryMsMin; !signal.aborted; retryMs = Math.min(2 * retryMs, retryMsMax)) {
+      const end = await this.#watch(signal)
+      if (signal.aborted) return
+      const wasLive = this.#state.watch === 'live'
+      if (wasLive) retryMs = retryMsMin
+      this.#update({ watch: end === 'busy' ? 'delayed' : 'reconnecting' })
+      if (end === 'reset') {
+        this.#starts = ['']
+        this.#listener.onReset()
+      }
+      // A listing may succeed while a watch lacks its quorum.
+      if (end === 'reset' || !wasLive) void this.list()
+      await pauseFor(end === 'busy' ? periodMs : retryMs)
+    }
+  }
+
+  /** Lists the shown page again. If a listing is running, another one follows it. */
+  async list(): Promise<void> {
+    this.#needsListing = true
+    if (this.#changesWhileListing !== null) return
+    while (this.#needsListing && !this.#signal.aborted) {
+      const signal = this.#signal
+      const start = this.#starts.at(-1) ?? ''
+      this.#needsListing = false
+      this.#changesWhileListing = new Map()
+      try {
+        let page = await fetchKeyPage(this.#selection, start, signal)
+        if (signal.aborted || start !== this.#starts.at(-1)) continue
+        for (const [key, isPresent] of this.#changesWhileListing) {
+          page = withKeyChange(page, key, isPresent)
+        }
+        this.#show(page)
+      } catch (thrown) {
+        if (!signal.aborted) this.#update({ error: errorText(thrown) })
+      }
+    }
+    this.#changesWhileListing = null
+  }
+
+  turn(direction: 'previous' | 'next'): void {
+    const { page } = this.#state
+    if (page !== null && page.start === this.#starts.at(-1)) {
+      if (direction === 'next' && page.next !== null) this.#starts.push(page.next)
+      if (direction === 'previous' && this.#starts.length > 1) this.#starts.pop()
+    }
+    void this.list()
+  }
+
+  /** Runs one watch, and resolves with the reason for its end. */
+  async #watch(signal: AbortSignal): Promise<'busy' | 'reset' | 'lost'> {
+    const { bucket, prefix } = this.#selection
+    const query = new URLSearchParams({ prefix, initial: 'false' })
+    const path = `/watch/${encodeURIComponent(bucket)}?${query}`
+    let period = { endMs: 0, events: 0 }
+    for await (const { name, data } of readEventStream(path, silentMs, signal)) {
+      if (name === 'error') return JSON.parse(data).code === 'cursor_expired' ? 'reset' : 'lost'
+      if (name === 'put' || name === 'delete') this.#onChange(JSON.parse(data).key, name === 'put')
+      if (name === 'synced') {
+        this.#update({ watch: 'live' })
+        void this.list()
+      }
+      const nowMs = performance.now()
+      if (nowMs > period.endMs) period = { endMs: nowMs + periodMs, events: 0 }
+      if (++period.events > eventsPerPeriodMax) return 'busy'
+    }
+    return 'lost'
+  }
+
+  #onChange(key: string, isPresent: boolean): void {
+    this.#changesWhileListing?.set(key, isPresent)
+    const { page } = this.#state
+    if (page === null) return
+    const changed = withKeyChange(page, key, isPresent)
+    if (changed !== page) this.#show(changed)
+  }
+
+  #show(page: ShownKeyPage): void {
+    this.#update({ page, error: '' })
+    // Deletes have emptied half of the page, and later keys can fill it.
+    if (page.next !== null && page.keys.length < keysPerPage / 2) void this.list()
+  }
+
+  #update(change: Partial<KeyListState>): void {
+    this.#state = { ...this.#state, ...change }
+    this.#listener.onState(this.#state)
+  }
+}

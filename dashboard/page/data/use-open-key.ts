@@ -1,0 +1,82 @@
+import { useState } from 'preact/hooks'
+import type { InspectionJson, StoredValueJson } from '../../api-types.ts'
+import { errorText } from '../format.ts'
+import {
+  fetchBucketType,
+  fetchInspection,
+  fetchKeyContent,
+  type KeyAddress,
+  type KeyContent,
+  type KnownBucketType
+} from './key-requests.ts'
+
+/** What the page knows of the open key. The optional fields arrive one after another. */
+export interface ShownKey {
+  /** A new object for each read, so that the late responses of an earlier read can be told apart. */
+  readonly name: KeyAddress
+  readonly bucketType?: KnownBucketType
+  readonly inspection?: InspectionJson
+  readonly inspectionError?: string
+  readonly content?: KeyContent
+  readonly contentError?: string
+  /** Present while the editor is open. A new key has no value to start from. */
+  readonly draft?: { readonly basedOn: StoredValueJson | null } | undefined
+}
+
+export interface KeyController {
+  readonly shown: ShownKey | null
+  open(name: KeyAddress): void
+  /** Reads the key again after a write, and resolves with the number of its values. */
+  reread(): Promise<number>
+  /** Changes what is shown, unless another read has started since this render. */
+  update(change: Partial<ShownKey>): void
+  /** Closes the key if it belongs to this bucket, unless the user is editing it. */
+  closeIn(bucket: string): void
+}
+
+/** Holds the key that the data view shows. `onListChange` is called when the user has created or deleted it. */
+export function useOpenKey(onListChange: () => void): KeyController {
+  const [shown, setShown] = useState<ShownKey | null>(null)
+
+  function updateIf(name: KeyAddress | undefined, change: Partial<ShownKey>): void {
+    setShown((now) => (now !== null && now.name === name ? { ...now, ...change } : now))
+  }
+
+  async function read(name: KeyAddress): Promise<number> {
+    // A read repairs the replicas, so they are inspected first.
+    const [bucketType, inspected] = await Promise.all([
+      fetchBucketType(name.bucket),
+      fetchInspection(name).then(
+        (inspection) => ({ inspection }),
+        (thrown) => ({ inspectionError: errorText(thrown) })
+      )
+    ])
+    updateIf(name, { bucketType, ...inspected })
+    try {
+      const content = await fetchKeyContent(name)
+      updateIf(name, { content })
+      return content.values.length
+    } catch (thrown) {
+      updateIf(name, { contentError: errorText(thrown) })
+      return 0
+    }
+  }
+
+  return {
+    shown,
+    open(name) {
+      setShown({ name })
+      void read(name)
+    },
+    async reread() {
+      if (shown === null) return 0
+      const name = { ...shown.name }
+      setShown((now) => (now?.name === shown.name ? { name } : now))
+      const count = await read(name)
+      if ((count === 0) !== (shown.content?.values.length === 0)) onListChange()
+      return count
+    },
+    update: (change) => updateIf(shown?.name, change),
+    closeIn: (bucket) => setShown((now) => (now?.name.bucket === bucket && !now.draft ? null : now))
+  }
+}

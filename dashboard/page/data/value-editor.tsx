@@ -1,0 +1,108 @@
+import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
+import type { StoredValueJson } from '../../api-types.ts'
+import { errorText } from '../format.ts'
+import type { NewValue } from './key-requests.ts'
+import { bytesOfValue, textOfBytes } from './value-bytes.ts'
+
+interface ValueEditorProps {
+  /** The value to start from, or null for a new key. */
+  basedOn: StoredValueJson | null
+  hasSiblings: boolean
+  onSave: (value: NewValue) => Promise<void>
+  onDiscard: () => void
+}
+
+export function ValueEditor({ basedOn, hasSiblings, onSave, onDiscard }: ValueEditorProps) {
+  const original = useMemo(() => originalOf(basedOn), [basedOn])
+  const [text, setText] = useState(original.text)
+  const [file, setFile] = useState<File | undefined>()
+  const [contentType, setContentType] = useState(
+    basedOn?.contentType ?? 'text/plain; charset=utf-8'
+  )
+  const [isSaving, setSaving] = useState(false)
+  const [error, setError] = useState('')
+  const form = useRef<HTMLFormElement>(null)
+
+  useLayoutEffect(() => form.current?.querySelector<HTMLElement>(':enabled')?.focus(), [])
+
+  function chooseFile(chosen: File | undefined): void {
+    setFile(chosen)
+    if (chosen?.type) setContentType(chosen.type)
+  }
+
+  async function submit(event: Event): Promise<void> {
+    event.preventDefault()
+    // A second click would write a sibling.
+    setSaving(true)
+    const body = file ?? (text === original.text ? original.bytes : text)
+    await onSave({ body, contentType, basedOn }).catch((thrown) => setError(errorText(thrown)))
+    setSaving(false)
+  }
+
+  return (
+    <form id="editor" class="fields" ref={form} onSubmit={submit}>
+      <TextField text={text} isDisabled={original.isBinary} onInput={setText} />
+      <label>
+        Or a file{' '}
+        <input
+          id="edit-file"
+          type="file"
+          onChange={(event) => chooseFile(event.currentTarget.files?.[0])}
+        />
+      </label>
+      <TypeField contentType={contentType} onInput={setContentType} />
+      <button type="submit" id="edit-save" class="primary" disabled={isSaving}>
+        Save
+      </button>
+      <button type="button" id="edit-cancel" onClick={onDiscard}>
+        Discard
+      </button>
+      <p id="edit-note" class="quiet wide">
+        {hasSiblings && 'Saving replaces all the siblings above.'}
+      </p>
+      <p id="edit-error" class="error wide" role="alert">
+        {error}
+      </p>
+    </form>
+  )
+}
+
+/** A text area drops carriage returns, so the editor keeps the bytes, and writes those if the text is untouched. */
+function originalOf(stored: StoredValueJson | null) {
+  const bytes = stored === null ? new Uint8Array() : bytesOfValue(stored)
+  const text = textOfBytes(bytes)
+  return { bytes, text: text?.replaceAll(/\r\n?/g, '\n') ?? '', isBinary: text === null }
+}
+
+function TextField(props: { text: string; isDisabled: boolean; onInput: (text: string) => void }) {
+  return (
+    <label class="wide">
+      Value{' '}
+      <textarea
+        id="edit-text"
+        rows={8}
+        spellcheck={false}
+        autocapitalize="off"
+        disabled={props.isDisabled}
+        value={props.text}
+        onInput={(event) => props.onInput(event.currentTarget.value)}
+      />
+    </label>
+  )
+}
+
+function TypeField(props: { contentType: string; onInput: (contentType: string) => void }) {
+  return (
+    <label>
+      Content type{' '}
+      <input
+        id="edit-type"
+        required
+        spellcheck={false}
+        autocapitalize="off"
+        value={props.contentType}
+        onInput={(event) => props.onInput(event.currentTarget.value)}
+      />
+    </label>
+  )
+}

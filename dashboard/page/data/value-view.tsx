@@ -1,0 +1,193 @@
+/**
+ * A stored value is hostile. It only ever becomes a text node, or the source of an image element,
+ * in which a browser runs no script.
+ */
+
+import type { ComponentChildren } from 'preact'
+import { useMemo, useState } from 'preact/hooks'
+import type { StoredValueJson } from '../../api-types.ts'
+import { DataTable, TableRow } from '../components/table.tsx'
+import { Note } from '../components/text.tsx'
+import { commaList, shortEtag, sizeText, timeText } from '../format.ts'
+import { bytesOfValue, textOfBytes } from './value-bytes.ts'
+
+interface ValueForm {
+  readonly label: string
+  readonly content: ComponentChildren
+}
+
+const charactersShown = 100_000
+const membersShown = 1000
+const cellCharactersShown = 1000
+const hexBytesShown = 2048
+const hexBytesPerLine = 8
+const indentDepthMax = 20
+
+/** The collections of Redis, by their content types. */
+const collections = new Map([
+  ['application/vnd.anneal.hash+json', { label: 'Hash', head: ['Field', 'Value'] }],
+  ['application/vnd.anneal.set+json', { label: 'Set', head: ['Member'] }],
+  ['application/vnd.anneal.sorted-set+json', { label: 'Sorted set', head: ['Member', 'Score'] }]
+])
+
+/** The types of images, by the start of their base64. */
+const imageSignatures = { iVBORw0KGg: 'image/png', '/9j/': 'image/jpeg', R0lGOD: 'image/gif' }
+
+/** Shows a value in one of the forms that fit it, with a switch between them, and its metadata. */
+export function ValueView({ stored }: { stored: StoredValueJson }) {
+  const bytes = useMemo(() => bytesOfValue(stored), [stored])
+  const forms = useMemo(() => formsOf(stored, bytes), [stored, bytes])
+  const [chosen, choose] = useState(0)
+  const facts = commaList(
+    stored.contentType,
+    sizeText(bytes.length),
+    `version ${shortEtag(stored.etag)}`,
+    `written ${timeText(stored.lastModified)}`,
+    stored.expires !== null && `expires ${timeText(stored.expires)}`
+  )
+  return (
+    <>
+      <div class="actions">
+        <div class="switch" role="group" aria-label="Show as">
+          {forms.map(({ label }, i) => (
+            <button key={label} type="button" aria-pressed={i === chosen} onClick={() => choose(i)}>
+              {label}
+            </button>
+          ))}
+        </div>
+        <button type="button" onClick={() => download(bytes)}>
+          Download
+        </button>
+      </div>
+      <div key={chosen}>{forms[chosen]?.content}</div>
+      <Note>{facts}</Note>
+      {Object.entries(stored.meta).map(([name, text]) => (
+        <Note>
+          {name}: {text}
+        </Note>
+      ))}
+    </>
+  )
+}
+
+/** Returns the forms that fit a value, the most telling one first. */
+function formsOf(stored: StoredValueJson, bytes: Uint8Array): ValueForm[] {
+  const text = textOfBytes(bytes)
+  const json = text === null ? null : indentJson(text)
+  const hex = (
+    <TextBlock
+      text={hexDump(bytes.subarray(0, hexBytesShown))}
+      isCut={bytes.length > hexBytesShown}
+    />
+  )
+  return [
+    collectionForm(stored.contentType, bytes),
+    imageForm(stored),
+    json === null ? null : textForm('JSON', json),
+    text === null ? null : textForm('Text', text),
+    { label: 'Hex', content: hex }
+  ].filter((form) => form !== null)
+}
+
+function collectionForm(contentType: string, bytes: Uint8Array): ValueForm | null {
+  const collection = collections.get(contentType)
+  const items = collection && parseJson(new TextDecoder().decode(bytes))
+  if (collection === undefined || !Array.isArray(items)) return null
+  const { label, head } = collection
+  const cellOf = (part: unknown) =>
+    (typeof part === 'string' ? part : JSON.stringify(part)).slice(0, cellCharactersShown)
+  try {
+    const rows = items
+      .slice(0, membersShown)
+      .map((item) => [item].flat().slice(0, head.length).map(cellOf))
+    const content = (
+      <>
+        <DataTable head={head}>
+          {rows.map((cells) => (
+            <TableRow cells={cells} />
+          ))}
+        </DataTable>
+        {items.length > membersShown && (
+          <Note>
+            These are the first {membersShown} of {items.length}.
+          </Note>
+        )}
+      </>
+    )
+    return { label, content }
+  } catch {
+    // `JSON.stringify` throws if a member is nested too deeply.
+    return null
+  }
+}
+
+function imageForm({ value, contentType }: StoredValueJson): ValueForm | null {
+  const type =
+    /^image\/[a-z0-9.+-]+/i.exec(contentType)?.[0] ??
+    Object.entries(imageSignatures).find(([start]) => value.startsWith(start))?.[1]
+  if (type === undefined) return null
+  // Unlike a blob URL, a data URL does not share the origin of this page.
+  return {
+    label: 'Image',
+    content: <img src={`data:${type};base64,${value}`} alt="The stored value" />
+  }
+}
+
+function textForm(label: string, text: string): ValueForm {
+  const isCut = text.length > charactersShown
+  return { label, content: <TextBlock text={text.slice(0, charactersShown)} isCut={isCut} /> }
+}
+
+function TextBlock({ text, isCut }: { text: string; isCut: boolean }) {
+  return (
+    <>
+      <pre tabIndex={0}>{text}</pre>
+      {isCut && <Note>This is only the start. Download the whole value.</Note>}
+    </>
+  )
+}
+
+/** Returns undefined if the text is not JSON. */
+function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    return undefined
+  }
+}
+
+/** Indents a JSON object or array token by token, because `JSON.stringify` would round long numbers. Returns null for other texts. */
+function indentJson(text: string): string | null {
+  if (text.length > charactersShown || typeof parseJson(text) !== 'object') return null
+  let depth = 0
+  const newLine = (by: number) => {
+    depth += by
+    return `\n${'  '.repeat(Math.min(depth, indentDepthMax))}`
+  }
+  return text.replaceAll(/"(?:[^"\\]|\\.)*"|\{\s*\}|\[\s*\]|[{}[\],:]|\s+/g, (token) => {
+    if (token === '{' || token === '[') return token + newLine(1)
+    if (token === '}' || token === ']') return newLine(-1) + token
+    if (token === ',') return token + newLine(0)
+    return token === ':' ? ': ' : token.trim()
+  })
+}
+
+function hexDump(bytes: Uint8Array): string {
+  const lines = []
+  for (let at = 0; at < bytes.length; at += hexBytesPerLine) {
+    const line = [...bytes.subarray(at, at + hexBytesPerLine)]
+    const offset = at.toString(16).padStart(4, '0')
+    const hex = line.map((byte) => byte.toString(16).padStart(2, '0')).join(' ')
+    const plain = line.map((byte) => (byte >= 32 && byte < 127 ? String.fromCharCode(byte) : '.'))
+    lines.push(`${offset} ${hex.padEnd(3 * hexBytesPerLine)}${plain.join('')}`)
+  }
+  return lines.join('\n')
+}
+
+function download(bytes: Uint8Array<ArrayBuffer>): void {
+  const link = document.createElement('a')
+  link.href = URL.createObjectURL(new Blob([bytes], { type: 'application/octet-stream' }))
+  link.download = 'value'
+  link.click()
+  URL.revokeObjectURL(link.href)
+}

@@ -1,0 +1,86 @@
+/** Turns figures, times and names into the texts that the page shows. */
+
+import { roughDuration } from '../../core/wording.ts'
+
+const sizeUnits = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
+const namedNodesMax = 6
+
+/** Joins the parts that are not empty with commas. */
+export function commaList(...parts: (string | false | null)[]): string {
+  return parts.filter(Boolean).join(', ')
+}
+
+/** Names a few nodes, or counts many. */
+export function nodesText(ids: readonly string[]): string {
+  return ids.length > namedNodesMax ? `${ids.length} nodes` : commaList(...ids)
+}
+
+export function countText(value: number): string {
+  return Math.round(value).toLocaleString('en')
+}
+
+export function percentText(fraction: number): string {
+  return `${Math.round(fraction * 100)} %`
+}
+
+export function sizeText(bytes: number): string {
+  let unit = 0
+  let value = bytes
+  while (value >= 1024 && unit < sizeUnits.length - 1) {
+    value /= 1024
+    unit++
+  }
+  return `${unit === 0 ? value : value.toFixed(value < 100 ? 1 : 0)} ${sizeUnits[unit]}`
+}
+
+export function durationText(seconds: number): string {
+  return seconds < 1 ? `${seconds.toFixed(1)} s` : roughDuration(seconds)
+}
+
+/** Formats a date or Unix milliseconds as `2031-03-09 14:05:00`, in the browser's time zone. */
+export function timeText(at: string | number): string {
+  const date = new Date(at)
+  const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000)
+  return local.toISOString().replace(/T(.{8}).*/, ' $1')
+}
+
+/** Formats the time since a date or Unix milliseconds, as at least one second. */
+export function ageText(at: string | number, nowMs: number): string {
+  return durationText(Math.max(1, (nowMs - new Date(at).getTime()) / 1000))
+}
+
+/** Formats how long a job took, or gives a dash while it runs. */
+export function tookText(job: { startedAt: string; finishedAt: string | null }): string {
+  if (job.finishedAt === null) return '–'
+  return durationText(Math.max(0, Date.parse(job.finishedAt) - Date.parse(job.startedAt)) / 1000)
+}
+
+/** Shortens an ETag to the characters that tell versions apart. */
+export function shortEtag(etag: string): string {
+  return etag.replaceAll('"', '').slice(0, 10)
+}
+
+export function capitalized(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1)
+}
+
+/**
+ * Turns a message of the node into a sentence. Only known words are capitalized, because a message
+ * may start with the id of a node.
+ */
+export function asSentence(text: string): string {
+  const words = /^(all|no|the|there|a|stored|mixed|ring|between|within) /
+  return `${text.replace(words, capitalized)}.`
+}
+
+/** Escapes invisible characters and those that reorder text, which could make one key look like another. */
+export function printableName(name: string): string {
+  return name.replace(
+    /[\p{Cc}\p{Cf}\p{Cs}]/gu,
+    (found) => `\\u{${found.codePointAt(0)?.toString(16)}}`
+  )
+}
+
+export function errorText(thrown: unknown): string {
+  return thrown instanceof Error ? thrown.message : String(thrown)
+}

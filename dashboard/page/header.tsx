@@ -1,0 +1,94 @@
+import { Fragment } from 'preact'
+import type { ClusterSnapshot, OwnTokenJson } from '../api-types.ts'
+import { isLimitedToBuckets, signOut } from './api/session.ts'
+import { capitalized, timeText } from './format.ts'
+import type { ConnectionStatus } from './hooks/use-connection.ts'
+import { type ViewName, viewNames } from './hooks/use-route.ts'
+import { groupByHost, isClusterMember } from './host-groups.ts'
+
+const tabs = viewNames.filter((name) => name !== 'node')
+const statusTexts = { connecting: 'Connecting…', live: 'Live', lost: 'Connection lost' }
+const otherNodesShown = 3
+
+interface HeaderProps {
+  token: OwnTokenJson
+  view: ViewName
+  status: ConnectionStatus
+  snapshot: ClusterSnapshot | null
+}
+
+export function Header({ token, view, status, snapshot }: HeaderProps) {
+  const currentTab = view === 'node' ? 'members' : view
+  return (
+    <header>
+      <Brand state={snapshot?.state} />
+      <nav id="tabs" class="tabs" aria-label="Views">
+        {tabs.map((name) => (
+          <a
+            key={name}
+            href={`#${name}`}
+            id={`${name}-tab`}
+            aria-current={name === currentTab ? 'page' : undefined}
+          >
+            {capitalized(name)}
+          </a>
+        ))}
+      </nav>
+      <p id="connection" class="pill" role="status" data-state={status}>
+        <span class="dot" aria-hidden="true" />
+        <span id="connection-text">{statusTexts[status]}</span>
+      </p>
+      {token.name !== null && (
+        <div id="session" class="actions">
+          <span id="signed-in-as" class="quiet">
+            {token.name} · {token.role}
+            {isLimitedToBuckets(token) && ` · ${token.buckets.join(', ')}`}
+          </span>
+          <button type="button" id="sign-out" onClick={() => signOut('')}>
+            Sign out
+          </button>
+        </div>
+      )}
+    </header>
+  )
+}
+
+export function Brand({ state }: { state?: ClusterSnapshot['state'] | undefined }) {
+  return (
+    <div class="brand">
+      <img src="/dashboard/icon.svg" width="32" height="32" alt="" />
+      <div>
+        <h1 id="cluster">{state?.cluster ?? 'Anneal'}</h1>
+        <p id="subtitle">
+          {state ? `Connected to ${state.node}` : <>&nbsp;</>}
+          {state && state.refreshSeconds > 2 && `, updated every ${state.refreshSeconds} s`}
+        </p>
+      </div>
+    </div>
+  )
+}
+
+/** Says that the page is out of date, and links to the dashboards of other nodes. */
+export function LostNotice({ snapshot }: { snapshot: ClusterSnapshot | null }) {
+  const running = (snapshot?.nodes ?? []).filter(
+    (node) => isClusterMember(node) && node.state !== 'down' && node.id !== snapshot?.state.node
+  )
+  const others = groupByHost(running)
+    .flatMap((host) => host.nodes.slice(0, 1))
+    .slice(0, otherNodesShown)
+  return (
+    <p id="lost" class="notice">
+      This node does not answer, so the page shows old data, from{' '}
+      <span id="lost-at">{snapshot && timeText(snapshot.state.at)}</span>. It keeps trying.{' '}
+      <span id="lost-others">
+        {others.length > 0 && 'Other nodes:'}
+        {others.map(({ id, http }) => (
+          <Fragment key={id}>
+            {' '}
+            <a href={`${location.protocol}//${http.replace(/^https?:\/\//, '')}/`}>{id}</a>
+          </Fragment>
+        ))}
+      </span>
+    </p>
+  )
+}

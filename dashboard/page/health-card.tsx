@@ -1,0 +1,41 @@
+import type { ClusterSnapshot } from '../api-types.ts'
+import { Facts } from './components/facts.tsx'
+import { Mark } from './components/mark.tsx'
+import { asSentence, countText, sizeText } from './format.ts'
+import { groupByHost, isClusterMember, sumOfKnown } from './host-groups.ts'
+
+export const healthMarks = {
+  healthy: { tone: 'good', text: 'Healthy' },
+  recovering: { tone: 'busy', text: 'Recovering' },
+  degraded: { tone: 'warn', text: 'Degraded' },
+  unavailable: { tone: 'bad', text: 'Unavailable' }
+} as const
+
+/** The health of the cluster, above every view. The node words it, as for `anneal status`. */
+export function HealthCard({ snapshot }: { snapshot: ClusterSnapshot | null }) {
+  const health = snapshot?.summary.health
+  const mark = health && healthMarks[health.state]
+  return (
+    <section id="health" class={`card ${mark?.tone ?? ''}`} aria-label="Health">
+      <p aria-live="polite">
+        <span id="health-state">{mark && <Mark {...mark} />}</span>{' '}
+        <span id="health-summary">{health ? asSentence(health.summary) : <>&nbsp;</>}</span>
+      </p>
+      <div id="health-facts">{snapshot && <Facts values={clusterFacts(snapshot)} />}</div>
+    </section>
+  )
+}
+
+function clusterFacts({ nodes, summary }: ClusterSnapshot): Record<string, string> {
+  const members = nodes.filter(isClusterMember)
+  const running = members.filter(({ state }) => state !== 'down')
+  const hosts = groupByHost(members).length
+  const sharesHosts = hosts < members.length
+  const bytes = sumOfKnown(nodes, (node) => node.dataBytes)
+  return {
+    ...(sharesHosts && { 'Hosts up': `${groupByHost(running).length} of ${hosts}` }),
+    [sharesHosts ? 'Processes up' : 'Nodes up']: `${running.length} of ${members.length}`,
+    ...(summary.replicas.keys !== null && { Keys: countText(summary.replicas.keys) }),
+    ...(bytes !== null && { 'On disk': sizeText(bytes) })
+  }
+}

@@ -1,0 +1,36 @@
+import { useLayoutEffect, useState } from 'preact/hooks'
+
+export const viewNames = [
+  'overview',
+  'members',
+  'node',
+  'buckets',
+  'data',
+  'backups',
+  'quarantine'
+] as const
+
+export type ViewName = (typeof viewNames)[number]
+
+/** The fragment of the URL names a view and its parameters, as in `#data?bucket=carts`. */
+export interface PageRoute {
+  readonly view: ViewName
+  readonly parameters: URLSearchParams
+}
+
+/** Returns the current route, which is a new object after each navigation. */
+export function useRoute(): PageRoute {
+  const [route, setRoute] = useState(readRoute)
+  useLayoutEffect(() => {
+    const onChange = () => setRoute(readRoute())
+    window.addEventListener('hashchange', onChange)
+    return () => window.removeEventListener('hashchange', onChange)
+  }, [])
+  return route
+}
+
+function readRoute(): PageRoute {
+  const [name, query] = location.hash.slice(1).split('?')
+  const view = viewNames.find((each) => each === name) ?? 'overview'
+  return { view, parameters: new URLSearchParams(query) }
+}

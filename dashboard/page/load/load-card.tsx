@@ -1,0 +1,107 @@
+import type { NodeJson } from '../../api-types.ts'
+import { Card } from '../components/card.tsx'
+import { usePolled } from '../hooks/use-polled.ts'
+import { fetchLoadHistory, type LoadHistory } from './load-history.ts'
+import { LoadPlot, type PlotKind } from './load-plot.tsx'
+
+/** The time that the plots show. The user's choice applies to all views. */
+export interface LoadRange {
+  readonly seconds: number
+  onChange(seconds: number): void
+}
+
+interface LoadCardProps {
+  /** A host or a process, or empty for the whole cluster. */
+  name: string
+  nodes: readonly NodeJson[]
+  nowMs: number
+  range: LoadRange
+  isShown: boolean
+}
+
+/** Every node has to answer each refresh, so a large cluster is asked less often. */
+const refreshMs = { min: 4000, perNode: 600 }
+
+const compactText = new Intl.NumberFormat('en', {
+  notation: 'compact',
+  maximumSignificantDigits: 3
+}).format
+
+function latencyText(ms: number): string {
+  return ms < 1000 ? `${Number(ms.toPrecision(2))} ms` : `${(ms / 1000).toFixed(1)} s`
+}
+
+const plots: PlotKind[] = [
+  {
+    id: 'requests',
+    caption: 'Requests per second',
+    lines: [
+      { field: 'reads', label: 'reads' },
+      { field: 'writes', label: 'writes, batches' },
+      { field: 'errors', label: 'errors' }
+    ],
+    headline: ({ reads, writes }) => reads + writes,
+    format: compactText
+  },
+  {
+    id: 'latency',
+    caption: 'Median latency',
+    lines: [
+      { field: 'p50Ms', label: 'median' },
+      { field: 'p99Ms', label: '99th percentile' }
+    ],
+    headline: ({ p50Ms }) => p50Ms || null,
+    format: latencyText
+  },
+  {
+    id: 'repair',
+    caption: 'Repaired rows per second',
+    lines: [{ field: 'rowsRepaired', label: 'rows repaired or moved' }],
+    headline: ({ rowsRepaired }) => rowsRepaired,
+    format: compactText
+  },
+  {
+    id: 'hints',
+    caption: 'Hints waiting',
+    lines: [{ field: 'hints', label: 'writes kept for other nodes' }],
+    headline: ({ hints }) => hints,
+    format: compactText
+  }
+]
+
+export function LoadCard({ name, nodes, nowMs, range, isShown }: LoadCardProps) {
+  const { data: history } = usePolled<LoadHistory>(
+    (previous) => fetchLoadHistory({ name, nodes, nowMs, rangeSeconds: range.seconds }, previous),
+    {
+      isEnabled: isShown,
+      intervalMs: Math.max(refreshMs.min, refreshMs.perNode * nodes.length),
+      reloadOn: range.seconds
+    }
+  )
+  const aside = (
+    <>
+      <p id="load-note" class="quiet">
+        {history?.note}
+      </p>
+      <select
+        id="range"
+        aria-label="Time shown"
+        value={String(range.seconds)}
+        onChange={(event) => range.onChange(Number(event.currentTarget.value))}
+      >
+        <option value="900">Last 15 minutes</option>
+        <option value="3600">Last hour</option>
+        <option value="21600">Last 6 hours</option>
+      </select>
+    </>
+  )
+  return (
+    <Card id="load" heading="Load" headingId="load-title" aside={aside}>
+      <div class="plots">
+        {plots.map((kind) => (
+          <LoadPlot key={kind.id} kind={kind} history={history} />
+        ))}
+      </div>
+    </Card>
+  )
+}

@@ -1,0 +1,38 @@
+import type { ClusterSnapshot } from '../../api-types.ts'
+import { Card } from '../components/card.tsx'
+import { HistoryCard } from '../components/history-card.tsx'
+import { ScrollRegion } from '../components/table.tsx'
+import { Note } from '../components/text.tsx'
+import { groupByHost, type NodeGroup } from '../host-groups.ts'
+import { isUnusualNode, MemberTable } from './member-table.tsx'
+import { StagingCard } from './staging-card.tsx'
+
+/** A longer list starts with the hosts that need attention, and leaves out the processes that need none. */
+const shortListMax = 16
+
+export function MembersView({ snapshot }: { snapshot: ClusterSnapshot }) {
+  const { nodes, history } = snapshot
+  const isNotable = (group: NodeGroup) =>
+    nodes.length <= shortListMax || group.nodes.some(isUnusualNode)
+  const hosts = groupByHost(nodes).sort((a, b) => Number(isNotable(b)) - Number(isNotable(a)))
+  return (
+    <>
+      <Card
+        heading="Members"
+        headingId="nodes-title"
+        aside={<Note>A deleted key counts until its tombstone is collected.</Note>}
+      >
+        <ScrollRegion id="nodes" kind="tall" aria-labelledby="nodes-title">
+          <MemberTable hosts={hosts} isListed={isNotable} />
+        </ScrollRegion>
+      </Card>
+      <StagingCard snapshot={snapshot} />
+      <HistoryCard
+        id="changes"
+        heading="Membership changes"
+        events={history.filter(({ kind }) => kind === 'members')}
+        emptyText="There has been no membership change yet."
+      />
+    </>
+  )
+}

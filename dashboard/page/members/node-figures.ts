@@ -1,0 +1,73 @@
+import type { NodeJson } from '../../api-types.ts'
+import { commaList, countText, durationText, percentText, sizeText } from '../format.ts'
+import { sumOfKnown } from '../host-groups.ts'
+
+/** Describes a host, given its processes, or a single process. Returns null if none has reported the figure. */
+export type NodeFigure = (nodes: readonly NodeJson[]) => string | null
+
+type ReadNumber = (node: NodeJson) => number | null | undefined
+
+function summed(read: ReadNumber, format: (value: number) => string): NodeFigure {
+  return (nodes) => {
+    const sum = sumOfKnown(nodes, read)
+    return sum === null ? null : format(sum)
+  }
+}
+
+function least(read: ReadNumber, format: (value: number) => string): NodeFigure {
+  return (nodes) => {
+    const known = nodes.flatMap((node) => read(node) ?? [])
+    return known.length === 0 ? null : format(Math.min(...known))
+  }
+}
+
+function distinct(read: (node: NodeJson) => string | null): NodeFigure {
+  return (nodes) => commaList(...new Set(nodes.map(read))) || null
+}
+
+/** The columns of the table of members, by their headings. */
+export const memberColumns = {
+  Zone: distinct(({ region, zone }) => [region, zone].filter(Boolean).join(' / ')),
+  Partitions: summed((node) => node.partitionsHeld, countText),
+  Keys: summed((node) => node.keys, countText),
+  'On disk': summed((node) => node.dataBytes, sizeText),
+  // The processes of a host share its disk.
+  'Free disk': least((node) => node.diskFreeBytes, sizeText),
+  Memory: summed((node) => node.memoryBytes, sizeText),
+  CPU: summed((node) => node.cpu, percentText),
+  'Requests/s': summed((node) => node.requestsPerSecond, countText),
+  Hints: summed((node) => node.hints?.count, countText),
+  Uptime: least((node) => node.uptimeSeconds, durationText),
+  Version: distinct((node) => node.version)
+}
+
+/** The cards on the page of a node, and their figures by label. */
+export const nodeCards: Record<string, Record<string, NodeFigure>> = {
+  Server: {
+    'HTTP address': distinct((node) => node.http),
+    'Peer address': distinct((node) => node.peer),
+    Zone: memberColumns.Zone,
+    Version: memberColumns.Version,
+    Uptime: memberColumns.Uptime,
+    Memory: memberColumns.Memory,
+    CPU: memberColumns.CPU,
+    'Certificate expires in': least((node) => node.certificateSeconds, durationText)
+  },
+  Storage: {
+    'Keys and tombstones': memberColumns.Keys,
+    'On disk': memberColumns['On disk'],
+    'Live data': summed((node) => node.storage?.liveBytes, sizeText),
+    'Dead data': summed((node) => node.storage?.deadBytes, sizeText),
+    'Waiting for compaction': summed((node) => node.storage?.compactionDebtBytes, sizeText),
+    'Free disk': memberColumns['Free disk'],
+    'Size of the disk': least((node) => node.diskBytes, sizeText)
+  },
+  Replication: {
+    Partitions: memberColumns.Partitions,
+    'Partitions never verified': summed((node) => node.repair?.neverEqual, countText),
+    'Background repair': distinct(({ repair }) => repair && commaList(repair.state, repair.reason)),
+    'Hints for other nodes': memberColumns.Hints,
+    'Size of the hints': summed((node) => node.hints?.bytes, sizeText),
+    'Unreachable from': distinct((node) => commaList(...node.downAsSeenBy))
+  }
+}

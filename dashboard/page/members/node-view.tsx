@@ -1,0 +1,87 @@
+import type { ClusterSnapshot, NodeJson } from '../../api-types.ts'
+import { Card } from '../components/card.tsx'
+import { Facts } from '../components/facts.tsx'
+import { HistoryCard } from '../components/history-card.tsx'
+import { Mark } from '../components/mark.tsx'
+import { ScrollRegion } from '../components/table.tsx'
+import { hostAndProcessGroups, type NodeGroup } from '../host-groups.ts'
+import { LoadCard, type LoadRange } from '../load/load-card.tsx'
+import { HostState, MemberTable } from './member-table.tsx'
+import { type NodeFigure, nodeCards } from './node-figures.ts'
+
+/** The page of a node, or of a host with all its processes. */
+export function NodeView(props: { snapshot: ClusterSnapshot; name: string; range: LoadRange }) {
+  const { snapshot, name, range } = props
+  const group = hostAndProcessGroups(snapshot.nodes).find((each) => each.name === name)
+  return (
+    <>
+      <h2 class="trail">
+        <a href="#members">Members</a> / <span id="node-name">{name}</span>{' '}
+        <span id="node-state">
+          {group ? (
+            <HostState nodes={group.nodes} />
+          ) : (
+            <Mark tone="idle" text="not a member of this cluster" />
+          )}
+        </span>
+      </h2>
+      {group && <NodeDetails key={name} snapshot={snapshot} group={group} range={range} />}
+    </>
+  )
+}
+
+function NodeDetails(props: { snapshot: ClusterSnapshot; group: NodeGroup; range: LoadRange }) {
+  const { snapshot, group, range } = props
+  const { name, nodes } = group
+  const hasAnswered = nodes.some(({ uptimeSeconds }) => uptimeSeconds !== null)
+  return (
+    <div id="node-details" class="view">
+      <div id="node-load" hidden={!hasAnswered}>
+        <LoadCard
+          name={name}
+          nodes={nodes}
+          nowMs={snapshot.state.at}
+          range={range}
+          isShown={hasAnswered}
+        />
+      </div>
+      <div id="node-facts" class="columns">
+        {Object.entries(nodeCards).map(([heading, figures]) => (
+          <FigureCard key={heading} heading={heading} figures={figures} nodes={nodes} />
+        ))}
+      </div>
+      {nodes.length > 1 && (
+        <Card id="node-processes" heading="Processes" headingId="processes-title">
+          <ScrollRegion id="processes" kind="tall" aria-labelledby="processes-title">
+            <MemberTable hosts={[group]} isListed={() => true} />
+          </ScrollRegion>
+        </Card>
+      )}
+      <HistoryCard
+        id="node-history"
+        heading="History"
+        events={snapshot.history.filter(({ node }) => nodes.some(({ id }) => id === node))}
+        emptyText={`${name} has not reported a repair, backup or alarm.`}
+      />
+    </div>
+  )
+}
+
+/** Shows the figures that are known, or nothing if none is. */
+function FigureCard(props: {
+  heading: string
+  figures: Record<string, NodeFigure>
+  nodes: NodeJson[]
+}) {
+  const known = Object.entries(props.figures).flatMap(([label, figure]) => {
+    const value = figure(props.nodes)
+    return value === null ? [] : [[label, value] as const]
+  })
+  if (known.length === 0) return null
+  return (
+    <section class="card">
+      <h2>{props.heading}</h2>
+      <Facts values={Object.fromEntries(known)} />
+    </section>
+  )
+}

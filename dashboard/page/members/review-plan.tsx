@@ -1,0 +1,78 @@
+import { amount } from '../../../core/wording.ts'
+import type { ClusterSnapshot, PlanJson } from '../../api-types.ts'
+import { callNode } from '../api/call-node.ts'
+import type { ActionToConfirm } from '../components/dialogs.tsx'
+import { commaList, durationText, sizeText } from '../format.ts'
+import { PlanDetails } from './plan-details.tsx'
+import { stepsText } from './steps-text.ts'
+
+/** Shows the plan of the staged steps, and commits exactly that plan on confirmation. */
+export async function reviewPlan(
+  snapshot: ClusterSnapshot,
+  confirm: (confirmation: ActionToConfirm) => void,
+  error = ''
+): Promise<void> {
+  const plan = await fetchPlan()
+  if (plan.changes.length === 0) throw new Error('No step is staged.')
+  const hasDangers = plan.warnings.length > 0
+  confirm({
+    title: `Plan: ${stepsText(plan.changes)}`,
+    text: planText(plan, snapshot),
+    details: <PlanDetails plan={plan} partitionCount={snapshot.map.partitions} />,
+    acknowledgement: hasDangers ? 'I have read the dangers and accept them' : '',
+    action: hasDangers ? 'Commit anyway' : 'Commit',
+    error,
+    async run() {
+      if (await commit(plan)) {
+        location.hash = 'overview'
+        return 'The change has started.'
+      }
+      const reason = 'Nothing was committed, because the plan has changed. Review it again.'
+      await reviewPlan(snapshot, confirm, reason)
+      return null
+    }
+  })
+}
+
+function fetchPlan(): Promise<PlanJson> {
+  return callNode('GET', '/admin/topology/plan')
+}
+
+/** Resolves with false if the plan is out of date. */
+async function commit({ digest, warnings }: PlanJson): Promise<boolean> {
+  const force = warnings.length > 0
+  if (force) {
+    // The digest does not cover the dangers, so `force` would also accept a danger that the user has not seen.
+    const withoutSizes = (text: string) => text.replaceAll(/[\d.]+ (bytes|.iB)/g, '')
+    const accepted = warnings.map(withoutSizes)
+    const present = (await fetchPlan()).warnings.map(withoutSizes)
+    if (!present.every((danger) => accepted.includes(danger))) return false
+  }
+  try {
+    await callNode('POST', '/admin/topology/commit', { digest, force })
+    return true
+  } catch (thrown) {
+    const code = thrown instanceof Error ? thrown.cause : null
+    if (code === 'plan_changed' || code === 'plan_has_warnings') return false
+    throw thrown
+  }
+}
+
+function planText({ changes, moves, etaSeconds }: PlanJson, snapshot: ClusterSnapshot): string {
+  const rows = moves.reduce((sum, move) => sum + move.rows, 0)
+  const bytes = moves.reduce((sum, move) => sum + move.bytes, 0)
+  const isDown = (node: string) =>
+    snapshot.membership.members.some(({ id, up }) => id === node && !up)
+  const dead = changes.flatMap(({ action, node = '' }) =>
+    action === 'remove' || (action === 'replace' && isDown(node)) ? node : []
+  )
+  const sentences = [
+    rows > 0
+      ? `Copies ${amount(rows, 'row')} (${sizeText(bytes)}) in about ${durationText(Math.max(1, etaSeconds))}.`
+      : 'Copies no rows.',
+    dead.length > 0 &&
+      `Declares ${commaList(...dead)} dead: a dead node's id can never be used again.`,
+    snapshot.summary.change && 'Supersedes the running change.'
+  ]
+  return sentences.filter(Boolean).join(' ')
+}

@@ -1,0 +1,138 @@
+import type { ClusterSnapshot, SummaryJson } from '../../api-types.ts'
+import { Card } from '../components/card.tsx'
+import { HistoryCard } from '../components/history-card.tsx'
+import { DataLink } from '../components/links.tsx'
+import { Mark } from '../components/mark.tsx'
+import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
+import { EmptyNote, Note, WithCode } from '../components/text.tsx'
+import { ageText, asSentence, capitalized, countText } from '../format.ts'
+import type { ViewName } from '../hooks/use-route.ts'
+import { LoadCard, type LoadRange } from '../load/load-card.tsx'
+import { ActivityCard } from './activity-card.tsx'
+import { RepairButtons } from './repair-buttons.tsx'
+import { ReplicaMap } from './replica-map.tsx'
+
+const severityMarks = {
+  problem: { tone: 'bad', text: 'Problem' },
+  warning: { tone: 'warn', text: 'Warning' },
+  info: { tone: 'idle', text: 'Note' }
+} as const
+
+export function OverviewView(props: {
+  snapshot: ClusterSnapshot
+  view: ViewName
+  range: LoadRange
+}) {
+  const { snapshot, view, range } = props
+  const { summary, nodes, state } = snapshot
+  return (
+    <>
+      <div id="cluster-load">
+        {/* The view of a node has a card with the same ids. */}
+        {view !== 'node' && (
+          <LoadCard
+            name=""
+            nodes={nodes}
+            nowMs={state.at}
+            range={range}
+            isShown={view === 'overview'}
+          />
+        )}
+      </div>
+      <div class="columns">
+        <FindingsCard findings={summary.findings} />
+        <ActivityCard summary={summary} nowMs={state.at} />
+      </div>
+      <ReplicasCard snapshot={snapshot} />
+      <div class="columns">
+        <HotKeysCard hotKeys={snapshot.hotKeys} />
+        <HistoryCard
+          id="history"
+          heading="History"
+          events={snapshot.history}
+          emptyText="There has been no repair, membership change, backup or alarm yet."
+        />
+      </div>
+    </>
+  )
+}
+
+function FindingsCard({ findings }: { findings: SummaryJson['findings'] }) {
+  return (
+    <Card
+      id="attention"
+      heading="Needs attention"
+      headingId="findings-title"
+      hidden={findings.length === 0}
+    >
+      <ul id="findings">
+        {findings.map(({ severity, text, advice }) => (
+          <li class={severity}>
+            <p>
+              <Mark {...severityMarks[severity]} /> <WithCode text={asSentence(text)} />
+            </p>
+            {advice !== '' && (
+              <Note>
+                <WithCode text={`${capitalized(advice)}.`} />
+              </Note>
+            )}
+          </li>
+        ))}
+      </ul>
+    </Card>
+  )
+}
+
+function ReplicasCard({ snapshot }: { snapshot: ClusterSnapshot }) {
+  const { replicas, entropy } = snapshot.summary
+  return (
+    <section class="card" aria-labelledby="map-title">
+      <div class="card-head">
+        <div>
+          <h2 id="map-title">Replicas</h2>
+          <p id="equal">
+            {[replicas, ...entropy].map(({ summary }) => asSentence(summary)).join(' ')}
+            {replicas.verifiedAt &&
+              ` Last verified ${ageText(replicas.verifiedAt, snapshot.state.at)} ago.`}
+          </p>
+        </div>
+        <RepairButtons nodes={snapshot.nodes} />
+      </div>
+      <ReplicaMap snapshot={snapshot} />
+    </section>
+  )
+}
+
+function HotKeysCard({ hotKeys }: { hotKeys: ClusterSnapshot['hotKeys'] }) {
+  const most = Math.max(1, ...hotKeys.map((each) => each.readsPerSecond + each.writesPerSecond))
+  const rows = hotKeys.map(({ bucket, key, readsPerSecond, writesPerSecond }) => (
+    <TableRow
+      key={JSON.stringify([bucket, key])}
+      cells={[
+        <DataLink bucket={bucket} keyName={key} />,
+        <progress
+          value={readsPerSecond + writesPerSecond}
+          max={most}
+          aria-label="Requests, compared with the hottest key"
+        />,
+        rateText(readsPerSecond),
+        rateText(writesPerSecond)
+      ]}
+    />
+  ))
+  return (
+    <Card heading="Hottest keys" headingId="hot-keys-title">
+      <ScrollRegion id="hot-keys" aria-labelledby="hot-keys-title">
+        {rows.length === 0 ? (
+          <EmptyNote text="No key is requested often at the moment." />
+        ) : (
+          <DataTable head={['Key', '', 'Reads/s', 'Writes/s']}>{rows}</DataTable>
+        )}
+      </ScrollRegion>
+    </Card>
+  )
+}
+
+function rateText(perSecond: number): string {
+  return perSecond > 0 && perSecond < 10 ? perSecond.toFixed(1) : countText(perSecond)
+}

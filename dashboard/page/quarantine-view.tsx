@@ -1,0 +1,112 @@
+import type { QuarantinedJson } from '../api-types.ts'
+import { callMembers, type MemberAnswers } from './api/call-members.ts'
+import { Card } from './components/card.tsx'
+import { ConfirmButton } from './components/confirm-button.tsx'
+import type { ActionToConfirm } from './components/dialogs.tsx'
+import { DataLink } from './components/links.tsx'
+import { DataTable, ScrollRegion, TableRow } from './components/table.tsx'
+import { EmptyNote, Note, Notice, ViewError } from './components/text.tsx'
+import { nodesText, printableName, sizeText, timeText } from './format.ts'
+import { type Polling, usePolled } from './hooks/use-polled.ts'
+
+const listedPerMemberMax = 100
+const head = ['Key', 'Value', 'Written', 'Quarantined', 'Came from', 'Kept on', '']
+
+export function QuarantineView({ polling }: { polling: Polling }) {
+  const { data, error } = usePolled(
+    () => callMembers<QuarantinedJson[]>('GET', 'quarantine'),
+    polling
+  )
+  return (
+    <>
+      <ViewError text={error} />
+      <Card heading="Quarantine" headingId="quarantine-title">
+        <Note>
+          A version is kept here if it reappears after all other replicas have deleted or replaced
+          it, for example from an old disk. Clients do not see it.
+        </Note>
+        <ScrollRegion id="quarantined" kind="tall" aria-labelledby="quarantine-title">
+          {data ? <VersionList {...data} /> : <EmptyNote text="Loading…" />}
+        </ScrollRegion>
+      </Card>
+    </>
+  )
+}
+
+/** Several members may hold the same version, which is then listed once. */
+function VersionList({ answers, failure }: MemberAnswers<QuarantinedJson[]>) {
+  const newestFirst = answers
+    .flatMap(({ result }) => result)
+    .sort((a, b) => b.since.localeCompare(a.since))
+  const rows = [...Map.groupBy(newestFirst, ({ id }) => id)].map(([id, copies]) => (
+    <VersionRow key={id} copies={copies} />
+  ))
+  return (
+    <>
+      <Notice text={failure} />
+      {rows.length === 0 ? (
+        <EmptyNote text="No version was found in quarantine." />
+      ) : (
+        <DataTable head={head}>{rows}</DataTable>
+      )}
+      {answers.some(({ result }) => result.length >= listedPerMemberMax) && (
+        <Note>Only the first {listedPerMemberMax} versions of each member are listed.</Note>
+      )}
+    </>
+  )
+}
+
+function VersionRow({ copies }: { copies: QuarantinedJson[] }) {
+  const oldest = copies.at(-1)
+  if (oldest === undefined) return null
+  return (
+    <TableRow
+      cells={[
+        <DataLink bucket={oldest.bucket} keyName={oldest.key} />,
+        oldest.tombstone ? 'a delete' : sizeText(oldest.bytes),
+        timeText(oldest.lastModified),
+        timeText(oldest.since),
+        oldest.from || '–',
+        nodesText(copies.map(({ node }) => node).sort()),
+        <div class="row-buttons" data-needs="admin">
+          <ConfirmButton name="Restore…" confirmation={restoreVersion(oldest)}>
+            Restore…
+          </ConfirmButton>
+          <ConfirmButton name="Drop…" confirmation={dropVersion(oldest)}>
+            Drop…
+          </ConfirmButton>
+        </div>
+      ]}
+    />
+  )
+}
+
+function restoreVersion(version: QuarantinedJson): ActionToConfirm {
+  return {
+    title: 'Restore this version?',
+    text: `This writes ${versionText(version)} again, and removes it from the quarantine of every member.`,
+    action: 'Restore',
+    async run() {
+      await callMembers('POST', `quarantine/${version.id}/restore?node=${version.node}`)
+      const { failure } = await dropEverywhere(version)
+      return `The version is restored. ${failure}`
+    }
+  }
+}
+
+function dropVersion(version: QuarantinedJson): ActionToConfirm {
+  return {
+    title: 'Drop this version?',
+    text: `This deletes ${versionText(version)} from the quarantine of every member. It cannot be undone.`,
+    action: 'Drop',
+    run: async () => (await dropEverywhere(version)).failure || 'The version is dropped.'
+  }
+}
+
+function dropEverywhere({ id }: QuarantinedJson): Promise<MemberAnswers<unknown>> {
+  return callMembers('DELETE', `quarantine/${id}`, 'not_found')
+}
+
+function versionText({ bucket, key, lastModified }: QuarantinedJson): string {
+  return `the version of "${printableName(`${bucket}/${key}`)}" from ${timeText(lastModified)}`
+}
