@@ -3,12 +3,13 @@ import type { EventTexts } from './event-feed.ts'
 import type { StateEvent } from './event-schemas.ts'
 
 /**
- * The terms of the refresh interval. Asking one node takes over a millisecond of CPU, so a large cluster is described
- * less often: a hundred nodes every 24 seconds. That keeps this node below 1 % of a core.
+ * The refresh interval grows with the nodes beyond `nodesFree`, and with the partitions. Asking one node takes over a
+ * millisecond of CPU, so a cluster of a hundred nodes is described only every 24 seconds. That keeps this node below
+ * 1 % of a core.
  */
 const refreshMs = { perNode: 250, nodesFree: 5, perPartition: 1, max: 60_000 }
 /** When this node's own state changes, the wait for the next refresh shrinks to this fraction. */
-const updateShare = 0.1
+const shareAfterChange = 0.1
 
 /** Turns the cluster's overview into the dashboard's events. */
 export class DashboardState {
@@ -17,7 +18,7 @@ export class DashboardState {
   #collected: EventTexts = new Map()
   #dueMs = 0
   #isCollecting = false
-  #updates = ''
+  #ownState = ''
 
   constructor(node: Node, onCollected: (events: EventTexts) => void) {
     this.#node = node
@@ -27,10 +28,10 @@ export class DashboardState {
   /** Returns the latest events, and asks the cluster for new ones if they are due. */
   read(): EventTexts {
     const nowMs = this.#node.clock.monotonic()
-    const updates = this.#readUpdates()
-    if (updates !== this.#updates)
-      this.#dueMs = Math.min(this.#dueMs, nowMs + this.#waitMs * updateShare)
-    this.#updates = updates
+    const ownState = this.#describeOwnState()
+    if (ownState !== this.#ownState)
+      this.#dueMs = Math.min(this.#dueMs, nowMs + this.#waitMs * shareAfterChange)
+    this.#ownState = ownState
     if (!this.#isCollecting && nowMs >= this.#dueMs) void this.#collect()
     return this.#events
   }
@@ -46,7 +47,7 @@ export class DashboardState {
    * Summarises the state that this node knows without asking its peers. The text changes after a failure, an alarm or
    * an operator's action.
    */
-  #readUpdates(): string {
+  #describeOwnState(): string {
     const { cluster, peers, history, repair } = this.#node
     const up = cluster.others.filter(({ id }) => peers.isUp(id)).length
     const events = history.entries.flatMap(({ kind, id, outcome }) =>

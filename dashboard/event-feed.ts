@@ -13,7 +13,10 @@ export interface EventSink {
 export type EventTexts = ReadonlyMap<string, string>
 
 interface EventFeedOptions {
-  /** Called when the first listener connects. Returns the reader that all listeners share. `publish` sends events ahead of the next reading. */
+  /**
+   * Called when the first listener connects. Returns the function that the feed calls at each interval to get the latest
+   * events. The source may also call `publish` to send events at once.
+   */
   readonly open: (publish: (events: EventTexts) => void) => () => EventTexts
   readonly isStopping: () => boolean
 }
@@ -29,6 +32,7 @@ export interface ListenerAccess {
 interface Listener {
   readonly access: ListenerAccess
   sent: EventTexts
+  /** The intervals in a row in which the client had not read the earlier events. */
   skipped: number
 }
 
@@ -54,7 +58,7 @@ export class EventFeed {
     return this.#listeners.size
   }
 
-  /** Throws `not_ready`. Call it before sending the response headers. */
+  /** Throws `not_ready` if the node is stopping. Call it before sending the response headers. */
   checkRunning(): void {
     if (this.#options.isStopping()) throw new AnnealError('not_ready', 'this node is stopping')
   }
@@ -81,6 +85,7 @@ export class EventFeed {
     }
   }
 
+  /** `intervals` is the number of intervals that have passed since the last call. */
   #publish(events: EventTexts, intervals = 1): void {
     this.#latest = events
     for (const [sink, listener] of this.#listeners) {

@@ -58,7 +58,7 @@ export const registerDashboard: ExtraRoutes = (app, http) => {
     }
     stream.waitForClient(() => reply.raw.destroy())
     reply.raw.once('close', () => stream.release())
-    // A hijacked reply skips the hook that normally does this.
+    // A hijacked reply skips the hook that normally finishes the call.
     call.finish(200)
     reply.hijack()
     reply.raw.writeHead(200, {

@@ -1,7 +1,7 @@
 import { historyOf } from '../../ring/membership/history.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import { spread } from '../peers/spread-records.ts'
-import type { Ask } from '../status/collect/ask.ts'
+import type { AskPeer } from '../status/collect/status-exchange.ts'
 import { History } from '../status/history/history.ts'
 import { OverviewService, type OverviewSources } from '../status/overview-service.ts'
 import type { Node } from './node.ts'
@@ -43,7 +43,7 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
     pastChanges: historyOf(cluster.metadata.layouts)
   })
   const others = () => cluster.others.map(({ id }) => id)
-  const ask: Ask = async (id, request) => {
+  const ask: AskPeer = async (id, request) => {
     const outcome = await peers.ask(id, 'small', request, askTimeoutMs)
     return outcome.kind === 'noResponse' ? null : outcome
   }

@@ -2,6 +2,7 @@ import type { Plain } from '../../core/protobuf.ts'
 import type * as schema from '../../proto/gen/anneal/peer/v1/overview_pb.ts'
 import type { Member } from '../../ring/member.ts'
 import type { PastChange } from '../../ring/membership/history.ts'
+import type { Quorum } from '../../ring/quorum.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { Overview } from './schemas.ts'
 
@@ -11,7 +12,7 @@ export type NodeLoad = Pick<NodeFigures, 'cpu' | 'requestsPerSecond' | 'hotKeys'
 export type PeerLedger = Plain<schema.NodeLedger_Peer>
 export type RunningRepair = Plain<schema.RunningRepair>
 export type HistoryEntry = Plain<schema.HistoryEntry>
-export type LoadSample = Plain<schema.LoadSample>
+export type LoadStep = Plain<schema.LoadSample>
 
 /** What a node says about itself. overview.proto describes the fields. */
 export interface NodeStatus {
@@ -22,7 +23,8 @@ export interface NodeStatus {
   readonly repairs: readonly RunningRepair[]
 }
 
-export interface Answer extends NodeStatus {
+/** The status that a member has reported, with the offset of its clock. */
+export interface MemberStatus extends NodeStatus {
   /** The wall clock of the node's machine minus the cluster's time, by Cristian's algorithm. */
   readonly clock: { readonly offsetMs: number; readonly errorMs: number }
 }
@@ -33,11 +35,8 @@ export interface MemberView extends Member {
   readonly isReachable: boolean
   readonly acceptsWrites: boolean
   /** Null if the member was not asked, or has not answered. */
-  readonly answer: Answer | null
+  readonly answer: MemberStatus | null
 }
-
-/** A quorum is met if every group has `needed` answers. */
-export type Quorum = readonly { readonly replicas: readonly string[]; readonly needed: number }[]
 
 /** Everything that an overview is computed from. */
 export interface ClusterView {

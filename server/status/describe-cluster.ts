@@ -1,11 +1,12 @@
 import { sum } from '../../core/sum.ts'
 import { namesThat } from '../../core/wording.ts'
-import { historyOf, runningRepairs, waitsOf } from './assess/activity.ts'
+import { clusterHistory, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'
 import { assessCopies, type PartitionState } from './assess/copies.ts'
 import { entropyOf } from './assess/entropy.ts'
+import { finding } from './assess/finding.ts'
 import { Liveness } from './assess/liveness.ts'
-import { finding, nodeFindings } from './assess/node-findings.ts'
+import { nodeFindings } from './assess/node-findings.ts'
 import { assessReplicas } from './assess/replicas.ts'
 import { securityFindings } from './assess/security-findings.ts'
 import { assessVotes } from './assess/votes.ts'
@@ -22,13 +23,13 @@ const severities: readonly Finding['severity'][] = ['problem', 'warning', 'info'
 
 /**
  * Describes the cluster. `/admin/status`, `anneal status`, `anneal doctor`, the dashboard and the `anneal_cluster`
- * metrics all show this result, so they cannot disagree. Pure.
+ * metrics all show this result, so they cannot disagree.
  */
 export function describeCluster(view: ClusterView): ClusterDescription {
   const liveness = new Liveness(view)
   const availability = assessAvailability(view, liveness)
   const states = assessCopies(view, liveness)
-  const { replicas, lacks, ...assessed } = assessReplicas(view, liveness, states)
+  const { replicas, laggingNodes, ...assessed } = assessReplicas(view, liveness, states)
   const votes = assessVotes(view, liveness)
   const findings = [
     ...availabilityFindings(view, availability),
@@ -40,9 +41,13 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   const map = mapOf(view, states)
   const owned = Map.groupBy(view.ring.owners, (id) => id)
   const overview = {
-    health: healthOf(availability, findings, liveness.hosts.hostsOf(catchingUp(liveness, lacks))),
+    health: healthOf(
+      availability,
+      findings,
+      liveness.hosts.hostsOf(catchingUp(liveness, laggingNodes))
+    ),
     replicas,
-    // Several members may report the same.
+    // Several members may report the same finding.
     findings: [...new Map(findings.map((each) => [each.text, each])).values()],
     repairs: runningRepairs(liveness),
     change: view.change,
@@ -52,25 +57,28 @@ export function describeCluster(view: ClusterView): ClusterDescription {
       ...describeNode(view, liveness, member, map.nodes[i]?.verifiedAt ?? []),
       partitionsOwned: owned.get(member.id)?.length ?? 0
     })),
-    // These are of all buckets. A route shows only the `visibleHotKeys`.
+    // These keys come from all buckets, so a route must filter them with `visibleHotKeys`.
     hotKeys: mergeHotKeys(liveness.answered.map(({ answer }) => answer.figures.hotKeys)),
-    history: historyOf(view, liveness)
+    history: clusterHistory(view, liveness)
   }
   return { overview, map }
 }
 
-/** Adds the members that do not vote or have unrepaired damage. Until they have caught up, a fault of another node does harm. */
-function catchingUp({ answered }: Liveness, lacks: readonly string[]): string[] {
+/**
+ * Lists the members that lack writes, do not vote, or have unrepaired damage. Until they have caught up, a fault of
+ * another node does harm.
+ */
+function catchingUp({ answered }: Liveness, laggingNodes: readonly string[]): string[] {
   const impaired = answered.filter(
     ({ answer: { facts } }) => facts.unrepaired > 0 || (facts.votes?.abstentions.length ?? 0) > 0
   )
-  return [...new Set([...lacks, ...impaired.map(({ id }) => id)])].sort()
+  return [...new Set([...laggingNodes, ...impaired.map(({ id }) => id)])].sort()
 }
 
 function healthOf(
   { text, advice: _, ...figures }: Availability,
   findings: readonly Finding[],
-  lacks: readonly string[]
+  laggingNodes: readonly string[]
 ): Overview['health'] {
   if (figures.unreadable + figures.unwritable > 0) {
     return { state: 'unavailable', summary: text, ...figures }
@@ -81,8 +89,8 @@ function healthOf(
     const summary = figures.copiesMissing > 0 ? text : `${text}, but ${problem.text}`
     return { state: 'degraded', summary, ...figures }
   }
-  if (lacks.length === 0) return { state: 'healthy', summary: text, ...figures }
-  const summary = `${text}, and ${namesThat(lacks, 'is', 'are')} catching up`
+  if (laggingNodes.length === 0) return { state: 'healthy', summary: text, ...figures }
+  const summary = `${text}, and ${namesThat(laggingNodes, 'is', 'are')} catching up`
   return { state: 'recovering', summary, ...figures }
 }
 
@@ -117,20 +125,10 @@ function mapOf({ members }: ClusterView, states: readonly PartitionState[]): Par
 function describeNode(
   { nowMs }: ClusterView,
   liveness: Liveness,
-  {
-    id,
-    host,
-    http,
-    sharedHttp,
-    peer,
-    zone,
-    region,
-    state: membership,
-    waiting,
-    answer
-  }: MemberView,
+  member: MemberView,
   verifiedAt: readonly number[]
 ) {
+  const { id, host, http, sharedHttp, peer, zone, region, waiting, answer } = member
   const { facts, figures } = answer ?? {}
   const neverEqual =
     answer?.ledger.peers.length === 0 ? 0 : verifiedAt.filter((at) => at === 0).length
@@ -138,9 +136,9 @@ function describeNode(
   const hintsSum = (field: 'count' | 'bytes') =>
     sum(figures?.hints.map((hints) => hints[field]) ?? [])
   return {
-    ...{ id, host, http, sharedHttp, peer, zone, region, membership, waiting },
+    ...{ id, host, http, sharedHttp, peer, zone, region, membership: member.state, waiting },
     state: facts?.state ?? (liveness.isUp(id) ? 'silent' : 'down'),
-    downAsSeenBy: [...liveness.doubtersOf(id)],
+    downAsSeenBy: [...liveness.downAsSeenBy(id)],
     version: facts?.release ?? null,
     epoch: facts?.epoch ?? null,
     uptimeSeconds: facts ? secondsBetween(facts.startedMs, figures?.nowMs ?? nowMs) : null,

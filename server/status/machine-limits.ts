@@ -5,7 +5,7 @@ const mebi = 1024 * 1024
 /** Enough for about 9,600 clients, the peers and the database. */
 export const openFilesWanted = 16_000
 export const openFilesAdvice =
-  'a low limit restricts connections; raise it with `ulimit -n 65536`, or LimitNOFILE= in a systemd unit'
+  'the limit on open files also limits the number of connections. Raise it with `ulimit -n 65536`, or with LimitNOFILE= in a systemd unit'
 
 /** Judges the free space of a disk. With the default settings, a node refuses values below `needed`. */
 export function freeSpace(free: number, size: number) {

@@ -1,11 +1,11 @@
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 import type { OverviewRequest, Response } from '../peers/codec/frames.ts'
-import type { Answer, ClusterView, NodeLoad, NodeStatus } from './cluster-view.ts'
-import { type Ask, tamed } from './collect/ask.ts'
+import type { ClusterView, MemberStatus, NodeLoad, NodeStatus } from './cluster-view.ts'
 import { HotKeys } from './collect/hot-keys.ts'
 import { LoadRecorder, loadStepSeconds, type Meters, sumLoads } from './collect/load-recorder.ts'
+import { sanitizeMessage } from './collect/sanitize-message.ts'
 import { sharedResult } from './collect/shared-result.ts'
-import { StatusExchange, statusReply } from './collect/status-exchange.ts'
+import { type AskPeer, StatusExchange, statusReply } from './collect/status-exchange.ts'
 import { type ClusterDescription, describeCluster } from './describe-cluster.ts'
 import { AlarmWatch, type Vitals } from './history/alarm-watch.ts'
 import type { History } from './history/history.ts'
@@ -18,9 +18,10 @@ export interface OverviewSources {
   readonly timers: Timers
   readonly random: RandomSource
   readonly history: History
-  readonly ask: Ask
-  /** All other nodes, and the nodes that are up. */
+  readonly ask: AskPeer
+  /** All other nodes. */
   readonly others: () => readonly string[]
+  /** The other nodes that are up. */
   readonly peers: () => readonly string[]
   /** Updates the figures that need I/O. */
   readonly measure: () => Promise<void>
@@ -30,7 +31,7 @@ export interface OverviewSources {
   readonly vitals: () => Vitals | null
   readonly change: () => Promise<Overview['change']>
   readonly view: (
-    answers: ReadonlyMap<string, Answer>
+    answers: ReadonlyMap<string, MemberStatus>
   ) => Omit<ClusterView, 'change' | 'hasAskedAll' | 'history'>
 }
 
@@ -80,13 +81,16 @@ export class OverviewService {
     const replies = await Promise.all(
       ids.map((id) => ask(id, { kind: 'askLoad', fromMs, stepSeconds }))
     )
-    const theirs = replies.flatMap((reply) => (reply?.kind === 'load' ? tamed(reply.samples) : []))
+    const theirs = replies.flatMap((reply) =>
+      reply?.kind === 'load' ? sanitizeMessage(reply.samples) : []
+    )
     const own = isChosen(selfId) ? this.load.since(fromMs, stepSeconds) : []
     const samples = [...own, ...theirs]
     const missing = ids.filter((_, i) => replies[i]?.kind !== 'load')
     return { stepSeconds, missing, samples: sumLoads(samples, { fromMs, toMs, stepSeconds }) }
   }
 
+  /** Answers a peer that is collecting the status or the load. */
   async answer(request: OverviewRequest): Promise<Response> {
     const { measure } = this.#sources
     if (request.kind === 'askLoad') {
@@ -97,17 +101,22 @@ export class OverviewService {
     return statusReply(this.#sources.status(this.#currentLoad), request.known)
   }
 
+  /** Starts to record the load and to check the alarms, every two seconds. */
   start(): void {
+    this.#tick()
+  }
+
+  stop(): void {
+    if (this.#timer !== null) this.#sources.timers.clear(this.#timer)
+  }
+
+  #tick(): void {
     const { timers, clock, meters } = this.#sources
     this.load.tick(meters())
     this.#checkAlarms()
     // Ticks follow the wall clock, so that the steps of all nodes line up.
     const delayMs = tickMs - (clock.now() % tickMs)
-    this.#timer = timers.set(() => this.start(), delayMs < tickMs / 10 ? delayMs + tickMs : delayMs)
-  }
-
-  stop(): void {
-    if (this.#timer !== null) this.#sources.timers.clear(this.#timer)
+    this.#timer = timers.set(() => this.#tick(), delayMs < tickMs / 10 ? delayMs + tickMs : delayMs)
   }
 
   get #currentLoad(): NodeLoad {
@@ -125,7 +134,7 @@ export class OverviewService {
     return describeCluster({ ...this.#viewOf(answers), change: running, hasAskedAll: true })
   }
 
-  #viewOf(answers: ReadonlyMap<string, Answer>): ClusterView {
+  #viewOf(answers: ReadonlyMap<string, MemberStatus>): ClusterView {
     const { selfId, status, view, history } = this.#sources
     const own = status(this.#currentLoad)
     const clock = { offsetMs: own.figures.wallMs - own.figures.nowMs, errorMs: 0 }

@@ -56,7 +56,7 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
   }
   for (const [reason, group] of Map.groupBy(change?.waitingFor ?? [], ({ reason }) => reason)) {
     const nodes = [...new Set(group.map(({ node, name = node }) => name))].sort()
-    const waitsFor = `${names(nodes)}, ${nodes.length > 1 ? 'each of ' : ''}which ${reason}`
+    const waitsFor = `${names(nodes)}${nodes.length > 1 ? '. Each of these nodes' : ', which'} ${reason}`
     add('the membership change', waitsFor)
   }
   const unreported = answered.flatMap(({ answer }) => answer.facts.unreported)
@@ -78,7 +78,7 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
  * Returns the history, the latest entry first. Membership changes come from the cluster metadata, and the other entries
  * from the gossiped table.
  */
-export function historyOf(view: ClusterView, { isUp }: Liveness): Overview['history'] {
+export function clusterHistory(view: ClusterView, { isUp }: Liveness): Overview['history'] {
   const changes = view.pastChanges.map(({ layout, outcome, finishedMs }) => ({
     kind: 'members' as const,
     node: null,

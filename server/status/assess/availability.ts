@@ -1,6 +1,6 @@
-import { isVotingMajority } from '../../../ring/quorum.ts'
+import { isMetBy, isVotingMajority } from '../../../ring/quorum.ts'
 import { Fallbacks } from '../../quorum/sloppy-quorum.ts'
-import type { ClusterView, Quorum } from '../cluster-view.ts'
+import type { ClusterView } from '../cluster-view.ts'
 import type { Liveness } from './liveness.ts'
 
 export interface Availability {
@@ -18,7 +18,7 @@ export interface Availability {
 }
 
 /** The replicas of one partition. */
-interface Copies {
+interface CopyCount {
   readonly running: number
   readonly total: number
 }
@@ -38,7 +38,7 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
   const canWrite = (id: string) => isUp(id) && !full.includes(id)
   const isMet = quorumCheck(view, liveness)
   const failing = { r: 0, w: 0 }
-  const copies: Copies[] = []
+  const copies: CopyCount[] = []
   for (let partition = 0; partition < ring.partitions; partition++) {
     const replicas = ring.replicas(partition)
     const canRead = (id: string) => isUp(id) && behind.get(id)?.has(partition) !== true
@@ -60,9 +60,11 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
       liveness.namesThat(lagging, 'is catching up', 'are catching up'),
     view.shortage !== null && `there are too few ${liveness.hosts.isShared ? 'hosts' : 'members'}`
   ].filter(Boolean)
-  const isSparing = unreadable + unwritable > 0 && servesConsistentKeys(view, liveness, canWrite)
+  const sparesConsistentKeys =
+    unreadable + unwritable > 0 && servesConsistentKeys(view, liveness, canWrite)
   const effect =
-    describeLoss(unreadable, unwritable, isSparing) ?? describeCopies(copiesMissing, copies)
+    describeLoss(unreadable, unwritable, sparesConsistentKeys) ??
+    describeCopies(copiesMissing, copies)
   const text = causes.length === 0 ? effect : `${causes.join(', and ')}. ${capitalised(effect)}`
   const advice = adviceFor(liveness, unwritable > 0 ? full : [], unreadable > 0 ? lagging : [])
   return { unreadable, unwritable, copiesMissing, text, advice }
@@ -83,7 +85,7 @@ function adviceFor(
   return down.length === 0 ? advice : `${advice}. Until then, a lower \`r\` or \`w\` may succeed`
 }
 
-/** Returns a test of whether every region that still has a node can reach the quorum of a partition. */
+/** Returns a function that tells whether a coordinator in each region with a running node can reach a partition's quorum. */
 function quorumCheck({ ring, quorumOf, hasFallbacks }: ClusterView, liveness: Liveness) {
   const regionOf = (id: string) =>
     'n' in ring.replication ? '' : (liveness.member(id)?.region ?? '')
@@ -97,13 +99,13 @@ function quorumCheck({ ring, quorumOf, hasFallbacks }: ClusterView, liveness: Li
     const spares = down.length === 0 ? [] : ring.preferenceList(partition).slice(replicas.length)
     const fallbacks = new Fallbacks(spares.filter(serves), replicas, places)
     for (const replica of down) if (fallbacks.take(replica) !== null) counted.add(replica)
-    const isMet = (quorum: Quorum) =>
-      quorum.every((group) => group.replicas.filter((id) => counted.has(id)).length >= group.needed)
-    return regions.every((region) => isMet(quorumOf(operation, partition, region)))
+    return regions.every((region) =>
+      isMetBy(quorumOf(operation, partition, region), (id) => counted.has(id))
+    )
   }
 }
 
-/** Whether any consistent key works. Those keys need a majority of the replicas that exist, whatever `r` and `w` are. */
+/** Whether the consistent keys of any partition are available. They need a majority of the replicas, whatever `r` and `w` are. */
 function servesConsistentKeys(
   { ring }: ClusterView,
   liveness: Liveness,
@@ -133,7 +135,7 @@ function describeLoss(
   return `${cannot(unreadable, 'read')}, and ${cannot(unwritable, 'written')}`
 }
 
-function describeCopies(copiesMissing: number, copies: readonly Copies[]): string {
+function describeCopies(copiesMissing: number, copies: readonly CopyCount[]): string {
   if (copiesMissing === 0) return 'all data can be read and written'
   const worst = copies.reduce((a, b) => (b.running < a.running ? b : a))
   const bound = copies.every(({ running }) => running === worst.running) ? '' : 'at least '

@@ -1,17 +1,17 @@
 import type { ClusterView } from '../cluster-view.ts'
 import type { CopyState } from '../schemas.ts'
-import type { Answered, Liveness } from './liveness.ts'
+import type { AnsweredMember, Liveness } from './liveness.ts'
 
 /** One partition on one node. */
-export interface Copy {
+export interface AssessedCopy {
   readonly node: string
   readonly state: CopyState
-  /** When it last equalled another replica; 0: never. */
+  /** When the copy was last found equal to another replica, or 0 if never. */
   readonly verifiedMs: number
 }
 
 export interface PartitionState {
-  readonly copies: readonly Copy[]
+  readonly copies: readonly AssessedCopy[]
   /**
    * The time since which every running replica has been verified equal to the others. It is 0 if that has never
    * happened, and infinite if fewer than two replicas run.
@@ -20,13 +20,14 @@ export interface PartitionState {
 }
 
 /** What node `a` knows about itself and `b` in one partition. */
-interface Pair {
+interface ReplicaPair {
   readonly a: string
   readonly b: string
   readonly equalMs: number
   readonly differsMs: number
   /** The state that a running session reports, or null if none runs. */
   now: 'differs' | 'repairing' | 'copied' | null
+  /** The node to which that session ships most rows, if there is one. */
   receiver?: string
   /** How many more keys `b` has than `a`, in all partitions in which that session has found differences. */
   surplus?: number
@@ -34,16 +35,18 @@ interface Pair {
 
 /** Combines the ledgers and the running sessions of all members into the state of each copy. */
 export function assessCopies({ ring }: ClusterView, liveness: Liveness): PartitionState[] {
-  const pairs = Array.from({ length: ring.partitions }, (): Pair[] => [])
+  const pairs = Array.from({ length: ring.partitions }, (): ReplicaPair[] => [])
   for (const member of liveness.answered) addPairs(pairs, member, liveness)
   const listed = (name: 'behind' | 'unfilled') =>
     new Map(liveness.answered.map(({ id, answer }) => [id, new Set(answer.facts[name])]))
   const [behind, unfilled] = [listed('behind'), listed('unfilled')]
   return pairs.map((all, partition) => {
     const holders = [...ring.replicas(partition), ...ring.pending(partition)]
-    const known = all.filter(({ b }) => holders.includes(b)).map((p) => since(p, all, liveness))
+    const known = all
+      .filter(({ b }) => holders.includes(b))
+      .map((p) => withoutForgotten(p, all, liveness))
     const suspects = suspectsOf(known, partition, liveness)
-    const copies = holders.map((node): Copy => {
+    const copies = holders.map((node): AssessedCopy => {
       const own = known.filter(({ a, b }) => a === node || b === node)
       const verifiedMs = Math.max(0, ...own.map(({ equalMs }) => equalMs))
       const isCopied = own.some(({ now }) => now === 'copied')
@@ -61,7 +64,11 @@ export function assessCopies({ ring }: ClusterView, liveness: Liveness): Partiti
   })
 }
 
-function addPairs(pairs: readonly Pair[][], { id: a, answer }: Answered, liveness: Liveness): void {
+function addPairs(
+  pairs: readonly ReplicaPair[][],
+  { id: a, answer }: AnsweredMember,
+  liveness: Liveness
+): void {
   for (const { peer: b, partitions, equalMs, differsMs } of answer.ledger.peers) {
     for (const [i, partition] of partitions.entries()) {
       const times = { equalMs: equalMs[i] ?? 0, differsMs: differsMs[i] ?? 0 }
@@ -74,7 +81,7 @@ function addPairs(pairs: readonly Pair[][], { id: a, answer }: Answered, livenes
         (sum, id) => sum + keysIn(liveness, b, id) - keysIn(liveness, a, id),
         0
       )
-      const mark = (partition: number, now: Pair['now']) => {
+      const mark = (partition: number, now: ReplicaPair['now']) => {
         const pair = pairs[partition]?.find((each) => each.a === a && each.b === b)
         if (pair !== undefined) Object.assign(pair, { now, receiver, surplus })
         else pairs[partition]?.push({ a, b, equalMs: 0, differsMs: 0, now, receiver, surplus })
@@ -97,7 +104,7 @@ function afterRestart(
   liveness: Liveness,
   replicas: readonly string[],
   partition: number,
-  { node, verifiedMs }: Omit<Copy, 'state'>
+  { node, verifiedMs }: Omit<AssessedCopy, 'state'>
 ): CopyState | null {
   const own = liveness.member(node)?.answer
   const keys = own?.keys.counts[partition]
@@ -113,7 +120,11 @@ function afterRestart(
 }
 
 /** Drops the verification of a pair if `b` forgot it at its last start, because `b` may have another disk now. */
-function since(pair: Pair, all: readonly Pair[], liveness: Liveness): Pair {
+function withoutForgotten(
+  pair: ReplicaPair,
+  all: readonly ReplicaPair[],
+  liveness: Liveness
+): ReplicaPair {
   const isForgotten = all.some(({ a, b, equalMs }) => a === pair.b && b === pair.a && equalMs === 0)
   const startedMs = liveness.member(pair.b)?.answer?.facts.startedMs ?? 0
   return isForgotten && pair.equalMs < startedMs ? { ...pair, equalMs: 0 } : pair
@@ -123,13 +134,18 @@ function since(pair: Pair, all: readonly Pair[], liveness: Liveness): Pair {
  * Returns the latest time since which two replicas are linked by a chain of equal pairs. A chain is enough, because not
  * every pair is compared.
  */
-function linkedMs(pairs: readonly Pair[], from: string, to: string): number {
+function linkedMs(pairs: readonly ReplicaPair[], from: string, to: string): number {
   const best = new Map([[from, Number.POSITIVE_INFINITY]])
-  const extend = (near: string, far: string, equalMs: number) => {
+  const extend = (near: string, far: string, equalMs: number): boolean => {
     const ms = Math.min(best.get(near) ?? 0, equalMs)
-    return ms > (best.get(far) ?? 0) && best.set(far, ms).size > 0
+    if (ms <= (best.get(far) ?? 0)) return false
+    best.set(far, ms)
+    return true
   }
-  while (pairs.some(({ a, b, equalMs }) => extend(a, b, equalMs) || extend(b, a, equalMs)));
+  let hasImproved = true
+  while (hasImproved) {
+    hasImproved = pairs.some(({ a, b, equalMs }) => extend(a, b, equalMs) || extend(b, a, equalMs))
+  }
   return best.get(to) ?? 0
 }
 
@@ -137,7 +153,7 @@ function linkedMs(pairs: readonly Pair[], from: string, to: string): number {
  * Finds the copies that probably lack rows. Of two copies that differ, the suspect is the one that receives the rows,
  * has fewer keys, or differs from more replicas.
  */
-function suspectsOf(pairs: readonly Pair[], partition: number, liveness: Liveness) {
+function suspectsOf(pairs: readonly ReplicaPair[], partition: number, liveness: Liveness) {
   const suspects = new Map<string, CopyState>()
   const disputes = pairs.filter(
     ({ a, b, now, differsMs }) =>
@@ -151,12 +167,13 @@ function suspectsOf(pairs: readonly Pair[], partition: number, liveness: Livenes
     (x, y) => (x.now ? 1 : 0) - (y.now ? 1 : 0)
   )) {
     const isRepairing = liveness.member(a)?.answer?.repairs.some(({ kind }) => kind !== 'dry run')
-    // A repair that has made `a` equal to a third replica gets to this pair next.
+    // A repair that has made `a` equal to a third replica compares this pair next.
     if (now === null && isRepairing && pairs.some((p) => p.a === a && p.equalMs > differsMs)) {
       suspects.set(a, 'copied')
       continue
     }
     const received = Number(receiver === a) - Number(receiver === b)
+    // The first criterion that tells the two apart decides. A positive value points to `a`.
     const lead = received || keysOn(b) - keysOn(a) || count(a) - count(b) || surplus
     const state = now ?? (isRunning || isRepairing ? 'repairing' : 'differs')
     if (lead >= 0) suspects.set(a, state)

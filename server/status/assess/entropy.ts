@@ -2,7 +2,7 @@ import { amount, names, roughDuration } from '../../../core/wording.ts'
 import type { Overview } from '../schemas.ts'
 import type { Liveness } from './liveness.ts'
 
-type Figures = Pick<
+type BacklogRates = Pick<
   Overview['entropy'][number],
   'backlog' | 'divergingPerSecond' | 'convergingPerSecond'
 >
@@ -32,7 +32,7 @@ export function entropyOf(
   return pairs
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .flatMap(([, group]) => {
-      const sum = (field: keyof Figures) =>
+      const sum = (field: keyof BacklogRates) =>
         Number(group.reduce((total, entry) => total + entry[field], 0).toFixed(1))
       const backlog = sum('backlog')
       if (backlog === 0) return []
@@ -49,7 +49,7 @@ export function entropyOf(
         regions[0] === regions[1]
           ? ''
           : `. Each second, ${figures.divergingPerSecond} rows diverge and ${figures.convergingPerSecond} converge`
-      // A write whose hint was dropped is not counted.
+      // The backlog is a lower bound, because it does not count a write whose hint was dropped.
       const summary = `${placeOf(regions)}the replicas are at least ${amount(backlog, 'row')} behind, and ${outlook}${rates}`
       return [{ regions, ...figures, etaSeconds, summary }]
     })
@@ -59,7 +59,7 @@ export function entropyOf(
  * Estimates when a backlog ends. There is no estimate while `absent` members are down, because the backlog lasts until
  * they return.
  */
-function outlookOf(figures: Figures, absent: readonly string[]) {
+function outlookOf(figures: BacklogRates, absent: readonly string[]) {
   const shrinking = figures.convergingPerSecond - figures.divergingPerSecond
   if (absent.length > 0) {
     return { etaSeconds: null, outlook: `are waiting for ${names(absent)} to come back` }
@@ -71,11 +71,14 @@ function outlookOf(figures: Figures, absent: readonly string[]) {
   const growth = Math.round(-shrinking)
   return {
     etaSeconds: null,
-    outlook: growth > 0 ? `the backlog grows by ${growth} a second` : 'the backlog is not shrinking'
+    outlook:
+      growth > 0
+        ? `the backlog grows by ${amount(growth, 'row')} a second`
+        : 'the backlog is not shrinking'
   }
 }
 
 function placeOf([a = '', b = '']: readonly string[]): string {
-  if (a !== b) return `between ${a || 'no region'} and ${b}, `
+  if (a !== b) return `between ${a || 'the nodes without a region'} and ${b}, `
   return a === '' ? '' : `within ${a}, `
 }

@@ -1,20 +1,21 @@
 import { names, namesThat } from '../../../core/wording.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
-import type { Answer, ClusterView, MemberView } from '../cluster-view.ts'
+import type { ClusterView, MemberStatus, MemberView } from '../cluster-view.ts'
 
-export type Answered = MemberView & { readonly answer: Answer }
+export type AnsweredMember = MemberView & { readonly answer: MemberStatus }
 
 /** Decides which members are up, from the statuses received. Ignores nodes that wait to join. */
 export class Liveness {
   readonly members: readonly MemberView[]
-  readonly answered: readonly Answered[]
-  /** The members that no member reaches. */
+  readonly answered: readonly AnsweredMember[]
+  /** The members that no other member can reach. */
   readonly down: readonly string[]
   /** The names of the members. */
   readonly hosts: HostNames
   readonly #byId: ReadonlyMap<string, MemberView>
   readonly #up = new Set<string>()
-  readonly #doubters = new Map<string, string[]>()
+  /** For each node, the members that cannot reach it. */
+  readonly #downAsSeenBy = new Map<string, string[]>()
 
   constructor({ members, ring }: ClusterView) {
     this.#byId = new Map(members.map((member) => [member.id, member]))
@@ -23,14 +24,14 @@ export class Liveness {
     this.answered = this.members.filter(hasAnswered)
     for (const { id, answer } of this.answered) {
       for (const other of answer.facts.down) {
-        this.#doubters.set(other, [...this.doubtersOf(other), id])
+        this.#downAsSeenBy.set(other, [...this.downAsSeenBy(other), id])
       }
     }
     // A node of another epoch may not know the member at all.
     const witnesses = this.answered.filter(({ answer }) => answer.facts.epoch === ring.epoch)
     for (const { id, isReachable, waiting, answer } of members) {
-      const doubters = new Set(this.doubtersOf(id))
-      const isSeen = !waiting && witnesses.some((witness) => !doubters.has(witness.id))
+      const cutOff = new Set(this.downAsSeenBy(id))
+      const isSeen = !waiting && witnesses.some((witness) => !cutOff.has(witness.id))
       if (answer !== null || isReachable || isSeen) this.#up.add(id)
     }
     this.down = this.members.filter(({ id }) => !this.isUp(id)).map(({ id }) => id)
@@ -65,11 +66,11 @@ export class Liveness {
   }
 
   /** The members that cannot reach the node. */
-  doubtersOf(id: string): readonly string[] {
-    return this.#doubters.get(id) ?? []
+  downAsSeenBy(id: string): readonly string[] {
+    return this.#downAsSeenBy.get(id) ?? []
   }
 }
 
-export function hasAnswered(member: MemberView): member is Answered {
+export function hasAnswered(member: MemberView): member is AnsweredMember {
   return member.answer !== null
 }

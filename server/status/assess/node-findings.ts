@@ -1,9 +1,10 @@
 import { amount, names, namesThat } from '../../../core/wording.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
-import type { Answer, ClusterView } from '../cluster-view.ts'
+import type { ClusterView, MemberStatus } from '../cluster-view.ts'
 import { freeSpace, openFilesAdvice, openFilesWanted } from '../machine-limits.ts'
 import type { Finding } from '../schemas.ts'
-import { type Answered, hasAnswered, type Liveness } from './liveness.ts'
+import { findByHost, finding } from './finding.ts'
+import { type AnsweredMember, hasAnswered, type Liveness } from './liveness.ts'
 
 /** Above this share of the open-file limit, few descriptors are left for connections. */
 const openFilesShareMax = 0.8
@@ -11,46 +12,13 @@ const skewMs = { warning: 2000, problem: 60_000 }
 const lookAtLogs = 'check the logs of these nodes and the network between them'
 
 /** The name of a host, and those of its members that have answered. */
-type Machine = readonly [name: string, nodes: readonly Answered[]]
-
-export function finding(
-  severity: Finding['severity'],
-  kind: Finding['kind'],
-  text: string,
-  advice = ''
-): Finding {
-  return { severity, kind, text, advice }
-}
-
-/**
- * Collects the findings about each node. `find` gets the name to use. A finding that holds for all processes of a host is
- * reported once, under the name of the host.
- */
-export function findByHost(
-  nodes: readonly Answered[],
-  hosts: HostNames,
-  find: (node: Answered, name: string) => Finding[]
-): Finding[] {
-  return [...Map.groupBy(nodes, ({ id }) => hosts.hostOf(id))].flatMap(([host, group]) => {
-    const asHost = group.map((node) => find(node, host))
-    const isShared = ({ text }: Finding) =>
-      group.length === hosts.idsOf(host).length &&
-      asHost.every((found) => found.some((other) => other.text === text))
-    return group.flatMap((node, i) =>
-      find(node, hosts.processOf(node.id)).flatMap((own, at) => {
-        const shared = asHost[i]?.[at]
-        if (shared === undefined || !isShared(shared)) return own
-        return i === 0 ? shared : []
-      })
-    )
-  })
-}
+type Machine = readonly [name: string, nodes: readonly AnsweredMember[]]
 
 /** The findings about the nodes and their machines. */
 export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
   const { answered, hosts } = liveness
   const machines = [...Map.groupBy(answered, ({ id }) => hosts.hostOf(id))]
-  // These names also cover the nodes that are no members.
+  // These names also cover the nodes that are not members.
   const all = new HostNames(view.members)
   return [
     ...reachability(view, liveness),
@@ -72,11 +40,11 @@ function reachability({ hasAskedAll }: ClusterView, liveness: Liveness): Finding
     found.push(finding('problem', 'reachability', liveness.sayDown(down), advice))
   }
   const running = members.filter(({ id }) => isUp(id))
-  const doubted = running.filter(({ id }) => liveness.doubtersOf(id).length > 0)
-  for (const [doubters, group] of Map.groupBy(doubted, ({ id }) =>
-    liveness.names(liveness.doubtersOf(id))
+  const cutOff = running.filter(({ id }) => liveness.downAsSeenBy(id).length > 0)
+  for (const [observers, group] of Map.groupBy(cutOff, ({ id }) =>
+    liveness.names(liveness.downAsSeenBy(id))
   )) {
-    const text = `${doubters} cannot reach ${liveness.names(group.map(({ id }) => id))}`
+    const text = `${observers} cannot reach ${liveness.names(group.map(({ id }) => id))}`
     found.push(finding('problem', 'reachability', text, lookAtLogs))
   }
   const silent = running.filter(({ isReachable, answer }) => isReachable && answer === null)
@@ -92,7 +60,7 @@ function reachability({ hasAskedAll }: ClusterView, liveness: Liveness): Finding
  * Lists the problems that a node reports about itself. A node that waits to join holds no data, so its problems do not
  * degrade the cluster.
  */
-function ownProblems({ waiting, state, answer: { facts } }: Answered, id: string): Finding[] {
+function ownProblems({ waiting, state, answer: { facts } }: AnsweredMember, id: string): Finding[] {
   const severity = waiting ? 'warning' : 'problem'
   const found = facts.refusals.map((text) => finding(severity, 'reachability', text, lookAtLogs))
   if (facts.unreadiness !== '') {
@@ -111,12 +79,13 @@ function ownProblems({ waiting, state, answer: { facts } }: Answered, id: string
     found.push(finding('warning', 'identity', text, advice))
   }
   if (facts.isDamaged) {
-    const advice = 'repair fetches the rows from other replicas; if damage recurs, replace the disk'
+    const advice =
+      'repair fetches these rows from the other replicas. If the damage recurs, replace the disk'
     found.push(finding('warning', 'damage', `stored rows of ${id} were damaged`, advice))
   }
   if (facts.quarantined > 0) {
     const text = `${id} keeps ${amount(facts.quarantined, 'resurrected version')} in quarantine`
-    const advice = '`anneal quarantine` lists them; drop or restore them'
+    const advice = 'list them with `anneal quarantine`, then drop or restore each one'
     found.push(finding('warning', 'quarantine', text, advice))
   }
   return found
@@ -130,10 +99,20 @@ function epochs({ ring, change }: ClusterView, liveness: Liveness): Finding[] {
   const groups = [...Map.groupBy(liveness.answered, ({ answer }) => answer.facts.epoch)]
   if (groups.length < 2 || change !== null || ring.phase !== 'settled') return []
   const views = groups.map(
-    ([epoch, group]) => `${epoch} (${liveness.names(group.map(({ id }) => id))})`
+    ([epoch, group]) =>
+      `${liveness.namesThat(
+        group.map(({ id }) => id),
+        'has',
+        'have'
+      )} ${epoch}`
   )
   return [
-    finding('problem', 'reachability', `ring epoch mismatch: ${views.join(', ')}`, lookAtLogs)
+    finding(
+      'problem',
+      'reachability',
+      `the members disagree about the ring epoch: ${views.join('; ')}`,
+      lookAtLogs
+    )
   ]
 }
 
@@ -149,7 +128,7 @@ function membership(
   if (waiting.length === members.length) {
     const text = `${namesThat(hosts.shorten(waiting), 'belongs', 'belong')} to no cluster`
     const advice =
-      'start all seeds; if none of them has a cluster, `anneal init` or `cluster.expectedNodes` founds one'
+      'start all seeds. If none of them belongs to a cluster, found one with `anneal init` or `cluster.expectedNodes`'
     return [finding('info', 'members', text, advice)]
   }
   if (ready.length > 0) {
@@ -162,7 +141,12 @@ function membership(
   }
   for (const { id } of members.filter(({ state }) => state === 'left')) {
     found.push(
-      finding('info', 'members', `${hosts.processOf(id)} has left the cluster`, 'it can be stopped')
+      finding(
+        'info',
+        'members',
+        `${hosts.processOf(id)} has left the cluster`,
+        'you can stop it now'
+      )
     )
   }
   const awaited =
@@ -170,7 +154,7 @@ function membership(
   if (awaited.length > 0) {
     const text = `the membership change is waiting for ${names([...new Set(awaited)])}`
     const advice =
-      'start the node; if it is gone for good, use `anneal node remove` or `anneal node cancel`'
+      'start the node. If it is gone for good, use `anneal node remove` or `anneal node cancel`'
     found.push(finding('warning', 'members', text, advice))
   }
   return found
@@ -178,8 +162,8 @@ function membership(
 
 function versions({ members }: ClusterView): Finding[] {
   const releases = new Set(members.flatMap(({ answer }) => answer?.facts.release ?? []))
-  const text = `mixed versions: ${[...releases].sort().join(', ')}`
-  const advice = 'finish the upgrade; run mixed versions only briefly'
+  const text = `the members run mixed versions: ${[...releases].sort().join(', ')}`
+  const advice = 'finish the upgrade. A cluster should run mixed versions only briefly'
   return releases.size > 1 ? [finding('warning', 'versions', text, advice)] : []
 }
 
@@ -203,15 +187,15 @@ function clocks(machines: readonly Machine[]): Finding[] {
       severity,
       'clocks',
       text,
-      `${advice}: a second wrong clock could make values and locks expire early`
+      `${advice}. If the clock of another node goes wrong too, values and locks may expire early`
     )
   })
 }
 
-/** Reports the disk that the processes of a host share. */
+/** Reports a disk that is full or nearly full. The processes of a host share one disk. */
 function disk([name, nodes]: Machine): Finding[] {
   const advice =
-    'free or add disk space there, or delete keys; below limits.minFreeDiskBytes a node refuses values but serves reads and most deletes'
+    'free or add disk space there, or delete keys. A node with less free space than `limits.minFreeDiskBytes` refuses new values, but still serves reads and most deletes'
   const refusal = nodes.map(({ answer }) => answer.facts.diskRefusal).find((text) => text !== '')
   if (refusal !== undefined) return [finding('problem', 'disks', refusal, advice)]
   const { diskFreeBytes, diskBytes } = least(nodes, ({ figures }) => figures.diskFreeBytes).figures
@@ -219,7 +203,10 @@ function disk([name, nodes]: Machine): Finding[] {
   return isLow ? [finding('warning', 'disks', `the disk of ${name} has ${shown}`, advice)] : []
 }
 
-function least(nodes: readonly Answered[], figureOf: (answer: Answer) => number): Answer {
+function least(
+  nodes: readonly AnsweredMember[],
+  figureOf: (answer: MemberStatus) => number
+): MemberStatus {
   return nodes.map(({ answer }) => answer).reduce((a, b) => (figureOf(b) < figureOf(a) ? b : a))
 }
 
@@ -231,7 +218,7 @@ function files(liveness: Liveness): Finding[] {
     .filter(({ figures }) => figures.openFiles > figures.openFilesMax * openFilesShareMax)
     .map(
       ({ id, figures }) =>
-        `${liveness.names([id])} has ${figures.openFiles} of ${figures.openFilesMax} files open`
+        `${liveness.names([id])} has ${figures.openFiles} files open, and its limit is ${figures.openFilesMax}`
     )
     .map((text) => finding('problem', 'files', text, openFilesAdvice))
   const few = limited.filter(({ figures }) => figures.openFilesMax < openFilesWanted)

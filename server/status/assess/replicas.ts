@@ -1,17 +1,17 @@
 import { sum } from '../../../core/sum.ts'
-import { amount, names, namesThat, roughDuration } from '../../../core/wording.ts'
+import { amount, names, roughDuration } from '../../../core/wording.ts'
 import { foundByDryRun } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { CopyState, Finding, Overview, PartitionMap } from '../schemas.ts'
 import type { PartitionState } from './copies.ts'
+import { finding } from './finding.ts'
 import type { Liveness } from './liveness.ts'
-import { finding } from './node-findings.ts'
 
 /** Verification and hints are overdue after this many repair intervals, as in the alert AnnealRepairAge. */
 const overdueIntervals = 20
 const lacking: readonly CopyState[] = ['differs', 'repairing', 'copied']
 
-/** Says whether the replicas are equal, and what keeps them from it. */
+/** Says whether the replicas are equal and, if not, why. `laggingNodes` are the running nodes that are known to lack writes. */
 export function assessReplicas(
   view: ClusterView,
   liveness: Liveness,
@@ -20,19 +20,21 @@ export function assessReplicas(
   const differences = differencesOf(view, states, lacking)
   const hints = hintsByTarget(liveness)
   const hinted = [...hints.keys()].filter((id) => liveness.member(id) !== undefined)
-  const writes = hinted.reduce((sum, id) => sum + (hints.get(id)?.count ?? 0), 0)
+  const writes = sum(hinted.map((id) => hints.get(id)?.count ?? 0))
   const unverified = states.filter(({ verifiedMs }) => verifiedMs === 0).length
   const oldestMs = states.reduce((oldest, { verifiedMs }) => Math.min(oldest, verifiedMs), Infinity)
   const of = (partitions: number) => `${partitions} of ${amount(states.length, 'partition')}`
   const copied =
     differences.partitions - differencesOf(view, states, ['differs', 'repairing']).partitions
   const confirming =
-    copied === 0 ? '' : ` (${copied} ${copied === 1 ? 'is' : 'are'} copied and being confirmed)`
+    copied === 0
+      ? ''
+      : ` (${copied} of them ${copied === 1 ? 'has' : 'have'} been copied, but not verified yet)`
   const known = [
     differences.partitions > 0 &&
       `${liveness.namesThat(differences.nodes, 'differs', 'differ')} from the other replicas in ${of(differences.partitions)}${confirming}`,
     hinted.length > 0 &&
-      `${amount(writes, 'hint')} ${writes === 1 ? 'waits' : 'wait'} for ${names(awaited(hinted, liveness))}`
+      `${amount(writes, 'hint')} ${writes === 1 ? 'is' : 'are'} waiting for ${names(awaited(hinted, liveness))}`
   ].filter((text) => text !== false)
   const among = liveness.down.length > 0 ? ' among the running replicas' : ''
   const rest =
@@ -57,7 +59,7 @@ export function assessReplicas(
     differing: differences.partitions,
     unverified,
     verifiedAt: isVerified ? new Date(oldestMs).toISOString() : null,
-    keys: states.reduce((sum, _, partition) => sum + keysIn(partition), 0)
+    keys: sum(states.map((_, partition) => keysIn(partition)))
   }
   const findings = [
     ...unrepaired(view, liveness, states),
@@ -65,15 +67,15 @@ export function assessReplicas(
     ...pausedRepair(liveness),
     ...overdueHints(liveness)
   ]
-  const lacks = [...new Set([...differences.nodes, ...hinted.filter(liveness.isUp)])].sort()
-  return { replicas, findings, lacks }
+  const laggingNodes = [...new Set([...differences.nodes, ...hinted.filter(liveness.isUp)])].sort()
+  return { replicas, findings, laggingNodes }
 }
 
 function awaited(ids: readonly string[], { hosts, isUp }: Liveness): string[] {
   return [...new Set(ids.map((id) => hosts.awaitedAs(id, isUp)))]
 }
 
-/** Returns a test of whether a copy is known to lack rows. */
+/** Returns a function that tells whether a copy is known to lack rows. */
 export function lackingIn(map: PartitionMap) {
   const byId = new Map(map.nodes.map((node) => [node.id, node]))
   return (id: string, partition: number): boolean => {
@@ -92,7 +94,7 @@ export function hintsByTarget({ answered, isUp }: Liveness, nameOf = (id: string
   )
   return new Map(
     targets.map(([target, group]) => {
-      const count = group.reduce((sum, hints) => sum + hints.count, 0)
+      const count = sum(group.map((hints) => hints.count))
       return [
         target,
         {
@@ -115,9 +117,9 @@ function differencesOf(
   wanted: readonly CopyState[]
 ) {
   const found = states.map(({ copies }, partition) => {
-    const isFilled = ring.pending(partition).length > 0
+    const isBeingFilled = ring.pending(partition).length > 0
     return copies.filter(
-      ({ state }) => wanted.includes(state) && !(isFilled && state !== 'differs')
+      ({ state }) => wanted.includes(state) && !(isBeingFilled && state !== 'differs')
     )
   })
   const nodes = [...new Set(found.flat().map(({ node }) => node))].sort()
@@ -133,7 +135,7 @@ function unrepaired(view: ClusterView, liveness: Liveness, states: readonly Part
       sum(group.map(({ answer }) => answer.facts.behind.length)),
       'partition'
     )
-    const text = `${namesThat(shown, 'answers', 'answer')} no reads of ${partitions} until ${shown.length === 1 ? 'it has' : 'they have'} caught up`
+    const text = `${names(shown)} cannot serve reads of ${partitions} until ${shown.length === 1 ? 'it has' : 'they have'} caught up`
     const advice = `do not stop another ${hosts.isShared ? 'host' : 'node'} meanwhile`
     return finding('problem', 'differences', text, advice)
   })
@@ -173,7 +175,8 @@ function overdue(
     unverified > 0
       ? `${amount(unverified, 'partition')} ${unverified === 1 ? 'was' : 'were'} never verified`
       : `a partition was last verified ${roughDuration(ageMs / 1000)} ago`
-  const advice = '`anneal repair status` shows why each peer waits; `anneal repair` compares now'
+  const advice =
+    'run `anneal repair` to compare the replicas now. `anneal repair status` shows why background repair has not compared them'
   return [finding('warning', 'verification', text, advice)]
 }
 
@@ -185,12 +188,12 @@ function pausedRepair(liveness: Liveness): Finding[] {
       const advice = group.some(({ answer }) => answer.facts.isPausedByOperator)
         ? 'run `anneal repair resume --all`'
         : reason.includes('repair.enabled')
-          ? 'enable it, or run `anneal repair` regularly'
-          : 'it yields to clients; find out why their requests are slow'
+          ? 'set `repair.enabled` to true, or run `anneal repair` regularly'
+          : 'repair pauses while the requests of clients are slow. Find out why they are slow'
       return finding(
         'warning',
         'repair',
-        `no background repair on ${ids}: ${reason.replace(/^background repair is |^paused: /, '')}`,
+        `no background repair runs on ${ids}: ${reason.replace(/^background repair is |^paused: /, '')}`,
         advice
       )
     }
@@ -201,7 +204,7 @@ function pausedRepair(liveness: Liveness): Finding[] {
 function overdueHints(liveness: Liveness): Finding[] {
   const limitSeconds = overdueMsOf(liveness) / 1000
   const advice =
-    'POST /admin/hints/flush retries now; the log of the target shows why it refuses them'
+    'call `POST /admin/hints/flush` to send the hints again now. The log of the receiving node shows why it refuses them'
   const { answered, hosts, isUp } = liveness
   const old = answered.flatMap(({ id, answer: { figures, facts } }) =>
     figures.hints
@@ -218,7 +221,7 @@ function overdueHints(liveness: Liveness): Finding[] {
   const pairs = Map.groupBy(old, ({ holder, target }) => `${holder} ${target}`)
   return [...pairs.values()].map((group) => {
     const hints = amount(sum(group.map(({ count }) => count)), 'old hint')
-    const text = `${group[0]?.holder} keeps ${hints} for ${group[0]?.target}, which is up`
+    const text = `${group[0]?.holder} keeps ${hints} for ${group[0]?.target}, although ${group[0]?.target} is up`
     return finding('warning', 'hints', text, advice)
   })
 }

@@ -1,29 +1,29 @@
 import { amount } from '../../../core/wording.ts'
 import type { NodeFacts } from '../cluster-view.ts'
 import type { Finding } from '../schemas.ts'
-import type { Answered, Liveness } from './liveness.ts'
-import { findByHost, finding } from './node-findings.ts'
+import { findByHost, finding } from './finding.ts'
+import type { AnsweredMember, Liveness } from './liveness.ts'
 
 const dayMs = 86_400_000
 /** The days before an expiry at which the warning begins. The Prometheus alerts use the same values. */
 const warnDays = { certificate: 14, CA: 30 }
 const renewals = {
-  certificate: 'renew the certificate, which needs no restart',
+  certificate: 'renew the certificate. The node loads it without a restart',
   CA: 'give the nodes and the clients a renewed copy of this CA, or rotate to a new CA'
 }
-const howToRotate = 'see docs/how-to/rotate-certificates-and-secrets.md'
+const howToRotate = 'See docs/how-to/rotate-certificates-and-secrets.md'
 
-/** Reports certificates that end soon or were not reloaded, and unfinished moves to TLS, tokens or another secret. */
+/** Reports certificates that expire soon or could not be reloaded, and unfinished migrations to TLS, access tokens or a new secret. */
 export function securityFindings(liveness: Liveness, nowMs: number): Finding[] {
-  const ofNode = (node: Answered, name: string) => certificates(node, name, nowMs)
+  const ofNode = (node: AnsweredMember, name: string) => certificates(node, name, nowMs)
   return [...findByHost(liveness.answered, liveness.hosts, ofNode), ...transitions(liveness)]
 }
 
-function certificates({ answer }: Answered, id: string, nowMs: number): Finding[] {
+function certificates({ answer }: AnsweredMember, id: string, nowMs: number): Finding[] {
   // Both listeners usually have the same files.
   const found = new Map<string, Finding>()
   const add = (severity: Finding['severity'], text: string, advice: string) =>
-    found.set(text, finding(severity, 'certificates', text, `${advice}; ${howToRotate}`))
+    found.set(text, finding(severity, 'certificates', text, `${advice}. ${howToRotate}`))
   const announce = (what: keyof typeof warnDays, name: string, endMs: number) => {
     const days = Math.ceil((endMs - nowMs) / dayMs)
     const end = new Date(endMs).toJSON()
@@ -34,8 +34,8 @@ function certificates({ answer }: Answered, id: string, nowMs: number): Finding[
   }
   for (const tls of answer.facts.tls) {
     if (tls.reloadFailure !== '') {
-      const advice = 'put valid TLS files in place, which needs no restart'
-      add('warning', `${id} keeps its earlier files: ${tls.reloadFailure}`, advice)
+      const advice = 'put valid TLS files in place. The node loads them without a restart'
+      add('warning', `${id} still uses its earlier TLS files: ${tls.reloadFailure}`, advice)
     }
     // If the CA expires first, a new certificate from that CA does not help.
     if (tls.expiresMs !== tls.caExpiresMs)

@@ -2,15 +2,15 @@ import { amount, names } from '../../../core/wording.ts'
 import { isVotingMajority } from '../../../ring/quorum.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { Finding } from '../schemas.ts'
+import { finding } from './finding.ts'
 import type { Liveness } from './liveness.ts'
-import { finding } from './node-findings.ts'
 
 /** Why a replica does not vote in a partition. */
 type Obstacle = 'down' | 'unsound' | 'starting'
 
 /**
- * Finds the partitions whose consistent keys have no voting majority, which is a problem, or else the replicas that do not
- * vote yet. Returns null if there are none, or if the cluster has no consistent bucket.
+ * Reports a problem if the consistent keys of a partition have no voting majority. Otherwise it warns of the replicas that
+ * have lost data and do not vote yet. Returns null if neither is the case, or if the cluster has no consistent bucket.
  */
 export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding | null {
   const { answered, isUp } = liveness
@@ -41,7 +41,7 @@ export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding 
     return describeBlocked(liveness, blocked, (obstacle) => nodesWith(obstacle, blocked))
   const unsound = nodesWith('unsound', all)
   if (unsound.length === 0) return null
-  const text = `${liveness.namesThat(unsound, 'does', 'do')} not vote on some consistent keys before catching up`
+  const text = `${liveness.namesThat(unsound, 'has', 'have')} lost data, and must catch up before voting on some consistent keys again`
   return finding('warning', 'votes', text, 'keep the other nodes running until then')
 }
 
@@ -74,7 +74,7 @@ function wayOut(down: readonly string[], unsound: readonly string[]): string {
   if (unsound.length === 0)
     return down.length === 0
       ? wait
-      : `${bringBack}. If the disks are lost, use empty ones and ${recovery}`
+      : `${bringBack}. If the disks are lost, start with empty disks and ${recovery}`
   if (down.length > 0) return `${bringBack}. Only if that is impossible, ${recovery}`
-  return `${wait}. If the number of partitions does not fall, too few disks are intact: ${recovery}`
+  return `${wait}. If the number of these partitions does not fall, too few disks are intact. In that case, ${recovery}`
 }

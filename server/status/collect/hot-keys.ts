@@ -3,16 +3,13 @@ import type { Clock, RandomSource } from '../../../core/ports.ts'
 import { type Grant, hasBucket } from '../../cluster/access/permissions.ts'
 import type { NodeFigures } from '../cluster-view.ts'
 import type { Overview } from '../schemas.ts'
-import { bytesMax } from './ask.ts'
+import { reportedBytesMax } from './sanitize-message.ts'
 
-/**
- * The names are Latin-1 text. A small Buffer would keep its whole slab of Node's pool alive, and the samples are frequent
- * enough to pin every slab until a full garbage collection.
- */
-interface Counter {
+/** The sampled requests for one key. The names hold one byte in each character. */
+interface KeyCounter {
   readonly bucket: string
   readonly key: string
-  /** The weight of the heaviest counter that made room for this one. It only protects the newcomer, and is not reported. */
+  /** The weight of the heaviest counter that was removed before this one was added. It protects a new counter from removal, and is not reported. */
   inherited: number
   reads: number
   writes: number
@@ -21,15 +18,15 @@ interface Counter {
 
 const countersMax = 256
 const samplesPerSecond = 200
-/** A request counts half after 14 seconds. */
+/** The time constant of the decay. A request counts half after 14 seconds. */
 const lifetimeSeconds = 20
-/** One sample may stand for hundreds of requests, so it says nothing about its key. */
+/** A key needs this many samples to be reported. One sample may represent hundreds of requests, and still be chance. */
 const samplesMin = 3
 const perSecondMin = 0.1
 const reportedMax = 20
 const shownMax = 10
 
-const weightOf = ({ inherited, reads, writes }: Counter) => inherited + reads + writes
+const weightOf = ({ inherited, reads, writes }: KeyCounter) => inherited + reads + writes
 
 /**
  * Finds the keys that the clients of this node use most, with Space-Saving (Metwally et al., 2005) on a sample of the
@@ -38,8 +35,8 @@ const weightOf = ({ inherited, reads, writes }: Counter) => inherited + reads + 
 export class HotKeys {
   readonly #clock: Pick<Clock, 'monotonic'>
   readonly #random: Pick<RandomSource, 'fraction'>
-  readonly #counters = new Map<string, Counter>()
-  /** The requests that one sample stands for. */
+  readonly #counters = new Map<string, KeyCounter>()
+  /** The number of requests that one sample represents. */
   #stride = 1
   #countdown = 1
   #window = { startMs: 0, requests: 0, samples: 0 }
@@ -56,7 +53,7 @@ export class HotKeys {
     if (--this.#countdown > 0) return
     const weight = this.#stride
     this.#decay()
-    if (bucket.length <= bytesMax && key.length <= bytesMax)
+    if (bucket.length <= reportedBytesMax && key.length <= reportedBytesMax)
       this.#count(
         Buffer.from(bucket).toString('latin1'),
         toBytes(key).toString('latin1'),
@@ -85,7 +82,7 @@ export class HotKeys {
   }
 
   #count(bucket: string, key: string, isRead: boolean, weight: number): void {
-    if (bucket.length > bytesMax || key.length > bytesMax) return
+    if (bucket.length > reportedBytesMax || key.length > reportedBytesMax) return
     const id = `${bucket.length} ${bucket}${key}`
     let counter = this.#counters.get(id)
     if (counter === undefined) {
@@ -101,9 +98,9 @@ export class HotKeys {
   #makeRoom(): void {
     const weights = Float64Array.from(this.#counters.values(), weightOf).sort()
     this.#floor = weights[countersMax / 2] ?? 0
-    this.#counters.forEach((counter, id) => {
+    for (const [id, counter] of this.#counters) {
       if (weightOf(counter) <= this.#floor) this.#counters.delete(id)
-    })
+    }
   }
 
   /** Once a second at most, lets the counters decay and fits the stride to the rate of requests. */
@@ -123,7 +120,7 @@ export class HotKeys {
     this.#drawCountdown()
   }
 
-  /** The gaps are geometric. With fixed gaps, a client that cycles through its keys could always show the same one. */
+  /** Draws the number of requests until the next sample, from a geometric distribution. With fixed gaps, a client that cycles through its keys could always show the same one. */
   #drawCountdown(): void {
     const chance = 1 / this.#stride
     this.#countdown =

@@ -1,4 +1,4 @@
-import type { LoadSample } from '../cluster-view.ts'
+import type { LoadStep } from '../cluster-view.ts'
 import type { ClusterLoad } from '../schemas.ts'
 
 /** The current readings of a node's meters. All except `hints` only increase. */
@@ -9,7 +9,7 @@ export interface Meters {
   readonly hints: number
 }
 
-type Sums = Record<(typeof sumNames)[number], number> & { startMs: number; latencies: number[] }
+type LoadSums = Record<(typeof sumNames)[number], number> & { startMs: number; latencies: number[] }
 
 const sumNames = ['reads', 'writes', 'errors', 'rowsRepaired', 'hintSeconds'] as const
 export const loadStepSeconds = 10
@@ -17,11 +17,11 @@ export const loadKeptSeconds = 6 * 3600
 /** The number of latency classes. There are two for each doubling, from 0.125 ms to 23 s. */
 const latencyClasses = 36
 
-/** Keeps the load of this node over the last hours, in memory. Steps in which nothing happened take no room. */
+/** Keeps the load of this node over the last hours, in memory. Steps in which nothing happened are not stored. */
 export class LoadRecorder {
   /** The load between the last two ticks. */
   current = { cpu: 0, requestsPerSecond: 0 }
-  readonly #samples = new Map<number, Sums>()
+  readonly #samples = new Map<number, LoadSums>()
   #open = noSums(0)
   #last: Meters | null = null
 
@@ -57,8 +57,9 @@ export class LoadRecorder {
     }
   }
 
-  since(fromMs: number, stepSeconds: number): LoadSample[] {
-    const steps = new Map<number, Sums>()
+  /** Returns the load from a time on, added up in steps. */
+  since(fromMs: number, stepSeconds: number): LoadStep[] {
+    const steps = new Map<number, LoadSums>()
     for (const sample of this.#samples.values()) {
       if (sample.startMs >= fromMs) addTo(steps, sample, Math.max(loadStepSeconds, stepSeconds))
     }
@@ -68,10 +69,10 @@ export class LoadRecorder {
 
 /** Adds up the samples of all nodes, for every step from `fromMs` on. The last step is still growing. */
 export function sumLoads(
-  samples: readonly LoadSample[],
+  samples: readonly LoadStep[],
   { fromMs, toMs, stepSeconds }: Record<'fromMs' | 'toMs' | 'stepSeconds', number>
 ): ClusterLoad['samples'] {
-  const steps = new Map<number, Sums>()
+  const steps = new Map<number, LoadSums>()
   for (const sample of samples) addTo(steps, sample, stepSeconds)
   const length = Math.max(0, Math.ceil((toMs - fromMs) / 1000 / stepSeconds))
   return Array.from({ length }, (_, i) => {
@@ -92,12 +93,12 @@ export function sumLoads(
   })
 }
 
-function noSums(startMs: number): Sums {
+function noSums(startMs: number): LoadSums {
   const latencies = new Array<number>(latencyClasses).fill(0)
   return { startMs, reads: 0, writes: 0, errors: 0, rowsRepaired: 0, hintSeconds: 0, latencies }
 }
 
-function addTo(steps: Map<number, Sums>, sample: LoadSample, stepSeconds: number): void {
+function addTo(steps: Map<number, LoadSums>, sample: LoadStep, stepSeconds: number): void {
   const startMs = sample.startMs - (sample.startMs % (stepSeconds * 1000))
   const sums = steps.get(startMs) ?? noSums(startMs)
   steps.set(startMs, sums)

@@ -127,6 +127,7 @@ function partitionsOf(selfId: string, { peer, request, counters, unfinished, pro
   const open = isReal ? [...differing.intersection(unfinished)] : []
   const isCopied = (partition: number) => !request.dryRun && handled.has(partition)
   const { rowsSent, rowsReceived } = counters
+  // A node counts as the receiver only if nearly all rows flow towards it.
   const receiver = rowsSent > 10 * rowsReceived ? peer : rowsReceived > 10 * rowsSent ? selfId : ''
   return {
     peer,

@@ -1,15 +1,19 @@
 import { toHex } from '../../../core/bytes.ts'
 import { hash64 } from '../../../core/hash.ts'
 import type { Clock } from '../../../core/ports.ts'
-import type { NodeStatusReply } from '../../peers/codec/frames.ts'
-import type { Answer, NodeStatus } from '../cluster-view.ts'
-import { type Ask, tamed } from './ask.ts'
+import type { NodeStatusReply, Request, Response } from '../../peers/codec/frames.ts'
+import type { MemberStatus, NodeStatus } from '../cluster-view.ts'
+import { sanitizeMessage } from './sanitize-message.ts'
+
+/** Sends a request to a peer. Resolves with null if there is no response. */
+export type AskPeer = (peer: string, request: Request) => Promise<Response | null>
 
 interface StatusExchangeOptions {
   readonly clock: Clock
-  readonly ask: Ask
+  readonly ask: AskPeer
 }
 
+/** Returns a short hash of a value's JSON. */
 export function digestOf(value: unknown): string {
   return toHex(hash64(Buffer.from(JSON.stringify(value))))
 }
@@ -42,20 +46,20 @@ export class StatusExchange {
   }
 
   /** Resolves with the answers by peer. Never rejects. */
-  async askAll(peers: readonly string[]): Promise<ReadonlyMap<string, Answer>> {
+  async askAll(peers: readonly string[]): Promise<ReadonlyMap<string, MemberStatus>> {
     for (const id of new Set(this.#known.keys()).difference(new Set(peers))) this.#known.delete(id)
     const answers = await Promise.all(peers.map(async (id) => [id, await this.#ask(id)] as const))
     return new Map(answers.flatMap(([id, answer]) => (answer === null ? [] : [[id, answer]])))
   }
 
-  async #ask(peer: string): Promise<Answer | null> {
+  async #ask(peer: string): Promise<MemberStatus | null> {
     const { ask, clock } = this.#options
     const known = this.#known.get(peer)
     const sentMs = clock.now()
     const response = await ask(peer, { kind: 'askStatus', known: known?.digests ?? [] })
     if (response?.kind !== 'nodeStatus') return null
     const errorMs = (clock.now() - sentMs) / 2
-    const reply = tamed(response)
+    const reply = sanitizeMessage(response)
     const { facts = known?.facts, ledger = known?.ledger, keys = known?.keys, figures } = reply
     if (!facts || !ledger || !keys || !figures) return null
     const status = { facts, ledger, keys, figures, repairs: reply.repairs }

@@ -26,6 +26,7 @@ export class AlarmWatch {
   readonly #selfId: string
   readonly #history: History
   readonly #view: () => ClusterView
+  /** The vitals and the history at the last check. Nothing needs to be done until one of them changes. */
   #checked = ''
 
   constructor(selfId: string, history: History, view: () => ClusterView) {
@@ -50,8 +51,10 @@ export class AlarmWatch {
       }
     }
     for (const alarm of open) {
-      // Two nodes that disagree would otherwise raise and resolve an alarm for ever.
+      // A node resolves only its own alarms, and the reporter also those of nodes that are down. Otherwise two nodes
+      // that disagree would raise and resolve an alarm for ever.
       const isOurs = alarm.node === selfId || (isReporter && !isUp(alarm.node))
+      // A node that is down cannot tell whether an alarm about itself still holds.
       const isUnknown = vitals.down.includes(alarm.node) && isAbout(alarm.node, alarm.subject)
       if (isOurs && !isUnknown && ![...shared, ...own].includes(alarm.subject))
         history.resolve(alarm)
@@ -72,10 +75,11 @@ export class AlarmWatch {
 function ownAlarms(id: string, vitals: Omit<Vitals, 'members' | 'down' | 'full'>): string[] {
   return [
     vitals.isDiskFull && `the disk of ${id} is full`,
-    vitals.isBehind && `${id} answers no reads of some partitions`,
+    vitals.isBehind && `${id} cannot serve reads of some partitions`,
     vitals.isDamaged && `stored rows of ${id} were damaged`,
     vitals.hasQuarantine && `${id} keeps resurrected versions in quarantine`,
-    vitals.hasUnusableTlsFiles && `${id} cannot use its TLS files and keeps the earlier ones`
+    vitals.hasUnusableTlsFiles &&
+      `${id} cannot load its new TLS files and still uses the earlier ones`
   ].filter((subject) => subject !== false)
 }
 

@@ -7,7 +7,7 @@ import { HistoryEntrySchema } from '../../../proto/gen/anneal/peer/v1/overview_p
 import type { GossipedTable } from '../../cluster/table/gossiped-table.ts'
 import type { EncodedRecord, RecordKind, Records } from '../../cluster/table/records.ts'
 import type { HistoryEntry } from '../cluster-view.ts'
-import { tamed } from '../collect/ask.ts'
+import { sanitizeMessage } from '../collect/sanitize-message.ts'
 import { digestOf } from '../collect/status-exchange.ts'
 
 /**
@@ -40,11 +40,11 @@ export interface HistoryOptions {
 
 const historyKind: RecordKind<HistoryEntry> = {
   name: 'history',
-  // A page of a peer's entries must fit beside this node's, until the oldest are displaced.
+  // The table must have room for a page of a peer's entries in addition to its own, because it drops the oldest only afterwards.
   recordsMax: 4096,
   encode: entryBytes,
   decode(bytes, id) {
-    const entry = tamed(decodeMessage(HistoryEntrySchema, bytes))
+    const entry = sanitizeMessage(decodeMessage(HistoryEntrySchema, bytes))
     if (entry.id !== id) throw new DecodeError('an entry of the history is filed under another id')
     return entry
   },
@@ -98,7 +98,9 @@ export class History {
     const finishedMs = outcome === 'running' || outcome === 'raised' ? 0 : Math.max(1, nowMs)
     if (outcome === 'running') this.#running.add(id)
     else this.#running.delete(id)
-    this.#publish(tamed({ id, kind, node, subject, outcome, detail, startedMs, finishedMs }))
+    this.#publish(
+      sanitizeMessage({ id, kind, node, subject, outcome, detail, startedMs, finishedMs })
+    )
   }
 
   resolve(alarm: HistoryEntry): void {

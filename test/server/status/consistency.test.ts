@@ -27,7 +27,10 @@ const halfDone = {
 
 test('the sentence about the differences advances with the map', () => {
   const { replicas } = overviewOf({}, {}, { answer: halfDone })
-  assert.match(replicas.summary, /in 3 of 4 partitions \(2 are copied and being confirmed\)$/)
+  assert.match(
+    replicas.summary,
+    /in 3 of 4 partitions \(2 of them have been copied, but not verified yet\)$/
+  )
 })
 
 test('the rows that a repair finds are shown neither as the backlog nor as new divergence', () => {
@@ -41,7 +44,7 @@ test('the rows that a repair finds are shown neither as the backlog nor as new d
   )
   assert.equal(
     summaryOf(behind(800, 52, 32)),
-    'the replicas are at least 800 rows behind, and the backlog grows by 20 a second'
+    'the replicas are at least 800 rows behind, and the backlog grows by 20 rows a second'
   )
   assert.equal(
     summaryOf(behind(800, 0, 40)),

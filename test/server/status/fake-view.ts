@@ -1,7 +1,7 @@
 import type { Member } from '../../../ring/member.ts'
 import type {
-  Answer,
   ClusterView,
+  MemberStatus,
   MemberView,
   NodeFacts,
   NodeFigures
@@ -16,7 +16,7 @@ export interface FakeNode {
   readonly member?: Partial<MemberView>
   readonly facts?: Partial<NodeFacts>
   readonly figures?: Partial<NodeFigures>
-  readonly answer?: Partial<Answer>
+  readonly answer?: Partial<MemberStatus>
   /** The age of all its verifications; null: never. */
   readonly verifiedSeconds?: number | null
 }
@@ -42,7 +42,7 @@ export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> 
   const answerOf = (
     id: string,
     { facts, figures, answer, verifiedSeconds = 42 }: FakeNode
-  ): Answer => ({
+  ): MemberStatus => ({
     facts: {
       ...{ release: '1.0.0', state: 'ready', unreadiness: '', startedMs: nowMs - 61_000, down },
       ...{ epoch: ring.epoch, diskRefusal: '', quarantined: 0, isDamaged: false, unrepaired: 0 },

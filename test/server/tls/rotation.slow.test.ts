@@ -119,7 +119,7 @@ test('expired, half-written and wrong files leave the old ones in force, and the
     assert.ok(await shows(n1, good))
     await load.progress()
   }
-  await reported(/n1 keeps its earlier files: .*incomplete/)
+  await reported(/n1 still uses its earlier TLS files: .*incomplete/)
   await writeTexts(n1.paths, good)
   await n1.until('recovered', async () => (await n1.metric('anneal_tls_reload_failed')) === 0)
 })

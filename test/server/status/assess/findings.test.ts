@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { tamed } from '../../../../server/status/collect/ask.ts'
+import { sanitizeMessage } from '../../../../server/status/collect/sanitize-message.ts'
 import { describeCluster } from '../../../../server/status/describe-cluster.ts'
 import { type FakeNode, fakeView } from '../fake-view.ts'
 
@@ -94,7 +94,7 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     'two epochs',
     [{}, { facts: { epoch: 'e2' } }],
     'degraded',
-    /epoch mismatch: \w+ \(n1\), e2 \(n2\)/
+    /disagree about the ring epoch: n1 has \w+; n2 has e2/
   ],
   [
     'two versions',
@@ -144,7 +144,7 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     'nearly all files open',
     [{ figures: { openFiles: 65_000 } }],
     'degraded',
-    /n1 has 65000 of 65536/
+    /n1 has 65000 files open, and its limit is 65536/
   ],
   ['damage', [{}, { facts: { isDamaged: true } }], 'healthy', /^warning damage .*n2/],
   ['quarantine', [{ facts: { quarantined: 20 } }], 'healthy', /^warning quarantine n1 keeps 20 /],
@@ -154,7 +154,7 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     'unavailable',
     /n3 is down, and n2 is catching up\. 25 % of the keys cannot be read/,
     /n3 is down/,
-    /n2 answers no reads of 1 partition /
+    /n2 cannot serve reads of 1 partition /
   ],
   [
     'an old verification',
@@ -178,7 +178,7 @@ const cases: [name: string, nodes: FakeNode[], state: string, ...findings: RegEx
     'paused repair',
     [paused, paused, {}],
     'healthy',
-    /no background repair on n1 and n2: paused by an operator/
+    /no background repair runs on n1 and n2: paused by an operator/
   ],
   [
     'old hints for a running node',
@@ -240,7 +240,7 @@ test('nonsense from a peer does not break the overview', () => {
   }
   const ledger = { peers: ['n1', 'n2', 'stranger'].map((id) => ({ ...peer, peer: id })) }
   const { overview } = describeCluster(
-    fakeView([{}, { answer: tamed({ ledger, repairs: [repair] }) }])
+    fakeView([{}, { answer: sanitizeMessage({ ledger, repairs: [repair] }) }])
   )
   assert.equal(overview.repairs[0]?.progress, 1)
   assert.ok(JSON.stringify(overview).length < 9999)
