@@ -87,3 +87,16 @@ test('the client imports only its own files and its hash', () => {
     { file: 'client/ring-position.ts', specifier: '@noble/hashes/blake3.js' }
   ])
 })
+
+test("the dashboard's page imports only types from the server, so no server code reaches the browser", () => {
+  const page = new Set(importsIn(['dashboard/page']).map(({ file }) => file))
+  const valueImport = /^import (?!type )[^']*'(\.[^']+)'/gm
+  const outside = [...page]
+    .flatMap((file) =>
+      [...readFileSync(join(root, file), 'utf8').matchAll(valueImport)].map(([, specifier = '']) =>
+        join(dirname(file), specifier)
+      )
+    )
+    .filter((target) => !/^(dashboard\/page|core)\//.test(target))
+  assert.deepEqual(outside, [])
+})
