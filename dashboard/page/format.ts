@@ -69,7 +69,8 @@ export function capitalized(text: string): string {
  * may start with the id of a node.
  */
 export function asSentence(text: string): string {
-  const words = /^(all|no|the|there|a|stored|consistent|connections|any|host|process|processes|between|within) /
+  const words =
+    /^(all|no|the|there|a|stored|consistent|connections|any|host|process|processes|between|within) /
   return `${text.replace(words, capitalized)}.`
 }
 

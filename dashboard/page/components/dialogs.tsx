@@ -64,7 +64,7 @@ export function DialogProvider({ children }: { children: ComponentChildren }) {
   )
 }
 
-/** Opens for each new confirmation. */
+/** Opens for each new confirmation. The confirmation is also the key of the form, so that each one starts with a fresh form. */
 function ConfirmDialog(props: { confirmation: ActionToConfirm; onClose: () => void }) {
   const { confirmation, onClose } = props
   const dialog = useRef<HTMLDialogElement>(null)

@@ -96,7 +96,12 @@ function KeyActions({ openKey: { shown, update, reread } }: { openKey: KeyContro
   }
 
   return (
-    <div id="key-actions" class="actions" data-needs="write" hidden={!shown?.content}>
+    <div
+      id="key-actions"
+      class="actions"
+      data-needs="write"
+      hidden={shown !== null && !shown.content}
+    >
       <button
         type="button"
         id="write-key"

@@ -15,7 +15,7 @@ const watchMarks = {
 } as const
 
 interface KeysCardProps {
-  /** Must not change. Mount a new card for another selection. */
+  /** The card ignores a change of the selection, so the selection must also be its key. */
   selection: KeySelection | null
   isShown: boolean
   /** A change of this value lists the page again. */
