@@ -16,7 +16,7 @@ import type { Watermarks } from './tombstones/watermarks.ts'
  * - `unconfirmed`: a crash may have lost rows that its tree cannot reveal.
  * - `trusted`: none of these applies.
  */
-export type Standing =
+export type PartitionStanding =
   | 'outside'
   | 'unfilled'
   | 'behind'
@@ -40,7 +40,7 @@ export type Standing =
  */
 export type Right = 'store' | 'coordinate' | 'compare' | 'witness' | 'serve' | 'fill' | 'vouch'
 
-const rights: Readonly<Record<Standing, ReadonlySet<Right>>> = {
+const rights: Readonly<Record<PartitionStanding, ReadonlySet<Right>>> = {
   outside: new Set(['coordinate', 'witness']),
   unfilled: new Set(['store']),
   behind: new Set(['store', 'coordinate', 'compare', 'witness']),
@@ -50,7 +50,7 @@ const rights: Readonly<Record<Standing, ReadonlySet<Right>>> = {
   trusted: new Set(['store', 'coordinate', 'compare', 'witness', 'serve', 'fill', 'vouch'])
 }
 
-export function allows(standing: Standing, right: Right): boolean {
+export function allows(standing: PartitionStanding, right: Right): boolean {
   return rights[standing].has(right)
 }
 
@@ -78,7 +78,7 @@ export class Standings {
     this.#options = options
   }
 
-  standingOf(partition: number, asking: string | null = null): Standing {
+  standingOf(partition: number, asking: string | null = null): PartitionStanding {
     const { roleIn, watermarks, startupGate, isConfirmed } = this.#options
     const role = roleIn(partition)
     if (role !== 'filled') return role === 'none' ? 'outside' : 'unfilled'

@@ -1,7 +1,7 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Version, Versions } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
-import type { Standing } from '../standings.ts'
+import type { PartitionStanding } from '../standings.ts'
 
 /** The 8-byte hash of a fact, in hexadecimal. */
 export type FactName = string
@@ -116,7 +116,7 @@ export interface SessionReplica {
 
   /** Copies the trees. An entry is null if the tree is not loaded or the node does not replicate the partition. */
   snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]>
-  standingOf(partition: number): Standing
+  standingOf(partition: number): PartitionStanding
   /** Recomputes trees from the rows, for `full` mode. */
   verify(partitions: readonly number[]): Promise<void>
 

@@ -13,7 +13,7 @@ export interface BudgetOptions {
 interface BudgetOwner {
   readonly requestsPerSecond: () => number
   readonly onTake: () => void
-  /** See `LoadSample.isUrgent`. */
+  /** See `GovernorSample.isUrgent`. */
   readonly isUrgent: () => boolean
 }
 

@@ -1,11 +1,11 @@
 import type { Log, TimerHandle } from '../../core/ports.ts'
 import { Budget, type BudgetOptions } from './budget.ts'
 import { ForegroundLatency } from './foreground-latency.ts'
-import { type LoadSample, type Pace, RateControl, type RateLimits } from './rate-control.ts'
+import { type GovernorSample, type Pace, RateControl, type RateLimits } from './rate-control.ts'
 
 export interface GovernorOptions extends RateLimits, BudgetOptions {
   readonly log: Log
-  readonly sample: () => Pick<LoadSample, 'eventLoopDelayMs' | 'pendingBytes' | 'isUrgent'>
+  readonly sample: () => Pick<GovernorSample, 'eventLoopDelayMs' | 'pendingBytes' | 'isUrgent'>
 }
 
 const stepMs = 250
@@ -19,7 +19,7 @@ export class Governor {
   readonly budget: Budget
   readonly #options: GovernorOptions
   readonly #control: RateControl
-  #load: LoadSample
+  #load: GovernorSample
   #timer: TimerHandle | null = null
   #isClosed = false
 
@@ -44,7 +44,7 @@ export class Governor {
   }
 
   /** The latest sample. An idle governor takes one on demand. */
-  get load(): LoadSample {
+  get load(): GovernorSample {
     const ageMs = Math.abs(this.#options.clock.now() - this.#load.nowMs)
     if (this.#timer === null && ageMs > stepMs) this.#load = this.#sample()
     return this.#load
@@ -79,7 +79,7 @@ export class Governor {
     if (!this.#control.isIdle || this.#load.foregroundP99Ms !== null) this.#schedule()
   }
 
-  #sample(): LoadSample {
+  #sample(): GovernorSample {
     const { clock, sample } = this.#options
     return { nowMs: clock.now(), foregroundP99Ms: this.foreground.percentileMs(0.99), ...sample() }
   }

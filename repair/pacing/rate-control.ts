@@ -1,5 +1,5 @@
 /** The load on a node, sampled four times a second. */
-export interface LoadSample {
+export interface GovernorSample {
   /** Wall clock, roughly the same on all nodes. */
   readonly nowMs: number
   /** The p99 latency of client requests over the last second. Null if there were too few requests. */
@@ -67,7 +67,7 @@ export class RateControl {
     return this.#fraction === 1 && this.#baseline.isTargetMet
   }
 
-  step(load: LoadSample): Pace {
+  step(load: GovernorSample): Pace {
     const { foregroundP99Ms, eventLoopDelayMs } = load
     const { latencyTargetMs, pendingBytesTarget } = this.#limits
     // A late event loop matters only if there are requests that wait for it.
@@ -175,7 +175,7 @@ class LatencyBaseline {
   }
 }
 
-function describeOverload(load: LoadSample, limits: RateLimits, isDisk: boolean): string {
+function describeOverload(load: GovernorSample, limits: RateLimits, isDisk: boolean): string {
   const ms = (value: number) => `${Number(value.toFixed(value < 10 ? 1 : 0))} ms`
   const kib = (bytes: number) => `${Math.round(bytes / 1024)} KiB`
   const { pendingBytesTarget, latencyTargetMs } = limits

@@ -215,7 +215,7 @@ export class Watermarks {
       .filter(({ pair, table }) => table !== emptyTable && !pairIncludes(pair, peer))
   }
 
-  /** This node's link in the partition's chain of proofs, or null. Call it only if the node may vouch; see `Standing`. */
+  /** This node's link in the partition's chain of proofs, or null. Call it only if the node may vouch; see `PartitionStanding`. */
   statementFor(peer: string, partition: number): RegionStatement | null {
     const { selfId, regionOf } = this.#options
     if (!this.#isChained(partition)) return null

@@ -21,7 +21,7 @@ import type {
   SliceRequest
 } from '../../repair/anti-entropy/session-replica.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
-import type { Standing, Standings } from '../../repair/standings.ts'
+import type { PartitionStanding, Standings } from '../../repair/standings.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
@@ -83,7 +83,7 @@ export class AntiEntropyReplica implements SessionReplica {
     )
   }
 
-  standingOf(partition: number): Standing {
+  standingOf(partition: number): PartitionStanding {
     return this.#options.standings.standingOf(partition)
   }
 

@@ -1,23 +1,23 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
-import { type LoadSample, RateControl } from '../../../repair/pacing/rate-control.ts'
+import { type GovernorSample, RateControl } from '../../../repair/pacing/rate-control.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 
 const limits = { bytesPerSecondMax: 1_000_000, latencyTargetMs: 50, pendingBytesTarget: 1000 }
 const lowest = limits.bytesPerSecondMax / 16
 const half = limits.bytesPerSecondMax / 2
-const alone: LoadSample = {
+const alone: GovernorSample = {
   nowMs: 0,
   foregroundP99Ms: null,
   eventLoopDelayMs: 0,
   pendingBytes: 0,
   isUrgent: false
 }
-const calm: LoadSample = { ...alone, foregroundP99Ms: 5, eventLoopDelayMs: 1 }
-const slow = (p99: number): LoadSample => ({ ...calm, foregroundP99Ms: p99 })
+const calm: GovernorSample = { ...alone, foregroundP99Ms: 5, eventLoopDelayMs: 1 }
+const slow = (p99: number): GovernorSample => ({ ...calm, foregroundP99Ms: p99 })
 
-function stepped(observations: readonly LoadSample[]): RateControl {
+function stepped(observations: readonly GovernorSample[]): RateControl {
   const control = new RateControl(limits)
   for (const observation of observations) control.step(observation)
   return control
@@ -25,7 +25,7 @@ function stepped(observations: readonly LoadSample[]): RateControl {
 
 const beatMs = 250
 
-const times = (count: number, observation: LoadSample) =>
+const times = (count: number, observation: GovernorSample) =>
   Array.from({ length: count }, (_, i) => ({ ...observation, nowMs: i * beatMs }))
 
 const mean = (values: readonly number[]) => values.reduce((a, b) => a + b, 0) / values.length
