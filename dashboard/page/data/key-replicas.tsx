@@ -13,12 +13,12 @@ export function KeyReplicas(props: { inspection: InspectionJson; isDocument: boo
   const etags = new Set(replicas.flatMap(({ versions }) => versions.map(({ etag }) => etag)))
   // Revisions differ in their last digits, so they are shown whole.
   const areRevisions = replicas.some(({ versions }) => versions[0]?.ballot !== undefined)
-  const unreachable = replicas.filter(({ state }) => state === 'unreachable').length
+  const missed = replicas.filter(({ state }) => state === 'unreachable').length
   return (
     <>
       <p>
         <Mark {...verdictOn(replicas)} />
-        {unreachable > 0 && ` ${amount(unreachable, 'replica')} could not be reached.`}
+        {missed > 0 && ` ${amount(missed, 'replica')} could not be reached.`}
       </p>
       <ScrollRegion aria-label="Replicas">
         <DataTable head={['Version', ...replicas.map(({ node }) => node)]}>
