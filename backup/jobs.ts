@@ -7,10 +7,10 @@ import { Envelope } from './format/encryption.ts'
 import type { Archive } from './format/pack.ts'
 import { type Action, Job } from './job.ts'
 import { checkHasKey, checkNotVanished, type KnownTargets } from './known-targets.ts'
-import { type Access, openArchive } from './open-archive.ts'
+import { type ArchiveAccess, openArchive } from './open-archive.ts'
 import type { Courtesy } from './read/backup-reader.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
-import { type Destination, Restore, type RestoreRequest } from './read/restore-backup.ts'
+import { type Destination, Restore, type RestoreRequest } from './read/restore.ts'
 import { verifyBackups } from './read/verify-backups.ts'
 import { type AwsVariables, s3AccessOf, withCaBundle } from './target/s3-access.ts'
 import { backupFailed } from './target/target.ts'
@@ -30,16 +30,16 @@ export interface JobsOptions {
 }
 
 /** Omitted fields default to the node's settings and environment. */
-export interface JobRequest extends Partial<Access> {
+export interface JobRequest extends Partial<ArchiveAccess> {
   readonly maxBytesPerSecond?: number
 }
 
-export interface ReadRequest extends JobRequest {
+export interface ReadBackupRequest extends JobRequest {
   /** Reads backups that have no key, although the node or the request has one. */
   readonly unencrypted?: boolean
 }
 
-export interface CreateRequest extends JobRequest {
+export interface CreateBackupRequest extends JobRequest {
   readonly keep?: string
   readonly full?: boolean
   readonly verify?: boolean
@@ -83,7 +83,7 @@ export class Jobs {
   }
 
   /** Starts a backup. Errors, also of `verify` and `restore`: `bad_parameter`, `overloaded`, `not_ready`. */
-  create(request: CreateRequest): Job {
+  create(request: CreateBackupRequest): Job {
     const {
       keep = null,
       full = false,
@@ -109,14 +109,14 @@ export class Jobs {
     )
   }
 
-  verify(request: ReadRequest & Pick<RestoreRequest, 'backup'>): Job {
+  verify(request: ReadBackupRequest & Pick<RestoreRequest, 'backup'>): Job {
     const { courtesy } = this.#options
     return this.#start('verify', request, (archive, job) =>
       verifyBackups({ archive, job, courtesy }, request.backup)
     )
   }
 
-  restore(request: ReadRequest & RestoreRequest): Job {
+  restore(request: ReadBackupRequest & RestoreRequest): Job {
     const { courtesy, destination, source } = this.#options
     if (request.into !== undefined && request.bucket === undefined) {
       throw new AnnealError('bad_parameter', 'into needs bucket, the one bucket to restore')
@@ -131,7 +131,7 @@ export class Jobs {
   }
 
   /** Lists the backups of a target. Errors: `bad_parameter`, `backup_failed`, `overloaded`. */
-  async list(request: ReadRequest): Promise<BackupList> {
+  async list(request: ReadBackupRequest): Promise<BackupList> {
     if (this.#listings >= listingsMax) {
       throw new AnnealError('overloaded', `this node is listing ${listingsMax} targets; retry`)
     }
@@ -158,7 +158,7 @@ export class Jobs {
     await Promise.all(this.all.map((job) => this.ended(job)))
   }
 
-  #open(action: Action | 'list', request: ReadRequest, signal: AbortSignal): Archive {
+  #open(action: Action | 'list', request: ReadBackupRequest, signal: AbortSignal): Archive {
     const { settings, environment, readFile, knownTargets } = this.#options
     const { target = settings.target, key = settings.key } = request
     if (target === null) {
@@ -177,7 +177,7 @@ export class Jobs {
 
   #start(
     action: Action,
-    request: ReadRequest & CreateRequest,
+    request: ReadBackupRequest & CreateBackupRequest,
     work: (archive: Archive, job: Job) => Promise<void>
   ) {
     const { log, onChange, knownTargets } = this.#options

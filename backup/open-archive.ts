@@ -4,14 +4,14 @@ import { openTarget } from './target/open-target.ts'
 import type { S3Access } from './target/s3-access.ts'
 
 /** Names a target and carries the secrets for it. */
-export interface Access {
+export interface ArchiveAccess {
   readonly target: string
   readonly key?: string
   readonly s3?: S3Access
 }
 
 /** Opens a target together with the key to its files. Errors: `bad_parameter`. */
-export function openArchive({ target, key, s3 }: Access, signal: AbortSignal): Archive {
+export function openArchive({ target, key, s3 }: ArchiveAccess, signal: AbortSignal): Archive {
   return {
     target: openTarget(target, s3 ?? {}, signal),
     envelope: new Envelope(key ?? null),

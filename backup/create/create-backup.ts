@@ -1,29 +1,29 @@
 import { messageOf } from '../../core/errors.ts'
-import { type Catalog, describeGap, readCatalog } from '../format/catalog.ts'
+import { type Catalog, describeIncomplete, readCatalog } from '../format/catalog.ts'
 import {
+  type BackupManifest,
   backupFormat,
   backupId,
   backupNumberMax,
   bytesOfPacks,
-  listIds,
-  type Manifest,
+  listBackupIds,
   missingNodesMax,
-  readManifest,
-  writeManifest
+  readBackupManifest,
+  writeBackupManifest
 } from '../format/manifest.ts'
 import { numberOf } from '../format/pack.ts'
 import { forEachAtOnce } from '../job.ts'
 import { checkNotVanished, type KnownTargets } from '../known-targets.ts'
-import { BackupReader, openBackup, pace, type ReadOptions } from '../read/backup-reader.ts'
-import { TargetLock } from '../target/lock.ts'
+import { type BackupJobContext, BackupReader, openBackup, pace } from '../read/backup-reader.ts'
 import { backupFailed } from '../target/target.ts'
-import { cleanUp } from './apply-retention.ts'
+import { TargetLock } from '../target/target-lock.ts'
+import { cleanUp } from './clean-up.ts'
 import type { ClusterSource } from './cluster-source.ts'
 import { PackWriter } from './pack-writer.ts'
 import { PartitionCopy } from './partition-copy.ts'
 import { StoredLeaves } from './stored-leaves.ts'
 
-export interface CreateOptions extends ReadOptions {
+export interface CreateBackupOptions extends BackupJobContext {
   readonly source: ClusterSource
   readonly knownTargets: KnownTargets
   /** The retention rule. Null keeps all backups. */
@@ -38,19 +38,23 @@ export interface CreateOptions extends ReadOptions {
   readonly startAfresh: boolean
 }
 
-interface Run extends CreateOptions {
+interface BackupRun extends CreateBackupOptions {
   readonly lock: TargetLock
 }
 
 const partitionsAtOnce = 6
 
 /** Writes one backup. It holds every write that was acknowledged before the job began. Errors: `backup_failed`. */
-export async function createBackup(options: CreateOptions): Promise<void> {
+export async function createBackup(options: CreateBackupOptions): Promise<void> {
   const { archive, source, job, knownTargets, startAfresh } = options
   const { target } = archive
   // Taking the lock would create the directory.
   if (!startAfresh)
-    checkNotVanished(target.name, knownTargets.get(target.name), (await listIds(archive)).length)
+    checkNotVanished(
+      target.name,
+      knownTargets.get(target.name),
+      (await listBackupIds(archive)).length
+    )
   const onWait = (node: string) => {
     job.reason = `node ${node} is writing a backup to this target, or was stopped while it did`
   }
@@ -60,7 +64,7 @@ export async function createBackup(options: CreateOptions): Promise<void> {
   )
 }
 
-async function write(run: Run): Promise<void> {
+async function write(run: BackupRun): Promise<void> {
   const { archive, source, job, lock, keep, knownTargets } = run
   const clusterId = source.describe().cluster.id
   const found = await readCatalog(archive)
@@ -83,10 +87,10 @@ async function write(run: Run): Promise<void> {
   job.enter('cleaning')
   await clean(await readCatalog(archive))
   if (manifest.missingNodes.length === 0) return
-  throw backupFailed(`${describeGap(manifest)}; run the command again when they are back`)
+  throw backupFailed(`${describeIncomplete(manifest)}; run the command again when they are back`)
 }
 
-function checkTarget(run: Run, { backups, unreadable }: Catalog): void {
+function checkTarget(run: BackupRun, { backups, unreadable }: Catalog): void {
   const { archive, source, job, knownTargets, startAfresh } = run
   const { name } = archive.target
   // A forgotten key must not add a plain backup to an encrypted target.
@@ -106,7 +110,7 @@ function checkTarget(run: Run, { backups, unreadable }: Catalog): void {
   }
 }
 
-async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
+async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
   const { archive, source, job, lock } = run
   const { partitions } = source.ring()
   const ids = [...catalog.backups, ...catalog.unreadable].map(({ id }) => numberOf(id))
@@ -161,15 +165,15 @@ async function copy(run: Run, catalog: Catalog): Promise<Manifest> {
   }
 }
 
-async function previousOf({ archive, source }: Run, { backups }: Catalog) {
+async function previousOf({ archive, source }: BackupRun, { backups }: Catalog) {
   const { cluster } = source.describe()
   const previous = backups.findLast((backup) => backup.cluster.id === cluster.id)
-  const manifest = previous && (await readManifest(archive, previous.id))
+  const manifest = previous && (await readBackupManifest(archive, previous.id))
   return manifest === undefined || 'problem' in manifest ? null : manifest
 }
 
 /** Writes the manifest, but only while all its packs exist and no other run can delete them. */
-async function commit({ archive, lock, job }: Run, manifest: Manifest): Promise<void> {
+async function commit({ archive, lock, job }: BackupRun, manifest: BackupManifest): Promise<void> {
   const { target } = archive
   const files = await target.list('packs')
   const lost = manifest.packs.find(({ name, bytes }) => files.get(name) !== bytes)
@@ -179,7 +183,7 @@ async function commit({ archive, lock, job }: Run, manifest: Manifest): Promise<
   job.signal.throwIfAborted()
   await lock.confirm()
   try {
-    job.counts.bytes += await writeManifest(archive, manifest)
+    job.counts.bytes += await writeBackupManifest(archive, manifest)
     // A manifest beyond the limits of the reader must not count.
     await openBackup(archive, manifest.id)
     await lock.confirm()
@@ -191,7 +195,7 @@ async function commit({ archive, lock, job }: Run, manifest: Manifest): Promise<
 }
 
 /** Reads a new backup back. The reader marks a damaged pack, so the next run stores its leaves again. */
-async function readBack(options: ReadOptions, manifest: Manifest): Promise<void> {
+async function readBack(options: BackupJobContext, manifest: BackupManifest): Promise<void> {
   const { archive, job } = options
   job.enter('checking')
   const reader = new BackupReader(options, await openBackup(archive, manifest.id))

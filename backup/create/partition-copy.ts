@@ -14,7 +14,7 @@ import type { PackWriter } from './pack-writer.ts'
 import { PartitionView } from './partition-view.ts'
 import type { StoredLeaves } from './stored-leaves.ts'
 
-export interface CopyParts {
+export interface PartitionCopyOptions {
   readonly source: ClusterSource
   readonly job: Job
   readonly stored: StoredLeaves
@@ -48,19 +48,19 @@ const retryEveryMs = 500
  * target has it. Any other leaf is read from all of them and merged.
  */
 export class PartitionCopy {
-  readonly #parts: CopyParts
+  readonly #options: PartitionCopyOptions
   readonly #partition: number
   /** The leaves that are not yet in the backup, ascending. An attempt continues where the previous one failed. */
   readonly #open = new Set(Array(leavesPerPartition).keys())
 
-  constructor(parts: CopyParts, partition: number) {
-    this.#parts = parts
+  constructor(options: PartitionCopyOptions, partition: number) {
+    this.#options = options
     this.#partition = partition
   }
 
   /** Copies the partition, with retries. Errors: `backup_failed`. */
   async run(): Promise<void> {
-    const { source, job, allowIncomplete, missingNodes } = this.#parts
+    const { source, job, allowIncomplete, missingNodes } = this.#options
     let failing = { sinceMs: 0, open: -1 }
     while (this.#open.size > 0) {
       job.signal.throwIfAborted()
@@ -97,7 +97,7 @@ export class PartitionCopy {
    * no further node.
    */
   #checkCoverage(view: PartitionView, answered: readonly string[]): void {
-    const { missingNodes } = this.#parts
+    const { missingNodes } = this.#options
     const nodes = view.missingNodes(answered)
     if (nodes.length > 0 && missingNodes.size === 0) throw new Gap(view, nodes)
     for (const node of nodes) missingNodes.add(node)
@@ -108,7 +108,7 @@ export class PartitionCopy {
    * partition takes minutes, and with its first trees most leaves would have to be read again from all replicas.
    */
   async #copyAgreed(view: PartitionView): Promise<'done' | 'outdated'> {
-    const { stored, packs } = this.#parts
+    const { stored, packs } = this.#options
     const [node, tree] = this.#chooseReplica(view)
     const trees = [...view.trees.values()]
     const wanted: number[] = []
@@ -137,19 +137,19 @@ export class PartitionCopy {
   }
 
   async #store(leaves: readonly Leaf[]): Promise<void> {
-    if (leaves.length > 0) await this.#parts.packs.add(this.#partition, await blockOf(leaves))
+    if (leaves.length > 0) await this.#options.packs.add(this.#partition, await blockOf(leaves))
   }
 
   /** Chooses the replica to copy from. The choice spreads the partitions over the replicas of this region. */
   #chooseReplica({ trees }: PartitionView): readonly [string, LeafSums] {
     const all = [...trees].sort(([a], [b]) => (a < b ? -1 : 1))
-    const near = all.filter(([node]) => !this.#parts.source.isFar(node))
+    const near = all.filter(([node]) => !this.#options.source.isFar(node))
     const candidates = near.length > 0 ? near : all
     return candidates[this.#partition % candidates.length] ?? ['', new LeafSums(0)]
   }
 
   async #mergeRest(view: PartitionView): Promise<void> {
-    const { stored } = this.#parts
+    const { stored } = this.#options
     const [, tree] = this.#chooseReplica(view)
     while (this.#open.size > 0) {
       const wanted = firstLeaves([...this.#open], tree)
@@ -177,7 +177,7 @@ export class PartitionCopy {
 
   /** Takes the rows on which all copies agree, and reads the other keys as a client does. */
   async #merge(view: PartitionView, leaf: number, copies: Map<string, Leaf>): Promise<Leaf> {
-    const { source, job } = this.#parts
+    const { source, job } = this.#options
     if (copies.size === 0)
       throw new AnnealError('not_ready', `leaf ${leaf} is damaged on all replicas that answer`)
     if (copies.size < view.trees.size) this.#checkCoverage(view, [...copies.keys()])

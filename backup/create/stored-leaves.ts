@@ -1,7 +1,7 @@
 import { DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
-import { bytesOfPacks, type Manifest } from '../format/manifest.ts'
+import { type BackupManifest, bytesOfPacks } from '../format/manifest.ts'
 import {
   type Archive,
   numberOf,
@@ -26,7 +26,7 @@ export class StoredLeaves {
   rows = 0
   readonly #partitions: number
   readonly #packs: PackFile[] = []
-  /** The pack of each leaf, as in `Manifest.packOfLeaf`. */
+  /** The pack of each leaf, as in `BackupManifest.packOfLeaf`. */
   readonly #packOfLeaf: Uint32Array
   readonly #sums: LeafSums
   readonly #isChosen: Uint8Array
@@ -40,7 +40,12 @@ export class StoredLeaves {
   }
 
   /** Learns the leaves of the previous backup, then those of interrupted runs for backup `number`. */
-  async load(archive: Archive, previous: Manifest | null, number: number, job: Job): Promise<void> {
+  async load(
+    archive: Archive,
+    previous: BackupManifest | null,
+    number: number,
+    job: Job
+  ): Promise<void> {
     const files = await archive.target.list('packs')
     const damaged = await archive.target.list('damaged')
     const read = async (pack: PackFile): Promise<PackIndex | null> => {
@@ -94,7 +99,7 @@ export class StoredLeaves {
   }
 
   /** The chosen leaves and their packs. */
-  toManifest(): Pick<Manifest, 'packs' | 'packOfLeaf' | 'rows'> {
+  toManifest(): Pick<BackupManifest, 'packs' | 'packOfLeaf' | 'rows'> {
     const packs: PackFile[] = []
     const renumbered = new Uint32Array(this.#packs.length + 1)
     const packOfLeaf = this.#packOfLeaf.map((number, at) => {

@@ -1,4 +1,10 @@
-import { bytesOfPacks, listIds, readManifest, type Summary, type Unreadable } from './manifest.ts'
+import {
+  bytesOfPacks,
+  listBackupIds,
+  readBackupManifest,
+  type Summary,
+  type Unreadable
+} from './manifest.ts'
 import type { Archive } from './pack.ts'
 
 /**
@@ -24,7 +30,7 @@ const badPacksMax = 20
 /** Reads all manifests of a target, one at a time. Errors: `backup_failed`. */
 export async function readCatalog(archive: Archive): Promise<Catalog> {
   // The ids come first, so the listing of the packs is not older than any manifest.
-  const ids = await listIds(archive)
+  const ids = await listBackupIds(archive)
   const [files, damaged] = [
     await archive.target.list('packs'),
     await archive.target.list('damaged')
@@ -34,7 +40,7 @@ export async function readCatalog(archive: Archive): Promise<Catalog> {
   const unusedPacks = new Set(files.keys())
   for (const id of ids) {
     archive.signal.throwIfAborted()
-    const manifest = await readManifest(archive, id)
+    const manifest = await readBackupManifest(archive, id)
     if ('problem' in manifest) {
       unreadable.push(manifest)
       continue
@@ -69,6 +75,9 @@ export function isGood({ missingNodes, badPacks }: CatalogEntry): boolean {
 }
 
 /** Says what an incomplete backup lacks. */
-export function describeGap({ id, missingNodes }: Pick<Summary, 'id' | 'missingNodes'>): string {
+export function describeIncomplete({
+  id,
+  missingNodes
+}: Pick<Summary, 'id' | 'missingNodes'>): string {
   return `backup ${id} is incomplete: it may lack acknowledged writes, because ${missingNodes.join(', ')} could not be read`
 }

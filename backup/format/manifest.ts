@@ -81,7 +81,7 @@ export type Summary = Static<typeof summarySchema> & { readonly id: string }
  *
  *   manifest   in an envelope: length | summary as JSON | for each leaf of each partition: pack 4, little-endian
  */
-export interface Manifest extends Summary {
+export interface BackupManifest extends Summary {
   /** For each leaf, 1 + the position of its pack in `packs`; 0 if the leaf is empty. */
   readonly packOfLeaf: Uint32Array
 }
@@ -101,9 +101,9 @@ export function backupId(number: number, startedMs: number): string {
 }
 
 /** Writes a manifest, and returns the size of the file. */
-export async function writeManifest(
+export async function writeBackupManifest(
   { target, envelope }: Archive,
-  { id, packOfLeaf, ...summary }: Omit<Manifest, 'format'>
+  { id, packOfLeaf, ...summary }: Omit<BackupManifest, 'format'>
 ): Promise<number> {
   const json = Buffer.from(JSON.stringify({ format: backupFormat, ...summary }))
   const leaves = littleEndian(Buffer.from(packOfLeaf.slice().buffer))
@@ -115,12 +115,15 @@ export async function writeManifest(
 }
 
 /** The ids of all backups, oldest first. */
-export async function listIds({ target }: Archive): Promise<string[]> {
+export async function listBackupIds({ target }: Archive): Promise<string[]> {
   const names = [...(await target.list('manifests')).keys()]
   return names.filter((name) => idPattern.test(name)).sort((a, b) => numberOf(a) - numberOf(b))
 }
 
-export async function readManifest(archive: Archive, id: string): Promise<Manifest | Unreadable> {
+export async function readBackupManifest(
+  archive: Archive,
+  id: string
+): Promise<BackupManifest | Unreadable> {
   try {
     const path = `manifests/${id}` as const
     const sealed = await archive.target.read(path, { start: 0, length: manifestBytesMax + 1 })
@@ -153,7 +156,7 @@ export function bytesOfPacks(packs: readonly { readonly bytes: number }[]): numb
   return packs.reduce((sum, { bytes }) => sum + bytes, 0)
 }
 
-function decodeManifest(content: Buffer): Omit<Manifest, 'id'> {
+function decodeManifest(content: Buffer): Omit<BackupManifest, 'id'> {
   const reader = new ByteReader(content)
   const summary = parseJson(reader.lengthPrefixed())
   if (!summaryValidator.Check(summary)) {

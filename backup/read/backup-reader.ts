@@ -13,7 +13,7 @@ import {
 import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { type PackedRow, rowCountAt } from '../format/block.ts'
-import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
+import { type BackupManifest, listBackupIds, readBackupManifest } from '../format/manifest.ts'
 import { type Archive, numberOf, type PackFile, readIndex, readPack } from '../format/pack.ts'
 import type { Job } from '../job.ts'
 import { backupFailed } from '../target/target.ts'
@@ -46,14 +46,14 @@ export const noCourtesy: Courtesy = {
   take: async () => {}
 }
 
-export interface ReadOptions {
+export interface BackupJobContext {
   readonly archive: Archive
   readonly job: Job
   readonly courtesy: Courtesy
 }
 
 /** Waits until the job's rate limit and the node's clients allow these bytes. */
-export async function pace({ job, courtesy }: ReadOptions, bytes: number): Promise<void> {
+export async function pace({ job, courtesy }: BackupJobContext, bytes: number): Promise<void> {
   await job.pace(bytes)
   await courtesy.take(bytes, job.signal)
 }
@@ -61,7 +61,7 @@ export async function pace({ job, courtesy }: ReadOptions, bytes: number): Promi
 /** Returns the ids of all backups, or of the one with this id or number. Errors: `backup_failed` if there is none. */
 export async function findBackups(archive: Archive, wanted?: string): Promise<string[]> {
   const { name } = archive.target
-  const all = await listIds(archive)
+  const all = await listBackupIds(archive)
   if (all.length === 0) throw backupFailed(`${name} holds no backup`)
   if (wanted === undefined) return all
   const found = all.filter((id) => id === wanted || numberOf(id) === Number(wanted))
@@ -70,8 +70,8 @@ export async function findBackups(archive: Archive, wanted?: string): Promise<st
 }
 
 /** Reads the manifest of a backup. Errors: `backup_failed`. */
-export async function openBackup(archive: Archive, id: string): Promise<Manifest> {
-  const manifest = await readManifest(archive, id)
+export async function openBackup(archive: Archive, id: string): Promise<BackupManifest> {
+  const manifest = await readBackupManifest(archive, id)
   if ('problem' in manifest) throw backupFailed(`${archive.target.name}/${manifest.problem}`)
   return manifest
 }
@@ -90,15 +90,15 @@ export class BackupReader {
   readonly problems = new Set<string>()
   /** The intact rows so far. */
   rows = 0
-  readonly #options: ReadOptions
-  readonly #manifest: Manifest
+  readonly #options: BackupJobContext
+  readonly #manifest: BackupManifest
   /** The leaves that have not been read. A leaf is removed when it is read, so that it counts once. */
   readonly #unread: Uint32Array
   readonly #generations: ReadonlyMap<string, Generation>
   /** The latest pack in which damage was found. */
   #damagedPack = ''
 
-  constructor(options: ReadOptions, manifest: Manifest) {
+  constructor(options: BackupJobContext, manifest: BackupManifest) {
     this.#options = options
     this.#manifest = manifest
     this.#unread = manifest.packOfLeaf.slice()

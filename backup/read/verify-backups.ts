@@ -1,14 +1,14 @@
 import { liveVersions } from '../../storage/versions/version.ts'
-import { describeGap } from '../format/catalog.ts'
-import { listIds, type Manifest, readManifest } from '../format/manifest.ts'
+import { describeIncomplete } from '../format/catalog.ts'
+import { type BackupManifest, listBackupIds, readBackupManifest } from '../format/manifest.ts'
 import { backupFailed } from '../target/target.ts'
-import { BackupReader, findBackups, pace, type ReadOptions } from './backup-reader.ts'
+import { type BackupJobContext, BackupReader, findBackups, pace } from './backup-reader.ts'
 
 /**
  * Reads one backup or all of them, newest first and each pack once. The job's counts of rows and keys are those of the
  * newest. Errors: `backup_failed` if anything is damaged or missing, or the newest backup is incomplete.
  */
-export async function verifyBackups(options: ReadOptions, wanted?: string): Promise<void> {
+export async function verifyBackups(options: BackupJobContext, wanted?: string): Promise<void> {
   const { archive, job } = options
   const { target } = archive
   const ids = (await findBackups(archive, wanted)).reverse()
@@ -20,16 +20,18 @@ export async function verifyBackups(options: ReadOptions, wanted?: string): Prom
   for (const id of ids) {
     job.signal.throwIfAborted()
     job.enter('checking')
-    const manifest = await readManifest(archive, id)
+    const manifest = await readBackupManifest(archive, id)
     const isUnreadable = 'problem' in manifest
     if (isUnreadable && manifest.isKeyMismatch && ++keyMismatches === ids.length) {
       throw backupFailed(`${target.name}/${manifest.problem}`)
     }
     const problems = isUnreadable ? [manifest.problem] : await check(options, manifest, intactPacks)
-    const gap = isUnreadable || manifest.missingNodes.length === 0 ? null : describeGap(manifest)
+    const gap =
+      isUnreadable || manifest.missingNodes.length === 0 ? null : describeIncomplete(manifest)
     if (id === job.backup) gapOfNewest = gap
     if (problems.length === 0) job.note(gap ?? `backup ${id} is intact`)
-    else if (!(await listIds(archive)).includes(id)) job.note(`backup ${id} was deleted meanwhile`)
+    else if (!(await listBackupIds(archive)).includes(id))
+      job.note(`backup ${id} was deleted meanwhile`)
     else {
       damaged.push(id)
       for (const problem of problems) job.problem(problem)
@@ -46,7 +48,11 @@ export async function verifyBackups(options: ReadOptions, wanted?: string): Prom
   )
 }
 
-async function check(options: ReadOptions, manifest: Manifest, intactPacks: Set<string>) {
+async function check(
+  options: BackupJobContext,
+  manifest: BackupManifest,
+  intactPacks: Set<string>
+) {
   const { job } = options
   const { problems } = await new BackupReader(options, manifest).read((keys, bytes) => {
     for (const { versions } of manifest.id === job.backup ? keys : []) {

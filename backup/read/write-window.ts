@@ -1,5 +1,5 @@
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
-import { type BackedUpKey, pace, type ReadOptions } from './backup-reader.ts'
+import { type BackedUpKey, type BackupJobContext, pace } from './backup-reader.ts'
 
 interface Group {
   readonly keys: BackedUpKey[]
@@ -16,7 +16,7 @@ const bytesInFlightMax = 4 * 1024 * 1024
 
 /** Keeps a bounded number of a restore's writes in flight, while the reader decodes the next keys. */
 export class WriteWindow {
-  readonly #options: ReadOptions
+  readonly #options: BackupJobContext
   readonly #write: (key: BackedUpKey) => Promise<void>
   /** Oldest first. The promises never reject. */
   readonly #inFlight: { readonly group: Group; readonly done: Promise<unknown> }[] = []
@@ -24,7 +24,7 @@ export class WriteWindow {
   #keys = 0
   #bytes = 0
 
-  constructor(options: ReadOptions, write: (key: BackedUpKey) => Promise<void>) {
+  constructor(options: BackupJobContext, write: (key: BackedUpKey) => Promise<void>) {
     this.#options = options
     this.#write = write
   }

@@ -1,6 +1,6 @@
 import { isAbsolute, resolve } from 'node:path'
 import { AnnealError } from '../../core/errors.ts'
-import { DirectoryTarget } from './directory.ts'
+import { DirectoryTarget } from './directory-target.ts'
 import { checkS3Access, type S3Access } from './s3-access.ts'
 import type { Target } from './target.ts'
 

@@ -12,10 +12,10 @@ import { type AnnealError, messageOf } from '../../core/errors.ts'
 import type { S3Access } from './s3-access.ts'
 import { bytesPerMsMin, createS3Client, limitResponse } from './s3-client.ts'
 import {
-  type ByteRange,
   backupFailed,
   checkFileCount,
   type FilePath,
+  type FileRange,
   type Folder,
   type Target
 } from './target.ts'
@@ -109,7 +109,7 @@ export class S3Target implements Target {
     throw failed(`the listing has more than ${pagesMax} pages`)
   }
 
-  read(path: FilePath, { start, length }: ByteRange): Promise<Buffer | null> {
+  read(path: FilePath, { start, length }: FileRange): Promise<Buffer | null> {
     const range = `bytes=${start}-${start + length - 1}`
     const command = new GetObjectCommand({ ...this.#objectAt(path), Range: range })
     command.middlewareStack.add(this.#limit(length), innermost)

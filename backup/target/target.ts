@@ -3,7 +3,7 @@ import { AnnealError } from '../../core/errors.ts'
 export type Folder = 'manifests' | 'packs' | 'locks' | 'damaged'
 export type FilePath = `${Folder}/${string}`
 
-export interface ByteRange {
+export interface FileRange {
   readonly start: number
   readonly length: number
 }
@@ -21,7 +21,7 @@ export interface Target {
    * Reads a range of a file, which must not be empty. Returns null if the file is missing, and fewer bytes if it ends
    * within the range. Errors: also DecodeError if it is not a regular file.
    */
-  read(path: FilePath, range: ByteRange): Promise<Buffer | null>
+  read(path: FilePath, range: FileRange): Promise<Buffer | null>
   /** Writes a file, and resolves once it is durable. Without `content`, the file is empty. */
   write(path: FilePath, content?: Uint8Array): Promise<void>
   /** Deletes a file, and ignores a missing one. It works after a cancel too, so that a lock can be released. */

@@ -1,5 +1,5 @@
 import { resolve } from 'node:path'
-import type { Access } from '../../backup/open-archive.ts'
+import type { ArchiveAccess } from '../../backup/open-archive.ts'
 import {
   type AwsVariables,
   type S3Access,
@@ -66,7 +66,7 @@ export async function runBackupVerify(
   target?: string
 ): Promise<void> {
   const request = { ...jobRequest(call, target), ...pick(call.options, 'backup') }
-  const here = async (access: Access): Promise<RunningBackupJob> => {
+  const here = async (access: ArchiveAccess): Promise<RunningBackupJob> => {
     const { verifyHere } = await import('../../backup/without-node.ts')
     const job = verifyHere({ ...request, ...access })
     return { status: async () => job.status(), cancel: async () => job.cancel('it was cancelled') }
@@ -111,7 +111,7 @@ async function onNodeOrHere<T>(
   { options, terminal }: Invocation<BackupFlags>,
   { target, ...secrets }: BackupAccess,
   remote: () => Promise<T>,
-  here: (access: Access) => Promise<T>
+  here: (access: ArchiveAccess) => Promise<T>
 ): Promise<T> {
   if (!options.local) {
     try {

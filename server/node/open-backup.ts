@@ -1,10 +1,14 @@
 import { createHash } from 'node:crypto'
-import type { ClusterSource } from '../../backup/create/cluster-source.ts'
+import type {
+  ClusterSource,
+  SourceRequest,
+  SourceResponse
+} from '../../backup/create/cluster-source.ts'
 import { Jobs } from '../../backup/jobs.ts'
 import type { KnownTargets } from '../../backup/known-targets.ts'
 import { LeafSource } from '../../backup/leaf-source.ts'
 import type { NodeBackup } from '../../backup/node-backup.ts'
-import type { Destination } from '../../backup/read/restore-backup.ts'
+import type { Destination } from '../../backup/read/restore.ts'
 import { type BackupTimes, Schedule } from '../../backup/schedule.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
@@ -18,7 +22,6 @@ import {
 } from '../cluster/buckets/bucket-record.ts'
 import { readSmallFile } from '../config/small-file.ts'
 import { changeBucket } from '../data/change-bucket.ts'
-import type { SourceRequest, SourceResponse } from '../peers/codec/frames.ts'
 import { spread } from '../peers/spread-records.ts'
 import { behindError } from '../replica/local-replica.ts'
 import type { Node } from './node.ts'

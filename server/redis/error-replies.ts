@@ -8,7 +8,7 @@ export function asByteString(text: string): string {
 }
 
 /** Refuses a command that Valkey would run. */
-export function refuse(command: string, reason: string): never {
+export function refuseCommand(command: string, reason: string): never {
   throw new ReplyError(
     `ERR ${command.replace('|', ' ').toUpperCase()} is not supported: ${reason}; see ${referencePage}`
   )

@@ -7,7 +7,7 @@ import type { Gateway } from '../gateway/gateway.ts'
 import type { Node } from '../node/node.ts'
 import { SharedPort } from '../process/shared-port.ts'
 import { clientCertificateProblem } from '../tls/client-certificate.ts'
-import { Connection } from './connection/connection.ts'
+import { RedisConnection } from './connection/redis-connection.ts'
 import { Databases } from './databases.ts'
 import { asByteString } from './error-replies.ts'
 import { encodeReply, error } from './reply.ts'
@@ -29,7 +29,7 @@ export class RedisListener {
   readonly #server: RedisServer
   readonly #listener = createServer(socketOptions)
   /** The connection is null during a TLS handshake. */
-  readonly #sockets = new Map<Socket, Connection | null>()
+  readonly #sockets = new Map<Socket, RedisConnection | null>()
 
   constructor(node: Node, gateway: Gateway) {
     const wordBytesMax = Math.max(node.config.limits.maxValueBytes, otherBytes)
@@ -118,7 +118,7 @@ export class RedisListener {
       gateway.audit.refusal(caller, null, { code: 'unauthenticated', message: problem })
       return turnAway(ready, `NOAUTH ${problem}: send one from the cluster's CA`)
     }
-    const connection = new Connection(this.#server, ready, place, ++counters.connections)
+    const connection = new RedisConnection(this.#server, ready, place, ++counters.connections)
     this.#sockets.set(tcp, connection)
     sessions.add(connection.session)
     tcp.once('close', () => sessions.delete(connection.session))

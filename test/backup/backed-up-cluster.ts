@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Job, type JobStatus } from '../../backup/job.ts'
-import type { CreateRequest } from '../../backup/jobs.ts'
+import type { CreateBackupRequest } from '../../backup/jobs.ts'
 import { openArchive } from '../../backup/open-archive.ts'
 import {
   BackupReader,
@@ -45,7 +45,7 @@ export async function succeed(cluster: OperatedCluster, job: Job): Promise<JobSt
   return status
 }
 
-export function create(cluster: OperatedCluster, request: CreateRequest, node = 'n1') {
+export function create(cluster: OperatedCluster, request: CreateBackupRequest, node = 'n1') {
   return succeed(cluster, cluster.node(node).backup.jobs.create(request))
 }
 

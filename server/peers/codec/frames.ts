@@ -75,9 +75,6 @@ export type CountBucketsRequest = Body<'countBuckets'>
 export type BucketsCounted = Body<'bucketsCounted'>
 export type NodeStatusReply = Body<'nodeStatus'>
 export type Progress = Body<'progress'>
-export type SourceRequest = Body<'sumLeaves'> | Body<'readLeaves'> | Body<'listHints'>
-export type SourceResponse = Body<'leavesSummed'> | LeavesRead | Body<'hintsListed'>
-export type LeavesRead = Body<'leavesRead'>
 export type Failure = Body<'failure'>
 
 export type Receiver = Plain<schema.Relay_Receiver>

@@ -15,7 +15,7 @@ type Scored = Entry<'zset'>
 export type RangeKind = 'rank' | 'score' | 'lex'
 
 /** Parses a range, and returns the function that selects its entries. */
-export function rangeOf(
+export function parseSortedSetRange(
   kind: RangeKind,
   min = '',
   max = '',
@@ -74,7 +74,7 @@ export function readRange(fixed: RangeOptions): KeyCommand['run'] {
       fail('syntax error, LIMIT is only supported in combination with either BYSCORE or BYLEX')
     if (kind === 'lex' && hasScores)
       fail('syntax error, WITHSCORES not supported in combination with BYLEX')
-    const inRange = rangeOf(kind, min, max, isReversed)(key.entries('zset'))
+    const inRange = parseSortedSetRange(kind, min, max, isReversed)(key.entries('zset'))
     const found = kind === 'rank' ? inRange : page(inRange, offset, limit)
     return hasScores ? pairsOf(found) : membersOf(found)
   }

@@ -19,7 +19,7 @@ import {
   scanNote
 } from './members.ts'
 import type { OpenKey } from './open-key.ts'
-import { type RangeKind, rangeOf, readRange } from './ranges.ts'
+import { parseSortedSetRange, type RangeKind, readRange } from './ranges.ts'
 
 const { reads, writes } = commandsOf('sorted sets')
 
@@ -55,7 +55,7 @@ function scoreOf(key: OpenKey, member = ''): Reply {
 }
 
 function inRange(kind: RangeKind, key: OpenKey, [min, max]: readonly string[]): string[] {
-  return membersOf(rangeOf(kind, min, max)(key.entries('zset')))
+  return membersOf(parseSortedSetRange(kind, min, max)(key.entries('zset')))
 }
 
 function inOrder(key: OpenKey, isReversed: boolean) {

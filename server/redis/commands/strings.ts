@@ -65,13 +65,13 @@ export const stringCommands: readonly KeyCommand[] = [
 ]
 
 /** The options of SET and GETEX. Two different options of one slot exclude each other. */
-type Slot = 'condition' | 'expiry' | 'get'
-type Options = { [slot in Slot]?: { readonly name: string; readonly argument: string } }
+type OptionSlot = 'condition' | 'expiry' | 'get'
+type StringOptions = { [slot in OptionSlot]?: { readonly name: string; readonly argument: string } }
 
 const scaleByName = new Map<string, TimeScale>(Object.entries(timeScales))
 const timeSlots = [...scaleByName.keys()].map((name) => [name, 'expiry'] as const)
-const getexSlots = new Map<string, Slot>([...timeSlots, ['persist', 'expiry']])
-const setSlots = new Map<string, Slot>([
+const getexSlots = new Map<string, OptionSlot>([...timeSlots, ['persist', 'expiry']])
+const setSlots = new Map<string, OptionSlot>([
   ...timeSlots,
   ['keepttl', 'expiry'],
   ['nx', 'condition'],
@@ -80,8 +80,11 @@ const setSlots = new Map<string, Slot>([
   ['get', 'get']
 ])
 
-function parseOptions(words: readonly string[], slots: ReadonlyMap<string, Slot>): Options {
-  const options: Options = {}
+function parseOptions(
+  words: readonly string[],
+  slots: ReadonlyMap<string, OptionSlot>
+): StringOptions {
+  const options: StringOptions = {}
   for (let i = 0; i < words.length; i++) {
     const name = optionOf(words[i])
     const slot = slots.get(name) ?? failSyntax()
@@ -98,7 +101,7 @@ function positiveExpiry(command: string, key: OpenKey, scale: TimeScale, text = 
   return (time > 0n ? absoluteMs(time, scale, key.nowMs) : null) ?? failExpiry(command)
 }
 
-function expiryOf(command: string, key: OpenKey, expiry: Options['expiry']): bigint | null {
+function expiryOf(command: string, key: OpenKey, expiry: StringOptions['expiry']): bigint | null {
   if (expiry === undefined) return null
   const scale = scaleByName.get(expiry.name)
   if (scale !== undefined) return positiveExpiry(command, key, scale, expiry.argument)

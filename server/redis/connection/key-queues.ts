@@ -14,7 +14,7 @@ import { replyTooLarge } from '../error-replies.ts'
 import type { Protocol } from '../reply.ts'
 import type { ScriptSender } from '../scripts/script-job.ts'
 import type { Session } from '../session.ts'
-import type { ReplyQueue, Slot } from './reply-queue.ts'
+import type { ReplyQueue, ReplySlot } from './reply-queue.ts'
 import { bytesOfWords } from './request-parser.ts'
 
 /** One command on a key, or the commands of a transaction on that key. */
@@ -28,7 +28,7 @@ export interface KeyWork {
 
 interface Job {
   readonly work: KeyWork
-  readonly slot: Slot
+  readonly slot: ReplySlot
   readonly protocol: Protocol
   /** Null if the work has no script. */
   readonly sender: ScriptSender | null
@@ -74,7 +74,7 @@ export class KeyQueues {
   readonly #queues = new Map<string, Queue>()
   readonly #ready = new Set<Queue>()
   /** The lists that wait for memory. Only the first reply of the connection may take it, because it holds up all others. */
-  readonly #large = new Map<Slot | undefined, List[]>()
+  readonly #large = new Map<ReplySlot | undefined, List[]>()
   /** The queues that wait for one of the running lists with scripts to end. */
   readonly #heldScripts: Queue[] = []
   #runningLists = 0
@@ -93,7 +93,7 @@ export class KeyQueues {
   }
 
   /** Resolves with the encoded replies, or with null if the watched key has changed. Errors: AnnealError with `applied`. */
-  run(work: KeyWork, slot: Slot): Promise<Buffer[] | null> {
+  run(work: KeyWork, slot: ReplySlot): Promise<Buffer[] | null> {
     const { hotKeys } = this.#session.server.node.overview
     hotKeys.observe(bucketOf(work.database), work.key, work.isReadOnly, storedKeyOf)
     const id = `${work.database} ${work.key}`

@@ -3,7 +3,7 @@ import type { Hold } from '../../process/fair-share.ts'
 import { bytesTaken } from '../../process/socket-watch.ts'
 
 /** The place of one command's reply in the order of its connection. */
-export interface Slot {
+export interface ReplySlot {
   /** The memory of the command. */
   commandBytes: number
   /** The memory of the reply, or of the parts that have arrived. */
@@ -35,7 +35,7 @@ export class ReplyQueue {
   /** The memory of the commands that have no reply on the socket yet. */
   commandBytes = 0
   readonly #options: QueueOptions
-  readonly #slots: Slot[] = []
+  readonly #slots: ReplySlot[] = []
   #memory: Hold
   #backlogBytes = 0
   #isShortOfMemory = false
@@ -55,7 +55,7 @@ export class ReplyQueue {
     return this.#slots.length
   }
 
-  get first(): Slot | undefined {
+  get first(): ReplySlot | undefined {
     return this.#slots[0]
   }
 
@@ -81,25 +81,25 @@ export class ReplyQueue {
     this.#memory = memory
   }
 
-  add(commandBytes: number): Slot {
+  add(commandBytes: number): ReplySlot {
     const slot = { commandBytes, replyBytes: 0, reply: null }
     this.commandBytes += commandBytes
     this.#slots.push(slot)
     return slot
   }
 
-  keep(slot: Slot, commandBytes: number): void {
+  keep(slot: ReplySlot, commandBytes: number): void {
     slot.commandBytes += commandBytes
     this.commandBytes += commandBytes
   }
 
   /** Counts a part of a reply. It exists already, so it cannot be refused. */
-  grow(slot: Slot, bytes: number): void {
+  grow(slot: ReplySlot, bytes: number): void {
     slot.replyBytes += bytes
     this.#book(bytes)
   }
 
-  answer(slot: Slot, reply: readonly Buffer[]): void {
+  answer(slot: ReplySlot, reply: readonly Buffer[]): void {
     slot.reply = reply
     this.grow(slot, reply.reduce((sum, part) => sum + part.length, 0) - slot.replyBytes)
     if (this.#isFlushDue || slot !== this.first) return

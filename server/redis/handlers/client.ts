@@ -12,10 +12,10 @@ import {
   optionOf
 } from '../commands/key-command.ts'
 import { databaseCount } from '../databases.ts'
-import { refuse } from '../error-replies.ts'
+import { refuseCommand } from '../error-replies.ts'
 import { map, ok, type Reply, ReplyError, status, verbatim } from '../reply.ts'
 import type { Session } from '../session.ts'
-import { type Call, type Handler, handlersOf } from './handler.ts'
+import { type CommandCall, type Handler, handlersOf } from './handler.ts'
 import { redisVersion } from './server-info.ts'
 
 const define = handlersOf('connection')
@@ -73,7 +73,7 @@ export const clientHandlers: readonly Handler[] = [
   define('client|capa', -3, () => ok, hasNoEffect)
 ]
 
-function onOrOff(_: Call, [word]: readonly string[]): Reply {
+function onOrOff(_: CommandCall, [word]: readonly string[]): Reply {
   return /^(on|off)$/.test(optionOf(word)) ? ok : failSyntax()
 }
 
@@ -84,7 +84,7 @@ function checkLabel(what: string, text: string): string {
     : text
 }
 
-function auth({ session }: Call, args: readonly string[]): Reply {
+function auth({ session }: CommandCall, args: readonly string[]): Reply {
   if (args.length > 2) failSyntax()
   if (args.length === 1 && !session.needsToken)
     fail(
@@ -111,7 +111,7 @@ function logIn(session: Session, login: readonly string[]): void {
   throw new ReplyError('WRONGPASS invalid username-password pair or user is disabled.')
 }
 
-function hello({ session }: Call, [version, ...options]: readonly string[]): Reply {
+function hello({ session }: CommandCall, [version, ...options]: readonly string[]): Reply {
   const protocol =
     version === undefined
       ? session.protocol
@@ -148,7 +148,7 @@ function hello({ session }: Call, [version, ...options]: readonly string[]): Rep
   )
 }
 
-function reset({ session }: Call): Reply {
+function reset({ session }: CommandCall): Reply {
   session.protocol = 2
   session.database = 0
   session.transaction = null
@@ -159,9 +159,9 @@ function reset({ session }: Call): Reply {
   return status('RESET')
 }
 
-function list({ session }: Call, [filter, ...ids]: readonly string[]): Reply {
+function list({ session }: CommandCall, [filter, ...ids]: readonly string[]): Reply {
   if (filter !== undefined && (optionOf(filter) !== 'id' || ids.length === 0))
-    refuse('client|list', 'its only filter is ID')
+    refuseCommand('client|list', 'its only filter is ID')
   const { grant, server } = session
   const wanted = new Set(ids.map((id) => Number(integerOf(id, 'Invalid client ID'))))
   const seesAll = hasRole(grant, 'admin') && hasAllBuckets(grant)

@@ -5,18 +5,27 @@ import type { ParsedCommand } from '../connection/request-parser.ts'
 import { bucketOf } from '../databases.ts'
 import { ReplyError } from '../reply.ts'
 import type { Session } from '../session.ts'
-import { type Answer, type Call, checkKey, Encoded, type Handler } from './handler.ts'
+import {
+  type CommandCall,
+  checkKey,
+  EncodedReply,
+  type Handler,
+  type HandlerReply
+} from './handler.ts'
 import { findHandler, handlers } from './table.ts'
 import { enqueue } from './transactions.ts'
 
-const noReply = new Encoded([])
+const noReply = new EncodedReply([])
 const neverQueued = new Set(['multi', 'exec', 'discard', 'watch', 'quit', 'reset'])
 const whileSubscribed = /^(p?(un)?subscribe|ping|quit|reset)$/
 /** A web page can make a browser send a request whose body has commands. Its first line or its headers give it away. */
 const httpWord = /^(post|host:)$/i
 
 /** Checks a command, and runs it or adds it to the open transaction. Errors: ReplyError, AnnealError. */
-export function dispatch(call: Call, words: ParsedCommand): Answer | Promise<Answer> {
+export function dispatch(
+  call: CommandCall,
+  words: ParsedCommand
+): HandlerReply | Promise<HandlerReply> {
   const { session } = call
   if (words.length === 0) return noReply
   if (httpWord.test(words[0] ?? '')) {

@@ -7,22 +7,22 @@ import { encodeReply, type Protocol, type Reply } from '../reply.ts'
 import type { Session } from '../session.ts'
 
 /** A reply that is encoded already. */
-export class Encoded {
+export class EncodedReply {
   readonly parts: readonly Buffer[]
 
   constructor(parts: readonly Buffer[]) {
     this.parts = parts
   }
 
-  static array(items: readonly (readonly Buffer[])[]): Encoded {
-    return new Encoded([Buffer.from(`*${items.length}\r\n`), ...items.flat()])
+  static array(items: readonly (readonly Buffer[])[]): EncodedReply {
+    return new EncodedReply([Buffer.from(`*${items.length}\r\n`), ...items.flat()])
   }
 }
 
-export type Answer = Reply | Encoded
+export type HandlerReply = Reply | EncodedReply
 
-export function encodeAnswer(answer: Answer, protocol: Protocol): readonly Buffer[] {
-  return answer instanceof Encoded ? answer.parts : [encodeReply(answer, protocol)]
+export function encodeHandlerReply(answer: HandlerReply, protocol: Protocol): readonly Buffer[] {
+  return answer instanceof EncodedReply ? answer.parts : [encodeReply(answer, protocol)]
 }
 
 /** What the node that a client is connected to does for a command. */
@@ -45,10 +45,10 @@ export interface Handler {
     args: readonly string[]
   ) => (() => Promise<unknown>) | null
   /**
-   * `args` are the byte strings after the name. Unless the command runs alone, it must call `Call.onKey` before it first
+   * `args` are the byte strings after the name. Unless the command runs alone, it must call `CommandCall.onKey` before it first
    * waits, because that fixes its place in the order of the key. Errors: ReplyError, AnnealError.
    */
-  readonly run: (call: Call, args: readonly string[]) => Answer | Promise<Answer>
+  readonly run: (call: CommandCall, args: readonly string[]) => HandlerReply | Promise<HandlerReply>
 }
 
 /** Returns the function that defines the handlers of a group. The default role is `read`. */
@@ -72,7 +72,7 @@ interface Pipeline {
 }
 
 /** One command of a session. */
-export class Call {
+export class CommandCall {
   readonly session: Session
   readonly pipeline: Pipeline
 

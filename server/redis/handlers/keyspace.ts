@@ -12,7 +12,7 @@ import { bucketOf, databaseBuckets, type KeysPage } from '../databases.ts'
 import { replyTooLarge } from '../error-replies.ts'
 import { ok, type Reply } from '../reply.ts'
 import type { Session } from '../session.ts'
-import { type Call, type Handler, handlersOf } from './handler.ts'
+import { type CommandCall, type Handler, handlersOf } from './handler.ts'
 
 const define = handlersOf('keys', { keys: [0, 0, 0], runsAlone: true })
 /** A page asks every node, so the default is larger than the 10 of Valkey. */
@@ -79,7 +79,7 @@ function scanOptions(args: readonly string[]) {
 }
 
 /** A cursor is too short for a key, so it is a hash under which all nodes remember the last key of the page. */
-async function scan(call: Call, [given = '', ...args]: readonly string[]): Promise<Reply> {
+async function scan(call: CommandCall, [given = '', ...args]: readonly string[]): Promise<Reply> {
   const { session } = call
   if (!/^\+?\d{1,20}$/.test(given) || BigInt(given) >= 2n ** 64n) fail('invalid cursor')
   const { pattern, count, type } = scanOptions(args)
@@ -105,7 +105,10 @@ async function scan(call: Call, [given = '', ...args]: readonly string[]): Promi
   return [String(cursor), keys.filter((_, i) => String(types[i]) === `+${type}\r\n`)]
 }
 
-async function allKeys({ session }: Call, [pattern = '']: readonly string[]): Promise<Reply> {
+async function allKeys(
+  { session }: CommandCall,
+  [pattern = '']: readonly string[]
+): Promise<Reply> {
   const { limits, gateway } = session.server
   const memory = session.memory.part()
   const keys: string[] = []
@@ -127,7 +130,7 @@ async function allKeys({ session }: Call, [pattern = '']: readonly string[]): Pr
   }
 }
 
-function size({ session }: Call): Promise<number> {
+function size({ session }: CommandCall): Promise<number> {
   const { overview, requests } = session.server.node
   const bucket = bucketOf(session.database)
   return session.admit('list', async () => {

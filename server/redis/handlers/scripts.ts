@@ -2,18 +2,25 @@ import { hash } from 'node:crypto'
 import { asBuffer } from '../../../core/bytes.ts'
 import { fail, integerOf, optionOf } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
-import { refuse } from '../error-replies.ts'
+import { refuseCommand } from '../error-replies.ts'
 import { error, isErrorReply, ok, ReplyError } from '../reply.ts'
 import { scriptRunner } from '../scripts/script-runner.ts'
 import type { Session } from '../session.ts'
-import { type Answer, type Call, checkKey, Encoded, type Handler, handlersOf } from './handler.ts'
+import {
+  type CommandCall,
+  checkKey,
+  EncodedReply,
+  type Handler,
+  type HandlerReply,
+  handlersOf
+} from './handler.ts'
 
 const define = handlersOf('scripts')
 const shaLength = 40
 /** The script that each session compiled last. `SCRIPT LOAD` needs the verdict twice: to share the script, and to reply. */
 const lastCompiled = new WeakMap<
   Session,
-  { readonly sha: string; readonly verdict: Encoded | null }
+  { readonly sha: string; readonly verdict: EncodedReply | null }
 >()
 
 export const scriptHandlers: readonly Handler[] = [
@@ -90,14 +97,18 @@ function onlyKey(
   if (count > args.length) fail("Number of keys can't be greater than number of args")
   if (count < 0) fail("Number of keys can't be negative")
   const [key = null, ...others] = new Set(args.slice(0, count))
-  if (others.length > 0) refuse(name, needsSeveralKeys)
+  if (others.length > 0) refuseCommand(name, needsSeveralKeys)
   checkKey(session, key ?? '')
   return key
 }
 
 /** A script without a key takes the same way as any other, so the same limits hold. It cannot use the key that carries it. */
-async function evaluate(call: Call, key: string | null, words: readonly string[]): Promise<Answer> {
-  return new Encoded([await call.onKey(key ?? '', words)])
+async function evaluate(
+  call: CommandCall,
+  key: string | null,
+  words: readonly string[]
+): Promise<HandlerReply> {
+  return new EncodedReply([await call.onKey(key ?? '', words)])
 }
 
 function fetchMissing(session: Session, shas: readonly string[]) {
@@ -119,7 +130,7 @@ async function share(session: Session, source: string): Promise<void> {
 }
 
 /** Returns null if the script compiles. A few kilobytes can take seconds to compile, so the worker does it. */
-async function compileError(session: Session, source: string): Promise<Encoded | null> {
+async function compileError(session: Session, source: string): Promise<EncodedReply | null> {
   const sha = shaOf(source)
   const last = lastCompiled.get(session)
   if (last?.sha === sha) return last.verdict
@@ -132,7 +143,7 @@ async function compileError(session: Session, source: string): Promise<Encoded |
     valueBytesMax: 0,
     protocol: 2
   })
-  const verdict = isErrorReply(reply) ? new Encoded([asBuffer(reply)]) : null
+  const verdict = isErrorReply(reply) ? new EncodedReply([asBuffer(reply)]) : null
   lastCompiled.set(session, { sha, verdict })
   return verdict
 }

@@ -4,10 +4,10 @@
  */
 import { type Address, parseAddress } from '../../config/address.ts'
 import { hasNoMessaging } from '../commands/refused.ts'
-import { refuse } from '../error-replies.ts'
+import { refuseCommand } from '../error-replies.ts'
 import { encodeReply, map, type Reply } from '../reply.ts'
 import type { Session } from '../session.ts'
-import { Encoded, type Handler, handlersOf } from './handler.ts'
+import { EncodedReply, type Handler, handlersOf } from './handler.ts'
 import { runIdOf } from './server-info.ts'
 
 const define = handlersOf('sentinel')
@@ -87,7 +87,7 @@ function subscriptionHandlers(add: keyof Session['subscriptions'], remove: strin
   const subscribe: Handler['run'] = ({ session }, channels) => {
     const isTooMany = session.subscriptionCount + channels.length > subscriptionsMax
     if (isTooMany || !channels.every((channel) => eventChannel.test(channel)))
-      refuse(add, hasNoMessaging)
+      refuseCommand(add, hasNoMessaging)
     return confirmEach(session, add, channels, (channel) => session.subscriptions[add].add(channel))
   }
   const unsubscribe: Handler['run'] = ({ session }, channels) => {
@@ -104,7 +104,7 @@ function confirmEach(
   command: string,
   channels: readonly string[],
   change: (channel: string) => void
-): Encoded {
+): EncodedReply {
   const confirm = (channel: string | null) => {
     if (channel !== null) change(channel)
     const reply = encodeReply([command, channel, session.subscriptionCount], session.protocol)
@@ -112,5 +112,5 @@ function confirmEach(
     if (session.protocol === 3) reply.write('>')
     return reply
   }
-  return new Encoded(channels.length === 0 ? [confirm(null)] : channels.map(confirm))
+  return new EncodedReply(channels.length === 0 ? [confirm(null)] : channels.map(confirm))
 }

@@ -4,10 +4,10 @@ import { matchesGlob } from '../commands/glob.ts'
 import { optionOf } from '../commands/key-command.ts'
 import { referencePage } from '../commands/refused.ts'
 import { databaseCount } from '../databases.ts'
-import { refuse } from '../error-replies.ts'
+import { refuseCommand } from '../error-replies.ts'
 import { map, type Reply, set, status, verbatim } from '../reply.ts'
 import type { Session } from '../session.ts'
-import { type Call, type Handler, handlersOf } from './handler.ts'
+import { type CommandCall, type Handler, handlersOf } from './handler.ts'
 
 /** The version that Valkey reports to clients that expect Redis. */
 export const redisVersion = '7.2.4'
@@ -68,7 +68,7 @@ function sectionsOf({ server, socket }: Session) {
   }
 }
 
-function info({ session }: Call, args: readonly string[]): Reply {
+function info({ session }: CommandCall, args: readonly string[]): Reply {
   const wanted = args.map(optionOf)
   const wantsAll =
     wanted.length === 0 || wanted.some((name) => /^(default|all|everything)$/.test(name))
@@ -80,7 +80,7 @@ function info({ session }: Call, args: readonly string[]): Reply {
   return verbatim(sections.join('\r\n'))
 }
 
-function configuration({ session }: Call, args: readonly string[]): Reply {
+function configuration({ session }: CommandCall, args: readonly string[]): Reply {
   const { node, gateway } = session.server
   const parameters = {
     appendfsync: node.config.durability === 'fsync' ? 'always' : 'no',
@@ -106,7 +106,9 @@ function configuration({ session }: Call, args: readonly string[]): Reply {
 
 function fewNames(command: string, args: readonly string[]): string[] {
   const isFew = args.length <= namesMax && args.every(({ length }) => length <= 128)
-  return isFew ? args.map(optionOf) : refuse(command, `it takes up to ${namesMax} short names`)
+  return isFew
+    ? args.map(optionOf)
+    : refuseCommand(command, `it takes up to ${namesMax} short names`)
 }
 
 type Table = ReadonlyMap<string, Handler>
@@ -141,7 +143,7 @@ export function commandHandlers(table: () => Table): Handler[] {
     alone('command|list', -2, (_, args) =>
       args.length === 0
         ? [...new Set([...all(), ...table().keys()])]
-        : refuse('command|list', 'it has no filters')
+        : refuseCommand('command|list', 'it has no filters')
     )
   ]
 }

@@ -5,9 +5,15 @@ import { deleteCommand, putCommand } from '../../data/key-changes.ts'
 import { readVersion } from '../../paxos/command.ts'
 import { fail, failArity } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
-import { partlyApplied, refuse } from '../error-replies.ts'
+import { partlyApplied, refuseCommand } from '../error-replies.ts'
 import { encodeReply, isErrorReply, ok } from '../reply.ts'
-import { type Answer, type Call, Encoded, type Handler, handlersOf } from './handler.ts'
+import {
+  type CommandCall,
+  EncodedReply,
+  type Handler,
+  type HandlerReply,
+  handlersOf
+} from './handler.ts'
 
 const note = 'It is atomic for each key, and not across keys.'
 const onKeys = handlersOf('keys', { keys: [1, -1, 1], note })
@@ -56,23 +62,27 @@ function counting(name: string, role: 'read' | 'write'): Handler {
     )
     const failed = replies.find(isErrorReply)
     return failed
-      ? new Encoded([failed])
+      ? new EncodedReply([failed])
       : replies.reduce((sum, reply) => sum + Number(reply.toString('latin1', 1)), 0)
   }
   return onKeys(name, -2, run, { role })
 }
 
-async function getAll(call: Call, keys: readonly string[]): Promise<Answer> {
+async function getAll(call: CommandCall, keys: readonly string[]): Promise<HandlerReply> {
   const missing = encodeReply(null, call.session.protocol)
   const replies = await allReplies(
     keys.map((key) => call.onKey(key, ['get', key])),
     'read'
   )
-  return Encoded.array(replies.map((reply) => [isErrorReply(reply) ? missing : reply]))
+  return EncodedReply.array(replies.map((reply) => [isErrorReply(reply) ? missing : reply]))
 }
 
 /** Returns the last value of each key. */
-function valuesOf({ session }: Call, name: string, args: readonly string[]): [string, string][] {
+function valuesOf(
+  { session }: CommandCall,
+  name: string,
+  args: readonly string[]
+): [string, string][] {
   if (args.length % 2 === 1) failArity(name)
   const { maxValueBytes } = session.server.node.config.limits
   const values = new Map<string, string>()
@@ -82,21 +92,24 @@ function valuesOf({ session }: Call, name: string, args: readonly string[]): [st
   return [...values]
 }
 
-async function setAll(call: Call, args: readonly string[]): Promise<Answer> {
+async function setAll(call: CommandCall, args: readonly string[]): Promise<HandlerReply> {
   const running = valuesOf(call, 'mset', args).map(([key, value]) =>
     call.onKey(key, ['set', key, value])
   )
   const failed = (await allReplies(running, 'write')).find(isErrorReply)
-  return failed ? new Encoded([failed]) : ok
+  return failed ? new EncodedReply([failed]) : ok
 }
 
-async function setIfAbsent(call: Call, args: readonly string[]): Promise<Answer> {
+async function setIfAbsent(call: CommandCall, args: readonly string[]): Promise<HandlerReply> {
   const [pair, ...others] = valuesOf(call, 'msetnx', args)
-  if (pair === undefined || others.length > 0) refuse('msetnx', needsSeveralKeys)
-  return new Encoded([await call.onKey(pair[0], ['setnx', ...pair])])
+  if (pair === undefined || others.length > 0) refuseCommand('msetnx', needsSeveralKeys)
+  return new EncodedReply([await call.onKey(pair[0], ['setnx', ...pair])])
 }
 
-function rename({ session }: Call, [from = '', to = '']: readonly string[]): Promise<Answer> {
+function rename(
+  { session }: CommandCall,
+  [from = '', to = '']: readonly string[]
+): Promise<HandlerReply> {
   const { database, server } = session
   // Batches take turns, which bounds the values that renames hold.
   return session.admit('batch', async (ticket) => {

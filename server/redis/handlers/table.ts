@@ -7,9 +7,9 @@ import {
 } from '../commands/key-command.ts'
 import { refusals } from '../commands/refused.ts'
 import { keyCommands } from '../commands/table.ts'
-import { refuse } from '../error-replies.ts'
+import { refuseCommand } from '../error-replies.ts'
 import { clientHandlers } from './client.ts'
-import { Encoded, type Handler } from './handler.ts'
+import { EncodedReply, type Handler } from './handler.ts'
 import { keyspaceHandlers } from './keyspace.ts'
 import { scriptHandlers } from './scripts.ts'
 import { sentinelHandlers } from './sentinel.ts'
@@ -37,7 +37,7 @@ const quotedBytesMax = 128
 
 function sendToProposer({ name, arity, group, isReadOnly, note }: KeyCommand): Handler {
   const run: Handler['run'] = async (call, args) =>
-    new Encoded([await call.onKey(args[0] ?? '', [name, ...args])])
+    new EncodedReply([await call.onKey(args[0] ?? '', [name, ...args])])
   return { name, arity, group, note, role: isReadOnly ? 'read' : 'write', keys: [1, 1, 1], run }
 }
 
@@ -51,7 +51,7 @@ export function findHandler(words: readonly string[]): Handler {
   if (handler !== undefined)
     return fitsArity(handler.arity, words.length) ? handler : failArity(name)
   const reason = refusals.get(name)
-  if (reason !== undefined) refuse(name, reason)
+  if (reason !== undefined) refuseCommand(name, reason)
   if (!isContainer) failUnknown(given, words.slice(1))
   if (second === undefined) failArity(first)
   fail(

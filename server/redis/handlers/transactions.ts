@@ -5,15 +5,22 @@ import { needsSeveralKeys } from '../commands/refused.ts'
 import type { KeyWork } from '../connection/key-queues.ts'
 import { bytesOfWords } from '../connection/request-parser.ts'
 import { bucketOf } from '../databases.ts'
-import { errorReplyOf, refuse, replyTooLarge } from '../error-replies.ts'
+import { errorReplyOf, refuseCommand, replyTooLarge } from '../error-replies.ts'
 import { nullArray, ok, type Reply, ReplyError, status } from '../reply.ts'
 import type { Session, Transaction, WatchedKey } from '../session.ts'
-import { type Answer, Call, Encoded, encodeAnswer, type Handler, handlersOf } from './handler.ts'
+import {
+  CommandCall,
+  EncodedReply,
+  encodeHandlerReply,
+  type Handler,
+  type HandlerReply,
+  handlersOf
+} from './handler.ts'
 
 type FindHandler = (words: readonly string[]) => Handler
 
 /** A command of a transaction on one key, which waits for the key's round. */
-interface Step extends PromiseWithResolvers<Buffer[]> {
+interface HeldCommand extends PromiseWithResolvers<Buffer[]> {
   readonly work: KeyWork
 }
 
@@ -68,10 +75,11 @@ export function enqueue(
   const bytes = transaction.bytes + bytesOfWords(words) + commandOverheadBytes
   const { commandBytesMax } = session.server.limits
   try {
-    if (runsAlone) refuse(name, 'it cannot be part of a transaction, so send it outside MULTI')
+    if (runsAlone)
+      refuseCommand(name, 'it cannot be part of a transaction, so send it outside MULTI')
     if (bytes > commandBytesMax) throw replyTooLarge(commandBytesMax)
     if (!keys && ++transaction.keyless > keylessCommandsMax)
-      refuse(name, `a transaction may have ${keylessCommandsMax} commands without a key`)
+      refuseCommand(name, `a transaction may have ${keylessCommandsMax} commands without a key`)
   } catch (thrown) {
     transaction.isBroken = true
     throw thrown
@@ -81,7 +89,10 @@ export function enqueue(
   return status('QUEUED')
 }
 
-async function watch({ session }: Call, [key = '', ...others]: readonly string[]): Promise<Reply> {
+async function watch(
+  { session }: CommandCall,
+  [key = '', ...others]: readonly string[]
+): Promise<Reply> {
   refuseInTransaction(session, 'watch')
   const { database, watched, server } = session
   const earlier = watched === 'failed' ? null : watched
@@ -90,7 +101,7 @@ async function watch({ session }: Call, [key = '', ...others]: readonly string[]
     others.some((other) => other !== key) ||
     (earlier !== null && !isSameKey(earlier, { database, key }))
   )
-    refuse('watch', needsSeveralKeys)
+    refuseCommand('watch', needsSeveralKeys)
   if (watched === 'failed') fail('an earlier WATCH has failed: send UNWATCH first')
   const read = listCommand([], { protocol: 2, valueBytesMax: 0, isTransaction: false })
   const { revision } =
@@ -104,7 +115,7 @@ function isSameKey(a: WatchedKey, b: Omit<WatchedKey, 'revision'>): boolean {
   return a.database === b.database && a.key === b.key
 }
 
-async function execute(call: Call, find: FindHandler): Promise<Answer> {
+async function execute(call: CommandCall, find: FindHandler): Promise<HandlerReply> {
   const { session } = call
   const { transaction, watched, database, protocol } = session
   if (transaction === null) fail('EXEC without MULTI')
@@ -123,7 +134,7 @@ async function execute(call: Call, find: FindHandler): Promise<Answer> {
     else if (steps.every(({ work }) => isSameKey(watched, work)))
       hasRun = await runOnKey(call, watched, steps)
     else
-      refuse(
+      refuseCommand(
         'exec',
         'after WATCH, a transaction may use only the watched key, because Anneal is atomic on one key'
       )
@@ -134,19 +145,21 @@ async function execute(call: Call, find: FindHandler): Promise<Answer> {
     }
   }
   return hasRun
-    ? Encoded.array((await Promise.all(answers)).map((answer) => encodeAnswer(answer, protocol)))
+    ? EncodedReply.array(
+        (await Promise.all(answers)).map((answer) => encodeHandlerReply(answer, protocol))
+      )
     : nullArray
 }
 
 /** Starts the handlers of a transaction, and holds back what they want to do to keys. */
-function collect({ session, pipeline }: Call, { commands }: Transaction, find: FindHandler) {
-  const steps: Step[] = []
+function collect({ session, pipeline }: CommandCall, { commands }: Transaction, find: FindHandler) {
+  const steps: HeldCommand[] = []
   const run = (work: KeyWork) => {
     const step = { work, ...Promise.withResolvers<Buffer[]>() }
     steps.push(step)
     return step.promise
   }
-  const inner = new Call(session, { ...pipeline, run })
+  const inner = new CommandCall(session, { ...pipeline, run })
   const answers = commands.map(async (words) => {
     try {
       const { name, role, keys, run } = find(words)
@@ -161,9 +174,9 @@ function collect({ session, pipeline }: Call, { commands }: Transaction, find: F
 }
 
 /** With one key, a failure is that of EXEC. With several, it is the reply of each command on the key that has failed. */
-async function runByKey(call: Call, all: readonly Step[]): Promise<void> {
+async function runByKey(call: CommandCall, all: readonly HeldCommand[]): Promise<void> {
   const byKey = Map.groupBy(all, ({ work }) => `${work.database} ${work.key}`)
-  const run = async (steps: readonly Step[]) => {
+  const run = async (steps: readonly HeldCommand[]) => {
     try {
       if (steps[0]) await runOnKey(call, steps[0].work, steps)
     } catch (thrown) {
@@ -176,9 +189,9 @@ async function runByKey(call: Call, all: readonly Step[]): Promise<void> {
 
 /** Resolves with false if the watched key has changed. */
 async function runOnKey(
-  call: Call,
+  call: CommandCall,
   target: WatchedKey | KeyWork,
-  steps: readonly Step[]
+  steps: readonly HeldCommand[]
 ): Promise<boolean> {
   const replies = await call.pipeline.run({
     database: target.database,

@@ -4,20 +4,22 @@ import { formatDouble } from '../commands/format-double.ts'
 import { beforeZeroByte, inPairs } from '../commands/key-command.ts'
 import { byteString, double, error, map, type Protocol, type Reply, set } from '../reply.ts'
 
-export function bytesOf(text: string): Buffer {
+export function latin1Bytes(text: string): Buffer {
   return Buffer.from(text, 'latin1')
 }
 
 /** Converts the reply of a command for the script that has called it. */
 export function toLua(reply: Reply, protocol: Protocol): ReplyValue {
   const convert = (item: Reply) => toLua(item, protocol)
-  if (typeof reply === 'string') return bytesOf(reply)
+  if (typeof reply === 'string') return latin1Bytes(reply)
   if (typeof reply !== 'object' || reply === null) return reply
   if (reply instanceof Uint8Array) return Buffer.from(reply)
   if (Array.isArray(reply)) return reply.map(convert)
   if (reply.kind === 'nullArray') return null
   if ('text' in reply)
-    return reply.kind === 'error' ? { err: bytesOf(reply.text) } : { ok: bytesOf(reply.text) }
+    return reply.kind === 'error'
+      ? { err: latin1Bytes(reply.text) }
+      : { ok: latin1Bytes(reply.text) }
   return protocol === 2 ? convert(flattened(reply)) : typed(reply)
 }
 
@@ -54,7 +56,7 @@ export function fromLua(value: ReplyValue): Reply {
     case 'map':
       return map(inPairs(items))
     case 'double':
-      return double(bytesOf(text).readDoubleLE())
+      return double(latin1Bytes(text).readDoubleLE())
     case 'error':
     case 'status':
       return { kind, text: beforeZeroByte(text) }

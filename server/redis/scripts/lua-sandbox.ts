@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto'
 import { type LuaEngine, type LuaWasmModule, load, type ReplyValue } from 'lua-redis-wasm'
 import { formatDouble } from '../commands/format-double.ts'
 import { byteString, error, type Protocol, type Reply } from '../reply.ts'
-import { bytesOf, formatInteger, fromLua, toLua } from './conversions.ts'
+import { formatInteger, fromLua, latin1Bytes, toLua } from './conversions.ts'
 import { prelude, withWidePatterns } from './prelude.ts'
 
 const instructionsMax = 10_000_000
@@ -62,7 +62,7 @@ export class LuaSandbox {
 
   #evaluate({ keys, args }: LuaScript): ReplyValue {
     try {
-      return this.#engine.evalWithArgs(startPrelude, keys.map(bytesOf), args.map(bytesOf))
+      return this.#engine.evalWithArgs(startPrelude, keys.map(latin1Bytes), args.map(latin1Bytes))
     } catch (thrown) {
       this.isBroken = true
       throw new ScriptStopped(
@@ -77,13 +77,13 @@ export class LuaSandbox {
   #answer(words: readonly string[]): ReplyValue {
     const { source = '', call = null } = this.#script ?? {}
     const [name, packed = '', ...format] = words
-    if (name === '#prelude') return bytesOf(prelude)
+    if (name === '#prelude') return latin1Bytes(prelude)
     if (name === '#script')
-      return [bytesOf(withWidePatterns(source)), randomInt(2 ** 31), Number(call !== null)]
-    if (name === '#double') return bytesOf(formatDouble(bytesOf(packed).readDoubleLE()))
+      return [latin1Bytes(withWidePatterns(source)), randomInt(2 ** 31), Number(call !== null)]
+    if (name === '#double') return latin1Bytes(formatDouble(latin1Bytes(packed).readDoubleLE()))
     // A script can send this request too, and a long width would allocate outside the engine.
     if (name === '#integer' && format.every(({ length }) => length <= 5))
-      return bytesOf(formatInteger(bytesOf(packed).readDoubleLE(), format))
+      return latin1Bytes(formatInteger(latin1Bytes(packed).readDoubleLE(), format))
     try {
       if (this.#failure === null && call !== null) return toLua(call(words), this.#protocol)
     } catch (thrown) {

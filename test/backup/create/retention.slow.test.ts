@@ -4,8 +4,8 @@ import { join } from 'node:path'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { backupId } from '../../../backup/format/manifest.ts'
-import { DirectoryTarget } from '../../../backup/target/directory.ts'
-import { TargetLock } from '../../../backup/target/lock.ts'
+import { DirectoryTarget } from '../../../backup/target/directory-target.ts'
+import { TargetLock } from '../../../backup/target/target-lock.ts'
 import { OperatedCluster } from '../../server/membership/operated-cluster.ts'
 import {
   create,

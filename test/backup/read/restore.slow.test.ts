@@ -4,11 +4,11 @@ import { cp, readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
-import { writeManifest } from '../../../backup/format/manifest.ts'
-import type { ReadRequest } from '../../../backup/jobs.ts'
+import { writeBackupManifest } from '../../../backup/format/manifest.ts'
+import type { ReadBackupRequest } from '../../../backup/jobs.ts'
 import { openArchive } from '../../../backup/open-archive.ts'
 import { openBackup } from '../../../backup/read/backup-reader.ts'
-import type { RestoreRequest } from '../../../backup/read/restore-backup.ts'
+import type { RestoreRequest } from '../../../backup/read/restore.ts'
 import { verifyHere } from '../../../backup/without-node.ts'
 import { changeBucket, dropBucket } from '../../../server/data/change-bucket.ts'
 import type { PutRequest } from '../../../server/data/data-request.ts'
@@ -48,7 +48,7 @@ async function read(cluster: OperatedCluster, path: string) {
 const textsOf = async (cluster: OperatedCluster, path: string) =>
   (await read(cluster, path)).map(({ text }) => text)
 
-function restore(cluster: OperatedCluster, request: RestoreRequest & ReadRequest = {}) {
+function restore(cluster: OperatedCluster, request: RestoreRequest & ReadBackupRequest = {}) {
   return cluster.node('n1').backup.jobs.restore({ target, ...request })
 }
 
@@ -188,7 +188,7 @@ test('a forged manifest cannot name other files, or leaves that do not exist', a
     [{ packOfLeaf: manifest.packOfLeaf.map((pack) => pack || 7) }, /packs do not hold/],
     [{ rows: manifest.rows + 1 }, /packs do not hold/]
   ] as const) {
-    await writeManifest(archive, Object.assign({ ...manifest }, forgery))
+    await writeBackupManifest(archive, Object.assign({ ...manifest }, forgery))
     assert.match((await finish(source, verifyHere({ target: copy }))).problems.join(), problem)
   }
 })

@@ -3,10 +3,10 @@ import { lstat, mkdir, open, opendir, rename, rm, stat, writeFile } from 'node:f
 import { dirname, join } from 'node:path'
 import { AnnealError, DecodeError, messageOf } from '../../core/errors.ts'
 import {
-  type ByteRange,
   backupFailed,
   checkFileCount,
   type FilePath,
+  type FileRange,
   type Folder,
   type Target
 } from './target.ts'
@@ -48,7 +48,7 @@ export class DirectoryTarget implements Target {
     })
   }
 
-  read(path: FilePath, { start, length }: ByteRange): Promise<Buffer | null> {
+  read(path: FilePath, { start, length }: FileRange): Promise<Buffer | null> {
     return this.#attempt('read', path, async (file) => {
       const stats = await unlessMissing(lstat(file))
       if (stats === null) return null

@@ -4,11 +4,11 @@ import type { ConnectionSlot } from '../../gateway/connection-slot.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import { errorReplyOf } from '../error-replies.ts'
 import { dispatch } from '../handlers/dispatch.ts'
-import { type Answer, Call, encodeAnswer } from '../handlers/handler.ts'
+import { CommandCall, encodeHandlerReply, type HandlerReply } from '../handlers/handler.ts'
 import { error } from '../reply.ts'
 import { type RedisServer, Session } from '../session.ts'
 import { KeyQueues } from './key-queues.ts'
-import { ReplyQueue, type Slot } from './reply-queue.ts'
+import { ReplyQueue, type ReplySlot } from './reply-queue.ts'
 import { bytesOfWords, type ParsedCommand, RequestParser } from './request-parser.ts'
 
 /** How far a connection reads ahead of its replies. This also bounds its work in one tick. */
@@ -20,7 +20,7 @@ const uncountedBytes = 8 * 1024
 const lingerMs = 500
 
 /** One client's socket. It reads commands as far as the window and the memory allow, and starts them in order. */
-export class Connection {
+export class RedisConnection {
   readonly session: Session
   readonly #socket: Socket
   readonly #place: ConnectionSlot
@@ -31,7 +31,7 @@ export class Connection {
   #input: Hold
   #waitsFor: 'client' | 'node' | 'memory' = 'node'
   /** A command that runs alone. `start` is null once it runs. */
-  #alone: { readonly slot: Slot; start: (() => void) | null } | null = null
+  #alone: { readonly slot: ReplySlot; start: (() => void) | null } | null = null
 
   constructor(server: RedisServer, socket: Socket, place: ConnectionSlot, id: number) {
     this.session = new Session(server, socket, id)
@@ -113,7 +113,7 @@ export class Connection {
 
   #start(command: ParsedCommand): void {
     const slot = this.#replies.add(command === 'tooLarge' ? 0 : bytesOfWords(command))
-    const call = new Call(this.session, {
+    const call = new CommandCall(this.session, {
       run: (work) => this.#keys.run(work, slot),
       keep: (bytes) => this.#replies.keep(slot, bytes),
       alone: () =>
@@ -132,7 +132,7 @@ export class Connection {
     }
   }
 
-  #answer(slot: Slot, answer: Answer): void {
+  #answer(slot: ReplySlot, answer: HandlerReply): void {
     const { memory, protocol } = this.session
     if (memory !== this.#input.root) {
       // The client has authenticated as another party.
@@ -142,7 +142,7 @@ export class Connection {
       this.#replies.moveTo(memory.part())
       this.#place.assignTo(memory.party)
     }
-    this.#replies.answer(slot, encodeAnswer(answer, protocol))
+    this.#replies.answer(slot, encodeHandlerReply(answer, protocol))
   }
 
   /** Books the memory of the input. Returns whether the connection may read more. */

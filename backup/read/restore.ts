@@ -6,16 +6,16 @@ import { ballotAt } from '../../storage/versions/acceptance.ts'
 import { expiryOf, isState, sharedExpiries } from '../../storage/versions/lifetime.ts'
 import { isLive, type Versions } from '../../storage/versions/version.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
-import { describeGap, isGood, readCatalog } from '../format/catalog.ts'
-import type { Manifest, SavedProperties } from '../format/manifest.ts'
+import { describeIncomplete, isGood, readCatalog } from '../format/catalog.ts'
+import type { BackupManifest, SavedProperties } from '../format/manifest.ts'
 import { type Pin, readPins, removePins, writePin } from '../target/pins.ts'
 import { backupFailed } from '../target/target.ts'
 import {
   type BackedUpKey,
+  type BackupJobContext,
   BackupReader,
   findBackups,
-  openBackup,
-  type ReadOptions
+  openBackup
 } from './backup-reader.ts'
 import { EmptyLeaves } from './empty-leaves.ts'
 import { WriteWindow } from './write-window.ts'
@@ -92,7 +92,7 @@ const keyCodes: readonly ErrorCode[] = [
 
 /** Writes the values of a backup as new versions. It deletes nothing, and can be repeated. */
 export class Restore {
-  readonly #options: ReadOptions
+  readonly #options: BackupJobContext
   readonly #destination: Destination
   readonly #source: ClusterSource
   readonly #request: RestoreRequest
@@ -102,7 +102,7 @@ export class Restore {
   readonly #startedMs: number
 
   constructor(
-    options: ReadOptions,
+    options: BackupJobContext,
     destination: Destination,
     source: ClusterSource,
     request: RestoreRequest
@@ -145,7 +145,7 @@ export class Restore {
   }
 
   /** Checks and counts. Returns the saved properties of the buckets that the request concerns, and the highest ballot. */
-  async #survey(manifest: Manifest, select: Selector) {
+  async #survey(manifest: BackupManifest, select: Selector) {
     const { job } = this.#options
     const { bucket, prefix, into, skipDamaged, reviveSeconds, dryRun } = this.#request
     const saved = new Map(
@@ -191,19 +191,19 @@ export class Restore {
     return { buckets, checked, ballot }
   }
 
-  async #checkComplete(manifest: Manifest): Promise<void> {
+  async #checkComplete(manifest: BackupManifest): Promise<void> {
     const { archive, job } = this.#options
     if (manifest.missingNodes.length === 0) return
-    if (this.#request.allowIncomplete) return job.note(describeGap(manifest))
+    if (this.#request.allowIncomplete) return job.note(describeIncomplete(manifest))
     const { backups } = await readCatalog(archive)
     const good = backups.findLast((one) => isGood(one) && one.cluster.id === manifest.cluster.id)
     const instead = good === undefined ? '' : `, or choose the complete --backup ${good.id}`
     throw backupFailed(
-      `${describeGap(manifest)}; nothing was restored. Accept it with --allow-incomplete${instead}`
+      `${describeIncomplete(manifest)}; nothing was restored. Accept it with --allow-incomplete${instead}`
     )
   }
 
-  async #choose(): Promise<Manifest> {
+  async #choose(): Promise<BackupManifest> {
     const { archive } = this.#options
     const ids = await findBackups(archive, this.#request.backup)
     const manifest = await openBackup(archive, ids.at(-1) ?? '')
@@ -229,7 +229,7 @@ export class Restore {
     return this.#destination.clusterId() === clusterId
   }
 
-  #checkIntact(manifest: Manifest, { problems, rows }: BackupReader): void {
+  #checkIntact(manifest: BackupManifest, { problems, rows }: BackupReader): void {
     const { job } = this.#options
     if (problems.size === 0) return
     for (const problem of problems) job.problem(problem)
@@ -292,7 +292,7 @@ export class Restore {
     }
   }
 
-  async #restoreKeys(manifest: Manifest, select: Selector): Promise<BackupReader> {
+  async #restoreKeys(manifest: BackupManifest, select: Selector): Promise<BackupReader> {
     const { job } = this.#options
     const { partitions } = this.#source.ring()
     // With `ifAbsent`, each key is read, because a client may write it after the comparison.

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { readFile, stat, symlink, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { DirectoryTarget } from '../../../backup/target/directory.ts'
+import { DirectoryTarget } from '../../../backup/target/directory-target.ts'
 import { temporaryTarget } from '../backed-up-cluster.ts'
 
 test('a directory is created with its parents, and one that cannot be is named', async (t) => {

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { setTimeout as sleep } from 'node:timers/promises'
-import { TargetLock } from '../../../backup/target/lock.ts'
 import type { FilePath, Target } from '../../../backup/target/target.ts'
+import { TargetLock } from '../../../backup/target/target-lock.ts'
 
 /** One node's access to shared files. Each call first awaits `gate`. */
 function targetOf(files: Set<string>, gate: () => Promise<unknown> = () => sleep(0)): Target {

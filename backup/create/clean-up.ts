@@ -1,13 +1,13 @@
 import { type Catalog, type CatalogEntry, isGood, readCatalog } from '../format/catalog.ts'
 import { type Archive, numberOf, packNamePattern } from '../format/pack.ts'
 import type { Job } from '../job.ts'
-import { partialSuffix } from '../target/directory.ts'
-import type { TargetLock } from '../target/lock.ts'
+import { partialSuffix } from '../target/directory-target.ts'
 import { pinDays, readPins } from '../target/pins.ts'
 import type { FilePath, Target } from '../target/target.ts'
+import type { TargetLock } from '../target/target-lock.ts'
 import { notKept } from './retention-rule.ts'
 
-export interface CleanUp {
+export interface CleanUpOptions {
   readonly archive: Archive
   readonly lock: TargetLock
   readonly job: Job
@@ -20,7 +20,7 @@ export interface CleanUp {
 }
 
 /** Deletes the backups that are not kept, then the files that no backup needs. Returns the remaining backups. */
-export async function cleanUp(options: CleanUp, found: Catalog): Promise<Catalog> {
+export async function cleanUp(options: CleanUpOptions, found: Catalog): Promise<Catalog> {
   const { archive, lock, job, clusterId, keep } = options
   const { target } = archive
   const own = found.backups.filter(({ cluster }) => cluster.id === clusterId)
@@ -45,7 +45,7 @@ export async function cleanUp(options: CleanUp, found: Catalog): Promise<Catalog
  * place of a good one.
  */
 async function expiredAmong(
-  { archive: { target }, job }: CleanUp,
+  { archive: { target }, job }: CleanUpOptions,
   own: readonly CatalogEntry[],
   keep: string
 ) {
