@@ -68,7 +68,7 @@ export interface Connection {
 }
 
 /** Returns the event handlers for an incoming connection. */
-export type Acceptor = (connection: Connection) => ConnectionEvents
+export type AcceptConnection = (connection: Connection) => ConnectionEvents
 
 export interface Listener {
   /** The bound address, with the chosen port if 0 was requested. */
@@ -79,7 +79,7 @@ export interface Listener {
 
 export interface Transport {
   /** Rejects if the address cannot be bound. */
-  listen(address: string, acceptor: Acceptor): Promise<Listener>
+  listen(address: string, acceptor: AcceptConnection): Promise<Listener>
   /** Starts to connect and reports through `onOpen` or `onClose`. Never throws. */
   dial(address: string, channel: Channel, events: ConnectionEvents): Connection
 }

@@ -6,7 +6,7 @@ import {
   ScalarType
 } from '@bufbuild/protobuf'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
-import { DecodeError } from './errors.ts'
+import { DecodeError, messageOf } from './errors.ts'
 
 /** The fields of a generated message as read-only data, without the library's bookkeeping. */
 export type Plain<T> = T extends Uint8Array | string | number | bigint | boolean | undefined
@@ -43,8 +43,7 @@ export function decodeMessage<Schema extends DescMessage>(
     })
     return fromBinary(schema, bytes, { readUnknownFields: false })
   } catch (thrown) {
-    const reason = thrown instanceof Error ? thrown.message : String(thrown)
-    throw new DecodeError(`invalid ${schema.name} message: ${reason}`)
+    throw new DecodeError(`invalid ${schema.name} message: ${messageOf(thrown)}`)
   }
 }
 

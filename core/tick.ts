@@ -35,7 +35,7 @@ export class Deadline {
 }
 
 /**
- * What the requests of one event-loop tick share: one reading of the clock, and one timer for each length of deadline
+ * Gives the requests of one event-loop tick one reading of the clock, and one timer for each length of deadline
  * (docs/decisions/0078-work-of-a-request.md).
  */
 export class Tick {

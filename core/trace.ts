@@ -1,4 +1,4 @@
-/** What a request tells about its way through the cluster (docs/decisions/0087-tracing.md). */
+/** The interfaces for tracing a request through the cluster (docs/decisions/0087-tracing.md). */
 
 export type SpanAttributes = Readonly<Record<string, string | number>>
 
@@ -18,7 +18,7 @@ export interface Tracer {
   forPeer(name: string, traceparent: string, peer: string): Span | null
 }
 
-/** Travels with a request. The coordinators write into it. */
+/** The tracing state of one client request, which its coordinators update. */
 export interface Trace {
   /** Null unless the request is sampled. */
   readonly span: Span | null

@@ -8,7 +8,7 @@ import type { RequestKind } from '../peers/codec/request-table.ts'
 import { answerGossip } from '../peers/metadata-gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peer-mesh.ts'
-import { passOn } from '../peers/regions/act-as-relay.ts'
+import { actAsRelay } from '../peers/regions/act-as-relay.ts'
 import { outOfMemory } from '../process/request-memory.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { ReplicaService } from '../replica/replica-service.ts'
@@ -66,7 +66,7 @@ export function peerHandlersOf(
         traceDisk(trace, replica.replicate(request, request.sender || nodeId))
       )
     },
-    relay: (request, origin) => passOn(node, request, origin, service.handle),
+    relay: (request, origin) => actAsRelay(node, request, origin, service.handle),
     coordinate(request, { memory, trace }) {
       if (node.isReady) return node.requests.writes.answerForwarded(request, memory, trace)
       throw new AnnealError('not_ready', 'this node is starting or stopping')

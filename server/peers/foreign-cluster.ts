@@ -29,14 +29,16 @@ export function foreignClusterReason(
 export function wrongAddressReason(cluster: OwnCluster, peer: Greeting): string | null {
   const { nodeId, peerAddress, clusterId } = peer
   const isEmpty = clusterId === ''
-  // The records of a misplaced node may be outdated, so the peer decides. An empty peer cannot, and would adopt them.
+  // If this node is misplaced, its records may be outdated, so it leaves the decision to the peer. An empty peer has no
+  // records to decide by, and would adopt the outdated ones.
   if (cluster.isMisplaced) {
     if (!isEmpty) return null
     return `the empty node ${nodeId} has reached a node that is not at its recorded address, and may be a copy: start another member of the cluster`
   }
   const record = cluster.record(nodeId)
   if (record === undefined || record.peer === peerAddress) return null
-  // A separated copy does not know where its members are, but an empty node with such an id is meant for the original.
+  // A copy that was separated from its cluster has forgotten the addresses of its members. An empty node with the id of
+  // such a member is meant for the original cluster.
   const isFixed = hasFixedAddress(record) || (isEmpty && record.peer === '')
   return isFixed ? describeMisplaced(nodeId, peerAddress, record.peer) : null
 }

@@ -19,7 +19,7 @@ import {
 import { secretDigests, sharedKeys } from './handshake-digests.ts'
 import {
   agreedVersion,
-  describeGap,
+  describeVersionGap,
   describeVersions,
   type VersionRange
 } from './protocol-versions.ts'
@@ -189,7 +189,7 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
 /** Returns a refusal unless the two nodes can be members of one cluster. */
 function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer | HandshakeOutcome {
   const version = agreedVersion(self, peer)
-  if (version === null) return refuse('protocol', describeGap(peer, self))
+  if (version === null) return refuse('protocol', describeVersionGap(peer, self))
   const fixed = 'is fixed when a cluster is created and must be the same everywhere'
   if (peer.clusterName !== self.clusterName) {
     const both = `node ${peer.nodeId} belongs to the cluster "${peer.clusterName}", node ${self.nodeId} to "${self.clusterName}"`
@@ -199,7 +199,7 @@ function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer 
     const both = `node ${peer.nodeId} has cluster.partitions ${peer.partitions}, node ${self.nodeId} has ${self.partitions}`
     return refuse('partitions', `${both}: the number ${fixed}`)
   }
-  // A cluster tells its nodes the number of replicas.
+  // Only two empty nodes must agree, because a node that joins a cluster adopts the cluster's setting.
   const isOverruled = self.clusterId !== '' || peer.clusterId !== ''
   if (peer.replicas !== self.replicas && !isOverruled) {
     const both = `node ${peer.nodeId} has ${peer.replicas}, node ${self.nodeId} has ${self.replicas}`

@@ -39,11 +39,11 @@ export class Heartbeats {
   readonly #options: HeartbeatsOptions
   #timer: TimerHandle | null = null
   #alertTimer: TimerHandle | null = null
-  /** The monotonic time of the latest beat. It dates each use, which saves a request from reading the clock. */
+  /** The monotonic time of the latest beat. Each use of a link is dated with it. */
   #beatMs = 0
   #usedAtMs = Number.NEGATIVE_INFINITY
   #regionUsedAtMs = Number.NEGATIVE_INFINITY
-  /** What this node knew at the last beat. */
+  /** The responsive peers, the table digest and the node's condition at the last beat. A change causes an alert. */
   #view = ''
 
   constructor(options: HeartbeatsOptions) {

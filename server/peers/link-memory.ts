@@ -5,7 +5,7 @@ import type { FairShare, Hold, Party } from '../process/fair-share.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import type { Request, ReserveRequest } from './codec/frames.ts'
 
-/** A peer must not make this node keep a reservation for long. */
+/** The longest time for which a peer can make this node keep a reservation. */
 const waitMsMax = 120_000
 
 /** The bytes of values that a request brings. Repair and backup bound their own messages. */
@@ -60,7 +60,7 @@ export class LinkMemory {
     this.#timers = timers
   }
 
-  /** Resolves with whether the memory is reserved. A reservation gives way to others if its request is late. */
+  /** Resolves with whether the memory is reserved. A reservation may be evicted if its request is late. */
   async grant(request: ReserveRequest): Promise<boolean> {
     const hold = this.#poolOf(request.isForwarded).hold(this.#party)
     const waitMs = Math.min(request.waitMs, waitMsMax)
@@ -77,7 +77,7 @@ export class LinkMemory {
   holdFor(request: Request): Hold | null {
     const bytes = carriedBytes(request)
     const granted = bytes > batchBytesMax ? this.#takeGrant(bytes, isForwarded(request)) : null
-    // An evicted grant still counts, because a slow line would otherwise carry the request in vain.
+    // A grant that was evicted is honoured too. Otherwise a slow link would have carried the request in vain.
     granted?.resize(bytes)
     if (granted !== null) return granted
     const hold = this.#poolOf(isForwarded(request)).hold(this.#party)

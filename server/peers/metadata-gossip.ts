@@ -22,7 +22,7 @@ export interface GossipPeer {
  */
 type GossipFailure = 'silent' | 'refused' | 'foreign'
 
-interface Pulled {
+interface PullResult {
   /** False if only the metadata could pass, because one of the two nodes is empty or removed. */
   readonly isWhole: boolean
   /** The encoded metadata of the peer. */
@@ -70,7 +70,7 @@ async function runRound(cluster: ClusterState, remote: RemoteNode): Promise<void
     id: greeting.nodeId,
     ask: (request) => new Promise((resolve) => small.request(request, timeoutMs, resolve))
   }
-  // A link that returns usually has nothing new to tell, and one digest is smaller than those of all groups.
+  // After a reconnect the tables are usually equal, so one digest is compared before the digests of all groups are sent.
   let pulled = await pullRecords(cluster, peer, { comparesFirst: !remote.hasGossiped })
   if (pulled === 'foreign') {
     for (const link of remote.links) link.backOff('the peer belongs to another cluster')
@@ -88,7 +88,7 @@ async function runRound(cluster: ClusterState, remote: RemoteNode): Promise<void
   remote.hasGossiped ||= pulled.isWhole || cluster.id === null || isRemoved
 }
 
-/** Sends records to a peer, and merges the forms that supersede them there. Resolves once the peer has them on disk. */
+/** Sends records to a peer, and merges the newer versions that the peer returns. Resolves once the peer has them on disk. */
 export function pushRecords(
   cluster: ClusterState,
   peer: GossipPeer,
@@ -102,7 +102,7 @@ export async function pullRecords(
   cluster: ClusterState,
   peer: GossipPeer,
   { comparesFirst = false } = {}
-): Promise<Pulled | GossipFailure> {
+): Promise<PullResult | GossipFailure> {
   const { table, absentees, id: clusterId } = cluster
   let mayAdmit = absentees.has(peer.id) && !cluster.isAbsentee
   let metadata = cluster.metadataRecord.value

@@ -68,7 +68,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   readonly #timer: ports.TimerHandle
   #peer: AcceptedPeer | null = null
   #inFlight = 0
-  #closed = false
+  #isClosed = false
   #isRefused = false
 
   constructor(connection: ports.Connection, options: PeerAcceptorOptions) {
@@ -97,7 +97,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   }
 
   onClose(): void {
-    this.#closed = true
+    this.#isClosed = true
     this.#options.timers.clear(this.#timer)
     this.#sender.close()
     this.#peer?.linkMemory.close()
@@ -105,7 +105,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
   }
 
   #shakeHands(message: Uint8Array): void {
-    if (this.#closed) return
+    if (this.#isClosed) return
     const outcome = this.#handshake.receive(message)
     this.#isRefused = outcome.kind === 'refused'
     if (outcome.send !== null) this.connection.send(outcome.send)
@@ -137,7 +137,7 @@ export class PeerAcceptor implements ports.ConnectionEvents {
 
   #handle({ peer, linkMemory }: AcceptedPeer, frame: DecodedFrame): void {
     const { id, epoch, body: request, traceparent } = frame
-    // Twice the sender's limit, because the sender stops counting requests that time out.
+    // The limit is twice the sender's, because the sender stops counting requests that time out.
     if (this.#inFlight + this.#sender.waitingFrames >= 2 * linkRequestsInFlightMax) {
       return this.connection.close('more requests in flight than the protocol allows')
     }
@@ -160,11 +160,11 @@ export class PeerAcceptor implements ports.ConnectionEvents {
       linkMemory,
       traceparent
     }
-    // A relay finishes the objects of one message in several ticks. Their responses share a message again.
+    // A relay finishes the objects of one message in several ticks. The responses linger so that they share a message too.
     const lingerMs = request.kind === 'relay' ? request.lingerMs : 0
     this.#options.handle(request, origin, (response) => {
       this.#inFlight--
-      if (this.#closed) return memory.release()
+      if (this.#isClosed) return memory.release()
       const reply = encodeFrame({ id, epoch: this.#options.epoch(), body: response })
       const isLarge = reply.bytes > smallMessageBytesMax
       memory.resize(isLarge ? reply.bytes : 0)

@@ -12,7 +12,7 @@ export function agreedVersion(a: VersionRange, b: VersionRange): number | null {
 }
 
 /** Explains a refusal: the versions of each node, and which node to upgrade. */
-export function describeGap(a: Greeting, b: Greeting): string {
+export function describeVersionGap(a: Greeting, b: Greeting): string {
   const older = latestOf(a) < latestOf(b) ? a : b
   return `${describeVersions(a)}, ${describeVersions(b)}: upgrade node ${older.nodeId}`
 }

@@ -33,7 +33,7 @@ export interface Reach {
   readonly unreached: readonly string[]
 }
 
-interface Sender {
+interface SpreadContext {
   readonly cluster: ClusterState
   readonly peers: Peers
   readonly timers: Timers
@@ -41,10 +41,10 @@ interface Sender {
 
 /**
  * Sends records of the gossiped table to all other nodes. The caller has merged them on this node. Gossip brings them to
- * the nodes that this misses. Without records, it fetches what the nodes hold. Never rejects.
+ * the nodes that this call misses. Without records, it fetches the records of the other nodes. Never rejects.
  */
 export function spread(
-  { cluster, peers, timers }: Sender,
+  { cluster, peers, timers }: SpreadContext,
   records: readonly EncodedRecord[],
   { until, stragglersMs = 0, timeoutMs }: SpreadOptions
 ): Promise<Reach> {

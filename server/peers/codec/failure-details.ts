@@ -39,8 +39,9 @@ export function decodeDetails(text: string): ErrorDetails {
 
 function allowedOf(details: object): ErrorDetails {
   const known: Record<string, ErrorDetails[string]> = {}
+  const given = new Map(Object.entries(details))
   for (const [name, isValid] of Object.entries(validators)) {
-    const value: unknown = Object.hasOwn(details, name) ? Reflect.get(details, name) : undefined
+    const value: unknown = given.get(name)
     if (isValid(value)) known[name] = value
   }
   return known

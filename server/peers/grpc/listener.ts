@@ -3,7 +3,7 @@ import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { createServer, type Server as NetServer, type Socket } from 'node:net'
 import { Metadata, Server, ServerCredentials, type ServerDuplexStream, status } from '@grpc/grpc-js'
 import { AnnealError } from '../../../core/errors.ts'
-import type { Acceptor, Channel, Listener } from '../../../core/ports.ts'
+import type { AcceptConnection, Channel, Listener } from '../../../core/ports.ts'
 import { formatAddress, parseAddress } from '../../config/address.ts'
 import { connectionsWithin } from '../../process/open-file-limit.ts'
 import { GrpcConnection } from './connection.ts'
@@ -48,7 +48,7 @@ const connectionsMax = 4096
  * connections, and free every socket on close.
  */
 export class GrpcListener implements Listener {
-  readonly #acceptor: Acceptor
+  readonly #acceptor: AcceptConnection
   readonly #options: GrpcTransportOptions
   readonly #server: Server
   readonly #netServer: NetServer
@@ -60,7 +60,7 @@ export class GrpcListener implements Listener {
   address = ''
   #isClosing = false
 
-  constructor(acceptor: Acceptor, options: GrpcTransportOptions) {
+  constructor(acceptor: AcceptConnection, options: GrpcTransportOptions) {
     this.#acceptor = acceptor
     this.#options = options
     this.#server = new Server({ ...commonGrpcOptions(options), 'grpc.max_concurrent_streams': 1 })

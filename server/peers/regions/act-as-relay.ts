@@ -6,7 +6,7 @@ import { Cancellation, type Outcome } from '../peer-link.ts'
 import type { Peers } from '../peers.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 
-interface RelayParts {
+interface RelayContext {
   readonly selfId: string
   readonly peers: Pick<Peers, 'request'>
   readonly clock: Clock
@@ -23,15 +23,15 @@ const stragglerMsMin = 50
  *
  * Errors: DecodeError for an impossible list of receivers.
  */
-export function passOn(
-  { selfId, peers, clock, timers }: RelayParts,
+export function actAsRelay(
+  { selfId, peers, clock, timers }: RelayContext,
   request: RelayRequest,
   origin: RequestOrigin,
   handleHere: RequestHandler
 ): Promise<Relayed> {
   const { bucket, key, object, synced, receivers, lingerMs } = request
   checkReceivers(request)
-  // A peer check treats the vote of the node that the object came from differently.
+  // The receivers must know the original sender, because a peer check does not count its vote as a witness.
   const write = { kind: 'replicate', bucket, key, object, synced, sender: origin.nodeId } as const
   const timeoutMs = Math.min(request.timeoutMs, timeoutMsMax)
   const startedMs = clock.monotonic()

@@ -80,7 +80,6 @@ export class Relays {
   #lastBatchedMs = Number.NEGATIVE_INFINITY
   /** Until when each relay is avoided, by the monotonic clock. */
   readonly #avoided = new Map<string, number>()
-  #members: ReturnType<typeof membersOf> | null = null
 
   constructor(options: RelaysOptions) {
     this.#options = options
@@ -97,27 +96,23 @@ export class Relays {
     const { peers, cluster } = this.#options
     const { write, channel, timeoutMs, cause, cancellation, onOutcome } = shipment
     const { ring } = cluster
-    let far: Receiver[] | null = null
-    for (const receiver of receivers) {
-      if (cluster.isFar(receiver.node)) {
-        far ??= []
-        far.push(receiver)
-      } else {
-        const done = (outcome: Outcome) => onOutcome(receiver, outcome)
-        const lingerMs = receiver.node === shipment.spare ? this.#spareLingerMs : 0
-        const options = { cause, cancellation, lingerMs, trace: shipment.trace }
-        peers.request(receiver.node, channel, requestFor(receiver, write), timeoutMs, done, options)
-      }
+    const far = receivers.filter(({ node }) => cluster.isFar(node))
+    for (const receiver of receivers.filter(({ node }) => !cluster.isFar(node))) {
+      const done = (outcome: Outcome) => onOutcome(receiver, outcome)
+      const lingerMs = receiver.node === shipment.spare ? this.#spareLingerMs : 0
+      const options = { cause, cancellation, lingerMs, trace: shipment.trace }
+      peers.request(receiver.node, channel, requestFor(receiver, write), timeoutMs, done, options)
     }
-    if (far === null) return
+    if (far.length === 0) return
     const batchMs = shipment.pace === 'batched' ? this.#nextBatchMs() : 0
+    const { byRegion } = membersOf(this.#options)
     for (const [region, group] of Map.groupBy(far, ({ node }) => cluster.regionOf(node))) {
       const crossing = { ...shipment, ring, batchMs, open: new Set(group) }
-      this.#cross(crossing, group, this.#currentMembers.byRegion.get(region) ?? [])
+      this.#cross(crossing, group, byRegion.get(region) ?? [])
     }
   }
 
-  /** An object that follows a quiet time would most likely wait alone, so it leaves at once. */
+  /** Returns how long the next object may wait for a batch. After an idle period it would wait alone, so it leaves at once. */
   #nextBatchMs(): number {
     const nowMs = this.#options.clock.monotonic()
     const wasQuiet = nowMs - this.#lastBatchedMs > 2 * this.#batchMs
@@ -140,7 +135,7 @@ export class Relays {
     const takeOver = () => {
       isTakenOver = true
       this.#avoid(relay)
-      // Only receivers take over, so the attempts come to an end.
+      // The next relay is one of the remaining receivers, so the number of attempts is bounded.
       const others = receivers.filter(({ node }) => node !== relay)
       this.#cross(
         crossing,
@@ -190,7 +185,7 @@ export class Relays {
     this.#request(crossing, receiver.node, body, (outcome) => report(crossing, receiver, outcome))
   }
 
-  /** Sends nothing on another ring, because the caller would add up acknowledgements of two epochs. */
+  /** Sends nothing once the ring has changed, because the caller would add up the acknowledgements of two epochs. */
   #request(crossing: Crossing, node: string, body: Request, done: (outcome: Outcome) => void) {
     const { peers, cluster } = this.#options
     const { channel, cause, batchMs, pace } = crossing
@@ -210,8 +205,8 @@ export class Relays {
   }
 
   /**
-   * The salt is this node's place in its region, and the relay need not be a receiver. So the objects of this node share
-   * one link to each region, which makes the batches large. In regions of equal size, all nodes relay equally much.
+   * Chooses the node of the other region whose place there matches this node's place in its own region. The relay need
+   * not be a receiver. All objects of this node therefore share one link to each region, which makes the batches large.
    */
   #chooseRelay(receivers: readonly Receiver[], candidates: readonly string[]): string | undefined {
     const { peers, clock } = this.#options
@@ -220,24 +215,19 @@ export class Relays {
     if (new Set(receivers.map(({ node }) => node)).size < receivers.length) return undefined
     const isPreferred = (id: string) =>
       (this.#avoided.get(id) ?? 0) <= clock.monotonic() && !peers.isStopping(id)
-    return counterpart(candidates, this.#currentMembers.place, (id) => peers.isUp(id), isPreferred)
-  }
-
-  get #currentMembers() {
-    const { cluster, selfId } = this.#options
-    if (this.#members?.ring !== cluster.ring) this.#members = membersOf(cluster, selfId)
-    return this.#members
+    const { place } = membersOf(this.#options)
+    return counterpart(candidates, place, (id) => peers.isUp(id), isPreferred)
   }
 }
 
 /** The members of the ring by region, and the place of this node among those of its own. */
-function membersOf({ ring, regionOf }: RelaysOptions['cluster'], selfId: string) {
+function membersOf({ cluster: { ring, regionOf }, selfId }: RelaysOptions) {
   const byRegion = Map.groupBy(ring.memberIds, regionOf)
   const place = Math.max(0, ...byRegion.values().map((ids) => ids.indexOf(selfId)))
-  return { ring, byRegion, place }
+  return { byRegion, place }
 }
 
-/** The first outcome stands. A relay that was taken over may still answer. */
+/** Reports only the first outcome of a receiver, because a relay that was replaced may still answer. */
 function report({ open, onOutcome }: Crossing, receiver: Receiver, outcome: Outcome): void {
   if (open.delete(receiver)) onOutcome(receiver, outcome)
 }

@@ -1,7 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { linkMessageBytesMax } from '../../../core/limits.ts'
 import type {
-  Acceptor,
+  AcceptConnection,
   Channel,
   Connection,
   ConnectionEvents,
@@ -43,7 +43,7 @@ interface Link {
 
 interface SimListener {
   readonly host: SimHost
-  readonly acceptor: Acceptor
+  readonly acceptor: AcceptConnection
 }
 
 const noBytes = new Uint8Array(0)
@@ -259,7 +259,7 @@ export class SimNetwork implements EndpointNetwork {
     this.#owners.set(address, nodeName)
   }
 
-  async #listen(host: SimHost, wanted: string, acceptor: Acceptor): Promise<Listener> {
+  async #listen(host: SimHost, wanted: string, acceptor: AcceptConnection): Promise<Listener> {
     const parsed = parseAddress(wanted)
     if (!host.isAlive) throw new AnnealError('internal', `${host.name} has crashed`)
     const port = parsed.port === 0 ? this.#nextPort++ : parsed.port

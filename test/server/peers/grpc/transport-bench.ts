@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { AnnealError } from '../../../../core/errors.ts'
-import type { Acceptor, Channel, Listener, Transport } from '../../../../core/ports.ts'
+import type { AcceptConnection, Channel, Listener, Transport } from '../../../../core/ports.ts'
 import { type Journal, type Recorded, Recorder } from './recorder.ts'
 
 /** One implementation of `Transport`, set up for one test. */
@@ -38,7 +38,7 @@ export class TransportBench {
     this.journal = journal
   }
 
-  async listen(acceptor: Acceptor = this.record): Promise<Listener> {
+  async listen(acceptor: AcceptConnection = this.record): Promise<Listener> {
     const { anyAddress } = this.harness
     const listener = await this.harness.acceptor.listen(anyAddress, (connection) => {
       connection.trust?.()
@@ -48,13 +48,13 @@ export class TransportBench {
     return listener
   }
 
-  readonly record: Acceptor = (connection) => {
+  readonly record: AcceptConnection = (connection) => {
     const recorder = new Recorder(this.journal)
     this.accepted.push({ connection, recorder })
     return recorder
   }
 
-  readonly echo: Acceptor = (connection) => {
+  readonly echo: AcceptConnection = (connection) => {
     const recorder = new Recorder(this.journal, (event) => {
       if (event.kind === 'message') connection.send(event.bytes)
     })

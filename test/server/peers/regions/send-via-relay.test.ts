@@ -7,7 +7,7 @@ import { LinkMemory } from '../../../../server/peers/link-memory.ts'
 import type { RequestOrigin } from '../../../../server/peers/peer-acceptor.ts'
 import type { Outcome } from '../../../../server/peers/peer-link.ts'
 import type { Peers } from '../../../../server/peers/peers.ts'
-import { passOn } from '../../../../server/peers/regions/act-as-relay.ts'
+import { actAsRelay } from '../../../../server/peers/regions/act-as-relay.ts'
 import { replicaReceiver } from '../../../../server/peers/regions/relay-protocol.ts'
 import { Relays } from '../../../../server/peers/regions/relays.ts'
 import { RoundTrip } from '../../../../server/peers/round-trip.ts'
@@ -116,7 +116,7 @@ describe('the relay', () => {
       awaited: false,
       lingerMs: 0
     } as const
-    const response = passOn(parts, request, origin, (_request, _origin, respond) =>
+    const response = actAsRelay(parts, request, origin, (_request, _origin, respond) =>
       respond(acknowledged)
     )
     return { ...script, response }
