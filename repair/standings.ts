@@ -1,6 +1,6 @@
 import { partitionOf } from '../ring/ring-position.ts'
 import type { ObjectKey } from '../storage/rows/keys.ts'
-import type { Role } from './membership/filled-partitions.ts'
+import type { PartitionRole } from './membership/filled-partitions.ts'
 import type { PeerWatermarks } from './tombstones/peer-watermarks.ts'
 import type { StartupReadGate } from './tombstones/startup-read-gate.ts'
 import type { Watermarks } from './tombstones/watermarks.ts'
@@ -56,7 +56,7 @@ export function allows(standing: PartitionStanding, right: Right): boolean {
 
 interface StandingsOptions {
   readonly partitions: number
-  readonly roleIn: (partition: number) => Role
+  readonly roleIn: (partition: number) => PartitionRole
   readonly watermarks: Pick<Watermarks, 'doubt' | 'mayLackWrites'> & {
     readonly ofPeers: Pick<PeerWatermarks, 'isBehind' | 'partitionsAhead'>
   }

@@ -5,12 +5,12 @@ import { layoutsMax, membersMax, replicasMax } from '../core/limits.ts'
 import * as schema from '../proto/gen/anneal/peer/v1/membership_pb.ts'
 import { claimantOf } from './claim/claimant.ts'
 import {
+  type ChangeStep,
   compareLayouts,
   type Layout,
   layoutStates,
   layoutsSince,
-  type Staged,
-  type Step
+  type Staged
 } from './layout.ts'
 import { isMemberId, isPlainText, validateClaimant } from './member.ts'
 import type { Replication } from './replication.ts'
@@ -82,12 +82,12 @@ export function decodeStaged({ version, writer, steps }: schema.Staged): Staged 
   return { version, writer, steps: stepsFrom(steps) }
 }
 
-function stepsFrom(steps: readonly schema.Step[]): Step[] {
+function stepsFrom(steps: readonly schema.Step[]): ChangeStep[] {
   check(steps.length <= 4 * membersMax, 'a change has too many steps')
   return steps.map(stepFrom)
 }
 
-function stepFrom({ action, node, by, zone, weight, replicas, force }: schema.Step): Step {
+function stepFrom({ action, node, by, zone, weight, replicas, force }: schema.Step): ChangeStep {
   if (action === 'cancel') return { action }
   if (action === 'replicas') return { action, replicas: checkCopies(replicas) }
   validateClaimant({ id: node, host: node, zone: zone ?? '', region: '', weight: weight ?? 1 })

@@ -23,7 +23,7 @@ export const layoutStates = ['announced', 'inForce', 'complete', 'settled'] as c
 export type LayoutState = (typeof layoutStates)[number]
 
 /** One part of a change, as an operator asked for it. `node` and `by` may name hosts, as `HostNames` explains. */
-export type Step =
+export type ChangeStep =
   | { readonly action: 'join' | 'leave'; readonly node: string }
   | { readonly action: 'remove'; readonly node: string; readonly force?: boolean }
   | { readonly action: 'replace'; readonly node: string; readonly by: string }
@@ -43,7 +43,7 @@ export interface Layout extends Placement {
   readonly id: string
   /** The id of the newest layout that the announcing node knew. */
   readonly parent: string
-  readonly steps: readonly Step[]
+  readonly steps: readonly ChangeStep[]
   /** The nodes that count as dead once this layout is in force. */
   readonly dead: readonly string[]
   /** Wall-clock times, for operators. `finishedMs` is 0 until the layout is complete. */
@@ -59,7 +59,7 @@ export interface Layout extends Placement {
 export interface Staged {
   readonly version: number
   readonly writer: string
-  readonly steps: readonly Step[]
+  readonly steps: readonly ChangeStep[]
 }
 
 export const nothingStaged: Staged = { version: 0, writer: '', steps: [] }
@@ -124,11 +124,11 @@ export function includesMember({ members }: Placement, id: string): boolean {
 }
 
 /** Formats "join n4, leave n2". */
-export function describeSteps(steps: readonly Step[]): string {
+export function formatChangeSteps(steps: readonly ChangeStep[]): string {
   return steps.map(describeStep).join(', ')
 }
 
-function describeStep(step: Step): string {
+function describeStep(step: ChangeStep): string {
   switch (step.action) {
     case 'cancel':
       return 'cancel'

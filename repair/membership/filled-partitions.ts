@@ -2,7 +2,7 @@ import type { Ring } from '../../ring/ring.ts'
 import type { Store } from '../../storage/rows/store.ts'
 
 /** A node's role in a partition. An `unfilled` replica lacks the rows from before it became one. */
-export type Role = 'filled' | 'unfilled' | 'none'
+export type PartitionRole = 'filled' | 'unfilled' | 'none'
 
 interface FilledOptions {
   readonly selfId: string
@@ -42,7 +42,7 @@ export class FilledPartitions {
     return this.#filled === null || this.#filled.has(partition)
   }
 
-  readonly roleIn = (partition: number): Role => {
+  readonly roleIn = (partition: number): PartitionRole => {
     const { ring, selfId } = this.#options
     if (!ring().holds(partition, selfId)) return 'none'
     return this.has(partition) ? 'filled' : 'unfilled'

@@ -1,9 +1,9 @@
 import { assert } from '../../core/assert.ts'
 import { sumOf } from '../../core/sum.ts'
 import { seedOf, tieBreaker } from './claimant.ts'
-import type { Share, SpreadRule } from './shares.ts'
+import type { MemberShare, SpreadRule } from './shares.ts'
 
-interface Holder extends Share {
+interface Holder extends MemberShare {
   readonly seed: number
   readonly held: Set<Partition>
   /** The floor or the ceiling of the share. The quotas add up to the number of all copies. */
@@ -37,7 +37,7 @@ interface Path {
 export function place(
   previous: readonly (readonly string[])[],
   rule: SpreadRule,
-  shares: readonly Share[]
+  shares: readonly MemberShare[]
 ): string[][] {
   const holders = shares.map(
     (share): Holder => ({

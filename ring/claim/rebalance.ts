@@ -2,7 +2,7 @@ import { sum } from '../../core/sum.ts'
 import type { Replication } from '../replication.ts'
 import type { Claimant } from './claimant.ts'
 import { place } from './placement.ts'
-import { type Share, SpreadRule } from './shares.ts'
+import { type MemberShare, SpreadRule } from './shares.ts'
 
 type Table = readonly (readonly string[])[]
 
@@ -59,7 +59,7 @@ function regionsOf(members: readonly Claimant[], replication: Replication) {
 function keep(table: Table, rule: SpreadRule): Table | null {
   const byId = new Map(rule.shares(table.length).map((share) => [share.id, share]))
   const local = table.map((ids) => ids.flatMap((id) => byId.get(id) ?? []))
-  const isValid = (replicas: readonly Share[]) =>
+  const isValid = (replicas: readonly MemberShare[]) =>
     replicas.length === rule.copies &&
     replicas.every((replica, at) => rule.admits(replicas.slice(0, at), replica))
   return local.every(isValid) ? local.map((replicas) => replicas.map(({ id }) => id)) : null

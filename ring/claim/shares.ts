@@ -2,7 +2,7 @@ import { sumOf } from '../../core/sum.ts'
 import type { Claimant } from './claimant.ts'
 
 /** A member and the number of copies it should hold. */
-export interface Share {
+export interface MemberShare {
   readonly id: string
   readonly host: string
   /** The index of its zone. */
@@ -40,12 +40,12 @@ export class SpreadRule {
   }
 
   /** Whether `member` can be added to these replicas of one partition. */
-  admits(replicas: readonly Share[], member: Share): boolean {
+  admits(replicas: readonly MemberShare[], member: MemberShare): boolean {
     for (const { host } of replicas) if (host === member.host) return false
     return this.hasRoom(replicas, member.zone)
   }
 
-  hasRoom(replicas: readonly Share[], zone: number): boolean {
+  hasRoom(replicas: readonly MemberShare[], zone: number): boolean {
     const inZone = countIn(replicas, zone)
     if (inZone !== this.#base) return inZone < this.#base
     let inFullZones = 0
@@ -58,7 +58,7 @@ export class SpreadRule {
    * of its processes does not change what a host holds. `limits` caps the copies of some members, unless the rest cannot
    * make up for that.
    */
-  shares(partitions: number, limits: ReadonlyMap<string, number> = new Map()): Share[] {
+  shares(partitions: number, limits: ReadonlyMap<string, number> = new Map()): MemberShare[] {
     // A rate is the number of copies for each unit of weight.
     const ofMember = ({ id, weight }: Claimant, { length }: Host, rate: number) =>
       Math.min(limits.get(id) ?? partitions, (rate * weight) / length)
@@ -89,7 +89,7 @@ export class SpreadRule {
   }
 }
 
-function countIn(replicas: readonly Share[], zone: number): number {
+function countIn(replicas: readonly MemberShare[], zone: number): number {
   let count = 0
   for (const replica of replicas) if (replica.zone === zone) count++
   return count

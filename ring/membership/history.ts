@@ -9,7 +9,7 @@ export interface PastChange {
 }
 
 /** Lists the changes with their outcomes, the oldest first. */
-export function historyOf(layouts: readonly Layout[]): PastChange[] {
+export function pastChangesOf(layouts: readonly Layout[]): PastChange[] {
   const history: PastChange[] = []
   // Walks from the newest layout to its ancestors. Any other layout was a concurrent change that lost.
   let child: Layout | null = null

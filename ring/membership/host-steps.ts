@@ -1,5 +1,5 @@
 import type { Claimant } from '../claim/claimant.ts'
-import type { Step } from '../layout.ts'
+import type { ChangeStep } from '../layout.ts'
 import type { Member } from '../member.ts'
 import type { HostNames } from './host-names.ts'
 
@@ -12,7 +12,7 @@ export interface HostContext {
 }
 
 /** Turns a step that may name hosts into steps that name nodes by their ids. */
-export function stepsByNode(step: Step, context: HostContext): Step[] {
+export function stepsByNode(step: ChangeStep, context: HostContext): ChangeStep[] {
   if (!('node' in step)) return [step]
   if (step.action === 'replace') return replacements(step.node, step.by, context)
   const { hosts, records, members } = context
@@ -35,19 +35,19 @@ function joiners(ids: readonly string[], { records, members, isUp }: HostContext
  * Pairs the processes of two hosts in their order. The old processes without a successor leave, or are dead if they are
  * down. The new processes without a predecessor join, with the zone and weight that a successor gets.
  */
-function replacements(name: string, by: string, context: HostContext): Step[] {
+function replacements(name: string, by: string, context: HostContext): ChangeStep[] {
   const { hosts, records, members, isUp } = context
   const successors = joiners(hosts.idsOf(by), context)
   const named = preferring(hosts.idsOf(name), (id) => !successors.includes(id))
   const olds = preferring(named, (id) => members.has(id))
-  const departures = olds.map((node, i): Step => {
+  const departures = olds.map((node, i): ChangeStep => {
     const successor = successors[i]
     if (successor !== undefined) return { action: 'replace', node, by: successor }
     return { action: isUp(node) ? 'leave' : 'remove', node }
   })
   const model = members.get(olds[0] ?? '')
   if (model === undefined) return departures
-  const arrivals = successors.slice(olds.length).flatMap((node): Step[] => [
+  const arrivals = successors.slice(olds.length).flatMap((node): ChangeStep[] => [
     { action: 'join', node },
     { action: 'set', node, zone: records.get(node)?.zone || model.zone, weight: model.weight }
   ])

@@ -1,17 +1,17 @@
 import { AnnealError } from '../../core/errors.ts'
 import { type Claimant, claimantOf } from '../claim/claimant.ts'
-import type { Placement, Step } from '../layout.ts'
+import type { ChangeStep, Placement } from '../layout.ts'
 import type { Member } from '../member.ts'
 import type { Replication } from '../replication.ts'
 import { HostNames, isFurtherProcess } from './host-names.ts'
 import { stepsByNode } from './host-steps.ts'
 
 /** The members that some steps lead to. */
-export interface Membership extends Pick<Placement, 'members' | 'replication'> {
+export interface AppliedSteps extends Pick<Placement, 'members' | 'replication'> {
   /** The nodes that the steps declare dead. */
   readonly dead: readonly string[]
   /** The steps as they were applied, each about one node. */
-  readonly steps: readonly Step[]
+  readonly steps: readonly ChangeStep[]
 }
 
 export interface StepContext {
@@ -20,24 +20,28 @@ export interface StepContext {
 }
 
 /** Appends steps. A later step replaces an earlier one about the same thing; attributes add up. */
-export function addSteps(staged: readonly Step[], added: readonly Step[]): readonly Step[] {
+export function addSteps(
+  staged: readonly ChangeStep[],
+  added: readonly ChangeStep[]
+): readonly ChangeStep[] {
   return added.reduce((steps, step) => {
     const subjects = subjectsOf(step)
-    const isReplaced = (other: Step) => subjectsOf(other).some((one) => subjects.includes(one))
+    const isReplaced = (other: ChangeStep) =>
+      subjectsOf(other).some((one) => subjects.includes(one))
     const earlier = step.action === 'set' ? steps.find(isReplaced) : {}
-    const merged = withWeightLast({ ...earlier, ...step } as Step)
+    const merged = withWeightLast({ ...earlier, ...step } as ChangeStep)
     return [...steps.filter((other) => !isReplaced(other)), merged]
   }, staged)
 }
 
 /** Puts the fields of a step into the order that decoding gives them, because the digest of a plan depends on it. */
-function withWeightLast(step: Step): Step {
+function withWeightLast(step: ChangeStep): ChangeStep {
   if (step.action !== 'set' || step.weight === undefined) return step
   const { weight, ...rest } = step
   return { ...rest, weight }
 }
 
-function subjectsOf(step: Step): string[] {
+function subjectsOf(step: ChangeStep): string[] {
   if (step.action === 'set') return [`attributes of ${step.node}`]
   if (step.action === 'replace') return [step.node, step.by]
   return 'node' in step ? [step.node] : [`the ${step.action}`]
@@ -52,13 +56,13 @@ function subjectsOf(step: Step): string[] {
  */
 export function applySteps(
   before: Placement,
-  steps: readonly Step[],
+  steps: readonly ChangeStep[],
   { records, isUp }: StepContext
-): Membership {
+): AppliedSteps {
   const living = before.members.filter(({ id }) => records.get(id)?.state !== 'removed')
   const members = new Map(living.map((member) => [member.id, member]))
   const context = { hosts: new HostNames(records.values()), records, members, isUp }
-  const applied: Step[] = []
+  const applied: ChangeStep[] = []
   let { replication } = before
   // Attributes come last, so that they also apply to the nodes that join.
   for (const named of steps.toSorted((a, b) => +(a.action === 'set') - +(b.action === 'set'))) {
@@ -80,7 +84,7 @@ export function applySteps(
 }
 
 function applyStep(
-  step: Step,
+  step: ChangeStep,
   before: Placement,
   members: Map<string, Claimant>,
   records: StepContext['records']
@@ -125,7 +129,7 @@ function checkHosts(before: readonly Claimant[], after: readonly Claimant[]): vo
 }
 
 /** Whether a step only repeats a zone, a weight or a number of replicas that the layout has. */
-export function restatesLayout(step: Step, { members, replication }: Placement): boolean {
+export function restatesLayout(step: ChangeStep, { members, replication }: Placement): boolean {
   if (step.action === 'replicas') {
     const counts = 'n' in replication ? [replication.n] : [...replication.regions.values()]
     return counts.every((copies) => copies === step.replicas)

@@ -3,13 +3,13 @@ import { layoutsMax } from '../../core/limits.ts'
 import type { Claimant } from '../claim/claimant.ts'
 import { rebalance } from '../claim/rebalance.ts'
 import {
+  type ChangeStep,
   hasReached,
   includesMember,
   type Layout,
   type LayoutState,
   layoutsSince,
-  mergeLayouts,
-  type Step
+  mergeLayouts
 } from '../layout.ts'
 import { type Member, nextVersion } from '../member.ts'
 import { majority } from '../quorum.ts'
@@ -35,7 +35,7 @@ export interface Announcement {
 export function propose(
   { members: records, layouts }: MembershipState,
   ring: Ring,
-  steps: readonly Step[],
+  steps: readonly ChangeStep[],
   isUp: (id: string) => boolean
 ): Proposal {
   const next = applySteps(targetOf(ring), steps, { records, isUp })
@@ -53,7 +53,7 @@ export function propose(
 
 /** Maps each replaced member to the member that takes over its partitions. The processes of two hosts pair in order. */
 function successorsOf(
-  steps: readonly Step[],
+  steps: readonly ChangeStep[],
   before: readonly Claimant[],
   after: readonly Claimant[]
 ): Map<string, string> {
@@ -75,7 +75,7 @@ function successorsOf(
  * Returns the steps of an unfinished change without their `force`. The force of an earlier removal does not cover the
  * dangers of the next commit.
  */
-function carriedSteps(unfinished: Layout | undefined): Step[] {
+function carriedSteps(unfinished: Layout | undefined): ChangeStep[] {
   const steps = unfinished === undefined || isCancel(unfinished) ? [] : unfinished.steps
   return steps.map((step) =>
     step.action === 'remove' ? { action: 'remove', node: step.node } : step

@@ -1,7 +1,7 @@
 import { timingSafeEqual } from 'node:crypto'
 import type { Clock, Log } from '../../core/ports.ts'
 import { allBuckets, type Grant } from '../cluster/access/permissions.ts'
-import { stateOf } from '../cluster/access/token-record.ts'
+import { tokenStateOf } from '../cluster/access/token-record.ts'
 import { type ClusterState, isPresent } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
@@ -86,7 +86,7 @@ export class Authenticator {
     const token = this.#node.cluster.tokens.get(sent.id)
     const isGenuine = timingSafeEqual(token?.hash ?? noHash, sent.hash)
     if (token === undefined || !isGenuine) return this.#doubt ?? wrong
-    const state = stateOf(token, this.#node.clock.now())
+    const state = tokenStateOf(token, this.#node.clock.now())
     if (state === 'active') return this.#doubt ?? token
     const what = state === 'revoked' ? 'was revoked' : 'has expired'
     return rejection(`the token ${token.name} ${what}: ask for a new one`, token.name)

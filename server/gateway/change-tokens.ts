@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { tokensMax } from '../../core/limits.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
-import { stateOf, type TokenRecord } from '../cluster/access/token-record.ts'
+import { type TokenRecord, tokenStateOf } from '../cluster/access/token-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
@@ -81,7 +81,7 @@ function revoked({ clock }: Coordinator, token: TokenRecord): TokenRecord {
 
 function checkName({ cluster, clock }: Coordinator, { id, name }: TokenRecord): void {
   const isRival = (other: TokenRecord) =>
-    other.name === name && other.id !== id && stateOf(other, clock.now()) === 'active'
+    other.name === name && other.id !== id && tokenStateOf(other, clock.now()) === 'active'
   if (!cluster.tokens.all.some(isRival)) return
   const problem = `a token named ${name} exists: choose another name, or revoke it first`
   throw new AnnealError('token_exists', problem)

@@ -1,6 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { sum } from '../../core/sum.ts'
-import { describeSteps, includesMember, type Step } from '../../ring/layout.ts'
+import { type ChangeStep, formatChangeSteps, includesMember } from '../../ring/layout.ts'
 import {
   advance,
   announce,
@@ -13,17 +13,17 @@ import type { Progress } from '../peers/codec/frames.ts'
 import { type Holdups, holdupsOf } from './phase-conditions.ts'
 import { describePlan } from './plan.ts'
 import {
-  type Answers,
   askProgress,
   hasHandedOver,
   hostNamesOf,
   type MembershipParts,
+  type ProgressAnswers,
   reachableNodes,
   totalMoved
 } from './progress.ts'
 
 export interface Survey {
-  readonly answers: Answers
+  readonly answers: ProgressAnswers
   readonly holdups: Holdups
   readonly moved: ReturnType<typeof totalMoved>
   /** Whether this node's surveys have shown no progress for `stalledMs`. */
@@ -204,7 +204,7 @@ export class ChangeDriver {
   get #isLeaveCancelled(): boolean {
     const { selfId, cluster } = this.#parts
     const { layouts } = cluster.metadata
-    const isOwnLeave = (step: Step) => step.action === 'leave' && step.node === selfId
+    const isOwnLeave = (step: ChangeStep) => step.action === 'leave' && step.node === selfId
     return layouts
       .filter((layout) => layout.number > this.#leavers.sinceLayout && isCancel(layout))
       .some(({ parent }) => layouts.find(({ id }) => id === parent)?.steps.some(isOwnLeave))
@@ -221,7 +221,7 @@ export class ChangeDriver {
     if (newest === undefined || newest.number === 0 || this.#logged === this.#describeNewest())
       return
     this.#logged = this.#describeNewest()
-    const fields = { layout: newest.number, changes: describeSteps(newest.steps) }
+    const fields = { layout: newest.number, changes: formatChangeSteps(newest.steps) }
     log.info(fields, `the membership change is ${stateWords[newest.state]}`)
   }
 }

@@ -7,7 +7,7 @@ import type { Proposal } from '../../ring/membership/transitions.ts'
 import { isMetBy, majority, regionalMajorities } from '../../ring/quorum.ts'
 import { quotasOf, replicaCount } from '../../ring/replication.ts'
 import { type Ring, targetOf } from '../../ring/ring.ts'
-import { type Answers, hostNamesOf, type MembershipParts } from './progress.ts'
+import { hostNamesOf, type MembershipParts, type ProgressAnswers } from './progress.ts'
 import { withoutIntactMajority } from './recovery.ts'
 
 interface Receiver {
@@ -26,7 +26,7 @@ export function dangersOf(
   parts: MembershipParts,
   proposal: Proposal,
   nodes: readonly Receiver[],
-  answers: Answers
+  answers: ProgressAnswers
 ): string[] {
   const { ring } = parts.cluster
   const hosts = hostNamesOf(parts)
@@ -44,7 +44,7 @@ export function dangersOf(
 function lostMajorities(
   ring: Ring,
   proposal: Proposal,
-  answers: Answers,
+  answers: ProgressAnswers,
   hosts: HostNames
 ): string[] {
   const dead = new Set([...ring.dead, ...proposal.dead])
@@ -77,7 +77,7 @@ function lostMajorities(
 export function lostByRemoval(
   parts: MembershipParts,
   proposal: Proposal,
-  answers: Answers
+  answers: ProgressAnswers
 ): number[] {
   const { ring } = parts.cluster
   const dead = new Set([...ring.dead, ...proposal.dead])
@@ -89,7 +89,7 @@ export function lostByRemoval(
 function lostVotes(
   parts: MembershipParts,
   proposal: Proposal,
-  answers: Answers,
+  answers: ProgressAnswers,
   hosts: HostNames
 ): string[] {
   const atRisk = lostByRemoval(parts, proposal, answers)
@@ -102,7 +102,7 @@ function lostVotes(
 function nodeDangers(
   { cluster }: MembershipParts,
   proposal: Proposal,
-  answers: Answers,
+  answers: ProgressAnswers,
   hosts: HostNames
 ): string[] {
   const current = targetOf(cluster.ring)
@@ -136,7 +136,11 @@ function nodeDangers(
 }
 
 /** Checks the nodes of one host. They share a disk, which must have room for all that they receive. */
-function receiverDangers(nodes: readonly Receiver[], answers: Answers, hosts: HostNames): string[] {
+function receiverDangers(
+  nodes: readonly Receiver[],
+  answers: ProgressAnswers,
+  hosts: HostNames
+): string[] {
   const silent = nodes
     .filter((node) => !answers.has(node.id) && node.partitionsAfter > node.partitionsBefore)
     .map(({ id }) => id)

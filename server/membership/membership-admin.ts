@@ -1,7 +1,7 @@
 import type { Static } from 'typebox'
 import { AnnealError } from '../../core/errors.ts'
 import { membersMax } from '../../core/limits.ts'
-import type { Step } from '../../ring/layout.ts'
+import type { ChangeStep } from '../../ring/layout.ts'
 import { addSteps, restatesLayout } from '../../ring/membership/steps.ts'
 import { type Proposal, propose, proposeCancel } from '../../ring/membership/transitions.ts'
 import { targetOf } from '../../ring/ring.ts'
@@ -60,7 +60,7 @@ export class MembershipAdmin {
    *
    * Errors: `impossible_change` if the steps are impossible.
    */
-  async stage(request: StageRequest): Promise<readonly Step[]> {
+  async stage(request: StageRequest): Promise<readonly ChangeStep[]> {
     const addresses = addressesIn(request)
     if (addresses.size > 0) {
       await this.#move(addresses, request.force === true)
@@ -179,7 +179,7 @@ export class MembershipAdmin {
     await this.#spread()
   }
 
-  #propose(steps: readonly Step[]): Proposal {
+  #propose(steps: readonly ChangeStep[]): Proposal {
     const { selfId, cluster, peers } = this.#parts
     if (steps.length === 0) return { ...targetOf(cluster.ring), steps, dead: [] }
     return propose(cluster.metadata, cluster.ring, steps, (id) => id === selfId || peers.isUp(id))
@@ -197,7 +197,7 @@ export class MembershipAdmin {
     }
   }
 
-  #setStaged(steps: readonly Step[]): void {
+  #setStaged(steps: readonly ChangeStep[]): void {
     const { selfId: writer, cluster } = this.#parts
     const { metadata } = cluster
     if (steps.length + metadata.staged.steps.length === 0) return
@@ -260,7 +260,7 @@ function addressesIn(request: StageRequest): ReadonlyMap<string, string> {
   const addresses = new Map(
     attributes.flatMap(([id, { peer }]) => (peer === undefined ? [] : [[id, peer] as const]))
   )
-  const isMove = (step: Step) =>
+  const isMove = (step: ChangeStep) =>
     step.action === 'set' && step.zone === undefined && step.weight === undefined
   if (addresses.size === 0 || stepsOf(request).every(isMove)) return addresses
   const problem =
@@ -268,7 +268,7 @@ function addressesIn(request: StageRequest): ReadonlyMap<string, string> {
   throw new AnnealError('impossible_change', problem)
 }
 
-function stepsOf(request: StageRequest): Step[] {
+function stepsOf(request: StageRequest): ChangeStep[] {
   const { join = [], leave = [], remove = [], replace = {}, set = {}, replicas, force } = request
   const named = [...join, ...leave, ...remove, ...Object.entries(replace).flat()]
   const twice = named.find((id, i) => named.indexOf(id) !== i)
@@ -279,11 +279,11 @@ function stepsOf(request: StageRequest): Step[] {
     )
   }
   return [
-    ...join.map((node): Step => ({ action: 'join', node })),
-    ...leave.map((node): Step => ({ action: 'leave', node })),
-    ...remove.map((node): Step => ({ action: 'remove', node, ...(force && { force }) })),
-    ...Object.entries(replace).map(([node, by]): Step => ({ action: 'replace', node, by })),
-    ...Object.entries(set).map(([node, { zone, weight }]): Step => {
+    ...join.map((node): ChangeStep => ({ action: 'join', node })),
+    ...leave.map((node): ChangeStep => ({ action: 'leave', node })),
+    ...remove.map((node): ChangeStep => ({ action: 'remove', node, ...(force && { force }) })),
+    ...Object.entries(replace).map(([node, by]): ChangeStep => ({ action: 'replace', node, by })),
+    ...Object.entries(set).map(([node, { zone, weight }]): ChangeStep => {
       return { action: 'set', node, ...(zone !== undefined && { zone }), ...(weight && { weight }) }
     }),
     ...(replicas === undefined ? [] : [{ action: 'replicas', replicas } as const])

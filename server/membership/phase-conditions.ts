@@ -3,15 +3,15 @@ import { hasReached, includesMember, layoutsSince, type Placement } from '../../
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
 import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
-import type { Answers } from './progress.ts'
+import type { ProgressAnswers } from './progress.ts'
 
 /** The facts about a membership change in one ring epoch. */
-export interface Situation {
+export interface ChangeFacts {
   readonly metadata: ClusterMetadata
   readonly metadataDigest: string
   readonly ring: Ring
   /** The answers that the nodes gave in the epoch of `ring`. */
-  readonly answers: Answers
+  readonly answers: ProgressAnswers
   readonly reachable: readonly string[]
   /** Whether the node has been silent for so long that the change goes on without it, if it safely can. */
   readonly isLongGone: (id: string) => boolean
@@ -21,15 +21,15 @@ export interface Situation {
 export type Holdups = ReadonlyMap<string, readonly number[]>
 
 /** Finds the nodes that keep the newest layout from its next state. The layout may advance if there are none. */
-export function holdupsOf(situation: Situation): Holdups {
-  const { ring, answers } = situation
+export function holdupsOf(facts: ChangeFacts): Holdups {
+  const { ring, answers } = facts
   if (ring.phase === 'settled') return new Map()
-  if (ring.phase === 'handover') return handoverHoldups(situation)
+  if (ring.phase === 'handover') return handoverHoldups(facts)
   const waiting = new Map([...answers].map(([id, progress]) => [id, new Set(progress.waiting)]))
   const holdups = new Map<string, number[]>()
   for (let partition = 0; partition < ring.partitions; partition++) {
     const isDone = (id: string) => waiting.get(id)?.has(partition) === false && !ring.dead.has(id)
-    for (const id of nodesAwaited(situation, partition, isDone)) {
+    for (const id of nodesAwaited(facts, partition, isDone)) {
       const partitions = holdups.get(id) ?? []
       holdups.set(id, partitions)
       partitions.push(partition)
@@ -46,7 +46,7 @@ export function holdupsOf(situation: Situation): Holdups {
  * ends with fewer copies than before.
  */
 function nodesAwaited(
-  { metadata, ring, answers, isLongGone }: Situation,
+  { metadata, ring, answers, isLongGone }: ChangeFacts,
   partition: number,
   isDone: (id: string) => boolean
 ): readonly string[] {
@@ -90,8 +90,8 @@ function copiesOn(id: string, layout: Placement): number {
  * Finds the nodes that the handover waits for. A member of any layout that was in force may hold the last copy of a
  * write. Other nodes hold only additional copies.
  */
-function handoverHoldups(situation: Situation): Holdups {
-  const { metadata, metadataDigest, ring, answers, reachable } = situation
+function handoverHoldups(facts: ChangeFacts): Holdups {
+  const { metadata, metadataDigest, ring, answers, reachable } = facts
   const counted = layoutsSince(metadata.layouts, 'settled').filter((layout) =>
     hasReached(layout, 'inForce')
   )

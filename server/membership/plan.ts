@@ -4,7 +4,7 @@ import { sourcesFor } from '../../ring/membership/sources.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { dangersOf } from './commit-safety-checks.ts'
-import { type Answers, type MembershipParts, rowsIn } from './progress.ts'
+import { type MembershipParts, type ProgressAnswers, rowsIn } from './progress.ts'
 import { plannedSeconds } from './time-left.ts'
 
 /** A partition whose replicas change. */
@@ -17,7 +17,7 @@ export interface Shift {
 }
 
 /** Works out what a proposal would move. `planSchema` describes the fields. */
-export function describePlan(parts: MembershipParts, proposal: Proposal, answers: Answers) {
+export function describePlan(parts: MembershipParts, proposal: Proposal, answers: ProgressAnswers) {
   const { cluster, config } = parts
   const { ring } = cluster
   const shifts = shiftsOf(ring, proposal, answers)
@@ -44,7 +44,7 @@ export function describePlan(parts: MembershipParts, proposal: Proposal, answers
   }
 }
 
-function shiftsOf(ring: Ring, proposal: Proposal, answers: Answers): Shift[] {
+function shiftsOf(ring: Ring, proposal: Proposal, answers: ProgressAnswers): Shift[] {
   const samples = [...answers.values()].map(({ rowBytes }) => rowBytes).filter((size) => size > 0)
   const rowBytes = samples.reduce((sum, size) => sum + size / samples.length, 0)
   return proposal.replicas.flatMap((after, id) => {
@@ -64,7 +64,12 @@ const gains = (id: string) => (shift: Shift) =>
 const loses = (id: string) => (shift: Shift) =>
   shift.before.includes(id) && !shift.after.includes(id)
 
-function movesOf(ring: Ring, { members }: Proposal, shifts: readonly Shift[], answers: Answers) {
+function movesOf(
+  ring: Ring,
+  { members }: Proposal,
+  shifts: readonly Shift[],
+  answers: ProgressAnswers
+) {
   return members.flatMap((member) => {
     const sourceOf = ({ id }: Shift) => {
       const sources = sourcesFor(ring, id, member)
@@ -79,7 +84,12 @@ function movesOf(ring: Ring, { members }: Proposal, shifts: readonly Shift[], an
   })
 }
 
-function nodesOf(ring: Ring, proposal: Proposal, shifts: readonly Shift[], answers: Answers) {
+function nodesOf(
+  ring: Ring,
+  proposal: Proposal,
+  shifts: readonly Shift[],
+  answers: ProgressAnswers
+) {
   const current = ring.inForce.at(-1) ?? proposal
   const members = new Map([...current.members, ...proposal.members].map((one) => [one.id, one]))
   const count = (table: Proposal['replicas'], id: string) =>

@@ -45,7 +45,7 @@ export interface MembershipParts {
 }
 
 /** The progress of the nodes that answered, by id. */
-export type Answers = ReadonlyMap<string, Progress>
+export type ProgressAnswers = ReadonlyMap<string, Progress>
 
 const timeoutMs = 3000
 const sampledPartitions = 8
@@ -173,7 +173,7 @@ export async function askProgress(
   parts: MembershipParts,
   ids: readonly string[],
   wantsSizes = false
-): Promise<Answers> {
+): Promise<ProgressAnswers> {
   const { selfId, peers } = parts
   const ask = (id: string) =>
     new Promise<Progress | null>((resolve) => {
@@ -201,12 +201,12 @@ export function hostNamesOf({ cluster }: MembershipParts): HostNames {
 }
 
 /** Returns the number of rows in a partition, as counted by the replica that has the most. */
-export function rowsIn(answers: Answers, partition: number): number {
+export function rowsIn(answers: ProgressAnswers, partition: number): number {
   return Math.max(0, ...answers.values().map(({ rows }) => rows[partition] ?? 0))
 }
 
 /** Adds up what the nodes have received for the newest layout. */
-export function totalMoved(answers: Answers): { rowsMoved: number; bytesMoved: number } {
+export function totalMoved(answers: ProgressAnswers): { rowsMoved: number; bytesMoved: number } {
   const sum = (field: 'rowsMoved' | 'bytesMoved') => {
     const total = answers.values().reduce((sum, progress) => sum + progress[field], 0)
     return Number.isSafeInteger(total) && total > 0 ? Math.min(total, 2 ** 52) : 0

@@ -2,14 +2,14 @@ import { AnnealError } from '../../core/errors.ts'
 import { amount, names } from '../../core/wording.ts'
 import { isMetBy, isVotingMajority, layoutMajority } from '../../ring/quorum.ts'
 import { spread } from '../peers/spread-records.ts'
-import { type Answers, type MembershipParts, reachableNodes } from './progress.ts'
+import { type MembershipParts, type ProgressAnswers, reachableNodes } from './progress.ts'
 
 const timeoutMs = 5000
 
 /** The partitions whose consistent keys have no majority of intact disks. A node that does not answer may have lost its disk. */
 export function withoutIntactMajority(
   { cluster: { ring }, ballotCatchUps }: MembershipParts,
-  answers: Answers,
+  answers: ProgressAnswers,
   dead: ReadonlySet<string>
 ): number[] {
   if (ballotCatchUps.report === null) return []
@@ -21,14 +21,17 @@ export function withoutIntactMajority(
 }
 
 /** The partitions without a majority of serving replicas, if some member waits for the records of the others. */
-function withoutWholeMajority({ cluster: { ring } }: MembershipParts, answers: Answers): number[] {
+function withoutWholeMajority(
+  { cluster: { ring } }: MembershipParts,
+  answers: ProgressAnswers
+): number[] {
   if (!ring.memberIds.some((id) => answers.get(id)?.lacksRecords)) return []
   const isWhole = (id: string) => answers.get(id)?.lacksRecords === false
   return [...Array(ring.partitions).keys()].filter((one) => !isVotingMajority(ring, one, isWhole))
 }
 
 /** Describes what `anneal recover` would give up. `recoverySchema` explains the fields. */
-export function planRecovery(parts: MembershipParts, answers: Answers) {
+export function planRecovery(parts: MembershipParts, answers: ProgressAnswers) {
   const { ring, metadata } = parts.cluster
   const dead = new Set([...ring.dead, ...(metadata.layouts.at(-1)?.dead ?? [])])
   const isUp = (id: string) => answers.has(id)

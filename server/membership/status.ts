@@ -1,5 +1,5 @@
 import { hasReached, type Layout } from '../../ring/layout.ts'
-import { historyOf } from '../../ring/membership/history.ts'
+import { pastChangesOf } from '../../ring/membership/history.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { isMoving, targetOf } from '../../ring/ring.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
@@ -35,7 +35,7 @@ export function describeMembership(parts: MembershipParts, survey: Survey | null
     members,
     staged: metadata.staged.steps,
     change: newest && survey ? describeChange(parts, newest, survey) : null,
-    history: historyOf(metadata.layouts).map(({ layout, outcome, finishedMs }) => ({
+    history: pastChangesOf(metadata.layouts).map(({ layout, outcome, finishedMs }) => ({
       layout: layout.number,
       changes: layout.steps,
       started: new Date(layout.startedMs).toISOString(),
@@ -59,7 +59,7 @@ function describeChange(parts: MembershipParts, layout: Layout, survey: Survey) 
   const { moved } = survey
   const rowsMoved = Math.max(moved.rowsMoved, layout.rowsMoved)
   const toFill = phase === 'filling' ? rowsToFill(survey) : 0
-  const standing = { phase, total, waiting: waiting.size, rowsMoved, rowsToFill: toFill }
+  const progress = { phase, total, waiting: waiting.size, rowsMoved, rowsToFill: toFill }
   return {
     changes: layout.steps,
     started: new Date(layout.startedMs).toISOString(),
@@ -67,8 +67,8 @@ function describeChange(parts: MembershipParts, layout: Layout, survey: Survey) 
     partitions: { done: total - waiting.size, total, waiting: [...waiting].sort((a, b) => a - b) },
     rowsMoved,
     bytesMoved: Math.max(moved.bytesMoved, layout.bytesMoved),
-    progress: progressOf(standing),
-    etaSeconds: isStuck(survey) ? null : secondsLeft(standing, layout, parts.clock.now()),
+    progress: progressOf(progress),
+    etaSeconds: isStuck(survey) ? null : secondsLeft(progress, layout, parts.clock.now()),
     waitingFor: waitsOf(parts, survey, work[phase])
   }
 }

@@ -2,7 +2,7 @@ import type { Layout } from '../../ring/layout.ts'
 import type { Ring } from '../../ring/ring.ts'
 
 /** The progress of a membership change. */
-export interface Standing {
+export interface ChangeProgress {
   readonly phase: Exclude<Ring['phase'], 'settled'>
   /** The partitions that move, and the partitions that have not finished this phase. */
   readonly total: number
@@ -28,7 +28,13 @@ export function plannedSeconds(partitions: number, rows: number, secondsAtCap: n
 }
 
 /** Returns the completed fraction of the whole change, from 0 to 0.99. */
-export function progressOf({ phase, total, waiting, rowsMoved, rowsToFill }: Standing): number {
+export function progressOf({
+  phase,
+  total,
+  waiting,
+  rowsMoved,
+  rowsToFill
+}: ChangeProgress): number {
   const [from, to] = shares[phase]
   const hasRows = phase === 'filling' && rowsMoved + rowsToFill > 0
   const done = hasRows ? rowsMoved / (rowsMoved + rowsToFill) : 1 - waiting / (total || 1)
@@ -40,7 +46,7 @@ export function progressOf({ phase, total, waiting, rowsMoved, rowsToFill }: Sta
  * during the first 2 % of the rows.
  */
 export function secondsLeft(
-  { phase, total, waiting, rowsMoved, rowsToFill }: Standing,
+  { phase, total, waiting, rowsMoved, rowsToFill }: ChangeProgress,
   { startedMs, finishedMs }: Layout,
   nowMs: number
 ): number | null {

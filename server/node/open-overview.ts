@@ -1,4 +1,4 @@
-import { historyOf } from '../../ring/membership/history.ts'
+import { pastChangesOf } from '../../ring/membership/history.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import { spread } from '../peers/spread-records.ts'
 import type { AskPeer } from '../status/collect/status-exchange.ts'
@@ -40,7 +40,7 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
     quorumOf: node.requests.defaultQuorum,
     hasFallbacks: config.replication.sloppy && config.hints.enabled,
     shortage: node.shortage,
-    pastChanges: historyOf(cluster.metadata.layouts)
+    pastChanges: pastChangesOf(cluster.metadata.layouts)
   })
   const others = () => cluster.others.map(({ id }) => id)
   const ask: AskPeer = async (id, request) => {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Role } from '../../repair/membership/filled-partitions.ts'
+import type { PartitionRole } from '../../repair/membership/filled-partitions.ts'
 import { Standings } from '../../repair/standings.ts'
 import { noWatermark } from '../../repair/tombstones/watermark-vector.ts'
 
@@ -8,7 +8,7 @@ const doubts = ['isBehind', 'isStarting', 'isDamaged', 'hasCrashed'] as const
 type Doubt = (typeof doubts)[number]
 
 /** Every combination of a role and of evidence against one partition. */
-const cases = (['none', 'unfilled', 'filled'] as Role[]).flatMap((role) =>
+const cases = (['none', 'unfilled', 'filled'] as PartitionRole[]).flatMap((role) =>
   Array.from({ length: 2 ** doubts.length }, (_, bits) => {
     const has = (doubt: Doubt) => (bits & (1 << doubts.indexOf(doubt))) !== 0
     const standings = new Standings({

@@ -1,11 +1,11 @@
 import fc from 'fast-check'
 import {
+  type ChangeStep,
   type Layout,
   layoutStates,
   mergeLayouts,
   nothingStaged,
-  type Staged,
-  type Step
+  type Staged
 } from '../../ring/layout.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
 import { type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
@@ -125,7 +125,7 @@ export function layoutOf(
   }
 }
 
-const steps: readonly Step[] = [
+const steps: readonly ChangeStep[] = [
   { action: 'join', node: 'd' },
   { action: 'leave', node: 'c' },
   { action: 'remove', node: 'a', force: true },

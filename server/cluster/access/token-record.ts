@@ -46,7 +46,7 @@ export const accessTokenKind: RecordKind<TokenRecord> = {
   merge: (a, b) => (compareTokens(a, b) >= 0 ? a : b)
 }
 
-export function stateOf(token: TokenRecord, nowMs: number): 'active' | 'expired' | 'revoked' {
+export function tokenStateOf(token: TokenRecord, nowMs: number): 'active' | 'expired' | 'revoked' {
   if (token.revokedAtMs > 0) return 'revoked'
   return token.expiresAtMs > 0 && token.expiresAtMs <= nowMs ? 'expired' : 'active'
 }

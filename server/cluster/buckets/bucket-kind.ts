@@ -7,7 +7,7 @@ import {
   type BucketProperties,
   type BucketRecord,
   mergeBucketRecords,
-  type Stamp,
+  type SettingStamp,
   settingNames,
   validateBucketRecord
 } from './bucket-record.ts'
@@ -50,7 +50,7 @@ function messageOf(record: BucketRecord): schema.Bucket {
 
 /** Decodes all of a record but its transition. Errors: DecodeError. */
 function decidedPartOf(message: schema.Bucket, bucket: string): BucketRecord {
-  const stamps: Record<string, Stamp> = {}
+  const stamps: Record<string, SettingStamp> = {}
   for (const name of settingNames) {
     const setting = message[name]
     if (setting) stamps[name] = { version: Number(setting.version), writer: setting.writer }

@@ -26,7 +26,7 @@ export const settingNames = ['ttlSeconds', 'r', 'w'] as const
 type SettingName = (typeof settingNames)[number]
 
 /** Orders the changes of one property. */
-export interface Stamp {
+export interface SettingStamp {
   readonly version: number
   /** The member that made the change. */
   readonly writer: string
@@ -38,7 +38,7 @@ export interface BucketRecord {
   readonly generation: number
   readonly properties: BucketProperties
   /** A property that was never set in this generation has no stamp. */
-  readonly stamps: { readonly [Name in SettingName]?: Stamp }
+  readonly stamps: { readonly [Name in SettingName]?: SettingStamp }
   /** The number of transitions that were decided against in this generation. Absent means 0. */
   readonly aborts?: number
   readonly transition?: Transition<BucketRecord>

@@ -1,7 +1,11 @@
 import { asBuffer, toHex } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { allBuckets } from '../../cluster/access/permissions.ts'
-import { areBucketPatterns, stateOf, type TokenRecord } from '../../cluster/access/token-record.ts'
+import {
+  areBucketPatterns,
+  type TokenRecord,
+  tokenStateOf
+} from '../../cluster/access/token-record.ts'
 import { isPresent } from '../../cluster/cluster-state.ts'
 import { rootName } from '../../gateway/authenticator.ts'
 import { addToken, revokeTokens } from '../../gateway/change-tokens.ts'
@@ -101,7 +105,7 @@ function describeToken(token: TokenRecord, nowMs: number) {
     name,
     role,
     buckets,
-    state: stateOf(token, nowMs),
+    state: tokenStateOf(token, nowMs),
     created: new Date(createdAtMs).toISOString(),
     createdBy: createdBy || null,
     expires: dateOf(expiresAtMs),

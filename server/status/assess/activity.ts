@@ -1,6 +1,6 @@
 import { showSize } from '../../../core/show-size.ts'
 import { amount, names, repairName } from '../../../core/wording.ts'
-import { describeSteps } from '../../../ring/layout.ts'
+import { formatChangeSteps } from '../../../ring/layout.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { Overview } from '../schemas.ts'
 import type { Liveness } from './liveness.ts'
@@ -82,7 +82,7 @@ export function clusterHistory(view: ClusterView, { isUp }: Liveness): Overview[
   const changes = view.pastChanges.map(({ layout, outcome, finishedMs }) => ({
     kind: 'members' as const,
     node: null,
-    subject: describeSteps(layout.steps),
+    subject: formatChangeSteps(layout.steps),
     outcome: outcome === 'completed' ? 'done' : outcome,
     detail:
       finishedMs === null

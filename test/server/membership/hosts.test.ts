@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import type { Step } from '../../../ring/layout.ts'
+import type { ChangeStep } from '../../../ring/layout.ts'
 import type { Member } from '../../../ring/member.ts'
 import { applySteps } from '../../../ring/membership/steps.ts'
 import { movedRecords } from '../../../server/membership/new-addresses.ts'
@@ -18,7 +18,7 @@ const byId = (records: readonly Member[]) => new Map(records.map((record) => [re
 const waiting = { state: 'joining' } as const
 
 /** Applies steps to the host a of one process and the host b of four, which is in zone z with weight 2. */
-function apply(steps: readonly Step[], others: readonly Member[] = [], down: string[] = []) {
+function apply(steps: readonly ChangeStep[], others: readonly Member[] = [], down: string[] = []) {
   const members = [...host('a', 1), ...host('b', 4, { zone: 'z', weight: 2 })]
   const context = {
     records: byId([...members, ...others]),
