@@ -1,6 +1,12 @@
+import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { sum } from '../../core/sum.ts'
-import { type ChangeStep, formatChangeSteps, includesMember } from '../../ring/layout.ts'
+import {
+  type ChangeStep,
+  formatChangeSteps,
+  includesMember,
+  layoutStates
+} from '../../ring/layout.ts'
 import {
   advance,
   announce,
@@ -10,18 +16,12 @@ import {
 } from '../../ring/membership/transitions.ts'
 import { type Ring, targetOf } from '../../ring/ring.ts'
 import type { Progress } from '../peers/codec/frames.ts'
+import { hostNamesOf, type MembershipParts, reachableNodes } from './membership-parts.ts'
 import { type Holdups, holdupsOf } from './phase-conditions.ts'
 import { describePlan } from './plan.ts'
-import {
-  askProgress,
-  hasHandedOver,
-  hostNamesOf,
-  type MembershipParts,
-  type ProgressAnswers,
-  reachableNodes,
-  totalMoved
-} from './progress.ts'
+import { askProgress, hasHandedOver, type ProgressAnswers, totalMoved } from './progress.ts'
 
+/** What the nodes have answered about the running change. */
 export interface Survey {
   readonly answers: ProgressAnswers
   readonly holdups: Holdups
@@ -126,6 +126,9 @@ export class ChangeDriver {
 
   #advance(state: (typeof nextState)[keyof typeof nextState], moved: Survey['moved']): void {
     const { cluster } = this.#parts
+    const newest = cluster.metadata.layouts.at(-1)
+    const before = layoutStates[layoutStates.indexOf(state) - 1]
+    assert(newest?.state === before, 'the newest layout advances by one state at a time')
     const finishedMs = state === 'complete' ? this.#nowMs : 0
     cluster.merge(advance(cluster.metadata, { state, finishedMs, ...moved }))
   }
@@ -179,7 +182,7 @@ export class ChangeDriver {
     await this.#announceIfSafe('leave', ids, this.#leavers)
   }
 
-  /** Announces that the nodes join or leave, unless the plan has warnings. These are logged once for each `group`. */
+  /** Announces that the nodes join or leave, unless the plan has warnings. It logs the warnings once for each `group`. */
   async #announceIfSafe(
     action: keyof typeof waitingWords,
     ids: readonly string[],

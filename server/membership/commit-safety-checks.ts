@@ -7,7 +7,8 @@ import type { Proposal } from '../../ring/membership/transitions.ts'
 import { isMetBy, majority, regionalMajorities } from '../../ring/quorum.ts'
 import { quotasOf, replicaCount } from '../../ring/replication.ts'
 import { type Ring, targetOf } from '../../ring/ring.ts'
-import { hostNamesOf, type MembershipParts, type ProgressAnswers } from './progress.ts'
+import { hostNamesOf, type MembershipParts } from './membership-parts.ts'
+import type { ProgressAnswers } from './progress.ts'
 import { withoutIntactMajority } from './recovery.ts'
 
 interface Receiver {

@@ -1,18 +1,27 @@
 import { noBytes, toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import type { TimerHandle, Timers } from '../../core/ports.ts'
+import type { TimerHandle } from '../../core/ports.ts'
 import type { Member } from '../../ring/member.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
 import { objectsRange } from '../../storage/rows/keys.ts'
 import { hasOnlyOwnSeeds } from '../config/processes.ts'
 import type { Acknowledged } from '../peers/codec/frames.ts'
 import { backoffMsMax } from '../peers/peer-link.ts'
-import { type MembershipParts, missingSiblings } from './progress.ts'
+import { type MembershipParts, missingSiblings } from './membership-parts.ts'
 
 type FoundingParts = Pick<
   MembershipParts,
-  'selfId' | 'config' | 'clock' | 'random' | 'log' | 'cluster' | 'peers' | 'store' | 'disk'
-> & { readonly timers: Timers }
+  | 'selfId'
+  | 'config'
+  | 'clock'
+  | 'random'
+  | 'log'
+  | 'cluster'
+  | 'peers'
+  | 'store'
+  | 'disk'
+  | 'timers'
+>
 
 /** What has started an init: `anneal init`, or the settings of a node. */
 type Origin = 'operator' | 'automatic'

@@ -26,10 +26,11 @@ export function holdupsOf(facts: ChangeFacts): Holdups {
   if (ring.phase === 'settled') return new Map()
   if (ring.phase === 'handover') return handoverHoldups(facts)
   const waiting = new Map([...answers].map(([id, progress]) => [id, new Set(progress.waiting)]))
+  const excused = excusedNodes(facts)
   const holdups = new Map<string, number[]>()
   for (let partition = 0; partition < ring.partitions; partition++) {
     const isDone = (id: string) => waiting.get(id)?.has(partition) === false && !ring.dead.has(id)
-    for (const id of nodesAwaited(facts, partition, isDone)) {
+    for (const id of nodesAwaited(facts, partition, isDone, excused)) {
       const partitions = holdups.get(id) ?? []
       holdups.set(id, partitions)
       partitions.push(partition)
@@ -46,9 +47,10 @@ export function holdupsOf(facts: ChangeFacts): Holdups {
  * ends with fewer copies than before.
  */
 function nodesAwaited(
-  { metadata, ring, answers, isLongGone }: ChangeFacts,
+  { metadata, ring, answers }: ChangeFacts,
   partition: number,
-  isDone: (id: string) => boolean
+  isDone: (id: string) => boolean,
+  excused: ReadonlySet<string>
 ): readonly string[] {
   const target = targetOf(ring)
   const wanted = target.replicas[partition] ?? []
@@ -66,24 +68,28 @@ function nodesAwaited(
     mark('a change waits for a majority of the new replicas')
     return wanted.filter((id) => !isDone(id))
   }
+  const working =
+    ring.phase === 'filling' ? ring.pending(partition) : isMoving(ring, partition) ? wanted : []
+  return working.filter((id) => !isDone(id) && !excused.has(id))
+}
+
+/** The nodes that the filling or joint phase waits for only if a majority needs them. */
+function excusedNodes({ ring, answers, isLongGone }: ChangeFacts): ReadonlySet<string> {
+  const target = targetOf(ring)
+  const older = ring.inForce.filter((layout) => layout !== target)
   const isFilling = ring.phase === 'filling'
-  const working = isFilling ? ring.pending(partition) : isMoving(ring, partition) ? wanted : []
   // The change keeps waiting for a new node that has died. The operator decides, because a cancel still costs nothing.
   const isNew = (id: string) => isFilling && !older.some((layout) => includesMember(layout, id))
   // A full replica gets room only in the handover. It does not pass the filling unless its share of the data shrinks.
   const isFull = (id: string) =>
     answers.get(id)?.isFull === true &&
     (!isFilling || older.some((layout) => copiesOn(id, layout) > copiesOn(id, target)))
-  const mayPass = (id: string) => ring.dead.has(id) || isFull(id) || (isLongGone(id) && !isNew(id))
-  return working.filter((id) => !isDone(id) && !mayPass(id))
+  const living = ring.memberIds.filter((id) => isFull(id) || (isLongGone(id) && !isNew(id)))
+  return new Set([...ring.dead, ...living])
 }
 
-const copiesByNode = new WeakMap<Placement, Map<string, string[]>>()
-
-function copiesOn(id: string, layout: Placement): number {
-  const copies = copiesByNode.get(layout) ?? Map.groupBy(layout.replicas.flat(), (one) => one)
-  copiesByNode.set(layout, copies)
-  return copies.get(id)?.length ?? 0
+function copiesOn(id: string, { replicas }: Placement): number {
+  return replicas.filter((ids) => ids.includes(id)).length
 }
 
 /**

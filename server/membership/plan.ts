@@ -4,11 +4,12 @@ import { sourcesFor } from '../../ring/membership/sources.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { dangersOf } from './commit-safety-checks.ts'
-import { type MembershipParts, type ProgressAnswers, rowsIn } from './progress.ts'
+import type { MembershipParts } from './membership-parts.ts'
+import { type ProgressAnswers, rowsIn } from './progress.ts'
 import { plannedSeconds } from './time-left.ts'
 
 /** A partition whose replicas change. */
-export interface Shift {
+interface Shift {
   readonly id: number
   readonly before: readonly string[]
   readonly after: readonly string[]

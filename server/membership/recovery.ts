@@ -2,7 +2,8 @@ import { AnnealError } from '../../core/errors.ts'
 import { amount, names } from '../../core/wording.ts'
 import { isMetBy, isVotingMajority, layoutMajority } from '../../ring/quorum.ts'
 import { spread } from '../peers/spread-records.ts'
-import { type MembershipParts, type ProgressAnswers, reachableNodes } from './progress.ts'
+import { type MembershipParts, reachableNodes } from './membership-parts.ts'
+import type { ProgressAnswers } from './progress.ts'
 
 const timeoutMs = 5000
 

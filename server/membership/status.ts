@@ -5,7 +5,8 @@ import { isMoving, targetOf } from '../../ring/ring.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import type { Progress } from '../peers/codec/frames.ts'
 import type { Survey } from './change-driver.ts'
-import { hostNamesOf, type MembershipParts, rowsIn } from './progress.ts'
+import { hostNamesOf, type MembershipParts } from './membership-parts.ts'
+import { rowsIn } from './progress.ts'
 import { progressOf, secondsLeft } from './time-left.ts'
 
 const work = {

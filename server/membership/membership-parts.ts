@@ -1,0 +1,65 @@
+import type { Clock, Log, RandomSource, Timers } from '../../core/ports.ts'
+import type { Handover } from '../../repair/membership/handover.ts'
+import type { MembershipCatchUps } from '../../repair/membership/membership-catch-ups.ts'
+import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
+import { HostNames } from '../../ring/membership/host-names.ts'
+import type { HintStore } from '../../storage/hints/hint-store.ts'
+import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { Store } from '../../storage/rows/store.ts'
+import { type ClusterState, isPresent } from '../cluster/cluster-state.ts'
+import type { Eras } from '../cluster/eras.ts'
+import { processCount } from '../config/processes.ts'
+import type { Config } from '../config/schema.ts'
+import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
+import type { Peers } from '../peers/peers.ts'
+import type { DiskWatch } from '../process/disk-watch.ts'
+
+/** The parts of a node that membership changes depend on. */
+export interface MembershipParts {
+  readonly selfId: string
+  readonly config: Config
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly random: RandomSource
+  readonly log: Log
+  readonly pollMs: number
+  readonly cluster: ClusterState
+  readonly eras: Eras
+  /** Records in the cluster's history that an operator has accepted a loss. */
+  readonly onRecovery: (detail: string) => void
+  readonly peers: Peers
+  readonly store: Store
+  readonly trees: MerkleTrees
+  readonly disk: DiskWatch | null
+  readonly hints: HintStore
+  readonly remoteHints: RemoteHints
+  readonly membershipCatchUps: MembershipCatchUps
+  readonly ballotCatchUps: BallotCatchUps
+  readonly handover: Handover
+}
+
+/** This node and all peers that are up, whether or not they are members. */
+export function reachableNodes({ selfId, cluster, peers }: MembershipParts): string[] {
+  return cluster.members
+    .filter(({ id, state }) => state !== 'removed' && (id === selfId || peers.isUp(id)))
+    .map(({ id }) => id)
+}
+
+/** The names of the nodes that have neither left nor been removed. */
+export function hostNamesOf({ cluster }: MembershipParts): HostNames {
+  return new HostNames(cluster.members.filter(isPresent))
+}
+
+/** The number of this host's processes that this node has not met yet, or that are down. A removed one never comes. */
+export function missingSiblings({
+  selfId,
+  config,
+  cluster,
+  peers
+}: Pick<MembershipParts, 'selfId' | 'config' | 'cluster' | 'peers'>): number {
+  const present = cluster.members.filter(
+    ({ id, host, state }) =>
+      id !== selfId && host === cluster.self?.host && (state === 'removed' || peers.isUp(id))
+  )
+  return Math.max(0, processCount(config) - 1 - present.length)
+}
