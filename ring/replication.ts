@@ -9,7 +9,7 @@ export function replicaCount(replication: Replication): number {
   return sum
 }
 
-/** Lists the replicas by region, sorted. A null region stands for the whole cluster. */
+/** Lists the replicas by region, sorted. The region is null if the count is for the whole cluster. */
 export function quotasOf(replication: Replication): { region: string | null; copies: number }[] {
   if ('n' in replication) return [{ region: null, copies: replication.n }]
   return [...replication.regions]

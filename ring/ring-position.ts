@@ -35,13 +35,5 @@ function firstBits(ringPosition: Uint8Array): number {
 }
 
 function lengthPrefix({ length }: Uint8Array): Uint8Array {
-  return shortPrefixes[length] ?? varint(length)
+  return new ByteWriter(varintRoom).varint(length).finish()
 }
-
-function varint(value: number): Uint8Array {
-  return new ByteWriter(varintRoom).varint(value).finish()
-}
-
-const shortPrefixes: readonly Uint8Array[] = Array.from({ length: 128 }, (_, length) =>
-  varint(length)
-)

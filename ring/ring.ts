@@ -39,6 +39,8 @@ export interface Ring {
   preferenceList(partition: number): readonly string[]
   /** The host of a member. A node outside the layouts is its own host. */
   readonly hostOf: (id: string) => string
+  /** The region in which a member holds replicas. It is empty unless replicas are counted by region. */
+  readonly regionOf: (id: string) => string
 }
 
 /** The part of the cluster metadata that decides where the partitions are. */
@@ -106,8 +108,8 @@ function tablesOf(
   )
   const fallbacks = living(inForce.flatMap(idsOf))
   const members = [...inForce, filling ?? newest].flatMap((layout) => layout.members)
-  const hosts = new Map(members.map(({ id, host }) => [id, host]))
-  const hostOf = (id: string) => hosts.get(id) ?? id
+  const byId = new Map(members.map((member) => [member.id, member]))
+  const hostOf = (id: string) => byId.get(id)?.host ?? id
   return {
     inForce,
     filling,
@@ -123,7 +125,8 @@ function tablesOf(
       const others = rotate(fallbacks, partition)
       return [...new Set([...first, ...others.filter((id) => !taken.has(hostOf(id))), ...others])]
     },
-    hostOf
+    hostOf,
+    regionOf: (id: string) => ('n' in newest.replication ? '' : (byId.get(id)?.region ?? ''))
   }
 }
 
@@ -143,7 +146,8 @@ export function targetOf({ filling, inForce }: Ring): Placement {
 /** Whether the layouts that count, or the one being filled, give the partition different replicas. */
 export function isMoving(ring: Ring, partition: number): boolean {
   const wanted = targetOf(ring).replicas[partition] ?? []
-  return ring.inForce.some(({ replicas: { [partition]: ids = [] } }) => {
+  return ring.inForce.some(({ replicas }) => {
+    const ids = replicas[partition] ?? []
     return ids.length !== wanted.length || ids.some((id) => !wanted.includes(id))
   })
 }
@@ -164,19 +168,4 @@ export function memberIn(ring: Ring, layouts: readonly Layout[], record: Member)
   return ring.memberIds.includes(id) || state === 'normal'
     ? { ...placed, state: 'leaving' }
     : record
-}
-
-const regionsByRing = new WeakMap<Ring, ReadonlyMap<string, string>>()
-
-/**
- * Returns the region in which a member holds replicas. It is empty unless replicas are counted by region, and is fixed
- * within a ring epoch.
- */
-export function regionIn(ring: Ring, id: string): string {
-  if ('n' in ring.replication) return ''
-  if (!regionsByRing.has(ring)) {
-    const members = [...ring.inForce, targetOf(ring)].flatMap((layout) => layout.members)
-    regionsByRing.set(ring, new Map(members.map((member) => [member.id, member.region])))
-  }
-  return regionsByRing.get(ring)?.get(id) ?? ''
 }

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { equalBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
@@ -53,7 +54,7 @@ const hintsMax = 16_384
 const pendingBytesMax = 1024 * 1024
 
 /**
- * Empties the partitions of which this node is not a replica, however their rows got here. A row may be the last copy
+ * Empties the partitions of which this node is not a replica, wherever their rows came from. A row may be the last copy
  * of a write, so it is deleted only if a majority of the replicas has the same leaf. Any other row becomes a hint for
  * this node, which hint delivery then sends to the replicas.
  */
@@ -130,29 +131,24 @@ export class Handover {
     await keeper.ready(partition)
     const digests = leafDigests(trees, partition)
     const replicas = ring.replicas(partition)
-    const answers = await Promise.all(replicas.map((id) => compare(id, partition, digests)))
+    const ask = async (id: string) => [id, await compare(id, partition, digests)] as const
+    const answers = new Map(await Promise.all(replicas.map(ask)))
     const quorum = handoverQuorum(ring, partition)
-    const isMajority = (has: (equal: readonly boolean[] | null) => boolean) =>
-      replicas.length > 0 &&
-      isMetBy(quorum, (id) => replicas.includes(id) && has(answers[replicas.indexOf(id)] ?? null))
-    if (!isMajority((equal) => equal !== null)) {
-      const silent = replicas.filter((_, i) => answers[i] === null)
+    const hasAnswered = (id: string) => Boolean(answers.get(id))
+    if (replicas.length === 0 || !isMetBy(quorum, hasAnswered)) {
+      const silent = replicas.filter((id) => !hasAnswered(id))
       this.problem = `it cannot hand its rows to ${silent.join(', ')}`
       return
     }
-    // Few patterns of answers occur, and each is judged once.
-    const verdicts = new Map<string, boolean>()
-    const isSafe = Array.from({ length: leavesPerPartition }, (_, leaf) => {
-      const pattern = answers.map((equal) => Number(equal?.[leaf] === true)).join('')
-      const verdict = verdicts.get(pattern) ?? isMajority((equal) => equal?.[leaf] === true)
-      verdicts.set(pattern, verdict)
-      return verdict
-    })
+    const isSafe = Array.from({ length: leavesPerPartition }, (_, leaf) =>
+      isMetBy(quorum, (id) => answers.get(id)?.[leaf] === true)
+    )
     this.#compared.set(partition, { isSafe, from: null })
   }
 
   async #emptySlice(ring: Ring, partition: number, compared: Compared): Promise<void> {
-    const { store, trees, keeper, clock, governor } = this.#options
+    const { selfId, store, trees, keeper, clock, governor } = this.#options
+    assert(!ring.holds(partition, selfId), 'a node empties only partitions that it does not hold')
     // The metadata that makes this node a former replica must be durable before any deletion is.
     if (compared.from === null || store.pendingBytes > pendingBytesMax) await store.sync()
     const { from, to } = trees.rangeOf(partition, 0, leavesPerPartition)

@@ -41,8 +41,7 @@ export class SpreadRule {
 
   /** Whether `member` can be added to these replicas of one partition. */
   admits(replicas: readonly MemberShare[], member: MemberShare): boolean {
-    for (const { host } of replicas) if (host === member.host) return false
-    return this.hasRoom(replicas, member.zone)
+    return !replicas.some(({ host }) => host === member.host) && this.hasRoom(replicas, member.zone)
   }
 
   hasRoom(replicas: readonly MemberShare[], zone: number): boolean {

@@ -24,7 +24,7 @@ export class HostNames {
     return this.#byHost.size < this.#byId.size
   }
 
-  /** The ids that a name means, the first process first. An unknown name stands for itself. */
+  /** The ids that a name means, the first process first. An unknown name is returned as it is. */
   idsOf(name: string): string[] {
     const hosted = this.#byHost.get(name)
     if (hosted !== undefined) return hosted.map(({ id }) => id)

@@ -54,7 +54,7 @@ function replacements(name: string, by: string, context: HostContext): ChangeSte
   return [...departures, ...arrivals]
 }
 
-/** The ids that pass the test. If none does, it returns all, and the step is refused or has no effect as for one node. */
+/** The ids that pass the test. If none does, it returns all, so that the step is refused or ignored like one about a single node. */
 function preferring(ids: readonly string[], test: (id: string) => boolean): string[] {
   return ids.some(test) ? ids.filter(test) : [...ids]
 }

@@ -75,7 +75,7 @@ export class ClusterClock implements Clock {
     const monotonicMs = this.monotonic()
     if (isStep(wallMs - monotonicMs, this.#wallOffsetMs)) {
       this.#wallOffsetMs = wallMs - monotonicMs
-      // Either the wall clock is wrong, or the machine was suspended and its monotonic clock has stood still.
+      // Either the wall clock is wrong, or the machine was suspended and its monotonic clock was stopped.
       this.#doubt()
     }
     const heldMs = Math.floor(monotonicMs + this.#offsetMs)
@@ -84,7 +84,7 @@ export class ClusterClock implements Clock {
     return this.#latestMs
   }
 
-  /** The cluster's time, or 0 while it is unconfirmed. Use it to destroy what has expired: by 0, nothing has. */
+  /** The cluster's time, or 0 while it is unconfirmed. Code that destroys expired data uses it, because nothing has expired at the time 0. */
   agreedMs(): number {
     const nowMs = this.now()
     return this.#isOnlyHost || this.#state === 'agreed' ? nowMs : 0

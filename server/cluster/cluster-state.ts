@@ -1,8 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
-import { bucketRecordsMax, bucketsMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import type { Layout } from '../../ring/layout.ts'
 import { hasFixedAddress, nextVersion } from '../../ring/member.ts'
@@ -11,11 +9,11 @@ import { firstGeneration, type Generation, storedBucket } from '../../storage/ro
 import { accessTokenKind, type TokenRecord } from './access/token-record.ts'
 import { Absentees } from './buckets/absentees.ts'
 import { bucketKind } from './buckets/bucket-kind.ts'
+import { checkBucketLimits } from './buckets/bucket-limits.ts'
 import {
   changedRecord,
   defaultProperties,
   generationIn,
-  isDefault,
   recordOf
 } from './buckets/bucket-record.ts'
 import { KnownGenerations } from './buckets/known-generations.ts'
@@ -264,7 +262,7 @@ export class ClusterState {
     return this.absentees.has(this.#options.self.id)
   }
 
-  /** Returns the record of a bucket, or the one that a bucket without a record stands for. */
+  /** Returns the record of a bucket, or that of the first generation if the bucket has none. */
   bucketRecord(bucket: string): BucketRecord {
     return this.buckets.get(bucket) ?? recordOf(firstGeneration)
   }
@@ -272,30 +270,9 @@ export class ClusterState {
   /** Sets the named properties on this node alone, so a new type must go through `Transitions`. Errors: as `checkBucketLimits`. */
   setBucket(bucket: string, change: Partial<BucketProperties>): BucketRecord {
     const record = changedRecord(this.bucketRecord(bucket), change, this.#options.self.id)
-    this.checkBucketLimits(bucket, record)
+    checkBucketLimits(this.buckets, bucket, record)
     this.buckets.put(bucket, record)
     return record
-  }
-
-  /**
-   * Checks that there is room for a record. Concurrent additions on other nodes are always merged.
-   *
-   * Errors: `bad_parameter` if there are too many buckets.
-   */
-  checkBucketLimits(bucket: string, record: BucketRecord): void {
-    const { size } = this.buckets
-    if (size >= bucketRecordsMax && this.buckets.get(bucket) === undefined) {
-      const problem = `${size} buckets have been dropped or have had properties, which is the limit: reuse the name of one, or delete the keys of this bucket one by one`
-      throw new AnnealError('bad_parameter', problem)
-    }
-    const isAdded = !isDefault(record.properties) && isDefault(this.propertiesOf(bucket))
-    if (isAdded && size >= bucketsMax) {
-      const configured = this.buckets.values().filter(({ properties }) => !isDefault(properties))
-      if (configured.toArray().length >= bucketsMax) {
-        const problem = `${bucketsMax} buckets have properties of their own, which is the limit: drop some, or give them the defaults`
-        throw new AnnealError('bad_parameter', problem)
-      }
-    }
   }
 
   /** Stores the next version of a member's record. */

@@ -9,7 +9,7 @@ import type { EncodedRecord, RecordKind, Records } from './table/records.ts'
 const wholeCluster = 'all'
 /** A restored ballot may be this far ahead of a correct clock. */
 const skewBallots = ballotAt(5000)
-/** If the clock is behind the restored data, the lost history is taken to have lasted a year at most. */
+/** If the clock is behind the restored data, the node assumes that the lost history lasted at most a year. */
 const lostBallots = ballotAt(365 * 24 * 3600 * 1000)
 
 /** One record is the cluster's. The buckets share 256 others by a hash of their names. */

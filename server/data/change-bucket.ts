@@ -1,6 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { isFencingQuorum, type TableQuorum } from '../../ring/table-quorums.ts'
+import { checkBucketLimits } from '../cluster/buckets/bucket-limits.ts'
 import {
   type BucketProperties,
   type BucketRecord,
@@ -182,7 +183,7 @@ class BucketCall {
     const intent = { next, stragglersMs: check === undefined ? 0 : stragglersMs }
     while (!isDone()) {
       this.#checkMayWrite()
-      cluster.checkBucketLimits(this.#bucket, successorOf(this.#record))
+      checkBucketLimits(cluster.buckets, this.#bucket, successorOf(this.#record))
       await (requests.transitions.passFence(this.#bucket, 'newWrites', this.#leftMs) ??
         this.#node.written(requests.transitions.attempt(this.#bucket, intent)))
       if (!isDone()) await this.#catchUp(isFencingQuorum)

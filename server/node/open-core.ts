@@ -1,4 +1,3 @@
-import { regionIn } from '../../ring/ring.ts'
 import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
@@ -73,7 +72,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     pollMs: Math.min(Math.max(config.cluster.heartbeatMs, pollMsMin), pollMsMax),
     ring: () => cluster.ring,
     isReplica: (partition: number) => cluster.ring.holds(partition, config.node.id),
-    regionOf: (id: string) => regionIn(cluster.ring, id),
+    regionOf: (id: string) => cluster.ring.regionOf(id),
     changesIn: (partition: number) => storage.trees.of(partition).changes
   }
 }

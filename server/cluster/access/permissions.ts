@@ -10,7 +10,7 @@ export interface Grant {
   /** The name of the token; null on a node without authentication. */
   readonly name: string | null
   readonly role: Role
-  /** Patterns in which `*` stands for any text. */
+  /** Patterns in which `*` matches any text. */
   readonly buckets: readonly string[]
   /** The time of expiry, or 0 for never. */
   readonly expiresAtMs: number

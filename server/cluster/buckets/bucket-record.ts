@@ -58,12 +58,9 @@ export function isDefault({ type, ttlSeconds, r, w }: BucketProperties): boolean
   return type === 'siblings' && ttlSeconds === null && r === null && w === null
 }
 
-const noStamps = {}
-
 /** Returns the record of a generation whose properties were never set. */
 export function recordOf({ number, type }: Generation): BucketRecord {
-  const properties = type === 'siblings' ? defaultProperties : { ...defaultProperties, type }
-  return { generation: number, properties, stamps: noStamps }
+  return { generation: number, properties: { ...defaultProperties, type }, stamps: {} }
 }
 
 export function generationIn(record: BucketRecord | undefined): Generation {

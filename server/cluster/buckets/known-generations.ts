@@ -1,4 +1,3 @@
-import { equalBytes, noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import {
   bucketNameOf,
@@ -15,15 +14,13 @@ import { type Fence, hasFence } from './transition.ts'
 /** Compares the generation of a row or a request with the bucket's record on this node. */
 export class KnownGenerations implements Generations {
   readonly #records: Records<BucketRecord>
-  /** The last comparison, because every request and every row of a session asks. */
-  #last: { readonly bucket: Uint8Array; readonly order: number } = { bucket: noBytes, order: 0 }
+  /** These two depend on all buckets, so they are computed once after each change. */
   #drops: number | null = null
   #hasConsistent: boolean | null = null
 
   constructor(records: Records<BucketRecord>) {
     this.#records = records
     records.beforeWrite(() => {
-      this.#last = { bucket: noBytes, order: 0 }
       this.#drops = null
       this.#hasConsistent = null
     })
@@ -58,12 +55,9 @@ export class KnownGenerations implements Generations {
   }
 
   #compare(bucket: Uint8Array): number {
-    if (equalBytes(bucket, this.#last.bucket)) return this.#last.order
     try {
       const { name, generation } = parseStoredBucket(bucket)
-      const order = compareGenerations(generation, generationIn(this.#records.get(name)))
-      this.#last = { bucket: Uint8Array.from(bucket), order }
-      return order
+      return compareGenerations(generation, generationIn(this.#records.get(name)))
     } catch (thrown) {
       // The key of a damaged row may name a generation that cannot exist.
       if (thrown instanceof DecodeError) return 1

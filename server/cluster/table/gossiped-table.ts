@@ -14,7 +14,7 @@ export interface TableStorage {
   isNearlyFull(): boolean
 }
 
-/** Part of the peer protocol, like `groupOf`. */
+/** This number and `groupOf` are part of the peer protocol. */
 const groupCount = 256
 /** A page ends with the record that takes it over this size. */
 const pageBytes = smallMessageBytesMax / 2
@@ -68,7 +68,7 @@ export class GossipedTable {
     return this.#persisted
   }
 
-  /** Whether this process has merged all that one peer holds. Before that, it may lack a revocation. */
+  /** Whether this process has merged all records of one peer. Before that, it may lack a revocation. */
   get hasCaughtUp(): boolean {
     return this.#state === 'caughtUp'
   }

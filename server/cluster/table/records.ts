@@ -1,6 +1,6 @@
 import { equalBytes } from '../../../core/bytes.ts'
 
-/** All that one kind of record supplies to the gossiped table. */
+/** Describes one kind of record to the gossiped table: its limits, its encoding and its merge. */
 export interface RecordKind<Value> {
   /** Part of the disk format and of the peer protocol. It contains no slash. */
   readonly name: string

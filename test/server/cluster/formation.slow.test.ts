@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { bucketRecordsMax, bucketsMax } from '../../../core/limits.ts'
+import { checkBucketLimits } from '../../../server/cluster/buckets/bucket-limits.ts'
 import { defaultProperties } from '../../../server/cluster/buckets/bucket-record.ts'
 import type { BucketRecord } from '../../../server/cluster/cluster-metadata.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
@@ -128,7 +129,7 @@ describe('nodes that concurrently take the last free bucket record', () => {
   test('drop only the buckets that have a record once the records reach their limit', async (t) => {
     const { cluster: state } = (await clusterWith(bucketsOf(1))).nodeAt(0)
     t.mock.getter(state.buckets, 'size', () => bucketRecordsMax)
-    const check = (name: string) => state.checkBucketLimits(name, state.bucketRecord(name))
+    const check = (name: string) => checkBucketLimits(state.buckets, name, state.bucketRecord(name))
     assert.throws(() => check('one more'), { code: 'bad_parameter' })
     check('bucket-0')
   })
