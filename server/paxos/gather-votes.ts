@@ -22,7 +22,7 @@ export interface VoteRequest {
   readonly commands: readonly { readonly trace?: Trace | undefined }[]
   /** The request fails as soon as this is false. It must be false once this node has stopped voting. */
   readonly isWanted: () => boolean
-  /** Only a read has it. It receives the answer of each replica within reach, even of one that does not vote. */
+  /** Only a read has this function. It receives the answer of each replica within reach, even of one that does not vote. */
   readonly onRow?: (replica: string, vote: Body<'vote'>) => void
 }
 
@@ -60,9 +60,10 @@ class VoteGathering {
     this.#tally = this.#newTally()
   }
 
+  /** Asks every replica whose vote is still missing and that has no open request. */
   send(): void {
-    const { selfId, cluster, ballots, peers, spares, clock, openReads } = this.#context
-    const { partition, deadlineMs, isWanted, onRow } = this.#request
+    const { selfId, cluster, clock } = this.#context
+    const { deadlineMs, isWanted } = this.#request
     const leftMs = deadlineMs - clock.monotonic()
     this.#timer = null
     if (leftMs <= 0 || !isWanted()) return this.#end(null)
@@ -71,14 +72,24 @@ class VoteGathering {
     const tally = this.#tally
     const { unasked } = tally
     if (unasked.length === 0) return this.#decide()
-    const others = unasked.filter((id) => id !== selfId)
+    for (const id of unasked) tally.ask(id)
+    this.#askPeers(
+      tally,
+      unasked.filter((id) => id !== selfId),
+      leftMs
+    )
+    if (unasked.includes(selfId)) this.#voteHere(tally)
+  }
+
+  #askPeers(tally: VoteTally, others: readonly string[], leftMs: number): void {
+    const { ballots, peers, spares, clock, openReads } = this.#context
+    const { partition, onRow } = this.#request
     const body = this.#request.body(ballots.starts.encode(tally.replicas))
     const channel = 'object' in body && body.object.length > smallMessageBytesMax ? 'bulk' : 'small'
     const isFirstAccept = this.#sends++ === 0 && body.kind === 'accept'
     const spare = isFirstAccept
       ? spares.among(others, (isPrompt) => tally.isMajority(isPrompt))
       : null
-    for (const id of unasked) tally.ask(id)
     this.#noteWait(others)
     const trace = this.#sampled
     for (const id of others) {
@@ -90,16 +101,14 @@ class VoteGathering {
       const pace = id === spare ? lingering : prompt
       peers.request(id, channel, body, leftMs, done, trace ? { ...pace, trace } : pace)
     }
-    if (isFirstAccept) {
-      for (const id of tally.ring.pending(partition))
-        peers.request(id, channel, body, leftMs, () => {})
-    }
-    if (others.length < unasked.length) this.#voteHere(tally)
+    if (!isFirstAccept) return
+    // The replicas that are being filled get the version too, but have no vote.
+    for (const id of tally.ring.pending(partition))
+      peers.request(id, channel, body, leftMs, () => {})
   }
 
   get #sampled(): Trace | undefined {
-    for (const { trace } of this.#request.commands) if (trace?.span) return trace
-    return undefined
+    return this.#request.commands.find(({ trace }) => trace?.span)?.trace
   }
 
   #noteWait(nodes: Trace['waitedFor']): void {
@@ -163,6 +172,7 @@ class VoteGathering {
     return nowMs < untilMs && peers.values().some((id) => !openReads.isOverdue(id, nowMs))
   }
 
+  /** Ends the request if its outcome is known. Otherwise it waits for the open requests, or sets the timer for the next send. */
   #decide(): void {
     const { cluster, timers, random } = this.#context
     if (this.#resolve === null) return

@@ -60,13 +60,16 @@ export async function runRound(round: Round): Promise<void> {
   await answerUnfinished(round, failure)
 }
 
-/** Returns without an answer if a step fails. */
+/** The four steps of a round. If one of them fails, the function returns and leaves the commands unanswered. */
 async function decide(round: Round): Promise<void> {
+  // 1. Read.
   const latest = await withOwnVersion(round, (own) => read(round, own))
   if (latest === null || !round.term.lasts()) return
 
+  // 2. Apply.
   const applied = await apply(round, latest.version)
 
+  // 3. Accept. No other change of this node's row comes between the checks and the new version.
   const chosen = await withOwnVersion(round, (own) => {
     if (mustStartAgain(round, latest.version, applied, own)) return null
     // Rule 3: a round without a write skips the accept phase, unless a later round could still miss the version.
@@ -74,6 +77,7 @@ async function decide(round: Round): Promise<void> {
     return accept(round, applied)
   })
 
+  // 4. Answer.
   if (chosen !== null) answer(round, applied, chosen)
 }
 

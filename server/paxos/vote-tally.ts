@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import {
   isMetBy,
   type Quorum,
@@ -8,7 +9,7 @@ import {
 } from '../../ring/quorum.ts'
 import type { Ring } from '../../ring/ring.ts'
 
-type Answer =
+type ReplicaAnswer =
   | { readonly kind: 'asked' | 'refused' }
   | { readonly kind: 'granted'; readonly start: number }
 
@@ -18,7 +19,7 @@ export class VoteTally {
   readonly replicas: readonly string[]
   readonly #quorum: Quorum
   readonly #startOf: (replica: string) => number
-  readonly #answers = new Map<string, Answer>()
+  readonly #answers = new Map<string, ReplicaAnswer>()
   #isRefused = false
 
   /** `startOf` returns the latest start counter of a replica that this node knows. */
@@ -48,6 +49,7 @@ export class VoteTally {
   }
 
   grant(replica: string, start: number): void {
+    assert(this.#answers.get(replica)?.kind === 'asked', 'a vote answers an open request')
     this.#answers.set(replica, { kind: 'granted', start })
   }
 
