@@ -1,7 +1,7 @@
 /** The requests and results of `DataService`, which are the same for all types of bucket. */
 
 import type { Trace } from '../../core/trace.ts'
-import type { Operation } from '../../storage/documents/patch.ts'
+import type { PatchOperation } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
@@ -54,7 +54,7 @@ export interface PutRequest extends WriteRequest {
 }
 
 export interface PatchRequest extends WriteRequest {
-  readonly operations: readonly Operation[]
+  readonly operations: readonly PatchOperation[]
   /** 0 means never. By default a document keeps its expiry, and a new one gets the bucket's TTL. */
   readonly ttlSeconds?: number | undefined
 }

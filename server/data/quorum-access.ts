@@ -2,7 +2,7 @@ import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { bytesOf, type Write } from '../../storage/versions/apply-write.ts'
+import { bytesOfWrite, type Write } from '../../storage/versions/apply-write.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import {
   contextOf,
@@ -90,7 +90,7 @@ export class QuorumAccess {
     startedMs: number
   ) {
     const { config, clock } = this.#context
-    const { timeoutMs = config.http.defaultTimeoutMs + transferMs(bytesOf(write)) } = request
+    const { timeoutMs = config.http.defaultTimeoutMs + transferMs(bytesOfWrite(write)) } = request
     for (let isRetry = false; ; isRetry = true) {
       const leftMs = Math.ceil(timeoutMs - (clock.monotonic() - startedMs))
       if (leftMs <= 0) throw timedOutBeforeStart(timeoutMs)

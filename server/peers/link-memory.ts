@@ -1,6 +1,6 @@
 import { batchBytesMax, inlineValueBytesMax } from '../../core/limits.ts'
 import type { TimerHandle, Timers } from '../../core/ports.ts'
-import { bytesOf } from '../../storage/versions/apply-write.ts'
+import { bytesOfWrite } from '../../storage/versions/apply-write.ts'
 import type { FairShare, Hold, Party } from '../process/fair-share.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import type { Request, ReserveRequest } from './codec/frames.ts'
@@ -10,7 +10,7 @@ const waitMsMax = 120_000
 
 /** The bytes of values that a request brings. Repair and backup bound their own messages. */
 function carriedBytes(request: Request): number {
-  if (request.kind === 'coordinate') return bytesOf(request)
+  if (request.kind === 'coordinate') return bytesOfWrite(request)
   return 'object' in request ? request.object.length : 0
 }
 

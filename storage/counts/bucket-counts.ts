@@ -11,8 +11,9 @@ import {
   type ObjectKey
 } from '../rows/keys.ts'
 import type { Row } from '../rows/row-codec.ts'
+import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Slice } from '../rows/staged-rows.ts'
-import type { ScannedRow, Store } from '../rows/store.ts'
+import type { Store } from '../rows/store.ts'
 import { nameBytesOf } from '../rows/stored-bucket.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
 import { liveVersions } from '../versions/version.ts'

@@ -2,14 +2,14 @@
 import { hasRetired, retiredThrough, type Tag, type Writer, type WriterTable } from './writers.ts'
 
 /** The first `count` increments of one counter by one writer, with the tag of the last. */
-export interface Share extends Tag {
+export interface WriterShare extends Tag {
   readonly count: number
   readonly sum: bigint
 }
 
 /** A set of increments. */
-export interface Tally {
-  readonly shares: ReadonlyMap<Writer, Share>
+export interface Increments {
+  readonly shares: ReadonlyMap<Writer, WriterShare>
   /** The sum of the shares of retired writers. */
   readonly base: bigint
   /**
@@ -20,13 +20,13 @@ export interface Tally {
 }
 
 export interface Counter {
-  readonly added: Tally
+  readonly added: Increments
   /** A subset of `added`. */
-  readonly removed: Tally
+  readonly removed: Increments
 }
 
-export const noTally: Tally = { shares: new Map(), base: 0n, round: 0 }
-export const zeroCounter: Counter = { added: noTally, removed: noTally }
+export const noIncrements: Increments = { shares: new Map(), base: 0n, round: 0 }
+export const zeroCounter: Counter = { added: noIncrements, removed: noIncrements }
 
 /** A writer that is open in one state is closed in the round of that state, or at most this many rounds later. */
 const roundsToClose = 2
@@ -35,7 +35,7 @@ export function valueOfCounter(counter: Counter | null): bigint {
   return counter === null ? 0n : sumOf(counter.added) - sumOf(counter.removed)
 }
 
-function sumOf({ shares, base }: Tally): bigint {
+function sumOf({ shares, base }: Increments): bigint {
   let sum = base
   for (const share of shares.values()) sum += share.sum
   return sum
@@ -49,12 +49,18 @@ export function incremented(counter: Counter | null, tag: Tag, by: bigint): Coun
 }
 
 /** Returns the shares that pass the test, without the base. */
-export function selectShares(tally: Tally, isWanted: (share: Share) => boolean): Tally {
-  return { ...noTally, shares: new Map([...tally.shares].filter(([, share]) => isWanted(share))) }
+export function selectShares(
+  increments: Increments,
+  isWanted: (share: WriterShare) => boolean
+): Increments {
+  return {
+    ...noIncrements,
+    shares: new Map([...increments.shares].filter(([, share]) => isWanted(share)))
+  }
 }
 
 /** Returns the longest share of each writer, and the base of the latest round. */
-export function joinTallies(a: Tally, b: Tally): Tally {
+export function joinIncrements(a: Increments, b: Increments): Increments {
   const shares = new Map(a.shares)
   for (const [writer, share] of b.shares) {
     const other = shares.get(writer) ?? share
@@ -65,8 +71,8 @@ export function joinTallies(a: Tally, b: Tally): Tally {
 }
 
 /** Turns the increments that a state holds into those that its delete removes. An open writer gets the earliest round that can close it. */
-export function asRemoved({ shares, base, round }: Tally, state: WriterTable): Tally {
-  const dated = new Map<Writer, Share>()
+export function asRemoved({ shares, base, round }: Increments, state: WriterTable): Increments {
+  const dated = new Map<Writer, WriterShare>()
   for (const [writer, share] of shares) {
     const closedIn = state.writers.get(writer)?.closedIn || Math.max(1, state.round)
     dated.set(writer, { ...share, closedIn })
@@ -78,12 +84,17 @@ export function asRemoved({ shares, base, round }: Tally, state: WriterTable): T
  * Removes further increments from a counter of `state`. They may come from a state of any age, so this leaves out those
  * that the removed base already holds, and those of an earlier counter under the same name.
  */
-export function withRemoved({ added, removed }: Counter, more: Tally, state: WriterTable): Counter {
-  const all = joinTallies(removed, more)
+export function withRemoved(
+  { added, removed }: Counter,
+  more: Increments,
+  state: WriterTable
+): Counter {
+  const all = joinIncrements(removed, more)
   const isInBase = (first: number, last: number) =>
     added.round > 0 && last >= added.round && first <= retiredThrough(state)
-  const { base, round } = [all, removed].find((one) => isInBase(one.round, one.round)) ?? noTally
-  const shares = new Map<Writer, Share>()
+  const { base, round } =
+    [all, removed].find((one) => isInBase(one.round, one.round)) ?? noIncrements
+  const shares = new Map<Writer, WriterShare>()
   for (const [writer, share] of all.shares) {
     const { closedIn, count } = share
     const held = added.shares.get(writer)
@@ -100,7 +111,7 @@ export function cleared({ added }: Counter, state: WriterTable): Counter {
 }
 
 /** Moves the shares of the writers that `state` retires into the base. */
-export function withLargerBase(added: Tally, state: WriterTable): Tally {
+export function withLargerBase(added: Increments, state: WriterTable): Increments {
   const rest = selectShares(added, (share) => !hasRetired(state, share))
   if (rest.shares.size === added.shares.size) return added
   return { ...rest, base: sumOf(added) - sumOf(rest), round: added.round || retiredThrough(state) }

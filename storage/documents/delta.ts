@@ -1,4 +1,4 @@
-import { type Counter, joinTallies, noTally, selectShares, zeroCounter } from './counter.ts'
+import { type Counter, joinIncrements, noIncrements, selectShares, zeroCounter } from './counter.ts'
 import { emptyField, type Field, findTag, isRemovalName, isVacant, removalOf } from './document.ts'
 import type { Tag } from './writers.ts'
 
@@ -46,14 +46,14 @@ function counterDeltaOf(
 ): Counter {
   const { added, removed } = after.counter ?? zeroCounter
   // Earlier removals stay out. They may stem from an expiry that another replica has extended.
-  const known = before.counter?.removed ?? noTally
+  const known = before.counter?.removed ?? noIncrements
   const { shares } = selectShares(removed, ({ writer, count, closedIn }) => {
     const share = known.shares.get(writer)
     return count !== share?.count || closedIn !== share.closedIn
   })
-  const more = { ...(removed.round > known.round ? removed : noTally), shares }
+  const more = { ...(removed.round > known.round ? removed : noIncrements), shares }
   return {
     added: selectShares(added, isOwn),
-    removed: joinTallies(earlier.counter?.removed ?? noTally, more)
+    removed: joinIncrements(earlier.counter?.removed ?? noIncrements, more)
   }
 }

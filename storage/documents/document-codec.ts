@@ -12,9 +12,9 @@ import { documentDepthMax } from '../../core/limits.ts'
 import { decodeDots, encodeDots } from '../versions/dots-codec.ts'
 import { decodeTimestamp, encodeTimestamp } from '../versions/timestamp.ts'
 import { decodeActor } from '../versions/version-vector.ts'
-import { noTally, type Share, type Tally } from './counter.ts'
+import { type Increments, noIncrements, type WriterShare } from './counter.ts'
 import { type Document, emptyField, type Field, liveCounterOf, stateKinds } from './document.ts'
-import type { Progress, Tag, Writer } from './writers.ts'
+import type { Tag, Writer, WriterProgress } from './writers.ts'
 
 /** The content type of a version that holds a state. */
 export const stateContentType = 'application/vnd.anneal.document'
@@ -91,7 +91,7 @@ export function decodeStateHead(state: Uint8Array | ByteReader) {
   const [roundDot = null] = decodeDots(reader.lengthPrefixed())
   const founders: Writer[] = []
   for (let left = reader.varint(); left > 0; left--) founders.push(decodeActor(reader))
-  const writers = new Map<Writer, Progress>()
+  const writers = new Map<Writer, WriterProgress>()
   for (let left = reader.varint(); left > 0; left--) {
     const writer = decodeActor(reader)
     writers.set(writer, {
@@ -118,7 +118,10 @@ function decodeField(
     field.facts.set(fact, tags)
   }
   if (reader.uint8() !== 0) {
-    field.counter = { added: decodeTally(reader, listed), removed: decodeTally(reader, listed) }
+    field.counter = {
+      added: decodeIncrements(reader, listed),
+      removed: decodeIncrements(reader, listed)
+    }
   }
   for (let left = reader.varint(); left > 0; left--) {
     if (--room.fields < 0) throw new DecodeError('a document has too many fields')
@@ -127,12 +130,12 @@ function decodeField(
   return field
 }
 
-function decodeTally(reader: ByteReader, listed: readonly Writer[]): Tally {
+function decodeIncrements(reader: ByteReader, listed: readonly Writer[]): Increments {
   const round = reader.varint()
   const size = reader.varint()
-  if (round === 0 && size === 0) return noTally
+  if (round === 0 && size === 0) return noIncrements
   const base = round === 0 ? 0n : decodeSum(reader)
-  const shares = new Map<Writer, Share>()
+  const shares = new Map<Writer, WriterShare>()
   for (let left = size; left > 0; left--) {
     const { writer, closedIn, timeMs } = decodeTag(reader, listed)
     shares.set(writer, { writer, closedIn, timeMs, count: reader.varint(), sum: decodeSum(reader) })

@@ -1,6 +1,6 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { incremented, valueOfCounter } from './counter.ts'
-import { type Document, emptyField, type Field, facts, isVacant } from './document.ts'
+import { type Document, emptyField, type Field, factCodes, isVacant } from './document.ts'
 import {
   canonicalJson,
   elementsOf,
@@ -8,9 +8,9 @@ import {
   registerOf,
   typeOfField
 } from './document-json.ts'
-import { formatPointer, type Operation } from './patch.ts'
+import { formatPointer, type PatchOperation } from './patch.ts'
 import { Sight } from './sight.ts'
-import type { Progress, Tag } from './writers.ts'
+import type { Tag, WriterProgress } from './writers.ts'
 
 const counterMax = BigInt(Number.MAX_SAFE_INTEGER)
 /** Concurrent increments can take a counter beyond its range, and its export must still be accepted. */
@@ -19,7 +19,7 @@ const copiedCounterMax = 2n ** 64n
 const copiedEntriesMax = 100_000
 
 /** The writer of a patch. `counter` is that of the new version. */
-export type Author = Pick<Tag, 'writer'> & Pick<Progress, 'counter'>
+export type Author = Pick<Tag, 'writer'> & Pick<WriterProgress, 'counter'>
 
 /** Applies the operations of one patch to a state, in place, and can take them back. */
 export class DocumentEdit {
@@ -39,18 +39,18 @@ export class DocumentEdit {
   }
 
   /** Errors: `wrong_type`; `bad_body` if a counter would leave its range, or the deletes cost too much; those of `Sight`. Call `rollBack` after an error. */
-  apply({ op, path, argument }: Operation): void {
+  apply({ op, path, argument }: PatchOperation): void {
     if (op === 'delete') return this.#delete(path)
-    if (op === 'remove') return this.#remove(path, facts.element + argument)
+    if (op === 'remove') return this.#remove(path, factCodes.element + argument)
     if (op === 'increment') return this.#increment(path, BigInt(argument))
     if (op === 'add') {
       const set = this.#reach(path, 'set')
-      this.#record(set, facts.set)
-      return this.#record(set, facts.element + argument)
+      this.#record(set, factCodes.set)
+      return this.#record(set, factCodes.element + argument)
     }
     const register = this.#reach(path, 'register')
     for (const fact of [...register.facts.keys()]) this.#put(register.facts, fact, undefined)
-    this.#record(register, facts.register + argument)
+    this.#record(register, factCodes.register + argument)
   }
 
   /** Adds the fields of another document. Errors: DecodeError or SyntaxError if that is forged. */
@@ -61,10 +61,14 @@ export class DocumentEdit {
       if (type === null) continue
       const field = to.children.get(name) ?? emptyField()
       this.#put(to.children, name, field)
-      this.#record(field, facts[type] + (type === 'register' ? checked(registerOf(source)) : ''))
+      this.#record(
+        field,
+        factCodes[type] + (type === 'register' ? checked(registerOf(source)) : '')
+      )
       if (type === 'object') this.copy(source, field)
       else if (type === 'set') {
-        for (const json of elementsOf(source)) this.#record(field, facts.element + checked(json))
+        for (const json of elementsOf(source))
+          this.#record(field, factCodes.element + checked(json))
       } else if (type === 'counter') {
         const value = valueOfCounter(source.counter)
         if (value > copiedCounterMax || value < -copiedCounterMax)
@@ -94,7 +98,7 @@ export class DocumentEdit {
     this.#undo.push(() => {
       field.counter = before
     })
-    this.#record(field, facts.counter)
+    this.#record(field, factCodes.counter)
   }
 
   #remove(path: readonly string[], fact: string): void {
@@ -135,7 +139,7 @@ export class DocumentEdit {
     checkType(this.#find(path), path, type)
     let field = this.#state.root
     for (const [depth, name] of path.entries()) {
-      if (depth > 0) this.#record(field, facts.object)
+      if (depth > 0) this.#record(field, factCodes.object)
       const child = field.children.get(name) ?? emptyField()
       this.#put(field.children, name, child)
       field = child

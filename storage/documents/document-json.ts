@@ -2,7 +2,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { documentDepthMax } from '../../core/limits.ts'
 import { valueOfCounter } from './counter.ts'
-import { type Field, facts } from './document.ts'
+import { type Field, factCodes } from './document.ts'
 
 export type FieldType = 'object' | 'set' | 'counter' | 'register'
 
@@ -32,14 +32,14 @@ export function canonicalJson(value: unknown, depth = 0): string {
  */
 export function typeOfField(field: Field | undefined): FieldType | null {
   if (field === undefined) return null
-  if (field.facts.has(facts.object)) return 'object'
-  if (field.facts.has(facts.set)) return 'set'
-  if (field.facts.has(facts.counter)) return 'counter'
+  if (field.facts.has(factCodes.object)) return 'object'
+  if (field.facts.has(factCodes.set)) return 'set'
+  if (field.facts.has(factCodes.counter)) return 'counter'
   return field.facts.size > 0 ? 'register' : null
 }
 
 export function elementsOf(field: Field): string[] {
-  const elements = [...field.facts.keys()].filter((fact) => fact.startsWith(facts.element))
+  const elements = [...field.facts.keys()].filter((fact) => fact.startsWith(factCodes.element))
   return elements.map((fact) => fact.slice(1))
 }
 
@@ -48,7 +48,7 @@ export function registerOf(field: Field): string {
   let winner = { writer: '', timeMs: -1 }
   let json = 'null'
   for (const [fact, tags] of field.facts) {
-    for (const tag of fact.startsWith(facts.register) ? tags : []) {
+    for (const tag of fact.startsWith(factCodes.register) ? tags : []) {
       if ((tag.timeMs - winner.timeMs || compare(tag.writer, winner.writer)) <= 0) continue
       winner = tag
       json = fact.slice(1)

@@ -6,8 +6,8 @@ import type { Dot } from '../versions/version-vector.ts'
 import {
   type Counter,
   cleared,
-  joinTallies,
-  noTally,
+  joinIncrements,
+  noIncrements,
   selectShares,
   withRemoved
 } from './counter.ts'
@@ -15,10 +15,10 @@ import {
   hasRetired,
   hasSeen,
   isSameDocument,
-  type Progress,
   retiredThrough,
   type Tag,
   type Writer,
+  type WriterProgress,
   type WriterTable
 } from './writers.ts'
 
@@ -33,13 +33,19 @@ export interface Field {
 }
 
 /** The facts that give a field its type, and the prefixes of the facts that continue with canonical JSON. */
-export const facts = { object: 'o', set: 's', counter: 'c', element: 'e', register: 'r' } as const
+export const factCodes = {
+  object: 'o',
+  set: 's',
+  counter: 'c',
+  element: 'e',
+  register: 'r'
+} as const
 
 const removalPrefix = '-'
 
 /** The name under which a delta lists the tags that it has removed from a fact. A patch gives a register only one value. */
 export function removalOf(fact: string): string {
-  return removalPrefix + (fact.startsWith(facts.register) ? facts.register : fact)
+  return removalPrefix + (fact.startsWith(factCodes.register) ? factCodes.register : fact)
 }
 
 export function isRemovalName(fact: string): boolean {
@@ -98,7 +104,7 @@ export function copyField(field: Field): Field {
 
 /** The counter of a field, unless it is deleted. A deleted counter stays for a while, to be subtracted from concurrent states. */
 export function liveCounterOf(field: Field): Counter | null {
-  return field.facts.has(facts.counter) ? field.counter : null
+  return field.facts.has(factCodes.counter) ? field.counter : null
 }
 
 export function withoutDeletedCounters(state: Document): Document {
@@ -126,7 +132,7 @@ export function join(given: readonly Document[]): Document {
     isSameDocument(state, leader) &&
     Math.max(1, state.round) <= retiredThrough(leader)
   const states = given.filter((state) => !isOutdated(state))
-  const writers = new Map<Writer, Progress>()
+  const writers = new Map<Writer, WriterProgress>()
   for (const [writer, progress] of states.flatMap((state) => [...state.writers])) {
     const other = writers.get(writer) ?? progress
     const closedIn = Math.max(other.closedIn, progress.closedIn)
@@ -175,7 +181,7 @@ function joinFields(result: WriterTable, sides: readonly Side[]): Field {
   }
   const counter = sides.some(({ field }) => field?.counter) ? joinCounters(result, sides) : null
   joined.counter =
-    counter === null || joined.facts.has(facts.counter) ? counter : cleared(counter, result)
+    counter === null || joined.facts.has(factCodes.counter) ? counter : cleared(counter, result)
   return joined
 }
 
@@ -196,18 +202,18 @@ function joinCounters(result: WriterTable, sides: readonly Side[]): Counter | nu
   // The states of the latest round have the same base, unless one of them has dropped the counter as deleted.
   let added = sides
     .filter(({ state }) => state.round === result.round)
-    .map(({ field }) => field?.counter?.added ?? noTally)
+    .map(({ field }) => field?.counter?.added ?? noIncrements)
     .reduce((a, b) => (b.round < a.round ? b : a))
-  let removed = noTally
+  let removed = noIncrements
   for (const { state, field } of sides) {
     const counter = field?.counter
     if (!counter) continue
-    added = joinTallies(added, selectShares(counter.added, isListed))
+    added = joinIncrements(added, selectShares(counter.added, isListed))
     const known = isSameDocument(state, result)
       ? counter.removed
       : selectShares(counter.removed, isListed)
-    removed = joinTallies(removed, known)
+    removed = joinIncrements(removed, known)
   }
   if (added.shares.size === 0 && added.round === 0) return null
-  return withRemoved({ added, removed: noTally }, removed, result)
+  return withRemoved({ added, removed: noIncrements }, removed, result)
 }

@@ -8,7 +8,7 @@ import type { Writer } from './writers.ts'
 
 const operationNames = ['increment', 'add', 'remove', 'set', 'delete'] as const
 
-export interface Operation {
+export interface PatchOperation {
   readonly op: (typeof operationNames)[number]
   /** The names from the root to the field. Only the delete of the whole key has none. */
   readonly path: readonly string[]
@@ -18,7 +18,7 @@ export interface Operation {
 
 /** Operations that are applied all or none. */
 export interface Patch {
-  readonly operations: readonly Operation[]
+  readonly operations: readonly PatchOperation[]
   /** The new time to live, or 0 for never. Null keeps the expiry. */
   readonly ttlMs: number | null
   /** The time to live of a document that the patch creates without naming one. */
@@ -43,13 +43,13 @@ export interface PatchGroup {
   readonly refusals: Map<Patch, AnnealError>
 }
 
-export const deleteKey: Operation = { op: 'delete', path: [], argument: '' }
+export const deleteKey: PatchOperation = { op: 'delete', path: [], argument: '' }
 
 export function deletesKey({ operations }: Patch): boolean {
   return operations.some(({ path }) => path.length === 0)
 }
 
-export function isRemoval({ op }: Operation): boolean {
+export function isRemoval({ op }: PatchOperation): boolean {
   return op === 'remove' || op === 'delete'
 }
 
@@ -62,7 +62,7 @@ export function bytesOfPatch({ operations, imported }: Patch): number {
 }
 
 /** Reads the `ops` of a request. Errors: `bad_body`. */
-export function parseOperations(ops: unknown): Operation[] {
+export function parseOperations(ops: unknown): PatchOperation[] {
   if (!Array.isArray(ops) || ops.length === 0 || ops.length > patchOperationsMax) {
     const message = `ops must be a list of 1 to ${patchOperationsMax} operations, such as {"op":"increment","path":"/visits","by":1}`
     throw new AnnealError('bad_body', message)
@@ -77,7 +77,7 @@ export function parseOperations(ops: unknown): Operation[] {
   })
 }
 
-function parseOperation(given: unknown): Operation {
+function parseOperation(given: unknown): PatchOperation {
   const fields = new Map(typeof given === 'object' && given !== null ? Object.entries(given) : [])
   const op = operationNames.find((name) => name === fields.get('op'))
   if (op === undefined) throw refuse(`op must be one of ${operationNames.join(', ')}`)
@@ -144,7 +144,7 @@ export function decodePatch(bytes: Uint8Array): Patch {
   const observed = reader.lengthPrefixed()
   const count = reader.varint()
   if (count > patchOperationsMax) throw new DecodeError(`a patch with ${count} operations`)
-  const operations = Array.from({ length: count }, (): Operation => {
+  const operations = Array.from({ length: count }, (): PatchOperation => {
     const op = operationNames[reader.uint8()]
     const argument = reader.string()
     const length = reader.varint()

@@ -9,7 +9,7 @@ import {
   incarnationOf,
   type VersionVector
 } from '../versions/version-vector.ts'
-import { type Tally, withLargerBase } from './counter.ts'
+import { type Increments, withLargerBase } from './counter.ts'
 import { type Document, liveCounterOf, mapFields } from './document.ts'
 import { decodeStateHead } from './document-codec.ts'
 import { stateBytesOf } from './document-versions.ts'
@@ -50,17 +50,17 @@ export function beginRound(state: Document, dot: Dot): void {
     ...tag,
     closedIn: (writers.get(tag.writer) ?? tag).closedIn
   })
-  const closedTally = (tally: Tally): Tally => ({
-    ...tally,
-    shares: new Map([...tally.shares].map(([writer, share]) => [writer, closed(share)]))
+  const closedIncrements = (increments: Increments): Increments => ({
+    ...increments,
+    shares: new Map([...increments.shares].map(([writer, share]) => [writer, closed(share)]))
   })
   state.root = mapFields(state.root, (field) => {
     const facts = new Map([...field.facts].map(([fact, tags]) => [fact, tags.map(closed)]))
     // A deleted counter goes one round after its last share. The gap tells its writers from those of its successor.
     const counter = field.counter?.added.shares.size === 0 ? liveCounterOf(field) : field.counter
     if (counter === null) return { facts, counter }
-    const added = withLargerBase(closedTally(counter.added), state)
-    return { facts, counter: { added, removed: closedTally(counter.removed) } }
+    const added = withLargerBase(closedIncrements(counter.added), state)
+    return { facts, counter: { added, removed: closedIncrements(counter.removed) } }
   })
   for (const [writer, progress] of writers) if (hasRetired(state, progress)) writers.delete(writer)
 }

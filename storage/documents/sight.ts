@@ -4,9 +4,9 @@ import {
   asRemoved,
   type Counter,
   cleared,
-  noTally,
+  type Increments,
+  noIncrements,
   selectShares,
-  type Tally,
   withRemoved
 } from './counter.ts'
 import {
@@ -14,7 +14,7 @@ import {
   emptyDocument,
   emptyField,
   type Field,
-  facts,
+  factCodes,
   isVacant,
   liveCounterOf,
   mapFields
@@ -26,7 +26,7 @@ import { hasSeen, isSameDocument, retiredThrough, type Tag } from './writers.ts'
 export function observationOf(state: Document, bytesMax = observedBytesMax): Buffer {
   const root = mapFields(state.root, (field) => {
     const counter = liveCounterOf(field)
-    return { facts: new Map(), counter: counter && { ...counter, removed: noTally } }
+    return { facts: new Map(), counter: counter && { ...counter, removed: noIncrements } }
   })
   const whole = encodeDocument({ ...state, root, roundDot: null })
   if (whole.length <= bytesMax) return whole
@@ -81,7 +81,7 @@ export class Sight {
     }
     const { counter } = field
     if (counter === null) return rest
-    rest.counter = rest.facts.has(facts.counter)
+    rest.counter = rest.facts.has(factCodes.counter)
       ? this.#withoutIncrements(counter, seen)
       : cleared(counter, this.#state)
     return rest
@@ -89,21 +89,23 @@ export class Sight {
 
   #withoutIncrements(counter: Counter, field: Field | undefined): Counter {
     const seen = this.#seen
-    const tally =
-      seen.kind === 'outline' ? this.#inOutline(counter.added) : (field?.counter?.added ?? noTally)
+    const increments =
+      seen.kind === 'outline'
+        ? this.#inOutline(counter.added)
+        : (field?.counter?.added ?? noIncrements)
     const isListed = ({ writer }: Tag) => this.#state.writers.has(writer)
-    const known = this.#isSameDocument ? tally : selectShares(tally, isListed)
+    const known = this.#isSameDocument ? increments : selectShares(increments, isListed)
     const rest = withRemoved(counter, asRemoved(known, seen), this.#state)
     if (this.#own === null || seen.kind !== 'unconfirmed' || counter.added.round === 0) return rest
     // The row of a delta may have been outdated, so its round does not tell whether a later delete has seen the delta.
     const isUnclear = (share: Tag) =>
       share.closedIn === 0 && !isListed(share) && !rest.removed.shares.has(share.writer)
-    if (tally.shares.values().some(isUnclear)) throw unclearContext()
+    if (increments.shares.values().some(isUnclear)) throw unclearContext()
     return rest
   }
 
   /** An outline tells only whether it has seen a whole share or a whole base. */
-  #inOutline(added: Tally): Tally {
+  #inOutline(added: Increments): Increments {
     const seen = this.#seen
     const { shares } = selectShares(added, (share) => this.sees(share))
     const isShareUnclear = added.shares

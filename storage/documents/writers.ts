@@ -13,14 +13,14 @@ export interface Tag {
 }
 
 /** The last patch of a writer that a state reflects. */
-export interface Progress extends Omit<Tag, 'writer'> {
+export interface WriterProgress extends Omit<Tag, 'writer'> {
   /** The counter of the version that stored the patch. */
   readonly counter: number
 }
 
 export interface WriterTable {
   /** The writers that are not retired. */
-  readonly writers: Map<Writer, Progress>
+  readonly writers: Map<Writer, WriterProgress>
   /** Counts the rounds of retirement. It is 0 in a delta. */
   round: number
   /** The first writers. They tell the document from an earlier one under its key, which has counted rounds of its own. */

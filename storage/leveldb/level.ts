@@ -7,7 +7,7 @@ import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { areFilesDamaged, isDamage, rootCause, rootMessage } from '../rows/damage.ts'
 import {
-  bytesOf,
+  bytesOfRows,
   type Database,
   isCutShort,
   type LevelStats,
@@ -247,11 +247,11 @@ async function endIteration(
   const last = rows.at(-1)
   if (last === undefined) return
   const isFull = rows.length === limit || isCutShort(rows)
-  if (!isFull && bytesOf(rows) <= leftBytesMax) return
+  if (!isFull && bytesOfRows(rows) <= leftBytesMax) return
   if (isFull && !isCutShort(rows)) {
     // Unlike `nextv`, `next` reads ahead. It meets the iterator's limit, unless a large row stops it first.
     const extra = await iterator.next()
-    if (extra === undefined || bytesOf([extra]) <= leftBytesMax) return
+    if (extra === undefined || bytesOfRows([extra]) <= leftBytesMax) return
   }
   iterator.seek(isFull ? belowAllKeys : last[0])
   await iterator.nextv(1)

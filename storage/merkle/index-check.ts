@@ -23,7 +23,7 @@ export interface IndexCheckOptions {
 }
 
 /** The entries of each leaf, counted up to `cursor`. Leaves are numbered across partitions. */
-interface Tally {
+interface EntryCounts {
   readonly entries: Int32Array
   cursor: Buffer
 }
@@ -39,7 +39,7 @@ export class IndexCheck implements RowFollower {
   /** The entries that were added or removed since the node started. */
   corrected = 0
   readonly #options: IndexCheckOptions
-  #tally: Tally | null = null
+  #counts: EntryCounts | null = null
   #isRunning = false
   #isIndexDamaged = false
   readonly #doubted = new Set<number>()
@@ -76,9 +76,9 @@ export class IndexCheck implements RowFollower {
   }
 
   cameOrWent(key: ObjectKey, change: 1 | -1): void {
-    const tally = this.#tally
-    if (tally !== null && compareBytes(indexRowKey(key), tally.cursor) < 0)
-      this.#count(tally, key, change)
+    const counts = this.#counts
+    if (counts !== null && compareBytes(indexRowKey(key), counts.cursor) < 0)
+      this.#count(counts, key, change)
   }
 
   /** Runs one pass, and yields after each slice. Errors: those of the store. */
@@ -86,17 +86,18 @@ export class IndexCheck implements RowFollower {
     const { trees, log, ready } = this.#options
     const before = this.corrected
     const entries = new Int32Array(trees.partitions * leavesPerPartition)
-    const tally = { entries, cursor: indexRange.from }
+    const counts = { entries, cursor: indexRange.from }
     const hasStrays = new Set<number>()
     this.#isIndexDamaged = false
     this.#doubted.clear()
     this.#isRunning = true
-    this.#tally = tally
+    this.#counts = counts
     try {
       for await (const { keys, damaged, cursor } of this.#slices()) {
-        for (const key of keys) this.#count(tally, key, 1)
-        tally.cursor = cursor
-        for (const key of damaged) if ((await this.#correct(key)) !== -1) this.#count(tally, key, 1)
+        for (const key of keys) this.#count(counts, key, 1)
+        counts.cursor = cursor
+        for (const key of damaged)
+          if ((await this.#correct(key)) !== -1) this.#count(counts, key, 1)
         yield
       }
       for (let partition = 0; partition < trees.partitions; partition++) {
@@ -108,18 +109,18 @@ export class IndexCheck implements RowFollower {
           leaf++, id++
         ) {
           if (entries[id] === leaves.count(leaf)) continue
-          yield* this.#addMissing(tally, partition, leaf)
+          yield* this.#addMissing(counts, partition, leaf)
           if (entries[id] !== leaves.count(leaf)) hasStrays.add(id)
         }
         if ((partition + 1) % partitionsPerStep === 0) yield
       }
-      this.#tally = null
+      this.#counts = null
       if (hasStrays.size > 0) yield* this.#removeStrays(hasStrays)
     } catch (thrown) {
       this.#isIndexDamaged = true
       throw thrown
     } finally {
-      this.#tally = null
+      this.#counts = null
       this.#isRunning = false
     }
     if (this.corrected > before)
@@ -147,7 +148,7 @@ export class IndexCheck implements RowFollower {
     }
   }
 
-  async *#addMissing(tally: Tally, partition: number, leaf: number): AsyncGenerator<void> {
+  async *#addMissing(counts: EntryCounts, partition: number, leaf: number): AsyncGenerator<void> {
     const { store, trees } = this.#options
     const range = trees.rangeOf(partition, leaf, leaf + 1)
     for (let from: Buffer | null = range.from; from !== null; ) {
@@ -155,7 +156,7 @@ export class IndexCheck implements RowFollower {
       // The key of a damaged row may be wrong. The write that heals the row adds its entry.
       const intact = rows.filter(({ row }) => row !== null)
       const add = async ({ key }: (typeof rows)[number]) => {
-        if ((await this.#correct(key)) === 1) this.#count(tally, key, 1)
+        if ((await this.#correct(key)) === 1) this.#count(counts, key, 1)
       }
       await Promise.all(intact.map(add))
       from = next
@@ -186,7 +187,7 @@ export class IndexCheck implements RowFollower {
     })
   }
 
-  #count({ entries }: Tally, key: ObjectKey, change: number): void {
+  #count({ entries }: EntryCounts, key: ObjectKey, change: number): void {
     const id = this.#leafOf(key)
     entries[id] = (entries[id] ?? 0) + change
   }

@@ -50,7 +50,7 @@ export interface RowFollower {
   scanned?(partition: number, from: Buffer, slice: Slice<ScannedRow>, cursor: Buffer): void
 }
 
-export interface HashTreesOptions {
+export interface MerkleTreesOptions {
   readonly partitions: number
   readonly hasher: Hasher
   /** The memory for the filters of the keys. */
@@ -76,7 +76,7 @@ export class MerkleTrees implements RowWatcher {
   readonly #bits: number
   #lastSnapshot = 0
 
-  constructor({ partitions, hasher, filterBytes }: HashTreesOptions) {
+  constructor({ partitions, hasher, filterBytes }: MerkleTreesOptions) {
     this.partitions = partitions
     this.entryDigest = hasher
     this.#trees = Array.from({ length: partitions }, () => new MerkleTree())

@@ -97,7 +97,7 @@ export const sliceBytesMax = 4 * 1024 * 1024
 
 /** Whether a slice stopped at `sliceBytesMax`. */
 export function isCutShort(rows: readonly (readonly [Buffer, Buffer])[]): boolean {
-  return rows.length > 0 && bytesOf(rows) >= sliceBytesMax
+  return rows.length > 0 && bytesOfRows(rows) >= sliceBytesMax
 }
 
 /** Yields all rows of a range, in slices that are not empty. */
@@ -112,7 +112,7 @@ export async function* slicesOf(database: Database, range: RowRange) {
   }
 }
 
-export function bytesOf(rows: readonly (readonly [Buffer, Buffer])[]): number {
+export function bytesOfRows(rows: readonly (readonly [Buffer, Buffer])[]): number {
   let sum = 0
   for (const [key, value] of rows) sum += key.length + value.length
   return sum

@@ -2,7 +2,7 @@ import type { Database } from './database.ts'
 import { keysPerCallMax, type ReadRound, type ReadRounds } from './read-rounds.ts'
 
 /** The bytes of a row, null if it is missing, or the database's error. */
-export type ReadResult = Buffer | null | Error
+export type RowReadResult = Buffer | null | Error
 
 interface PointRead {
   readonly key: Buffer
@@ -10,7 +10,7 @@ interface PointRead {
   readonly bytes: number
   /** The tick does not wait for this read. */
   readonly isBackground: boolean
-  readonly done: (result: ReadResult) => void
+  readonly done: (result: RowReadResult) => void
 }
 
 interface QueuedRead {
@@ -99,7 +99,7 @@ export class DiskReads {
 
   async #call(reads: readonly QueuedRead[]): Promise<void> {
     const keys = reads.map(({ read }) => read.key)
-    let results: readonly (ReadResult | undefined)[]
+    let results: readonly (RowReadResult | undefined)[]
     this.#inFlight++
     try {
       results = await this.#database.getMany(keys)
@@ -118,8 +118,11 @@ export class DiskReads {
 }
 
 /** Reads rows one by one, so that an unreadable row does not fail the others. */
-export async function readEach(database: Database, keys: readonly Buffer[]): Promise<ReadResult[]> {
-  const results: ReadResult[] = []
+export async function readEach(
+  database: Database,
+  keys: readonly Buffer[]
+): Promise<RowReadResult[]> {
+  const results: RowReadResult[] = []
   for (const key of keys) {
     try {
       const [bytes] = await database.getMany([key])

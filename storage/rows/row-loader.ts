@@ -3,7 +3,7 @@ import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { batchBytesMax } from '../../core/limits.ts'
 import type { Versions } from '../versions/version.ts'
 import type { Database, DatabaseOperation } from './database.ts'
-import type { DiskReads, ReadResult } from './disk-reads.ts'
+import type { DiskReads, RowReadResult } from './disk-reads.ts'
 import { isObjectRowKey, type ObjectKey } from './keys.ts'
 import { decodeCheckedRow, decodeRow, type Row } from './row-codec.ts'
 
@@ -42,7 +42,7 @@ export const wholeRowUncached: Needs = {
 /** A row in memory, in its disk format. Its readers share the decoded form. */
 export interface LoadedRow {
   readonly id: string
-  readonly result: ReadResult
+  readonly result: RowReadResult
   /** Set once an object row has passed its checksum. */
   row: Row | null
   /** Set once a large value has passed its checksum. */
@@ -60,7 +60,7 @@ export interface RowLoaderOptions {
   readonly missing: (key: ObjectKey, needs: Needs) => readonly WantedRow[]
 }
 
-interface Operation {
+interface WaitingOperation {
   readonly needs: Needs
   readonly bytes: number
   /** Runs the operation and settles its promise. */
@@ -70,7 +70,7 @@ interface Operation {
 /** The operations that wait on one key, in the order of their arrival. */
 class KeyQueue {
   readonly key: ObjectKey
-  readonly operations: Operation[] = []
+  readonly operations: WaitingOperation[] = []
   /** The ids of the rows that were fetched for this queue. They are released when it is empty. */
   readonly rowIds = new Set<string>()
   fetchesInFlight = 0
@@ -228,7 +228,7 @@ export class RowLoader {
     this.#fetches.set(id, fetch)
     queue.rowIds.add(id)
     queue.fetchesInFlight++
-    const done = (result: ReadResult) => {
+    const done = (result: RowReadResult) => {
       if (this.#fetches.get(id) === fetch) {
         const row = intactObjectRow(key, result)
         fetch.loaded = { id, result, row, value: null }
@@ -242,7 +242,7 @@ export class RowLoader {
 }
 
 /** Returns null for any other kind of row, and for a damaged one. The operation's own read reports the damage. */
-function intactObjectRow(key: Buffer, result: ReadResult): Row | null {
+function intactObjectRow(key: Buffer, result: RowReadResult): Row | null {
   if (!isObjectRowKey(key) || !(result instanceof Buffer)) return null
   try {
     return decodeRow(key, result)

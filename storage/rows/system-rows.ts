@@ -2,7 +2,7 @@ import { noBytes } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import { DamageList, throwIfTransient } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
-import type { ReadResult } from './disk-reads.ts'
+import type { RowReadResult } from './disk-reads.ts'
 import { decodeSealed, encodeSealed } from './row-codec.ts'
 import type { RowLoader } from './row-loader.ts'
 import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
@@ -56,7 +56,7 @@ export class SystemRows {
     return { rows: decoded, next }
   }
 
-  #decode(key: Buffer, result: ReadResult): Buffer | null {
+  #decode(key: Buffer, result: RowReadResult): Buffer | null {
     try {
       if (result instanceof Error) throw result
       return result && decodeSealed(key, result)

@@ -381,7 +381,7 @@ function payloadOf(write: Write, timeMs: number, nowMs: number): Payload {
 }
 
 /** The bytes of the values that a write brings. */
-export function bytesOf({
+export function bytesOfWrite({
   value,
   siblings = [],
   group

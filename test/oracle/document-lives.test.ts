@@ -8,7 +8,7 @@ import { type Document, join } from '../../storage/documents/document.ts'
 import { decodeDocument } from '../../storage/documents/document-codec.ts'
 import { objectJson } from '../../storage/documents/document-json.ts'
 import { joinRow, showDocument } from '../../storage/documents/document-versions.ts'
-import { deleteKey, isRemoval, type Operation } from '../../storage/documents/patch.ts'
+import { deleteKey, isRemoval, type PatchOperation } from '../../storage/documents/patch.ts'
 import { dueRound } from '../../storage/documents/retirement.ts'
 import { observationOf } from '../../storage/documents/sight.ts'
 import { DotGenerator, RecentDots } from '../../storage/versions/dot-generator.ts'
@@ -62,7 +62,7 @@ class Replica {
 type Disk = Pick<Replica, 'row' | 'watermark'>
 
 const emptyDisk: Disk = { row: noRow, watermark: new Map() }
-const increment: Operation = { op: 'increment', path: ['n'], argument: '1' }
+const increment: PatchOperation = { op: 'increment', path: ['n'], argument: '1' }
 
 class Life {
   readonly random: SeededRandom
@@ -98,13 +98,13 @@ class Life {
     node.confirmation = { held, found: node.row.versions, finalMs: 0, round }
   }
 
-  confirmAndPatch(node: Replica, operation: Operation, read: Row | null = null): void {
+  confirmAndPatch(node: Replica, operation: PatchOperation, read: Row | null = null): void {
     this.confirm(node)
     this.patch(node, operation, read)
   }
 
   /** `read` is an earlier row whose context the client sends. */
-  patch(node: Replica, operation: Operation, read: Row | null = null): void {
+  patch(node: Replica, operation: PatchOperation, read: Row | null = null): void {
     const nowMs = ++this.#nowMs + node.offsetMs
     const observed = read && observationOf(showDocument(read.versions, 0).state)
     const patches = [{ operations: [operation], ttlMs: null, defaultTtlMs: 0, observed }]
@@ -152,7 +152,7 @@ class Life {
   }
 
   /** Starts a node from the disk, once for each operation, and then lets it reach a replica. */
-  patchOldDisk({ row, watermark }: Disk, operations: readonly Operation[]): void {
+  patchOldDisk({ row, watermark }: Disk, operations: readonly PatchOperation[]): void {
     const { restored } = this
     Object.assign(restored, { row, watermark })
     for (const operation of operations) {
@@ -175,13 +175,15 @@ class Life {
   }
 
   /** A field keeps its type here, because the model would have to predict refusals. */
-  anyOperation(): Operation {
+  anyOperation(): PatchOperation {
     const { random } = this
     const path = random.pick(paths)
     if (random.chance(0.03)) return deleteKey
     if (path.join() === 'o' || random.chance(0.12)) return { op: 'delete', path, argument: '' }
     const ops = { a: ['increment'], b: ['add', 'add', 'remove'], 'o,b': ['set'] } as const
-    const op = random.pick<Operation['op']>(new Map(Object.entries(ops)).get(path.join()) ?? ops.a)
+    const op = random.pick<PatchOperation['op']>(
+      new Map(Object.entries(ops)).get(path.join()) ?? ops.a
+    )
     return { op, path, argument: String(1 + random.int(4)) }
   }
 }
@@ -205,7 +207,7 @@ function live(seed: number): number {
   const { random, replicas, fallback } = life
   const disks = [emptyDisk]
   const reads = [noRow]
-  const removeWithContext = (node: Replica, operation: Operation) => {
+  const removeWithContext = (node: Replica, operation: PatchOperation) => {
     const read = random.pick(reads.filter(({ history }) => history.isSubsetOf(node.row.history)))
     try {
       life.patch(node, operation, read)

@@ -2,9 +2,9 @@
  * The specification of documents. A state is the set of operations that a replica has seen, so the join is the union.
  * Each operation remembers the set that it saw, and removes exactly those operations. Nothing is ever summarised.
  */
-import type { Operation } from '../../storage/documents/patch.ts'
+import type { PatchOperation } from '../../storage/documents/patch.ts'
 
-export interface Event extends Operation {
+export interface Event extends PatchOperation {
   readonly saw: History
   /** Orders concurrent writes to a register. */
   readonly timeMs: number
@@ -37,7 +37,7 @@ export function valueAt(history: History, path: readonly string[] = []): unknown
     const members = [...new Set(below)].map((name) => [name, valueAt(history, [...path, name])])
     return Object.fromEntries(members.filter(([, value]) => value !== undefined))
   }
-  const withOp = (op: Operation['op']) => updates.filter((one) => one.op === op)
+  const withOp = (op: PatchOperation['op']) => updates.filter((one) => one.op === op)
   if (withOp('add').length > 0) {
     const removes = [...history].filter((one) => one.op === 'remove')
     const isRemoved = (add: Event) =>

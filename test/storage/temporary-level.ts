@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import type { TestContext } from 'node:test'
 import { openLevel } from '../../storage/leveldb/level.ts'
 import type { Database } from '../../storage/rows/database.ts'
-import type { StoreOptions } from '../../storage/rows/store.ts'
+import type { StoreOptions } from '../../storage/rows/store-options.ts'
 import { type OpenedStore, openStore } from './open-store.ts'
 
 export interface TemporaryLevel {

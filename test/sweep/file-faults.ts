@@ -3,7 +3,7 @@ import { existsSync } from 'node:fs'
 import { readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises'
 import { join, relative } from 'node:path'
 import { type BlockHandle, checkTable } from '../../storage/leveldb/files/check-table.ts'
-import { readManifest } from '../../storage/leveldb/files/manifest.ts'
+import { readLevelManifest } from '../../storage/leveldb/files/manifest.ts'
 import type { SeededRandom } from '../sim/world/seeded-random.ts'
 
 /** The kinds of file, by their paths in the data directory. The first three are kinds of block in a table. */
@@ -87,7 +87,7 @@ export async function inflict(
 }
 
 async function filesInUse(kind: Kind, data: string): Promise<string[]> {
-  const { path, log, tables } = await readManifest(join(data, 'db'))
+  const { path, log, tables } = await readLevelManifest(join(data, 'db'))
   const paths = isOwnFile(kind)
     ? [...(await takeSnapshot(data)).keys()]
     : [relative(data, path), ...['CURRENT', log, ...tables.keys()].map((name) => `db/${name}`)]

@@ -3,7 +3,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import { noteWait } from '../../../core/trace.ts'
-import { bytesOf, type Write } from '../../../storage/versions/apply-write.ts'
+import { bytesOfWrite, type Write } from '../../../storage/versions/apply-write.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import { Cancellation, type Outcome } from '../../peers/peer-link.ts'
@@ -214,7 +214,10 @@ class ForwardedWrite {
     const leftMs = this.#leftMs()
     const tries = this.#tries.values().reduce((sum, count) => sum + count)
     const usualMs = Math.max(patienceMsMin, 2 * slowPeers.forwarding.boundMs) * 2 ** (tries - 1)
-    const workMs = Math.min(usualMs + bytesOf(this.#write.change) / peerBytesPerMsMin, leftMs / 3)
+    const workMs = Math.min(
+      usualMs + bytesOfWrite(this.#write.change) / peerBytesPerMsMin,
+      leftMs / 3
+    )
     // The target's own round trip may be the very thing that is slow.
     const alike = coordinators.filter(
       (id) => id !== selfId && cluster.isFar(id) === cluster.isFar(target)

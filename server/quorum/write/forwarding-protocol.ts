@@ -6,7 +6,7 @@ import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
 import { sampledOnly, type Trace } from '../../../core/trace.ts'
 import { decodePatch, encodePatch } from '../../../storage/documents/patch.ts'
-import { bytesOf, type Write } from '../../../storage/versions/apply-write.ts'
+import { bytesOfWrite, type Write } from '../../../storage/versions/apply-write.ts'
 import {
   checkForeignContent,
   decodeForeignObject,
@@ -75,7 +75,7 @@ export function sendWrite(
     stamp: change.stamp ? encodeStamp(change.stamp) : noBytes,
     onlyStamp
   }
-  const channel = returnObject || bytesOf(change) > smallMessageBytesMax ? 'bulk' : 'small'
+  const channel = returnObject || bytesOfWrite(change) > smallMessageBytesMax ? 'bulk' : 'small'
   const options = channel === 'bulk' ? { cancellation, trace } : sampledOnly(trace)
   return new Promise((done) => peers.request(target, channel, request, timeoutMs, done, options))
 }
@@ -109,7 +109,7 @@ export function acceptForwarded(
       ? undefined
       : { patches: [decodePatch(request.patch)], refusals: new Map() }
   if (group && (stamp || request.onlyStamp)) throw new DecodeError('a patch with a stamp')
-  if (request.onlyStamp && bytesOf(request) > 0)
+  if (request.onlyStamp && bytesOfWrite(request) > 0)
     throw new DecodeError('a request for a stamp with a value')
   const change: Write = { ...request, value, stamp, group, ...contextFromBytes(request.context) }
   const w = /^\d+$/.test(writeQuorum) ? Number(writeQuorum) : writeQuorum

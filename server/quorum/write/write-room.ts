@@ -1,5 +1,5 @@
 import { inlineValueBytesMax } from '../../../core/limits.ts'
-import { bytesOf, type Write } from '../../../storage/versions/apply-write.ts'
+import { bytesOfWrite, type Write } from '../../../storage/versions/apply-write.ts'
 import { isLargeValue, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import type { Hold } from '../../process/fair-share.ts'
@@ -25,7 +25,7 @@ export class WriteRoom {
   constructor(context: CoordinatorContext, write: Write, request: Hold | undefined) {
     this.memory = context.memory.partOf(request)
     this.#context = context
-    this.#writeBytes = bytesOf(write)
+    this.#writeBytes = bytesOfWrite(write)
     this.#objectBytes = this.#writeBytes
   }
 

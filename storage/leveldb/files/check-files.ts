@@ -3,7 +3,7 @@ import { stat, truncate } from 'node:fs/promises'
 import { join } from 'node:path'
 import { checkTable } from './check-table.ts'
 import { corruption, rethrowAsCorruption } from './checksum.ts'
-import { readManifest } from './manifest.ts'
+import { readLevelManifest } from './manifest.ts'
 
 /**
  * Checks the files of a closed database, and the blocks of its newest tables up to `bytesMax`. This must precede the
@@ -12,7 +12,7 @@ import { readManifest } from './manifest.ts'
  * Errors: a corruption; the reason of the aborted signal.
  */
 export async function checkFiles(directory: string, bytesMax: number, signal?: AbortSignal) {
-  const { path: manifest, intactBytes, log, tables } = await readManifest(directory)
+  const { path: manifest, intactBytes, log, tables } = await readLevelManifest(directory)
   if (log !== null && !existsSync(join(directory, log)))
     throw corruption(directory, `the log ${log} is missing`)
   let checkedBytes = 0

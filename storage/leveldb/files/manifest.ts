@@ -5,7 +5,7 @@ import { DecodeError } from '../../../core/errors.ts'
 import { levelChecksum, rethrowAsCorruption } from './checksum.ts'
 
 /** The files that make up a LevelDB, according to the intact records at the start of its manifest. */
-export interface Manifest {
+export interface LevelManifest {
   readonly path: string
   /** The length of those records. */
   intactBytes: number
@@ -23,12 +23,12 @@ const fragmentTypes = { whole: 1, last: 4 }
 const tags = { comparator: 1, log: 2, compactPointer: 5, deletedTable: 6, newTable: 7 }
 
 /** Reads the manifest that the file CURRENT names. Errors: a corruption if either is missing or unusable. */
-export async function readManifest(directory: string): Promise<Manifest> {
+export async function readLevelManifest(directory: string): Promise<LevelManifest> {
   try {
     const current = await readFile(join(directory, 'CURRENT'), 'latin1')
     if (!/^MANIFEST-\d+\n$/.test(current)) throw new DecodeError('CURRENT names no manifest')
     const path = join(directory, current.trimEnd())
-    const manifest: Manifest = { path, intactBytes: 0, log: null, tables: new Map() }
+    const manifest: LevelManifest = { path, intactBytes: 0, log: null, tables: new Map() }
     for (const { record, end } of intactRecords(await readFile(path))) {
       const edit = new ByteReader(record)
       while (edit.remaining > 0) applyField(manifest, edit)
@@ -56,7 +56,7 @@ function* intactRecords(file: Buffer): Generator<{ record: Buffer; end: number }
   }
 }
 
-function applyField(manifest: Manifest, edit: ByteReader): void {
+function applyField(manifest: LevelManifest, edit: ByteReader): void {
   const tag = edit.varint()
   // This is a length, a file number or a level.
   const first = edit.varint()

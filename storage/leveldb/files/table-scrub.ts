@@ -1,7 +1,7 @@
 import { randomInt } from 'node:crypto'
 import { join } from 'node:path'
 import { checkTable } from './check-table.ts'
-import { readManifest } from './manifest.ts'
+import { readLevelManifest } from './manifest.ts'
 
 /** Verifies the tables of an open database in turn. */
 export class TableScrub {
@@ -29,7 +29,7 @@ export class TableScrub {
   }
 
   async #beginPass(): Promise<void> {
-    const tables = [...(await readManifest(this.#directory)).tables]
+    const tables = [...(await readLevelManifest(this.#directory)).tables]
     // With a fixed start, a node that restarts often would never reach some tables.
     const start = randomInt(tables.length + 1)
     this.#queue = [...tables.slice(start), ...tables.slice(0, start)]
@@ -43,7 +43,7 @@ export class TableScrub {
       return size
     } catch (thrown) {
       // A compaction changes the manifest before it deletes its tables.
-      const { tables } = await readManifest(this.#directory)
+      const { tables } = await readLevelManifest(this.#directory)
       if (tables.has(name)) throw thrown
       this.#queue = this.#queue.filter(([queued]) => tables.has(queued))
       return 0

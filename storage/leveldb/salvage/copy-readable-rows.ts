@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { Level } from 'level'
 import { assert } from '../../../core/assert.ts'
 import { isDamage } from '../../rows/damage.ts'
-import { readManifest } from '../files/manifest.ts'
+import { readLevelManifest } from '../files/manifest.ts'
 import { dataFiles, type LevelDb, newestOf, openFiles } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 import { syncLogs } from '../sync-barrier.ts'
@@ -46,7 +46,7 @@ export async function salvageLevel(
 
 /** If the log that the manifest names has since become a table, LevelDB would delete that table as it opens. */
 async function refuseOutdatedManifest(directory: string): Promise<void> {
-  const { log, tables } = await readManifest(directory)
+  const { log, tables } = await readLevelManifest(directory)
   const files = await dataFiles(directory)
   const omitsTable = files.some((name) => name.endsWith('.ldb') && !tables.has(name))
   if (omitsTable && !files.includes(log ?? '')) throw new Error('the manifest is outdated')

@@ -5,8 +5,9 @@ import {
   TombstoneCollector,
   type TombstoneCollectorOptions
 } from '../../../repair/tombstones/tombstone-collector.ts'
+import { DamagedRowError } from '../../../storage/rows/damage.ts'
 import { parseDueRowKey } from '../../../storage/rows/keys.ts'
-import { DamagedRowError, type Store } from '../../../storage/rows/store.ts'
+import type { Store } from '../../../storage/rows/store.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import {
   type Dot,

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { after, before, beforeEach, test } from 'node:test'
 import { Level } from 'level'
 import { checkTable } from '../../../storage/leveldb/files/check-table.ts'
-import { readManifest } from '../../../storage/leveldb/files/manifest.ts'
+import { readLevelManifest } from '../../../storage/leveldb/files/manifest.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { ClusterProcess } from '../../support/cluster-process.ts'
 import { sendJson } from '../../support/http-request.ts'
@@ -170,7 +170,7 @@ for (const [finder, periodMs] of Object.entries({ 'the scrub': 1000, 'a verifica
     await node.end('SIGKILL')
     await node.start()
     const database = join(node.settings.data, 'db')
-    const [name, bytes] = [...(await readManifest(database)).tables].at(-1) ?? assert.fail()
+    const [name, bytes] = [...(await readLevelManifest(database)).tables].at(-1) ?? assert.fail()
     const [filter = assert.fail()] = (await checkTable(join(database, name), bytes)).filter
     const file = await open(join(database, name), 'r+')
     await file.write(Buffer.alloc(filter.size >> 1), { position: filter.offset })

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { applyPatches } from '../../../storage/documents/apply-patches.ts'
-import { noTally } from '../../../storage/documents/counter.ts'
+import { noIncrements } from '../../../storage/documents/counter.ts'
 import { emptyDocument, emptyField, type Field } from '../../../storage/documents/document.ts'
 import { encodeDocument } from '../../../storage/documents/document-codec.ts'
 import { importOf } from '../../../storage/documents/document-versions.ts'
@@ -64,7 +64,7 @@ test('an import refuses forged states', () => {
   const counter = (base: bigint): Field => ({
     facts: new Map([['c', []]]),
     children: new Map(),
-    counter: { added: { ...noTally, base, round: 1 }, removed: noTally }
+    counter: { added: { ...noIncrements, base, round: 1 }, removed: noIncrements }
   })
   const copy =
     (...given: Buffer[]) =>

@@ -6,7 +6,7 @@ import { join } from 'node:path'
 import { describe, type TestContext, test } from 'node:test'
 import { AnnealError } from '../../../core/errors.ts'
 import { checkTable } from '../../../storage/leveldb/files/check-table.ts'
-import { readManifest } from '../../../storage/leveldb/files/manifest.ts'
+import { readLevelManifest } from '../../../storage/leveldb/files/manifest.ts'
 import { openFiles } from '../../../storage/leveldb/level.ts'
 import { DatabaseDirectory } from '../../../storage/leveldb/salvage/salvage-database.ts'
 import { areFilesDamaged } from '../../../storage/rows/damage.ts'
@@ -38,9 +38,9 @@ async function written(t: TestContext) {
   const { database } = await files.open()
   await put(database, ballot, 8)
   await put(database, 'o in a table', 8)
-  const oldManifestBytes = (await readManifest(directory)).intactBytes
+  const oldManifestBytes = (await readLevelManifest(directory)).intactBytes
   await flush(database)
-  const { path: manifest, log: logName, tables } = await readManifest(directory)
+  const { path: manifest, log: logName, tables } = await readLevelManifest(directory)
   const log = join(directory, logName ?? '')
   for (const key of ['o 1', 'o 2', 'o synced']) await put(database, key, 70_000)
   const syncedBytes = (await stat(log)).size
@@ -141,7 +141,7 @@ test('large tables and a long manifest pass the check, also while LevelDB compac
     await Promise.all([flush(database), database.levels?.checkTables(0.7)])
   }
   await database.close()
-  const { path, intactBytes } = await readManifest(directory)
+  const { path, intactBytes } = await readLevelManifest(directory)
   assert.equal(intactBytes, (await stat(path)).size)
   assert.ok(intactBytes > 32 * 1024, `${intactBytes} bytes span blocks`)
   await (await files.open()).database.close()

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { keyOf } from '../../../server/replica/object-key.ts'
-import type { HashTreesOptions } from '../../../storage/merkle/merkle-trees.ts'
+import type { MerkleTreesOptions } from '../../../storage/merkle/merkle-trees.ts'
 import type { Database } from '../../../storage/rows/database.ts'
 import { isObjectRowKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { rowOnly } from '../../../storage/rows/row-loader.ts'
@@ -19,7 +19,7 @@ async function openDisk() {
   const disk = {
     inner,
     lookups: 0,
-    async start(options: Partial<HashTreesOptions> = {}, more: Partial<Database> = {}) {
+    async start(options: Partial<MerkleTreesOptions> = {}, more: Partial<Database> = {}) {
       const database = overriding(inner, {
         getSync: () => undefined,
         getMany(rowKeys) {

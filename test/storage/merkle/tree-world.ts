@@ -1,6 +1,6 @@
 import { setImmediate as nextTick } from 'node:timers/promises'
 import { deriveKeys } from '../../../core/secrets.ts'
-import { type HashTreesOptions, MerkleTrees } from '../../../storage/merkle/merkle-trees.ts'
+import { MerkleTrees, type MerkleTreesOptions } from '../../../storage/merkle/merkle-trees.ts'
 import { TreeKeeper } from '../../../storage/merkle/tree-keeper.ts'
 import type { Database, DatabaseOperation } from '../../../storage/rows/database.ts'
 import { makeObjectKey, type ObjectKey, partitionRange } from '../../../storage/rows/keys.ts'
@@ -21,7 +21,7 @@ export interface TreeWorld extends OpenedStore {
 /** A store with hash trees on the real event loop. */
 export async function openWorld(
   database: Database,
-  options: Partial<HashTreesOptions> = {}
+  options: Partial<MerkleTreesOptions> = {}
 ): Promise<TreeWorld> {
   const trees = new MerkleTrees({ partitions: 4, hasher, filterBytes: 2 ** 20, ...options })
   const timers = {

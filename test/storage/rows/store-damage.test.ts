@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { inlineValueBytesMax } from '../../../core/limits.ts'
+import { DamagedRowError } from '../../../storage/rows/damage.ts'
 import { partitionRange, valueRowKey } from '../../../storage/rows/keys.ts'
-import { DamagedRowError } from '../../../storage/rows/store.ts'
 import {
   keyOf,
   memoryDatabase,

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { inlineValueBytesMax } from '../../../core/limits.ts'
+import { DamagedRowError } from '../../../storage/rows/damage.ts'
 import type { Database } from '../../../storage/rows/database.ts'
-import { DamagedRowError, type Store } from '../../../storage/rows/store.ts'
+import type { Store } from '../../../storage/rows/store.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import {
   keyOf,
