@@ -1,4 +1,5 @@
 import { isIP } from 'node:net'
+import { addAbortSignal } from 'node:stream'
 import { checkServerIdentity } from 'node:tls'
 import { type ChannelOptions, Client, credentials, Metadata } from '@grpc/grpc-js'
 import { messageOf } from '../../../core/errors.ts'
@@ -16,6 +17,7 @@ import {
   receiveWindowBytes
 } from './options.ts'
 import { probePeer } from './probe.ts'
+import { reportFirstSocket } from './report-first-socket.ts'
 
 /** Makes one connection attempt, on a gRPC channel of its own that ends with the stream. */
 export function dialGrpc(
@@ -43,7 +45,10 @@ export function dialGrpc(
     if (connection.isClosed) return client.close()
     const metadata = new Metadata()
     metadata.set(channelHeader, channel)
-    const stream = client.makeBidiStreamRequest(exchangePath, passThrough, passThrough, metadata)
+    const stream = reportFirstSocket(
+      () => client.makeBidiStreamRequest(exchangePath, passThrough, passThrough, metadata),
+      (socket) => addAbortSignal(closed.signal, socket).on('error', () => {})
+    )
     closed.signal.addEventListener('abort', () => {
       stream.cancel()
       client.close()

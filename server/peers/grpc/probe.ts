@@ -16,9 +16,8 @@ export interface ProbedPeer {
 /**
  * Checks on a short connection that a peer answers, and learns whether it speaks TLS.
  *
- * grpc-js opens its own sockets and does not expose them. It cannot say which certificate it has refused, and it never
- * closes a socket whose peer stays silent, so a paused peer would cost one socket for each attempt. A node therefore
- * hands an address to grpc-js only after this probe.
+ * grpc-js cannot say which certificate it has refused, and cannot fall back to a peer without TLS. A node therefore hands
+ * an address to grpc-js only after this probe.
  *
  * Errors: TlsRefusal, the error of the socket, or an AbortError.
  */

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
-import { connect } from 'node:net'
+import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { test } from 'node:test'
 import { Client, compressionAlgorithms, credentials, Metadata, status } from '@grpc/grpc-js'
 import { linkMessageBytesMax } from '../../../../core/limits.ts'
@@ -74,4 +74,22 @@ test('connections without the secret neither keep a peer out nor displace one', 
   const late = await dial()
   assert.deepEqual([linked.recorder.isClosed, late.recorder.isClosed], [false, false])
   for (const { connection } of [linked, late]) connection.close('done')
+})
+
+test('a dialer closes its socket to a peer that answers the probe and then stalls', async (t) => {
+  const sockets: Socket[] = []
+  const server = createServer({ allowHalfOpen: true }, (socket) => {
+    const isProbe = sockets.push(socket.on('error', () => {}).resume()) === 1
+    if (isProbe) socket.end('an answer')
+    else server.emit('link', socket)
+  })
+  await once(server.listen(0, '127.0.0.1'), 'listening')
+  t.after(() => server.close())
+  const { port } = server.address() as AddressInfo
+  const dialer = createGrpcTransport({ ...options, tls: null })
+  const connection = dialer.dial(`127.0.0.1:${port}`, 'small', new Recorder(new Journal()))
+  const [link] = await once(server, 'link')
+  connection.close('the test gives up')
+  await once(link, 'end')
+  link.destroy()
 })
