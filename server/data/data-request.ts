@@ -7,7 +7,7 @@ import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
-import type { ReadResult } from '../quorum/read/read-operation.ts'
+import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import type { GivenSibling, IfPresent, SetReceipt } from '../quorum/write/set-siblings.ts'
 import type { Conditions } from './conditions.ts'
 
@@ -93,7 +93,7 @@ export interface KeyView extends ReplicaCounts {
 }
 
 /** A key as a watch sees it. */
-export interface StableView extends Pick<ReadResult, 'versions' | 'isSloppy'> {
+export interface StableView extends Pick<KeyReadResult, 'versions' | 'isSloppy'> {
   readonly view: KeyView
 }
 

@@ -12,7 +12,7 @@ import { covers, incarnationOf, makeActor } from '../../storage/versions/version
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
-import type { ReadResult } from '../quorum/read/read-operation.ts'
+import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import type { SetReceipt } from '../quorum/write/set-siblings.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
@@ -174,7 +174,7 @@ export class DocumentKeys implements KeyService {
 
   #viewOf(
     key: ObjectKey,
-    { versions, answered, asked, hinted }: Omit<ReadResult, 'isSloppy'>,
+    { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy'>,
     asState = false
   ): KeyView {
     const { state, siblings, context, etag } =

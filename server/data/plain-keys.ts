@@ -7,7 +7,7 @@ import { contextOfShown } from '../../storage/versions/shortened-context.ts'
 import { latestTimeOf, liveVersions, type Versions } from '../../storage/versions/version.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import type { ReadResult } from '../quorum/read/read-operation.ts'
+import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
 import type { WriteResult } from '../quorum/write/key-write.ts'
 import { type SetReceipt, siblingsToWrite } from '../quorum/write/set-siblings.ts'
@@ -133,7 +133,7 @@ export class PlainKeys implements KeyService {
 
   #viewOf(
     key: ObjectKey,
-    { versions, answered, asked, hinted }: Omit<ReadResult, 'isSloppy'>
+    { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy'>
   ): KeyView {
     const { clock, contextEntriesMax } = this.#context
     const nowMs = clock.now()

@@ -16,8 +16,8 @@ import { emptyVector } from '../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import { transferMs } from '../process/request-memory.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
-import type { ReadResult } from '../quorum/read/read-operation.ts'
 import { type ClientContext, decodeContext } from '../quorum/signed-context.ts'
 import type { GivenSibling, SetReceipt } from '../quorum/write/set-siblings.ts'
 import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
@@ -43,7 +43,7 @@ export class QuorumAccess {
     this.#writes = writes
   }
 
-  readStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<ReadResult> {
+  readStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<KeyReadResult> {
     const timeoutMs = this.#context.config.http.defaultTimeoutMs
     return this.#reads.readStable(key, {
       r,

@@ -7,7 +7,6 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { openRequests } from '../data/open-requests.ts'
 import { Founding } from '../membership/founding.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { Routes } from '../quorum/routes.ts'
 import { SlowPeers } from '../quorum/slow-peers.ts'
 import { SpareReplicas } from '../quorum/spare-replicas.ts'
 import { Watches } from '../watch/watches.ts'
@@ -145,7 +144,6 @@ function coordinatorContext(
     peers,
     region: core.config.node.region ?? '',
     tick: peers.tick,
-    routes: new Routes(),
     slowPeers: new SlowPeers(core.clock),
     spares: new SpareReplicas(peers, cluster),
     partitionOf: partitionOfKey,

@@ -194,7 +194,7 @@ function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
         ? cluster.ring.preferenceList(partition).filter((id) => id !== selfId && !peers.isUp(id))
         : [],
     hintHolders: (partition) =>
-      [...(requests.hintHoldersOf(partition) ?? [])]
+      [...requests.hintHoldersOf(partition)]
         .filter(([replica]) => replica === selfId || peers.isUp(replica))
         .flatMap(([replica, holders]) => holders.map((holder) => [holder, replica] as const)),
     ask: (id, request) => (id === selfId ? leaves.answer(request, null) : ask(node, id, request)),

@@ -22,7 +22,6 @@ import type { FullDisk } from '../process/disk-watch.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
-import type { Routes } from './routes.ts'
 import type { SlowPeers } from './slow-peers.ts'
 import type { SpareReplicas } from './spare-replicas.ts'
 
@@ -63,7 +62,6 @@ export interface CoordinatorContext {
   readonly fullDisk: () => FullDisk | null
   readonly selfId: string
   readonly region: string
-  readonly routes: Routes
   readonly slowPeers: SlowPeers
   readonly spares: SpareReplicas
   readonly partitionOf: (key: ObjectKey) => number

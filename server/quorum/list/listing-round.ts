@@ -122,7 +122,7 @@ export class ListingRound {
     const fallbacks = this.#usesFallbacks ? this.#assignFallbacks(partition, replicas) : none
     const all = hintHoldersOf(context, partition)
     const counts = ([replica]: [string, unknown]) => this.#isUp(replica) || fallbacks.has(replica)
-    const holders = all === null ? none : new Map([...all].filter(counts))
+    const holders = new Map([...all].filter(counts))
     return { partition, replicas, quorum, holders, fallbacks }
   }
 

@@ -2,7 +2,7 @@ import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
 
 /**
- * Maps each replica of a partition to the nodes that may hold hints for it. Returns null if there are none. Reads and
+ * Maps each replica of a partition to the nodes that may hold hints for it. Reads and
  * listings ask these nodes first (docs/decisions/0023-hints-are-read.md).
  *
  * Another replica counts as a holder if it has reported hints. Otherwise this could happen: A and a fallback confirm a
@@ -12,20 +12,18 @@ import type { ReadFailure } from '../peer-outcome.ts'
 export function hintHoldersOf(
   context: CoordinatorContext,
   partition: number
-): ReadonlyMap<string, readonly string[]> | null {
-  const { selfId, hintStore, peers, cluster } = context
+): ReadonlyMap<string, readonly string[]> {
+  const { selfId, hintStore, peers, cluster, regionOf } = context
   const replicas = cluster.ring.replicas(partition)
-  if (replicas.length === cluster.ring.memberIds.length) return null
-  if (!peers.hasHintHolders && hintStore.places.isEmpty) return null
-  const { regionOf } = context
   const found = new Map<string, readonly string[]>()
+  if (replicas.length === cluster.ring.memberIds.length) return found
   for (const replica of replicas) {
     const nodes = [...peers.hintHolders(replica, partition, replicas)]
     if (hintStore.places.periodOf(replica, partition) !== null) nodes.push(selfId)
     const holders = nodes.filter((id) => id !== replica && regionOf(id) === regionOf(replica))
     if (holders.length > 0) found.set(replica, holders)
   }
-  return found.size > 0 ? found : null
+  return found
 }
 
 /** Whether a node that is no replica may hold a write of the partition. The hints of a member that is down are unknown. */
@@ -60,32 +58,4 @@ export function patienceMsFor(
 ): number {
   const usualMs = holderPatienceMs + peers.roundTripTo(holder).boundMs
   return Math.min(slowPeers.has(holder) ? slowHolderPatienceMs : usualMs, leftMs / 4)
-}
-
-/**
- * Waits for the answer of a hint holder, and resolves with whether the request may go on. If the answer is late or a
- * failure, `askOthers` asks all replicas and all other holders instead. A write that has a second copy is on one of
- * them.
- */
-export function awaitHolder(
-  context: CoordinatorContext,
-  holder: string,
-  leftMs: number,
-  hasAnswered: Promise<boolean>,
-  askOthers: () => Promise<boolean>
-): Promise<boolean> {
-  const { timers, slowPeers } = context
-  const { promise, resolve, reject } = Promise.withResolvers<boolean>()
-  let others: Promise<boolean> | null = null
-  const onLate = () => {
-    if (!slowPeers.has(holder)) slowPeers.add(holder)
-    others = askOthers()
-    others.then((haveAnswered) => haveAnswered && resolve(true), reject)
-  }
-  const timer = timers.set(onLate, patienceMsFor(context, holder, leftMs))
-  hasAnswered
-    .finally(() => timers.clear(timer))
-    .then((isGood) => isGood || (others ?? askOthers()))
-    .then(resolve, reject)
-  return promise
 }

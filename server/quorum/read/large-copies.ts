@@ -1,19 +1,9 @@
-import type { Trace } from '../../../core/trace.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
+import { tooLate, withTimeLimit } from '../time-limit.ts'
+import type { KeyRead } from './key-read.ts'
 import type { ReadAnswer } from './read-tally.ts'
-import type { NodeAnswer, NodeRead, ReplicaReader } from './replica-reader.ts'
-
-const overloaded: ReadAnswer = { kind: 'overloaded' }
-
-/** The client of a read. Both fields are absent for this node's own work. */
-export interface ReadClient {
-  readonly trace?: Trace | undefined
-  /** The memory of the client's request. */
-  readonly memory?: Hold | undefined
-  /** No large copy is fetched for a caller that has disconnected. */
-  readonly caller?: { readonly isConnected: boolean } | undefined
-}
+import type { NodeRead, ReplicaReader } from './replica-reader.ts'
 
 /**
  * Fetches the copies that nodes have withheld from one read because they are large. It reserves memory for each copy
@@ -22,7 +12,7 @@ export interface ReadClient {
 export class LargeCopies {
   readonly #context: CoordinatorContext
   readonly #reader: ReplicaReader
-  readonly #client: ReadClient
+  readonly #caller: KeyRead['caller']
   readonly #request: Hold
   readonly #holds: Hold[] = []
   /** The holds that wait for memory on this node. */
@@ -31,11 +21,11 @@ export class LargeCopies {
   /** The first fetch of a replica's row. Further peers wait for it, because an equal copy need not be sent. */
   #first: Promise<ReadAnswer> | null = null
 
-  constructor(context: CoordinatorContext, reader: ReplicaReader, client: ReadClient) {
+  constructor(context: CoordinatorContext, reader: ReplicaReader, { caller, memory }: KeyRead) {
     this.#context = context
     this.#reader = reader
-    this.#client = client
-    this.#request = context.memory.partOf(client.memory)
+    this.#caller = caller
+    this.#request = context.memory.partOf(memory)
   }
 
   get waitsForMemory(): boolean {
@@ -62,28 +52,20 @@ export class LargeCopies {
   }
 
   async #fetchIfDifferent(fetching: Promise<ReadAnswer>, read: NodeRead, bytes: number) {
-    const first = await this.#withinHalfOfTheTime(fetching, read)
-    if (first?.kind !== 'versions' || first === read.own) return this.#reserveAndRead(read, bytes)
+    const { clock, tick } = this.#context
+    // The node of the first fetch may have stopped, and the others must still have time to answer.
+    const first = await withTimeLimit(tick, (read.deadlineMs - clock.monotonic()) / 2, fetching)
+    if (first === tooLate || first.kind !== 'versions' || first === read.own)
+      return this.#reserveAndRead(read, bytes)
     // The watermark belongs to the node that sent the first copy.
     const own = {
       kind: 'versions',
       versions: first.versions,
       objectHash: first.objectHash
     } as const
-    const answer = await this.#read({ ...read, own })
+    const answer = await this.#reader.read({ ...read, own })
     if (answer.kind !== 'withheld') return answer
     return this.#reserveAndRead({ ...read, own }, answer.bytes)
-  }
-
-  /** Resolves with null if the fetch takes longer. Its node may have stopped, and the others must still have time to answer. */
-  #withinHalfOfTheTime(fetching: Promise<ReadAnswer>, { deadlineMs }: NodeRead) {
-    const { clock, timers } = this.#context
-    const late = Promise.withResolvers<null>()
-    const timer = timers.set(
-      () => late.resolve(null),
-      Math.max(0, deadlineMs - clock.monotonic()) / 2
-    )
-    return Promise.race([fetching, late.promise]).finally(() => timers.clear(timer))
   }
 
   async #reserveAndRead(read: NodeRead, bytes: number): Promise<ReadAnswer> {
@@ -97,16 +79,12 @@ export class LargeCopies {
       const hasRoom = await hold.reserve(reservedBytes - hold.amount, waitMs)
       this.#waiting.delete(hold)
       // `stopWaiting` may have released the hold just after its grant.
-      if (!hasRoom || hold.amount === 0 || this.#client.caller?.isConnected === false)
-        return overloaded
-      const answer = await this.#read({ ...read, reservedBytes })
+      if (!hasRoom || hold.amount === 0 || this.#caller?.isConnected === false)
+        return { kind: 'overloaded' }
+      const answer = await this.#reader.read({ ...read, reservedBytes })
       if (answer.kind !== 'withheld') return answer
       if (answer.bytes <= reservedBytes) return { kind: 'failed' }
       reservedBytes = answer.bytes
     }
-  }
-
-  #read(read: NodeRead): Promise<NodeAnswer> {
-    return new Promise((done) => this.#reader.read(read, done))
   }
 }

@@ -1,152 +1,113 @@
-import type { Deadline } from '../../../core/tick.ts'
 import { noteWait } from '../../../core/trace.ts'
-import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import { transferMs } from '../../process/request-memory.ts'
+import type { Ring } from '../../../ring/ring.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { LargeCopies, type ReadClient } from './large-copies.ts'
+import { withTimeLimit } from '../time-limit.ts'
+import { EpochMismatch } from './epoch-restart.ts'
+import { LargeCopies } from './large-copies.ts'
+import type { ReadAttempt } from './read-attempt.ts'
 import type { ReadAnswer, VersionsAnswer } from './read-tally.ts'
 import type { NodeRead, ReplicaReader } from './replica-reader.ts'
 
 /** Below the least delay of a speculation, so that a slow disk here does not make the peers look slow. */
 const ownRowWaitMs = 3
 
-/** The time limit of a quorum read. It lasts across restarts. */
-export class ReadDeadline {
-  timeoutMs: number
-  readonly #startedMs: number
-  /** The timeout of a small object. Null if the client has chosen the timeout, which then never grows. */
-  readonly #defaultMs: number | null
-
-  constructor(startedMs: number, timeoutMs: number, isDefault: boolean) {
-    this.#startedMs = startedMs
-    this.timeoutMs = timeoutMs
-    this.#defaultMs = isDefault ? timeoutMs : null
-  }
-
-  get atMs(): number {
-    return this.#startedMs + this.timeoutMs
-  }
-
-  allowFor(objectBytes: number): void {
-    if (this.#defaultMs === null) return
-    this.timeoutMs = Math.max(this.timeoutMs, this.#defaultMs + transferMs(objectBytes))
-  }
-}
-
-/** The quorum read to which the node reads belong. */
-interface QuorumRead {
-  readonly key: ObjectKey
-  readonly deadline: ReadDeadline
-  readonly client: ReadClient
-  /** Receives an error that the callback of a large copy has thrown. */
-  readonly fail: (thrown: unknown) => void
-}
-
 /**
- * The reads of single nodes for one quorum read. This node's row comes first, so that a peer with an equal row need not
- * send it. A copy that a node withholds because it is large is fetched once there is memory for it.
+ * The reads of single nodes for one attempt of a read. This node's row comes first, so that a peer with an equal row need
+ * not send it. A copy that a node withholds because it is large is fetched once there is memory for it.
+ *
+ * Each read ends by the deadline. Errors: EpochMismatch.
  */
 export class NodeReads {
   /** A replica that is asked only to find out whether it is stale. */
   spare: string | null = null
+  /** Resolves when this node's row has been read, but after a few milliseconds at most. Null before `readOwnRow`. */
+  ownRowWait: Promise<unknown> | null = null
   readonly #context: CoordinatorContext
   readonly #reader: ReplicaReader
-  readonly #quorumRead: QuorumRead
-  /** This node's row, set at most once. */
-  #own: VersionsAnswer | null = null
-  /** Not null while this node's row is being read from disk: the steps that wait for its hash. */
-  #afterOwnRow: (() => void)[] | null = null
-  /** Ends that wait if this node's disk is slow. */
-  #ownRowTimer: Deadline | null = null
-  /** Null until a node withholds a large copy. Released after `close`, once no read is open. */
+  readonly #attempt: ReadAttempt
+  readonly #ring: Ring
+  #ownRow: VersionsAnswer | null = null
+  /** Null unless a node has withheld a large copy. Released after `close`, once no read is open. */
   #large: LargeCopies | null = null
   #openReads = 0
   #isClosed = false
 
-  constructor(context: CoordinatorContext, reader: ReplicaReader, quorumRead: QuorumRead) {
+  constructor(context: CoordinatorContext, reader: ReplicaReader, attempt: ReadAttempt) {
     this.#context = context
     this.#reader = reader
-    this.#quorumRead = quorumRead
+    this.#attempt = attempt
+    this.#ring = context.cluster.ring
   }
 
   get waitsForMemory(): boolean {
     return this.#large?.waitsForMemory === true
   }
 
-  get waitsForOwnRow(): boolean {
-    return this.#afterOwnRow !== null
+  get isClosed(): boolean {
+    return this.#isClosed
   }
 
-  /** Reads a node's row or, with `fallback`, its hints, and calls `done` once. */
-  read(node: string, fallback: boolean, done: (answer: ReadAnswer) => void): void {
-    const { key, deadline } = this.#quorumRead
-    const read = {
-      node,
-      fallback,
-      key,
-      deadlineMs: deadline.atMs,
-      own: this.#own,
-      reservedBytes: 0,
-      trace: this.#quorumRead.client.trace,
-      isSpare: node === this.spare && !fallback
-    }
-    const onAnswer = (answer: ReadAnswer) => {
-      this.#openReads--
-      if (!this.#isClosed) noteWait(this.#quorumRead.client.trace, node)
-      try {
-        done(answer)
-      } finally {
-        this.#releaseIfOver()
-      }
-    }
-    this.#openReads++
-    this.#reader.read(read, (answer) => {
-      if (answer.kind !== 'withheld') return onAnswer(answer)
-      this.#fetchLarge(read, answer.bytes).then(onAnswer).catch(this.#quorumRead.fail)
+  /** Reads this node's row. Later reads send its hash to the peers. */
+  readOwnRow(): Promise<ReadAnswer> {
+    const { selfId, tick } = this.#context
+    const reading = this.readRow(selfId).then((answer) => {
+      if (answer.kind === 'versions') this.#ownRow = answer
+      return answer
     })
+    this.ownRowWait = withTimeLimit(tick, ownRowWaitMs, Promise.allSettled([reading]))
+    return reading
   }
 
-  /** Begins the wait for this node's row. `noteOwnRow` ends it. */
-  expectOwnRow(): void {
-    this.#afterOwnRow = []
+  readRow(node: string): Promise<ReadAnswer> {
+    return this.#read(node, false)
   }
 
-  /** Defers a step while `waitsForOwnRow` holds, but for a few milliseconds at most. */
-  afterOwnRow(step: () => void): void {
-    this.#afterOwnRow?.push(step)
-    this.#ownRowTimer ??= this.#context.tick.deadline(
-      () => this.#stopWaitingForOwnRow(),
-      ownRowWaitMs
-    )
+  /** Reads all hints that the node holds for the key. */
+  readHints(node: string): Promise<ReadAnswer> {
+    return this.#read(node, true)
   }
 
-  noteOwnRow(answer: ReadAnswer): void {
-    if (answer.kind === 'versions') this.#own = answer
-    this.#stopWaitingForOwnRow()
-  }
-
-  /** Call this when the quorum read has ended. Open reads still finish, but no longer wait for memory. */
+  /** Open reads still finish after this call, but no longer wait for memory. */
   close(): void {
     this.#isClosed = true
     this.#large?.stopWaiting()
     this.#releaseIfOver()
   }
 
-  #stopWaitingForOwnRow(): void {
-    const steps = this.#afterOwnRow ?? []
-    this.#afterOwnRow = null
-    this.#ownRowTimer?.cancel()
-    this.#ownRowTimer = null
-    for (const step of steps) step()
+  async #read(node: string, fallback: boolean): Promise<ReadAnswer> {
+    const { read, deadline, isLast } = this.#attempt
+    const request: NodeRead = {
+      node,
+      fallback,
+      key: read.key,
+      deadlineMs: deadline.atMs,
+      own: this.#ownRow,
+      reservedBytes: 0,
+      trace: read.trace,
+      isSpare: node === this.spare && !fallback
+    }
+    this.#openReads++
+    try {
+      const first = await this.#reader.read(request)
+      const answer =
+        first.kind === 'withheld' ? await this.#fetchLarge(request, first.bytes) : first
+      if (!this.#isClosed) noteWait(read.trace, node)
+      if (answer.kind !== 'epoch' && this.#context.cluster.ring === this.#ring) return answer
+      if (isLast) return { kind: 'epoch' }
+      throw new EpochMismatch(node)
+    } finally {
+      this.#openReads--
+      this.#releaseIfOver()
+    }
   }
 
-  #fetchLarge(read: NodeRead, bytes: number): Promise<ReadAnswer> {
-    const { deadline, client } = this.#quorumRead
+  #fetchLarge(request: NodeRead, bytes: number): Promise<ReadAnswer> {
+    const { read, deadline } = this.#attempt
     deadline.allowFor(bytes)
-    this.#large ??= new LargeCopies(this.#context, this.#reader, client)
+    this.#large ??= new LargeCopies(this.#context, this.#reader, read)
     if (this.#isClosed) this.#large.stopWaiting()
     return this.#large
-      .fetch({ ...read, deadlineMs: deadline.atMs }, bytes)
+      .fetch({ ...request, deadlineMs: deadline.atMs }, bytes)
       .catch((): ReadAnswer => ({ kind: 'failed' }))
   }
 

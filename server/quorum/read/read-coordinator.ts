@@ -1,48 +1,69 @@
 import { AnnealError } from '../../../core/errors.ts'
-import { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
-import { Cancellation } from '../../peers/peer-link.ts'
-import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import {
-  ReadOperation,
-  type ReadOptions,
-  type ReadParts,
-  type ReadResult
-} from './read-operation.ts'
+import { mergeAtLeast } from './at-least.ts'
+import { restartOnEpochMismatch } from './epoch-restart.ts'
+import type { KeyRead, KeyReadOptions, KeyReadResult } from './key-read.ts'
+import { QuorumRead } from './quorum-read.ts'
+import type { ReadAttempt } from './read-attempt.ts'
+import { ReadPlan } from './read-plan.ts'
+import { Repairer, repairTimeoutMs } from './repairer.ts'
 import { ReplicaReader } from './replica-reader.ts'
-import { ResurrectionCheck } from './resurrection-check.ts'
+import { ResurrectionFilter } from './resurrection-filter.ts'
+import { StaleReplicas } from './stale-replicas.ts'
 
-const repairTimeoutMs = 5000
-
-/** Coordinates reads. Any node can, whether or not it is a replica of the key. */
+/** Coordinates reads, as in section 4.5 of the Dynamo paper. Any node can, whether or not it is a replica of the key. */
 export class ReadCoordinator {
   readonly reader: ReplicaReader
   readonly #context: CoordinatorContext
-  readonly #parts: ReadParts
+  readonly #repairer: Repairer
 
   constructor(context: CoordinatorContext) {
     this.reader = new ReplicaReader(context)
     this.#context = context
-    this.#parts = {
-      reader: this.reader,
-      resurrections: new ResurrectionCheck(context),
-      readRepair: createReadRepair(context),
-      policy: context.config.readRepair
-    }
+    this.#repairer = new Repairer(context, context.config.readRepair)
   }
 
   /**
    * Reads a key from a quorum. Errors: `quorum_unavailable`, `timeout`, `stale`, `not_ready`, `overloaded`,
    * `bad_parameter`.
    */
-  read(key: ObjectKey, options: ReadOptions): Promise<ReadResult> {
+  read(key: ObjectKey, options: KeyReadOptions): Promise<KeyReadResult> {
     this.#context.peers.noteClient()
+    return this.#run({ ...options, key }, this.#repairer)
+  }
+
+  /** A get, from the preference list to read repair. */
+  async #get(attempt: ReadAttempt, repairer: Repairer): Promise<KeyReadResult> {
+    const context = this.#context
+    const { key, r, sloppy, atLeast } = attempt.read
+
+    // 1. Take the replicas from the key's preference list, and a fallback for each replica that is down.
+    const plan = new ReadPlan(context, key, r, sloppy)
+    const replicas = new QuorumRead(context, this.reader, attempt, plan)
+    const resurrections = new ResurrectionFilter(context, attempt, replicas.tally)
+    const stale = new StaleReplicas(context, key, replicas, resurrections, repairer)
     try {
-      return new ReadOperation(this.#context, this.#parts, key, options).run()
-    } catch (thrown) {
-      return Promise.reject(thrown)
+      // 2. Ask R replicas. Some reads ask all of them, in order to find the stale ones.
+      replicas.start(stale.search)
+
+      // 3. Wait for R answers, and merge their versions.
+      const merged = await replicas.awaitQuorum()
+
+      // 4. Leave out the versions that were deleted and have come back from an old disk.
+      const versions =
+        atLeast === null
+          ? await resurrections.filter(merged)
+          : await mergeAtLeast(atLeast, merged, replicas, resurrections)
+
+      // 5. Answer.
+      const result = { versions, ...replicas.tally.summary }
+      if (repairer.policy.mode === 'sync') await stale.repairBeforeAnswer()
+      return result
+    } finally {
+      // 6. Read repair: wait for the remaining answers, and send the merged object to the stale replicas.
+      replicas.close()
+      void stale.repairAfterAnswer()
     }
   }
 
@@ -50,83 +71,37 @@ export class ReadCoordinator {
    * Like `read`, but resolves only once the replicas that answered hold the result. If `r` is a majority, no later read
    * with a majority returns less. Errors: as `read`.
    */
-  async readStable(key: ObjectKey, options: ReadOptions): Promise<ReadResult> {
-    const context = this.#context
-    const { reader, resurrections } = this.#parts
+  async readStable(key: ObjectKey, options: KeyReadOptions): Promise<KeyReadResult> {
     const policy = { mode: 'sync', probability: 0, waitMs: options.timeoutMs } as const
-    const copies = { missing: 0 }
-    const parts = { reader, resurrections, readRepair: createReadRepair(context, copies), policy }
-    context.peers.noteClient()
-    const result = await new ReadOperation(context, parts, key, options).run()
-    if (copies.missing === 0) return result
+    const repairer = new Repairer(this.#context, policy)
+    this.#context.peers.noteClient()
+    const result = await this.#run({ ...options, key }, repairer)
+    if (repairer.unconfirmedCopies === 0) return result
     const message = 'a stale replica did not store the latest version of the key; retry'
     throw new AnnealError('quorum_unavailable', message)
   }
 
   /** Reads the key from all reachable replicas and waits for their repair. Errors: as `read`. */
   async repairKey(key: ObjectKey): Promise<void> {
-    const context = this.#context
-    const { reader, resurrections } = this.#parts
-    const policy = { mode: 'sync', probability: 1, waitMs: repairTimeoutMs } as const
-    // The shared ReadRepair would skip this repair while it is busy.
-    const readRepair = createReadRepair(context)
-    const upIn = (ids: readonly string[] = []) => ids.filter(context.isUp).length
-    const { inForce } = context.cluster.ring
-    const counts = inForce.map(({ replicas }) => upIn(replicas[context.partitionOf(key)]))
-    const r = Math.max(1, Math.min(...counts))
-    const options = {
-      r,
-      timeoutMs: repairTimeoutMs,
-      sloppy: false,
-      atLeast: null,
-      countsDamaged: true
-    }
-    await new ReadOperation(
-      context,
-      { reader, resurrections, readRepair, policy },
-      key,
-      options
-    ).run()
+    const { cluster, isUp, partitionOf } = this.#context
+    const upByLayout = cluster.ring.inForce.map(
+      ({ replicas }) => replicas[partitionOf(key)]?.filter(isUp).length ?? 0
+    )
+    const r = Math.max(1, Math.min(...upByLayout))
+    const timeoutMs = repairTimeoutMs
+    // The shared repairer would skip this repair while it is busy.
+    const repairer = new Repairer(this.#context, {
+      mode: 'sync',
+      probability: 1,
+      waitMs: timeoutMs
+    })
+    await this.#run(
+      { key, r, timeoutMs, sloppy: false, atLeast: null, countsDamaged: true },
+      repairer
+    )
   }
-}
 
-/** `copies` counts the pushed copies that their replicas have not confirmed. */
-function createReadRepair(context: CoordinatorContext, copies = { missing: 0 }): ReadRepair {
-  const { selfId, local, relays, metrics, memory } = context
-  return new ReadRepair({
-    onOutcome: (outcome) => metrics.readRepairs.inc({ outcome }),
-    push: (replicas, objectKey, versions, report) => {
-      copies.missing += replicas.length
-      const hold = memory.partOf(undefined)
-      if (!hold.tryKeep(valueBytesOf(versions))) {
-        for (const _ of replicas) report(false)
-        return
-      }
-      const cancellation = new Cancellation()
-      hold.waitForClient(() => cancellation.cancel())
-      let outstanding = replicas.length
-      const done = (isStored: boolean) => {
-        if (--outstanding === 0) hold.release()
-        if (isStored) copies.missing--
-        report(isStored)
-      }
-      if (replicas.includes(selfId)) void local.tryReceive(objectKey, versions).then(done)
-      const others = replicas.filter((id) => id !== selfId)
-      if (others.length === 0) return
-      const { bucket, key } = objectKey
-      const object = encodeObject(versions, 'whole')
-      relays.send(others.map(replicaReceiver), {
-        write: { kind: 'replicate', bucket, key, object, synced: false, sender: '' },
-        cause: 'read_repair',
-        channel: 'bulk',
-        timeoutMs: repairTimeoutMs,
-        pace: 'prompt',
-        cancellation,
-        onOutcome: (_, outcome) => {
-          if (outcome.kind === 'acknowledged') local.quarantine(objectKey, outcome.quarantined)
-          done(outcome.kind === 'acknowledged')
-        }
-      })
-    }
-  })
+  #run(read: KeyRead, repairer: Repairer): Promise<KeyReadResult> {
+    return restartOnEpochMismatch(this.#context, read, (attempt) => this.#get(attempt, repairer))
+  }
 }

@@ -1,9 +1,8 @@
 import { isMetBy, type Quorum } from '../../../ring/quorum.ts'
-import type { Ring } from '../../../ring/ring.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { shortfall } from '../quorum.ts'
+import { resolveQuorum, shortfall } from '../quorum.ts'
 import { quorumUnavailable } from '../quorum-errors.ts'
 import { Fallbacks } from '../sloppy-quorum.ts'
 import { hintHoldersOf } from './hint-holders.ts'
@@ -13,26 +12,26 @@ export class ReadPlan {
   /** The replicas of the key, the fastest first. */
   readonly replicas: readonly string[]
   readonly quorum: Quorum
-  readonly ring: Ring
-  readonly hintHolders: ReadonlyMap<string, readonly string[]> | null
+  /** By replica: the nodes that may hold hints for it. */
+  readonly hintHolders: ReadonlyMap<string, readonly string[]>
   readonly #context: CoordinatorContext
   readonly #key: ObjectKey
   readonly #sloppy: boolean
-  /** This field and the next are null until a replica is unreachable. A replica gets at most one fallback. */
+  /** Null until a replica is unreachable. */
   #unused: Fallbacks | null = null
-  #fallbackOf: Map<string, string> | null = null
+  /** A replica gets at most one fallback. */
+  readonly #fallbackOf = new Map<string, string>()
 
   /** Errors: `bad_parameter`; `quorum_unavailable` if too few nodes are up. */
   constructor(context: CoordinatorContext, key: ObjectKey, r: QuorumSpec, sloppy: boolean) {
     this.#context = context
     this.#key = key
     this.#sloppy = sloppy && context.hints !== null
-    this.ring = context.cluster.ring
     const partition = context.partitionOf(key)
     this.hintHolders = hintHoldersOf(context, partition)
-    const replicas = this.ring.replicas(partition)
-    this.replicas = cheapestFirst(replicas, (id) => this.#costOf(id))
-    this.quorum = context.routes.quorumOf(context, 'r', r, partition)
+    const replicas = context.cluster.ring.replicas(partition)
+    this.replicas = replicas.toSorted((a, b) => this.#costOf(a) - this.#costOf(b))
+    this.quorum = resolveQuorum(context, 'r', r, partition, replicas)
     for (const replica of replicas) if (!context.isUp(replica)) this.assignFallback(replica)
     const canAnswer = (id: string) => context.isUp(id) || this.hasFallback(id)
     if (isMetBy(this.quorum, canAnswer)) return
@@ -41,7 +40,7 @@ export class ReadPlan {
 
   /** The node that answers for the replica: its fallback if it has one, otherwise itself. */
   nodeFor(replica: string): string {
-    return this.#fallbackOf?.get(replica) ?? replica
+    return this.#fallbackOf.get(replica) ?? replica
   }
 
   /** The last replica, if this node and the peers that get a message in this tick anyway make a quorum without it. */
@@ -60,7 +59,6 @@ export class ReadPlan {
   assignFallback(replica: string): boolean {
     if (!this.#sloppy || this.hasFallback(replica)) return false
     this.#unused ??= Fallbacks.of(this.#context, this.#key, this.#context.isUp)
-    this.#fallbackOf ??= new Map()
     this.#fallbackOf.set(replica, this.#unused.take(replica) ?? replica)
     return this.hasFallback(replica)
   }
@@ -74,27 +72,9 @@ export class ReadPlan {
     const { selfId, region, regionOf, peers, isUp } = this.#context
     if (!isUp(replica)) return 6
     const isNear = replica === selfId || regionOf(replica) === region
-    if (this.hintHolders?.has(replica)) return isNear ? 3 : 5
+    if (this.hintHolders.has(replica)) return isNear ? 3 : 5
     if (replica === selfId) return 0
     if (!isNear) return 4
     return peers.hasOpenBatch(replica) ? 1 : 2
   }
-}
-
-/** A stable insertion sort, which asks for each cost once. */
-function cheapestFirst(ids: readonly string[], costOf: (id: string) => number): string[] {
-  const sorted = ids.slice()
-  const costs = ids.map(costOf)
-  for (let next = 1; next < ids.length; next++) {
-    const id = ids[next] ?? ''
-    const cost = costs[next] ?? 0
-    let at = next
-    for (; at > 0 && (costs[at - 1] ?? 0) > cost; at--) {
-      sorted[at] = sorted[at - 1] ?? ''
-      costs[at] = costs[at - 1] ?? 0
-    }
-    sorted[at] = id
-    costs[at] = cost
-  }
-  return sorted
 }

@@ -1,3 +1,4 @@
+import { assert } from '../../../core/assert.ts'
 import { equalBytes } from '../../../core/bytes.ts'
 import { isMetBy, type Quorum, type ReplicaFilter } from '../../../ring/quorum.ts'
 import { merge } from '../../../storage/versions/merge.ts'
@@ -19,7 +20,7 @@ export interface VersionsAnswer {
   readonly objectHash: Uint8Array
   /** The name of the peer's watermark. Absent for the coordinator's own copy. */
   readonly watermark?: Uint8Array
-  /** The peer has lost data. Absent for the coordinator's own copy. */
+  /** The node has evidence that it has lost data. */
   readonly mayLackWrites?: boolean
 }
 
@@ -37,27 +38,20 @@ export type ReadDecision =
   | { readonly kind: 'fail'; readonly timedOut: boolean }
 
 const wait: ReadDecision = { kind: 'wait' }
-const unasked = { kind: 'unasked' } as const
-const awaited = { kind: 'awaited' } as const
-const noCopies: readonly Copy[] = []
 
 /**
  * Counts the answers to one read and decides whether to wait, ask more replicas, answer or fail,
  * like riak_kv_get_core. It never answers before a quorum of distinct replicas has.
  */
 export class ReadTally {
+  readonly mode: ConflictMode
   readonly #replicas: readonly string[]
   readonly #quorum: Quorum
-  readonly #mode: ConflictMode
   readonly #countsDamaged: boolean
-  /** For each of `#replicas`: its first answer, or how far it is from giving one. */
-  readonly #answers: (ReadAnswer | typeof unasked | typeof awaited)[]
-  #asked = 0
-  #outstanding = 0
-  /** The number of answers with versions. */
-  #answered = 0
-  /** The replicas whose entry in `#answers` came from a fallback. */
-  readonly #replaced: string[] = []
+  /** Has an entry for each replica that was asked. */
+  readonly #answers = new Map<string, ReadAnswer | { readonly kind: 'awaited' }>()
+  /** The replicas for which a fallback has answered. */
+  readonly #replaced = new Set<string>()
   readonly #copies: Copy[] = []
   /** Set by an `answer` or `fail` decision, and cleared only by `widen`. */
   #isDecided = false
@@ -72,39 +66,43 @@ export class ReadTally {
     countsDamaged = false
   ) {
     this.#replicas = replicas
-    this.#answers = replicas.map(() => unasked)
     this.#quorum = quorum
-    this.#mode = mode
+    this.mode = mode
     this.#countsDamaged = countsDamaged
   }
 
   get asked(): number {
-    return this.#asked
+    return this.#answers.size
   }
 
+  /** The number of answers with versions. */
   get answered(): number {
-    return this.#answered
+    return this.#replicas.filter((id) => this.#stateOf(id) === 'versions').length
   }
 
+  /** The number of those answers that came from fallbacks. */
   get hinted(): number {
-    let count = 0
-    for (const id of this.#replaced) if (this.#stateOf(id) === 'versions') count++
-    return count
+    return this.answered - this.replicasWith('versions').length
   }
 
   /** Whether the replicas' own answers fall short of the quorum, so that it needs those of fallbacks. */
   get isSloppy(): boolean {
-    return this.#replaced.length > 0 && !isMetBy(this.#quorum, this.#countsItself)
+    return this.#replaced.size > 0 && !isMetBy(this.#quorum, this.#countsItself)
+  }
+
+  get summary() {
+    const { asked, answered, hinted, isSloppy } = this
+    return { asked, answered, hinted, isSloppy }
   }
 
   /** Whether no answer is outstanding. */
   get isComplete(): boolean {
-    return this.#outstanding === 0
+    return !this.#replicas.some((id) => this.#stateOf(id) === 'awaited')
   }
 
   /** Whether every replica that was asked has answered with the same versions. */
   get isUnanimous(): boolean {
-    return this.#answered === this.#asked && this.differing().length === 0
+    return this.answered === this.asked && this.differing().length === 0
   }
 
   /** The numbers for an error message, without fallbacks. */
@@ -114,7 +112,7 @@ export class ReadTally {
 
   /** As `shortfall`, but counts the replicas that could still answer. */
   get shortfallAtBest(): QuorumNumbers {
-    return shortfall(this.#quorum, (id) => this.#mayCount(id) && !this.#replaced.includes(id))
+    return shortfall(this.#quorum, (id) => this.#mayCount(id) && !this.#replaced.has(id))
   }
 
   /** Returns the replicas to ask first: just enough for the quorum, or all that can count for it. */
@@ -122,19 +120,18 @@ export class ReadTally {
     return this.#ask(all ? this.spares() : this.#missing())
   }
 
-  /**
-   * Adds an answer and decides what to do next. A fallback's answer counts for the quorum, but says nothing about the
-   * replica's row.
-   */
+  /** Records an answer. A fallback's answer counts for the quorum, but says nothing about the replica's row. */
+  record(replica: string, answer: ReadAnswer, byFallback: boolean): void {
+    if (this.#stateOf(replica) !== 'awaited') return
+    if (byFallback) this.#replaced.add(replica)
+    this.#answers.set(replica, answer)
+    if (answer.kind === 'versions') this.#copies.push({ replica, answer, isHint: byFallback })
+  }
+
+  /** Records an answer and decides what to do next. */
   add(replica: string, answer: ReadAnswer, byFallback = false): ReadDecision {
     if (this.#stateOf(replica) !== 'awaited') return wait
-    if (byFallback) this.#replaced.push(replica)
-    this.#answers[this.#replicas.indexOf(replica)] = answer
-    this.#outstanding--
-    if (answer.kind === 'versions') {
-      this.#answered++
-      this.#copies.push({ replica, answer, isHint: byFallback })
-    }
+    this.record(replica, answer, byFallback)
     if (this.#isDecided) return wait
     const decision = this.#decide()
     this.#isDecided = decision.kind === 'answer' || decision.kind === 'fail'
@@ -162,20 +159,32 @@ export class ReadTally {
 
   /** Requires one more answer. Returns the replicas to ask, or null if all have answered. */
   widen(): readonly string[] | null {
-    if (this.isComplete && this.#asked === this.#replicas.length) return null
+    if (this.isComplete && this.asked === this.#replicas.length) return null
     this.#isDecided = false
     this.#answersMin = this.answered + 1
     return this.isComplete ? this.#ask(this.spares().slice(0, 1)) : []
   }
 
+  /**
+   * Whether the quorum counts a replica that has lost data, although another could take its place. A and B confirm a write,
+   * A loses its disk, and A and C would answer "not found". A read of one replica promises no overlap anyway.
+   */
+  reliesOnLossyReplica(isUp: ReplicaFilter): boolean {
+    const lossy = this.#replicas.filter((id) => {
+      const answer = this.#answers.get(id)
+      return answer?.kind === 'versions' && answer.mayLackWrites
+    })
+    if (lossy.length === 0 || this.answered === 1) return false
+    const answered = this.replicasWith('versions')
+    const isMet = (counts: ReplicaFilter) =>
+      isMetBy(this.#quorum, (id) => counts(id) && !lossy.includes(id))
+    return !isMet((id) => answered.includes(id)) && isMet(isUp)
+  }
+
   /** Returns all copies if any two differ, otherwise none. */
   differing(): readonly Copy[] {
-    const hash = this.#copies[0]?.answer.objectHash
-    if (hash === undefined) return noCopies
-    for (const { answer } of this.#copies) {
-      if (!equalBytes(answer.objectHash, hash)) return this.#copies
-    }
-    return noCopies
+    const [first, ...others] = this.#copies.map(({ answer }) => answer.objectHash)
+    return first && others.some((hash) => !equalBytes(hash, first)) ? this.#copies : []
   }
 
   /** Merges all copies so far, optionally only the versions that pass `keep`. */
@@ -184,7 +193,7 @@ export class ReadTally {
     let firstHash: Uint8Array | null = null
     for (const { answer } of this.#copies) {
       if (firstHash !== null && equalBytes(firstHash, answer.objectHash)) continue
-      merged = merge(merged, keep ? answer.versions.filter(keep) : answer.versions, this.#mode)
+      merged = merge(merged, keep ? answer.versions.filter(keep) : answer.versions, this.mode)
       firstHash ??= answer.objectHash
     }
     return merged
@@ -192,7 +201,7 @@ export class ReadTally {
 
   /** The replicas that gave this kind of answer themselves. */
   replicasWith(kind: ReadAnswer['kind']): string[] {
-    return this.#replicas.filter((id) => this.#stateOf(id) === kind && !this.#replaced.includes(id))
+    return this.#replicas.filter((id) => this.#stateOf(id) === kind && !this.#replaced.has(id))
   }
 
   /**
@@ -210,17 +219,14 @@ export class ReadTally {
   stale(merged: Versions): string[] {
     const stale = this.damaged(merged)
     if (merged.length === 0) return stale
-    let hash: Uint8Array | null = null
-    for (const { replica, answer, isHint } of this.#copies) {
-      if (isHint || answer.versions === merged) continue
-      hash ??= hashObject(merged)
-      if (!equalBytes(answer.objectHash, hash)) stale.push(replica)
-    }
-    return stale
+    const hash = hashObject(merged)
+    const rows = this.#copies.filter(({ isHint }) => !isHint)
+    const different = rows.filter(({ answer }) => !equalBytes(answer.objectHash, hash))
+    return [...stale, ...different.map(({ replica }) => replica)]
   }
 
   #stateOf(replica: string) {
-    return (this.#answers[this.#replicas.indexOf(replica)] ?? unasked).kind
+    return this.#answers.get(replica)?.kind ?? 'unasked'
   }
 
   readonly #counts: ReplicaFilter = (replica) => {
@@ -229,7 +235,7 @@ export class ReadTally {
   }
 
   get #countsItself(): ReplicaFilter {
-    return (id) => this.#counts(id) && !this.#replaced.includes(id)
+    return (id) => this.#counts(id) && !this.#replaced.has(id)
   }
 
   readonly #mayCount: ReplicaFilter = (id) => {
@@ -265,7 +271,7 @@ export class ReadTally {
   }
 
   #fail(): ReadDecision {
-    const timedOut = this.#answers.some(({ kind }) => kind === 'timeout')
+    const timedOut = this.#answers.values().some(({ kind }) => kind === 'timeout')
     return { kind: 'fail', timedOut }
   }
 
@@ -294,9 +300,10 @@ export class ReadTally {
   }
 
   #ask(replicas: readonly string[]): readonly string[] {
-    for (const replica of replicas) this.#answers[this.#replicas.indexOf(replica)] = awaited
-    this.#asked += replicas.length
-    this.#outstanding += replicas.length
+    for (const replica of replicas) {
+      assert(!this.#answers.has(replica), 'a read asks each replica once')
+      this.#answers.set(replica, { kind: 'awaited' })
+    }
     return replicas
   }
 }

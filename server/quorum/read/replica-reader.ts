@@ -2,7 +2,7 @@ import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { LatencyHistogram } from '../../../core/latency-histogram.ts'
 import { spareLingerMs } from '../../../core/limits.ts'
-import { sampledOnly, type Trace, traceDisk } from '../../../core/trace.ts'
+import { type Trace, traceDisk } from '../../../core/trace.ts'
 import { DamagedRowError } from '../../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
@@ -13,6 +13,7 @@ import type { Outcome } from '../../peers/peer-link.ts'
 import { reservedVersions, unreservedBytes } from '../../replica/replica-service.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { failureOf } from '../peer-outcome.ts'
+import { tooLate, withTimeLimit } from '../time-limit.ts'
 import type { ReadAnswer, VersionsAnswer } from './read-tally.ts'
 
 /** A read of one node's row or, with `fallback`, of the hints that it holds for the key. */
@@ -38,7 +39,6 @@ const speculationMinMs = 5
 const speculationMaxMs = 1000
 const latencyWindow = 2048
 const percentileEvery = 32
-const lingering = { lingerMs: spareLingerMs }
 const absent: VersionsAnswer = { kind: 'versions', versions: [], objectHash: hashObject([]) }
 
 /** Reads a key from one node, local or remote, and measures how long the peers in this region take. */
@@ -55,17 +55,19 @@ export class ReplicaReader {
   /** How long a read waits for these replicas before it asks one more. */
   speculationDelayMs(asked: readonly string[]): number {
     const { peers, cluster } = this.#context
-    let farMs = 0
-    for (const id of asked)
-      if (cluster.isFar(id)) farMs = Math.max(farMs, peers.roundTripTo(id).boundMs)
+    const far = asked.filter((id) => cluster.isFar(id))
+    const farMs = Math.max(0, ...far.map((id) => peers.roundTripTo(id).boundMs))
     return farMs + Math.min(speculationMaxMs, Math.max(speculationMinMs, this.#slowMs * 2))
   }
 
-  /** Reads from one node and calls `done` once, by the deadline. The call is synchronous if this node has the rows in memory. */
-  read(read: NodeRead, done: (answer: NodeAnswer) => void): void {
-    const { selfId, peers, cluster, clock } = this.#context
-    const { node, fallback, own, reservedBytes, isSpare } = read
-    if (node === selfId) return this.#loadAndRead(read, done)
+  /** Reads from one node. Resolves by the deadline. */
+  read(read: NodeRead): Promise<NodeAnswer> {
+    return read.node === this.#context.selfId ? this.#loadAndRead(read) : this.#readPeer(read)
+  }
+
+  async #readPeer(read: NodeRead): Promise<NodeAnswer> {
+    const { peers, cluster, clock } = this.#context
+    const { node, fallback, own, reservedBytes, isSpare, trace } = read
     const { bucket, key } = read.key
     const objectHash = own?.objectHash ?? noBytes
     const sentMs = clock.monotonic()
@@ -81,23 +83,13 @@ export class ReplicaReader {
       reservedBytes,
       waitMs
     } as const
-    const onOutcome = (outcome: Outcome) => {
-      const isUsual = outcome.kind === 'readReply' && !isLarge && !isSpare && !cluster.isFar(node)
-      if (isUsual) this.#observe(clock.monotonic() - sentMs)
-      done(toAnswer(outcome, own))
-    }
     // A large object would block the small channel.
     const channel = isLarge ? 'bulk' : 'small'
-    const sampled = sampledOnly(read.trace)
-    const usual = isSpare ? lingering : undefined
-    peers.request(
-      node,
-      channel,
-      request,
-      leftMs,
-      onOutcome,
-      sampled ? { ...usual, ...sampled } : usual
-    )
+    const lingerMs = isSpare ? spareLingerMs : 0
+    const outcome = await peers.ask(node, channel, request, leftMs, { lingerMs, trace })
+    const isUsual = outcome.kind === 'readReply' && !isLarge && !isSpare && !cluster.isFar(node)
+    if (isUsual) this.#observe(clock.monotonic() - sentMs)
+    return toAnswer(outcome, own)
   }
 
   #observe(durationMs: number): void {
@@ -108,26 +100,21 @@ export class ReplicaReader {
     }
   }
 
-  #loadAndRead(read: NodeRead, done: (answer: NodeAnswer) => void): void {
+  async #loadAndRead(read: NodeRead): Promise<NodeAnswer> {
     const { store, hintStore, tick, clock } = this.#context
     const use = () => this.#readLocal(read)
     const values = (row: Row) => reservedVersions(row, read.reservedBytes)
     const answer = read.fallback
       ? hintStore.withHints(null, read.key, use)
       : store.withRows(read.key, { row: true, values }, use)
-    if (!(answer instanceof Promise)) return done(answer)
-    let isDone = false
-    const finish = (given: NodeAnswer) => {
-      if (isDone) return
-      isDone = true
-      deadline.cancel()
-      done(given)
+    if (!(answer instanceof Promise)) return answer
+    try {
+      const leftMs = read.deadlineMs - clock.monotonic()
+      const loaded = await withTimeLimit(tick, leftMs, traceDisk(read.trace, answer))
+      return loaded === tooLate ? { kind: 'timeout' } : loaded
+    } catch (thrown) {
+      return { kind: AnnealError.from(thrown).code === 'overloaded' ? 'overloaded' : 'failed' }
     }
-    const leftMs = Math.max(0, read.deadlineMs - clock.monotonic())
-    const deadline = tick.deadline(() => finish({ kind: 'timeout' }), leftMs)
-    traceDisk(read.trace, answer).then(finish, (thrown: unknown) =>
-      finish({ kind: AnnealError.from(thrown).code === 'overloaded' ? 'overloaded' : 'failed' })
-    )
   }
 
   #readLocal({ key, fallback, reservedBytes }: NodeRead): NodeAnswer {
@@ -141,11 +128,12 @@ export class ReplicaReader {
       }
       if (!standings.may('serve', key)) return { kind: 'not_ready' }
       const row = store.read(key)
-      if (row === null) return absent
+      const mayLackWrites = standings.mayLackWrites(key)
+      if (row === null) return { ...absent, mayLackWrites }
       const bytes = unreservedBytes(row.versions, reservedBytes)
       if (bytes > 0) return { kind: 'withheld', bytes }
       const versions = store.withValues(key, row.versions)
-      return { kind: 'versions', versions, objectHash: row.objectHash }
+      return { kind: 'versions', versions, objectHash: row.objectHash, mayLackWrites }
     } catch (thrown) {
       if (thrown instanceof DamagedRowError) return { kind: 'damaged' }
       // The store has failed and this node is about to stop. Other replicas can still answer.

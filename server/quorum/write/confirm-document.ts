@@ -10,6 +10,7 @@ import { contextOf, hasDot, type Versions } from '../../../storage/versions/vers
 import { isOfIncarnation } from '../../../storage/versions/version-vector.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
+import { resolveQuorum } from '../quorum.ts'
 import { mayHaveHints } from '../read/hint-holders.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import type { KeyWrite } from './key-write.ts'
@@ -100,7 +101,14 @@ function patienceMsOf(
   { key, w, localRegion, timeoutMs }: KeyWrite,
   held: Versions
 ): number {
-  const quorum = context.routes.quorumOf(context, 'w', w, context.partitionOf(key), localRegion)
+  const quorum = resolveQuorum(
+    context,
+    'w',
+    w,
+    context.partitionOf(key),
+    context.replicasOf(key),
+    localRegion
+  )
   const isHasty = held.length <= uncrowdedMax && isMetBy(quorum, (id) => id === context.selfId)
   return Math.min(timeoutMs * waitShare, isHasty ? hastyWaitMs : timeoutMs)
 }

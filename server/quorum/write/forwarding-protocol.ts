@@ -4,7 +4,7 @@ import { ByteReader, ByteWriter, noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { siblingsCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
-import { sampledOnly, type Trace } from '../../../core/trace.ts'
+import type { Trace } from '../../../core/trace.ts'
 import { decodePatch, encodePatch } from '../../../storage/documents/patch.ts'
 import { bytesOfWrite, type Write } from '../../../storage/versions/apply-write.ts'
 import {
@@ -15,32 +15,20 @@ import {
 import { decodeStamp, encodeStamp } from '../../../storage/versions/stamp.ts'
 import { decodeTimestamp, encodeTimestamp } from '../../../storage/versions/timestamp.ts'
 import { decodeVector, encodeVector } from '../../../storage/versions/version-vector.ts'
-import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { isQuorumSpec } from '../../cluster/buckets/bucket-record.ts'
+import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import type { Coordinated, CoordinateRequest } from '../../peers/codec/frames.ts'
 import type { Cancellation, Outcome } from '../../peers/peer-link.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
+import { reasonOf } from '../peer-outcome.ts'
+import { mayCoordinate, roleFor } from './fitness.ts'
 import type { KeyWrite, WriteResult } from './key-write.ts'
-import { cannotCoordinate, startedTooLate } from './write-errors.ts'
+import { cannotCoordinate, notStored, startedTooLate, unknownOutcome } from './write-errors.ts'
 
 /** After a process pause, a node refuses forwarded writes that are older than this. */
 const ageAfterPauseMsMax = 1000
-
-/**
- * Whether this node may coordinate a forwarded write. A replica that is behind may hold deleted versions, so it must
- * not return its object, or join it for a patch. A fallback writes only deltas. A replica that is not filled yet coordinates nothing.
- */
-export function mayCoordinate(
-  { accepts, standings, partitionOf }: CoordinatorContext,
-  { key, change, returnObject }: KeyWrite
-): boolean {
-  if (!accepts(kindOfWrite(change)) || !standings.may('coordinate', key)) return false
-  if (change.group !== undefined && standings.standingOf(partitionOf(key)) === 'outside')
-    return true
-  return !returnObject || standings.may('serve', key)
-}
 
 /** Sends a write to a coordinator, which must start it within its timeout or not at all. */
 export function sendWrite(
@@ -76,8 +64,8 @@ export function sendWrite(
     onlyStamp
   }
   const channel = returnObject || bytesOfWrite(change) > smallMessageBytesMax ? 'bulk' : 'small'
-  const options = channel === 'bulk' ? { cancellation, trace } : sampledOnly(trace)
-  return new Promise((done) => peers.request(target, channel, request, timeoutMs, done, options))
+  const options = channel === 'bulk' ? { cancellation, trace } : { trace }
+  return peers.ask(target, channel, request, timeoutMs, options)
 }
 
 /** Decodes a forwarded write, or throws if this node must not coordinate it. It is never forwarded again. */
@@ -130,8 +118,7 @@ export function acceptForwarded(
     onlyStamp: request.onlyStamp,
     localRegion: request.localRegion || undefined
   }
-  const asFallback = !context.replicasOf(key).includes(selfId)
-  const mayStore = !asFallback || (request.asFallback && hints !== null)
+  const mayStore = roleFor(context, key) === 'replica' || (request.asFallback && hints !== null)
   if (mayStore && mayCoordinate(context, write)) return write
   throw cannotCoordinate(selfId)
 }
@@ -147,6 +134,24 @@ export function toResult(reply: Coordinated, coordinator: string, write: KeyWrit
   const count = 1 + (write.change.siblings?.length ?? 0)
   const stamp = write.onlyStamp ? decodeStamp(reply.stamp, count) : undefined
   return { ...reply, ...contextFromBytes(reply.context), coordinator, versions, stamp }
+}
+
+/** Turns the outcome of a forwarded write that has failed into the client's error. */
+export function toError(
+  outcome: Outcome,
+  target: string,
+  { timeoutMs, onlyStamp }: KeyWrite
+): AnnealError {
+  if (outcome.kind === 'failure' && outcome.code !== 'epoch') {
+    return new AnnealError(outcome.code, outcome.message, decodeDetails(outcome.details))
+  }
+  const reason = reasonOf(outcome)
+  // The link's queue was full, so the request was never sent.
+  if (reason === 'overloaded') return startedTooLate(target)
+  const what = reason === 'lost' ? 'disconnected' : `did not answer within ${timeoutMs} ms`
+  const effect = onlyStamp ? 'nothing was written; retry' : unknownOutcome
+  const error = new AnnealError('timeout', `the coordinator, node ${target}, ${what}: ${effect}`)
+  return onlyStamp ? notStored(error) : error
 }
 
 type TimedContext = Pick<Write, 'context' | 'contextTimeMs'>

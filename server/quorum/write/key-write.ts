@@ -1,18 +1,12 @@
-/** The three shapes of a write among the coordinators: the write, its route, and its result. */
-
 import type { Trace } from '../../../core/trace.ts'
-import type { Quorum, ReplicaFilter } from '../../../ring/quorum.ts'
-import type { Ring } from '../../../ring/ring.ts'
 import type { Confirmation } from '../../../storage/documents/apply-patches.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { AppliedWrite, Write } from '../../../storage/versions/apply-write.ts'
 import type { WriteStamp } from '../../../storage/versions/stamp.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
-import type { WriteKind } from '../../../storage/versions/write-kind.ts'
 import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { ReplicaCounts } from '../quorum.ts'
-import type { FallbackPlan } from '../sloppy-quorum.ts'
 
 /** A write of one key, with all defaults applied. It has this shape from its entry until its replication. */
 export interface KeyWrite {
@@ -39,20 +33,6 @@ export interface KeyWrite {
   /** Set by the coordinator of a patch, if other replicas have answered its read. */
   readonly confirmation?: Confirmation | null
   readonly trace?: Trace | undefined
-}
-
-/** The targets of a write, chosen before anything is stored. */
-export interface WriteRoute {
-  /** Decides which nodes accept the write when their disks are nearly full. */
-  readonly kind: WriteKind
-  readonly ring: Ring
-  readonly replicas: readonly string[]
-  readonly quorum: Quorum
-  readonly acceptsWrites: ReplicaFilter
-  /** Whether the coordinator is a fallback and not a replica. */
-  readonly asFallback: boolean
-  /** Null if all replicas accept the write, or if hinted handoff is off. */
-  readonly handoff: FallbackPlan | null
 }
 
 /** What a coordinator reports of a write that has its quorum. `DataService` encodes it for the client. */

@@ -1,48 +1,98 @@
 import { assert } from '../../../core/assert.ts'
-import { AnnealError, DecodeError } from '../../../core/errors.ts'
+import { DecodeError } from '../../../core/errors.ts'
 import type { Trace } from '../../../core/trace.ts'
 import { typeOf } from '../../../storage/rows/stored-bucket.ts'
 import type { CoordinateRequest, Response } from '../../peers/codec/frames.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
-import { forwardWrite } from './forwarded-write.ts'
+import { isFit } from './fitness.ts'
+import { forwardWrite } from './forward-write.ts'
 import { acceptForwarded, toResponse } from './forwarding-protocol.ts'
-import type { Coordinate, KeyWrite, WriteResult } from './key-write.ts'
-import { isFit, LocalWrite } from './local-write.ts'
+import type { KeyWrite, WriteResult } from './key-write.ts'
+import { outlastTimestamp } from './outlast-timestamp.ts'
 import { PatchGroups } from './patch-groups.ts'
+import { routeWrite } from './route-write.ts'
+import { stageWrite } from './stage-write.ts'
+import { issueStamp } from './stamps.ts'
+import { isRefusal } from './write-errors.ts'
+import { WritePreparation } from './write-preparation.ts'
+import { WriteReplication } from './write-replication.ts'
 
-/**
- * Routes a write to its coordinator. A replica of the key coordinates it itself: `LocalWrite` stages it, and
- * `ReplicatedWrite` replicates the merged object. Any other node, or a replica whose disk is too slow, forwards it.
- */
+/** Coordinates writes, as in sections 4.5 and 4.6 of the Dynamo paper. A delete is a write of a tombstone. */
 export class WriteCoordinator {
   readonly #context: CoordinatorContext
   readonly #reads: ReadCoordinator
-  readonly #groups: PatchGroups
+  readonly #patches: PatchGroups
   /** Unfinished writes that peers have forwarded to this node. */
   readonly #forwarded = new Set<Promise<unknown>>()
 
   constructor(context: CoordinatorContext, reads: ReadCoordinator) {
     this.#context = context
     this.#reads = reads
-    this.#groups = new PatchGroups(context, this.#coordinateAlone)
+    this.#patches = new PatchGroups(context, (group) => this.#put(group))
   }
 
   /**
-   * Errors: `quorum_unavailable`, `timeout`, `stale`, `too_many_siblings`, `overloaded`,
+   * Writes a key to a quorum. Errors: `quorum_unavailable`, `timeout`, `stale`, `too_many_siblings`, `overloaded`,
    * `bad_parameter`, `disk_full`.
    */
-  write(write: KeyWrite): Promise<WriteResult> {
-    const { peers, standings } = this.#context
+  async write(write: KeyWrite): Promise<WriteResult> {
+    const context = this.#context
+    const { peers, standings, clock } = context
     assert(typeOf(write.key) !== 'consistent', 'only its proposer writes a consistent key')
     peers.noteClient()
-    const startup = write.returnObject ? standings.startupWait(write.key, null) : null
-    if (startup === null) return this.#coordinateOrForward(write)
-    return startup.then(() => this.#coordinateOrForward(write))
+    if (write.returnObject) await standings.startupWait(write.key, null)
+
+    // 1. A replica of the key coordinates the write. Any other node, or a replica whose disk is too slow, forwards it.
+    if (!isFit(context, write, 'replica')) return this.#forward(write)
+    const deadlineMs = clock.monotonic() + write.timeoutMs
+    try {
+      return await this.#coordinate(write)
+    } catch (thrown) {
+      // This node may have become unfit while the write waited. Another can take over if nothing was stored.
+      const timeoutMs = Math.ceil(deadlineMs - clock.monotonic())
+      if (!isRefusal(thrown) || timeoutMs <= 0 || isFit(context, write, 'replica')) throw thrown
+      return this.#forward({ ...write, timeoutMs })
+    }
   }
 
-  /** Coordinates a write for a peer. Errors: as `write`; DecodeError. */
+  /** A put on its coordinator, from the new version to the hints. */
+  async #put(request: KeyWrite): Promise<WriteResult> {
+    const context = this.#context
+
+    // 2. Wait until the key's row is in memory. The callback has no `await`, so no other write starts from the same row.
+    const preparation = new WritePreparation(context, this.#reads, request)
+    const replication = await preparation.whenReady((write, memory) => {
+      // 3. Take the replicas from the key's preference list, and a fallback for each replica that is down.
+      const route = routeWrite(context, write)
+
+      // 4. Create the new version, merge it into the row, and queue the row for the disk.
+      const staged = stageWrite(context, write, route)
+
+      // 5. Send the merged object to the other replicas, and as a hint to the fallbacks.
+      return WriteReplication.start(context, write, route, staged, memory)
+    })
+
+    // 6. Wait until W nodes have stored it. The replicas that fail after that get their hints in the background.
+    const counts = await replication.awaitQuorum()
+
+    // 7. Answer.
+    const { version, versions, headsOnly, contextTimeMs, context: seen } = replication.staged.result
+    await outlastTimestamp(context, request, version.timeMs, replication.deadlineMs)
+    return {
+      ...counts,
+      context: seen,
+      headsOnly,
+      contextTimeMs,
+      contentHash: version.contentHash,
+      expiresAtMs: version.expiresAtMs,
+      coordinator: context.selfId,
+      versions: request.returnObject ? versions : null
+    }
+  }
+
+  /** Coordinates a write for a peer. It is never forwarded again. Errors: as `write`; DecodeError. */
   async answerForwarded(
     request: CoordinateRequest,
     memory: Hold,
@@ -64,26 +114,15 @@ export class WriteCoordinator {
     await Promise.allSettled(this.#forwarded)
   }
 
-  #coordinateOrForward(write: KeyWrite): Promise<WriteResult> {
-    if (!isFit(this.#context, write, false)) return this.#forward(write)
-    if (write.change.group === undefined) {
-      return new LocalWrite(this.#context, this.#reads, write, this.#forward).run()
-    }
-    // A group cannot be forwarded, so each of its patches goes on by itself if this node has become unfit.
-    const deadlineMs = this.#context.clock.monotonic() + write.timeoutMs
-    return this.#groups.write(write).catch((thrown: unknown) => {
-      const isRefusal = AnnealError.from(thrown).details['stored'] === false
-      if (!isRefusal || isFit(this.#context, write, false)) throw thrown
-      return this.#forward({ ...write, timeoutMs: deadlineMs - this.#context.clock.monotonic() })
-    })
+  #forward(write: KeyWrite): Promise<WriteResult> {
+    return forwardWrite(this.#context, write, (step) => this.#coordinate(step))
   }
 
-  readonly #forward: Coordinate = (write) => forwardWrite(this.#context, write, this.#coordinate)
-
-  /** Coordinates a write that has been forwarded already, and is refused if this node becomes unfit. */
-  readonly #coordinate: Coordinate = (write) =>
-    write.change.group === undefined ? this.#coordinateAlone(write) : this.#groups.write(write)
-
-  readonly #coordinateAlone: Coordinate = (write) =>
-    new LocalWrite(this.#context, this.#reads, write, null).run()
+  /** Carries out a write on this node. The concurrent patches of a document share one put. */
+  #coordinate(write: KeyWrite): Promise<WriteResult> {
+    if (write.change.group !== undefined) return this.#patches.write(write)
+    if (!write.onlyStamp) return this.#put(write)
+    const preparation = new WritePreparation(this.#context, this.#reads, write)
+    return preparation.whenReady((ready) => issueStamp(this.#context, ready))
+  }
 }

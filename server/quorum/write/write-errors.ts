@@ -27,9 +27,13 @@ export function cannotCoordinate(node: string): AnnealError {
   return new AnnealError('not_ready', message, { stored: false })
 }
 
+/** Whether the error says that nothing was written. */
+export function isRefusal(thrown: unknown): boolean {
+  return thrown instanceof AnnealError && thrown.details['stored'] === false
+}
+
 export function isStartedTooLate(thrown: unknown): boolean {
-  if (!(thrown instanceof AnnealError)) return false
-  return thrown.code === 'overloaded' && thrown.details['stored'] === false
+  return thrown instanceof AnnealError && thrown.code === 'overloaded' && isRefusal(thrown)
 }
 
 export const unknownOutcome =

@@ -11,8 +11,8 @@ export type WriteDecision = 'wait' | WriteAnswer
 export class WriteTally {
   readonly replicas: readonly string[]
   readonly quorum: Quorum
-  /** For each of `replicas`: its latest answer, or null. */
-  readonly #answers: (WriteAnswer | null)[]
+  /** The latest answer of each replica. */
+  readonly #answers = new Map<string, WriteAnswer>()
   /** Acknowledged hints. No replica and no node appears twice. */
   readonly #hints: { readonly replica: string; readonly node: string }[] = []
   #isOnCoordinator = false
@@ -20,13 +20,10 @@ export class WriteTally {
   constructor(replicas: readonly string[], quorum: Quorum) {
     this.replicas = replicas
     this.quorum = quorum
-    this.#answers = replicas.map(() => null)
   }
 
   get acknowledged(): number {
-    let count = 0
-    for (const replica of this.replicas) if (this.counts(replica)) count++
-    return count
+    return this.replicas.filter(this.counts).length
   }
 
   get hinted(): number {
@@ -42,8 +39,7 @@ export class WriteTally {
   }
 
   add(replica: string, answer: WriteAnswer): WriteDecision {
-    const position = this.replicas.indexOf(replica)
-    if (position >= 0 && !this.counts(replica)) this.#answers[position] = answer
+    if (this.replicas.includes(replica) && !this.counts(replica)) this.#answers.set(replica, answer)
     return this.#decide()
   }
 
@@ -66,7 +62,7 @@ export class WriteTally {
       if (this.replicas.some((id) => this.#answerOf(id) === null && !this.#isHinted(id)))
         return 'wait'
     } else if (isMetBy(this.quorum, (id) => this.mayCount(id))) return 'wait'
-    return this.#answers.includes('timeout') ? 'timeout' : 'failed'
+    return [...this.#answers.values()].includes('timeout') ? 'timeout' : 'failed'
   }
 
   /**
@@ -80,11 +76,10 @@ export class WriteTally {
   }
 
   #answerOf(replica: string): WriteAnswer | null {
-    return this.#answers[this.replicas.indexOf(replica)] ?? null
+    return this.#answers.get(replica) ?? null
   }
 
   #isHinted(replica: string): boolean {
-    for (const hint of this.#hints) if (hint.replica === replica) return true
-    return false
+    return this.#hints.some((hint) => hint.replica === replica)
   }
 }

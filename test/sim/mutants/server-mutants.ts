@@ -15,7 +15,6 @@ import {
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
-const writeOperation = 'server/quorum/write/replicated-write.ts'
 const readTally = 'server/quorum/read/read-tally.ts'
 
 /** Mutants of coordinators, causal contexts and peer links. */
@@ -27,9 +26,9 @@ export const serverMutants: readonly Mutant[] = [
     situation: patchedDocuments,
     edits: [
       {
-        file: 'server/quorum/write/forwarded-write.ts',
-        find: 'this.#isRepeatable = write.onlyStamp === true',
-        replace: 'this.#isRepeatable = write.change.group !== undefined || write.onlyStamp === true'
+        file: 'server/quorum/write/stamps.ts',
+        find: 'return write.onlyStamp === true',
+        replace: 'return write.change.group !== undefined || write.onlyStamp === true'
       }
     ]
   },
@@ -102,7 +101,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'an lww value is replaced between two attempts',
     edits: [
       {
-        file: 'server/quorum/write/local-write.ts',
+        file: 'server/quorum/write/stage-write.ts',
         find: 'if (stamp !== undefined) {',
         replace: 'if (false) {'
       }
@@ -128,7 +127,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'a stamp relies on a sibling that only its stamper has',
     edits: [
       {
-        file: 'server/quorum/write/local-write.ts',
+        file: 'server/quorum/write/stamps.ts',
         find: 'stamp.unseen.every((dot) => covers(known, dot))',
         replace: 'true'
       }
@@ -141,7 +140,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'an attempt arrives after its delete was collected',
     edits: [
       {
-        file: 'server/quorum/write/local-write.ts',
+        file: 'server/quorum/write/stamps.ts',
         find: '!isAtOrBelow(reported, one.dot)',
         replace: 'true'
       }
@@ -154,7 +153,7 @@ export const serverMutants: readonly Mutant[] = [
     script: 'the head of a shortened context is lost with its disk',
     edits: [
       {
-        file: 'server/quorum/write/local-write.ts',
+        file: 'server/quorum/write/fetch-heads.ts',
         find: 'return hasOlderValue ||',
         replace: 'return'
       }
@@ -180,8 +179,8 @@ export const serverMutants: readonly Mutant[] = [
     script: 'a wiped replica and a stale one make a quorum',
     edits: [
       {
-        file: 'server/quorum/read/read-operation.ts',
-        find: 'if (lossy === null ||',
+        file: 'server/quorum/read/read-tally.ts',
+        find: 'if (lossy.length === 0 ||',
         replace: 'if (true ||'
       }
     ]
@@ -219,9 +218,9 @@ export const serverMutants: readonly Mutant[] = [
     situation: exactClocks,
     edits: [
       {
-        file: 'server/quorum/write/forwarded-write.ts',
-        find: 'const patience = this.#isRepeatable',
-        replace: 'const patience = false'
+        file: 'server/quorum/write/forwarding.ts',
+        find: 'isRepeatable(write) && target !== selfId',
+        replace: 'false'
       }
     ]
   },
@@ -274,7 +273,7 @@ export const serverMutants: readonly Mutant[] = [
       {
         file: 'server/quorum/read/read-plan.ts',
         find: 'hintHoldersOf(context, partition)',
-        replace: 'null'
+        replace: 'new Map()'
       }
     ]
   },
@@ -286,10 +285,10 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: readTally,
-        find: '    if (byFallback) this.#replaced.push(replica)\n',
+        find: '    if (byFallback) this.#replaced.add(replica)\n',
         replace: `    const nothing = { kind: 'versions', versions: [], objectHash: hashObject([]) } as const
     if (!['versions', 'damaged'].includes(answer.kind)) answer = nothing
-    if (byFallback) this.#replaced.push(replica)\n`
+    if (byFallback) this.#replaced.add(replica)\n`
       }
     ]
   },
@@ -300,14 +299,14 @@ export const serverMutants: readonly Mutant[] = [
     situation: shortOutages,
     edits: [
       {
-        file: writeOperation,
+        file: 'server/quorum/write/replication-attempt.ts',
         find: "reason === 'timeout' ? 'timeout' : 'failed'",
         replace: "reason === 'timeout' ? 'acknowledged' : 'failed'"
       },
       {
-        file: writeOperation,
-        find: "this.#advance('timeout')",
-        replace: "this.#advance('acknowledged')"
+        file: 'server/quorum/write/write-replication.ts',
+        find: "this.#verdictOf('timeout')",
+        replace: "this.#verdictOf('acknowledged')"
       }
     ]
   },
@@ -324,20 +323,14 @@ export const serverMutants: readonly Mutant[] = [
           'cluster.ring.preferenceList(partitionOfKey(key)).filter((id) => id === selfId || peers.isUp(id)).slice(0, 3)'
       },
       {
-        file: 'server/quorum/write/local-write.ts',
+        file: 'server/quorum/write/route-write.ts',
         find: 'ring.replicas(partition)',
         replace: 'context.replicasOf(key)'
       },
       {
         file: 'server/quorum/read/read-plan.ts',
-        find: 'this.ring.replicas(partition)',
+        find: 'context.cluster.ring.replicas(partition)',
         replace: 'context.replicasOf(key)'
-      },
-      {
-        file: 'server/quorum/routes.ts',
-        find: 'const known = byPartition?.get(partition)',
-        replace:
-          'const known = resolveQuorum(context, parameter, spec, partition, ring.preferenceList(partition).filter(context.isUp).slice(0, 3))'
       }
     ]
   },
@@ -348,7 +341,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: shortOutages,
     edits: [
       {
-        file: 'server/quorum/read/read-operation.ts',
+        file: 'server/quorum/read/at-least.ts',
         find: 'if (descends(contextOf(versions), context)) return true\n',
         replace: 'if (descends(contextOf(versions), context) || context.size > 0) return true\n'
       }

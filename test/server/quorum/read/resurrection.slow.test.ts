@@ -47,7 +47,10 @@ function rollBack({ store }: Node, versions: Versions): Promise<void> {
 async function readResurrected(r: number): Promise<string> {
   const { cluster, siblings } = await collectedKey()
   for (const [i, version] of siblings.entries()) void rollBack(cluster.nodeAt(i + 1), [version])
-  return (await cluster.settle(cluster.nodeAt(0).data.get('b', 'k', { r }))).state
+  const { state } = await cluster.settle(cluster.nodeAt(0).data.get('b', 'k', { r }))
+  await cluster.time.advance(50)
+  assert.ok(!holdersIn(cluster).includes('n1'))
+  return state
 }
 
 test('a read hides different versions that two replicas have resurrected', async (t) => {
@@ -55,8 +58,12 @@ test('a read hides different versions that two replicas have resurrected', async
   assert.equal(await readResurrected(3), 'none')
 })
 
-test('a read hides a resurrected version that arrives during the peer check of another', async (t) => {
-  expectMarks(t, 'an answer arrives during the peer check of a read')
+test('a resurrected version that arrives during the peer check of another is neither returned nor spread', async (t) => {
+  expectMarks(
+    t,
+    'a read checks whether a version was deleted',
+    'read repair holds back a version that may be deleted'
+  )
   assert.equal(await readResurrected(2), 'none')
 })
 

@@ -1,0 +1,156 @@
+import type { AnnealError } from '../../../core/errors.ts'
+import { modeOf } from '../../../storage/rows/stored-bucket.ts'
+import type { Versions } from '../../../storage/versions/version.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import { quorumTimeout, quorumUnavailable, readOverloaded } from '../quorum-errors.ts'
+import { TaskSet } from '../task-set.ts'
+import { tooLate, withTimeLimit } from '../time-limit.ts'
+import { HintReads } from './hint-reads.ts'
+import { NodeReads } from './node-reads.ts'
+import type { ReadAttempt } from './read-attempt.ts'
+import type { ReadPlan } from './read-plan.ts'
+import { type ReadAnswer, ReadTally } from './read-tally.ts'
+import type { ReplicaReader } from './replica-reader.ts'
+import { Speculation } from './speculation.ts'
+
+/**
+ * Which replicas a read asks at first.
+ * - `quorum`: just enough for the quorum.
+ * - `all`: all replicas in the regions of the quorum.
+ * - `all, one lazily`: as `all`, but a request that the quorum does not need may wait for others.
+ */
+export type ReadBreadth = 'quorum' | 'all' | 'all, one lazily'
+
+interface Reply {
+  readonly replica: string
+  readonly answer: ReadAnswer
+}
+
+/** Asks the replicas of one key, and passes their answers to a tally until that has a quorum. */
+export class QuorumRead {
+  readonly tally: ReadTally
+  readonly #context: CoordinatorContext
+  readonly #attempt: ReadAttempt
+  readonly #plan: ReadPlan
+  readonly #nodes: NodeReads
+  readonly #hints: HintReads
+  readonly #speculation: Speculation
+  /** Has one task for each replica that the tally awaits. */
+  readonly #replies: TaskSet<Reply>
+
+  constructor(
+    context: CoordinatorContext,
+    reader: ReplicaReader,
+    attempt: ReadAttempt,
+    plan: ReadPlan
+  ) {
+    const { key, countsDamaged } = attempt.read
+    this.tally = new ReadTally(plan.replicas, plan.quorum, modeOf(key), countsDamaged)
+    this.#context = context
+    this.#attempt = attempt
+    this.#plan = plan
+    this.#nodes = new NodeReads(context, reader, attempt)
+    this.#hints = new HintReads(context, attempt.deadline, plan, this.#nodes, this.tally)
+    this.#speculation = new Speculation(context, reader, plan, this.#nodes, this.tally)
+    this.#replies = new TaskSet(context.tick)
+  }
+
+  start(breadth: ReadBreadth): void {
+    if (breadth === 'all, one lazily') this.#nodes.spare = this.#plan.spare()
+    this.#ask(this.tally.start(breadth !== 'quorum'))
+  }
+
+  /**
+   * Waits for a quorum of answers, and returns their merge. It asks another replica if one fails or is slow.
+   *
+   * Errors: `quorum_unavailable`, `timeout`, `overloaded`; EpochMismatch.
+   */
+  async awaitQuorum(): Promise<Versions> {
+    for (;;) {
+      const reply = await this.#replies.next(this.#speculation.leftMs)
+      if (reply === tooLate) {
+        const more = this.#speculation.chooseReplicas()
+        if (more.length > 0) this.#ask(more)
+        continue
+      }
+      if (this.#turnsToFallback(reply)) continue
+      const { replica, answer } = reply
+      const decision = this.tally.add(replica, answer, this.#plan.hasFallback(replica))
+      if (decision.kind === 'fail') throw this.#missedQuorum(decision.timedOut)
+      if (decision.kind === 'ask') this.#askIfInTime(decision.replicas)
+      if (decision.kind !== 'answer') continue
+      if (this.tally.reliesOnLossyReplica(this.#context.isUp) && this.widen()) continue
+      return decision.versions
+    }
+  }
+
+  /** Makes `awaitQuorum` wait for one more answer. Returns false if all replicas have answered. Errors: `timeout`. */
+  widen(): boolean {
+    const more = this.tally.widen()
+    if (more !== null) this.#askIfInTime(more)
+    return more !== null
+  }
+
+  /** Adds the outstanding answers to the tally, and asks no further replica. */
+  async awaitRest(): Promise<void> {
+    while (this.#replies.size > 0) {
+      // A replica whose read has thrown is not repaired. The others still are.
+      const reply = await this.#replies.next().catch(() => null)
+      if (reply === null || reply === tooLate) continue
+      this.tally.record(reply.replica, reply.answer, this.#plan.hasFallback(reply.replica))
+    }
+  }
+
+  /** Call this when the client has its answer. Open reads still finish, but no longer wait for memory. */
+  close(): void {
+    this.#nodes.close()
+  }
+
+  #ask(replicas: readonly string[]): void {
+    const { selfId } = this.#context
+    // The local row comes first, so that peers can compare theirs with its hash.
+    const localFirst = replicas.toSorted((a, b) => Number(b === selfId) - Number(a === selfId))
+    for (const replica of localFirst)
+      this.#replies.add(this.#readReplica(replica).then((answer) => ({ replica, answer })))
+    this.#speculation.schedule(replicas)
+  }
+
+  #askIfInTime(replicas: readonly string[]): void {
+    if (this.#attempt.deadline.leftMs === 0) throw this.#missedQuorum(true)
+    this.#ask(replicas)
+  }
+
+  async #readReplica(replica: string): Promise<ReadAnswer> {
+    const { selfId, standings, tick } = this.#context
+    const { read, deadline } = this.#attempt
+    if (this.#plan.hintHolders.has(replica)) {
+      const failure = await this.#hints.readFor(replica)
+      if (failure !== null) return failure
+    }
+    // A node that has just started first learns from its peers whether its rows are behind.
+    const startup = replica === selfId ? standings.startupWait(read.key, null) : null
+    if (startup !== null && (await withTimeLimit(tick, deadline.leftMs, startup)) === tooLate)
+      throw deadline.missedInCheck(this.tally.shortfall)
+    if (replica === selfId) return this.#nodes.readOwnRow()
+    await this.#nodes.ownRowWait
+    const node = this.#plan.nodeFor(replica)
+    return node === replica ? this.#nodes.readRow(node) : this.#nodes.readHints(node)
+  }
+
+  /** Asks a fallback in place of an unreachable replica. That is the last resort, because any replica that is up knows more. */
+  #turnsToFallback({ replica, answer }: Reply): boolean {
+    if (answer.kind !== 'unreachable' || this.tally.spares().some(this.#context.isUp)) return false
+    if (!this.#plan.assignFallback(replica)) return false
+    this.#ask([replica])
+    return true
+  }
+
+  #missedQuorum(timedOut: boolean): AnnealError {
+    const { tally } = this
+    if (tally.replicasWith('overloaded').length > 0) return readOverloaded(tally.shortfall)
+    if (timedOut) return quorumTimeout('read', tally.shortfall, this.#attempt.deadline.timeoutMs)
+    const behind = tally.replicasWith('not_ready')
+    const { replicas } = this.#plan
+    return quorumUnavailable(this.#context, 'read', replicas, tally.shortfallAtBest, behind)
+  }
+}

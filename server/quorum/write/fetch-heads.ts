@@ -1,0 +1,57 @@
+import { mark } from '../../../core/coverage-marks.ts'
+import { AnnealError } from '../../../core/errors.ts'
+import { typeOf } from '../../../storage/rows/stored-bucket.ts'
+import { staleContext, type Write } from '../../../storage/versions/apply-write.ts'
+import { contextOf, type Versions } from '../../../storage/versions/version.ts'
+import { addVector, copyOf, covers, descends } from '../../../storage/versions/version-vector.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import { mayHaveHints } from '../read/hint-holders.ts'
+import type { ReadCoordinator } from '../read/read-coordinator.ts'
+import type { KeyWrite } from './key-write.ts'
+import { notStored } from './write-errors.ts'
+
+/**
+ * Fetches the versions that a shortened context names, or their successors, from another replica into this node's row.
+ * Returns the write's change with the context that those versions supply.
+ *
+ * Errors: those of a read; `stale` if no reachable replica knows the heads.
+ */
+export async function fetchHeads(
+  context: CoordinatorContext,
+  reads: ReadCoordinator,
+  write: KeyWrite
+): Promise<Write> {
+  mark('a coordinator fetches the heads of a context')
+  const { key, change, timeoutMs, sloppy, memory } = write
+  // A later timestamp would satisfy a read in an `lww` bucket, but it does not tell what the heads superseded.
+  const atLeast = { context: change.context, headsOnly: true, timeMs: Number.POSITIVE_INFINITY }
+  try {
+    const { versions } = await reads.read(key, { r: 'one', timeoutMs, sloppy, atLeast, memory })
+    if (mayOutliveHeads(context, write, versions)) throw staleContext()
+    const received = versions.length === 0 ? null : await context.local.receive(key, versions, null)
+    if (received?.kind === 'refused') throw staleContext()
+    // The row may still not know a head: it drops a tombstone that it has collected, and with `lww` a loser.
+    const seen = copyOf(change.context)
+    for (const { causalContext } of versions) addVector(seen, causalContext)
+    return { ...change, context: seen, headsFetched: true }
+  } catch (thrown) {
+    throw AnnealError.from(thrown).code === 'stale' ? staleContext() : notStored(thrown)
+  }
+}
+
+/**
+ * Whether a value that the heads of a context superseded may still exist. Heads that no replica knows were either collected
+ * or lost with a disk, and then any older value may be one that the client has replaced.
+ */
+function mayOutliveHeads(
+  context: CoordinatorContext,
+  { key, change }: KeyWrite,
+  found: Versions
+): boolean {
+  if (typeOf(key) !== 'siblings' || descends(contextOf(found), change.context)) return false
+  const hasOlderValue = found.some(
+    ({ tombstone, timeMs, dot }) =>
+      !tombstone && timeMs < change.contextTimeMs && !covers(change.context, dot)
+  )
+  return hasOlderValue || mayHaveHints(context, context.partitionOf(key))
+}

@@ -1,0 +1,54 @@
+/** Decides whether this node can coordinate a write. */
+
+import type { AnnealError } from '../../../core/errors.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import type { KeyWrite } from './key-write.ts'
+import { cannotCoordinate, ringChanged, startedTooLate } from './write-errors.ts'
+
+/** A `replica` stores the write in its row. A `fallback` is no replica of the key, and keeps the write as hints. */
+export type CoordinatorRole = 'replica' | 'fallback'
+
+export function roleFor(
+  { replicasOf, selfId }: CoordinatorContext,
+  key: ObjectKey
+): CoordinatorRole {
+  return replicasOf(key).includes(selfId) ? 'replica' : 'fallback'
+}
+
+/**
+ * Whether this node's free space and standing permit it to coordinate the write. A replica that is not filled yet
+ * coordinates nothing. A replica that is behind may hold deleted versions, so it must not return its object, or join it
+ * for a patch. A fallback writes a patch as a delta, which needs no row.
+ */
+export function mayCoordinate(
+  { accepts, standings, partitionOf }: CoordinatorContext,
+  { key, change, returnObject }: KeyWrite
+): boolean {
+  if (!accepts(kindOfWrite(change)) || !standings.may('coordinate', key)) return false
+  if (change.group !== undefined && standings.standingOf(partitionOf(key)) === 'outside')
+    return true
+  return !returnObject || standings.may('serve', key)
+}
+
+/** Whether this node has the role, may coordinate the write, and has a disk that keeps up. */
+export function isFit(
+  context: CoordinatorContext,
+  write: KeyWrite,
+  role: CoordinatorRole
+): boolean {
+  const hasRole = roleFor(context, write.key) === role
+  return hasRole && context.store.hasRoom && mayCoordinate(context, write)
+}
+
+/** The refusal of a node for which `isFit` is false. */
+export function whyUnfit(
+  context: CoordinatorContext,
+  write: KeyWrite,
+  role: CoordinatorRole
+): AnnealError {
+  const { selfId } = context
+  if (roleFor(context, write.key) !== role) return ringChanged(selfId)
+  return mayCoordinate(context, write) ? startedTooLate(selfId) : cannotCoordinate(selfId)
+}

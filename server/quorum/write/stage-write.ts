@@ -1,0 +1,67 @@
+import { AnnealError } from '../../../core/errors.ts'
+import { documentBytesMax } from '../../../core/limits.ts'
+import { applyPatches } from '../../../storage/documents/apply-patches.ts'
+import { isRemoval } from '../../../storage/documents/patch.ts'
+import {
+  applyStamped,
+  applyWrite,
+  checkHeads,
+  type WriteRules
+} from '../../../storage/versions/apply-write.ts'
+import { contextOf } from '../../../storage/versions/version.ts'
+import type { Dot } from '../../../storage/versions/version-vector.ts'
+import type { CreateVersion, StagedWrite } from '../../replica/local-replica.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import type { CoordinatorRole } from './fitness.ts'
+import type { KeyWrite } from './key-write.ts'
+import type { WriteRoute } from './route-write.ts'
+import { rulesAtStart } from './rules-at-start.ts'
+import { mayStoreStamped } from './stamps.ts'
+import { cannotCoordinate } from './write-errors.ts'
+
+/** Creates the new version and stages it, in one batch with the hints that this node keeps. The rows must be loaded. */
+export function stageWrite(
+  context: CoordinatorContext,
+  write: KeyWrite,
+  { role, handoff }: WriteRoute
+): StagedWrite {
+  const { key } = write
+  const { local, hints } = context
+  const create = creatorOf(context, write, rulesAtStart(context, write), role)
+  if (hints === null || handoff === null) return local.applyWrite(key, create)
+  const { own, kept } = handoff
+  if (role === 'fallback')
+    return hints.applyWrite(key, create, own === null ? kept : [own, ...kept])
+  return local.applyWrite(key, create, (versions) => hints.changes(kept, key, versions))
+}
+
+/** Chooses how the version is made: from a stamp, from a plain value, or from patches. */
+function creatorOf(
+  context: CoordinatorContext,
+  { key, change, confirmation = null }: KeyWrite,
+  rules: WriteRules,
+  role: CoordinatorRole
+): CreateVersion {
+  const { store, watermarks, partitionOf, config } = context
+  const { group, stamp } = change
+  if (stamp !== undefined) {
+    return (held) => {
+      if (!mayStoreStamped(context, key, held.versions, stamp))
+        throw cannotCoordinate(context.selfId)
+      return applyStamped(key, held, change, store.dotGenerator, rules)
+    }
+  }
+  if (group === undefined) return (held) => applyWrite(key, held, change, store.dotGenerator, rules)
+  if (role === 'fallback' && group.patches.some(({ operations }) => operations.some(isRemoval))) {
+    const message =
+      'no replica of the document is reachable, and a fallback cannot remove what it does not hold: nothing was written; retry when a replica is back'
+    throw new AnnealError('quorum_unavailable', message, { stored: false })
+  }
+  const isProven = (dot: Dot) => watermarks.atOrBelow(partitionOf(key), dot)
+  const stateBytesMax = Math.min(documentBytesMax, config.limits.maxValueBytes)
+  const patchRules = { isProven, confirmation, stateBytesMax }
+  return (held) => {
+    checkHeads(contextOf(held.versions), change)
+    return applyPatches(key, held, group, store.dotGenerator, rules, patchRules)
+  }
+}
