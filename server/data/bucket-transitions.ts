@@ -14,7 +14,7 @@ import { type Reach, spread } from '../peers/spread-records.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 
 /** What a call wants to make of a bucket. */
-export interface Intent {
+export interface TransitionIntent {
   /** How long the fence waits for the nodes that it does not need. */
   readonly stragglersMs: number
   /** Returns the record of the next generation. It runs while the bucket is fenced on all nodes but `unfenced`. */
@@ -31,7 +31,7 @@ const backoffRoundsMax = 10
  * so no majority confirms a write between a proposal and the decision, however late that comes. Any node finishes a
  * transition that its proposer has left. See docs/decisions/0093-decided-generations.md.
  */
-export class Transitions {
+export class BucketTransitions {
   readonly #context: CoordinatorContext
   /** The nonces of the ballots that this process is working on. */
   readonly #active = new Set<string>()
@@ -87,7 +87,7 @@ export class Transitions {
    *
    * Errors: those of `intent.next`, and then the generation stays.
    */
-  async attempt(bucket: string, intent: Intent): Promise<void> {
+  async attempt(bucket: string, intent: TransitionIntent): Promise<void> {
     assert(this.#transitionOf(bucket) === undefined, 'a bucket has one transition at a time')
     await this.#withBallot(0, async (announcement) => {
       if (!(await this.#store(bucket, { promise: announcement }, isFencingQuorum))) return

@@ -17,7 +17,7 @@ import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
 import type { Requests } from './open-requests.ts'
 
-interface Coordinator {
+interface BucketCoordinator {
   readonly selfId: string
   readonly cluster: ClusterState
   readonly peers: Peers
@@ -42,7 +42,7 @@ const timeoutsPerCall = 3
  * Errors: `bucket_not_empty`, and those of `dropBucket`.
  */
 export function changeBucket(
-  node: Coordinator,
+  node: BucketCoordinator,
   bucket: string,
   change: Partial<BucketProperties>
 ): Promise<BucketRecord> {
@@ -56,14 +56,14 @@ export function changeBucket(
  * Errors: `not_ready`, `quorum_unavailable`, `overloaded`, `timeout`, `disk_full`, `bad_parameter`. Each has the detail
  * `applied`. If that is `"unknown"`, the call takes effect before the next write with a majority, or never.
  */
-export function dropBucket(node: Coordinator, bucket: string): Promise<BucketRecord> {
+export function dropBucket(node: BucketCoordinator, bucket: string): Promise<BucketRecord> {
   const call = new BucketCall(node, bucket)
   return call.run(() => call.drop())
 }
 
 /** Drops the keys of those buckets that have this type, and keeps their properties. Errors: as `dropBucket`. */
 export async function emptyBuckets(
-  node: Coordinator,
+  node: BucketCoordinator,
   buckets: readonly string[],
   type: BucketProperties['type']
 ): Promise<void> {
@@ -81,13 +81,13 @@ export async function emptyBuckets(
 /** One administrative call on one bucket. */
 class BucketCall {
   mayHaveEffect = false
-  readonly #node: Coordinator
+  readonly #node: BucketCoordinator
   readonly #bucket: string
   readonly #startedMs: number
   /** The call proposes nothing after this monotonic time, which has passed once the client has its answer. */
   #deadlineMs: number
 
-  constructor(node: Coordinator, bucket: string) {
+  constructor(node: BucketCoordinator, bucket: string) {
     this.#node = node
     this.#bucket = bucket
     this.#startedMs = node.clock.monotonic()

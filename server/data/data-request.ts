@@ -1,5 +1,6 @@
 /** The requests and results of `DataService`, which are the same for all types of bucket. */
 
+import { toHex } from '../../core/bytes.ts'
 import type { Trace } from '../../core/trace.ts'
 import type { PatchOperation } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -124,8 +125,7 @@ export interface KeyService {
   set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt>
 }
 
-// Copying 8 bytes is cheaper than a view of the digest, which makes V8 move it off the heap.
-const etagBytes = Buffer.alloc(8)
+const etagBytes = 8
 
 /** Returns the ETag of one version. Different writes have different ETags. */
 export function etagOf({
@@ -134,6 +134,5 @@ export function etagOf({
 }: Pick<Version, 'contentHash' | 'acceptance'>): string {
   // The hash changes when a later term writes the value back, and the revision does not.
   if (acceptance) return String(acceptance.revision)
-  for (let i = 0; i < etagBytes.length; i++) etagBytes[i] = contentHash[i] ?? 0
-  return etagBytes.toString('hex')
+  return toHex(contentHash.subarray(0, etagBytes))
 }

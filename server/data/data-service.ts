@@ -6,7 +6,6 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import {
   bucketDropped,
   compareGenerations,
-  type Generation,
   modeOf,
   storedBucket,
   typeOf
@@ -20,7 +19,7 @@ import { type SetReceipt, survivorsOf } from '../quorum/write/set-siblings.ts'
 import { checkContentType, checkSiblings, checkValueSize } from '../quorum/write/value-limits.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import { keyOf } from '../replica/object-key.ts'
-import type { Transitions } from './bucket-transitions.ts'
+import type { BucketTransitions } from './bucket-transitions.ts'
 import type { ConsistentKeys } from './consistent-keys.ts'
 import type {
   IncrementReceipt,
@@ -47,16 +46,14 @@ const generationsPerRequestMax = 4
 export class DataService {
   readonly #context: CoordinatorContext
   readonly #quorum: QuorumAccess
-  readonly #transitions: Transitions
+  readonly #transitions: BucketTransitions
   readonly #services
-  /** The bucket of the previous request, which the next one usually names too. */
-  #lastBucket: { name: string; generation: Generation; stored: Buffer } | null = null
 
   constructor(
     context: CoordinatorContext,
     quorum: QuorumAccess,
     consistent: ConsistentKeys,
-    transitions: Transitions
+    transitions: BucketTransitions
   ) {
     const plain = new PlainKeys(context, quorum)
     this.#context = context
@@ -72,7 +69,7 @@ export class DataService {
 
   /** Reads a key. Errors: `bad_key`, `bad_context`, and the errors of `ReadCoordinator.read` or `CommandRouter.run`. */
   get(bucket: string, name: string, request: RequestOptions): Promise<KeyView> {
-    return this.#follow(bucket, 'read', request, () => {
+    return this.#acrossGenerations(bucket, 'read', request, () => {
       const key = this.checkKey(bucket, name)
       return this.#serviceOf(key).get(bucket, key, request)
     })
@@ -88,7 +85,7 @@ export class DataService {
    * `WriteCoordinator.write` or `CommandRouter.run`.
    */
   put(bucket: string, name: string, request: PutRequest): Promise<WriteReceipt> {
-    return this.#follow(bucket, 'write', request, () => {
+    return this.#acrossGenerations(bucket, 'write', request, () => {
       checkValueSize(request, this.#context.config.limits)
       const key = this.checkKey(bucket, name)
       checkContentType(request.contentType)
@@ -101,7 +98,7 @@ export class DataService {
    * `put` and `get`.
    */
   delete(bucket: string, name: string, request: WriteRequest): Promise<WriteReceipt> {
-    return this.#follow(bucket, 'write', request, () => {
+    return this.#acrossGenerations(bucket, 'write', request, () => {
       const key = this.checkKey(bucket, name)
       return this.#serviceOf(key).delete(bucket, key, request)
     })
@@ -140,7 +137,7 @@ export class DataService {
    * Errors: those of `get`, `put` and `checkSiblings`.
    */
   set(bucket: string, name: string, request: SetRequest): Promise<SetReceipt> {
-    return this.#follow(bucket, 'write', request, async () => {
+    return this.#acrossGenerations(bucket, 'write', request, async () => {
       const { config, clock } = this.#context
       const key = this.checkKey(bucket, name)
       const siblings = survivorsOf(request.siblings, modeOf(key), clock.now())
@@ -154,15 +151,15 @@ export class DataService {
    * Runs a write or a command. It starts again in a new generation only if it has certainly had no effect. Otherwise a client
    * could read its value before a drop, and again afterwards. `attempt` must look up the generation itself.
    *
-   * Errors: those of `attempt` and `Transitions.passFence`; `bucket_dropped` if the generation keeps changing.
+   * Errors: those of `attempt` and `BucketTransitions.passFence`; `bucket_dropped` if the generation keeps changing.
    */
   inCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
-    return this.#follow(bucket, 'write', {}, attempt)
+    return this.#acrossGenerations(bucket, 'write', {}, attempt)
   }
 
   /** Like `inCurrentGeneration`, for a read. It starts again whenever this node learns of a new generation meanwhile. */
   listInCurrentGeneration<T>(bucket: string, attempt: () => Promise<T>): Promise<T> {
-    return this.#follow(bucket, 'read', {}, attempt)
+    return this.#acrossGenerations(bucket, 'read', {}, attempt)
   }
 
   readQuorum(bucket: string, request: RequestOptions): QuorumSpec {
@@ -178,14 +175,8 @@ export class DataService {
 
   /** Validates a bucket's name, and returns the stored bucket of its current generation. Errors: as `checkName`. */
   checkBucket(bucket: string): Buffer {
-    const generation = this.#context.cluster.generationOf(bucket)
-    const last = this.#lastBucket
-    if (last?.name === bucket && compareGenerations(last.generation, generation) === 0)
-      return last.stored
     this.checkName('bucket', bucket)
-    const stored = storedBucket(bucket, generation)
-    this.#lastBucket = { name: bucket, generation, stored }
-    return stored
+    return storedBucket(bucket, this.#context.cluster.generationOf(bucket))
   }
 
   /** Validates a name and returns its bytes. Errors: `bad_key` if it is empty, too long, or not well-formed Unicode. */
@@ -201,7 +192,8 @@ export class DataService {
     throw new AnnealError('bad_key', `the ${what} is not well-formed Unicode`)
   }
 
-  async #follow<T>(
+  /** Waits at the bucket's fence, runs `attempt`, and repeats it if a new generation of the bucket has overtaken it. */
+  async #acrossGenerations<T>(
     bucket: string,
     access: 'read' | 'write',
     request: RequestOptions,
@@ -252,7 +244,7 @@ export class DataService {
     request: RequestOptions,
     run: (key: ObjectKey) => Promise<T>
   ): Promise<T> {
-    return this.#follow(bucket, 'write', request, async () => {
+    return this.#acrossGenerations(bucket, 'write', request, async () => {
       const key = this.checkKey(bucket, name)
       if (typeOf(key) === type) return run(key)
       // This node may not have heard of the bucket's type yet. A replica that has refuses the read, and the request starts again.

@@ -45,8 +45,8 @@ const noDocument: ShownKey = { state: 'none', siblings: [], context: null, etag:
 export class DocumentKeys implements KeyService {
   readonly #context: CoordinatorContext
   readonly #quorum: QuorumAccess
-  /** The patches of one group get the same object, which is joined once for all of them. */
-  #lastShown: { readonly id: string; readonly shown: ShownKey } | null = null
+  /** The patches of one group get the same merged object. It is joined into a document once for all of them. */
+  readonly #shownAfterPatch = new WeakMap<Versions, ShownKey>()
 
   constructor(context: CoordinatorContext, quorum: QuorumAccess) {
     this.#context = context
@@ -132,7 +132,10 @@ export class DocumentKeys implements KeyService {
     const terms = { ...request, returnObject: true }
     const result = await this.#quorum.coordinate(bucket, key, write, terms, startedMs)
     const { answered, asked, hinted, coordinator, expiresAtMs } = result
-    const view = this.#viewOf(key, { versions: result.versions ?? [], answered, asked, hinted })
+    const versions = result.versions ?? []
+    const shown = this.#shownAfterPatch.get(versions) ?? this.#show(key, versions, false)
+    this.#shownAfterPatch.set(versions, shown)
+    const view = { ...shown, answered, asked, hinted }
     return {
       context: view.context ?? '',
       etag: view.etag || etagOf(result),
@@ -174,20 +177,17 @@ export class DocumentKeys implements KeyService {
 
   #viewOf(
     key: ObjectKey,
-    { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy'>,
+    { versions, answered, asked, hinted }: KeyReadResult,
     asState = false
   ): KeyView {
-    const { state, siblings, context, etag } =
-      versions.length === 0 ? noDocument : this.#documentOf(key, versions, asState)
-    return { state, siblings, context, etag, answered, asked, hinted }
+    return { ...this.#show(key, versions, asState), answered, asked, hinted }
   }
 
   /** Shows the versions of a document as one value. */
-  #documentOf(key: ObjectKey, versions: Versions, asState: boolean): ShownKey {
+  #show(key: ObjectKey, versions: Versions, asState: boolean): ShownKey {
+    if (versions.length === 0) return noDocument
     const { clock, keys } = this.#context
     const atMs = clock.now()
-    const id = `${asState} ${versions.map(etagOf)} ${liveVersions(versions, atMs).length} ${key.id}`
-    if (this.#lastShown?.id === id) return this.#lastShown.shown
     const { version, state } = showDocument(versions, atMs)
     const siblings = (version === null ? [] : [version])
       .map(asShownAt(atMs))
@@ -196,14 +196,7 @@ export class DocumentKeys implements KeyService {
       ...headsOf(versions),
       observed: observationOf(state)
     })
-    const shown = {
-      state: version ? 'found' : 'deleted',
-      siblings,
-      context,
-      etag: etagOfAll(siblings)
-    } as const
-    this.#lastShown = { id, shown }
-    return shown
+    return { state: version ? 'found' : 'deleted', siblings, context, etag: etagOfAll(siblings) }
   }
 }
 

@@ -12,7 +12,7 @@ import { memberShortage } from '../quorum/quorum-errors.ts'
 import { hintHoldersOf } from '../quorum/read/hint-holders.ts'
 import { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
 import { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
-import { Transitions } from './bucket-transitions.ts'
+import { BucketTransitions } from './bucket-transitions.ts'
 import { ConsistentKeys } from './consistent-keys.ts'
 import { DataService } from './data-service.ts'
 import { endDocument } from './end-document.ts'
@@ -29,7 +29,7 @@ export function openRequests(context: CoordinatorContext, ballots: Ballots) {
   const writes = new WriteCoordinator(context, reads)
   const commands = new CommandRouter({ ...context, ballots, openReads: new OpenReads() })
   const consistentKeys = new ConsistentKeys(context, commands)
-  const transitions = new Transitions(context)
+  const transitions = new BucketTransitions(context)
   const quorum = new QuorumAccess(context, reads, writes)
   return {
     transitions,

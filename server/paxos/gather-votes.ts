@@ -4,7 +4,7 @@ import type { TimerHandle } from '../../core/ports.ts'
 import { noteWait, type Trace, traceDisk } from '../../core/trace.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { Outcome } from '../peers/peer-link.ts'
-import { reasonOf } from '../quorum/peer-outcome.ts'
+import { failureReasonOf } from '../quorum/peer-outcome.ts'
 import { reachMs } from './open-reads.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { VoteTally } from './vote-tally.ts'
@@ -137,9 +137,9 @@ class VoteGathering {
   }
 
   #onOutcome(tally: VoteTally, replica: string, outcome: Outcome): void {
-    if (reasonOf(outcome) === 'epoch')
+    if (failureReasonOf(outcome) === 'epoch')
       this.#context.peers.gossipMetadata(replica, resend.maxMs, () => {})
-    if (reasonOf(outcome) === 'unreachable') this.#unheard.peers.delete(replica)
+    if (failureReasonOf(outcome) === 'unreachable') this.#unheard.peers.delete(replica)
     try {
       if (outcome.kind === 'vote') this.#count(tally, replica, outcome)
       else tally.abstain(replica)

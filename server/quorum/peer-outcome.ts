@@ -2,7 +2,7 @@ import type { Outcome } from '../peers/peer-link.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 
 /** Returns why a peer request failed: the peer's error code, or why no response came. */
-export function reasonOf(outcome: Outcome | undefined) {
+export function failureReasonOf(outcome: Outcome | undefined) {
   if (outcome?.kind === 'failure') return outcome.code
   return outcome?.kind === 'noResponse' ? outcome.reason : null
 }
@@ -19,8 +19,8 @@ export type ReadFailure =
   | 'overloaded'
   | 'failed'
 
-export function failureOf(outcome: Outcome): ReadFailure {
-  const reason = reasonOf(outcome)
+export function readFailureOf(outcome: Outcome): ReadFailure {
+  const reason = failureReasonOf(outcome)
   if (reason === 'lost' || reason === 'unreachable') return 'unreachable'
   // Only the peer's own refusal counts. A request that found its link's queue full has merely failed.
   if (reason === 'overloaded' && outcome.kind === 'failure') return reason

@@ -60,7 +60,7 @@ export function encodeContext(
   key: ObjectKey,
   { context, headsOnly, timeMs, observed }: ClientContext
 ): string {
-  const writer = written.clear()
+  const writer = new ByteWriter()
   const generation = generationBytesOf(key.bucket)
   const format =
     (headsOnly ? headsFormat : wholeFormat) | (generation.length > 0 ? generationFlag : 0)
@@ -76,9 +76,6 @@ export function encodeContext(
   const macs = Buffer.concat(acceptedKeys(keys).map((one) => shortMac(one.context, key, content)))
   return writer.bytes(macs).bytes(checksumOf(macs)).toText('base64url')
 }
-
-// Shared between calls, which is safe because each call returns a copy.
-const written = new ByteWriter(1024)
 
 /**
  * Decodes a client's context. A context from before a drop covers nothing, because all that its client has seen is gone.
@@ -150,11 +147,9 @@ function checksumOf(macs: Uint8Array): Uint8Array {
   return checksum64(macs).subarray(0, checkBytes)
 }
 
-/** The lengths of bucket and key. */
-const head = Buffer.alloc(8)
-
 function authenticate(hasher: Hasher, key: ObjectKey, content: Uint8Array): Uint8Array {
   const bucket = nameBytesOf(key.bucket)
+  const head = Buffer.alloc(8)
   head.writeUInt32BE(bucket.length, 0)
   head.writeUInt32BE(key.key.length, 4)
   return hasher(head, bucket, key.key, content)

@@ -64,26 +64,25 @@ export class ReplicaService {
   }
 
   /** Sends a large object only once both nodes have reserved memory for it. Errors: `overloaded`, `not_ready`. */
-  read(request: ReadRequest, origin: RequestOrigin): Response | Promise<Response> {
-    const { reservedBytes, waitMs } = request
-    if (reservedBytes === 0) return this.#read(request, origin)
-    return origin.memory.reserve(reservedBytes, waitMs).then((hasRoom) => {
-      if (!hasRoom) throw outOfMemory(reservedBytes)
-      return this.#read(request, origin)
-    })
-  }
-
-  #read(request: ReadRequest, origin: RequestOrigin): Response | Promise<Response> {
+  async read(request: ReadRequest, origin: RequestOrigin): Promise<Response> {
+    const { store, handoff, standings } = this.#parts
+    const { reservedBytes, waitMs, objectHash } = request
+    if (reservedBytes > 0 && !(await origin.memory.reserve(reservedBytes, waitMs)))
+      throw outOfMemory(reservedBytes)
     const key = keyOf(request.bucket, request.key)
-    const { handoff, standings } = this.#parts
-    if (request.fallback) {
+    if (request.fallback)
       return handoff.store.withHints(null, key, () => this.#readHints(key, request))
-    }
-    const startup = standings.startupWait(key, origin.nodeId)
-    if (startup === null) return this.#loadAndRead(key, request, origin)
-    return startup.then(() => this.#loadAndRead(key, request, origin))
+    await standings.startupWait(key, origin.nodeId)
+    // The large values are loaded only if the reply will contain them.
+    const values = (row: Row) =>
+      equalBytes(row.objectHash, objectHash) ? [] : reservedVersions(row, reservedBytes)
+    const reply = store.withRows(key, { row: true, values }, () =>
+      this.#readRow(key, request, origin)
+    )
+    return reply instanceof Promise ? traceDisk(origin.trace, reply) : reply
   }
 
+  /** Merges a coordinator's object, or a hint, into the row. Resolves once it is durable. */
   replicate({ bucket, key: name, object, synced }: ReplicateRequest, sender: string) {
     const { local, store, cluster } = this.#parts
     // The sender keeps a refused hint. A membership change waits for hints, so they do not give way then.
@@ -133,17 +132,6 @@ export class ReplicaService {
     )
     const codes = Uint8Array.from(votes, (vote) => voteCodes.indexOf(vote))
     return { kind: 'peerCheckReply', votes: codes, watermark: encodeWatermark(floor) }
-  }
-
-  /** Loads the large values only if the reply will contain them. */
-  #loadAndRead(key: ObjectKey, request: ReadRequest, origin: RequestOrigin) {
-    const values = (row: Row) =>
-      equalBytes(row.objectHash, request.objectHash)
-        ? []
-        : reservedVersions(row, request.reservedBytes)
-    const read = () => this.#readRow(key, request, origin)
-    const reply = this.#parts.store.withRows(key, { row: true, values }, read)
-    return reply instanceof Promise ? traceDisk(origin.trace, reply) : reply
   }
 
   #readRow(key: ObjectKey, request: ReadRequest, origin: RequestOrigin): Response {

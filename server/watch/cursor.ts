@@ -36,7 +36,11 @@ const entriesMax = 160
 const keyBytesMax = 128
 
 /** Encodes a cursor as base64url: a checksum, a keyed tag and its fields. The checksum tells a foreign cursor from a mistaken one. */
-export function encodeCursor(context: CursorContext, scope: Scope, cursor: WatchCursor): string {
+export function encodeWatchCursor(
+  context: CursorContext,
+  scope: Scope,
+  cursor: WatchCursor
+): string {
   const { generation, era, bookmark, timeMs, presentAfter, watermark } = cursor
   const position = presentAfter?.subarray(0, keyBytesMax) ?? noBytes
   const kept =
@@ -59,7 +63,7 @@ export function encodeCursor(context: CursorContext, scope: Scope, cursor: Watch
 }
 
 /** Errors: `bad_parameter` unless a stream of this bucket and prefix has sent the cursor; `cursor_expired` if that was in another cluster. */
-export function decodeCursor(context: CursorContext, scope: Scope, text: string): WatchCursor {
+export function decodeWatchCursor(context: CursorContext, scope: Scope, text: string): WatchCursor {
   const bytes = Buffer.from(text, 'base64url')
   const [checksum, signed] = [bytes.subarray(0, checksumBytes), bytes.subarray(checksumBytes)]
   if (bytes.toString('base64url') !== text || !checksum.equals(checksumOf(scope, signed)))

@@ -3,7 +3,7 @@ import { decodeWatermark, type WatermarkVector } from '../../repair/tombstones/w
 import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { Notifier } from './notifier.ts'
-import { bytesOf, inMessages, type Topic } from './topics.ts'
+import { inMessages, latin1Bytes, type Topic } from './topics.ts'
 
 export interface FeedOwner {
   readonly notifier: Notifier
@@ -99,8 +99,8 @@ export class Feed {
       feed: this.id,
       run: this.#owner.run,
       isFirst: this.#state === 'new',
-      add: add.map(bytesOf),
-      remove: remove.map(bytesOf),
+      add: add.map(latin1Bytes),
+      remove: remove.map(latin1Bytes),
       wantsCheckpoint
     }
     this.#state = 'open'

@@ -12,13 +12,13 @@ import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { Bookmarks } from './bookmarks.ts'
 import {
-  bytesOf,
   decodeTopic,
   inMessages,
-  type Path,
-  pathOf,
+  latin1Bytes,
   type Topic,
-  TopicIndex
+  TopicIndex,
+  type WatchPath,
+  watchPathOf
 } from './topics.ts'
 
 export interface NotifierParts {
@@ -35,7 +35,7 @@ interface Subscriber {
   readonly feed: number
   readonly topics: Set<Topic>
   /** The changed keys that are not on their way yet. */
-  queue: Set<Path>
+  queue: Set<WatchPath>
   queueBytes: number
   /** Resolves once all notices so far have arrived, or the subscription has ended. */
   sent: Promise<void>
@@ -142,7 +142,7 @@ export class Notifier {
   }
 
   readonly #notify = ({ bucket, key }: ObjectKey): void => {
-    const path = pathOf(bucket, key)
+    const path = watchPathOf(bucket, key)
     this.#index.match(path, (subscriber) => {
       const { queue } = subscriber
       if (queue.has(path)) return
@@ -159,7 +159,7 @@ export class Notifier {
     subscriber.queue = new Set()
     subscriber.queueBytes = 0
     for (const paths of inMessages(queue)) {
-      const request = { kind: 'notify', paths: paths.map(bytesOf) } as const
+      const request = { kind: 'notify', paths: paths.map(latin1Bytes) } as const
       this.counters.notices += paths.length
       if (node === selfId) this.#parts.notifySelf(request)
       else if ((await peers.ask(node, 'small', request, notifyTimeoutMs)).kind !== 'acknowledged') {

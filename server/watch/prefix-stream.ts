@@ -1,21 +1,18 @@
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
-import {
-  descendsWatermark,
-  isAtOrBelow,
-  joinWatermarks
-} from '../../repair/tombstones/watermark-vector.ts'
+import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
-import { liveVersions, type Versions } from '../../storage/versions/version.ts'
+import { liveVersions } from '../../storage/versions/version.ts'
 import type { KeyView, StableView } from '../data/data-request.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { keyOf } from '../replica/object-key.ts'
-import { cursorExpired, encodeCursor, type WatchCursor } from './cursor.ts'
+import { cursorExpired, encodeWatchCursor, type WatchCursor } from './cursor.ts'
+import { advanceCursor, isAfterCursor, isOwed, stayBeforeExpiry } from './cursor-progress.ts'
 import { SentKeys } from './sent-keys.ts'
 import type { StreamPage, StreamReads } from './stream-reads.ts'
 import { type Checkpoint, type Subscriptions, stopping, type Watcher } from './subscriptions.ts'
-import { bytesOf, type Topic, topicOf } from './topics.ts'
+import { latin1Bytes, type Topic, topicOf } from './topics.ts'
 import { Alarm, isTemporary, type WatchClient } from './watch-client.ts'
 
 /** `progress` carries only a newer cursor, and shows that the stream is alive. */
@@ -78,7 +75,6 @@ export class PrefixStream implements Watcher {
   #pending = new Set<string>()
   #pendingBytes = 0
   #cursor: WatchCursor
-  #cursorText: string | null = null
   /** Becomes the cursor once the pending keys are sent. */
   #checkpoint: Checkpoint | null = null
   #hasBegun = false
@@ -212,12 +208,12 @@ export class PrefixStream implements Watcher {
       const page: StreamPage = await this.#persist(() => reads.page(this.#bucket, prefix, previous))
       const nowMs = context.clock.now()
       const wanted = page.entries.filter(({ key, versions }) => {
-        const isPresent = this.#isOwed(key) && liveVersions(versions, nowMs).length > 0
-        return isPresent || (!this.#isFirstScan && this.#isAfterCursor(versions))
+        const isPresent = isOwed(this.#cursor, key) && liveVersions(versions, nowMs).length > 0
+        return isPresent || (!this.#isFirstScan && isAfterCursor(this.#cursor, versions, nowMs))
       })
       await this.#deliverAll(wanted.map(({ key }) => key.toString('latin1')))
       after = page.last
-      if (after !== null && this.#isOwed(after)) this.#advance(this.#cursor, after)
+      if (after !== null && isOwed(this.#cursor, after)) this.#advance(this.#cursor, after)
     } while (after !== null)
     // A tombstone that was collected during the scan has left no entry.
     if (!this.#isFirstScan) await this.#persist(() => this.#checkCursor())
@@ -242,11 +238,12 @@ export class PrefixStream implements Watcher {
       at += wave.length
       // Fallbacks lack the older writes, so only a stream that remembers all its events can use their answers.
       const sloppy = context.config.replication.sloppy && this.#sent.isComplete
-      const read = (key: string) => reads.read(keyOf(this.#bucket, bytesOf(key)), sloppy)
+      const read = (key: string) => reads.read(keyOf(this.#bucket, latin1Bytes(key)), sloppy)
       const results = await Promise.allSettled(wave.map(read))
       await this.#renewBookmark()
       this.#check()
       const bytes = wave.reduce((sum, key, i) => sum + this.#handle(key, results[i]), 0)
+      // The values must not stay in memory while the stream waits for a slow client.
       results.length = 0
       this.#waveKeys = bytes > waveBytes ? 1 : Math.min(2 * wave.length, waveKeysMax)
       this.#sent.trim(sentKeysMax(), this.#retries)
@@ -271,12 +268,12 @@ export class PrefixStream implements Watcher {
     else this.#retries.delete(key)
     if (goesBack || (isSloppy && versions.length === 0)) return 0
     const sentEtag = this.#sent.etagOf(key)
-    const isOld = versions.length > 0 && !this.#isAfterCursor(versions)
-    if (sentEtag === undefined && isOld && !this.#isOwed(bytesOf(key))) return 0
+    const isOld = versions.length > 0 && !isAfterCursor(this.#cursor, versions, nowMs)
+    if (sentEtag === undefined && isOld && !isOwed(this.#cursor, latin1Bytes(key))) return 0
     this.#sent.note(key, result.value, this.#cursor.watermark, nowMs)
     if (sentEtag === view.etag) return 0
-    this.#stayBeforeExpiry(versions, nowMs)
-    const [name, cursor] = [keyText(bytesOf(key)), this.#encodedCursor()]
+    this.#cursor = stayBeforeExpiry(this.#cursor, versions, nowMs)
+    const [name, cursor] = [keyText(latin1Bytes(key)), this.#encodedCursor()]
     if (view.state === 'found') this.#send({ type: 'put', cursor, key: name, view })
     else if (!this.#isFirstScan || sentEtag) this.#send({ type: 'delete', cursor, key: name })
     return view.siblings.reduce((sum, { size }) => sum + size, 0)
@@ -313,23 +310,6 @@ export class PrefixStream implements Watcher {
     return new Promise((resume) => this.#parts.context.timers.set(resume, delayMs))
   }
 
-  /** Whether the key is among the present keys that the client still lacks. */
-  #isOwed(key: Buffer): boolean {
-    const { presentAfter } = this.#cursor
-    return presentAfter !== null && key.compare(presentAfter) > 0
-  }
-
-  /** An expired value keeps its dot, so the time of the cursor decides whether the client knows of the expiry. */
-  #isAfterCursor(versions: Versions): boolean {
-    const { watermark, timeMs } = this.#cursor
-    const nowMs = this.#parts.context.clock.now()
-    return versions.some(
-      (version) =>
-        !isAtOrBelow(watermark, version.dot) ||
-        (version.expiresAtMs > timeMs && (version.tombstone || version.expiresAtMs <= nowMs))
-    )
-  }
-
   /** Errors: those of `checkCursor`. */
   async #checkResume(): Promise<void> {
     await this.#checkCursor()
@@ -340,7 +320,6 @@ export class PrefixStream implements Watcher {
   async #renewBookmark(): Promise<void> {
     const bookmark = await this.#parts.reads.bookmark()
     this.#cursor = { ...this.#cursor, bookmark }
-    this.#cursorText = null
   }
 
   /** Errors: `cursor_expired`; `quorum_unavailable` if too few nodes can tell what they have collected. */
@@ -366,24 +345,11 @@ export class PrefixStream implements Watcher {
   }
 
   #advance(reached: Checkpoint, presentAfter: Buffer | null): void {
-    const watermark = joinWatermarks(this.#cursor.watermark, reached.watermark)
-    const timeMs = Math.max(this.#cursor.timeMs, reached.timeMs)
-    this.#cursor = { ...this.#cursor, watermark, timeMs, presentAfter }
-    this.#cursorText = null
-  }
-
-  /** A node with a faster clock may have moved the cursor past the expiry of a value that this node is about to send. */
-  #stayBeforeExpiry(versions: Versions, nowMs: number): void {
-    for (const { expiresAtMs } of liveVersions(versions, nowMs)) {
-      if (expiresAtMs <= nowMs || expiresAtMs > this.#cursor.timeMs) continue
-      this.#cursor = { ...this.#cursor, timeMs: expiresAtMs - 1 }
-      this.#cursorText = null
-    }
+    this.#cursor = advanceCursor(this.#cursor, reached, presentAfter)
   }
 
   #encodedCursor(): string {
-    this.#cursorText ??= encodeCursor(this.#parts.context, this.#request, this.#cursor)
-    return this.#cursorText
+    return encodeWatchCursor(this.#parts.context, this.#request, this.#cursor)
   }
 
   #takePending(): Set<string> {

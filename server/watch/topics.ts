@@ -7,22 +7,22 @@ import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
  * key. A *topic* is what a watcher follows: `k` and the path of one key, or `p` and the path of a prefix. Both are latin1
  * strings here, and bytes in peer messages.
  */
-export type Path = string
+export type WatchPath = string
 export type Topic = string
 
-export function pathOf(bucket: Uint8Array, key: Uint8Array): Path {
+export function watchPathOf(bucket: Uint8Array, key: Uint8Array): WatchPath {
   const name = asBuffer(nameBytesOf(bucket))
   const length = String.fromCharCode(name.length >> 8, name.length & 0xff)
   return length + name.toString('latin1') + asBuffer(key).toString('latin1')
 }
 
 /** Returns the key in a path, as a latin1 string. */
-export function keyIn(path: Path): string {
+export function keyIn(path: WatchPath): string {
   return path.slice(2 + (path.charCodeAt(0) << 8) + path.charCodeAt(1))
 }
 
 export function topicOf(kind: 'key' | 'prefix', bucket: Uint8Array, key: Uint8Array): Topic {
-  return (kind === 'key' ? 'k' : 'p') + pathOf(bucket, key)
+  return (kind === 'key' ? 'k' : 'p') + watchPathOf(bucket, key)
 }
 
 /** Errors: DecodeError. */
@@ -49,7 +49,7 @@ export function* inMessages(texts: Iterable<string>): Generator<string[]> {
   if (list.length > 0) yield list
 }
 
-export function bytesOf(text: string): Buffer {
+export function latin1Bytes(text: string): Buffer {
   return Buffer.from(text, 'latin1')
 }
 
@@ -89,7 +89,7 @@ export class TopicIndex<Follower> {
   }
 
   /** Calls `visit` once for each topic of a follower that includes the key. */
-  match(path: Path, visit: (follower: Follower) => void): void {
+  match(path: WatchPath, visit: (follower: Follower) => void): void {
     this.#followers.get(`k${path}`)?.forEach(visit)
     for (const length of this.#prefixLengths.keys()) {
       if (length <= path.length) this.#followers.get(`p${path.slice(0, length)}`)?.forEach(visit)

@@ -2,7 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { noWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import type { Requests } from '../data/open-requests.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { decodeCursor } from './cursor.ts'
+import { decodeWatchCursor } from './cursor.ts'
 import { KeyWait, type WaitRequest, type WaitResult } from './key-wait.ts'
 import { PrefixStream, type StreamParts, type StreamRequest } from './prefix-stream.ts'
 import { StreamReads } from './stream-reads.ts'
@@ -56,7 +56,7 @@ export class Watches {
       const generation = cluster.generationOf(bucket)
       const start =
         typeof from === 'object'
-          ? decodeCursor(this.#context, request, from.cursor)
+          ? decodeWatchCursor(this.#context, request, from.cursor)
           : {
               generation,
               era: eras.of(bucket),

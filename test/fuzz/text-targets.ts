@@ -3,7 +3,7 @@ import { deriveKeys } from '../../core/secrets.ts'
 import { type Address, formatAddress, parseAddress } from '../../server/config/address.ts'
 import { formatByteSize, parseByteSize } from '../../server/config/byte-size.ts'
 import { checkValue, settings } from '../../server/config/settings.ts'
-import { decodeCursor, encodeCursor } from '../../server/quorum/list/cursor.ts'
+import { decodeListingCursor, encodeListingCursor } from '../../server/quorum/list/cursor.ts'
 import { decodeContext, encodeContext } from '../../server/quorum/signed-context.ts'
 import { keyOf } from '../../server/replica/object-key.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
@@ -68,13 +68,13 @@ export function cursorTarget(seed: string): FuzzTarget {
   const random = new SeededRandom(seed)
   const listing = { bucket: random.bytes(5), prefix: random.bytes(2), reverse: false }
   const corpus = Array.from({ length: 60 }, (_, index) =>
-    Buffer.from(encodeCursor(keys, random.bytes(1 + index), listing))
+    Buffer.from(encodeListingCursor(keys, random.bytes(1 + index), listing))
   )
   const run = (input: Buffer): Verdict => {
     const text = input.toString()
-    const cursor = attempt(() => decodeCursor(keys, text, listing), 'bad_parameter')
+    const cursor = attempt(() => decodeListingCursor(keys, text, listing), 'bad_parameter')
     if (!cursor.ok) return 'refused'
-    mustHold(encodeCursor(keys, cursor.value, listing) === text, 'a cursor has one encoding')
+    mustHold(encodeListingCursor(keys, cursor.value, listing) === text, 'a cursor has one encoding')
     return 'accepted'
   }
   return { name: 'cursor', corpus, donors: corpus, mutate: mutateBase64, run }

@@ -1,9 +1,9 @@
 import type { Node } from '../../server/node/node.ts'
-import type { ListOptions } from '../../server/quorum/list/listings.ts'
+import type { ListingOptions } from '../../server/quorum/list/listings.ts'
 import { afterPrefix, keysAfter } from '../../storage/rows/key-index.ts'
 
 /** The parameters of `GET /kv/{bucket}`. `after` is the `last` of the previous page. */
-export interface PageQuery extends Partial<ListOptions> {
+export interface PageQuery extends Partial<ListingOptions> {
   readonly prefix?: string
   readonly start?: string
   readonly end?: string

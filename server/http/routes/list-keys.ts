@@ -5,7 +5,7 @@ import { keyText } from '../../../core/key-text.ts'
 import { answerHeadBytesMax } from '../../../core/limits.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import type { RequestOptions } from '../../data/data-request.ts'
-import { decodeCursor, encodeCursor } from '../../quorum/list/cursor.ts'
+import { decodeListingCursor, encodeListingCursor } from '../../quorum/list/cursor.ts'
 import type { KeyPage } from '../../quorum/list/listings.ts'
 import { isInRange } from '../../quorum/list/local-scan.ts'
 import type { Call } from '../call.ts'
@@ -59,7 +59,7 @@ async function listKeys(
   const options = optionsOf(call, query)
   const prefix = Buffer.from(query.prefix ?? '')
   const listing = { bucket: Buffer.from(bucket), prefix, reverse: query.reverse === true }
-  const after = query.cursor ? decodeCursor(node.keys, query.cursor, listing) : null
+  const after = query.cursor ? decodeListingCursor(node.keys, query.cursor, listing) : null
   const page = await node.data.listInCurrentGeneration(bucket, () => {
     const whole = rangeOf(keysWithPrefix(node.data.checkBucket(bucket), prefix), query)
     return node.requests.listings.page({
@@ -75,7 +75,7 @@ async function listKeys(
     ? await readValues(context, call, bucket, page, options)
     : { keys: page.entries.map(({ key }) => keyText(key)), items: null, last: page.last }
   if (shown.items === null) call.holdResponse(shown.keys.reduce((sum, key) => sum + key.length, 0))
-  const cursor = shown.last === null ? null : encodeCursor(node.keys, shown.last, listing)
+  const cursor = shown.last === null ? null : encodeListingCursor(node.keys, shown.last, listing)
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
   if (prefersOverJson(raw.headers.accept, ndjson))
     return reply.type(ndjson).send(asLines(shown, cursor))

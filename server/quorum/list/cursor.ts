@@ -16,12 +16,12 @@ export interface Listing {
 const tagBytes = 12
 
 /** Encodes a cursor: a tag, and the last key of a page. The tag binds it to its listing, because it would skip keys in another. */
-export function encodeCursor(keys: SecretKeys, last: Uint8Array, listing: Listing): string {
+export function encodeListingCursor(keys: SecretKeys, last: Uint8Array, listing: Listing): string {
   return Buffer.concat([tagOf(keys, last, listing), last]).toString('base64url')
 }
 
 /** Returns the last key in a cursor. Errors: `bad_parameter` for a cursor that this listing did not return. */
-export function decodeCursor(keys: ClusterKeys, text: string, listing: Listing): Buffer {
+export function decodeListingCursor(keys: ClusterKeys, text: string, listing: Listing): Buffer {
   const bytes = Buffer.from(text, 'base64url')
   const [tag, last] = [bytes.subarray(0, tagBytes), bytes.subarray(tagBytes)]
   const isOwn = (accepted: SecretKeys) => equalDigests(tag, tagOf(accepted, last, listing))

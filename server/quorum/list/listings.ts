@@ -12,10 +12,10 @@ import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/f
 import { keyOf } from '../../replica/object-key.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
-import { ListingRound, type RoundRequest, type RoundResult } from './listing-round.ts'
+import { ListingRound, type ListingRoundRequest, type ListingRoundResult } from './listing-round.ts'
 import { headersOf, isInRange, listBytesMax, orderOf, scanLocal } from './local-scan.ts'
 
-export interface ListOptions {
+export interface ListingOptions {
   readonly r: QuorumSpec
   /** Whether fallbacks may count for unreachable replicas. */
   readonly sloppy: boolean
@@ -25,7 +25,7 @@ export interface ListOptions {
   readonly without?: readonly string[]
 }
 
-export interface PageRequest extends ListOptions {
+export interface PageRequest extends ListingOptions {
   readonly range: KeyRange
   /** From 1 to `listLimitMax`. */
   readonly limit: number
@@ -115,7 +115,7 @@ export class Listings {
   }
 
   /** Whether a stored bucket has a key with a value. Errors: as `page`. */
-  async hasLiveKey(bucket: Uint8Array, options: ListOptions): Promise<boolean> {
+  async hasLiveKey(bucket: Uint8Array, options: ListingOptions): Promise<boolean> {
     // Only a listing with tombstones carries the versions that `without` needs.
     const withDead = Boolean(options.without?.length)
     for (let range = keysWithPrefix(bucket); ; ) {
@@ -146,7 +146,7 @@ export class Listings {
   }
 
   /** Runs a round, and repeats it if the ring has changed meanwhile. Answers from two ring epochs do not form a quorum. */
-  async #round(paging: Paging): Promise<RoundResult> {
+  async #round(paging: Paging): Promise<ListingRoundResult> {
     const { cluster } = this.#context
     for (let retries = 0; retries <= epochRetriesMax; retries++) {
       const { ring } = cluster
@@ -160,7 +160,10 @@ export class Listings {
     throw new AnnealError('not_ready', 'the membership changed during the listing; retry')
   }
 
-  async #strictOrSloppy(request: RoundRequest, sloppy: boolean): Promise<RoundResult> {
+  async #strictOrSloppy(
+    request: ListingRoundRequest,
+    sloppy: boolean
+  ): Promise<ListingRoundResult> {
     const context = this.#context
     const strict = new ListingRound(context, request, null)
     try {
@@ -175,7 +178,7 @@ export class Listings {
   }
 
   /** Merges the answers up to `bound`, the first of their last keys. A node may have further keys beyond its own last. */
-  #merge(range: KeyRange, { rows, hints, quorums }: RoundResult, withDead: boolean) {
+  #merge(range: KeyRange, { rows, hints, quorums }: ListingRoundResult, withDead: boolean) {
     const order = orderOf(range)
     const answers = [...rows, ...hints]
     const ends = answers.map(({ last }) => asBuffer(last)).filter((last) => last.length > 0)

@@ -12,7 +12,7 @@ import { peerWaitMs } from '../../peers/link-memory.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
 import { reservedVersions, unreservedBytes } from '../../replica/replica-service.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { failureOf } from '../peer-outcome.ts'
+import { readFailureOf } from '../peer-outcome.ts'
 import { tooLate, withTimeLimit } from '../time-limit.ts'
 import type { ReadAnswer, VersionsAnswer } from './read-tally.ts'
 
@@ -144,7 +144,7 @@ export class ReplicaReader {
 }
 
 function toAnswer(outcome: Outcome, own: VersionsAnswer | null): NodeAnswer {
-  if (outcome.kind !== 'readReply') return { kind: failureOf(outcome) }
+  if (outcome.kind !== 'readReply') return { kind: readFailureOf(outcome) }
   const { object, watermark, mayLackWrites } = outcome
   if (outcome.damaged) return { kind: 'damaged' }
   if (outcome.withheldBytes > 0) return { kind: 'withheld', bytes: outcome.withheldBytes }

@@ -22,7 +22,7 @@ import type { Cancellation, Outcome } from '../../peers/peer-link.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { reasonOf } from '../peer-outcome.ts'
+import { failureReasonOf } from '../peer-outcome.ts'
 import { mayCoordinate, roleFor } from './fitness.ts'
 import type { KeyWrite, WriteResult } from './key-write.ts'
 import { cannotCoordinate, notStored, startedTooLate, unknownOutcome } from './write-errors.ts'
@@ -145,7 +145,7 @@ export function toError(
   if (outcome.kind === 'failure' && outcome.code !== 'epoch') {
     return new AnnealError(outcome.code, outcome.message, decodeDetails(outcome.details))
   }
-  const reason = reasonOf(outcome)
+  const reason = failureReasonOf(outcome)
   // The link's queue was full, so the request was never sent.
   if (reason === 'overloaded') return startedTooLate(target)
   const what = reason === 'lost' ? 'disconnected' : `did not answer within ${timeoutMs} ms`

@@ -3,7 +3,7 @@ import { noteWait } from '../../../core/trace.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { Cancellation, type Outcome } from '../../peers/peer-link.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { mergeMetadataWith, reasonOf } from '../peer-outcome.ts'
+import { failureReasonOf, mergeMetadataWith } from '../peer-outcome.ts'
 import { resolveQuorum } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
 import { TaskSet } from '../task-set.ts'
@@ -156,7 +156,7 @@ export class Forwarding {
       if (!write.onlyStamp) slowPeers.forwarding.observe(clock.monotonic() - sentMs)
       return { result: toResult(outcome, target, write) }
     }
-    if (reasonOf(outcome) === 'epoch') await mergeMetadataWith(context, target, this.#leftMs)
+    if (failureReasonOf(outcome) === 'epoch') await mergeMetadataWith(context, target, this.#leftMs)
     return { target, failure: outcome }
   }
 
@@ -165,7 +165,7 @@ export class Forwarding {
    * other coordinator would repeat.
    */
   #noteFailure(target: string, failure: Outcome): boolean {
-    const reason = reasonOf(failure)
+    const reason = failureReasonOf(failure)
     this.#awaited.delete(target)
     if (reason === 'epoch') return false
     if (reason === 'unreachable' || reason === 'not_ready') {

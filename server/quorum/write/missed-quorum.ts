@@ -2,7 +2,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { bucketDropped, bucketNameOf } from '../../../storage/rows/stored-bucket.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { reasonOf } from '../peer-outcome.ts'
+import { failureReasonOf } from '../peer-outcome.ts'
 import { shortfall } from '../quorum.ts'
 import { writeUnavailable } from '../quorum-errors.ts'
 import type { ReplicatedWrite } from './object-sender.ts'
@@ -23,7 +23,7 @@ export function missedWriteQuorum(
     const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the write needs confirmed it within ${timeoutMs} ms: ${unknownOutcome}`
     return new AnnealError('timeout', message, { ...numbers })
   }
-  const busy = replicas.filter((id) => reasonOf(failures.get(id)) === 'overloaded')
+  const busy = replicas.filter((id) => failureReasonOf(failures.get(id)) === 'overloaded')
   if (busy.length > 0) {
     const message = `the write needs ${numbers.needed} replicas (overloaded: ${busy.join(', ')}): it is not confirmed, but may still take effect; retry in a second`
     return new AnnealError('overloaded', message, { ...numbers })

@@ -2,7 +2,7 @@ import type { Receiver } from '../../peers/codec/frames.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
 import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
-import { mergeMetadataWith, reasonOf } from '../peer-outcome.ts'
+import { failureReasonOf, mergeMetadataWith } from '../peer-outcome.ts'
 import type { CoordinatorRole } from './fitness.ts'
 import type { ObjectSender } from './object-sender.ts'
 import type { WriteRoute } from './route-write.ts'
@@ -108,7 +108,7 @@ export class ReplicationAttempt {
     }
     this.failures.set(replica, outcome)
     const retries = this.#epochRetries.get(replica) ?? 0
-    if (this.#isOutdated || reasonOf(outcome) !== 'epoch' || retries === epochRetriesMax)
+    if (this.#isOutdated || failureReasonOf(outcome) !== 'epoch' || retries === epochRetriesMax)
       return this.#handOff(replica, outcome)
     this.#epochRetries.set(replica, retries + 1)
     await mergeMetadataWith(this.#context, replica, this.#sender.leftMs)
@@ -124,7 +124,7 @@ export class ReplicationAttempt {
   /** Leaves a hint for a replica that has missed the write: on a fallback if possible, otherwise here. */
   async #handOff(replica: string, failure: Outcome): Promise<void> {
     if (this.#isOutdated) return this.#owner.restart()
-    const reason = reasonOf(failure)
+    const reason = failureReasonOf(failure)
     // A fallback that has not heard of the drop would confirm a write that is already lost.
     if (reason === 'bucket_dropped') return this.#owner.decide('dropped')
     const fallback = this.#handoff.placeHint(replica, failure)

@@ -1,7 +1,7 @@
 import type { Receiver } from '../../peers/codec/frames.ts'
 import type { Outcome } from '../../peers/peer-link.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { reasonOf } from '../peer-outcome.ts'
+import { failureReasonOf } from '../peer-outcome.ts'
 import { type FallbackPlan, Fallbacks } from '../sloppy-quorum.ts'
 import type { ObjectSender } from './object-sender.ts'
 
@@ -31,7 +31,7 @@ export class WriteHandoff {
   placeHint(replica: string, failure: Outcome): string | null {
     const { hints } = this.#context
     const { write, staged } = this.#sender
-    const reason = reasonOf(failure)
+    const reason = failureReasonOf(failure)
     if (hints === null || reason === 'bad_request') return null
     const fallback = this.#nextFallback(replica, reason)
     if (fallback === null) hints.keep(replica, write.key, staged.result.versions)
@@ -57,7 +57,9 @@ export class WriteHandoff {
     const { write, staged } = this.#sender
     // In another region, a relay that failed may have passed the hint on before the attempt that is reported here.
     const mayHaveHint =
-      outcome.kind === 'acknowledged' || reasonOf(outcome) === 'timeout' || cluster.isFar(fallback)
+      outcome.kind === 'acknowledged' ||
+      failureReasonOf(outcome) === 'timeout' ||
+      cluster.isFar(fallback)
     if (mayHaveHint)
       remoteHints.noteHint(fallback, partitionOf(write.key), staged.result.version.dot)
   }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { it } from 'node:test'
-import { keyIn, pathOf, TopicIndex, topicOf } from '../../../server/watch/topics.ts'
+import { keyIn, TopicIndex, topicOf, watchPathOf } from '../../../server/watch/topics.ts'
 import { storedBucket } from '../../../storage/rows/stored-bucket.ts'
 
 it('finds the watchers of a key in any generation, and none of another bucket', () => {
@@ -16,7 +16,7 @@ it('finds the watchers of a key in any generation, and none of another bucket', 
   for (const [kind, bucket, key] of topics) {
     index.add(topicOf(kind, Buffer.from(bucket), Buffer.from(key)), `${kind} ${bucket}/${key}`)
   }
-  const path = pathOf(storedBucket('b', { number: 3, type: 'lww' }), Buffer.from('ab'))
+  const path = watchPathOf(storedBucket('b', { number: 3, type: 'lww' }), Buffer.from('ab'))
   const found: string[] = []
   index.match(path, (watcher) => found.push(watcher))
   assert.deepEqual(found.sort(), ['key b/ab', 'prefix b/', 'prefix b/ab'])

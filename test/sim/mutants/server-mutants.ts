@@ -460,7 +460,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: absentWatchers,
     edits: [
       {
-        file: 'server/watch/prefix-stream.ts',
+        file: 'server/watch/cursor-progress.ts',
         find: '!isAtOrBelow(watermark, version.dot) ||',
         replace: '(!version.tombstone && !isAtOrBelow(watermark, version.dot)) ||'
       }

@@ -1,7 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { Node } from '../../../server/node/node.ts'
-import { decodeCursor, encodeCursor } from '../../../server/quorum/list/cursor.ts'
+import { decodeListingCursor, encodeListingCursor } from '../../../server/quorum/list/cursor.ts'
 import { type ListedPage, listPage } from '../../support/list-page.ts'
 import type { KeyHistory } from '../checks/key-history.ts'
 import type { LayoutHistory, RequestLayouts } from '../checks/layout-history.ts'
@@ -144,7 +144,7 @@ export class Lister {
         violation('listing', `the cursor of ${node.id} does not advance`)
       return {
         ...page,
-        last: decodeCursor(node.keys, encodeCursor(node.keys, last, listing), listing)
+        last: decodeListingCursor(node.keys, encodeListingCursor(node.keys, last, listing), listing)
       }
     } catch (thrown) {
       const { code, message } = AnnealError.from(thrown)

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { changeBucket } from '../../../../server/data/change-bucket.ts'
 import type { CoordinateRequest } from '../../../../server/peers/codec/frames.ts'
 import type { Outcome } from '../../../../server/peers/peer-link.ts'
-import { reasonOf } from '../../../../server/quorum/peer-outcome.ts'
+import { failureReasonOf } from '../../../../server/quorum/peer-outcome.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
 import { hashContent, type Version } from '../../../../storage/versions/version.ts'
 import { makeActor } from '../../../../storage/versions/version-vector.ts'
@@ -297,7 +297,7 @@ it('a malformed forwarded write leaves no unreadable row', async () => {
     const outcome = await passedOn(content)
     // A frame with too many meta entries is refused while it is decoded.
     const isTooLong = [content, ...(content.siblings ?? [])].some(({ meta }) => meta === numbered)
-    assert.equal(reasonOf(outcome), isTooLong ? 'lost' : 'bad_request')
+    assert.equal(failureReasonOf(outcome), isTooLong ? 'lost' : 'bad_request')
     await cluster.time.advance(3000)
     assert.equal(String(atOnce(() => store.read(objectKey))?.versions[0]?.value), 'x')
   }
