@@ -1,7 +1,8 @@
 import { Readable } from 'node:stream'
-import type { Argument, Command } from 'commander'
+import type { Argument, Command, Option } from 'commander'
 import type { Terminal } from '../../cli/common/terminal.ts'
 import { createProgram } from '../../cli/program.ts'
+import { markdownTable } from '../support/markdown-table.ts'
 
 /** A fixed terminal, so that the reference is the same on every machine. */
 export const blankTerminal: Terminal = {
@@ -15,25 +16,47 @@ export const blankTerminal: Terminal = {
   stdin: () => Readable.from([])
 }
 
-/** The page describes these options once. */
-const commonOptions = new Set(['--node', '--json'])
+/** The page describes `--node` and `--json` once, unless a command gives one of them a meaning of its own. */
+function isCommon({ description }: Option): boolean {
+  return /^(print one JSON document$|comma-separated nodes to ask)/.test(description)
+}
 
-/** The table of all commands with their arguments and options, as Markdown. */
+/** A table of the commands, and a section with the arguments and options of each, as Markdown. */
 export async function commandReference(): Promise<string> {
   const program = await createProgram(blankTerminal)
   const commands = program.commands.filter((command) => command.name() !== 'help')
-  const head = ['| command | purpose | options |', '| --- | --- | --- |']
-  return [...head, ...commands.flatMap((command) => rowsOf(command, []))].join('\n')
+  const rows = commands.map((one) => [`[\`${one.name()}\`](#anneal-${one.name()})`, one.summary()])
+  const sections = commands.flatMap((command) => sectionsOf(command, 'anneal'))
+  return [markdownTable(['command', 'purpose'], rows), ...sections].join('\n\n')
 }
 
-function rowsOf(command: Command, parents: readonly string[]): readonly string[] {
-  const path = [...parents, command.name()]
-  const usage = [...path, ...command.registeredArguments.map(placeholderOf)].join(' ')
-  const options = command.options
-    .filter(({ long = '', hidden }) => !hidden && !commonOptions.has(long))
-    .map(({ long }) => `\`${long}\``)
-  const own = `| \`${usage}\` | ${command.summary()} | ${options.join(', ')} |`
-  return [own, ...command.commands.flatMap((sub) => rowsOf(sub, path))]
+function sectionsOf(command: Command, parent: string): readonly string[] {
+  const name = `${parent} ${command.name()}`
+  const usage = [name, ...command.registeredArguments.map(placeholderOf)].join(' ')
+  const options = command.options.filter((option) => !option.hidden && !isCommon(option))
+  const rows = [
+    ...command.registeredArguments.map((argument) => rowOf(placeholderOf(argument), argument)),
+    ...options.map((option) => rowOf(option.flags, option))
+  ]
+  return [
+    `### ${name}`,
+    `\`${usage}\`: ${command.summary()}.`,
+    ...(rows.length === 0
+      ? []
+      : [markdownTable(['argument or option', 'meaning', 'default'], rows)]),
+    ...command.commands.flatMap((sub) => sectionsOf(sub, name))
+  ]
+}
+
+function rowOf(name: string, input: Argument | Option): readonly string[] {
+  // Help texts name a default themselves if it is not a constant.
+  const [, meaning = input.description, statedDefault = ''] =
+    /^(.*) \(default: (.*)\)$/.exec(input.description) ?? []
+  const choices = input.argChoices?.map((choice) => `\`${choice}\``).join(', ')
+  const constant = String(input.defaultValue ?? '')
+  const shownDefault =
+    input.defaultValueDescription ?? (constant ? `\`${constant}\`` : statedDefault)
+  return [`\`${name}\``, choices ? `${meaning}: ${choices}` : meaning, shownDefault]
 }
 
 function placeholderOf(argument: Argument): string {

@@ -2,6 +2,7 @@ import { formatByteSize } from '../../../server/config/byte-size.ts'
 import { configSchema } from '../../../server/config/schema.ts'
 import { isDefinition, type SettingTree } from '../../../server/config/setting-kinds.ts'
 import { type Setting, settings } from '../../../server/config/settings.ts'
+import { markdownTable } from '../../support/markdown-table.ts'
 
 /** The JSON Schema of the configuration file, for editors and other tools. */
 export function publishedSchema(): string {
@@ -20,19 +21,14 @@ function groupSchema(tree: SettingTree): object {
 
 /** The table of all settings, as Markdown. */
 export function settingsTable(): string {
-  const rows = settings.map((setting) => {
-    const variable = `\`${setting.variables[0] ?? ''}\``
-    const choices = setting.allowed.startsWith('one of') ? ` It is ${setting.allowed}.` : ''
-    const cells = [
-      `\`${setting.path}\``,
-      showDefault(setting),
-      variable,
-      setting.description + choices
-    ]
-    return `| ${cells.join(' | ')} |`
-  })
-  const head = ['| setting | default | variable | meaning |', '| --- | --- | --- | --- |']
-  return [...head, ...rows].join('\n')
+  const rows = settings.map((setting) => [
+    `\`${setting.path}\``,
+    showDefault(setting),
+    `\`${setting.variables[0] ?? ''}\``,
+    setting.description,
+    setting.allowed
+  ])
+  return markdownTable(['setting', 'default', 'variable', 'meaning', 'takes'], rows)
 }
 
 function showDefault(setting: Setting): string {
