@@ -25,7 +25,7 @@ const runSummary = Type.Object({
   id: Type.String(),
   mode: Type.String(),
   state: Type.Enum(['running', 'done', 'failed', 'cancelled']),
-  startedAt: time,
+  startedAt: dateTime,
   finishedAt: time
 })
 
@@ -65,7 +65,7 @@ const sessionSchema = Type.Object({
   peer: Type.String(),
   run: nullable(Type.String()),
   partitions: Type.Integer(),
-  startedAt: time,
+  startedAt: dateTime,
   ...counts
 })
 
