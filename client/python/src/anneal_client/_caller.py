@@ -139,7 +139,10 @@ class Caller:
 
 
 def _attempt_seconds(call: Call, left: float, is_last_node: bool) -> float:
-    """A read leaves time for another node, but lets the server use its whole timeout if that fits."""
+    """Returns the time limit of one attempt.
+
+    A read leaves time for another node, but lets the server use its whole timeout if that fits.
+    """
     if call.is_stream:
         return _SILENCE_SECONDS_MAX
     if call.is_write or is_last_node:

@@ -167,7 +167,10 @@ def error_of(node: str, status: int, problem: Mapping[str, Any], *, is_sent_writ
 
 
 def _was_not_applied(code: str, status: int, problem: Mapping[str, Any]) -> bool:
-    """A bare 503 proves nothing, because a proxy may send it after the node has applied the write."""
+    """Whether a failed write certainly had no effect.
+
+    A bare 503 proves nothing, because a proxy may send it after the node has applied the write.
+    """
     if "applied" in problem:
         return problem["applied"] is False
     is_from_node = code not in ("unexplained", "unexpected_answer")

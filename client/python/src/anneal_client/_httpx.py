@@ -37,7 +37,8 @@ def _text_of(header: bytes) -> str:
 
 
 def no_response(error: Exception) -> NoResponseError:
-    """Connecting includes the TLS handshake, and precedes the first byte of the request."""
+    """Converts an error of httpx."""
+    # Connecting includes the TLS handshake, and precedes the first byte of the request.
     was_sent = not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout)
     is_timeout = isinstance(error, httpx.TimeoutException | TimeoutError)
     reason = "no answer in time" if is_timeout else str(error) or "the connection was closed"

@@ -43,7 +43,11 @@ class Lease:
         )
 
     def release(self, *, reports_loss: bool) -> Steps[None]:
-        """Logs an error of the cluster, which the application would mistake for a failure of its work."""
+        """Deletes the lock.
+
+        An error of the cluster is only logged, because the application would mistake it for a failure of its
+        work.
+        """
         try:
             yield from self._while_held(
                 lambda etag: delete(self.caller, self.bucket, self.key, if_match=etag)

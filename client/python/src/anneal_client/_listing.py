@@ -63,7 +63,7 @@ def keys(
 ) -> Stream[str]:
     """Yields up to `limit` keys in order, and fetches the pages as they are needed.
 
-    `start` is inclusive and `end` is exclusive, also with `reverse`. A listing is no snapshot.
+    `start` is inclusive and `end` is exclusive, also with `reverse`. A listing is not a snapshot.
     """
     span = {"prefix": prefix, "start": start, "end": end, "reverse": reverse}
     options = {**span, "r": r, "sloppy": sloppy, "server_timeout": server_timeout}

@@ -55,7 +55,7 @@ def with_query(path: str, server_timeout: float | None = None, **query: object) 
         query["timeout"] = math.ceil(server_timeout * 1000)
     pairs = [f"{name}={_parameter(name, value)}" for name, value in query.items() if value is not None]
     target = f"{path}?{'&'.join(pairs)}" if pairs else path
-    # httpx has a limit of its own, and reports it with an error that is no AnnealError.
+    # httpx has a limit of its own, and reports it with an error that is not an AnnealError.
     if len(target) > 60_000:
         raise invalid(
             f"the names in this call take {len(target)} bytes, which is too long for a URL", "bad_key"

@@ -22,7 +22,7 @@ class _Metadata:
     """The metadata of the write, with names in lower case."""
     etag: str
     revision: int | None
-    """Set exactly in a consistent bucket. It grows with each write of the key."""
+    """Set only in a consistent bucket. It grows with each write of the key."""
     last_modified: datetime | None
     expires: datetime | None
     """None if the value never expires."""
@@ -108,7 +108,7 @@ class Missing:
     context: str | None
     deleted: bool
     revision: int | None
-    """Set exactly in a consistent bucket, where it may be 0."""
+    """Set only in a consistent bucket, where it may be 0."""
 
     def one(self) -> None:
         """Returns None."""

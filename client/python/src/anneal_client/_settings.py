@@ -81,7 +81,10 @@ def _base_url(node: str, scheme: str) -> str:
 
 
 def _tls_context(ca_file: File | None, cert_file: File | None, key_file: File | None) -> ssl.SSLContext:
-    """The errors quote no argument, because it may be a private key that was given in place of a path."""
+    """Loads the certificates.
+
+    The errors quote no argument, because it may be a private key that was given in place of a path.
+    """
     try:
         context = ssl.create_default_context(cafile=ca_file or None)
     except OSError as error:
@@ -137,7 +140,10 @@ class _TokenFile:
 
 
 def _checked(token: str, source: str) -> str:
-    """Without this check, the error for an invalid header would quote the token."""
+    """Returns the token, or raises ValueError if it is malformed.
+
+    Without this check, the error for an invalid header would quote the token.
+    """
     if not re.fullmatch("[!-~]+", token.strip()):
         raise ValueError(f"{source} does not hold a token, which is ASCII text without spaces")
     return token.strip()
