@@ -1,7 +1,7 @@
 import { AnnealClientError } from './client-error.ts'
 import type { HeaderMap, HttpResponse } from './transport.ts'
 
-/** The codes of errors that the client makes up for a response without a code. */
+/** The codes of errors that the client assigns to a response without a code. */
 export const clientCodes: ReadonlySet<string> = new Set(['unexplained', 'unexpected_answer'])
 
 /** A response. It is fully received, unless it has `chunks`. */

@@ -3,7 +3,7 @@ import type { Call } from './call.ts'
 import type { HttpResponse } from './transport.ts'
 import { asHeader, bytesOf, fromBase64, type SiblingJson, toBase64 } from './values.ts'
 
-export interface Operation {
+export interface EncodedOperation {
   /** The operation as JSON text. */
   readonly json: string
   /** The parameters that all operations of its batch must share. */
@@ -38,7 +38,7 @@ export function operationOf({
   headers = new Map(),
   body,
   key
-}: Call): Operation | null {
+}: Call): EncodedOperation | null {
   if (key === undefined || method === 'HEAD' || (body?.length ?? 0) > bodyBytesMax) return null
   const [route = '', search] = path.split('?')
   const op = method === 'POST' ? route.slice(route.lastIndexOf('/') + 1) : method.toLowerCase()

@@ -21,7 +21,7 @@ export interface Call {
 }
 
 /** One request for a call. */
-export interface Attempt {
+export interface CallAttempt {
   readonly node: string
   readonly call: Call
   /** The headers that the client adds to those of the call. */

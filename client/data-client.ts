@@ -1,27 +1,28 @@
 import type { Answer } from './answer.ts'
-import type { Call } from './call.ts'
-import { AnnealClientError } from './client-error.ts'
+import {
+  actionCall,
+  batchCall,
+  deleteCall,
+  listCall,
+  patchCall,
+  putCall,
+  rangeCall,
+  readCall,
+  type WaitOptions,
+  waitCall
+} from './data-calls.ts'
 import { HttpCaller } from './http-caller.ts'
 import { type Lock, type LockOptions, takeLock } from './lock.ts'
-import {
-  call,
-  callLimits,
-  callQuery,
-  checkOptions,
-  keyTarget,
-  segment,
-  withQuery
-} from './requests.ts'
+import { checkOptions } from './requests.ts'
 import {
   type BatchResultJson,
   batchResultOf,
-  contextOf,
   getResultOf,
-  isMissing,
+  headResultOf,
   itemOf,
-  missing,
   type PageJson,
-  written
+  rangeResultOf,
+  writeResultOf
 } from './results.ts'
 import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
 import { authorizer, type TokenOption, tokenFromEnvironment } from './token.ts'
@@ -30,7 +31,6 @@ import type {
   BatchOptions,
   BatchResult,
   ByteRange,
-  Conditions,
   DeleteOptions,
   GetResult,
   HeadResult,
@@ -51,15 +51,6 @@ import type {
   WriteResult
 } from './types.ts'
 import { type Merge, type UpdateOptions, type UpdateResult, Updates } from './update.ts'
-import {
-  asHeader,
-  bytesOf,
-  setHeader,
-  siblingsOf,
-  toBase64,
-  valueInfo,
-  withDecoders
-} from './values.ts'
 import { type WatchEvent, type WatchOptions, watch } from './watch.ts'
 
 export interface AnnealClientOptions {
@@ -84,6 +75,8 @@ export interface AnnealClientOptions {
   /** Whether the calls of one event-loop tick share requests. Each call keeps its own result. Default: true. */
   readonly autoBatch?: boolean | undefined
 }
+
+const keysPerPage = 1000
 
 /** A client that only reads and writes keys. `AnnealClient` adds the calls for operators. */
 export class DataClient {
@@ -111,8 +104,9 @@ export class DataClient {
     return this.caller.nodes
   }
 
+  /** Reads a key. The `kind` of the result says whether it has one value, siblings, or none. */
   async get(bucket: string, key: string, options: ReadOptions = {}): Promise<GetResult> {
-    return getResultOf(await this.#read('GET', bucket, key, options))
+    return getResultOf(await this.caller.call(readCall('GET', bucket, key, options)))
   }
 
   /**
@@ -125,44 +119,22 @@ export class DataClient {
     range: ByteRange,
     options: RangeOptions = {}
   ): Promise<RangeResult> {
-    const answer = await this.#read('GET', bucket, key, options, rangeHeader(range))
-    if (answer.status === 404) return missing(answer)
-    const context = contextOf(answer)
-    if (answer.status === 300) return { kind: 'siblings', siblings: siblingsOf(answer), context }
-    const { body: value, headers } = answer
-    const [, start = 0, size = value.length] =
-      /^bytes (\d+)-\d+\/(\d+)$/.exec(headers.get('content-range') ?? '') ?? []
-    const position = { start: Number(start), size: Number(size) }
-    return withDecoders({ kind: 'value', value, context, ...position, ...valueInfo(headers) })
+    return rangeResultOf(await this.caller.call(rangeCall(bucket, key, range, options)))
   }
 
+  /** Like `get`, without the values. */
   async head(bucket: string, key: string, options: ReadOptions = {}): Promise<HeadResult> {
-    const answer = await this.#read('HEAD', bucket, key, options)
-    if (answer.status === 404) return missing(answer)
-    const context = contextOf(answer)
-    if (answer.status === 300) return { kind: 'siblings', context }
-    return { kind: 'value', context, ...valueInfo(answer.headers) }
+    return headResultOf(await this.caller.call(readCall('HEAD', bucket, key, options)))
   }
 
+  /** Stores a value. It replaces the versions that `options.context` covers, and without a context it may become a sibling. */
   async put(
     bucket: string,
     key: string,
     value: Uint8Array | string,
     options: PutOptions = {}
   ): Promise<WriteResult> {
-    const headers = dataHeaders(options)
-    setHeader(headers, 'content-type', options.contentType ?? 'application/octet-stream')
-    for (const [name, text] of entriesOf(options.meta))
-      setHeader(headers, `x-meta-${name}`, asHeader(text))
-    const target = keyTarget(bucket, key, {
-      ...callQuery(options),
-      w: options.w,
-      ttl: options.ttlSeconds
-    })
-    const body = bytesOf(value)
-    return written(
-      await this.caller.call({ method: 'PUT', ...target, headers, body, ...callLimits(options) })
-    )
+    return writeResultOf(await this.caller.call(putCall(bucket, key, value, options)))
   }
 
   /**
@@ -175,23 +147,10 @@ export class DataClient {
     ops: readonly PatchOperation[],
     options: PatchOptions = {}
   ): Promise<PatchResult> {
-    const headers = dataHeaders(options).set('content-type', 'application/json')
-    const target = keyTarget(bucket, key, {
-      ...callQuery(options),
-      w: options.w,
-      ttl: options.ttlSeconds
-    })
-    const body = bytesOf(JSON.stringify({ ops }))
-    const answer = await this.caller.call({
-      method: 'PATCH',
-      ...target,
-      headers,
-      body,
-      ...callLimits(options)
-    })
+    const answer = await this.caller.call(patchCall(bucket, key, ops, options))
     const document =
       answer.status === 204 ? null : answer.json<NonNullable<PatchResult['document']>>()
-    return { ...written(answer), document }
+    return { ...writeResultOf(answer), document }
   }
 
   /**
@@ -217,7 +176,7 @@ export class DataClient {
     options: IncrementOptions = {}
   ): Promise<IncrementResult> {
     const answer = await this.caller.call(actionCall('increment', bucket, key, options))
-    return { ...written(answer), value: BigInt(answer.text()) }
+    return { ...writeResultOf(answer), value: BigInt(answer.text()) }
   }
 
   /** Sets the expiry of a key in a consistent bucket. Resolves with null if the key has no value. */
@@ -231,7 +190,7 @@ export class DataClient {
       ...actionCall('touch', bucket, key, options),
       isAccepted
     })
-    return answer.status === 404 ? null : written(answer)
+    return answer.status === 404 ? null : writeResultOf(answer)
   }
 
   /**
@@ -244,11 +203,7 @@ export class DataClient {
 
   /** Deletes the versions that the context covers, or without a context all versions that a read finds. */
   async delete(bucket: string, key: string, options: DeleteOptions = {}): Promise<WriteResult> {
-    const headers = dataHeaders(options)
-    const target = keyTarget(bucket, key, { ...callQuery(options), w: options.w })
-    return written(
-      await this.caller.call({ method: 'DELETE', ...target, headers, ...callLimits(options) })
-    )
+    return writeResultOf(await this.caller.call(deleteCall(bucket, key, options)))
   }
 
   /** Runs many operations in one request. A batch is not atomic: each result has its own status. */
@@ -256,20 +211,14 @@ export class DataClient {
     operations: readonly BatchOperation[],
     options: BatchOptions = {}
   ): Promise<readonly BatchResult[]> {
-    const ops = operations.map(operationAsJson)
-    const isRead = operations.every((operation) => operation.op === 'get')
-    const path = withQuery('/kv/batch', { ...callQuery(options), r: options.r, w: options.w })
-    const request = { ...call('POST', path, { ops }), isRead, ...callLimits(options) }
+    const request = batchCall(operations, options)
     const results = await this.caller.field<readonly BatchResultJson[]>(request, 'results')
     return results.map(batchResultOf)
   }
 
   /** Returns one page of the keys of a bucket, in order. A page may be short, or empty, although it has a cursor. */
   async list(bucket: string, options: ListOptions = {}): Promise<ListResult> {
-    const { prefix, start, end, reverse, limit, cursor, values, r } = options
-    const query = { prefix, start, end, reverse, limit, cursor, values, r, ...callQuery(options) }
-    const path = withQuery(`/kv/${segment('bucket', bucket)}`, query)
-    const answer = await this.caller.call({ method: 'GET', path, ...callLimits(options) })
+    const answer = await this.caller.call(listCall(bucket, options))
     const page = answer.json<PageJson>('keys')
     const result = { keys: page.keys, cursor: page.cursor ?? null }
     return page.items === undefined ? result : { ...result, items: page.items.map(itemOf) }
@@ -316,91 +265,9 @@ export class DataClient {
     bucket: string,
     key: string,
     etag: string | null,
-    options: Pick<ReadOptions, 'r' | 'signal'> & { readonly seconds?: number } = {}
+    options: WaitOptions = {}
   ): Promise<GetResult | null> {
-    const { r, signal, seconds = 30 } = options
-    const answer = await this.caller.call({
-      method: 'GET',
-      ...keyTarget(bucket, key, { r, wait: seconds }),
-      headers: dataHeaders({ ifNoneMatch: etag === null ? '*' : `"${etag}"` }),
-      serverTimeoutMs: seconds * 1000,
-      signal,
-      isAccepted: (found) => [300, 304].includes(found.status) || found.code() === 'not_found'
-    })
+    const answer = await this.caller.call(waitCall(bucket, key, etag, options))
     return answer.status === 304 ? null : getResultOf(answer)
   }
-
-  #read(
-    method: 'GET' | 'HEAD',
-    bucket: string,
-    key: string,
-    options: RangeOptions,
-    range?: string
-  ): Promise<Answer> {
-    const headers = dataHeaders(options)
-    if (range !== undefined) setHeader(headers, 'range', range)
-    if (options.ifRange !== undefined) setHeader(headers, 'if-range', `"${options.ifRange}"`)
-    const target = keyTarget(bucket, key, {
-      ...callQuery(options),
-      r: options.r,
-      sibling: options.sibling
-    })
-    const isAccepted = (answer: Answer): boolean =>
-      answer.status === 300 || (answer.status === 404 && isMissing(method, answer))
-    return this.caller.call({ method, ...target, headers, isAccepted, ...callLimits(options) })
-  }
-}
-
-const keysPerPage = 1000
-
-function actionCall(
-  action: 'increment' | 'touch',
-  bucket: string,
-  key: string,
-  options: IncrementOptions
-): Call {
-  const query = { ...callQuery(options), by: options.by?.toString(), ttl: options.ttlSeconds }
-  const target = keyTarget(bucket, key, query, `/${action}`)
-  return { method: 'POST', ...target, headers: dataHeaders(options), ...callLimits(options) }
-}
-
-function rangeHeader(range: ByteRange): string {
-  const isCount = (count: number, least: number) => Number.isSafeInteger(count) && count >= least
-  if ('last' in range) {
-    if (isCount(range.last, 1)) return `bytes=-${range.last}`
-  } else if (isCount(range.start, 0)) {
-    if (range.end === undefined) return `bytes=${range.start}-`
-    if (isCount(range.end, range.start + 1)) return `bytes=${range.start}-${range.end - 1}`
-  }
-  throw AnnealClientError.misused(`${JSON.stringify(range)} is not a range of at least one byte`)
-}
-
-function dataHeaders(options: ReadOptions & Conditions): Map<string, string> {
-  const headers = new Map<string, string>()
-  const { context, ifMatch, ifNoneMatch } = options
-  // The text "true" matches no ETag, so `ifNoneMatch: true` would overwrite any value.
-  if (typeof ifMatch === 'boolean' || typeof ifNoneMatch === 'boolean')
-    throw AnnealClientError.misused("a condition is an ETag or '*', not a boolean")
-  const given = { 'causal-context': context, 'if-match': ifMatch, 'if-none-match': ifNoneMatch }
-  for (const [name, text] of Object.entries(given)) {
-    if (text !== undefined && text !== null) setHeader(headers, name, text)
-  }
-  return headers
-}
-
-function entriesOf(meta: PutOptions['meta']): Iterable<readonly [string, string]> {
-  return meta instanceof Map ? meta : Object.entries(meta ?? {})
-}
-
-function operationAsJson(operation: BatchOperation): object {
-  if (operation.op === 'put') return { ...operation, value: toBase64(bytesOf(operation.value)) }
-  if (operation.op === 'increment') return { ...operation, by: operation.by?.toString() }
-  if (operation.op !== 'set') return operation
-  const siblings = operation.siblings.map((sibling) => ({
-    ...sibling,
-    revision: undefined,
-    value: toBase64(bytesOf(sibling.value)),
-    meta: Object.fromEntries(entriesOf(sibling.meta))
-  }))
-  return { ...operation, siblings }
 }

@@ -1,5 +1,5 @@
 import { Answer, clientCodes } from './answer.ts'
-import type { Attempt, Call } from './call.ts'
+import type { Call, CallAttempt } from './call.ts'
 import { AnnealClientError } from './client-error.ts'
 import { isBrowser } from './node-modules.ts'
 import { RingRouter, ringVersionHeader } from './ring-router.ts'
@@ -103,7 +103,7 @@ export class HttpCaller {
       } catch (thrown) {
         if (!(thrown instanceof AnnealClientError)) throw thrown
         thrown.mayBeApplied = !isRead(call) && !wasNotApplied(thrown)
-        // The user's own node gets the last word on a failure that may be due to the router's choice.
+        // If the router's choice of a node may have caused the failure, the call goes on with the nodes that the user gave.
         const isDoubtful =
           router !== null && !tried.has(this.nodes[0] ?? '') && mayBeDueToNode(thrown)
         if (isDoubtful) router = null
@@ -178,9 +178,10 @@ export class HttpCaller {
     return Math.max(this.#timeoutMs, serverTimeoutMs + graceMs)
   }
 
-  async #fetch({ node, call, headers, deadlineMs }: Attempt): Promise<Answer> {
+  async #fetch({ node, call, headers, deadlineMs }: CallAttempt): Promise<Answer> {
     const { signal } = call
     if (signal?.aborted) throw AnnealClientError.aborted(node, false, signal.reason)
+    // The time limit must not abort a stream after its headers, so it reaches the request through a removable listener.
     const limit = AbortSignal.timeout(Math.max(1, Math.ceil(deadlineMs - performance.now())))
     const attempt = new AbortController()
     const giveUp = () => attempt.abort(limit.reason)
@@ -224,7 +225,7 @@ function isUnavailable({ code, status }: AnnealClientError): boolean {
   return codes.includes(code) || (code === 'unexplained' && status === 503)
 }
 
-/** Whether the node may be cut off from its peers, or be no member of the cluster any more. */
+/** Whether the node may be cut off from its peers, or may have left the cluster. */
 function mayBeDueToNode({ code }: AnnealClientError): boolean {
   return ['quorum_unavailable', 'unauthenticated', 'unexpected_answer'].includes(code)
 }

@@ -23,16 +23,20 @@ interface NodeModules {
 
 interface HttpModule {
   Agent: new (options: object) => object
-  request(url: string, options: object, onResponse: (response: Incoming) => void): Outgoing
+  request(
+    url: string,
+    options: object,
+    onResponse: (response: IncomingResponse) => void
+  ): OutgoingRequest
 }
 
-export interface Incoming extends AsyncIterable<Uint8Array> {
+export interface IncomingResponse extends AsyncIterable<Uint8Array> {
   readonly statusCode: number
   readonly headersDistinct: Readonly<Record<string, readonly string[]>>
 }
 
-interface Outgoing {
-  on(event: 'error', listener: (error: Error) => void): Outgoing
+interface OutgoingRequest {
+  on(event: 'error', listener: (error: Error) => void): OutgoingRequest
   end(body?: Uint8Array): void
 }
 

@@ -5,7 +5,7 @@ import { AnnealClientError } from './client-error.ts'
 import type { CallOptions } from './types.ts'
 import { bytesOf, kindOf } from './values.ts'
 
-type Query = Readonly<Record<string, string | number | boolean | undefined>>
+export type Query = Readonly<Record<string, string | number | boolean | undefined>>
 
 /**
  * Refuses options that a caller without type checks may pass, and that would be ignored. For example, `keys(bucket, 'ada/')`
@@ -16,11 +16,6 @@ export function checkOptions(options: object): void {
     throw AnnealClientError.misused(`the options must be an object, not ${kindOf(options)}`)
   if ('ttl' in options)
     throw AnnealClientError.misused('this call has no option ttl: a write takes ttlSeconds')
-}
-
-export function callQuery(options: CallOptions): Query {
-  checkOptions(options)
-  return { sloppy: options.sloppy, timeout: options.timeoutMs }
 }
 
 export function callLimits({
@@ -43,12 +38,6 @@ export function withQuery(path: string, query: Query): string {
     if (value !== undefined) parameters.set(name, String(value))
   }
   return parameters.size === 0 ? path : `${path}?${parameters}`
-}
-
-/** The path and the key of a call on one key. `suffix` is the path of an action, such as `/touch`. */
-export function keyTarget(bucket: string, key: string, query: Query, suffix = '') {
-  const path = withQuery(`/kv/${segment('bucket', bucket)}/${segment('key', key)}${suffix}`, query)
-  return { path, key: { bucket, name: key } }
 }
 
 /**

@@ -5,15 +5,17 @@ import { AnnealClientError } from './client-error.ts'
 import type {
   BatchResult,
   GetResult,
+  HeadResult,
   ListedItem,
   MissingResult,
+  RangeResult,
   Sibling,
   WriteResult
 } from './types.ts'
 import {
   etagOf,
   expiryOf,
-  revised,
+  revisionField,
   type SiblingJson,
   siblingOf,
   siblingsOf,
@@ -43,18 +45,29 @@ export function itemOf(item: ItemJson): ListedItem {
 }
 
 export function getResultOf(answer: Answer): GetResult {
-  if (answer.status === 404) return missing(answer)
+  if (answer.status === 404) return missingResultOf(answer)
   const context = contextOf(answer)
   if (answer.status === 300) return { kind: 'siblings', siblings: siblingsOf(answer), context }
   return withDecoders({ kind: 'value', value: answer.body, context, ...valueInfo(answer.headers) })
 }
 
-/** Distinguishes a missing key from an unknown route. A HEAD response has no body, so a header decides. */
-export function isMissing(method: 'GET' | 'HEAD', answer: Answer): boolean {
-  return method === 'HEAD' ? answer.headers.has('x-replicas') : answer.code() === 'not_found'
+export function headResultOf(answer: Answer): HeadResult {
+  if (answer.status === 404) return missingResultOf(answer)
+  const context = contextOf(answer)
+  if (answer.status === 300) return { kind: 'siblings', context }
+  return { kind: 'value', context, ...valueInfo(answer.headers) }
 }
 
-export function missing(answer: Answer): MissingResult {
+export function rangeResultOf(answer: Answer): RangeResult {
+  const result = getResultOf(answer)
+  if (result.kind !== 'value') return result
+  // A response with the whole value has no Content-Range.
+  const [, start = 0, size = result.value.length] =
+    /^bytes (\d+)-\d+\/(\d+)$/.exec(answer.headers.get('content-range') ?? '') ?? []
+  return withDecoders({ ...result, start: Number(start), size: Number(size) })
+}
+
+function missingResultOf(answer: Answer): MissingResult {
   const context = answer.headers.get('causal-context') ?? null
   // A key without a row has no revision, but only the 404 of a consistent bucket has the field `applied`.
   const isConsistent = answer.body.length > 0 && 'applied' in answer.json<object>()
@@ -63,7 +76,7 @@ export function missing(answer: Answer): MissingResult {
     kind: 'missing',
     deleted: answer.headers.get('x-deleted') === 'true',
     context,
-    ...revised(revision)
+    ...revisionField(revision)
   }
 }
 
@@ -80,7 +93,7 @@ export function batchResultOf({
   revision,
   ...plain
 }: BatchResultJson): BatchResult {
-  const result = { ...plain, ...revised(revision) }
+  const result = { ...plain, ...revisionField(revision) }
   if (value !== undefined) {
     const fields: BatchResult & Pick<Sibling, 'value'> = {
       ...result,
@@ -92,20 +105,18 @@ export function batchResultOf({
   return result
 }
 
-export function written(answer: Answer): WriteResult {
+export function writeResultOf(answer: Answer): WriteResult {
   const { headers } = answer
   return {
     context: contextOf(answer),
     etag: etagOf(headers),
     expires: expiryOf(headers),
-    ...revised(headers.get('x-revision'))
+    ...revisionField(headers.get('x-revision'))
   }
 }
 
-/**
- * Returns the causal context of a response. A node always sends one or a revision for an existing key.
- */
-export function contextOf(answer: Answer): string {
+/** Returns the causal context of a response. For an existing key, a node always sends a context or a revision. */
+function contextOf(answer: Answer): string {
   const context = answer.headers.get('causal-context')
   if (context !== undefined) return context
   if (answer.headers.has('x-revision')) return ''

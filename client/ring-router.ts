@@ -2,7 +2,7 @@
 import type { Answer } from './answer.ts'
 import { loadPartitionOf, type PartitionOf } from './ring-position.ts'
 
-/** In a request, the version of the ring that the client has. In a response, the node's version if that is another. */
+/** In a request, the version of the ring that the client has. In a response, the node's version if it differs. */
 export const ringVersionHeader = 'x-ring-version'
 
 /** The response to `GET /ring`. */
@@ -17,7 +17,7 @@ interface RingJson {
 interface MemberJson {
   readonly id: string
   readonly http: string
-  /** The address that all processes of its host share, if it is another. */
+  /** The address that all processes of its host share, if it differs from `http`. */
   readonly shared?: string
   readonly region: string
 }

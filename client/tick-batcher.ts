@@ -1,18 +1,18 @@
 /** Sends the calls of one event-loop tick as batches (decision 0082). */
 import { Answer } from './answer.ts'
 import { operationOf, type ResultJson, responseOf } from './batch-translation.ts'
-import type { Attempt } from './call.ts'
+import type { CallAttempt } from './call.ts'
 import { AnnealClientError } from './client-error.ts'
 import { bytesOf } from './values.ts'
 
 interface Waiting {
-  readonly attempt: Attempt
+  readonly attempt: CallAttempt
   readonly settle: (answer: Answer | Promise<Answer>) => void
 }
 
 interface Batch {
   readonly query: string
-  readonly first: Attempt
+  readonly first: CallAttempt
   readonly calls: Waiting[]
   readonly operations: string[]
 }
@@ -29,15 +29,15 @@ const atEndOfTick: (run: () => void) => void =
  * for each call, by the code that decides them without batches.
  */
 export class TickBatcher {
-  readonly #send: (attempt: Attempt) => Promise<Answer>
+  readonly #send: (attempt: CallAttempt) => Promise<Answer>
   #waiting: Waiting[] = []
 
   /** `send` makes one request, and rejects with AnnealClientError if there is no response. */
-  constructor(send: (attempt: Attempt) => Promise<Answer>) {
+  constructor(send: (attempt: CallAttempt) => Promise<Answer>) {
     this.#send = send
   }
 
-  send(attempt: Attempt): Promise<Answer> {
+  send(attempt: CallAttempt): Promise<Answer> {
     return new Promise((settle) => {
       if (this.#waiting.push({ attempt, settle }) === 1) atEndOfTick(() => this.#flush())
     })
@@ -54,8 +54,8 @@ export class TickBatcher {
     for (const one of waiting) {
       const { node, call, headers } = one.attempt
       // A batch would run the calls on one key one after the other, and their times would add up.
-      const hasCompany = waiting.length > 1 && callsByKey.get(keyOf(one)) === 1
-      const operation = hasCompany ? operationOf(call) : null
+      const mayShare = waiting.length > 1 && callsByKey.get(keyOf(one)) === 1
+      const operation = mayShare ? operationOf(call) : null
       if (operation === null) {
         this.#sendAlone(one)
         continue

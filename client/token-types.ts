@@ -4,7 +4,7 @@ export type Role = 'read' | 'write' | 'admin'
 export interface TokenOptions {
   /** Default: `read`. */
   readonly role?: Role | undefined
-  /** Patterns in which `*` stands for any text. Default: all buckets. */
+  /** Patterns in which `*` matches any text. Default: all buckets. */
   readonly buckets?: readonly string[] | undefined
   /** Default: never. */
   readonly expiresInSeconds?: number | undefined

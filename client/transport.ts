@@ -1,4 +1,4 @@
-import { hasNodeModules, type Incoming, nodeModule } from './node-modules.ts'
+import { hasNodeModules, type IncomingResponse, nodeModule } from './node-modules.ts'
 import { agentFor, type TlsOptions } from './tls.ts'
 
 /** Headers by their lower-case names. A value has one character for each byte. */
@@ -69,7 +69,7 @@ async function sendWithNode(url: string, request: HttpRequest, httpsAgent: objec
   const isSecure = url.startsWith('https:')
   const agent = isSecure ? httpsAgent : undefined
   const options = { method, headers: Object.fromEntries(headers), signal, agent }
-  const incoming = await new Promise<Incoming>((resolve, reject) =>
+  const incoming = await new Promise<IncomingResponse>((resolve, reject) =>
     nodeModule(isSecure ? 'node:https' : 'node:http')
       .request(url, options, resolve)
       .on('error', reject)
@@ -85,7 +85,7 @@ async function sendWithNode(url: string, request: HttpRequest, httpsAgent: objec
   }
 }
 
-async function readAll(incoming: Incoming): Promise<Uint8Array> {
+async function readAll(incoming: IncomingResponse): Promise<Uint8Array> {
   const chunks: Uint8Array[] = []
   for await (const chunk of incoming) chunks.push(chunk)
   const bytes = new Uint8Array(chunks.reduce((sum, { length }) => sum + length, 0))

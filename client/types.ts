@@ -1,5 +1,5 @@
 export interface Revised {
-  /** Set exactly in a consistent bucket, whose contexts are empty. It grows with each write of a key, and may be 0 for a missing key. */
+  /** Present only in a consistent bucket, whose contexts are empty. It grows with each write of a key, and may be 0 for a missing key. */
   readonly revision?: bigint
 }
 

@@ -1,5 +1,6 @@
 /** Updates a key by reading, merging and writing, with retries. Decision 0038 explains the rules. */
 import { AnnealClientError } from './client-error.ts'
+import { sleep } from './sleep.ts'
 import type { GetResult, PutOptions, ReadOptions, Sibling, WriteResult } from './types.ts'
 import { bytesOf } from './values.ts'
 
@@ -102,7 +103,8 @@ async function update(
       if (step === 'fail' || performance.now() >= deadlineMs) throw thrown
       if (step === 'read') write = null
     }
-    await pause(
+    // An abort ends the wait early, and the next call reports it.
+    await sleep(
       Math.random() * Math.min(longestPauseMs, firstPauseMs * 2 ** attempt),
       options.signal
     )
@@ -135,17 +137,4 @@ function writeOf(merged: Merged, options: PutOptions): Write {
   if (isBare) return { ...options, value: bytesOf(merged) }
   const { contentType = options.contentType, meta = options.meta } = merged
   return { ...options, contentType, meta, value: bytesOf(merged.value) }
-}
-
-/** Waits before a retry. An abort ends the wait early, and the next call reports it. */
-function pause(ms: number, signal: AbortSignal | undefined): Promise<void> {
-  return new Promise((resolve) => {
-    const end = () => {
-      clearTimeout(timer)
-      signal?.removeEventListener('abort', end)
-      resolve()
-    }
-    const timer = setTimeout(end, ms)
-    signal?.addEventListener('abort', end)
-  })
 }

@@ -37,7 +37,7 @@ const argumentsMax = 8192
 export function toBase64(bytes: Uint8Array): string {
   let binary = ''
   for (let at = 0; at < bytes.length; at += argumentsMax) {
-    binary += Reflect.apply(String.fromCharCode, null, bytes.subarray(at, at + argumentsMax))
+    binary += String.fromCharCode(...bytes.subarray(at, at + argumentsMax))
   }
   return btoa(binary)
 }
@@ -47,16 +47,6 @@ export function fromBase64(base64: string): Uint8Array {
   const bytes = new Uint8Array(binary.length)
   for (let i = 0; i < bytes.length; i++) bytes[i] = binary.charCodeAt(i)
   return bytes
-}
-
-/** Sets a header. Throws AnnealClientError if the name or the text is invalid. */
-export function setHeader(headers: Map<string, string>, name: string, text: string): void {
-  const trimmed = String(text).replace(/^[\t\n\r ]+|[\t\n\r ]+$/g, '')
-  if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name) || /[^\t -~\x80-\xff]/.test(trimmed)) {
-    const shown = `${JSON.stringify(name)} with ${JSON.stringify(trimmed.slice(0, 64))}`
-    throw AnnealClientError.misused(`invalid character in header ${shown}`)
-  }
-  headers.set(name.toLowerCase(), trimmed)
 }
 
 /** Encodes text as UTF-8 with one character per byte, as in a `HeaderMap`. */
@@ -80,14 +70,14 @@ export function valueInfo(headers: HeaderMap): ValueInfo {
     contentType: headers.get('content-type') ?? 'application/octet-stream',
     meta: new Map(metaHeaders.map(([name, text]) => [name.slice(prefix.length), fromHeader(text)])),
     etag: etagOf(headers),
-    ...revised(headers.get('x-revision')),
+    ...revisionField(headers.get('x-revision')),
     lastModified: isoDate(headers.get('last-modified') ?? ''),
     expires: expiryOf(headers)
   }
 }
 
 /** Parses a revision. The result has no field if there is none. */
-export function revised(text: string | undefined): Revised {
+export function revisionField(text: string | undefined): Revised {
   return text !== undefined && /^\d+$/.test(text) ? { revision: BigInt(text) } : {}
 }
 
@@ -120,7 +110,7 @@ export function siblingOf(sibling: SiblingJson): Sibling {
     contentType: sibling.contentType ?? 'application/octet-stream',
     meta: new Map(Object.entries(sibling.meta ?? {})),
     etag: unquoted(sibling.etag ?? ''),
-    ...revised(sibling.revision),
+    ...revisionField(sibling.revision),
     lastModified: isoDate(sibling.lastModified ?? ''),
     expires: isoDate(sibling.expires ?? '') || null
   })

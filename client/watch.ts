@@ -1,6 +1,7 @@
 import { AnnealClientError } from './client-error.ts'
 import type { HttpCaller } from './http-caller.ts'
 import { checkOptions, segment, withQuery } from './requests.ts'
+import { sleep } from './sleep.ts'
 import type { Sibling } from './types.ts'
 import { type SiblingJson, siblingOf } from './values.ts'
 
@@ -94,7 +95,7 @@ async function* blocksOf(caller: HttpCaller, path: string, given: AbortSignal | 
   let timer = watchSilence()
   try {
     if (chunks === undefined || !headers.get('content-type')?.startsWith('text/event-stream')) {
-      throw AnnealClientError.unexpected(node, answer.status, 'the response is no event stream')
+      throw AnnealClientError.unexpected(node, answer.status, 'the response is not an event stream')
     }
     const parser = new EventParser()
     for await (const chunk of chunks) {
@@ -143,16 +144,4 @@ function eventOf(node: string, fields: ReadonlyMap<string, string>): WatchEvent 
   if (type === 'delete') return { type, key, cursor }
   const siblings = value === undefined ? (json.siblings ?? []) : [{ ...json, value }]
   return { type, key, etag, siblings: siblings.map(siblingOf), context, cursor }
-}
-
-function sleep(delayMs: number, signal: AbortSignal | undefined): Promise<void> {
-  return new Promise((resolve) => {
-    const wake = () => {
-      clearTimeout(timer)
-      signal?.removeEventListener('abort', wake)
-      resolve()
-    }
-    const timer = setTimeout(wake, delayMs)
-    signal?.addEventListener('abort', wake)
-  })
 }

@@ -1,0 +1,194 @@
+/** Builds the calls of `DataClient` from the arguments of its methods. */
+import type { Answer } from './answer.ts'
+import type { Call } from './call.ts'
+import { AnnealClientError } from './client-error.ts'
+import { call, callLimits, checkOptions, type Query, segment, withQuery } from './requests.ts'
+import type {
+  BatchOperation,
+  BatchOptions,
+  ByteRange,
+  CallOptions,
+  Conditions,
+  DeleteOptions,
+  IncrementOptions,
+  ListOptions,
+  PatchOperation,
+  PatchOptions,
+  PutOptions,
+  RangeOptions,
+  ReadOptions
+} from './types.ts'
+import { asHeader, bytesOf, toBase64 } from './values.ts'
+
+export interface WaitOptions extends Pick<ReadOptions, 'r' | 'signal'> {
+  /** How long to wait. Default: 30. */
+  readonly seconds?: number
+}
+
+export function readCall(
+  method: 'GET' | 'HEAD',
+  bucket: string,
+  key: string,
+  options: RangeOptions
+): Call {
+  const headers = dataHeaders(options)
+  if (options.ifRange !== undefined) setHeader(headers, 'if-range', `"${options.ifRange}"`)
+  const query = { ...callQuery(options), r: options.r, sibling: options.sibling }
+  const isAccepted = (answer: Answer): boolean =>
+    answer.status === 300 || (answer.status === 404 && isMissing(method, answer))
+  return { method, ...keyTarget(bucket, key, query), headers, isAccepted, ...callLimits(options) }
+}
+
+export function rangeCall(
+  bucket: string,
+  key: string,
+  range: ByteRange,
+  options: RangeOptions
+): Call {
+  const header = rangeHeader(range)
+  const read = readCall('GET', bucket, key, options)
+  return { ...read, headers: new Map(read.headers).set('range', header) }
+}
+
+export function putCall(
+  bucket: string,
+  key: string,
+  value: Uint8Array | string,
+  options: PutOptions
+): Call {
+  const headers = dataHeaders(options)
+  setHeader(headers, 'content-type', options.contentType ?? 'application/octet-stream')
+  for (const [name, text] of entriesOf(options.meta))
+    setHeader(headers, `x-meta-${name}`, asHeader(text))
+  const query = { ...callQuery(options), w: options.w, ttl: options.ttlSeconds }
+  const target = keyTarget(bucket, key, query)
+  return { method: 'PUT', ...target, headers, body: bytesOf(value), ...callLimits(options) }
+}
+
+export function patchCall(
+  bucket: string,
+  key: string,
+  ops: readonly PatchOperation[],
+  options: PatchOptions
+): Call {
+  const headers = dataHeaders(options).set('content-type', 'application/json')
+  const query = { ...callQuery(options), w: options.w, ttl: options.ttlSeconds }
+  const target = keyTarget(bucket, key, query)
+  const body = bytesOf(JSON.stringify({ ops }))
+  return { method: 'PATCH', ...target, headers, body, ...callLimits(options) }
+}
+
+export function deleteCall(bucket: string, key: string, options: DeleteOptions): Call {
+  const headers = dataHeaders(options)
+  const target = keyTarget(bucket, key, { ...callQuery(options), w: options.w })
+  return { method: 'DELETE', ...target, headers, ...callLimits(options) }
+}
+
+export function batchCall(operations: readonly BatchOperation[], options: BatchOptions): Call {
+  const ops = operations.map(operationAsJson)
+  const isRead = operations.every((operation) => operation.op === 'get')
+  const path = withQuery('/kv/batch', { ...callQuery(options), r: options.r, w: options.w })
+  return { ...call('POST', path, { ops }), isRead, ...callLimits(options) }
+}
+
+export function listCall(bucket: string, options: ListOptions): Call {
+  const { prefix, start, end, reverse, limit, cursor, values, r } = options
+  const query = { prefix, start, end, reverse, limit, cursor, values, r, ...callQuery(options) }
+  const path = withQuery(`/kv/${segment('bucket', bucket)}`, query)
+  return { method: 'GET', path, ...callLimits(options) }
+}
+
+export function waitCall(
+  bucket: string,
+  key: string,
+  etag: string | null,
+  options: WaitOptions
+): Call {
+  const { r, signal, seconds = 30 } = options
+  return {
+    method: 'GET',
+    ...keyTarget(bucket, key, { r, wait: seconds }),
+    headers: dataHeaders({ ifNoneMatch: etag === null ? '*' : `"${etag}"` }),
+    serverTimeoutMs: seconds * 1000,
+    signal,
+    isAccepted: (answer) => [300, 304].includes(answer.status) || answer.code() === 'not_found'
+  }
+}
+
+export function actionCall(
+  action: 'increment' | 'touch',
+  bucket: string,
+  key: string,
+  options: IncrementOptions
+): Call {
+  const query = { ...callQuery(options), by: options.by?.toString(), ttl: options.ttlSeconds }
+  const target = keyTarget(bucket, key, query, `/${action}`)
+  return { method: 'POST', ...target, headers: dataHeaders(options), ...callLimits(options) }
+}
+
+function rangeHeader(range: ByteRange): string {
+  const isCount = (count: number, least: number) => Number.isSafeInteger(count) && count >= least
+  if ('last' in range) {
+    if (isCount(range.last, 1)) return `bytes=-${range.last}`
+  } else if (isCount(range.start, 0)) {
+    if (range.end === undefined) return `bytes=${range.start}-`
+    if (isCount(range.end, range.start + 1)) return `bytes=${range.start}-${range.end - 1}`
+  }
+  throw AnnealClientError.misused(`${JSON.stringify(range)} is not a range of at least one byte`)
+}
+
+function dataHeaders(options: ReadOptions & Conditions): Map<string, string> {
+  const headers = new Map<string, string>()
+  const { context, ifMatch, ifNoneMatch } = options
+  // The text "true" matches no ETag, so `ifNoneMatch: true` would overwrite any value.
+  if (typeof ifMatch === 'boolean' || typeof ifNoneMatch === 'boolean')
+    throw AnnealClientError.misused("a condition is an ETag or '*', not a boolean")
+  const given = { 'causal-context': context, 'if-match': ifMatch, 'if-none-match': ifNoneMatch }
+  for (const [name, text] of Object.entries(given)) {
+    if (text !== undefined && text !== null) setHeader(headers, name, text)
+  }
+  return headers
+}
+
+function entriesOf(meta: PutOptions['meta']): Iterable<readonly [string, string]> {
+  return meta instanceof Map ? meta : Object.entries(meta ?? {})
+}
+
+function operationAsJson(operation: BatchOperation): object {
+  if (operation.op === 'put') return { ...operation, value: toBase64(bytesOf(operation.value)) }
+  if (operation.op === 'increment') return { ...operation, by: operation.by?.toString() }
+  if (operation.op !== 'set') return operation
+  const siblings = operation.siblings.map((sibling) => ({
+    ...sibling,
+    revision: undefined,
+    value: toBase64(bytesOf(sibling.value)),
+    meta: Object.fromEntries(entriesOf(sibling.meta))
+  }))
+  return { ...operation, siblings }
+}
+
+function callQuery(options: CallOptions): Query {
+  checkOptions(options)
+  return { sloppy: options.sloppy, timeout: options.timeoutMs }
+}
+
+/** The path and the key of a call on one key. `suffix` is the path of an action, such as `/touch`. */
+function keyTarget(bucket: string, key: string, query: Query, suffix = '') {
+  const path = withQuery(`/kv/${segment('bucket', bucket)}/${segment('key', key)}${suffix}`, query)
+  return { path, key: { bucket, name: key } }
+}
+
+/** Sets a header. Throws AnnealClientError if the name or the text is invalid. */
+function setHeader(headers: Map<string, string>, name: string, text: string): void {
+  const trimmed = String(text).replace(/^[\t\n\r ]+|[\t\n\r ]+$/g, '')
+  if (!/^[\w!#$%&'*+.^`|~-]+$/.test(name) || /[^\t -~\x80-\xff]/.test(trimmed)) {
+    const shown = `${JSON.stringify(name)} with ${JSON.stringify(trimmed.slice(0, 64))}`
+    throw AnnealClientError.misused(`invalid character in header ${shown}`)
+  }
+  headers.set(name.toLowerCase(), trimmed)
+}
+
+/** Distinguishes a missing key from an unknown route. A HEAD response has no body, so a header decides. */
+function isMissing(method: 'GET' | 'HEAD', answer: Answer): boolean {
+  return method === 'HEAD' ? answer.headers.has('x-replicas') : answer.code() === 'not_found'
+}
