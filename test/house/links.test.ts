@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { existsSync, readdirSync, readFileSync, statSync } from 'node:fs'
+import { existsSync, globSync, readdirSync, readFileSync, statSync } from 'node:fs'
 import { dirname, join, relative, resolve } from 'node:path'
 import { test } from 'node:test'
 
@@ -63,6 +63,27 @@ test('every page can be reached from README.md', () => {
     [...topPages, ...docsPages].filter((page) => !reached.has(page)),
     []
   )
+})
+
+test('every path in backticks names a file or folder of the repository', () => {
+  const exclude = ['**/node_modules', 'dist', 'release']
+  const entries = globSync('{**/*,.ci/*,.github/**/*}', { cwd: root, exclude })
+  const topFolders = new Set(entries.flatMap((entry) => /^([^/]+)\//.exec(entry)?.[1] ?? []))
+  // Other text with slashes, such as a key or a media type, neither starts at the root nor names a source file.
+  const isPath = (text: string) =>
+    /\w\.(tsx?|proto)$/.test(text) ||
+    (text.includes('/') && topFolders.has(text.split('/')[0] ?? ''))
+  // A page may leave out the leading folders.
+  const exists = (path: string) =>
+    entries.some((entry) => `/${entry}`.endsWith(`/${path.replace(/\/$/, '')}`))
+  const missing = [...topPages, ...docsPages]
+    .filter((page) => page !== 'CHANGELOG.md')
+    .flatMap((page) =>
+      [...readFileSync(join(root, page), 'utf8').matchAll(/`([\w./-]+)`/g)]
+        .filter(([, text = '']) => isPath(text) && !exists(text))
+        .map(([, path]) => `${page}: ${path}`)
+    )
+  assert.deepEqual(missing, [])
 })
 
 test('the check finds pages', () => {
