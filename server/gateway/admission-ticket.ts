@@ -54,8 +54,9 @@ export class Ticket implements Trace {
   #startedMs: number | null = null
   #running: Hold | null = null
   #turn: Hold | null = null
-  #keys = 1
+  /** The number of single requests that this request combines, or 0. */
   #parts = 0
+  #recordedParts = 0
   #isFinished = false
 
   constructor(gateway: Gateway, caller: Caller, operation: Operation) {
@@ -112,23 +113,25 @@ export class Ticket implements Trace {
 
   /**
    * Admits the request, and resolves when it may run. A request over a limit fails at once instead of waiting in memory
-   * for its timeout. A second call does nothing. The part of a pipeline that starts together has one ticket, which counts
-   * as one request for each of its `keys`.
+   * for its timeout. A second call does nothing.
+   *
+   * A small batch, or the commands of a pipeline that start together, combine several single requests. Such a ticket counts
+   * as that many `parts`, in the limits and in the metrics, and needs no turn.
    *
    * Errors: `overloaded`; `unauthenticated` or `not_ready` if the access token is no longer valid; `not_ready` if the
    * client of a write has disconnected during a process pause.
    */
-  async start(bodyBytes: number, keys = 1): Promise<void> {
+  async start(bodyBytes: number, parts = 0): Promise<void> {
     if (this.#running !== null) return
     const gateway = this.#gateway
     const { isData, isRead, isWatch, isPipelined, turns } = operations[this.#operation]
     const requests = isData ? gateway.dataRequests : gateway.adminRequests
     this.#running = requests.hold(this.party)
-    this.#keys = keys
-    const count = this.#parts || keys
+    this.#parts = parts
+    const count = Math.max(1, parts)
     if (!isWatch && !this.#running.tryGrow(count)) {
       const waitMs = gateway.node.config.http.defaultTimeoutMs
-      if (!isPipelined || !(await this.#running.reserve(keys, waitMs)))
+      if (!isPipelined || !(await this.#running.reserve(count, waitMs)))
         throw overloaded(`${requests.used} requests are in progress`)
     }
     this.#startedMs = gateway.node.clock.monotonic()
@@ -157,21 +160,14 @@ export class Ticket implements Trace {
     this.#operation = 'wait'
   }
 
-  /**
-   * Treats a batch as the `count` single requests that it combines. It needs no turn, and `finishPart` records each
-   * operation in place of the batch. Call it before `start`. It does nothing for 0, or for a count that would take
-   * so much of the limit that the batch might never be admitted.
-   */
-  expectParts(count: number): void {
-    if (count <= this.#gateway.node.config.limits.maxInFlightRequests / 4) this.#parts = count
-  }
-
   get hasParts(): boolean {
     return this.#parts > 0
   }
 
-  /** Records the outcome of one operation after `expectParts`. */
+  /** Records the outcome of one part. `finish` records the remaining parts with the outcome of the whole. */
   finishPart(operation: Operation, status: number): void {
+    this.#recordedParts++
+    assert(this.#recordedParts <= this.#parts, 'each part is recorded at most once')
     const { metrics, node } = this.#gateway
     metrics.record(operation, status, this.#arrivedMs, this.#startedMs, node.clock.monotonic())
   }
@@ -210,8 +206,7 @@ export class Ticket implements Trace {
     this.#turn?.release()
     const { metrics, node } = this.#gateway
     const nowMs = node.clock.monotonic()
-    const unrecorded = this.hasParts && status === 200 ? 0 : this.#keys
-    for (let i = 0; i < unrecorded; i++)
+    for (let i = this.#recordedParts; i < Math.max(1, this.#parts); i++)
       metrics.record(this.#operation, status, this.#arrivedMs, this.#startedMs, nowMs)
     this.span?.end(status >= 500 ? String(status) : null, {
       'http.response.status_code': status,

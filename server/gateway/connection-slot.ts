@@ -5,25 +5,25 @@ import { joinBatch } from './tick-batching.ts'
 /** The share of a tick that a handshake fills. The handshakes of one address thus leave time for other clients. */
 const handshakeLoad = 1 / 4
 
-/**
- * Counts a new connection. At the limit, it displaces an idle one of the party that has the most. Returns null if there
- * is no room.
- */
-export function admitConnection(socket: Socket, share: FairShare): Hold | null {
-  const hold = share.hold({ group: strangers, address: socket.remoteAddress ?? 'unknown' })
-  return hold.tryGrow(1) ? hold : null
-}
-
 /** A connection's place within the limit. It counts as unauthenticated until it is assigned to a party. */
 export class ConnectionSlot {
+  readonly #socket: Socket
   readonly #share: FairShare
-  readonly #disconnect: () => void
   #hold: Hold
 
-  constructor(socket: Socket, share: FairShare, hold: Hold) {
+  /**
+   * Counts a new TCP connection until it closes. At the limit, it displaces an idle connection of the party that has the
+   * most. Returns null if there is no room.
+   */
+  static take(socket: Socket, share: FairShare): ConnectionSlot | null {
+    const hold = share.hold({ group: strangers, address: socket.remoteAddress ?? 'unknown' })
+    return hold.tryGrow(1) ? new ConnectionSlot(socket, share, hold) : null
+  }
+
+  private constructor(socket: Socket, share: FairShare, hold: Hold) {
+    this.#socket = socket
     this.#share = share
     this.#hold = hold
-    this.#disconnect = () => socket.destroy()
     socket.once('close', () => this.#hold.release())
     this.waitForClient()
   }
@@ -38,8 +38,9 @@ export class ConnectionSlot {
   }
 
   assignTo(party: Party): void {
-    const { amount } = this.#hold
     if (party.group === this.party.group) return
+    // The amount is 0 if the connection has closed already.
+    const { amount } = this.#hold
     this.#hold.release()
     this.#hold = this.#share.hold(party)
     this.#hold.resize(amount)
@@ -51,7 +52,8 @@ export class ConnectionSlot {
     this.#hold.stopWaiting()
   }
 
+  /** Lets a new connection displace this one. */
   waitForClient(): void {
-    this.#hold.waitForClient(this.#disconnect)
+    this.#hold.waitForClient(() => this.#socket.destroy())
   }
 }

@@ -1,8 +1,6 @@
 import type { FastifyInstance, FastifyRequest } from 'fastify'
 import { AnnealError } from '../../core/errors.ts'
 
-export const jsonOnly = 'the body must be JSON: send it with Content-Type: application/json'
-
 /** A parsed item takes up to twenty times the memory of its text, so the size of a body does not bound the heap. */
 const itemsMax = 200_000
 /** A body within these limits is cheap enough to be parsed before its request is admitted. */
@@ -11,20 +9,20 @@ const small = { bytesMax: 256 * 1024, itemsMax: 1000 }
 // A lenient decoder would map different invalid keys to the same text.
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
-/** Parses every body as JSON, since many clients send no content type, or that of a form. */
+/** Parses every body but a key's as JSON, since many clients send no content type, or that of a form. */
 export function parseJsonBodies(app: FastifyInstance, maxValueBytes: number): void {
   // The largest value in base64, plus 1 MiB.
   const bytesMax = Math.ceil((maxValueBytes * 4) / 3) + 1024 * 1024
   app.removeAllContentTypeParsers()
   app.addContentTypeParser('*', async (request: FastifyRequest) => {
     const { call, routeOptions } = request
+    const { countParts, startsInHandler } = routeOptions.config
+    if (startsInHandler) return undefined
     const body = await call.readBody(bytesMax)
-    const { countParts } = routeOptions.config
     const isSmall = body.length <= small.bytesMax
     if (countParts !== undefined && isSmall && !hasMoreItems(body, small.itemsMax)) {
       const json = parseJson(request, body)
-      call.ticket.expectParts(countParts(json))
-      await call.start(body.length)
+      await call.start(body.length, countParts(json))
       return json
     }
     // Parsing takes time and memory, so the request is admitted first.

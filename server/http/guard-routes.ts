@@ -2,16 +2,16 @@ import type { FastifyReply, FastifyRequest } from 'fastify'
 import { problems } from '../../core/schema-parts.ts'
 import type { Grant } from '../cluster/access/permissions.ts'
 import { everyBucket, noBucket, type Scope } from '../gateway/admission-ticket.ts'
-import { Call } from './call.ts'
-import { otherRingVersion } from './client-ring.ts'
-import { refuse } from './problem.ts'
-import { admit, strangerRefusal } from './request-checks.ts'
-import type { App, HttpContext } from './response.ts'
+import { HttpCall, largeBodyBytes } from './http-call.ts'
+import type { App, HttpContext } from './http-context.ts'
+import { sendError } from './problem.ts'
+import { refusalOf, strangerRefusal } from './request-checks.ts'
+import { sendLargeBody } from './response.ts'
 import { accessOfRoute, type RouteAccess } from './schemas/route-roles.ts'
 
 declare module 'fastify' {
   interface FastifyRequest {
-    call: Call
+    call: HttpCall
     /** What the client may do. Not set on routes that need no token. */
     grant: Grant
     /** Further fields for the audit line, without secrets. Set on administrative actions. */
@@ -21,6 +21,8 @@ declare module 'fastify' {
     access?: RouteAccess
     /** Returns the number of single requests that a body combines, or 0. The body has not been validated yet. */
     countParts?: (body: unknown) => number
+    /** The handler itself reads the body, and then calls `HttpCall.start`. */
+    startsInHandler?: boolean
   }
 }
 
@@ -32,7 +34,7 @@ const unknownRoute: RouteAccess = { role: 'read', buckets: 'any', operation: 'ot
  * document.
  */
 export function guardRoutes(app: App, http: HttpContext): void {
-  const { node, gateway } = http
+  const { node } = http
   for (const name of ['call', 'grant', 'audited']) app.decorateRequest(name)
   app.addHook('onRoute', (route) => {
     const isOpen = route.url === '/metrics' && !node.config.http.auth.metrics
@@ -41,45 +43,44 @@ export function guardRoutes(app: App, http: HttpContext): void {
     route.config = { ...route.config, access }
     route.schema = { ...route.schema, ...documented(access, route.schema?.response) }
   })
-  app.addHook('onRequest', (request, reply, done) => {
+  app.addHook('onRequest', async (request, reply) => {
     const { role, buckets, operation } = request.routeOptions.config.access ?? unknownRoute
-    const call = new Call(gateway, request.id, reply.raw, operation)
+    const call = new HttpCall(http, request.id, reply.raw, operation)
     request.call = call
     const isAction = role === 'admin' && request.method !== 'GET' && request.method !== 'HEAD'
     const scope = scopeOf(request, buckets)
     if (isAction && call.ticket.refusal(role, scope) === null) auditWhenClosed(http, request)
-    const refusal = admit(http, call, role, scope)
-    if (refusal !== null) {
-      reply.hijack()
-      return refuse(http, call, refusal)
-    }
+    const refusal = refusalOf(http, call, role, scope)
+    if (refusal !== null) throw refusal
     if (role !== 'none') request.grant = call.ticket.grant
-    done()
   })
   // Probes bypass admission, because refusing one would get a busy node restarted.
-  app.addHook('preHandler', async ({ call, grant }) => {
-    if (grant !== undefined) await call.start(0)
+  app.addHook('preHandler', async ({ call, grant, routeOptions }) => {
+    if (grant !== undefined && !routeOptions.config.startsInHandler) await call.start(0)
   })
   // `onResponse` would not run if the client has disconnected.
   app.addHook('onSend', ({ call }, reply, payload, done) => {
-    reply.header('Request-Id', call.id).header('X-Coordinator', node.id)
-    const ringVersion = otherRingVersion(node.cluster, call.request)
-    if (ringVersion !== null) reply.header('X-Ring-Version', ringVersion)
-    if (!http.server.listening) reply.header('Connection', 'close')
-    if (typeof payload === 'string' || Buffer.isBuffer(payload)) call.countResponse(payload.length)
+    if (
+      (typeof payload === 'string' || Buffer.isBuffer(payload)) &&
+      payload.length >= largeBodyBytes
+    ) {
+      // Without a call of `done`, Fastify sends nothing.
+      return void sendLargeBody(reply, [Buffer.isBuffer(payload) ? payload : Buffer.from(payload)])
+    }
+    reply.headers({ ...call.commonHeaders(), ...reply.getHeaders() })
     call.finish(reply.statusCode)
     done(null, payload)
   })
-  app.setErrorHandler((thrown, { call }, reply) => {
-    reply.hijack()
-    refuse(http, call, thrown)
-  })
+  app.setErrorHandler((thrown, _request, reply) => sendError(http, reply, thrown))
 }
 
 /** Answers a request that the router rejects before any hook runs. Only an authenticated client learns the reason. */
 export function refuseUnrouted(http: HttpContext, reply: FastifyReply, error: Error): void {
-  const call = new Call(http.gateway, reply.request.id, reply.hijack().raw, 'other')
-  refuse(http, call, strangerRefusal(http, call) ?? error)
+  const { request } = reply
+  request.call = new HttpCall(http, request.id, reply.raw, 'other')
+  // The path may be that of a consistent key.
+  const saysApplied = request.url.startsWith('/kv/')
+  sendError(http, reply, strangerRefusal(http, request.call) ?? error, { saysApplied })
 }
 
 function scopeOf({ params }: FastifyRequest, buckets: RouteAccess['buckets']): Scope {

@@ -4,7 +4,7 @@ import { hash128 } from '../../core/hash.ts'
 import type { RunRequest } from '../../repair/schedule/repair-runs.ts'
 import { combineRuns } from '../node/host-reports.ts'
 import { runReport } from '../node/repair-report.ts'
-import type { HttpContext } from './response.ts'
+import type { HttpContext } from './http-context.ts'
 
 const idBytes = 8
 

@@ -1,29 +1,22 @@
-import type { IncomingMessage, RequestListener } from 'node:http'
-import type { AddressInfo } from 'node:net'
+import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
 import Fastify from 'fastify'
-import { AnnealError } from '../../core/errors.ts'
 import { replicaCount } from '../../ring/replication.ts'
-import { formatAddress, parseAddress } from '../config/address.ts'
-import type { Config } from '../config/schema.ts'
 import type { Gateway } from '../gateway/gateway.ts'
 import type { Node } from '../node/node.ts'
 import type { SharedPort } from '../process/shared-port.ts'
 import type { SupervisorLink } from '../process/supervisor-link.ts'
 import { givenContextCharactersMax } from '../quorum/signed-context.ts'
 import { parseJsonBodies } from './body-parsers.ts'
-import { limitConnections } from './connections/connection.ts'
-import { Drain } from './connections/drain.ts'
-import { serveHttps } from './connections/https.ts'
+import { HttpListener } from './connections/http-listener.ts'
 import { onClientError } from './connections/malformed-request.ts'
 import { afterEarlierRequests } from './connections/pipelining.ts'
 import { stalledSocketMs } from './connections/socket-timeout.ts'
 import { answerExpectation } from './connections/unread-body.ts'
 import { hostCheck } from './cross-origin-checks.ts'
 import { guardRoutes, refuseUnrouted } from './guard-routes.ts'
-import { Host } from './host.ts'
-import { describeKeyRoutes, keyHandler } from './kv/key-handler.ts'
+import { HostProcesses } from './host-processes.ts'
+import type { App, HttpContext } from './http-context.ts'
 import { validateRequests } from './request-validator.ts'
-import type { App, HttpContext } from './response.ts'
 import { registerAdminRoutes } from './routes/admin.ts'
 import { registerBackupRoutes } from './routes/backups.ts'
 import { registerBatchRoute } from './routes/batch.ts'
@@ -33,6 +26,7 @@ import { registerClusterRoutes } from './routes/cluster-actions.ts'
 import { registerCompactRoutes } from './routes/compact.ts'
 import { registerHealthRoutes } from './routes/health.ts'
 import { registerHintAndTreeRoutes } from './routes/hints-and-trees.ts'
+import { registerKeyRoutes } from './routes/keys.ts'
 import { registerListRoutes } from './routes/list-keys.ts'
 import { registerMembershipRoutes } from './routes/membership.ts'
 import { registerOpenApi } from './routes/openapi.ts'
@@ -61,64 +55,65 @@ export async function startHttpServer(
   extraRoutes?: ExtraRoutes,
   supervisor: SupervisorLink | null = null
 ): Promise<HttpServer> {
-  const { config } = node
-  const requestId = requestIds(node.id)
-  const app: App = Fastify({
-    ...serverOptions(config),
-    genReqId: requestId,
-    clientErrorHandler: onClientError,
-    frameworkErrors: (error, _request, reply) => refuseUnrouted(http, reply, error)
-  }).withTypeProvider()
-  const { server, routing } = app
-  const host = new Host(node, server, supervisor)
-  const http: HttpContext = { node, gateway, server, host, requestId, checkHost: hostCheck(node) }
+  const host = new HostProcesses(node, supervisor)
+  const http: HttpContext = { node, gateway, host, checkHost: hostCheck(node) }
+  const app = createApp(http)
   addHooks(app, http)
   await registerRoutes(app, http)
   extraRoutes?.(app, http)
-  const serveKey = keyHandler(http)
-  const serve: RequestListener = (request, response) =>
-    afterEarlierRequests(response, gateway.memory, () => {
-      host.sendAwayIfClosed(response)
-      if (!serveKey(response)) routing(request, response)
-    })
-  server.off('request', routing).on('request', serve)
-  // Without this listener Node.js refuses an unknown expectation itself, with no body.
-  server.on('checkExpectation', serve)
-  server.on('checkContinue', (request, response) => {
-    answerExpectation(response, config.limits.maxValueBytes)
-    serve(request, response)
-  })
-  if (node.tls.http !== null) serveHttps(server, node.tls.http)
-  limitConnections(server, gateway.connections)
-  const drain = new Drain(app, gateway.memory)
-  const address = await listen(app, config.node.http)
-  return { address, sharedPort: host.sharedPort, close: (drainMs) => drain.close(drainMs) }
+  await app.ready()
+  const sharedAddress = supervisor?.assignment.sharedHttp ?? null
+  const listener = new HttpListener(app.server, gateway, node.tls.http, sharedAddress)
+  return {
+    address: await listener.listen(node.config.node.http),
+    sharedPort: listener.sharedPort,
+    close: (drainMs) => listener.close(drainMs, () => app.close())
+  }
 }
 
-function serverOptions({ limits, http }: Config) {
-  const encodedKeyBytes = limits.maxKeyBytes * 3
-  const unused = (): never => {
+function createApp(http: HttpContext): App {
+  const { id, config } = http.node
+  const noCompiler = (): never => {
     throw new Error('a route was registered without a schema compiler')
   }
-  return {
-    requestTimeout: http.requestTimeoutMs,
-    connectionTimeout: stalledSocketMs + http.defaultTimeoutMs,
-    keepAliveTimeout: 75_000,
-    forceCloseConnections: 'idle',
+  return Fastify({
+    serverFactory: (route) => createNodeServer(http, route),
+    genReqId: requestIds(id),
+    clientErrorHandler: onClientError,
+    frameworkErrors: (error, _request, reply) => refuseUnrouted(http, reply, error),
     return503OnClosing: false,
     // `addHooks` sets our own compilers. Without factories, Fastify would still load two copies of Ajv.
-    schemaController: { compilersFactory: { buildValidator: unused, buildSerializer: unused } },
-    routerOptions: { maxParamLength: encodedKeyBytes * 4 },
-    http: {
-      // `checkRequest` requires it, with a better error.
-      requireHostHeader: false,
-      // A request without a body skips the events of its stream. Node.js 22 ignores this option.
-      optimizeEmptyRequests: true,
-      headersTimeout: Math.min(10_000, http.requestTimeoutMs),
-      connectionsCheckingInterval: Math.ceil(Math.min(1000, http.requestTimeoutMs / 10)),
-      maxHeaderSize: 2 * encodedKeyBytes + givenContextCharactersMax + 16 * 1024
-    }
-  } as const
+    schemaController: {
+      compilersFactory: { buildValidator: noCompiler, buildSerializer: noCompiler }
+    },
+    // A key that is somewhat too long reaches its route, whose error says how long it is.
+    routerOptions: { maxParamLength: config.limits.maxKeyBytes * 12 }
+  }).withTypeProvider()
+}
+
+/** Returns a server that passes the requests of each connection to `route`, one after the other. */
+function createNodeServer({ node, gateway }: HttpContext, route: RequestListener): Server {
+  const { limits, http } = node.config
+  const encodedKeyBytes = limits.maxKeyBytes * 3
+  const options = {
+    // `checkRequest` requires it, with a better error.
+    requireHostHeader: false,
+    requestTimeout: http.requestTimeoutMs,
+    headersTimeout: Math.min(10_000, http.requestTimeoutMs),
+    keepAliveTimeout: 75_000,
+    connectionsCheckingInterval: Math.ceil(Math.min(1000, http.requestTimeoutMs / 10)),
+    maxHeaderSize: 2 * encodedKeyBytes + givenContextCharactersMax + 16 * 1024
+  }
+  const serve: RequestListener = (request, response) =>
+    afterEarlierRequests(response, gateway.memory, () => route(request, response))
+  const server = createServer(options, serve).setTimeout(stalledSocketMs + http.defaultTimeoutMs)
+  // Without this listener, Node.js refuses an unknown expectation itself, with no body.
+  server.on('checkExpectation', serve)
+  server.on('checkContinue', (request, response) => {
+    answerExpectation(response, limits.maxValueBytes)
+    serve(request, response)
+  })
+  return server
 }
 
 /** Registers the steps that every routed request passes, in order. */
@@ -136,7 +131,7 @@ function addHooks(app: App, http: HttpContext): void {
 async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   const { node } = http
   await registerOpenApi(app, node)
-  describeKeyRoutes(app)
+  registerKeyRoutes(app, http)
   registerListRoutes(app, http)
   registerBatchRoute(app, http)
   registerWatchRoute(app, http)
@@ -163,14 +158,4 @@ function requestIds(nodeId: string): (request: IncomingMessage) => string {
     if (typeof given === 'string' && /^[!-~]{1,64}$/.test(given)) return given
     return prefix + (count++).toString(36)
   }
-}
-
-async function listen(app: App, address: string): Promise<string> {
-  const { host, port } = parseAddress(address)
-  await app.listen({ host, port, backlog: 4096 }).catch((error: NodeJS.ErrnoException) => {
-    const isInUse = error.code === 'EADDRINUSE'
-    const why = isInUse ? 'the address is in use by another process' : error.message
-    throw new AnnealError('internal', `cannot listen for HTTP on ${address}: ${why}`, {}, error)
-  })
-  return formatAddress({ host, port: (app.server.address() as AddressInfo).port })
 }

@@ -1,21 +1,22 @@
+import type { FastifyReply } from 'fastify'
 import { AnnealError, type ErrorCode, type ErrorDetails, errorStatus } from '../../core/errors.ts'
 import type { Config } from '../config/schema.ts'
-import { jsonOnly } from './body-parsers.ts'
-import type { Call } from './call.ts'
 import { discardBody } from './connections/unread-body.ts'
-import { type FlatHeaders, type HttpContext, type HttpResponse, send } from './response.ts'
+import type { HttpCall } from './http-call.ts'
+import type { HttpContext } from './http-context.ts'
+import type { ResponseHeaders } from './response.ts'
 
 export const problemType = 'application/problem+json'
 
 /** An AnnealError, or its fields alone if the failure is too common to pay for a stack trace. */
-export interface Failure {
+export interface RequestFailure {
   readonly code: ErrorCode
   readonly message: string
   readonly details?: ErrorDetails
 }
 
 /** The body of an error response (RFC 9457). */
-export function problemOf({ code, message, details }: Failure) {
+export function problemOf({ code, message, details }: RequestFailure) {
   const title = code.charAt(0).toUpperCase() + code.slice(1).replaceAll('_', ' ')
   return {
     type: 'about:blank',
@@ -31,7 +32,7 @@ export function problemOf({ code, message, details }: Failure) {
  * Completes an error of a consistent key. The error of a command already says whether it was applied. Any other error
  * came before the command, unless it is a bug.
  */
-export function withApplied({ code, message, details }: Failure): Failure {
+export function withApplied({ code, message, details }: RequestFailure): RequestFailure {
   return {
     code,
     message,
@@ -39,42 +40,52 @@ export function withApplied({ code, message, details }: Failure): Failure {
   }
 }
 
-/** Builds an error response, adding to `headers`, and counts the error. */
+/** Builds an error response with the given headers, and counts the error. */
 export function problemResponse(
   { node }: HttpContext,
-  failure: Failure,
-  headers: FlatHeaders
-): HttpResponse {
+  failure: RequestFailure,
+  given: ResponseHeaders = {}
+) {
   const problem = problemOf(failure)
   node.metrics.countProblem(failure.code)
-  headers.push('content-type', `${problemType}; charset=utf-8`)
-  if (problem.status === 401) headers.push('www-authenticate', 'Bearer')
-  if (problem.status === 503) headers.push('retry-after', '1')
-  return { status: problem.status, headers, body: Buffer.from(JSON.stringify(problem)) }
+  const headers: ResponseHeaders = { ...given, 'content-type': `${problemType}; charset=utf-8` }
+  if (problem.status === 401) headers['www-authenticate'] = 'Bearer'
+  if (problem.status === 503) headers['retry-after'] = '1'
+  return { status: problem.status, headers, body: [Buffer.from(JSON.stringify(problem))] as const }
 }
 
-/** Answers a call with an error, whether or not its body has been read. `saysApplied` adds `withApplied`. */
-export function refuse(http: HttpContext, call: Call, thrown: unknown, saysApplied = false): void {
+/**
+ * Answers a request with an error, whether or not its body has been read. It takes the reply over, so that the headers
+ * of the failed response are not sent. `saysApplied` completes the error as `withApplied` does.
+ */
+export function sendError(
+  http: HttpContext,
+  reply: FastifyReply,
+  thrown: unknown,
+  { saysApplied = false } = {}
+): void {
+  const { call } = reply.hijack().request
   const plain = toFailure(thrown, http.node.config.limits)
   const failure = saysApplied ? withApplied(plain) : plain
   // The rest of the body may take long to arrive, and must not keep the request in flight.
   call.finish(errorStatus[failure.code])
   logFailure(http, call, failure, thrown)
-  void discardBody(call.response, !http.server.listening).then(() => {
-    if (call.response.headersSent) call.response.destroy()
-    else send(http, call, problemResponse(http, failure, ['x-coordinator', http.node.id]))
+  void discardBody(call.response, call.isLast).then(() => {
+    if (call.response.headersSent) return void call.response.destroy()
+    const {
+      status,
+      headers,
+      body: [json]
+    } = problemResponse(http, failure)
+    call.writeHead(status, { ...headers, 'content-length': json.length })
+    call.response.end(json)
   })
-}
-
-export function badPath(): AnnealError {
-  const advice = 'encode the bucket and the key with encodeURIComponent'
-  return new AnnealError('bad_key', `the path is not percent-encoded UTF-8: ${advice}`)
 }
 
 function logFailure(
   { node, gateway }: HttpContext,
-  call: Call,
-  failure: Failure,
+  call: HttpCall,
+  failure: RequestFailure,
   error: unknown
 ): void {
   const { code } = failure
@@ -84,7 +95,7 @@ function logFailure(
   else node.log.debug({ requestId: call.id, code }, 'a request was refused')
 }
 
-function toFailure(thrown: unknown, { maxKeyBytes }: Config['limits']): Failure {
+function toFailure(thrown: unknown, { maxKeyBytes }: Config['limits']): RequestFailure {
   if (thrown instanceof AnnealError || isPlainFailure(thrown)) return thrown
   const {
     code,
@@ -97,14 +108,20 @@ function toFailure(thrown: unknown, { maxKeyBytes }: Config['limits']): Failure 
       return new AnnealError('bad_key', detail, { maxKeyBytes })
     }
     case 'FST_ERR_BAD_URL':
-      return badPath()
+      return new AnnealError(
+        'bad_key',
+        'the path is not percent-encoded UTF-8: encode the bucket and the key with encodeURIComponent'
+      )
     case 'FST_ERR_CTP_INVALID_MEDIA_TYPE':
-      return new AnnealError('bad_body', jsonOnly)
+      return new AnnealError(
+        'bad_body',
+        'the body must be JSON: send it with Content-Type: application/json'
+      )
     default:
       return statusCode < 500 ? new AnnealError('bad_request', message) : AnnealError.from(thrown)
   }
 }
 
-function isPlainFailure(thrown: unknown): thrown is Failure {
+function isPlainFailure(thrown: unknown): thrown is RequestFailure {
   return !(thrown instanceof Error) && Object.hasOwn(errorStatus, Object(thrown).code)
 }

@@ -2,24 +2,26 @@ import type { IncomingMessage } from 'node:http'
 import { AnnealError } from '../../core/errors.ts'
 import type { Role } from '../cluster/access/permissions.ts'
 import { noBucket, type Scope } from '../gateway/admission-ticket.ts'
-import type { Call } from './call.ts'
-import { certificateRefusal } from './connections/https.ts'
+import { clientCertificateProblem } from '../tls/client-certificate.ts'
 import { checkOrigin } from './cross-origin-checks.ts'
-import type { Failure } from './problem.ts'
-import type { HttpContext } from './response.ts'
+import type { HttpCall } from './http-call.ts'
+import type { HttpContext } from './http-context.ts'
+import type { RequestFailure } from './problem.ts'
+
+const probeUrl = /^\/(livez|readyz)(\?|$)/
 
 /**
  * Runs the checks that every request passes before its body is read. Returns the reason why the client may not make the
  * request, or null. Throws if the request is malformed or the node is not ready.
  */
-export function admit(
+export function refusalOf(
   http: HttpContext,
-  call: Call,
+  call: HttpCall,
   role: Role | 'none',
   scope: Scope
-): Failure | null {
+): RequestFailure | null {
   const refusal =
-    certificateRefusal(http.node, call.request) ??
+    certificateRefusal(http, call.request) ??
     (role === 'none' ? null : call.ticket.refusal(role, scope))
   if (refusal !== null) return refusal
   checkRequest(http, call.request)
@@ -28,8 +30,19 @@ export function admit(
 }
 
 /** Returns the reason why a client may make no request at all, or null if it is authenticated. */
-export function strangerRefusal({ node }: HttpContext, { request, ticket }: Call): Failure | null {
-  return certificateRefusal(node, request) ?? ticket.refusal('read', noBucket)
+export function strangerRefusal(
+  http: HttpContext,
+  { request, ticket }: HttpCall
+): RequestFailure | null {
+  return certificateRefusal(http, request) ?? ticket.refusal('read', noBucket)
+}
+
+/** Returns the refusal of a request that needs a client certificate and has none, and otherwise null. */
+function certificateRefusal({ node }: HttpContext, request: IncomingMessage): AnnealError | null {
+  const problem = node.config.http.tls.clientAuth ? clientCertificateProblem(request.socket) : null
+  if (problem === null || probeUrl.test(request.url ?? '')) return null
+  const advice = "send one from the cluster's CA (ANNEAL_CLIENT_CERT and ANNEAL_CLIENT_KEY)"
+  return new AnnealError('unauthenticated', `${problem}: ${advice}`)
 }
 
 function checkRequest({ node, checkHost }: HttpContext, request: IncomingMessage): void {
@@ -47,7 +60,7 @@ function checkRequest({ node, checkHost }: HttpContext, request: IncomingMessage
   const queryAt = url.indexOf('?')
   try {
     // Refusing a probe would get a healthy node restarted.
-    if (queryAt >= 0 && !/^\/(livez|readyz)\?/.test(url)) decodeURIComponent(url.slice(queryAt))
+    if (queryAt >= 0 && !probeUrl.test(url)) decodeURIComponent(url.slice(queryAt))
   } catch {
     throw new AnnealError('bad_parameter', 'the query is not percent-encoded UTF-8')
   }

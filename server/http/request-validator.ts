@@ -3,11 +3,11 @@ import { Check, Compile } from 'typebox/schema'
 import { AnnealError } from '../../core/errors.ts'
 import { optionalFields } from '../../core/schema-parts.ts'
 import { withReplicas } from './schemas/data.ts'
+import { keyPath } from './schemas/keys.ts'
 
 /** The JSON Schema keywords that error messages use. */
 interface Schema {
   readonly type?: string
-  readonly format?: string
   readonly const?: unknown
   readonly enum?: readonly unknown[]
   readonly anyOf?: readonly Schema[]
@@ -36,10 +36,10 @@ const shownCharactersMax = 64
 
 /** Validates queries and JSON bodies. An error names the field, its value and the allowed values. */
 export function validateRequests(app: FastifyInstance, replicas: () => number): void {
-  app.setValidatorCompiler<Schema>(({ schema, httpPart }) => {
+  app.setValidatorCompiler<Schema>(({ schema, httpPart, url }) => {
     const isQuery = httpPart === 'querystring'
-    // The schemas of paths, headers and values are only documentation.
-    if (!isQuery && (httpPart !== 'body' || schema.format === 'binary')) return () => true
+    // The schemas of paths, headers and the bodies of keys are only documentation.
+    if (!isQuery && (httpPart !== 'body' || url === keyPath)) return () => true
     return validatorOf(schema, isQuery, replicas)
   })
   // An administrative call with a mistyped parameter must not run as if it had none.
@@ -49,7 +49,7 @@ export function validateRequests(app: FastifyInstance, replicas: () => number): 
 }
 
 /** Returns the validator of a query or a body. It converts the numbers and flags of a query in place. */
-export function validatorOf(schema: object, isQuery: boolean, replicas: () => number) {
+function validatorOf(schema: object, isQuery: boolean, replicas: () => number) {
   const byReplicas: ReturnType<typeof compileValidator>[] = []
   return (value: Record<string, unknown>) => {
     const count = replicas()
@@ -102,7 +102,7 @@ function findInFields(schema: Schema, value: object, prefix: string): Violation 
   }
   for (const [name, field] of Object.entries(properties)) {
     if (!(name in value) && !required.includes(name)) continue
-    const violation = findViolation(field, Reflect.get(value, name), prefix + name)
+    const violation = findViolation(field, (value as Record<string, unknown>)[name], prefix + name)
     if (violation !== null) return violation
   }
   return null

@@ -1,70 +1,41 @@
-import type { IncomingMessage, ServerResponse } from 'node:http'
-import type { FastifyPluginAsyncTypebox } from '@fastify/type-provider-typebox'
-import type { Gateway } from '../gateway/gateway.ts'
-import type { Node } from '../node/node.ts'
-import type { Call } from './call.ts'
-import { otherRingVersion } from './client-ring.ts'
-import type { Host } from './host.ts'
+import type { OutgoingHttpHeaders } from 'node:http'
+import type { FastifyReply } from 'fastify'
+import { largeBodyBytes } from './http-call.ts'
 
-/** A Fastify instance that derives the types of requests from their schemas. */
-export type App = Parameters<FastifyPluginAsyncTypebox>[0]
+/** Headers by their names in lower case. */
+export type ResponseHeaders = Record<string, string>
 
-/** The parts that all routes share. */
-export interface HttpContext {
-  readonly node: Node
-  readonly gateway: Gateway
-  readonly requestId: (request: IncomingMessage) => string
-  readonly checkHost: (request: IncomingMessage) => void
-  readonly server: { readonly listening: boolean }
-  readonly host: Host
-}
-
-/** Alternating header names and values. */
-export type FlatHeaders = string[]
-
+/** A response that is complete before any of it is set on the reply, so that an error on the way leaves no headers behind. */
 export interface HttpResponse {
   readonly status: number
-  readonly headers: FlatHeaders
-  /** A list is sent part by part, which saves a copy. */
-  readonly body: Buffer | readonly Buffer[] | null
+  readonly headers: ResponseHeaders
+  /** The parts of the body. Joining large parts would copy them. */
+  readonly body: readonly Buffer[] | null
 }
 
-const smallBodyBytesMax = 8 * 1024
-/** How many bytes a body may keep in memory beside its own. */
-const sharedBytesMax = 16 * 1024
-
-/**
- * Sends a response without Fastify, and ends its call. A route must call `reply.hijack()`.
- *
- * Errors: throws before anything is sent if a header has an invalid character.
- */
-export function send(http: HttpContext, call: Call, { status, headers, body }: HttpResponse): void {
-  const { response } = call
-  headers.push('request-id', call.id)
-  const ringVersion = otherRingVersion(http.node.cluster, call.request)
-  if (ringVersion !== null) headers.push('x-ring-version', ringVersion)
-  if (!http.server.listening) headers.push('connection', 'close')
-  if (body !== null) headers.push('content-length', String(lengthOf(body)))
-  response.writeHead(status, headers)
-  call.finish(status)
-  if (body === null) response.end()
-  else if (!Buffer.isBuffer(body)) sendParts(response, body)
-  else if (body.length > smallBodyBytesMax) response.end(unshared(body))
-  // Node.js joins a string with the headers into one write. A buffer takes a slower writev.
-  else response.end(body.toString('latin1'), 'latin1')
+export function sendResponse(
+  reply: FastifyReply,
+  { status, headers, body }: HttpResponse
+): FastifyReply {
+  reply.code(status).headers(headers)
+  if (body === null) return reply.send()
+  if (lengthOf(body) >= largeBodyBytes) return sendLargeBody(reply, body)
+  // Given a plain Buffer, Fastify would replace a stored `Content-Type` that it cannot parse.
+  // @ts-expect-error: a serializer may return a Buffer, although Fastify's types allow only a string.
+  return reply.serializer(() => Buffer.concat(body)).send(body)
 }
 
-/** Copies a body that is a part of a larger buffer, such as a range. A slow client would keep all of that buffer in memory. */
-function unshared(body: Buffer): Buffer {
-  return body.buffer.byteLength > body.length + sharedBytesMax ? Buffer.from(body) : body
+/** Takes a reply over from Fastify, which would pass the body to the socket in one write and hide the client's progress. */
+export function sendLargeBody(reply: FastifyReply, parts: readonly Buffer[]): FastifyReply {
+  const { call } = reply.request
+  const bytes = lengthOf(parts)
+  const headers = reply.getHeaders() as OutgoingHttpHeaders
+  call.countResponse(bytes)
+  call.writeHead(reply.statusCode, { ...headers, 'content-length': bytes })
+  call.writeBody(parts)
+  return reply.hijack()
 }
 
-export function lengthOf(body: Buffer | readonly Buffer[]): number {
-  return Buffer.isBuffer(body) ? body.length : body.reduce((sum, { length }) => sum + length, 0)
-}
-
-function sendParts(response: ServerResponse, parts: readonly Buffer[]): void {
-  response.cork()
-  for (const part of parts) response.write(part)
-  response.end()
+export function lengthOf(parts: readonly Buffer[]): number {
+  return parts.reduce((sum, { length }) => sum + length, 0)
 }

@@ -296,7 +296,7 @@ function fromLargest<User extends { readonly used: number }>(
 }
 
 /** A transfer that moves fewer bytes than this within the patience is stalled, so trickling does not keep a hold. */
-const progressBytes = 16 * 1024
+export const progressBytes = 16 * 1024
 
 /** The part of a resource that one request, one step of a request, or one connection uses. */
 export class Hold {

@@ -13,14 +13,12 @@ const acceptingMsMax = 500
 export class SharedPort {
   readonly address: string
   readonly #listener: Server
-  readonly #sockets = new WeakSet<Socket>()
   #accepted = 0
 
   constructor(address: string, options: ServerOpts, accept: (socket: Socket) => void) {
     this.address = address
     this.#listener = createServer(options, (socket) => {
       this.#accepted++
-      this.#sockets.add(socket)
       accept(socket)
     })
     // `open` reports a failure to listen. A failure to accept one connection must not end the process.
@@ -29,11 +27,6 @@ export class SharedPort {
 
   get isOpen(): boolean {
     return this.#listener.listening
-  }
-
-  /** Whether a TCP connection has come through this port. */
-  has(socket: Socket): boolean {
-    return this.#sockets.has(socket)
   }
 
   /** Errors: those of `listen`. */

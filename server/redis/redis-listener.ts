@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { createServer, type Socket } from 'node:net'
 import { AnnealError, messageOf } from '../../core/errors.ts'
 import { parseAddress } from '../config/address.ts'
-import { admitConnection, ConnectionSlot } from '../gateway/connection-slot.ts'
+import { ConnectionSlot } from '../gateway/connection-slot.ts'
 import type { Gateway } from '../gateway/gateway.ts'
 import type { Node } from '../node/node.ts'
 import { SharedPort } from '../process/shared-port.ts'
@@ -98,9 +98,8 @@ export class RedisListener {
   #accept(socket: Socket): void {
     const { node, gateway } = this.#server
     socket.on('error', () => {})
-    const hold = admitConnection(socket, gateway.connections)
-    if (hold === null) return turnAway(socket, 'ERR max number of clients reached')
-    const place = new ConnectionSlot(socket, gateway.connections, hold)
+    const place = ConnectionSlot.take(socket, gateway.connections)
+    if (place === null) return turnAway(socket, 'ERR max number of clients reached')
     this.#sockets.set(socket, null)
     socket.once('close', () => this.#sockets.delete(socket))
     const serve = (ready: Socket) => this.#serve(socket, ready, place)

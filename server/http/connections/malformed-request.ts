@@ -1,7 +1,7 @@
-import type { ServerResponse } from 'node:http'
+import { STATUS_CODES } from 'node:http'
 import type { Socket } from 'node:net'
-import { AnnealError } from '../../../core/errors.ts'
-import { problemOf, problemType } from '../problem.ts'
+import { problemOf, problemType, type RequestFailure } from '../problem.ts'
+import { connectionOf } from './http-connection.ts'
 
 type ClientError = Error & { code?: string }
 
@@ -33,8 +33,8 @@ function refuseMalformedRequest(thrown: ClientError, socket: Socket): void {
     return
   }
   if (waiting.has(socket)) return
-  // The response in progress. If its request is incomplete, that request is the malformed one.
-  const current: ServerResponse | null | undefined = Reflect.get(socket, '_httpMessage')
+  // If the request in progress is incomplete, it is itself the malformed one.
+  const current = connectionOf(socket).response
   if (current?.req.complete === true) {
     waiting.add(socket)
     current.once('close', () => {
@@ -43,30 +43,29 @@ function refuseMalformedRequest(thrown: ClientError, socket: Socket): void {
     })
     return
   }
-  socket.end(closingResponse(describe(thrown)))
+  socket.end(closingResponse(failureOf(thrown)))
   // Closing at once could lose the response, but a client that keeps sending must not stay connected.
   const timer = setTimeout(() => socket.destroy(), lingerMs)
   socket.once('close', () => clearTimeout(timer))
 }
 
 /** Returns the whole text of an error response, for a connection that no HTTP parser serves. */
-export function closingResponse(error: AnnealError): string {
-  // An ES import of node:http also loads its lazy exports, which adds a tenth to the start time.
-  const { STATUS_CODES } = process.getBuiltinModule('node:http')
-  const body = JSON.stringify(problemOf(error))
+export function closingResponse(failure: RequestFailure): string {
+  const problem = problemOf(failure)
+  const body = JSON.stringify(problem)
   return (
-    `HTTP/1.1 ${error.status} ${STATUS_CODES[error.status]}\r\nContent-Type: ${problemType}\r\n` +
+    `HTTP/1.1 ${problem.status} ${STATUS_CODES[problem.status]}\r\nContent-Type: ${problemType}\r\n` +
     `Content-Length: ${Buffer.byteLength(body)}\r\nConnection: close\r\n\r\n${body}`
   )
 }
 
-function describe({ code, message }: ClientError): AnnealError {
+function failureOf({ code, message }: ClientError): RequestFailure {
   switch (code) {
     case 'HPE_HEADER_OVERFLOW':
-      return new AnnealError('headers_too_large', 'the headers are too large')
+      return { code: 'headers_too_large', message: 'the headers are too large' }
     case 'ERR_HTTP_REQUEST_TIMEOUT':
-      return new AnnealError('request_timeout', 'the request did not arrive in time')
+      return { code: 'request_timeout', message: 'the request did not arrive in time' }
     default:
-      return new AnnealError('bad_request', `this is not an HTTP request: ${message}`)
+      return { code: 'bad_request', message: `this is not an HTTP request: ${message}` }
   }
 }

@@ -1,7 +1,7 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
 import type { FairShare, Hold } from '../../process/fair-share.ts'
-import { connectionOf } from './connection.ts'
+import { connectionOf } from './http-connection.ts'
 
 // Limits for the waiting requests of one connection. Node.js keeps reading requests until responses pile up.
 const requestsMax = 1000
@@ -12,14 +12,14 @@ const requestBytes = 2048
 /** The size up to which a queue is not counted. The connection limit bounds that memory. */
 const uncountedBytes = 16 * 1024
 
-interface Queue {
+interface RequestQueue {
   readonly hold: Hold
   readonly entries: { readonly request: IncomingMessage; bodyBytes: number }[]
   headerBytes: number
   bodyBytes: number
 }
 
-const queues = new WeakMap<Socket, Queue>()
+const queues = new WeakMap<Socket, RequestQueue>()
 
 /**
  * Calls `start` once the earlier requests of the connection are answered: a pipelined request may read what the
@@ -31,7 +31,7 @@ export function afterEarlierRequests(
   start: () => void
 ): void {
   // Node.js assigns the socket to one response at a time.
-  if (response.socket !== null) return start()
+  if (response.socket !== null) return begin(response, start)
   const request = response.req
   const { socket, url = '', rawHeaders } = request
   if (socket.destroyed) return
@@ -59,12 +59,22 @@ export function afterEarlierRequests(
       queue.hold.resize(countedBytes(queue))
       queue.hold.waitForClient(() => socket.destroy())
     }
-    start()
+    begin(response, start)
   })
 }
 
-function openQueue(socket: Socket, memory: FairShare): Queue {
-  const hold = memory.hold(connectionOf(socket).party)
+function begin(response: ServerResponse, start: () => void): void {
+  const connection = connectionOf(response.req.socket)
+  connection.response = response
+  response.once('close', () => {
+    // The next pipelined request begins before this event.
+    if (connection.response === response) connection.response = null
+  })
+  start()
+}
+
+function openQueue(socket: Socket, memory: FairShare): RequestQueue {
+  const hold = memory.hold(connectionOf(socket).slot.party)
   hold.waitForClient(() => socket.destroy())
   socket.once('close', () => hold.release())
   const queue = { hold, entries: [], headerBytes: 0, bodyBytes: 0 }
@@ -72,6 +82,6 @@ function openQueue(socket: Socket, memory: FairShare): Queue {
   return queue
 }
 
-function countedBytes({ entries, headerBytes, bodyBytes }: Queue): number {
+function countedBytes({ entries, headerBytes, bodyBytes }: RequestQueue): number {
   return Math.max(0, entries.length * requestBytes + headerBytes + bodyBytes - uncountedBytes)
 }

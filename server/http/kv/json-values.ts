@@ -2,7 +2,7 @@
 
 import { AnnealError } from '../../../core/errors.ts'
 import type { GivenSibling } from '../../quorum/write/set-siblings.ts'
-import type { SiblingJson } from '../schemas/data.ts'
+import type { SiblingJson } from '../schemas/batch.ts'
 import { metaOfJson } from './meta-headers.ts'
 import { defaultContentType } from './value-formats.ts'
 

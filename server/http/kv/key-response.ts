@@ -8,23 +8,27 @@ import {
   type KeyView,
   type WriteReceipt
 } from '../../data/data-request.ts'
-import type { Call } from '../call.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
-import { type Failure, problemResponse } from '../problem.ts'
-import type { FlatHeaders, HttpContext, HttpResponse } from '../response.ts'
-import { addMetaHeaders } from './meta-headers.ts'
+import type { HttpCall } from '../http-call.ts'
+import type { HttpContext } from '../http-context.ts'
+import { problemResponse, type RequestFailure } from '../problem.ts'
+import type { HttpResponse, ResponseHeaders } from '../response.ts'
+import { metaHeaders } from './meta-headers.ts'
 import { rangeOf } from './preconditions.ts'
 import { httpDate, siblingsAsJson, siblingsAsMultipart, valueBytes } from './value-formats.ts'
+
+/** How many bytes a body may keep in memory beside its own. */
+const sharedBytesMax = 16 * 1024
 
 /** The response to a read. `sibling` selects one sibling by its ETag. Errors: `overloaded`. */
 export function readResponse(
   http: HttpContext,
-  call: Call,
+  call: HttpCall,
   view: KeyView,
   sibling: string | undefined,
   ifNoneMatch: string | undefined
 ): HttpResponse {
-  const headers = withValueHeaders(quorumHeaders(view, http.node.id))
+  const headers = readHeaders(view)
   if (view.state !== 'found') return viewResponse(http, call, view, headers)
   const selected = sibling === undefined ? view : selectSibling(view, sibling.replaceAll('"', ''))
   if (selected.siblings.length === 0) {
@@ -45,27 +49,34 @@ export function readResponse(
 }
 
 /** The 304 of a get whose `wait` has run out. It needs no values. */
-export function unchangedResponse(http: HttpContext, view: KeyView): HttpResponse {
-  const headers = withValueHeaders(quorumHeaders(view, http.node.id))
+export function unchangedResponse(view: KeyView): HttpResponse {
+  const headers = readHeaders(view)
   if (view.state === 'found') addCacheHeaders(headers, view)
   return { status: 304, headers, body: null }
 }
 
 /** The response to a put or a delete: 204, or the state of the key for `?return=body`. */
-export function writeResponse(http: HttpContext, call: Call, receipt: WriteReceipt): HttpResponse {
+export function writeResponse(
+  http: HttpContext,
+  call: HttpCall,
+  receipt: WriteReceipt
+): HttpResponse {
   const { view, coordinator } = receipt
   // A document may be deleted by a later patch of the same group.
   if (view !== null && (view.state === 'found' || call.request.method !== 'PATCH')) {
     try {
-      const headers = withValueHeaders(quorumHeaders(view, coordinator))
+      const headers = { ...readHeaders(view), 'x-coordinator': coordinator }
       return viewResponse(http, call, view, headers)
     } catch (thrown) {
       // The write is applied. Omit the body, since a 503 would make the client write again.
       if (AnnealError.from(thrown).code !== 'overloaded') throw thrown
     }
   }
-  const headers = quorumHeaders(receipt, coordinator)
-  headers.push('etag', `"${receipt.etag}"`)
+  const headers = {
+    ...quorumHeaders(receipt),
+    'x-coordinator': coordinator,
+    etag: `"${receipt.etag}"`
+  }
   addExpiry(headers, receipt.expiresAtMs)
   return { status: 204, headers, body: null }
 }
@@ -73,21 +84,25 @@ export function writeResponse(http: HttpContext, call: Call, receipt: WriteRecei
 /** The response to an increment: the new number. */
 export function incrementResponse(
   http: HttpContext,
-  call: Call,
+  call: HttpCall,
   receipt: IncrementReceipt
 ): HttpResponse {
   const { headers } = writeResponse(http, call, receipt)
-  headers.push('content-type', 'text/plain')
-  return { status: 200, headers, body: Buffer.from(String(receipt.value)) }
+  headers['content-type'] = 'text/plain'
+  return { status: 200, headers, body: [Buffer.from(String(receipt.value))] }
 }
 
-export function notFound(view: KeyView): Failure {
+export function notFound(view: KeyView): RequestFailure {
   const message =
     view.state === 'none' ? 'the key has no value' : 'the key was deleted, or has expired'
   return failureOf(view, 'not_found', message)
 }
 
-function failureOf({ revision }: KeyView, code: Failure['code'], message: string): Failure {
+function failureOf(
+  { revision }: KeyView,
+  code: RequestFailure['code'],
+  message: string
+): RequestFailure {
   return revision === undefined ? { code, message } : { code, message, details: { applied: false } }
 }
 
@@ -97,78 +112,88 @@ function selectSibling(view: KeyView, etag: string): KeyView {
 
 function viewResponse(
   http: HttpContext,
-  call: Call,
+  call: HttpCall,
   view: KeyView,
-  headers: FlatHeaders
+  headers: ResponseHeaders
 ): HttpResponse {
   const [version] = view.siblings
   if (version === undefined) {
-    if (view.state === 'deleted') headers.push('x-deleted', 'true')
+    if (view.state === 'deleted') headers['x-deleted'] = 'true'
     return problemResponse(http, notFound(view), headers)
   }
   addCacheHeaders(headers, view)
   if (view.siblings.length > 1) return siblingsResponse(call, view.siblings, headers)
   const { size } = version
   const range = rangeOf(call.request, size, view.etag)
-  headers.push('accept-ranges', 'bytes')
+  headers['accept-ranges'] = 'bytes'
   if (range === 'unsatisfiable') {
-    headers.push('content-range', `bytes */${size}`)
+    headers['content-range'] = `bytes */${size}`
     const message = `the range selects none of the ${size} bytes of the value; ask for a range within them`
     return problemResponse(http, failureOf(view, 'range_not_satisfiable', message), headers)
   }
   const value = valueBytes(version)
-  const body = range === 'whole' ? value : value.subarray(range.start, range.end)
-  call.holdResponse(body.length)
-  headers.push('last-modified', httpDate(version.timeMs), 'content-type', version.contentType)
-  addMetaHeaders(headers, version.meta)
+  const part = range === 'whole' ? value : value.subarray(range.start, range.end)
+  call.holdResponse(part.length)
+  const body = [unshared(part)]
+  headers['last-modified'] = httpDate(version.timeMs)
+  headers['content-type'] = version.contentType
+  Object.assign(headers, metaHeaders(version.meta))
   if (range === 'whole') return { status: 200, headers, body }
-  headers.push('content-range', `bytes ${range.start}-${range.end - 1}/${size}`)
+  headers['content-range'] = `bytes ${range.start}-${range.end - 1}/${size}`
   return { status: 206, headers, body }
 }
 
+/** Copies a body that is a part of a larger buffer, such as a range. A slow client would keep all of that buffer in memory. */
+function unshared(body: Buffer): Buffer {
+  return body.buffer.byteLength > body.length + sharedBytesMax ? Buffer.from(body) : body
+}
+
 function siblingsResponse(
-  call: Call,
+  call: HttpCall,
   siblings: readonly Version[],
-  headers: FlatHeaders
+  headers: ResponseHeaders
 ): HttpResponse {
   const isMultipart = prefersOverJson(call.request.headers.accept, 'multipart/mixed')
   const bytes = siblings.reduce((sum, { size }) => sum + size, 0)
   // Reserve the memory before the body is built. Base64 adds a third.
   call.holdResponse(isMultipart ? bytes : Math.ceil((bytes * 4) / 3))
-  headers.push('last-modified', httpDate(Math.max(...siblings.map(({ timeMs }) => timeMs))))
+  headers['last-modified'] = httpDate(Math.max(...siblings.map(({ timeMs }) => timeMs)))
   if (!isMultipart) {
-    headers.push('content-type', 'application/json; charset=utf-8')
+    headers['content-type'] = 'application/json; charset=utf-8'
     return { status: 300, headers, body: siblingsAsJson(siblings) }
   }
   const boundary = randomUUID()
-  headers.push('content-type', `multipart/mixed; boundary=${boundary}`)
+  headers['content-type'] = `multipart/mixed; boundary=${boundary}`
   return { status: 300, headers, body: siblingsAsMultipart(siblings, boundary) }
 }
 
-function quorumHeaders(result: KeyView | WriteReceipt, coordinator: string) {
-  const headers = ['x-coordinator', coordinator, 'x-replicas', `${result.answered}/${result.asked}`]
-  if (result.context) headers.push('causal-context', result.context)
-  if (result.revision) headers.push('x-revision', String(result.revision))
-  if (result.hinted > 0) headers.push('x-hinted', String(result.hinted))
+function quorumHeaders(result: KeyView | WriteReceipt): ResponseHeaders {
+  const headers: ResponseHeaders = { 'x-replicas': `${result.answered}/${result.asked}` }
+  if (result.context) headers['causal-context'] = result.context
+  if (result.revision) headers['x-revision'] = String(result.revision)
+  if (result.hinted > 0) headers['x-hinted'] = String(result.hinted)
   return headers
 }
 
-function withValueHeaders(headers: FlatHeaders): FlatHeaders {
-  // A cache that does not revalidate would ignore the `Causal-Context` of a read.
-  headers.push('cache-control', 'no-cache')
-  // A value may be a web page. It must not run scripts in the browser of an operator who opens it.
-  headers.push('content-security-policy', 'sandbox', 'x-content-type-options', 'nosniff')
-  return headers
+function readHeaders(view: KeyView): ResponseHeaders {
+  return {
+    ...quorumHeaders(view),
+    // A cache that does not revalidate would ignore the `Causal-Context` of a read.
+    'cache-control': 'no-cache',
+    // A value may be a web page. It must not run scripts in the browser of an operator who opens it.
+    'content-security-policy': 'sandbox',
+    'x-content-type-options': 'nosniff'
+  }
 }
 
 /** The headers that a 304 shares with the full response. */
-function addCacheHeaders(headers: FlatHeaders, { etag, siblings }: KeyView): void {
-  headers.push('etag', `"${etag}"`)
-  if (siblings.length > 1) headers.push('vary', 'Accept')
+function addCacheHeaders(headers: ResponseHeaders, { etag, siblings }: KeyView): void {
+  headers['etag'] = `"${etag}"`
+  if (siblings.length > 1) headers['vary'] = 'Accept'
   else addExpiry(headers, siblings[0]?.expiresAtMs ?? 0)
 }
 
 /** Adds `X-Expires`. The standard `Expires` header would allow caches to serve the value until then. */
-function addExpiry(headers: FlatHeaders, expiresAtMs: number): void {
-  if (expiresAtMs !== 0) headers.push('x-expires', httpDate(expiresAtMs))
+function addExpiry(headers: ResponseHeaders, expiresAtMs: number): void {
+  if (expiresAtMs !== 0) headers['x-expires'] = httpDate(expiresAtMs)
 }

@@ -3,7 +3,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { metaBytesMax, metaEntriesMax } from '../../../core/limits.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import { headerValue } from '../../quorum/write/value-limits.ts'
-import type { FlatHeaders } from '../response.ts'
+import type { ResponseHeaders } from '../response.ts'
 
 const prefix = 'x-meta-'
 
@@ -44,11 +44,11 @@ export function metaOf(headers: IncomingHttpHeaders): Meta {
   if (meta.some(([name]) => name === '')) {
     throw new AnnealError('bad_parameter', 'an X-Meta- header has no name', { parameter: 'X-Meta' })
   }
-  return meta.length > 1 ? meta.sort(([a], [b]) => (a < b ? -1 : 1)) : meta
+  return meta.sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-export function addMetaHeaders(headers: FlatHeaders, meta: Meta): void {
-  for (const [name, text] of meta) headers.push(prefix + name, text)
+export function metaHeaders(meta: Meta): ResponseHeaders {
+  return Object.fromEntries(meta.map(([name, text]) => [prefix + name, text]))
 }
 
 /** The size of a header line, including `: ` and CRLF. */

@@ -3,15 +3,14 @@ import { hasTooManyValues } from '../../../core/json.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 import type { PatchRequest } from '../../data/data-request.ts'
-import type { Call } from '../call.ts'
-import { conditionsOf } from './preconditions.ts'
-import { type DataQuery, optionsOf } from './request-options.ts'
+import type { HttpCall } from '../http-call.ts'
+import { type DataQuery, writeRequestOf } from './request-options.ts'
 
 const jsonValuesMax = 100_000
 const utf8 = new TextDecoder('utf-8', { fatal: true })
 
 /** Reads a patch from its request. The body is JSON, whatever its content type says. Errors: `bad_body`. */
-export function patchRequestOf(call: Call, query: DataQuery, body: Uint8Array): PatchRequest {
+export function patchRequestOf(call: HttpCall, query: DataQuery, body: Uint8Array): PatchRequest {
   const { ops, ttl = query.ttl, ...others } = parseObject(body)
   if (Object.keys(others).length > 0) {
     throw new AnnealError('bad_body', 'a patch has only the fields ops and ttl')
@@ -20,19 +19,10 @@ export function patchRequestOf(call: Call, query: DataQuery, body: Uint8Array): 
   if (ttl !== undefined && !(isSeconds && ttl >= 0 && ttl <= ttlSecondsMax)) {
     throw new AnnealError('bad_body', `ttl must be a number of seconds from 0 to ${ttlSecondsMax}`)
   }
-  const { r, w, timeoutMs, sloppy, context, memory } = optionsOf(call, query)
-  const conditions = conditionsOf(call.request.headers)
   return {
-    r,
-    w,
-    timeoutMs,
-    sloppy,
-    context,
-    memory,
+    ...writeRequestOf(call, query),
     operations: parseOperations(ops),
-    ttlSeconds: isSeconds ? ttl : undefined,
-    conditions,
-    stillWanted: () => call.ticket.checkStillWanted()
+    ttlSeconds: isSeconds ? ttl : undefined
   }
 }
 

@@ -1,34 +1,21 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { AnnealError } from '../../../core/errors.ts'
 import type { PutRequest } from '../../data/data-request.ts'
-import type { Call } from '../call.ts'
+import type { HttpCall } from '../http-call.ts'
 import { metaOf } from './meta-headers.ts'
-import { conditionsOf } from './preconditions.ts'
-import { type DataQuery, optionsOf } from './request-options.ts'
+import { type DataQuery, writeRequestOf } from './request-options.ts'
 import { defaultContentType } from './value-formats.ts'
 
 /** Reads a put from the headers and the query of its request. Errors: `bad_parameter`. */
-export function putRequestOf(call: Call, query: DataQuery, value: Uint8Array): PutRequest {
-  const { request, ticket } = call
-  const { headers } = request
+export function putRequestOf(call: HttpCall, query: DataQuery, value: Uint8Array): PutRequest {
+  const { headers } = call.request
   checkWholeValue(headers)
-  const { r, w, timeoutMs, sloppy, context, memory } = optionsOf(call, query)
-  const conditions = conditionsOf(headers)
   return {
-    r,
-    w,
-    timeoutMs,
-    sloppy,
-    context,
-    memory,
-    trace: ticket,
+    ...writeRequestOf(call, query),
     value,
     contentType: headers['content-type'] || defaultContentType,
     meta: metaOf(headers),
-    ttlSeconds: query.ttl,
-    returnObject: query.return === 'body',
-    conditions,
-    stillWanted: () => ticket.checkStillWanted()
+    returnObject: query.return === 'body'
   }
 }
 

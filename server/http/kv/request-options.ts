@@ -2,8 +2,8 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { RequestOptions, TouchRequest } from '../../data/data-request.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
-import type { Call } from '../call.ts'
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
+import type { HttpCall } from '../http-call.ts'
 import { conditionsOf } from './preconditions.ts'
 
 /** The validated query of a data request. */
@@ -20,7 +20,7 @@ export interface DataQuery {
 }
 
 /** Reads the options that all data requests share. An empty `Causal-Context` means none. */
-export function optionsOf(call: Call, query: DataQuery): RequestOptions {
+export function optionsOf(call: HttpCall, query: DataQuery): RequestOptions {
   const { request, ticket } = call
   const { r, w, timeout, sloppy } = query
   if (timeout !== undefined) extendSocketTimeout(request, timeout)
@@ -37,13 +37,14 @@ export function optionsOf(call: Call, query: DataQuery): RequestOptions {
   }
 }
 
-/** Reads a write that has no body. */
-export function writeRequestOf(call: Call, query: DataQuery): TouchRequest {
-  return Object.assign(optionsOf(call, query), {
+/** Reads the options that all writes share. */
+export function writeRequestOf(call: HttpCall, query: DataQuery): TouchRequest {
+  return {
+    ...optionsOf(call, query),
     ttlSeconds: query.ttl,
     conditions: conditionsOf(call.request.headers),
     stillWanted: () => call.ticket.checkStillWanted()
-  })
+  }
 }
 
 /** Reads the amount of an increment. Errors: `bad_parameter`. */

@@ -93,21 +93,6 @@ export function siblingsAsMultipart(siblings: readonly Version[], boundary: stri
   return [Buffer.from(siblingsAdvice), ...parts, Buffer.from(`\r\n--${boundary}--\r\n`)]
 }
 
-const dayMs = 86_400_000
-let cachedDay = Number.NaN
-let cachedDate = ''
-
-/** Formats a time like `Date.toUTCString`, which is too slow to call for every read. */
 export function httpDate(timeMs: number): string {
-  const day = Math.floor(timeMs / dayMs)
-  if (day !== cachedDay) {
-    cachedDay = day
-    cachedDate = new Date(timeMs).toUTCString().slice(0, -'00:00:00 GMT'.length)
-  }
-  const seconds = Math.floor((timeMs - day * dayMs) / 1000)
-  return `${cachedDate}${pad(seconds / 3600)}:${pad((seconds / 60) % 60)}:${pad(seconds % 60)} GMT`
-}
-
-function pad(value: number): string {
-  return `${value < 10 ? '0' : ''}${Math.floor(value)}`
+  return new Date(timeMs).toUTCString()
 }

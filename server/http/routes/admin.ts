@@ -11,7 +11,7 @@ import { loadKeptSeconds } from '../../status/collect/load-recorder.ts'
 import { limitedView } from '../../status/describe-cluster.ts'
 import { loadSchema } from '../../status/schemas.ts'
 import { describeTls } from '../../tls/node-tls.ts'
-import type { App } from '../response.ts'
+import type { App } from '../http-context.ts'
 import { inspectionSchema, ringSchema, statusSchema } from '../schemas/admin.ts'
 import { keyParams } from '../schemas/data.ts'
 

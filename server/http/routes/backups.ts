@@ -3,7 +3,7 @@ import { Type } from 'typebox'
 import type { Job } from '../../../backup/job.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { json, operation, text } from '../../../core/schema-parts.ts'
-import type { App, HttpContext } from '../response.ts'
+import type { App, HttpContext } from '../http-context.ts'
 import * as schemas from '../schemas/backup.ts'
 
 const refusals = ['bad_body', 'bad_parameter', 'value_too_large'] as const

@@ -3,7 +3,8 @@ import { parseOperations } from '../../../storage/documents/patch.ts'
 import type { KeyView, WriteReceipt, WriteRequest } from '../../data/data-request.ts'
 import { joinBatch, requestsPerTick } from '../../gateway/tick-batching.ts'
 import type { Node } from '../../node/node.ts'
-import type { Call } from '../call.ts'
+import type { HttpCall } from '../http-call.ts'
+import type { App, HttpContext } from '../http-context.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { notFound } from '../kv/key-response.ts'
 import { amountOf, optionsOf } from '../kv/request-options.ts'
@@ -15,8 +16,8 @@ import {
   valueAsJson
 } from '../kv/value-formats.ts'
 import { problemOf, withApplied } from '../problem.ts'
-import { type App, type HttpContext, lengthOf } from '../response.ts'
-import { type BatchOperation, batchSchema } from '../schemas/data.ts'
+import { lengthOf } from '../response.ts'
+import { type BatchOperation, batchSchema } from '../schemas/batch.ts'
 
 interface Result {
   readonly status: number
@@ -26,7 +27,10 @@ interface Result {
 
 /** `POST /kv/batch`: many operations in one request, each with its own result. Not atomic. */
 export function registerBatchRoute(app: App, { node, gateway }: HttpContext): void {
-  const route = { schema: batchSchema, config: { countParts } }
+  // A batch that takes more of the limit might never be admitted.
+  const partsMax = Math.min(requestsPerTick, node.config.limits.maxInFlightRequests / 4)
+  const config = { countParts: (body: unknown) => countParts(body, partsMax) }
+  const route = { schema: batchSchema, config }
   app.post('/kv/batch', route, async ({ query, body, call }, reply) => {
     const { ticket } = call
     const options = { ...optionsOf(call, query), stillWanted: () => ticket.checkStillWanted() }
@@ -55,9 +59,9 @@ export function registerBatchRoute(app: App, { node, gateway }: HttpContext): vo
  * Returns the number of operations if all of them start at once and exist as requests of their own, and otherwise 0. Each
  * then has the cost and the latency of such a request. Clients combine their calls into these batches (decision 0082).
  */
-function countParts(body: unknown): number {
+function countParts(body: unknown, partsMax: number): number {
   const { ops } = Object(body)
-  if (!Array.isArray(ops) || ops.length > requestsPerTick) return 0
+  if (!Array.isArray(ops) || ops.length > partsMax) return 0
   const singles = ops.map((operation) => Object(operation)).filter(({ op }) => op !== 'set')
   return new Set(singles.map(keyOf)).size === ops.length ? ops.length : 0
 }
@@ -67,7 +71,7 @@ function keyOf({ bucket, key }: BatchOperation): string {
 }
 
 /** Returns a function that counts the bytes of each result. Once a result did not fit, every call throws. */
-function resultHolder(call: Call): (bytes: number) => void {
+function resultHolder(call: HttpCall): (bytes: number) => void {
   let refusal: unknown = null
   return (bytes) => {
     if (refusal !== null) throw refusal
@@ -85,7 +89,7 @@ function resultHolder(call: Call): (bytes: number) => void {
  * Reads are awaited before more operations start, because their values take memory.
  */
 async function runAll(
-  { ticket }: Call,
+  { ticket }: HttpCall,
   operations: readonly BatchOperation[],
   run: (operation: BatchOperation) => Promise<Buffer[]>
 ): Promise<Buffer[][]> {

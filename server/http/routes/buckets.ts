@@ -12,8 +12,8 @@ import { type BucketProperties, isDefault } from '../../cluster/buckets/bucket-r
 import { changeBucket, dropBucket } from '../../data/change-bucket.ts'
 import type { Node } from '../../node/node.ts'
 import { spread } from '../../peers/spread-records.ts'
+import type { App } from '../http-context.ts'
 import { quorumOf } from '../kv/request-options.ts'
-import type { App } from '../response.ts'
 import {
   bucketPageSchema,
   bucketPropertyFields,

@@ -2,7 +2,7 @@ import { Type } from 'typebox'
 import { json, operation, text } from '../../../core/schema-parts.ts'
 import type { Node } from '../../node/node.ts'
 import { clientRingOf } from '../client-ring.ts'
-import type { App } from '../response.ts'
+import type { App } from '../http-context.ts'
 
 const member = Type.Object({
   id: Type.String(),

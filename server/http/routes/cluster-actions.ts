@@ -3,7 +3,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { json, nullable, operation, optionalFields, text } from '../../../core/schema-parts.ts'
 import { actOn, type MemberAction } from '../../node/member-actions.ts'
 import type { Node } from '../../node/node.ts'
-import type { App } from '../response.ts'
+import type { App } from '../http-context.ts'
 
 const outcome = Type.Object({
   node: Type.String(),

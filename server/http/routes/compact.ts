@@ -3,8 +3,8 @@ import { json, nullable, operation, text } from '../../../core/schema-parts.ts'
 import { combineCompactions } from '../../node/host-reports.ts'
 import { compactionReport } from '../../node/storage-report.ts'
 import { storageSchema } from '../../status/schemas.ts'
-import { ofAllProcesses } from '../host.ts'
-import type { App, HttpContext } from '../response.ts'
+import { ofAllProcesses } from '../host-processes.ts'
+import type { App, HttpContext } from '../http-context.ts'
 
 const compaction = json(
   'The compaction that was requested last, and the storage of this node',

@@ -1,7 +1,7 @@
 import { AggregatorRegistry } from 'prom-client'
 import { Type } from 'typebox'
 import { operation, text } from '../../../core/schema-parts.ts'
-import type { App, HttpContext } from '../response.ts'
+import type { App, HttpContext } from '../http-context.ts'
 
 const plain = (description: string) => ({
   description,

@@ -3,7 +3,7 @@ import { json, operation, optionalFields } from '../../../core/schema-parts.ts'
 import { hintsReport } from '../../../repair/hinted-handoff/hints-report.ts'
 import { treesReport } from '../../../storage/merkle/trees-report.ts'
 import type { Node } from '../../node/node.ts'
-import type { App } from '../response.ts'
+import type { App } from '../http-context.ts'
 import { hintsSchema, treeSchema } from '../schemas/repair.ts'
 
 const hints = { 200: json('The hints stored on this node, by target', hintsSchema) }

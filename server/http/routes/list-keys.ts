@@ -8,15 +8,17 @@ import type { RequestOptions } from '../../data/data-request.ts'
 import { decodeListingCursor, encodeListingCursor } from '../../quorum/list/cursor.ts'
 import type { KeyPage } from '../../quorum/list/listings.ts'
 import { isInRange } from '../../quorum/list/local-scan.ts'
-import type { Call } from '../call.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
+import type { HttpCall } from '../http-call.ts'
+import type { App, HttpContext } from '../http-context.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { jsonWithList } from '../kv/value-formats.ts'
-import { type App, type HttpContext, lengthOf } from '../response.ts'
-import { bucketParams, listLimitDefault, listSchema } from '../schemas/data.ts'
+import { lengthOf } from '../response.ts'
+import { bucketParams } from '../schemas/data.ts'
+import { listKeysSchema, listLimitDefault } from '../schemas/list-keys.ts'
 import { readResult } from './batch.ts'
 
-type ListQuery = Static<typeof listSchema.querystring>
+type ListQuery = Static<typeof listKeysSchema.querystring>
 
 interface ShownPage {
   readonly keys: readonly string[]
@@ -37,13 +39,13 @@ const newline = Buffer.from('\n')
 
 /** `GET /kv/{bucket}`: one page of the keys of a bucket. */
 export function registerListRoutes(app: App, context: HttpContext): void {
-  const schema = { ...listSchema, params: bucketParams }
+  const schema = { ...listKeysSchema, params: bucketParams }
   app.get('/kv/:bucket', { schema }, ({ params, query }, reply) =>
     listKeys(context, params.bucket, query, reply)
   )
   // In OpenAPI, the path of `POST /kv/batch` shadows the route above.
   const summary = 'List the keys of the bucket named "batch"'
-  app.get('/kv/batch', { schema: { ...listSchema, summary } }, ({ query }, reply) =>
+  app.get('/kv/batch', { schema: { ...listKeysSchema, summary } }, ({ query }, reply) =>
     listKeys(context, 'batch', query, reply)
   )
 }
@@ -106,7 +108,7 @@ function restOf(range: KeyRange, last: Buffer): KeyRange {
  */
 async function readValues(
   { node, gateway }: HttpContext,
-  call: Call,
+  call: HttpCall,
   bucket: string,
   page: KeyPage,
   options: RequestOptions

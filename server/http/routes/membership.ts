@@ -10,7 +10,7 @@ import {
   stageSchema
 } from '../../membership/schemas.ts'
 import type { Node } from '../../node/node.ts'
-import type { App } from '../response.ts'
+import type { App } from '../http-context.ts'
 
 const errors = ['impossible_change', 'not_ready', 'disk_full'] as const
 const bodyErrors = [...errors, 'bad_body', 'value_too_large'] as const

@@ -2,7 +2,7 @@ import fastifySwagger from '@fastify/swagger'
 import { problems } from '../../../core/schema-parts.ts'
 import { replicaCount } from '../../../ring/replication.ts'
 import type { Node } from '../../node/node.ts'
-import type { App } from '../response.ts'
+import type { App } from '../http-context.ts'
 import { withReplicas } from '../schemas/data.ts'
 
 const description =

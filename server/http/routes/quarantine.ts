@@ -2,7 +2,7 @@ import { Type } from 'typebox'
 import { empty, json, operation, optionalFields, text } from '../../../core/schema-parts.ts'
 import { hasBucket } from '../../cluster/access/permissions.ts'
 import type { Node } from '../../node/node.ts'
-import type { App } from '../response.ts'
+import type { App } from '../http-context.ts'
 import { quarantinedSchema } from '../schemas/repair.ts'
 
 const limitMax = 1000

@@ -2,9 +2,9 @@ import { Type } from 'typebox'
 import { json, operation, optionalFields, text } from '../../../core/schema-parts.ts'
 import { backgroundReport, repairReport } from '../../node/repair-report.ts'
 import { watermarkReport } from '../../node/watermark-report.ts'
-import { ofAllProcesses } from '../host.ts'
+import { ofAllProcesses } from '../host-processes.ts'
 import { requestedRepairs } from '../host-repairs.ts'
-import type { App, HttpContext } from '../response.ts'
+import type { App, HttpContext } from '../http-context.ts'
 import { backgroundSchema, repairSchema, runSchema } from '../schemas/repair.ts'
 
 const report = { 200: json('Repair on this node', repairSchema) }

@@ -11,7 +11,7 @@ import { rootName } from '../../gateway/authenticator.ts'
 import { addToken, revokeTokens } from '../../gateway/change-tokens.ts'
 import { hashOfToken } from '../../gateway/credential.ts'
 import type { Node } from '../../node/node.ts'
-import type { App } from '../response.ts'
+import type { App } from '../http-context.ts'
 import {
   bucketPatternsTake,
   createTokenSchema,

@@ -2,12 +2,12 @@ import { type Static, Type } from 'typebox'
 import { AnnealError } from '../../../core/errors.ts'
 import { operation, optionalFields, text } from '../../../core/schema-parts.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
+import { SlicedWriter } from '../../gateway/sliced-writer.ts'
 import type { Hold } from '../../process/fair-share.ts'
-import { bytesTaken } from '../../process/socket-watch.ts'
 import type { StreamClient, StreamRequest, WatchEvent } from '../../watch/prefix-stream.ts'
-import type { Call } from '../call.ts'
+import type { HttpCall } from '../http-call.ts'
+import type { App, HttpContext } from '../http-context.ts'
 import { problemOf } from '../problem.ts'
-import type { App, HttpContext } from '../response.ts'
 import { bucketParams } from '../schemas/data.ts'
 import { readResult } from './batch.ts'
 
@@ -43,6 +43,8 @@ const schema = {
 /** A client that takes no data for this long is disconnected. */
 const stalledMsMax = 10_000
 const readerCheckMs = 200
+/** A stream does not wait for its client until this many bytes are pending. */
+const pendingBytesMax = 64 * 1024
 
 /** `GET /watch/{bucket}`: the changes under a prefix, as server-sent events. */
 export function registerWatchRoute(app: App, http: HttpContext): void {
@@ -60,7 +62,7 @@ export function registerWatchRoute(app: App, http: HttpContext): void {
 }
 
 /** A browser repeats the first URL when it reconnects, so the header is newer than the query. */
-function startOf(call: Call, query: Static<typeof schema.querystring>): StreamRequest['from'] {
+function startOf(call: HttpCall, query: Static<typeof schema.querystring>): StreamRequest['from'] {
   const cursor = call.request.headers['last-event-id']?.toString() || query.since
   if (cursor) return { cursor }
   return query.initial === false ? 'now' : 'present'
@@ -69,17 +71,23 @@ function startOf(call: Call, query: Static<typeof schema.querystring>): StreamRe
 /** Writes the events of one stream, and counts the bytes that its client has not taken yet. */
 class EventStream implements StreamClient {
   readonly #http: HttpContext
-  readonly #call: Call
+  readonly #call: HttpCall
   readonly #hasValues: boolean
   readonly #takeOver: () => void
   readonly #unread: Hold
+  readonly #writer: SlicedWriter
+  #stalledMs = 0
 
-  constructor(http: HttpContext, call: Call, hasValues: boolean, takeOver: () => void) {
+  constructor(http: HttpContext, call: HttpCall, hasValues: boolean, takeOver: () => void) {
     this.#http = http
     this.#call = call
     this.#hasValues = hasValues
     this.#takeOver = takeOver
     this.#unread = call.ticket.memory.part()
+    this.#writer = new SlicedWriter(call.response, (bytes) => {
+      this.#stalledMs = 0
+      this.#unread.noteProgress(bytes)
+    })
     call.onGone(() => this.#unread.release())
   }
 
@@ -94,51 +102,46 @@ class EventStream implements StreamClient {
   begin(): void {
     const call = this.#call
     this.#takeOver()
-    call.finish(200)
-    call.response.writeHead(200, {
+    call.writeHead(200, {
       'content-type': 'text/event-stream',
       'cache-control': 'no-store',
       'x-accel-buffering': 'no',
-      'x-coordinator': this.#http.node.id,
-      'request-id': call.id,
       connection: 'close'
     })
     call.response.flushHeaders()
   }
 
   send(event: WatchEvent): void {
-    const { response } = this.#call
-    // An id without data moves the cursor of an `EventSource`, and fires no event.
-    if (event.type === 'progress') return void response.write(`: progress\nid: ${event.cursor}\n\n`)
+    if (event.type === 'progress') {
+      // An id without data moves the cursor of an `EventSource`, and fires no event.
+      return this.#writer.write([Buffer.from(`: progress\nid: ${event.cursor}\n\n`)])
+    }
     const head = Buffer.from(`id: ${event.cursor}\nevent: ${event.type}\ndata: `)
-    const parts = [head, ...this.#dataOf(event), Buffer.from('\n\n')]
-    response.cork()
-    for (const part of parts) response.write(part)
-    response.uncork()
+    this.#writer.write([head, ...this.#dataOf(event), Buffer.from('\n\n')])
   }
 
   async drained(): Promise<void> {
     const { response, request } = this.#call
-    if (!response.writableNeedDrain) return
     const { socket } = request
+    const { pendingBytes } = this.#writer
+    // After a disconnect, no event would end the wait.
+    if (pendingBytes < pendingBytesMax || socket.destroyed) return
     const unread = this.#unread
-    if (!unread.tryKeep(response.writableLength)) {
+    if (!unread.tryKeep(pendingBytes)) {
       socket.destroy()
       throw overloaded('the client has not read its events')
     }
     unread.waitForClient(() => socket.destroy())
-    let [taken, stalledMs] = [bytesTaken(socket), 0]
+    this.#stalledMs = 0
     const timer = setInterval(() => {
-      const progress = bytesTaken(socket) - taken
-      taken += progress
-      unread.noteProgress(progress)
-      stalledMs = progress > 0 ? 0 : stalledMs + readerCheckMs
-      if (stalledMs >= stalledMsMax || this.#http.node.isStopping) socket.destroy()
+      this.#stalledMs += readerCheckMs
+      if (this.#stalledMs >= stalledMsMax || this.#http.node.isStopping) socket.destroy()
     }, readerCheckMs)
     const { promise, resolve } = Promise.withResolvers<void>()
-    response.once('drain', resolve).once('close', resolve)
+    this.#writer.whenFlushed(resolve)
+    response.once('close', resolve)
     await promise
-    response.off('drain', resolve).off('close', resolve)
+    response.off('close', resolve)
     clearInterval(timer)
     unread.release()
   }
@@ -150,7 +153,8 @@ class EventStream implements StreamClient {
     if (error.code === 'internal') node.log.error({ ...call.describe(), error }, 'a watch failed')
     if (!call.isConnected) return
     node.metrics.countProblem(error.code)
-    call.response.end(`event: error\ndata: ${JSON.stringify(problemOf(error))}\n\n`)
+    const event = Buffer.from(`event: error\ndata: ${JSON.stringify(problemOf(error))}\n\n`)
+    this.#writer.write([event], () => call.response.end())
   }
 
   #dataOf(event: WatchEvent): Buffer[] {

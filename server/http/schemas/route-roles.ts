@@ -63,8 +63,14 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
  */
 const namingAnyBucket = new Set(['GET /admin/topology/plan', 'GET /admin/trees'])
 
-/** The routes of Fastify that the gateway does not treat as `other`. */
+/** The routes that the gateway does not treat as `other`. */
 const operationByRoute: Readonly<Record<string, Operation>> = {
+  'GET /kv/{bucket}/{key}': 'get',
+  'PUT /kv/{bucket}/{key}': 'put',
+  'PATCH /kv/{bucket}/{key}': 'patch',
+  'DELETE /kv/{bucket}/{key}': 'delete',
+  'POST /kv/{bucket}/{key}/increment': 'increment',
+  'POST /kv/{bucket}/{key}/touch': 'touch',
   'GET /kv/{bucket}': 'list',
   'GET /kv/batch': 'list',
   'POST /kv/batch': 'batch',
@@ -80,7 +86,8 @@ export function accessOfRoute(method: string, path: string): RouteAccess {
   const route = `${method === 'HEAD' ? 'GET' : method} ${path.replace(/:(\w+)/g, '{$1}')}`
   // The files of the dashboard hold no data, and it needs them to ask for a token.
   const role = route.startsWith('GET /dashboard/') ? 'none' : (lesserRoles[route] ?? 'admin')
-  const operation = operationByRoute[route] ?? 'other'
+  const listed = operationByRoute[route] ?? 'other'
+  const operation = listed === 'get' && method === 'HEAD' ? 'head' : listed
   if (route.includes('{bucket}') || route === 'GET /kv/batch')
     return { role, operation, buckets: 'path' }
   return {

@@ -76,7 +76,7 @@ export class RedisConnection {
     if ((needsInput && hasMemory) || this.session.isClosing) socket.resume()
     else socket.pause()
     if (this.session.isClosing && this.#replies.length === 0)
-      socket.end(() => setTimeout(() => socket.destroy(), lingerMs).unref())
+      this.#replies.end(() => setTimeout(() => socket.destroy(), lingerMs).unref())
   }
 
   #advanceAlone(): void {

@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net'
+import { SlicedWriter } from '../../gateway/sliced-writer.ts'
 import type { Hold } from '../../process/fair-share.ts'
-import { bytesTaken } from '../../process/socket-watch.ts'
 
 /** The place of one command's reply in the order of its connection. */
 export interface ReplySlot {
@@ -24,7 +24,7 @@ interface QueueOptions {
 const readerCheckMs = 200
 /** A connection may always have this backlog. The connection limit bounds it. */
 const smallBacklogBytes = 16 * 1024
-/** What the socket's stream needs for each write that waits. */
+/** The memory that the writer needs for each write that waits. */
 const writeOverheadBytes = 256
 
 /**
@@ -36,15 +36,23 @@ export class ReplyQueue {
   commandBytes = 0
   readonly #options: QueueOptions
   readonly #slots: ReplySlot[] = []
+  readonly #writer: SlicedWriter
   #memory: Hold
   #backlogBytes = 0
   #isShortOfMemory = false
   #isFlushDue = false
+  #isEnding = false
+  /** How long the client has read nothing while replies were waiting. */
+  #idleMs = 0
   #readerCheck: NodeJS.Timeout | null = null
 
   constructor(options: QueueOptions, memory: Hold) {
     this.#options = options
     this.#memory = memory
+    this.#writer = new SlicedWriter(options.socket, (bytes) => {
+      this.#idleMs = 0
+      this.#memory.noteProgress(bytes)
+    })
     options.socket.once('close', () => {
       this.#stopWatching()
       this.#memory.release()
@@ -107,6 +115,13 @@ export class ReplyQueue {
     setImmediate(this.#flush)
   }
 
+  /** Ends the socket after the backlog has been written, and then calls `onEnded`. A second call does nothing. */
+  end(onEnded: () => void): void {
+    if (this.#isEnding) return
+    this.#isEnding = true
+    this.#writer.whenFlushed(() => this.#options.socket.end(onEnded))
+  }
+
   #book(bytes: number): void {
     if (this.#options.socket.destroyed) return
     if (bytes > 0) this.#isShortOfMemory = !this.#memory.tryGrow(bytes)
@@ -127,32 +142,29 @@ export class ReplyQueue {
   }
 
   #write(parts: readonly Buffer[]): void {
-    const { socket, onProgress } = this.#options
+    const { onProgress } = this.#options
     const joined = Buffer.concat(parts)
     const mustWait = this.#backlogBytes > 0
     const bytes = joined.length + (mustWait ? writeOverheadBytes : 0)
     this.#book(bytes - joined.length)
     this.#backlogBytes += bytes
     // A small buffer that waits would keep its whole pool alive.
-    socket.write(mustWait ? new Uint8Array(joined) : joined, () => {
+    this.#writer.write([mustWait ? new Uint8Array(joined) : joined], () => {
       this.#backlogBytes -= bytes
       this.#book(-bytes)
       if (this.#backlogBytes === 0) this.#stopWatching()
       onProgress()
     })
-    if (this.#readerCheck === null && socket.writableLength > 0) this.#watchReader()
+    if (this.#readerCheck === null && this.#writer.isWaiting) this.#watchReader()
   }
 
   #watchReader(): void {
     const { socket, stalledMs } = this.#options
-    let [taken, idleMs] = [bytesTaken(socket), 0]
+    this.#idleMs = 0
     this.#memory.waitForClient(() => socket.destroy())
     this.#readerCheck = setInterval(() => {
-      const before = taken
-      taken = bytesTaken(socket)
-      this.#memory.noteProgress(taken - before)
-      idleMs = taken > before ? 0 : idleMs + readerCheckMs
-      if (idleMs > stalledMs && (this.isBackedUp || socket.writableEnded)) socket.destroy()
+      this.#idleMs += readerCheckMs
+      if (this.#idleMs > stalledMs && (this.isBackedUp || this.#isEnding)) socket.destroy()
     }, readerCheckMs)
   }
 

@@ -46,6 +46,32 @@ test('a request with a content type but no length has an empty body', async () =
   }
 })
 
+test('a value keeps a content type that is not well formed', async () => {
+  for (const [i, type] of ['text', 'a/b/c; x', 'application/json'].entries()) {
+    for (const body of ['{', '{'.repeat(100_000)]) {
+      const path = `/kv/typed/${i}-${body.length}`
+      const written = await send(n1, 'PUT', path, { headers: { 'Content-Type': type }, body })
+      assert.equal(written.status, 204, describe(written))
+      const [read, head] = [await send(n1, 'GET', path), await send(n1, 'HEAD', path)]
+      assert.deepEqual([read.headers['content-type'], read.text], [type, body])
+      assert.deepEqual([head.headers['content-length'], head.text], [String(body.length), ''])
+    }
+  }
+})
+
+test('the router decodes a key exactly once, and gives no character a meaning', async () => {
+  const keys = ['%', '%25', '%2F', '%2525é', '/', 'a/touch', '?#;:*', '.', '..', '+ \0', '\\']
+  for (const key of keys) {
+    const written = await send(n1, 'PUT', `/kv/routed/${encodeURIComponent(key)}`, { body: key })
+    assert.equal(written.status, 204, describe(written))
+  }
+  assert.deepEqual(jsonOf(await send(n1, 'GET', '/kv/routed'))['keys'], keys.toSorted())
+  for (const key of keys) {
+    const proxied = await send(n1, 'GET', `http://localhost/kv/routed/${encodeURIComponent(key)}`)
+    assert.equal(proxied.text, key)
+  }
+})
+
 test('a client that pipelines without limit is disconnected, and others are unaffected', async () => {
   const connection = await RawConnection.open(n1)
   const get = 'GET /kv/pipelined/none HTTP/1.1\r\nHost: a\r\n\r\n'

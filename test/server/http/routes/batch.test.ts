@@ -1,42 +1,13 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { connect } from 'node:net'
-import { type TestContext, test } from 'node:test'
-import type { KeyView } from '../../../../server/data/data-request.ts'
-import { Gateway } from '../../../../server/gateway/gateway.ts'
-import { startHttpServer } from '../../../../server/http/http-server.ts'
-import { RequestMemory } from '../../../../server/process/request-memory.ts'
-import { systemClock, systemTimers } from '../../../../server/process/system-ports.ts'
+import { test } from 'node:test'
 import { version } from '../../../repair/anti-entropy/memory-replica.ts'
-import { SimCluster } from '../../../sim/world/sim-cluster.ts'
+import { nothing, serve } from '../in-process-server.ts'
 
 const ops = Array.from({ length: 500 }, (_, i) => ({ op: 'get', bucket: 'b', key: `k${i}` }))
 /** All reads of one tick may start before the first one returns. */
 const atOnce = 32
-
-/** A server in this process. `get` implements reads. */
-async function serve(t: TestContext, maxInFlightBytes: number, get: () => Promise<KeyView>) {
-  const cluster = new SimCluster({ seed: 1, nodes: 1 })
-  assert.ok(await cluster.start())
-  const node = cluster.nodeAt(0)
-  const limits = { ...node.config.limits, maxInFlightBytes }
-  const config = { ...node.config, limits, node: { ...node.config.node, http: '127.0.0.1:0' } }
-  const memory = new RequestMemory(config, systemClock, systemTimers)
-  const gateway = new Gateway(Object.assign(node, { config, memory, data: { get } }), 100)
-  const server = await startHttpServer(node, gateway)
-  t.after(() => server.close(0))
-  return { gateway, url: `http://${server.address}` }
-}
-
-const nothing: KeyView = {
-  state: 'none',
-  siblings: [],
-  context: null,
-  etag: '',
-  answered: 1,
-  asked: 1,
-  hinted: 0
-}
 
 test('a batch stops reading when its client disconnects', async (t) => {
   let reads = 0

@@ -1,9 +1,8 @@
-import type { IncomingMessage, Server, ServerResponse } from 'node:http'
+import type { IncomingMessage } from 'node:http'
 import { AnnealError } from '../../core/errors.ts'
 import type { Node } from '../node/node.ts'
-import { SharedPort } from '../process/shared-port.ts'
-import { tcpSocketOf } from '../process/socket-watch.ts'
 import type { SupervisorLink } from '../process/supervisor-link.ts'
+import { connectionOf } from './connections/http-connection.ts'
 
 /** The results of a call in the processes that a request addresses. */
 export interface HostResults<Result> {
@@ -17,22 +16,13 @@ export interface HostResults<Result> {
  * What the routes know about the other processes of this host. A client of the shared port cannot choose its process,
  * so a route whose state belongs to one process answers for the whole host there.
  */
-export class Host {
-  /** Null if the node runs alone. */
-  readonly sharedPort: SharedPort | null
+export class HostProcesses {
   readonly #node: Node
   readonly #supervisor: SupervisorLink | null
 
-  constructor(node: Node, server: Server, supervisor: SupervisorLink | null) {
+  constructor(node: Node, supervisor: SupervisorLink | null) {
     this.#supervisor = supervisor
     this.#node = node
-    // These are the options with which `node:http` accepts its own connections.
-    const options = { allowHalfOpen: true, noDelay: true }
-    this.sharedPort =
-      supervisor &&
-      new SharedPort(supervisor.assignment.sharedHttp, options, (socket) =>
-        server.emit('connection', socket)
-      )
   }
 
   /** The processes that have not been ready since the host was started. */
@@ -42,7 +32,7 @@ export class Host {
 
   /** Whether the request has come through the shared port. */
   isShared({ socket }: IncomingMessage): boolean {
-    return this.sharedPort?.has(tcpSocketOf(socket)) === true
+    return connectionOf(socket).isShared
   }
 
   /**
@@ -77,13 +67,6 @@ export class Host {
     return others
       .filter(({ id, host }) => host === self?.host && ring.memberIds.includes(id))
       .map(({ id }) => id)
-  }
-
-  /** Ends a connection of the shared port after this response, if the siblings now serve that port. */
-  sendAwayIfClosed(response: ServerResponse): void {
-    if (this.sharedPort?.isOpen === false && this.isShared(response.req)) {
-      response.setHeader('connection', 'close')
-    }
   }
 }
 

@@ -1,19 +1,19 @@
-import type { IncomingMessage, ServerResponse } from 'node:http'
+import type { IncomingMessage, OutgoingHttpHeaders, ServerResponse } from 'node:http'
 import { AnnealError } from '../../core/errors.ts'
 import { redact, redacted } from '../../core/redaction.ts'
 import { type Caller, overloaded, Ticket } from '../gateway/admission-ticket.ts'
-import type { Credential } from '../gateway/credential.ts'
-import type { Gateway } from '../gateway/gateway.ts'
+import { type Credential, credentialOf } from '../gateway/credential.ts'
 import type { Operation } from '../gateway/operations.ts'
+import { SlicedWriter } from '../gateway/sliced-writer.ts'
 import type { Hold } from '../process/fair-share.ts'
-import { bytesTaken } from '../process/socket-watch.ts'
 import type { WatchClient } from '../watch/watch-client.ts'
-import { type Connection, connectionOf } from './connections/connection.ts'
+import { otherRingVersion } from './client-ring.ts'
+import { connectionOf, type HttpConnection } from './connections/http-connection.ts'
 import { receiveBody } from './connections/request-body.ts'
+import type { HttpContext } from './http-context.ts'
 
-/** The connection limit bounds smaller responses too. */
-const countedResponseBytes = 16 * 1024
-const readerCheckMs = 200
+/** A response of this size or more counts against the memory limit. The connection limit bounds the smaller ones. */
+export const largeBodyBytes = 16 * 1024
 /**
  * The longest path in an audit line. The log limits only the number of lines, so a client must not choose their length.
  */
@@ -22,33 +22,38 @@ const pathCharactersMax = 256
 const longTokenName = /(?<=^\/admin\/tokens\/).{16,}/
 
 /** One HTTP request and its response: the gateway's `Caller`, and the memory that its bodies hold. */
-export class Call implements Caller, WatchClient {
+export class HttpCall implements Caller, WatchClient {
   readonly id: string
   readonly request: IncomingMessage
   readonly response: ServerResponse
   readonly address: string
   readonly credential: Credential | null
   readonly ticket: Ticket
-  readonly #gateway: Gateway
-  readonly #connection: Connection
+  readonly #http: HttpContext
+  readonly #connection: HttpConnection
   #body: Hold | null = null
   #answer: Hold | null = null
 
-  constructor(gateway: Gateway, id: string, response: ServerResponse, operation: Operation) {
+  constructor(http: HttpContext, id: string, response: ServerResponse, operation: Operation) {
     const request = response.req
     this.id = id
     this.request = request
     this.response = response
-    this.#gateway = gateway
+    this.#http = http
     this.#connection = connectionOf(request.socket)
-    this.address = this.#connection.party.address
-    this.credential = this.#connection.credentialOf(request.headers.authorization)
-    this.ticket = new Ticket(gateway, this, operation)
-    this.#connection.assignTo(this.ticket.party)
+    this.address = this.#connection.slot.party.address
+    this.credential = bearerCredential(request.headers.authorization)
+    this.ticket = new Ticket(http.gateway, this, operation)
+    this.#connection.slot.assignTo(this.ticket.party)
   }
 
   get isConnected(): boolean {
     return this.request.socket.writable
+  }
+
+  /** Whether the node closes the connection after this response. */
+  get isLast(): boolean {
+    return this.#connection.isDraining()
   }
 
   get traceparent(): string | undefined {
@@ -65,15 +70,15 @@ export class Call implements Caller, WatchClient {
     return { requestId: this.id, method, path }
   }
 
-  /** As `Ticket.start`. */
-  start(bodyBytes: number): Promise<void> {
-    this.#connection.waitForNode()
-    return this.ticket.start(bodyBytes)
+  /** Admits the request as `Ticket.start` does, and protects its connection from being displaced. */
+  start(bodyBytes: number, parts = 0): Promise<void> {
+    this.#connection.slot.waitForNode()
+    return this.ticket.start(bodyBytes, parts)
   }
 
   /** Lets a new connection displace this one, as if it were idle. Watchers must not lock other clients out. */
   becomeIdle(): void {
-    this.#connection.waitForClient()
+    this.#connection.slot.waitForClient()
   }
 
   checkAccess(): void {
@@ -92,12 +97,12 @@ export class Call implements Caller, WatchClient {
    */
   readBody(bytesMax: number, waitMs?: number): Promise<Buffer> {
     this.#body = this.ticket.memory.part()
-    return receiveBody(this.#gateway, this.request, this.#body, { bytesMax, waitMs })
+    return receiveBody(this.#http.gateway, this.request, this.#body, { bytesMax, waitMs })
   }
 
   /** Counts a large response before it is built, until the client has read it. Errors: `overloaded`. */
   holdResponse(bytes: number): void {
-    if (bytes < countedResponseBytes) return
+    if (bytes < largeBodyBytes) return
     this.#body?.release()
     this.growResponse(bytes)
   }
@@ -107,37 +112,51 @@ export class Call implements Caller, WatchClient {
     const answer = this.#answerHold()
     if (answer === null) throw new AnnealError('overloaded', 'the client has disconnected')
     if (bytes === 0) return
-    const { rules, used } = this.#gateway.memory
+    const { rules, used } = this.#http.gateway.memory
     const isTooLong = answer.amount > 0 && answer.amount + bytes > rules.limit
     if (isTooLong || !answer.tryKeep(bytes)) throw overloaded(`requests hold ${used} bytes`)
   }
 
   /** Counts a response that is already built, and so cannot be refused. Stalled transfers still give way to it. */
   countResponse(bytes: number): void {
-    const answer = bytes < countedResponseBytes ? null : this.#answerHold()
+    const answer = bytes < largeBodyBytes ? null : this.#answerHold()
     if (answer === null || bytes <= answer.amount) return
     if (!answer.tryGrow(bytes - answer.amount)) answer.resize(bytes)
   }
 
-  /** Call this when the response begins. From then on, the node waits for the client. */
+  /** Returns the headers that every response has, unless its route sets them. */
+  commonHeaders(): Record<string, string> {
+    const { id, cluster } = this.#http.node
+    const headers: Record<string, string> = { 'request-id': this.id, 'x-coordinator': id }
+    const ringVersion = otherRingVersion(cluster, this.request)
+    if (ringVersion !== null) headers['x-ring-version'] = ringVersion
+    if (this.isLast) headers['connection'] = 'close'
+    return headers
+  }
+
+  /** Begins a response that Fastify does not send. Errors: throws before anything is sent if a header is invalid. */
+  writeHead(status: number, headers: OutgoingHttpHeaders): void {
+    this.response.writeHead(status, { ...this.commonHeaders(), ...headers })
+    this.finish(status)
+  }
+
+  /** Sends the body after `writeHead`. The response keeps its memory as long as the client makes progress. */
+  writeBody(parts: readonly Buffer[]): void {
+    const { request, response } = this
+    if (request.method === 'HEAD') return void response.end()
+    const writer = new SlicedWriter(response, (bytes) => this.#answer?.noteProgress(bytes))
+    writer.write(parts, () => response.end())
+  }
+
+  /** Ends the work on the request when its response begins. From then on, the node waits for the client. */
   finish(status: number): void {
     this.#body?.release()
     this.ticket.finish(status)
-    this.#connection.waitForClient()
-    const answer = this.#answer
-    if (answer === null || answer.amount === 0) return
-    const { socket } = this.request
-    let taken = bytesTaken(socket)
-    answer.waitForClient(() => socket.destroy())
-    const timer = setInterval(() => {
-      const before = taken
-      taken = bytesTaken(socket)
-      answer.noteProgress(taken - before)
-    }, readerCheckMs)
-    this.response.once('close', () => clearInterval(timer))
+    this.#connection.slot.waitForClient()
+    this.#answer?.waitForClient(() => this.request.socket.destroy())
   }
 
-  /** Null after a disconnect, because no `close` event would release the hold. */
+  /** Returns the hold of the response, or null after a disconnect: no `close` event would release it then. */
   #answerHold(): Hold | null {
     if (this.request.socket.destroyed) return null
     if (this.#answer !== null) return this.#answer
@@ -146,4 +165,10 @@ export class Call implements Caller, WatchClient {
     this.#answer = answer
     return answer
   }
+}
+
+/** Returns the bearer token of an `Authorization` header, or null if it has none. */
+export function bearerCredential(header = ''): Credential | null {
+  const token = /^bearer +([!-~]+)$/i.exec(header)?.[1]
+  return token === undefined ? null : credentialOf(token)
 }

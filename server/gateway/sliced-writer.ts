@@ -1,0 +1,84 @@
+import type { Writable } from 'node:stream'
+import { progressBytes } from '../process/fair-share.ts'
+
+interface QueuedPart {
+  /** The bytes of the part that have not been passed to the stream yet. */
+  rest: Uint8Array
+  readonly onWritten: (() => void) | undefined
+}
+
+/**
+ * Writes to a client in small slices, one at a time. Node.js reports only the end of a write. With one large write, a
+ * client that reads slowly could not be told from a client that has stopped reading.
+ *
+ * After an error of the stream, the writer calls no more callbacks.
+ */
+export class SlicedWriter {
+  readonly #stream: Writable
+  readonly #onProgress: (bytes: number) => void
+  readonly #queue: QueuedPart[] = []
+  readonly #onFlushed: (() => void)[] = []
+  #pendingBytes = 0
+  #isWriting = false
+
+  /** `onProgress` is called each time the kernel has taken a slice. */
+  constructor(stream: Writable, onProgress: (bytes: number) => void) {
+    this.#stream = stream
+    this.#onProgress = onProgress
+  }
+
+  /** The bytes that have not been reported to `onProgress` yet. */
+  get pendingBytes(): number {
+    return this.#pendingBytes
+  }
+
+  /** Whether some bytes are still outside the kernel. */
+  get isWaiting(): boolean {
+    return this.#queue.length > 0 || this.#stream.writableLength > 0
+  }
+
+  /** Queues at least one part, and calls `onWritten` when the kernel has taken all of them. */
+  write(parts: readonly Uint8Array[], onWritten?: () => void): void {
+    for (const [i, part] of parts.entries()) {
+      this.#queue.push({ rest: part, onWritten: i === parts.length - 1 ? onWritten : undefined })
+      this.#pendingBytes += part.length
+    }
+    if (!this.#isWriting) this.#writeSlice()
+  }
+
+  /** Calls `listener` as soon as nothing is pending. */
+  whenFlushed(listener: () => void): void {
+    if (this.#isWriting) this.#onFlushed.push(listener)
+    else listener()
+  }
+
+  #writeSlice(): void {
+    const { slice, finished } = this.#takeSlice()
+    this.#isWriting = true
+    this.#stream.write(slice, (error) => {
+      if (error) return
+      this.#pendingBytes -= slice.length
+      this.#onProgress(slice.length)
+      for (const { onWritten } of finished) onWritten?.()
+      if (this.#queue.length > 0) return this.#writeSlice()
+      this.#isWriting = false
+      for (const listener of this.#onFlushed.splice(0)) listener()
+    })
+  }
+
+  /** Takes up to `progressBytes` from the queue. `finished` has the parts that end within the slice. */
+  #takeSlice(): { slice: Uint8Array; finished: QueuedPart[] } {
+    const pieces: Uint8Array[] = []
+    let room = progressBytes
+    let finishedCount = 0
+    for (const part of this.#queue) {
+      const piece = part.rest.subarray(0, room)
+      pieces.push(piece)
+      part.rest = part.rest.subarray(piece.length)
+      room -= piece.length
+      if (part.rest.length === 0) finishedCount++
+      if (room === 0) break
+    }
+    return { slice: Buffer.concat(pieces), finished: this.#queue.splice(0, finishedCount) }
+  }
+}

@@ -1,0 +1,32 @@
+import type { ServerResponse } from 'node:http'
+import type { Socket } from 'node:net'
+import { assert } from '../../../core/assert.ts'
+import type { ConnectionSlot } from '../../gateway/connection-slot.ts'
+
+/** The state of a client's connection that outlasts one request. */
+export interface HttpConnection {
+  /** It belongs to the party of the latest request. */
+  readonly slot: ConnectionSlot
+  /** Whether the connection has come through the port that the processes of the host share. */
+  readonly isShared: boolean
+  /** Whether the port of the connection has closed. The next response then ends the connection. */
+  readonly isDraining: () => boolean
+  /** The response to the request in progress. Null between requests. */
+  response: ServerResponse | null
+}
+
+const connections = new WeakMap<Socket, HttpConnection>()
+
+/** Registers the socket that carries the requests of a connection. With HTTPS, that is the TLS socket. */
+export function registerConnection(socket: Socket, connection: HttpConnection): void {
+  connections.set(socket, connection)
+}
+
+export function connectionOf(socket: Socket): HttpConnection {
+  const connection = connections.get(socket)
+  assert(
+    connection !== undefined,
+    'the HTTP server gets only the sockets that the listener has registered'
+  )
+  return connection
+}

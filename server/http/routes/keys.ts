@@ -1,0 +1,155 @@
+import type { FastifyReply, FastifyRequest, RouteShorthandOptions } from 'fastify'
+import { listsEtag } from '../../data/conditions.ts'
+import { extendSocketTimeout } from '../connections/socket-timeout.ts'
+import type { HttpCall } from '../http-call.ts'
+import type { App, HttpContext } from '../http-context.ts'
+import {
+  incrementResponse,
+  readResponse,
+  unchangedResponse,
+  writeResponse
+} from '../kv/key-response.ts'
+import { patchRequestOf } from '../kv/patch-request.ts'
+import { putRequestOf } from '../kv/put-request.ts'
+import { amountOf, type DataQuery, optionsOf, writeRequestOf } from '../kv/request-options.ts'
+import { sendError } from '../problem.ts'
+import { type HttpResponse, sendResponse } from '../response.ts'
+import {
+  deleteSchema,
+  getSchema,
+  incrementSchema,
+  keyPath,
+  patchSchema,
+  putSchema,
+  touchSchema
+} from '../schemas/keys.ts'
+
+interface KeyRequest {
+  readonly call: HttpCall
+  readonly params: { readonly bucket: string; readonly key: string }
+  readonly query: DataQuery
+}
+
+/** `/kv/{bucket}/{key}`: the calls that read or write one key. */
+export function registerKeyRoutes(app: App, http: HttpContext): void {
+  const { data } = http.node
+  const options = keyRouteOptions(http)
+
+  const get = async (request: KeyRequest, reply: FastifyReply) =>
+    sendResponse(reply, await readKey(http, request))
+  app.get(keyPath, { ...options, schema: getSchema, exposeHeadRoute: false }, get)
+  // The HEAD route that Fastify derives would add `Content-Length: 0` to a 304.
+  const config = { ...options.config, swagger: { exposeHeadRoute: true } }
+  app.head(keyPath, { ...options, schema: getSchema, config }, get)
+
+  app.put(keyPath, { ...options, schema: putSchema }, async (request, reply) => {
+    const { call, params, query } = request
+    const value = await receiveWrite(http, request)
+    const receipt = await data.put(params.bucket, params.key, putRequestOf(call, query, value))
+    return sendResponse(reply, writeResponse(http, call, receipt))
+  })
+
+  app.patch(keyPath, { ...options, schema: patchSchema }, async (request, reply) => {
+    const { call, params, query } = request
+    const body = await receiveWrite(http, request)
+    const receipt = await data.patch(params.bucket, params.key, patchRequestOf(call, query, body))
+    return sendResponse(reply, writeResponse(http, call, receipt))
+  })
+
+  app.delete(keyPath, { ...options, schema: deleteSchema }, async (request, reply) => {
+    const { call, params, query } = request
+    await receiveWrite(http, request)
+    const receipt = await data.delete(params.bucket, params.key, writeRequestOf(call, query))
+    return sendResponse(reply, writeResponse(http, call, receipt))
+  })
+
+  app.post(
+    `${keyPath}/increment`,
+    { ...options, schema: incrementSchema },
+    async (request, reply) => {
+      const { call, params, query } = request
+      await receiveWrite(http, request)
+      const increment = { ...writeRequestOf(call, query), by: amountOf(query.by) }
+      const receipt = await data.increment(params.bucket, params.key, increment)
+      return sendResponse(reply, incrementResponse(http, call, receipt))
+    }
+  )
+
+  app.post(`${keyPath}/touch`, { ...options, schema: touchSchema }, async (request, reply) => {
+    const { call, params, query } = request
+    await receiveWrite(http, request)
+    const receipt = await data.touch(params.bucket, params.key, writeRequestOf(call, query))
+    return sendResponse(reply, writeResponse(http, call, receipt))
+  })
+}
+
+function keyRouteOptions(http: HttpContext) {
+  return {
+    config: { startsInHandler: true },
+    // A value may have any `Content-Type`, but Fastify refuses one that it cannot parse. `request.raw` keeps the header.
+    onRequest: (request, _reply, done) => {
+      request.headers = { 'content-type': undefined }
+      done()
+    },
+    errorHandler: (thrown, request, reply) =>
+      sendError(http, reply, thrown, { saysApplied: mayBeConsistent(http, request) })
+  } satisfies RouteShorthandOptions
+}
+
+/** Whether the error of a request must say if it was applied, as the errors of consistent keys do. */
+function mayBeConsistent(
+  { node }: HttpContext,
+  { grant, method, params }: FastifyRequest
+): boolean {
+  // A client without access must not learn the type of the bucket, and a node that is not ready may not know it.
+  if (grant === undefined) return true
+  const { bucket } = params as KeyRequest['params']
+  return method === 'POST' || node.cluster.generationOf(bucket).type === 'consistent'
+}
+
+/** Reads the body of a write, and resolves with it once the gateway has admitted the write. */
+async function receiveWrite(
+  { node }: HttpContext,
+  { call, params, query }: KeyRequest
+): Promise<Buffer> {
+  const body = await call.readBody(node.config.limits.maxValueBytes, query.timeout)
+  await call.start(body.length)
+  node.overview.hotKeys.observe(params.bucket, params.key, false)
+  return body
+}
+
+async function readKey(http: HttpContext, request: KeyRequest): Promise<HttpResponse> {
+  const { call, params, query } = request
+  const ifNoneMatch = call.request.headers['if-none-match']
+  const waits = query.wait !== undefined && ifNoneMatch !== undefined
+  if (waits) call.ticket.expectWait()
+  await call.start(0)
+  http.node.overview.hotKeys.observe(params.bucket, params.key, true)
+  if (waits) return waitForKey(http, request, ifNoneMatch)
+  const view = await http.node.data.get(params.bucket, params.key, optionsOf(call, query))
+  return readResponse(http, call, view, query.sibling, ifNoneMatch)
+}
+
+/** Serves a get with `wait`. It waits until the key has another ETag or no value; with `*`, until it has a value. */
+async function waitForKey(
+  http: HttpContext,
+  { call, params, query }: KeyRequest,
+  ifNoneMatch: string
+): Promise<HttpResponse> {
+  const options = optionsOf(call, query)
+  const waitMs = (query.wait ?? 0) * 1000
+  const awaitsValue = ifNoneMatch.trim() === '*'
+  extendSocketTimeout(call.request, waitMs + (query.timeout ?? 0))
+  call.becomeIdle()
+  const { view, hasTimedOut } = await http.node.watches.waitForKey({
+    bucket: params.bucket,
+    key: params.key,
+    options,
+    waitMs,
+    isAwaited: ({ state, etag }) =>
+      state === 'found' ? awaitsValue || !listsEtag(ifNoneMatch, etag) : !awaitsValue,
+    client: call
+  })
+  if (hasTimedOut) return unchangedResponse(view)
+  return readResponse(http, call, view, query.sibling, undefined)
+}

@@ -1,0 +1,229 @@
+import { Type } from 'typebox'
+import { documentDepthMax, patchOperationsMax } from '../../../core/limits.ts'
+import {
+  dateTime,
+  empty,
+  nullable,
+  operation,
+  optionalFields,
+  problems,
+  text
+} from '../../../core/schema-parts.ts'
+import { dataQuery, int64Amount, keyParams, quorumErrors, smallAmount, ttlSchema } from './data.ts'
+
+export const keyPath = '/kv/:bucket/:key'
+
+const bytes = Type.Unsafe<unknown>({ type: 'string', format: 'binary' })
+
+const requestHeaders = {
+  'Causal-Context': text('The unchanged Causal-Context of an earlier response for this key'),
+  'If-Match': text('412 if the key has another ETag')
+}
+const writeConditions = {
+  ...requestHeaders,
+  'If-Match': text(
+    'Excludes no other writer, except in a consistent bucket. 412 if the key has another ETag'
+  ),
+  'If-None-Match': text(
+    'Excludes no other writer, except in a consistent bucket. *: 412 if the key has a value'
+  ),
+  'If-Unmodified-Since': text('412 if the value is newer, in whole seconds')
+}
+
+const quorumHeaders = {
+  'Causal-Context': text('The versions that the client has now seen; opaque'),
+  'X-Revision': text(
+    'In a consistent bucket: a decimal number of 64 bits that grows with each write of the key'
+  ),
+  'X-Replicas': text('Replicas that answered / were asked'),
+  'X-Hinted': text('The answers that came from fallbacks; absent if there are none')
+}
+const keyHeaders = { ...quorumHeaders, ETag: text('Identifies the write, or the set of siblings') }
+const deletedHeader = { 'X-Deleted': text('true if the key was deleted, or has expired') }
+const expires = { 'X-Expires': text('When the value expires; absent if it never does') }
+
+const oneValue = {
+  description: 'The value, with its Content-Type',
+  headers: {
+    ...keyHeaders,
+    ...expires,
+    'Last-Modified': text('When the value was written'),
+    'Accept-Ranges': text('bytes'),
+    'X-Meta-*': text('The metadata that was written with the value')
+  },
+  content: { '*/*': { schema: bytes } }
+}
+export const siblingSchema = Type.Object({
+  value: text('base64'),
+  contentType: Type.String(),
+  lastModified: dateTime,
+  expires: nullable(dateTime, { description: 'null: never' }),
+  meta: Type.Record(Type.String(), Type.String()),
+  etag: Type.String(),
+  revision: Type.Optional(text('In a consistent bucket: as X-Revision'))
+})
+const siblingList = Type.Object({
+  detail: text('How to resolve the conflict'),
+  siblings: Type.Array(siblingSchema)
+})
+const siblings = {
+  description: 'Siblings: the values of concurrent writes',
+  headers: keyHeaders,
+  content: { 'application/json': { schema: siblingList }, 'multipart/mixed': { schema: bytes } }
+}
+
+const keyErrors = [...quorumErrors, 'bad_context', 'precondition_failed', 'bucket_dropped'] as const
+const writeErrors = [...keyErrors, 'too_many_siblings', 'disk_full'] as const
+
+const getResponses = {
+  200: oneValue,
+  206: {
+    ...oneValue,
+    description: 'The part of the value that Range selects',
+    headers: { ...oneValue.headers, 'Content-Range': text('bytes FIRST-LAST/SIZE') }
+  },
+  300: siblings,
+  304: empty('Not modified', { ...keyHeaders, ...expires }),
+  404: { ...problems('not_found')[404], headers: { ...quorumHeaders, ...deletedHeader } },
+  412: { ...problems('precondition_failed')[412], headers: quorumHeaders },
+  416: {
+    ...problems('range_not_satisfiable')[416],
+    headers: { ...keyHeaders, ...expires, 'Content-Range': text('bytes */SIZE') }
+  }
+}
+
+const wait = Type.Integer({
+  minimum: 0,
+  maximum: 3600,
+  description: 'With If-None-Match: the seconds to wait for the key to differ, or with *, to exist'
+})
+
+export const getSchema = {
+  ...operation('data', 'Read a key', getResponses, ...keyErrors, 'stale'),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, sibling: text('The ETag of one sibling'), wait }),
+  headers: optionalFields({
+    ...requestHeaders,
+    'If-None-Match': text('304 if the key still has this ETag'),
+    Range: text('One range of a GET: bytes=FIRST-LAST, bytes=FIRST- or bytes=-COUNT'),
+    'If-Range': text('Range applies only if the value still has this ETag'),
+    Accept: text('multipart/mixed: one part per sibling')
+  })
+}
+
+const putResponses = {
+  200: { ...oneValue, description: 'With ?return=body: the current value' },
+  204: empty('Written', { ...keyHeaders, ...expires }),
+  300: { ...siblings, description: 'With ?return=body: the current siblings' }
+}
+const returnBody = Type.Literal('body', { description: 'Respond as to a GET, with 200 or 300' })
+
+export const putSchema = {
+  ...operation(
+    'data',
+    'Write a key',
+    putResponses,
+    ...writeErrors,
+    'value_too_large',
+    'wrong_type'
+  ),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, ttl: ttlSchema, return: returnBody }),
+  headers: optionalFields({ ...writeConditions, 'X-Meta-*': text('Stored with the value') }),
+  consumes: ['*/*'],
+  body: bytes
+}
+
+const path = Type.String({
+  pattern: `^(/([^/~]|~[01])*){1,${documentDepthMax}}$`,
+  description: 'The JSON Pointer of a field'
+})
+const documentOperation = Type.Union([
+  Type.Object({ op: Type.Enum(['increment']), path, by: Type.Optional(smallAmount) }),
+  Type.Object({
+    op: Type.Enum(['add', 'remove', 'set']),
+    path,
+    value: Type.Unknown({ description: 'Any JSON value' })
+  }),
+  Type.Object({ op: Type.Enum(['delete']), path })
+])
+const patchResponses = {
+  200: {
+    description: 'The document after the patch',
+    headers: { ...keyHeaders, ...expires, 'Last-Modified': text('When it was last patched') },
+    content: { 'application/json': { schema: Type.Record(Type.String(), Type.Unknown()) } }
+  },
+  204: empty('Applied, but the node has no memory left to send the document', keyHeaders)
+}
+
+export const patchSchema = {
+  ...operation(
+    'data',
+    'Apply operations to a document in a crdt bucket',
+    patchResponses,
+    ...writeErrors,
+    'stale',
+    'bad_body',
+    'value_too_large',
+    'wrong_type'
+  ),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, ttl: ttlSchema }),
+  headers: optionalFields(writeConditions),
+  body: Type.Object({
+    ops: Type.Array(documentOperation, { minItems: 1, maxItems: patchOperationsMax }),
+    ttl: Type.Optional(ttlSchema)
+  })
+}
+
+const deleted = empty('Deleted, or the key had no value', keyHeaders)
+
+export const deleteSchema = {
+  ...operation('data', 'Delete a key', { 204: deleted }, ...writeErrors),
+  params: keyParams,
+  querystring: optionalFields(dataQuery),
+  headers: optionalFields(writeConditions)
+}
+
+const sum = {
+  description: 'The new number',
+  headers: { ...keyHeaders, ...expires },
+  content: { 'text/plain': { schema: Type.String() } }
+}
+const commandErrors = [
+  ...quorumErrors,
+  'precondition_failed',
+  'bucket_dropped',
+  'disk_full',
+  'wrong_type'
+] as const
+
+export const incrementSchema = {
+  ...operation(
+    'data',
+    'Add to a number in a consistent bucket; ttl applies if the key is new',
+    { 200: sum },
+    ...commandErrors
+  ),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, by: int64Amount, ttl: ttlSchema }),
+  headers: optionalFields(writeConditions)
+}
+
+const touched = empty('The key has the new expiry, and a new revision', {
+  ...keyHeaders,
+  ...expires
+})
+
+export const touchSchema = {
+  ...operation(
+    'data',
+    'Set the expiry of a key in a consistent bucket',
+    { 204: touched },
+    ...commandErrors,
+    'not_found'
+  ),
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, ttl: ttlSchema }),
+  headers: optionalFields(writeConditions)
+}

@@ -1,0 +1,43 @@
+import assert from 'node:assert/strict'
+import { randomBytes } from 'node:crypto'
+import { Writable } from 'node:stream'
+import { test } from 'node:test'
+import { setImmediate } from 'node:timers/promises'
+import { SlicedWriter } from '../../../server/gateway/sliced-writer.ts'
+import { progressBytes } from '../../../server/process/fair-share.ts'
+
+/** A writer to a client that takes one write each time `read` is called. */
+function slowClient() {
+  const received: Buffer[] = []
+  const events: (number | string)[] = []
+  let take = () => {}
+  const stream = new Writable({
+    write: (chunk: Buffer, _encoding, done) => {
+      take = () => {
+        received.push(chunk)
+        done()
+      }
+    }
+  })
+  const read = async () => {
+    take()
+    await setImmediate()
+  }
+  return { writer: new SlicedWriter(stream, (bytes) => events.push(bytes)), received, events, read }
+}
+
+test('a client shows progress within a large write, and gets all parts in order', async () => {
+  const { writer, received, events, read } = slowClient()
+  const parts = [randomBytes(2 * progressBytes + 5), Buffer.alloc(0), randomBytes(7)]
+  writer.write(parts.slice(0, 2), () => events.push('first'))
+  writer.write(parts.slice(2), () => events.push('second'))
+  writer.whenFlushed(() => events.push('flushed'))
+  await read()
+  assert.deepEqual(events, [progressBytes])
+  assert.deepEqual([writer.pendingBytes, writer.isWaiting], [progressBytes + 12, true])
+  await read()
+  await read()
+  assert.deepEqual(events, [progressBytes, progressBytes, 12, 'first', 'second', 'flushed'])
+  assert.deepEqual([writer.pendingBytes, writer.isWaiting], [0, false])
+  assert.deepEqual(Buffer.concat(received), Buffer.concat(parts))
+})
