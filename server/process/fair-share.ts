@@ -1,5 +1,6 @@
-import { Link, LinkedList } from '../../core/linked-list.ts'
+import { Link, type LinkedList } from '../../core/linked-list.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
+import { PartyUsage } from './party-usage.ts'
 
 /** A client as far as a node can tell clients apart. A resource is shared first among groups, then among their addresses. */
 export interface Party {
@@ -33,30 +34,18 @@ interface Message {
 
 /** A message of at most this share of the limit is small. */
 const smallShare = 1 / 128
+/** The fraction of the reserve that a small message may use, even if its party is beyond its fair share. */
+const smallClaim = 1 / 4
 /** How often the waiters look for holds that have stalled meanwhile. */
 const retryMs = 100
 /** A retry that is this late shows that the event loop was blocked, so the node itself may have stalled the transfers. */
 const blockedMs = 200
-/** Each of these amounts adds the patience once more, because a large transfer is costly to repeat. */
-const amountPerPatience = 8 * 1024 * 1024
 
 interface Waiter {
   readonly hold: Hold
   readonly amount: number
   readonly message: Message
   readonly end: (isGranted: boolean) => void
-}
-
-interface Group {
-  used: number
-  readonly accounts: Map<string, Account>
-}
-
-interface Account {
-  used: number
-  readonly group: Group
-  /** The holds that wait for their client, the longest wait first. */
-  readonly waiting: LinkedList<Hold>
 }
 
 /**
@@ -72,7 +61,7 @@ export class FairShare {
   readonly rules: ShareRules
   readonly clock: Clock
   readonly #timers: Timers
-  readonly #groups = new Map<string, Group>()
+  readonly #usage: PartyUsage
   /** In the order of their arrival. */
   readonly #waiters = new Set<Waiter>()
   /** The request that may exceed the limit, until it has ended or everything fits again. */
@@ -88,6 +77,7 @@ export class FairShare {
     this.rules = rules
     this.clock = clock
     this.#timers = timers
+    this.#usage = new PartyUsage(rules)
   }
 
   get used(): number {
@@ -113,7 +103,10 @@ export class FairShare {
     return { held, isSmall: total <= this.rules.limit * smallShare }
   }
 
-  /** Evicts what must give way to a hold that grows, and returns whether it may grow. Only a claim passes the waiters. */
+  /**
+   * Evicts the stalled holds that must give way, and returns whether `hold` may grow by `amount`. While other holds are
+   * waiting, it may grow only if it is next in line or has a claim to the reserve.
+   */
   makeRoom(hold: Hold, amount: number, message: Message, isNext = this.waiting === 0): boolean {
     const { limit, reserve } = this.rules
     if (hold.root === this.#overdrawn) return true
@@ -123,7 +116,7 @@ export class FairShare {
       stalled.evict()
     }
     if (isNext && this.#counted + amount <= limit) return true
-    const claim = this.#claimOf(hold, amount, message)
+    const claim = this.#usage.claimOf(hold.party, amount, message.held) || (message.isSmall ? smallClaim : 0)
     return claim > 0 && this.#counted + amount <= limit + reserve * claim
   }
 
@@ -135,7 +128,7 @@ export class FairShare {
     return true
   }
 
-  /** Whether bytes that were produced under a reservation may stay, although they are more than it covered. */
+  /** Whether a hold may keep a result that exists already. A result may use up to half of the reserve. */
   mayKeep(hold: Hold, amount: number): boolean {
     const { limit, reserve } = this.rules
     return this.makeRoom(hold, amount, this.message(amount)) || this.#counted < limit + reserve / 2
@@ -163,7 +156,7 @@ export class FairShare {
     for (const waiter of this.#waiters) if (waiter.hold === hold) waiter.end(false)
   }
 
-  /** Waits for the end of the tick, so that a request can trade one hold for another without losing its place. */
+  /** Wakes the waiters at the end of the tick, so that a request can trade one hold for another without losing its place. */
   #scheduleWake(): void {
     if (this.#isWakeDue || (this.waiting === 0 && this.#overdrawn === null)) return
     this.#isWakeDue = true
@@ -187,6 +180,7 @@ export class FairShare {
     }, retryMs)
   }
 
+  /** Suspends evictions for a moment if the event loop has been blocked. */
   #noteBlock(nowMs: number): void {
     const isLate = this.#retry !== null && nowMs > this.#retryDueMs + blockedMs
     if (isLate) this.#lenientUntilMs = nowMs + blockedMs
@@ -200,99 +194,37 @@ export class FairShare {
     }
   }
 
-  /** The waiter whose turn it is. Among equals, it is the one that came first. */
+  /** Returns the waiter whose turn it is. Of two equal waiters, the earlier one goes first. */
   #next(): Waiter | undefined {
     let best: { waiter: Waiter; rank: readonly number[] } | undefined
     for (const waiter of this.#waiters) {
       const { root, party } = waiter.hold
       if (root === this.#overdrawn) return waiter
-      const group = this.#groups.get(party.group)
-      const ofAddress = group?.accounts.get(party.address)?.used ?? 0
+      const { byGroup, byAddress } = this.#usage.of(party)
       // Small messages go first, then the parties that use least, then the requests that are nearest to their end.
-      const rank = [Number(!waiter.message.isSmall), group?.used ?? 0, ofAddress, -root.total]
+      const rank = [Number(!waiter.message.isSmall), byGroup, byAddress, -root.total]
       if (best === undefined || isBefore(rank, best.rank)) best = { waiter, rank }
     }
     return best?.waiter
   }
 
-  /** Books a change of a party's use, and returns its account. */
-  book({ group: name, address }: Party, change: number): Account {
-    const group: Group = this.#groups.get(name) ?? { used: 0, accounts: new Map() }
-    const account = group.accounts.get(address) ?? {
-      used: 0,
-      group,
-      waiting: new LinkedList<Hold>()
-    }
-    if (group.used === 0) this.#groups.set(name, group)
-    if (account.used === 0) group.accounts.set(address, account)
+  /** Records a change of a party's use, and returns the list of its holds that wait for their client. */
+  book(party: Party, change: number): LinkedList<Hold> {
     this.#used += change
-    group.used += change
-    account.used += change
-    if (account.used === 0) group.accounts.delete(address)
-    if (group.used === 0) this.#groups.delete(name)
     if (change < 0) this.#scheduleWake()
-    return account
-  }
-
-  /**
-   * The part of the reserve that a hold may use. The parts are graded, so that the many addresses of one group cannot
-   * use up what the other groups need.
-   */
-  #claimOf(hold: Hold, amount: number, { held, isSmall }: Message): number {
-    const group = this.#groups.get(hold.party.group)
-    if (group === undefined || group.used === held) return 1
-    const share = this.rules.limit / this.#groups.size
-    if (group.used + amount <= share) return 1
-    const used = group.accounts.get(hold.party.address)?.used ?? 0
-    if (used === held || used + amount <= share / group.accounts.size) return 1 / 2
-    return isSmall ? 1 / 4 : 0
+    return this.#usage.add(party, change)
   }
 
   #findStalled(hold: Hold, amount: number): Hold | undefined {
-    const { patienceMs, ownPatienceMs } = this.rules
     const nowMs = this.clock.monotonic()
     this.#noteBlock(nowMs)
-    if (nowMs < this.#lenientUntilMs) return undefined
-    const stalledIn = (account: Account | undefined, waitedMs: number) => {
-      for (const other of account?.waiting ?? []) {
-        if (other === hold) continue
-        const factor = 1 + Math.floor(other.amount / amountPerPatience)
-        return nowMs - other.waitsSinceMs >= waitedMs * factor ? other : undefined
-      }
-      return undefined
-    }
-    const inAccount = (account: Account) => stalledIn(account, patienceMs)
-    const inGroup = ({ accounts }: Group) => fromLargest(accounts.values(), 0, inAccount)
-    const group = this.#groups.get(hold.party.group)
-    const own = group?.accounts.get(hold.party.address)
-    return (
-      fromLargest(this.#groups.values(), (group?.used ?? 0) + amount, inGroup) ??
-      fromLargest(group?.accounts.values() ?? [], (own?.used ?? 0) + amount, inAccount) ??
-      stalledIn(own, ownPatienceMs)
-    )
+    return nowMs < this.#lenientUntilMs ? undefined : this.#usage.findStalled(hold, amount, nowMs)
   }
 }
 
 function isBefore(rank: readonly number[], other: readonly number[]): boolean {
   const at = rank.findIndex((value, i) => value !== other[i])
   return (rank[at] ?? 0) < (other[at] ?? 0)
-}
-
-/** Returns what `find` yields for the largest user that has at least `usedMin` and yields anything. */
-function fromLargest<User extends { readonly used: number }>(
-  users: Iterable<User>,
-  usedMin: number,
-  find: (user: User) => Hold | undefined
-): Hold | undefined {
-  let found: Hold | undefined
-  let needed = usedMin
-  for (const user of users) {
-    const hold = user.used >= needed ? find(user) : undefined
-    if (hold === undefined) continue
-    found = hold
-    needed = user.used + 1
-  }
-  return found
 }
 
 /** A transfer that moves fewer bytes than this within the patience is stalled, so trickling does not keep a hold. */
@@ -308,9 +240,9 @@ export class Hold {
   total = 0
   waitsSinceMs = 0
   readonly #share: FairShare
-  #account: Account | null = null
-  /** The place among the waiting holds of the account. Null until the first wait. */
-  #place: Link<Hold> | null = null
+  /** The holds of the party that wait for their client. Null while this hold is empty. */
+  #waitingHolds: LinkedList<Hold> | null = null
+  readonly #place = new Link<Hold>(this)
   #onEvicted: (() => void) | null = null
   #movedBytes = 0
   #hasWaited = false
@@ -344,7 +276,7 @@ export class Hold {
     return this.#share.enqueue(this, amount, message, waitMs)
   }
 
-  /** Counts a result that takes over from a reservation. Returns false if too many results are waiting already. */
+  /** Counts a result that exists already. Returns false if too many results are waiting for their clients. */
   tryKeep(amount: number): boolean {
     return this.#growIf(this.#share.mayKeep(this, amount), amount)
   }
@@ -354,15 +286,15 @@ export class Hold {
     return hasRoom
   }
 
-  /** Sets the amount whatever the limit says. */
+  /** Sets the amount, even beyond the limit. */
   resize(amount: number): void {
     if (amount === this.amount) return
-    const account = this.#share.book(this.party, amount - this.amount)
+    const waitingHolds = this.#share.book(this.party, amount - this.amount)
     const wasEmpty = this.amount === 0
     this.root.total += amount - this.amount
     this.amount = amount
-    this.#account = amount === 0 ? null : account
-    if (amount === 0) this.#place?.remove()
+    this.#waitingHolds = amount === 0 ? null : waitingHolds
+    if (amount === 0) this.#place.remove()
     else if (wasEmpty && this.#onEvicted !== null) this.waitForClient(this.#onEvicted)
   }
 
@@ -378,8 +310,7 @@ export class Hold {
     this.#onEvicted = onEvicted
     this.#movedBytes = 0
     this.waitsSinceMs = this.#share.clock.monotonic()
-    this.#place ??= new Link(this)
-    this.#account?.waiting.append(this.#place)
+    this.#waitingHolds?.append(this.#place)
   }
 
   /** Notes that the client has sent or read bytes. */
@@ -391,7 +322,7 @@ export class Hold {
 
   stopWaiting(): void {
     this.#onEvicted = null
-    this.#place?.remove()
+    this.#place.remove()
   }
 
   evict(): void {

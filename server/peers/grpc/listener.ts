@@ -5,6 +5,8 @@ import { Metadata, Server, ServerCredentials, type ServerDuplexStream, status } 
 import { AnnealError } from '../../../core/errors.ts'
 import type { AcceptConnection, Channel, Listener } from '../../../core/ports.ts'
 import { formatAddress, parseAddress } from '../../config/address.ts'
+import { FairShare, type Hold, strangers } from '../../process/fair-share.ts'
+import { systemClock, systemTimers } from '../../process/system-ports.ts'
 import { connectionsWithin } from '../../process/open-file-limit.ts'
 import { GrpcConnection } from './connection.ts'
 import {
@@ -32,7 +34,8 @@ interface AcceptedSocket {
   connection: GrpcConnection | null
   /** The latest HTTP/2 stream on this socket, as Node.js has published it. */
   http2: Http2StreamEvent | null
-  readonly host: string
+  /** The socket's place among the strangers, until its peer is authenticated. */
+  readonly place: Hold
 }
 
 /** Node.js publishes every incoming HTTP/2 stream on this diagnostics channel, before grpc-js sees it. */
@@ -54,9 +57,12 @@ export class GrpcListener implements Listener {
   readonly #netServer: NetServer
   /** By remote address and port, as `getPeer` reports them. */
   readonly #sockets = new Map<string, AcceptedSocket>()
-  /** The sockets whose peer is not authenticated yet, by host, the oldest first. */
-  readonly #strangers = new Map<string, Set<AcceptedSocket>>()
-  #strangerCount = 0
+  /**
+   * The sockets whose peer is not authenticated yet. They may take half of the connections. Beyond that, the host that
+   * has the most loses its oldest one. Otherwise a host without the secret could take all connections, and no peer could
+   * link to this node.
+   */
+  readonly #strangers: FairShare
   address = ''
   #isClosing = false
 
@@ -80,6 +86,9 @@ export class GrpcListener implements Listener {
       openFilesShare,
       options.connectionsMax ?? connectionsMax
     )
+    const limit = Math.ceil(this.#netServer.maxConnections / 2)
+    const rules = { limit, reserve: 0, patienceMs: 0, ownPatienceMs: 0 }
+    this.#strangers = new FairShare(rules, systemClock, systemTimers)
   }
 
   /** Errors: `bad_parameter` if the address is malformed, in use, or not local. */
@@ -112,39 +121,17 @@ export class GrpcListener implements Listener {
     const key = remoteOf(socket)
     const timeoutMs = this.#options.connectTimeoutMs ?? connectTimeoutMsDefault
     const idleTimer = setTimeout(() => accepted.socket.destroy(), timeoutMs).unref()
-    const host = socket.remoteAddress ?? ''
-    const accepted: AcceptedSocket = { socket, idleTimer, connection: null, http2: null, host }
+    const place = this.#strangers.hold({ group: strangers, address: socket.remoteAddress ?? '' })
+    const accepted: AcceptedSocket = { socket, idleTimer, connection: null, http2: null, place }
     this.#sockets.set(key, accepted)
-    this.#addStranger(accepted)
+    if (place.tryGrow(1)) place.waitForClient(() => accepted.socket.destroy())
+    else socket.destroy()
     socket.once('close', () => {
       clearTimeout(idleTimer)
       this.#sockets.delete(key)
-      this.#removeStranger(accepted)
+      place.release()
     })
     return accepted
-  }
-
-  /**
-   * Tracks an unauthenticated socket. Such sockets may take half of the connections. Beyond that, the host that has the
-   * most loses its oldest one. Otherwise a host without the secret could take all connections, and no peer could link
-   * to this node.
-   */
-  #addStranger(accepted: AcceptedSocket): void {
-    const own = this.#strangers.get(accepted.host) ?? new Set()
-    this.#strangers.set(accepted.host, own.add(accepted))
-    if (++this.#strangerCount <= this.#netServer.maxConnections / 2) return
-    const [oldest = accepted] = this.#strangers
-      .values()
-      .reduce((most, sockets) => (sockets.size > most.size ? sockets : most))
-    this.#removeStranger(oldest)
-    oldest.socket.destroy()
-  }
-
-  #removeStranger(accepted: AcceptedSocket): void {
-    const own = this.#strangers.get(accepted.host)
-    if (own?.delete(accepted) !== true) return
-    this.#strangerCount--
-    if (own.size === 0) this.#strangers.delete(accepted.host)
   }
 
   /** The server of grpc-js has no option for its receive window and none against compression. Both need the HTTP/2 stream. */
@@ -180,7 +167,7 @@ export class GrpcListener implements Listener {
       channel,
       remote: stream.getPeer(),
       hangUp: (reason) => hangUp(stream, socket, reason),
-      onTrust: () => this.#removeStranger(accepted)
+      onTrust: () => accepted.place.release()
     })
     connection.events = this.#acceptor(connection)
     if (connection.isClosed) return connection
