@@ -116,7 +116,8 @@ export class FairShare {
       stalled.evict()
     }
     if (isNext && this.#counted + amount <= limit) return true
-    const claim = this.#usage.claimOf(hold.party, amount, message.held) || (message.isSmall ? smallClaim : 0)
+    const claim =
+      this.#usage.claimOf(hold.party, amount, message.held) || (message.isSmall ? smallClaim : 0)
     return claim > 0 && this.#counted + amount <= limit + reserve * claim
   }
 

@@ -33,7 +33,10 @@ export class PartyUsage {
   /** Records a change of a party's use, and returns the list of its holds that wait for their client. */
   add(party: Party, change: number): LinkedList<Hold> {
     const group: GroupUsage = this.#groups.get(party.group) ?? { used: 0, addresses: new Map() }
-    const address = group.addresses.get(party.address) ?? { used: 0, waiting: new LinkedList<Hold>() }
+    const address = group.addresses.get(party.address) ?? {
+      used: 0,
+      waiting: new LinkedList<Hold>()
+    }
     group.used += change
     address.used += change
     if (address.used === 0) group.addresses.delete(party.address)

@@ -6,8 +6,8 @@ import { AnnealError } from '../../../core/errors.ts'
 import type { AcceptConnection, Channel, Listener } from '../../../core/ports.ts'
 import { formatAddress, parseAddress } from '../../config/address.ts'
 import { FairShare, type Hold, strangers } from '../../process/fair-share.ts'
-import { systemClock, systemTimers } from '../../process/system-ports.ts'
 import { connectionsWithin } from '../../process/open-file-limit.ts'
+import { systemClock, systemTimers } from '../../process/system-ports.ts'
 import { GrpcConnection } from './connection.ts'
 import {
   channelHeader,

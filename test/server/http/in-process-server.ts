@@ -8,7 +8,12 @@ import { systemClock, systemTimers } from '../../../server/process/system-ports.
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 /** A server in this process. `get` implements reads, and `clock` times the transfers. */
-export async function serve(t: TestContext, maxInFlightBytes: number, get: () => Promise<KeyView>, clock = systemClock) {
+export async function serve(
+  t: TestContext,
+  maxInFlightBytes: number,
+  get: () => Promise<KeyView>,
+  clock = systemClock
+) {
   const cluster = new SimCluster({ seed: 1, nodes: 1 })
   assert.ok(await cluster.start())
   const node = cluster.nodeAt(0)
@@ -30,4 +35,3 @@ export const nothing: KeyView = {
   asked: 1,
   hinted: 0
 }
-
