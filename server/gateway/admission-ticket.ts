@@ -13,7 +13,7 @@ import type { AuditedCaller } from './audit-log.ts'
 import { isRejection, type Rejection } from './authenticator.ts'
 import type { Credential } from './credential.ts'
 import type { Gateway } from './gateway.ts'
-import { type Operation, operations } from './operations.ts'
+import { operations, type RequestKind } from './operations.ts'
 import { joinBatch, loadOf } from './tick-batching.ts'
 
 /** What the gateway needs to know about the sender of a request. Each protocol implements it. */
@@ -33,12 +33,12 @@ export const everyBucket = Symbol('every bucket')
 
 export type Scope = string | typeof noBucket | typeof everyBucket
 
-/** Enough time to read everything that arrived during a process pause. */
+/** How long the node needs to read everything that arrived during a process pause. */
 const catchUpMs = 100
 
 /**
- * The way of one request through the gateway. A protocol calls `refusal` and `checkReady` when the request begins,
- * `start` once it has arrived completely, and `finish` exactly when it answers, also with an error.
+ * Takes one request through the gateway. A protocol calls `refusal` and `checkReady` when the request begins,
+ * `start` once it has arrived completely, and `finish` when it answers, also with an error.
  */
 export class Ticket implements Trace {
   span: Span | null = null
@@ -48,7 +48,7 @@ export class Ticket implements Trace {
   readonly memory: Hold
   readonly #gateway: Gateway
   readonly #caller: Caller
-  #operation: Operation
+  #operation: RequestKind
   readonly #arrivedMs: number
   #identity: Grant | Rejection
   #startedMs: number | null = null
@@ -59,7 +59,7 @@ export class Ticket implements Trace {
   #recordedParts = 0
   #isFinished = false
 
-  constructor(gateway: Gateway, caller: Caller, operation: Operation) {
+  constructor(gateway: Gateway, caller: Caller, operation: RequestKind) {
     const identity = gateway.authenticator.identify(caller.credential)
     const group = isRejection(identity) ? strangers : (identity.name ?? openGroup)
     this.party = { group, address: caller.address }
@@ -77,12 +77,12 @@ export class Ticket implements Trace {
     return this.#identity
   }
 
-  /** Null without a genuine access token. */
+  /** The name of the access token, or null if the request has no genuine token. */
   get tokenName(): string | null {
     return this.#identity.name
   }
 
-  /** Why the client may not do this; null if it may. It does not throw, so that a flood of wrong tokens is cheap. */
+  /** Returns why the client may not make the request, or null if it may. It does not throw, so that a flood of wrong tokens is cheap. */
   refusal(role: Role, scope: Scope): Rejection | AnnealError | null {
     const identity = this.#identity
     if (isRejection(identity)) return identity
@@ -141,7 +141,7 @@ export class Ticket implements Trace {
     const resumed = gateway.resumeGate.opened(this.#startedMs)
     if (resumed !== null) {
       await resumed
-      // After this wait, the pause may be too long ago for `checkStillWanted`.
+      // After this wait, `checkStillWanted` may no longer notice the pause, so the client is checked here.
       if (!isRead && !this.#caller.isConnected) throw abandoned(gateway.node.id)
     }
     if (turns !== null && !this.hasParts) {
@@ -165,7 +165,7 @@ export class Ticket implements Trace {
   }
 
   /** Records the outcome of one part. `finish` records the remaining parts with the outcome of the whole. */
-  finishPart(operation: Operation, status: number): void {
+  finishPart(operation: RequestKind, status: number): void {
     this.#recordedParts++
     assert(this.#recordedParts <= this.#parts, 'each part is recorded at most once')
     const { metrics, node } = this.#gateway
@@ -215,7 +215,7 @@ export class Ticket implements Trace {
     this.#logIfSlow(status, nowMs)
   }
 
-  /** The time of the upload does not count, because the client chooses it. */
+  /** Logs a slow request. The time of the upload does not count, because the client chooses it. */
   #logIfSlow(status: number, nowMs: number): void {
     const { config, log } = this.#gateway.node
     const { isData, isWatch } = operations[this.#operation]

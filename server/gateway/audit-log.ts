@@ -21,8 +21,8 @@ const summarySourcesMax = 16
 
 /**
  * Logs administrative actions and refusals. An action that may have had an effect is never left out. Other
- * lines have a budget for each token, and for
- * each address without a token, so that a flood neither fills the log nor hides the refusals of other clients.
+ * lines have a budget for each token, and for each address without a token. A flood can thus neither fill the log nor
+ * hide the refusals of other clients.
  */
 export class AuditLog {
   readonly #log: Log
@@ -30,7 +30,7 @@ export class AuditLog {
   readonly #timers: Timers
   /** When each budget is full again (the generic cell rate algorithm). */
   readonly #fullAtMs = new Map<string, number>()
-  #leftOut = new Map<string, number>()
+  readonly #leftOut = new Map<string, number>()
   #isSummaryDue = false
 
   constructor(log: Log, clock: Clock, timers: Timers) {
@@ -87,7 +87,7 @@ export class AuditLog {
     const sources = [...this.#leftOut].map(([source, count]) => ({ source, count }))
     const leftOut = sources.reduce((sum, { count }) => sum + count, 0)
     this.#log.warn({ audit: 'summary', leftOut, sources }, 'too many refusals to log each')
-    this.#leftOut = new Map()
+    this.#leftOut.clear()
   }
 
   /** Takes one line from all of the budgets, or from none. */

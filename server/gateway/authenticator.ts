@@ -50,7 +50,7 @@ const refusedByPeers: Rejection = {
     'the other nodes refuse this node, so it does not learn of revoked tokens; use another node, or the root token',
   name: null
 }
-/** Compared in place of an unknown token, which then takes as long as a wrong secret. */
+/** An unknown token is compared with this hash, so that it takes as long to refuse as a wrong secret. */
 const noHash = Buffer.alloc(32)
 
 export function isRejection(identity: Grant | Rejection): identity is Rejection {

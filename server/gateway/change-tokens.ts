@@ -7,7 +7,7 @@ import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
 
-interface Coordinator {
+interface TokenCoordinator {
   readonly cluster: ClusterState
   readonly peers: Peers
   readonly timers: Timers
@@ -23,7 +23,7 @@ interface Coordinator {
  *
  * Errors: `token_exists`, `bad_parameter`, `quorum_unavailable`, `disk_full`.
  */
-export async function addToken(node: Coordinator, token: TokenRecord): Promise<string[]> {
+export async function addToken(node: TokenCoordinator, token: TokenRecord): Promise<string[]> {
   const { id: clusterId, tokens } = node.cluster
   if (clusterId === null) {
     throw new AnnealError('not_ready', 'this node belongs to no cluster; `anneal init` founds one')
@@ -52,7 +52,7 @@ export async function addToken(node: Coordinator, token: TokenRecord): Promise<s
  *
  * Errors: `not_found`, `quorum_unavailable`, `disk_full`.
  */
-export async function revokeTokens(node: Coordinator, nameOrId: string) {
+export async function revokeTokens(node: TokenCoordinator, nameOrId: string) {
   const named = () =>
     node.cluster.tokens.all.filter(({ id, name }) => [id, name].includes(nameOrId))
   const consequence =
@@ -70,16 +70,16 @@ export async function revokeTokens(node: Coordinator, nameOrId: string) {
       const problem = 'there is no token with this name or id: `anneal token list` shows them'
       throw new AnnealError('not_found', problem)
     }
-    // Otherwise a peer knew a token of this name that this node had missed.
+    // A peer may have returned a valid token of this name that this node had missed. The next round revokes it.
     if (named().every(({ revokedAtMs }) => revokedAtMs > 0)) return { revoked: updates, unreached }
   }
 }
 
-function revoked({ clock }: Coordinator, token: TokenRecord): TokenRecord {
+function revoked({ clock }: TokenCoordinator, token: TokenRecord): TokenRecord {
   return { ...token, revokedAtMs: token.revokedAtMs || Math.max(1, Math.floor(clock.now())) }
 }
 
-function checkName({ cluster, clock }: Coordinator, { id, name }: TokenRecord): void {
+function checkName({ cluster, clock }: TokenCoordinator, { id, name }: TokenRecord): void {
   const isRival = (other: TokenRecord) =>
     other.name === name && other.id !== id && tokenStateOf(other, clock.now()) === 'active'
   if (!cluster.tokens.all.some(isRival)) return
@@ -92,7 +92,7 @@ function checkName({ cluster, clock }: Coordinator, { id, name }: TokenRecord): 
  * were not reached.
  */
 async function storeEverywhere(
-  node: Coordinator,
+  node: TokenCoordinator,
   records: readonly TokenRecord[],
   consequence: string
 ) {

@@ -59,6 +59,7 @@ export class Gateway {
     const { maxInFlightRequests } = node.config.limits
     const share = (limit: number, reserve: number, patienceMs: number, ownPatienceMs: number) =>
       new FairShare({ limit, reserve, patienceMs, ownPatienceMs }, clock, timers)
+    // A request that is running is never evicted.
     const running = (limit: number) => share(limit, Math.max(2, limit), never, never)
     this.node = node
     this.tracer = tracer
@@ -74,7 +75,7 @@ export class Gateway {
     )
     this.connections = share(connectionsMax, Math.ceil(connectionsMax / 20), 0, 0)
     this.streams = share(streamsMax, 0, 0, never)
-    // One more request runs as the overdraft.
+    // A `FairShare` lets one waiting request exceed its limit.
     this.scans = running(concurrentScans - 1)
     this.batches = running(concurrentBatches - 1)
     node.metrics.expose({

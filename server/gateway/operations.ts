@@ -1,5 +1,5 @@
 /** How the gateway treats a kind of request. */
-interface Treatment {
+interface RequestTreatment {
   /** It counts towards `limits.maxInFlightRequests`, and its latency is measured. */
   readonly isData: boolean
   /** It may last for hours, so it holds no admission slot and has no latency. The connection limit bounds it. */
@@ -32,6 +32,6 @@ const table = {
   other: { isData: false, isRead: false, needsReadyNode: false, turns: null }
 } as const
 
-export type Operation = keyof typeof table
+export type RequestKind = keyof typeof table
 
-export const operations: Readonly<Record<Operation, Treatment>> = table
+export const operations: Readonly<Record<RequestKind, RequestTreatment>> = table

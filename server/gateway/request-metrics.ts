@@ -1,5 +1,5 @@
 import { Histogram, type Registry } from 'prom-client'
-import { type Operation, operations } from './operations.ts'
+import { operations, type RequestKind } from './operations.ts'
 
 /** The metrics of a node, as far as the gateway uses them. */
 export interface GatewayMetrics {
@@ -16,13 +16,9 @@ export interface RequestMetricsParts {
   }
 }
 
-const unrecordedMax = 64
-
 /** Counts responses and measures the latency of data requests, up to the start of the response. */
 export class RequestMetrics {
   readonly #durations: Histogram<'operation'>
-  /** Durations that the histogram has not seen yet. Recording many in a row is cheaper than one per request. */
-  readonly #unrecorded: { operation: string; durationMs: number }[] = []
   readonly #node: RequestMetricsParts
 
   constructor(node: RequestMetricsParts) {
@@ -32,8 +28,7 @@ export class RequestMetrics {
       help: 'Latency of data requests',
       labelNames: ['operation'],
       buckets: [0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10],
-      registers: [node.metrics.registry],
-      collect: () => this.#flush()
+      registers: [node.metrics.registry]
     })
   }
 
@@ -42,7 +37,7 @@ export class RequestMetrics {
    * was.
    */
   record(
-    operation: Operation,
+    operation: RequestKind,
     status: number,
     arrivedMs: number,
     startedMs: number | null,
@@ -54,15 +49,9 @@ export class RequestMetrics {
     // A flood of refusals must not distort the latency.
     if (!isData || isWatch || status === 401 || status === 403) return
     const durationMs = nowMs - arrivedMs
-    if (this.#unrecorded.push({ operation, durationMs }) === unrecordedMax) this.#flush()
+    this.#durations.observe({ operation }, durationMs / 1000)
     overview.load.observe(isRead, durationMs, status)
     // The time of an upload is left out. Otherwise a client could pause repair by sending slowly.
     if (turns === null && startedMs !== null && status < 500) foreground.observe(nowMs - startedMs)
-  }
-
-  #flush(): void {
-    for (const { operation, durationMs } of this.#unrecorded.splice(0)) {
-      this.#durations.observe({ operation }, durationMs / 1000)
-    }
   }
 }

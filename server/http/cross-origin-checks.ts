@@ -54,16 +54,14 @@ export function hostCheck({ config, cluster }: Node): (request: IncomingMessage)
     privateName.test(name) ||
     patterns.some((one) => one === name || (one.startsWith('*') && name.endsWith(one.slice(1)))) ||
     cluster.members.some((member) => nameOf(member.http) === name)
-  let lastAccepted = ''
   return ({ headers: { host = '' }, url = '' }) => {
-    if (host === lastAccepted || host === '' || servedUnderAnyName.test(url)) return
+    if (host === '' || servedUnderAnyName.test(url)) return
     if (!isKnown(nameOf(host))) {
       throw new AnnealError(
         'forbidden',
         `this node has no access tokens and does not answer to the name ${shown(host)}, which a web site could own: use its IP address, add the name to http.allowedHosts, or set http.auth.rootTokenFile`
       )
     }
-    lastAccepted = host
   }
 }
 

@@ -40,7 +40,7 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   }
 }
 
-/** The database holds nothing, so its files are replaced if they are damaged. Another process may hold the file LOCK. */
+/** Opens the empty database, and replaces its files if they are damaged. The file LOCK stays, because another process may hold it. */
 async function openLock(path: string) {
   try {
     return await openFiles(path, smallest)
@@ -51,7 +51,7 @@ async function openLock(path: string) {
   }
 }
 
-/** Inode and birth time differ in a copy, but not when the disk is mounted elsewhere. */
+/** Returns the inode and the birth time of a path. They differ in a copy, but not when the disk is mounted elsewhere. */
 async function markOf(path: string): Promise<string> {
   const { ino, birthtimeNs } = await stat(path, { bigint: true })
   return `${ino}:${birthtimeNs}`

@@ -12,6 +12,9 @@ export const packageVersion = readVersion(packageRoot)
 
 function readVersion(root: string): string {
   const manifest: unknown = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'))
-  assert(typeof manifest === 'object' && manifest !== null && 'version' in manifest, 'a version')
+  assert(
+    typeof manifest === 'object' && manifest !== null && 'version' in manifest,
+    'package.json has a version'
+  )
   return String(manifest.version)
 }

@@ -19,11 +19,11 @@ export interface Assignment {
  * - `outside`: it can coordinate requests, but it is joining or leaving.
  * - `member`: it is a ready member.
  */
-export type Standing = 'stopping' | 'unready' | 'outside' | 'member'
+export type ProcessStanding = 'stopping' | 'unready' | 'outside' | 'member'
 
 export interface Report {
   readonly kind: 'report'
-  readonly standing: Standing
+  readonly standing: ProcessStanding
   readonly takesClients: boolean
   /** The process is surplus and holds no data, or it was removed. The host does not wait for it. */
   readonly isFinished: boolean
@@ -51,7 +51,7 @@ export interface SiblingResults {
   readonly results: readonly unknown[]
 }
 
-/** The sign that the event loop of a process turns. */
+/** Tells the supervisor that the event loop of a process is still running. */
 export interface Heartbeat {
   readonly kind: 'heartbeat'
 }

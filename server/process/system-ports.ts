@@ -1,4 +1,4 @@
-import { randomBytes, randomFillSync } from 'node:crypto'
+import { randomFillSync, randomInt } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import type { Boot, Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
 
@@ -86,30 +86,11 @@ export const systemTimers: Timers = {
   }
 }
 
-const poolBytes = 4096
-const pool = Buffer.alloc(poolBytes)
-let poolOffset = poolBytes
+/** The largest power of two that `randomInt` takes as a range. */
+const fractionSteps = 2 ** 47
 
-/** Returns the offset of unused random bytes in the pool. They are valid until the next call. */
-function takeFromPool(length: number): number {
-  if (poolOffset + length > poolBytes) {
-    randomFillSync(pool)
-    poolOffset = 0
-  }
-  poolOffset += length
-  return poolOffset - length
-}
-
-/** Cryptographic randomness, fetched 4 KiB at a time to save calls. */
+/** Cryptographic randomness. */
 export const systemRandom: RandomSource = {
-  bytes: (length) => {
-    if (length > poolBytes) return randomBytes(length)
-    const at = takeFromPool(length)
-    return Uint8Array.from(pool.subarray(at, at + length))
-  },
-  // A double has 53 bits of precision.
-  fraction: () => {
-    const at = takeFromPool(8)
-    return ((pool.readUInt32LE(at) >>> 5) * 2 ** 26 + (pool.readUInt32LE(at + 4) >>> 6)) / 2 ** 53
-  }
+  bytes: (length) => randomFillSync(new Uint8Array(length)),
+  fraction: () => randomInt(fractionSteps) / fractionSteps
 }

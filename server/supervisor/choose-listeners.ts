@@ -1,6 +1,6 @@
-import type { Report, Standing } from '../process/supervisor-link.ts'
+import type { ProcessStanding, Report } from '../process/supervisor-link.ts'
 
-const bestFirst: readonly Standing[] = ['member', 'outside', 'unready', 'stopping']
+const bestFirst: readonly ProcessStanding[] = ['member', 'outside', 'unready', 'stopping']
 
 /**
  * Chooses the processes that listen on the shared ports: all that have the best standing. If none can serve data, one

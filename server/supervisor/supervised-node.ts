@@ -3,7 +3,7 @@ import { includesMember } from '../../ring/layout.ts'
 import { targetOf } from '../../ring/ring.ts'
 import type { Node } from '../node/node.ts'
 import type { SharedPort } from '../process/shared-port.ts'
-import type { Report, Standing, SupervisorLink } from '../process/supervisor-link.ts'
+import type { ProcessStanding, Report, SupervisorLink } from '../process/supervisor-link.ts'
 
 /** Readiness has no event, so it is polled: often while the node is not ready, and rarely afterwards. */
 const pollMs = { unready: 50, ready: 500 }
@@ -71,7 +71,7 @@ export class SupervisedNode {
     return this.#link.assignment.surplus.includes(this.#node.id)
   }
 
-  get #standing(): Standing {
+  get #standing(): ProcessStanding {
     const node = this.#node
     if (node.isStopping) return 'stopping'
     if (!node.readiness().every(({ ok }) => ok)) return 'unready'

@@ -9,7 +9,7 @@ import {
   type PemTexts,
   parseCredentials,
   readTexts,
-  reasonOf,
+  shortReasonOf,
   TlsFileError
 } from './credentials.ts'
 
@@ -25,7 +25,7 @@ export interface CredentialFilesOptions {
   readonly log: Log
 }
 
-interface Checked extends Credentials {
+interface CheckedCredentials extends Credentials {
   /** Why the CA file does not vouch for the certificate, or null. */
   readonly distrust: string | null
   readonly coversHost: boolean
@@ -39,10 +39,10 @@ export class CredentialFiles {
   /** Why the files on disk are not in force; null if they are. */
   failure: string | null = null
   readonly #options: CredentialFilesOptions
-  #current: Checked
+  #current: CheckedCredentials
   #reloading = Promise.resolve()
 
-  private constructor(options: CredentialFilesOptions, current: Checked) {
+  private constructor(options: CredentialFilesOptions, current: CheckedCredentials) {
     this.#options = options
     this.#current = current
   }
@@ -95,7 +95,7 @@ export class CredentialFiles {
       }
       this.failure = null
     } catch (thrown) {
-      const reason = reasonOf(thrown)
+      const reason = shortReasonOf(thrown)
       if (reason !== this.failure || isAskedFor) {
         log.error({ listener, reason }, 'TLS reload failed; the previous files stay in force')
       }
@@ -118,7 +118,7 @@ export class CredentialFiles {
    * Rejects new credentials that lose the host name or the authority of the current ones. They are most likely the
    * wrong files.
    */
-  #unlessWorse(next: Checked): Checked {
+  #unlessWorse(next: CheckedCredentials): CheckedCredentials {
     const { host } = this.#options
     const current = this.#current
     const refuse = (problem: string) =>
@@ -136,7 +136,10 @@ export class CredentialFiles {
   }
 }
 
-async function check(options: CredentialFilesOptions, texts: PemTexts): Promise<Checked> {
+async function check(
+  options: CredentialFilesOptions,
+  texts: PemTexts
+): Promise<CheckedCredentials> {
   const { files, isMutual, host } = options
   const credentials = parseCredentials(files, texts)
   const path = pathOf(options, credentials)
@@ -192,7 +195,8 @@ export function trialHandshake({ options, context }: Credentials): Promise<Trial
   })
   const server = createServer({ ...options, requestCert: true, rejectUnauthorized: false })
   return new Promise<Trial>((resolve) => {
-    const fail = (error: Error) => resolve({ asServer: reasonOf(error), asClient: reasonOf(error) })
+    const fail = (error: Error) =>
+      resolve({ asServer: shortReasonOf(error), asClient: shortReasonOf(error) })
     client.on('error', fail)
     server.on('tlsClientError', fail).on('secureConnection', (accepted) => {
       accepted.on('error', fail)

@@ -112,12 +112,12 @@ function orRefuse<T>(problem: string, parse: () => T): T {
   try {
     return parse()
   } catch (thrown) {
-    throw new TlsFileError(`${problem} (${reasonOf(thrown)})`)
+    throw new TlsFileError(`${problem} (${shortReasonOf(thrown)})`)
   }
 }
 
 /** The short reason of an OpenSSL error, whose message also has codes and source lines. */
-export function reasonOf(thrown: unknown): string {
+export function shortReasonOf(thrown: unknown): string {
   if (!(thrown instanceof Error)) return String(thrown)
   const isOpenSsl = 'library' in thrown && 'reason' in thrown
   return isOpenSsl ? String(thrown.reason) : thrown.message

@@ -6,7 +6,7 @@ import type { Log } from '../../core/ports.ts'
 import type { TlsListener } from '../config/tls-settings.ts'
 import { describeShown } from './certificate-path.ts'
 import type { CredentialFiles } from './credential-files.ts'
-import { type Credentials, reasonOf } from './credentials.ts'
+import { type Credentials, shortReasonOf } from './credentials.ts'
 
 export interface TlsEndpointOptions {
   readonly listener: TlsListener
@@ -107,7 +107,7 @@ export class TlsEndpoint {
         const name = shown === undefined ? 'none' : describeShown(new X509Certificate(shown))
         const advice = `renew it for the host ${host}, or put its valid CA into the CA file of this node`
         throw new TlsRefusal(
-          `the peer's certificate is refused (${reasonOf(thrown)}): it has shown ${name}; ${advice}`
+          `the peer's certificate is refused (${shortReasonOf(thrown)}): it has shown ${name}; ${advice}`
         )
       }
       if (!notTls.has(codeOf(thrown))) throw thrown
@@ -167,7 +167,7 @@ export class TlsEndpoint {
     tls.on('tlsClientError', (error, secure) => {
       // A node that no longer needs a link hangs up, even in the handshake.
       const hasHungUp = codeOf(error) === 'ECONNRESET' && !secure.authorizationError
-      const reason = String(secure.authorizationError ?? reasonOf(error))
+      const reason = String(secure.authorizationError ?? shortReasonOf(error))
       if (!hasHungUp) this.#refused(secure.remoteAddress, reason)
       secure.destroy()
     })
@@ -186,7 +186,7 @@ export class TlsEndpoint {
 }
 
 function codeOf(thrown: unknown): string {
-  return String(Reflect.get(Object(thrown), 'code'))
+  return String(Object(thrown).code)
 }
 
 function keyOf({ remoteAddress, remotePort, localAddress }: Socket): string {

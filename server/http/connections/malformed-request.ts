@@ -14,7 +14,7 @@ const timedOut: (readonly [ClientError, Socket])[] = []
 /** Handles the server's `clientError`. Thousands of requests can time out at once, so their refusals are spread over ticks. */
 export function onClientError(thrown: ClientError, socket: Socket): void {
   if (thrown.code !== 'ERR_HTTP_REQUEST_TIMEOUT') return refuseMalformedRequest(thrown, socket)
-  // Otherwise the request could be completed and served meanwhile, and the next one would get the refusal.
+  // The socket is paused. Otherwise its request could be completed and served meanwhile, and the next one would get the refusal.
   if (timedOut.push([thrown, socket.pause()]) === 1) setImmediate(refuseTimedOut)
 }
 

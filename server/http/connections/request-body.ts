@@ -41,9 +41,9 @@ class Upload {
   readonly #result = Promise.withResolvers<Buffer>()
   readonly #chunks: Buffer[] = []
   #bytes = 0
-  /** Set by the first wait. */
+  /** The monotonic time at which the upload stops waiting for memory. The first wait sets it. */
   #deadlineMs: number | null = null
-  /** A paused stream still ends if its last chunk has been read, so the end waits for this. */
+  /** The wait for memory that is in progress. A paused stream can still end, and the body is complete only after this wait. */
   #paused: Promise<void> | null = null
 
   constructor(

@@ -38,7 +38,7 @@ export function decodeValue(base64: string, what: string): Buffer {
   throw new AnnealError('bad_body', `the value of ${what} is not base64`)
 }
 
-// Removes the padding of base64. The expression `/=+$/` would take quadratic time on hostile input.
+/** Removes the padding of base64. The expression `/=+$/` would take quadratic time on hostile input. */
 function withoutPadding(base64: string): string {
   let end = base64.length
   while (base64[end - 1] === '=') end--

@@ -14,7 +14,7 @@ import type { HttpContext } from '../http-context.ts'
 import { problemResponse, type RequestFailure } from '../problem.ts'
 import type { HttpResponse, ResponseHeaders } from '../response.ts'
 import { metaHeaders } from './meta-headers.ts'
-import { rangeOf } from './preconditions.ts'
+import { requestedRangeOf } from './preconditions.ts'
 import { httpDate, siblingsAsJson, siblingsAsMultipart, valueBytes } from './value-formats.ts'
 
 /** How many bytes a body may keep in memory beside its own. */
@@ -124,7 +124,7 @@ function viewResponse(
   addCacheHeaders(headers, view)
   if (view.siblings.length > 1) return siblingsResponse(call, view.siblings, headers)
   const { size } = version
-  const range = rangeOf(call.request, size, view.etag)
+  const range = requestedRangeOf(call.request, size, view.etag)
   headers['accept-ranges'] = 'bytes'
   if (range === 'unsatisfiable') {
     headers['content-range'] = `bytes */${size}`

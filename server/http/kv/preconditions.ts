@@ -16,7 +16,7 @@ export function conditionsOf(headers: IncomingHttpHeaders): Conditions | undefin
 }
 
 /** The bytes of a value from `start` up to but not including `end`. */
-export interface ByteRange {
+export interface RequestedRange {
   readonly start: number
   readonly end: number
 }
@@ -27,11 +27,11 @@ const oneRange = /^bytes=[ \t,]*(\d*)-(\d*)[ \t,]*$/i
  * Returns the part of a value that `Range` and `If-Range` select (RFC 9110, section 14). The RFC allows a server to
  * ignore a range, which this function does for another unit, a malformed range and a list of ranges.
  */
-export function rangeOf(
+export function requestedRangeOf(
   { method, headers }: Pick<IncomingMessage, 'method' | 'headers'>,
   size: number,
   etag: string
-): ByteRange | 'whole' | 'unsatisfiable' {
+): RequestedRange | 'whole' | 'unsatisfiable' {
   const { range, 'if-range': ifRange } = headers
   if (range === undefined || method !== 'GET') return 'whole'
   // A date never matches, because a key can be written twice within one second.
@@ -44,7 +44,7 @@ export function rangeOf(
   return { start, end: last === '' ? size : Math.min(Number(last) + 1, size) }
 }
 
-function suffixOf(size: number, bytes: number): ByteRange | 'whole' | 'unsatisfiable' {
+function suffixOf(size: number, bytes: number): RequestedRange | 'whole' | 'unsatisfiable' {
   if (bytes === 0) return 'unsatisfiable'
   // `Content-Range` cannot describe a part of an empty value.
   return size === 0 ? 'whole' : { start: Math.max(0, size - bytes), end: size }

@@ -26,8 +26,8 @@ export function optionsOf(call: HttpCall, query: DataQuery): RequestOptions {
   if (timeout !== undefined) extendSocketTimeout(request, timeout)
   const context = request.headers['causal-context']?.toString() || undefined
   return {
-    r: quorumOf(r),
-    w: quorumOf(w),
+    r: quorumSpecOf(r),
+    w: quorumSpecOf(w),
     timeoutMs: timeout,
     sloppy,
     context,
@@ -56,7 +56,7 @@ export function amountOf(by: string | number = 1): bigint {
 }
 
 /** Converts a quorum that has passed validation. */
-export function quorumOf(value: string | number | null | undefined): QuorumSpec | undefined {
+export function quorumSpecOf(value: string | number | null | undefined): QuorumSpec | undefined {
   if (value === undefined || value === null) return undefined
   return Number(value) || (value as QuorumSpec)
 }

@@ -53,7 +53,7 @@ function decodeHeader(header: string): string {
   return isUtf8(bytes) ? bytes.toString() : header
 }
 
-/** Encodes a JSON object with the fields, of which there must be one at least, and the list `siblings`. */
+/** Encodes a JSON object with `fields` and the list `siblings`. `fields` must not be empty. */
 export function siblingsAsJson(
   siblings: readonly Version[],
   fields: object = { detail: siblingsAdvice }
@@ -65,8 +65,9 @@ export function siblingsAsJson(
   )
 }
 
-/** Encodes a JSON object with the fields, of which there must be one at least, and a list of values that come in parts. */
+/** Encodes a JSON object with `fields` and a list of values that come in parts. `fields` must not be empty. */
 export function jsonWithList(fields: object, name: string, values: readonly Buffer[][]): Buffer[] {
+  assert(Object.keys(fields).length > 0, 'a field precedes the list')
   const head = `${JSON.stringify(fields).slice(0, -1)},"${name}":[`
   return [Buffer.from(head), ...joinJson(values), Buffer.from(']}')]
 }

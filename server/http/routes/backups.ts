@@ -24,6 +24,7 @@ function started(reply: FastifyReply, job: Job): FastifyReply {
   return reply.code(202).send(job.status())
 }
 
+/** Treats a missing body as an empty object. */
 async function preValidation(request: FastifyRequest): Promise<void> {
   if (request.body === undefined) request.body = {}
 }

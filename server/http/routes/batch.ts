@@ -6,20 +6,14 @@ import type { Node } from '../../node/node.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App, HttpContext } from '../http-context.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
-import { notFound } from '../kv/key-response.ts'
+import { readResult } from '../kv/read-result.ts'
 import { amountOf, optionsOf } from '../kv/request-options.ts'
-import {
-  defaultContentType,
-  expiryAsJson,
-  joinJson,
-  siblingsAsJson,
-  valueAsJson
-} from '../kv/value-formats.ts'
+import { defaultContentType, expiryAsJson, joinJson } from '../kv/value-formats.ts'
 import { problemOf, withApplied } from '../problem.ts'
 import { lengthOf } from '../response.ts'
 import { type BatchOperation, batchSchema } from '../schemas/batch.ts'
 
-interface Result {
+interface OperationResult {
   readonly status: number
   readonly code?: ErrorCode | undefined
   readonly json: Buffer[]
@@ -118,7 +112,7 @@ async function runOne(
   operation: BatchOperation,
   shared: WriteRequest,
   hold: (bytes: number) => void
-): Promise<Result> {
+): Promise<OperationResult> {
   const { op, ifMatch, ifNoneMatch } = operation
   const conditions = (ifMatch ?? ifNoneMatch) === undefined ? undefined : { ifMatch, ifNoneMatch }
   const options = {
@@ -237,34 +231,15 @@ async function set(node: Node, operation: BatchOperation, options: WriteRequest)
   return { status: 200, ...(await node.data.set(bucket, key, request)) }
 }
 
-/** Encodes the result of a get. `fields` are added to the result of a key that has a value. */
-export function readResult(view: KeyView, fields: object = {}): Buffer[] {
-  const { state, context, etag, siblings } = view
-  const [first] = siblings
-  if (first === undefined) {
-    const problem = {
-      ...problemOf(notFound(view)),
-      revision: view.revision ? String(view.revision) : undefined
-    }
-    return toJson(state === 'deleted' ? { ...problem, deleted: true, context } : problem)
-  }
-  if (siblings.length === 1) return valueAsJson(first, { ...fields, status: 200, context })
-  return siblingsAsJson(siblings, { ...fields, status: 300, context, etag })
-}
-
-function resultOfView(view: KeyView): Result {
+function resultOfView(view: KeyView): OperationResult {
   const json = readResult(view)
   const { length } = view.siblings
   if (length === 0) return { status: 404, code: 'not_found', json }
   return { status: length === 1 ? 200 : 300, json }
 }
 
-function resultOf<T extends Omit<Result, 'json'>>(fields: T): Result {
-  return { status: fields.status, code: fields.code, json: toJson(fields) }
-}
-
-function toJson(value: object): Buffer[] {
-  return [Buffer.from(JSON.stringify(value))]
+function resultOf<T extends Omit<OperationResult, 'json'>>(fields: T): OperationResult {
+  return { status: fields.status, code: fields.code, json: [Buffer.from(JSON.stringify(fields))] }
 }
 
 function joinResults(results: readonly Buffer[][]): Buffer {

@@ -13,7 +13,7 @@ import { changeBucket, dropBucket } from '../../data/change-bucket.ts'
 import type { Node } from '../../node/node.ts'
 import { spread } from '../../peers/spread-records.ts'
 import type { App } from '../http-context.ts'
-import { quorumOf } from '../kv/request-options.ts'
+import { quorumSpecOf } from '../kv/request-options.ts'
 import {
   bucketPageSchema,
   bucketPropertyFields,
@@ -136,8 +136,8 @@ function namedIn({ type, ttl, r, w }: GivenProperties): Partial<BucketProperties
   return {
     ...(typeof type === 'string' && { type }),
     ...(ttl !== undefined && { ttlSeconds: ttl || null }),
-    ...(r !== undefined && { r: quorumOf(r) ?? null }),
-    ...(w !== undefined && { w: quorumOf(w) ?? null })
+    ...(r !== undefined && { r: quorumSpecOf(r) ?? null }),
+    ...(w !== undefined && { w: quorumSpecOf(w) ?? null })
   }
 }
 

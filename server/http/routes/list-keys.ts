@@ -11,12 +11,12 @@ import { isInRange } from '../../quorum/list/local-scan.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App, HttpContext } from '../http-context.ts'
+import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { jsonWithList } from '../kv/value-formats.ts'
 import { lengthOf } from '../response.ts'
 import { bucketParams } from '../schemas/data.ts'
 import { listKeysSchema, listLimitDefault } from '../schemas/list-keys.ts'
-import { readResult } from './batch.ts'
 
 type ListQuery = Static<typeof listKeysSchema.querystring>
 

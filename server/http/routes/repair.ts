@@ -3,9 +3,9 @@ import { json, operation, optionalFields, text } from '../../../core/schema-part
 import { backgroundReport, repairReport } from '../../node/repair-report.ts'
 import { watermarkReport } from '../../node/watermark-report.ts'
 import { ofAllProcesses } from '../host-processes.ts'
-import { requestedRepairs } from '../host-repairs.ts'
 import type { App, HttpContext } from '../http-context.ts'
 import { backgroundSchema, repairSchema, runSchema } from '../schemas/repair.ts'
+import { requestedRepairs } from './requested-repairs.ts'
 
 const report = { 200: json('Repair on this node', repairSchema) }
 const show = operation('admin', 'Show repair by partition and peer', report)

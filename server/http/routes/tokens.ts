@@ -75,7 +75,8 @@ export function registerTokenRoutes(app: App, node: Node): void {
       const problem = 'the root token cannot be revoked: replace it in http.auth.rootTokenFile'
       throw new AnnealError('bad_parameter', problem)
     }
-    // An unknown name may be a secret. A revocation can apply although the call fails.
+    // The audit line is completed even after an error, because the revocation may have applied. It names only a known
+    // token, because an unknown name may be a secret.
     const { revoked, unreached } = await revokeTokens(node, name).finally(() => {
       const token = node.cluster.tokens.all.find((one) => [one.id, one.name].includes(name))
       if (token !== undefined) Object.assign(request.audited, { subject: { name: token.name } })

@@ -7,9 +7,9 @@ import type { Hold } from '../../process/fair-share.ts'
 import type { StreamClient, StreamRequest, WatchEvent } from '../../watch/prefix-stream.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App, HttpContext } from '../http-context.ts'
+import { readResult } from '../kv/read-result.ts'
 import { problemOf } from '../problem.ts'
 import { bucketParams } from '../schemas/data.ts'
-import { readResult } from './batch.ts'
 
 const events = {
   description:

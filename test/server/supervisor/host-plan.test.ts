@@ -6,7 +6,7 @@ import { test } from 'node:test'
 import type { ConfigFlags } from '../../../server/config/config-layers.ts'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import { canSharePorts, processCount } from '../../../server/config/processes.ts'
-import type { Standing } from '../../../server/process/supervisor-link.ts'
+import type { ProcessStanding } from '../../../server/process/supervisor-link.ts'
 import { chooseListeners } from '../../../server/supervisor/choose-listeners.ts'
 import { leftMark, planHost, processNumbers } from '../../../server/supervisor/host-plan.ts'
 
@@ -71,7 +71,7 @@ test('settings that do not allow the processes are refused', onLinux, () => {
 })
 
 test('the best processes listen on the shared port, and it never closes in between', () => {
-  const listeners = (...given: [Standing, boolean][]) => {
+  const listeners = (...given: [ProcessStanding, boolean][]) => {
     const processes = given.map(([standing, takesClients]) => ({
       report: { kind: 'report', standing, takesClients, isFinished: false } as const
     }))

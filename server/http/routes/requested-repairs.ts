@@ -1,16 +1,17 @@
 import type { IncomingMessage } from 'node:http'
-import { toHex } from '../../core/bytes.ts'
-import { hash128 } from '../../core/hash.ts'
-import type { RunRequest } from '../../repair/schedule/repair-runs.ts'
-import { combineRuns } from '../node/host-reports.ts'
-import { runReport } from '../node/repair-report.ts'
-import type { HttpContext } from './http-context.ts'
+import { toHex } from '../../../core/bytes.ts'
+import { hash128 } from '../../../core/hash.ts'
+import type { RunRequest } from '../../../repair/schedule/repair-runs.ts'
+import { combineRuns } from '../../node/host-reports.ts'
+import { runReport } from '../../node/repair-report.ts'
+import type { HttpContext } from '../http-context.ts'
 
 const idBytes = 8
 
 /**
- * The repairs that an operator requests. The processes of a host share no partition, so a repair of the host has one part
- * in each. A process derives the id of its part from the id of the whole, and so none has to remember the others.
+ * Starts and shows the repairs that an operator requests. The processes of a host share no partition, so a repair of the
+ * host has one part in each process. The id of a part is derived from the id of the whole repair, so no process has to
+ * remember the other parts.
  */
 export function requestedRepairs({ node, host }: HttpContext) {
   const { service, governor } = node.repair

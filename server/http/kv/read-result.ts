@@ -1,0 +1,20 @@
+import type { KeyView } from '../../data/data-request.ts'
+import { problemOf } from '../problem.ts'
+import { notFound } from './key-response.ts'
+import { siblingsAsJson, valueAsJson } from './value-formats.ts'
+
+/** Encodes the result of a get as JSON, for a batch, a listing or a watch. `fields` are added to the result of a key that has a value. */
+export function readResult(view: KeyView, fields: object = {}): Buffer[] {
+  const { state, context, etag, siblings } = view
+  const [first] = siblings
+  if (first === undefined) {
+    const problem = {
+      ...problemOf(notFound(view)),
+      revision: view.revision ? String(view.revision) : undefined
+    }
+    const result = state === 'deleted' ? { ...problem, deleted: true, context } : problem
+    return [Buffer.from(JSON.stringify(result))]
+  }
+  if (siblings.length === 1) return valueAsJson(first, { ...fields, status: 200, context })
+  return siblingsAsJson(siblings, { ...fields, status: 300, context, etag })
+}
