@@ -34,7 +34,6 @@ export interface LeafSourceOptions {
 
 /** A response ends with the leaf that reaches this size. */
 const responseBytes = 1024 * 1024
-const sparesMax = 4
 const leafBytesMax = messageBytesMax - 8 * responseBytes
 /** Starting a scan costs as much as skipping this many rows. */
 const rowsSkippedMax = 16
@@ -43,8 +42,6 @@ const budgetWaitMs = 2000
 /** The replica's side of a backup. It keeps no state between requests. */
 export class LeafSource {
   readonly #options: LeafSourceOptions
-  /** The memory of earlier responses. V8 starts a full collection for every 8 MiB of buffers that await one. */
-  readonly #spare: ByteWriter[] = []
 
   constructor(options: LeafSourceOptions) {
     this.#options = options
@@ -94,7 +91,7 @@ export class LeafSource {
     if (!isAscending || (leaves.at(-1) ?? leavesPerPartition) >= leavesPerPartition) {
       throw new DecodeError('the leaves must be ascending and exist')
     }
-    const writer = this.#spare.pop() ?? new ByteWriter()
+    const writer = new ByteWriter()
     const response = new ResponseBuilder(this.#options, leaves, writer)
     const gapMax = (rowsSkippedMax * leavesPerPartition) / (trees.keysIn(partition) + 1)
     for (const { first, end } of rangesOf(leaves, gapMax)) {
@@ -118,10 +115,7 @@ export class LeafSource {
     }
     // The next request waits until these bytes are paid for.
     void budget.take(writer.length, peer)
-    const finished = await response.finish()
-    if (writer.length <= responseBytes && this.#spare.length < sparesMax)
-      this.#spare.push(writer.clear())
-    return finished
+    return response.finish()
   }
 }
 

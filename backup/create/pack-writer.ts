@@ -1,4 +1,3 @@
-import { ByteWriter } from '../../core/bytes.ts'
 import { type Block, blockRowsMax, rowCountOf } from '../format/block.ts'
 import { type Archive, PackBuilder } from '../format/pack.ts'
 import type { Job } from '../job.ts'
@@ -16,19 +15,12 @@ export interface PackWriterOptions {
 }
 
 const packBytes = 16 * 1024 * 1024
-/** Room for the block that fills a pack, and the index. */
-const lastBlockBytes = 2 * 1024 * 1024
 /** A slow run writes smaller packs, so that an interruption loses little. */
 const packAgeMsMax = 10_000
 
 /** Puts blocks into packs. One pack is written while the next is filled. */
 export class PackWriter {
   readonly #options: PackWriterOptions
-  /**
-   * The buffers of written packs, for reuse. Allocating one for each pack would cause a full garbage collection each
-   * time.
-   */
-  readonly #spare: ByteWriter[] = []
   #open: PackBuilder | null = null
   #openedMs = 0
   /** The latest write. It stays rejected after a failure. */
@@ -47,15 +39,14 @@ export class PackWriter {
       throw backupFailed(`a leaf of partition ${partition} has too many rows for a backup`)
     }
     if (this.#open === null) {
-      const memory = this.#spare.pop() ?? new ByteWriter(packBytes + lastBlockBytes)
-      this.#open = new PackBuilder(archive.envelope, backupNumber, partitions, memory)
+      this.#open = new PackBuilder(archive.envelope, backupNumber, partitions)
       this.#openedMs = performance.now()
     }
     const pack = this.#open
     pack.add(partition, block)
     job.counts.rowsSent += rowCountOf(block)
     const isOld = performance.now() - this.#openedMs > packAgeMsMax
-    if (pack.memory.length >= packBytes || pack.isIndexFull || isOld) this.#close(pack)
+    if (pack.bytes >= packBytes || pack.isIndexFull || isOld) this.#close(pack)
     // This bounds the memory if the target is slower than the cluster.
     await this.#previous
   }
@@ -80,6 +71,5 @@ export class PackWriter {
     await archive.target.write(`packs/${pack.name}`, content)
     stored.add({ name: pack.name, bytes: content.length }, pack.index)
     job.counts.bytes += content.length
-    this.#spare.push(pack.memory.clear())
   }
 }

@@ -57,19 +57,22 @@ export function showNumber(number: number): string {
   return String(number).padStart(6, '0')
 }
 
-/** Collects the blocks of one pack in `memory`, which must be empty. */
+/** Collects the blocks of one pack in memory. */
 export class PackBuilder {
   readonly name: string
-  readonly memory: ByteWriter
   readonly index: { readonly partitions: number; readonly blocks: BlockEntry[] }
+  readonly #content = new ByteWriter()
   readonly #envelope: Envelope
   #leaves = 0
 
-  constructor(envelope: Envelope, backupNumber: number, partitions: number, memory: ByteWriter) {
+  constructor(envelope: Envelope, backupNumber: number, partitions: number) {
     this.name = `${showNumber(backupNumber)}-${randomBytes(12).toString('hex')}`
-    this.memory = memory
     this.index = { partitions, blocks: [] }
     this.#envelope = envelope
+  }
+
+  get bytes(): number {
+    return this.#content.length
   }
 
   get isIndexFull(): boolean {
@@ -87,13 +90,13 @@ export class PackBuilder {
   /** Returns the content of the file. */
   async finish(): Promise<Buffer> {
     const length = this.#append(indexPlace(this.name), await compress(encodeIndex(this.index)))
-    return this.memory.uint32(length).finish()
+    return this.#content.uint32(length).finish()
   }
 
   /** Seals a frame and appends it to the pack. Returns the size of the sealed part. */
   #append(place: string, frame: Uint8Array): number {
-    const start = this.memory.length
-    return this.#envelope.seal(place, frame, this.memory).length - start
+    const start = this.#content.length
+    return this.#envelope.seal(place, frame, this.#content).length - start
   }
 }
 
