@@ -1,7 +1,6 @@
 import { isDeepStrictEqual } from 'node:util'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
 import { joinForRestore } from '../../storage/documents/document-versions.ts'
-import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { ballotAt } from '../../storage/versions/acceptance.ts'
 import { expiryOf, isState, sharedExpiries } from '../../storage/versions/lifetime.ts'
 import { isLive, type Versions } from '../../storage/versions/version.ts'
@@ -17,7 +16,9 @@ import {
   findBackups,
   openBackup
 } from './backup-reader.ts'
+import { type Destination, retryTransient, type SetOptions } from './destination.ts'
 import { EmptyLeaves } from './empty-leaves.ts'
+import { defaultProperties, restoreProperties } from './restore-properties.ts'
 import { WriteWindow } from './write-window.ts'
 
 export interface RestoreRequest {
@@ -39,49 +40,14 @@ export interface RestoreRequest {
   readonly reviveSeconds?: number
 }
 
-/** The cluster that a restore writes to. */
-export interface Destination {
-  clusterId(): string
-  replicaCount(): number
-  /** Decides which values have expired. */
-  nowMs(): number
-  /** Null for the defaults. */
-  propertiesOf(bucket: string): SavedProperties | null
-  /** Whether the bucket has a key, or properties of its own. */
-  isInUse(bucket: string, signal: AbortSignal): Promise<boolean>
-  /** Errors: `bucket_not_empty` for another type if the bucket has a key; DecodeError for properties that no bucket can have. */
-  setProperties(bucket: string, properties: SavedProperties | null): Promise<void>
-  /** Expires the cursors of one bucket or of all, and makes later revisions exceed those of the backup's highest ballot. */
-  beginEra(ballot: number, bucket: string | undefined): Promise<void>
-  has(key: BackedUpKey): Promise<boolean>
-  /** Writes all siblings at once, and returns whether it wrote. May be repeated after any error. */
-  set(key: BackedUpKey, options: SetOptions): Promise<boolean>
-}
-
-export interface SetOptions {
-  readonly ifAbsent: boolean
-  /** The replicas that are asked for the key's versions before the write. A repeated call must not use `none`. */
-  readonly read: 'none' | 'quorum' | 'all'
-}
-
 /** Picks the requested keys, gives them their new bucket and only the wanted values, and counts the expired values. */
 type Selector = (rows: readonly BackedUpKey[]) => {
   readonly keys: BackedUpKey[]
   readonly expired: number
 }
 
-const defaultProperties: SavedProperties = {
-  type: 'siblings',
-  ttlSeconds: null,
-  r: null,
-  w: null
-}
 /** Comparing the trees of a partition costs about as much as reading this many keys. */
 const keysPerComparison = 32
-/** How long a failing write is retried. This outlasts the restart of a replica. */
-const retryForMs = 30_000
-const retryEveryMs = 250
-const passingCodes: readonly ErrorCode[] = ['timeout', 'quorum_unavailable', 'not_ready']
 /** The key or its value exceeds a limit of this cluster. Other keys can still be restored. */
 const keyCodes: readonly ErrorCode[] = [
   'bad_key',
@@ -133,9 +99,14 @@ export class Restore {
       // The target may be read-only.
       await writePin(archive.target, this.#destination.nowMs(), pin).catch(() => {})
       job.enter('restoring')
-      await this.#retry(() => this.#destination.beginEra(ballot, into))
+      await retryTransient(job, () => this.#destination.beginEra(ballot, into))
     }
-    for (const [name, saved] of buckets) await this.#restoreProperties(name, saved)
+    for (const [name, saved] of buckets)
+      await restoreProperties(
+        { ...this.#request, job, destination: this.#destination },
+        name,
+        saved
+      )
     if (dryRun && !ifAbsent) job.counts.restored = job.counts.keys
     else reader = await this.#restoreKeys(manifest, select)
     this.#checkIntact(manifest, reader)
@@ -144,7 +115,7 @@ export class Restore {
     if (!dryRun) await removePins(archive.target, this.#destination.nowMs(), isOver).catch(() => {})
   }
 
-  /** Checks and counts. Returns the saved properties of the buckets that the request concerns, and the highest ballot. */
+  /** Reads the backup and counts its keys. Returns the saved properties of the buckets that the request concerns, and the highest ballot. */
   async #survey(manifest: BackupManifest, select: Selector) {
     const { job } = this.#options
     const { bucket, prefix, into, skipDamaged, reviveSeconds, dryRun } = this.#request
@@ -256,42 +227,6 @@ export class Restore {
     }
   }
 
-  /**
-   * Gives a bucket its saved properties if it is new to the cluster, or on request. A time to live also ends the later
-   * values of keys that the restore does not write. A bucket with keys always keeps its type.
-   */
-  async #restoreProperties(name: string, saved: SavedProperties | null): Promise<void> {
-    const { job } = this.#options
-    const { into = name, properties: isAskedFor, dryRun } = this.#request
-    const capped = <Quorum>(quorum: Quorum) =>
-      typeof quorum === 'number' && quorum > this.#destination.replicaCount() ? 'all' : quorum
-    const wanted = saved && { ...saved, r: capped(saved.r), w: capped(saved.w) }
-    const held = this.#destination.propertiesOf(into)
-    const bucket = `bucket ${JSON.stringify(into)}`
-    if (isDeepStrictEqual({ ...(held ?? defaultProperties) }, wanted ?? defaultProperties)) return
-    const shown = wanted === null ? 'the default properties' : JSON.stringify(wanted)
-    const { type } = held ?? defaultProperties
-    const savedType = (saved ?? defaultProperties).type
-    if (!isAskedFor && (await this.#retry(() => this.#destination.isInUse(into, job.signal)))) {
-      return job.note(
-        `${bucket} keeps its properties${effectOfType(bucket, type, savedType)}; --properties gives it those of the backup: ${shown}`
-      )
-    }
-    if (dryRun) return job.note(`${bucket} would get ${shown}`)
-    try {
-      await this.#retry(() => this.#destination.setProperties(into, wanted))
-      job.note(`${bucket} gets ${shown}`)
-    } catch (thrown) {
-      if (AnnealError.from(thrown).code !== 'bucket_not_empty') throw thrown
-      job.note(
-        `${bucket} has keys and keeps the type ${type}${effectOfType(bucket, type, savedType)}`
-      )
-      const others = { ...(wanted ?? defaultProperties), type }
-      await this.#retry(() => this.#destination.setProperties(into, others))
-      job.note(`${bucket} gets ${JSON.stringify(others)}`)
-    }
-  }
-
   async #restoreKeys(manifest: BackupManifest, select: Selector): Promise<BackupReader> {
     const { job } = this.#options
     const { partitions } = this.#source.ring()
@@ -309,7 +244,7 @@ export class Restore {
     const wasEmpty = emptyLeaves !== null && (await emptyLeaves.has(key))
     try {
       // A failed attempt may have left a version on some replicas, which the next one must find and supersede.
-      const isNew = await this.#retry((isFirst) => this.#attempt(key, wasEmpty && isFirst))
+      const isNew = await retryTransient(job, (isFirst) => this.#attempt(key, wasEmpty && isFirst))
       job.counts[isNew ? 'restored' : 'skipped']++
     } catch (thrown) {
       if (!(thrown instanceof AnnealError && keyCodes.includes(thrown.code))) throw thrown
@@ -339,35 +274,6 @@ export class Restore {
     const versions = key.versions.map((one) => (isLive(one, nowMs) ? one : { ...one, expiresAtMs }))
     return { ...key, versions }
   }
-
-  /** Repeats work that fails for a transient reason. An overloaded node is alive, so it is waited for without a limit. */
-  async #retry<T>(work: (isFirst: boolean) => Promise<T>): Promise<T> {
-    const { job } = this.#options
-    let untilMs = performance.now() + retryForMs
-    for (let isFirst = true; ; isFirst = false) {
-      try {
-        const result = await work(isFirst)
-        if (!isFirst) job.reason = null
-        return result
-      } catch (thrown) {
-        if (!(thrown instanceof AnnealError)) throw thrown
-        if (thrown.code === 'overloaded') untilMs = performance.now() + retryForMs
-        else if (!passingCodes.includes(thrown.code) || performance.now() > untilMs) throw thrown
-        job.reason = `retrying a write: ${thrown.message}`
-        await job.sleep(retryEveryMs)
-      }
-    }
-  }
-}
-
-/** Says what the keys lose in a bucket of another type. Errors: `backup_failed` if they do not fit it at all. */
-function effectOfType(bucket: string, type: BucketType, saved: BucketType): string {
-  if (type === saved) return ''
-  if (type !== 'crdt' && saved !== 'crdt')
-    return type !== 'siblings' ? ', so a key gets only its latest sibling' : ''
-  throw backupFailed(
-    `${bucket} has the type ${type} and cannot take keys of the type ${saved}; no key was restored. Drop the bucket first, or choose another one with --into`
-  )
 }
 
 /** The values of a row, including expired ones. A document is one value, as it is now or as it was just before its expiry. */
