@@ -129,7 +129,7 @@ export class Schedule {
       return state !== null && (state.isRunning || (state.hasSchedule && peer < selfId))
     }
     if ((await Promise.all(peers().map(isTurnOf))).includes(true)) return true
-    // This comes second, because a peer may have finished the backup just before it answered.
+    // The times are fetched after the states, because a peer may have finished the backup just before it answered.
     await times.refresh()
     if (!this.#isDue) return true
     const startedMs = clock.now()

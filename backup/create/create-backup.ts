@@ -155,7 +155,7 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
   return {
     format: backupFormat,
     id,
-    // Described last, or the backup would keep a part of a bucket that was dropped meanwhile.
+    // The buckets are described last. Otherwise the backup would keep a part of a bucket that was dropped meanwhile.
     ...source.describe(),
     ...times,
     missingNodes,

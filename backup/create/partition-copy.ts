@@ -21,7 +21,7 @@ export interface PartitionCopyOptions {
   readonly packs: PackWriter
   /** Whether the backup goes on without nodes that it needs, once it has waited for them. */
   readonly allowIncomplete: boolean
-  /** Collects those nodes for all partitions. */
+  /** The nodes that the backup has gone on without, in any partition. */
   readonly missingNodes: Set<string>
 }
 
@@ -36,7 +36,7 @@ class Gap extends Error {
 }
 
 const rowsPerRequest = 512
-/** New trees cost about as much as 100 rows, so they are asked for at most once in this many. */
+/** Fetching the trees costs about as much as 100 rows, so a copy reads at least this many rows before it fetches them again. */
 const rowsPerViewMin = 4 * rowsPerRequest
 const leavesMergedAtOnce = 8
 /** How long a partition is retried. This outlasts the restart of a replica. */
@@ -118,7 +118,7 @@ export class PartitionCopy {
       if (stored.choose(this.#partition, leaf, tree, leaf)) this.#open.delete(leaf)
       else wanted.push(leaf)
     }
-    // A new view lists the hints again, so many hints make it worth less.
+    // A new view lists the hints again, so each hint makes it more expensive.
     let rowsUntilNewView = rowsPerViewMin + sumOf([...view.hinted.values()], (keys) => keys.length)
     while (wanted.length > 0) {
       const block = await view.fetch(node, firstLeaves(wanted, tree))

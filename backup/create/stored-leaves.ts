@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
@@ -88,10 +89,11 @@ export class StoredLeaves {
     return true
   }
 
-  /** Takes all leaves of a pack that this run has written into the backup. */
+  /** Adds the leaves of a pack that this run has written to the backup. */
   add(pack: PackFile, index: PackIndex): void {
     const number = this.#packs.push(pack)
     visitLeaves(index, (at, sums, position) => {
+      assert(this.#isChosen[at] === 0, 'a backup has each leaf once')
       this.#packOfLeaf[at] = number
       this.#isChosen[at] = 1
       this.rows += sums.count(position)

@@ -76,7 +76,7 @@ export async function openBackup(archive: Archive, id: string): Promise<BackupMa
   return manifest
 }
 
-/** Decoded rows take far more memory than their bytes, so a block is decoded in batches with this many numbers. */
+/** Decoded rows take far more memory than their bytes, so a block is decoded in batches. A batch ends after this many varints. */
 const batchNumbersMax = 2 ** 14
 /** Enough for the most siblings, each with a context of hundreds of entries. */
 const rowNumbersMax = 2 ** 20

@@ -41,7 +41,7 @@ export class DirectoryTarget implements Target {
       const sizes = new Map<string, number>()
       for await (const { name } of (await unlessMissing(opendir(directory))) ?? []) {
         checkFileCount(this, folder, sizes.size + 1)
-        // A lock may be renewed between the two calls. It must still show.
+        // A lock file may be replaced between `opendir` and `lstat`. The listing must still have it.
         sizes.set(name, (await unlessMissing(lstat(join(directory, name))))?.size ?? 0)
       }
       return sizes

@@ -3,6 +3,7 @@
  * export show it as it is. docs/reference/redis-values.md describes the format.
  */
 import { isUtf8 } from 'node:buffer'
+import { assert } from '../../../core/assert.ts'
 import { asBuffer } from '../../../core/bytes.ts'
 
 /** What a member maps to, by the name that TYPE replies. */
@@ -129,11 +130,9 @@ export class Collection<T extends CollectionType = CollectionType> {
   }
 
   encode(): Buffer {
-    return Buffer.from(
-      `[${this.#inOrder()
-        .map((item) => item.json)
-        .join(',')}]`
-    )
+    assert(this.size > 0, 'a key is deleted with its last member')
+    const items = this.#inOrder().map(({ json }) => json)
+    return Buffer.from(`[${items.join(',')}]`)
   }
 
   #inOrder(): Item<T>[] {

@@ -14,7 +14,7 @@ export interface KeyCommand {
   readonly note?: string
   /**
    * `args` are the words after the first two, and `words` are all of them. Both are byte strings.
-   * Errors: ReplyError. Only a script may have changed the key by then.
+   * Errors: ReplyError. The command has not changed the key then.
    */
   run(key: OpenKey, args: readonly string[], words: readonly string[]): Reply
 }

@@ -26,7 +26,7 @@ export const timeScales = {
   pxat: { unitMs: 1n, isRelative: false }
 } as const
 
-/** Where these take several keys, every word must name the open key. */
+/** A command that takes several keys may only repeat the name of the open key. */
 export const genericCommands: readonly KeyCommand[] = [
   writes('del', -2, (key) => Number(key.delete())),
   writes('unlink', -2, (key) => Number(key.delete())),

@@ -84,7 +84,7 @@ export class OpenKey {
     return collection.size - before
   }
 
-  /** Returns the number of members that were present. The key goes with its last member. */
+  /** Returns the number of members that were present. Removing the last member deletes the key. */
   remove(type: CollectionType, members: readonly string[]): number {
     const collection = this.collection(type)
     const removed = members.filter((member) => collection.delete(member)).length

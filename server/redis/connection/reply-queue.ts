@@ -72,7 +72,7 @@ export class ReplyQueue {
     return this.#backlogBytes > this.#bytesMax
   }
 
-  /** The same, including the replies that wait for earlier ones. */
+  /** Like `isBackedUp`, but it also counts the replies that wait for earlier ones. */
   get isFull(): boolean {
     return this.#memory.amount > this.#bytesMax
   }

@@ -102,7 +102,7 @@ function onlyKey(
   return key
 }
 
-/** A script without a key takes the same way as any other, so the same limits hold. It cannot use the key that carries it. */
+/** A script without a key is sent to the proposer of the empty key, so the same limits hold. It cannot use that key. */
 async function evaluate(
   call: CommandCall,
   key: string | null,

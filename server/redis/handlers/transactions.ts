@@ -173,7 +173,7 @@ function collect({ session, pipeline }: CommandCall, { commands }: Transaction, 
   return { steps, answers }
 }
 
-/** With one key, a failure is that of EXEC. With several, it is the reply of each command on the key that has failed. */
+/** If the transaction has one key, a failure fails EXEC. Otherwise it becomes the reply of each command on the key that has failed. */
 async function runByKey(call: CommandCall, all: readonly HeldCommand[]): Promise<void> {
   const byKey = Map.groupBy(all, ({ work }) => `${work.database} ${work.key}`)
   const run = async (steps: readonly HeldCommand[]) => {
