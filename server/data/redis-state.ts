@@ -1,3 +1,4 @@
+import { LRUCache } from 'lru-cache'
 import { asBuffer, noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { formatAddress, parseAddress } from '../config/address.ts'
@@ -19,7 +20,7 @@ const patienceMs = 1000
  */
 export class RedisState {
   readonly #context: CoordinatorContext
-  readonly #tables = { scripts: new RecentEntries(), cursors: new RecentEntries() }
+  readonly #tables = { scripts: newTable(), cursors: newTable() }
   readonly #addresses = new Map<string, string>()
 
   constructor(context: CoordinatorContext) {
@@ -28,7 +29,7 @@ export class RedisState {
 
   /** Looks only on this node. */
   recall(table: Table, id: string): string | null {
-    return this.#tables[table].get(id)
+    return this.#tables[table].get(id) ?? null
   }
 
   remember(table: Table, id: string, content: string): void {
@@ -51,7 +52,7 @@ export class RedisState {
   }
 
   forgetAll(table: Table): Promise<void> {
-    this.#tables[table] = new RecentEntries()
+    this.#tables[table].clear()
     return this.#askAll({ action: 'forgetAll', table, id: '', content: noBytes })
   }
 
@@ -70,7 +71,7 @@ export class RedisState {
     else if (table !== 'scripts' && table !== 'cursors')
       throw new DecodeError('a request names an unknown table of Redis state')
     else if (action === 'remember') this.remember(table, id, asBuffer(content).toString('latin1'))
-    else if (action === 'forgetAll') this.#tables[table] = new RecentEntries()
+    else if (action === 'forgetAll') this.#tables[table].clear()
     else found = this.recall(table, id)
     return {
       kind: 'redisStateReply',
@@ -113,27 +114,9 @@ export class RedisState {
   }
 }
 
-/** A map of bounded size that drops its least recently used entries. */
-class RecentEntries {
-  readonly #entries = new Map<string, string>()
-  #bytes = 0
-
-  get(id: string): string | null {
-    const content = this.#entries.get(id)
-    if (content === undefined) return null
-    this.#entries.delete(id)
-    this.#entries.set(id, content)
-    return content
-  }
-
-  set(id: string, content: string): void {
-    if (this.get(id) !== null) return
-    this.#entries.set(id, content)
-    this.#bytes += id.length + content.length + entryOverheadBytes
-    for (const [oldest, { length }] of this.#entries) {
-      if (this.#bytes <= tableBytesMax) break
-      this.#entries.delete(oldest)
-      this.#bytes -= oldest.length + length + entryOverheadBytes
-    }
-  }
+function newTable(): LRUCache<string, string> {
+  return new LRUCache({
+    maxSize: tableBytesMax,
+    sizeCalculation: (content, id) => id.length + content.length + entryOverheadBytes
+  })
 }
