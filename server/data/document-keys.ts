@@ -45,8 +45,11 @@ const noDocument: ShownKey = { state: 'none', siblings: [], context: null, etag:
 export class DocumentKeys implements KeyService {
   readonly #context: CoordinatorContext
   readonly #quorum: QuorumAccess
-  /** The patches of one group get the same merged object. It is joined into a document once for all of them. */
-  readonly #shownAfterPatch = new WeakMap<Versions, ShownKey>()
+  /**
+   * Up to 256 patches share one version, and each gets the merged object, from this node or from a peer. Without this
+   * memory, each of them would join the whole document again.
+   */
+  #lastShown: { readonly id: string; readonly shown: ShownKey } | null = null
 
   constructor(context: CoordinatorContext, quorum: QuorumAccess) {
     this.#context = context
@@ -132,10 +135,7 @@ export class DocumentKeys implements KeyService {
     const terms = { ...request, returnObject: true }
     const result = await this.#quorum.coordinate(bucket, key, write, terms, startedMs)
     const { answered, asked, hinted, coordinator, expiresAtMs } = result
-    const versions = result.versions ?? []
-    const shown = this.#shownAfterPatch.get(versions) ?? this.#show(key, versions, false)
-    this.#shownAfterPatch.set(versions, shown)
-    const view = { ...shown, answered, asked, hinted }
+    const view = this.#viewOf(key, { versions: result.versions ?? [], answered, asked, hinted })
     return {
       context: view.context ?? '',
       etag: view.etag || etagOf(result),
@@ -177,7 +177,7 @@ export class DocumentKeys implements KeyService {
 
   #viewOf(
     key: ObjectKey,
-    { versions, answered, asked, hinted }: KeyReadResult,
+    { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy'>,
     asState = false
   ): KeyView {
     return { ...this.#show(key, versions, asState), answered, asked, hinted }
@@ -188,6 +188,8 @@ export class DocumentKeys implements KeyService {
     if (versions.length === 0) return noDocument
     const { clock, keys } = this.#context
     const atMs = clock.now()
+    const id = `${asState} ${versions.map(etagOf)} ${liveVersions(versions, atMs).length} ${key.id}`
+    if (this.#lastShown?.id === id) return this.#lastShown.shown
     const { version, state } = showDocument(versions, atMs)
     const siblings = (version === null ? [] : [version])
       .map(asShownAt(atMs))
@@ -196,7 +198,14 @@ export class DocumentKeys implements KeyService {
       ...headsOf(versions),
       observed: observationOf(state)
     })
-    return { state: version ? 'found' : 'deleted', siblings, context, etag: etagOfAll(siblings) }
+    const shown: ShownKey = {
+      state: version ? 'found' : 'deleted',
+      siblings,
+      context,
+      etag: etagOfAll(siblings)
+    }
+    this.#lastShown = { id, shown }
+    return shown
   }
 }
 
