@@ -35,11 +35,11 @@ import { onReloadSignal, stopOnSignals } from './process/signals.ts'
 import type { SupervisorLink } from './process/supervisor-link.ts'
 import { systemBoot, systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
 import { openTracing, type Tracing } from './process/tracing.ts'
-import { type UsageProbe, usageProbe } from './process/usage.ts'
+import { usageProbe } from './process/usage.ts'
 import { redisChanges } from './redis/commands/command-list.ts'
 import { RedisListener } from './redis/redis-listener.ts'
 import { SupervisedNode } from './supervisor/supervised-node.ts'
-import { type NodeTls, openTls, reloadTls } from './tls/node-tls.ts'
+import { openTls, reloadTls } from './tls/node-tls.ts'
 
 /** Shares of the open-file limit. Peers get a fifth, and the rest is for logs and compactions. */
 const clientsShare = 0.6
@@ -52,20 +52,13 @@ const keepaliveMs = 3000
 const eventLinesPerMinute = 60
 
 /** The parts that survive when the node reopens its database. */
-interface ProcessParts {
+interface ProcessParts extends Pick<NodePorts, 'log' | 'auditLog' | 'keys' | 'tls' | 'directoryMark' | 'usage' | 'eventLoopDelayMs'> {
   readonly stopping: AbortController
   /** Null if the node runs alone. */
   readonly supervisor: SupervisorLink | null
   readonly processMetrics: readonly Metric[]
   readonly extraRoutes: ExtraRoutes
-  readonly log: Log
-  readonly auditLog: Log
-  readonly keys: ClusterKeys
-  readonly tls: NodeTls
-  readonly directoryMark: string
-  readonly usage: UsageProbe
   readonly tracer: Tracing | null
-  readonly eventLoopDelayMs: () => number
 }
 
 type OpenedDatabase = Pick<NodePorts, 'database' | 'isSalvaged'>
@@ -176,24 +169,16 @@ async function serve(
 /** Returns the ports of a node that runs on the real machine. */
 function portsOf(
   config: Config,
-  { database, isSalvaged }: OpenedDatabase,
+  opened: OpenedDatabase,
   parts: ProcessParts,
   onFailure: NodePorts['onFailure']
 ): NodePorts {
   return {
+    ...parts,
     config,
     sharedHttp: parts.supervisor?.assignment.advertiseSharedHttp ?? '',
-    database,
-    isSalvaged,
+    ...opened,
     onFailure,
-    log: parts.log,
-    auditLog: parts.auditLog,
-    keys: parts.keys,
-    tls: parts.tls,
-    directoryMark: parts.directoryMark,
-    usage: parts.usage,
-    tracer: parts.tracer,
-    eventLoopDelayMs: parts.eventLoopDelayMs,
     transport: createGrpcTransport({
       messageBytesMax: linkMessageBytesMax,
       keepaliveMs,
@@ -219,9 +204,7 @@ async function levelOptionsFor(config: Config, log: Log): Promise<LevelOptions> 
   const reserveBytes = config.limits.minFreeDiskBytes ?? freeBytes
   const workingBytes = Math.min(freeBytes * workingShare, Math.max(reserveBytes, reserveBytesMin))
   const options = levelOptionsWithin({
-    writeBufferBytes: budget.writeBufferBytes,
-    blockCacheBytes: budget.blockCacheBytes,
-    tableIndexBytes: budget.tableIndexBytes,
+    ...budget,
     // The processes of a host share the disk, and may all compact at once.
     workingBytes: workingBytes / processCount(config),
     openFiles: connectionsWithin(tablesShare, Number.POSITIVE_INFINITY)
@@ -246,7 +229,7 @@ function connectionsMax({ limits, storage }: Config): number {
   return connectionsWithin(clientsShare, Math.min(limits.maxConnections, affordable))
 }
 
-/** Keeps the secrets of the settings and of the environment out of the log, whichever field they turn up in. */
+/** Keeps the secrets of the settings and of the environment out of every field of the log. */
 function registerSecrets({ cluster, backup }: Config): void {
   const { AWS_SECRET_ACCESS_KEY, AWS_SESSION_TOKEN } = process.env
   const own = [cluster.secret, cluster.previousSecret, backup.key]

@@ -1,8 +1,6 @@
-import type { Governor } from '../../repair/pacing/governor.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
-import type { Database } from '../../storage/rows/database.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { openRequests } from '../data/open-requests.ts'
 import { Founding } from '../membership/founding.ts'
@@ -24,11 +22,10 @@ import { tlsMetrics } from './metrics/tls-metrics.ts'
 import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.ts'
 import { Node } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
-import { openNodeBackup } from './open-backup.ts'
 import { type NodeCore, openCore } from './open-core.ts'
 import { openGovernor } from './open-governor.ts'
 import { type HintedHandoff, openHints } from './open-hints.ts'
-import { openHistory, openOverview } from './open-overview.ts'
+import { openHistory } from './open-overview.ts'
 import { openRepair } from './open-repair.ts'
 import { openReplica, type Replica } from './open-replica.ts'
 import { openNodeStorage } from './open-storage.ts'
@@ -66,69 +63,36 @@ export async function createNode(ports: NodePorts): Promise<Node> {
     marks: new PriorityMarks()
   })
   try {
-    return await assemble(await openCore(ports, storage), ports)
+    return await assemble(await openCore(ports, storage))
   } catch (thrown) {
     await storage.abandon()
     throw thrown
   }
 }
 
-async function assemble(
-  core: NodeCore,
-  { database, tracer, changeFunctions }: NodePorts
-): Promise<Node> {
+async function assemble(core: NodeCore): Promise<Node> {
   const replica = await openReplica(core)
   const governor = openGovernor(core, replica)
   const handoff = await openHints(core, replica, governor.budget)
   const context = coordinatorContext(core, replica, handoff)
   const requests = openRequests(context, replica.ballots)
-  requests.commands.register(changeFunctions)
-  const history = openHistory(core)
-  const repair = openRepair(core, { replica, governor, handoff, requests, history })
+  requests.commands.register(core.changeFunctions)
+  const parts = { replica, governor, handoff, requests, history: openHistory(core) }
+  const repair = openRepair(core, parts)
   const node = new Node(core, {
-    replica,
-    handoff,
-    requests,
+    ...parts,
     repair,
-    history,
     watches: new Watches(context, requests, () => repair.tombstoneCollector.expiredBeforeMs),
-    reclaim: openReclaim(core, database, governor),
+    reclaim: new SpaceReclaim({
+...core, levels: core.database.levels, counters: core.space, budget: governor.budget }),
     founding: new Founding(core),
     foreground: governor.foreground,
-    quarantine: new QuarantineAdmin({
-      cluster: core.cluster,
-      selfId: core.selfId,
-      disk: core.disk,
-      clock: core.clock,
-      config: core.config,
-      quarantine: replica.quarantine,
-      data: requests.data,
-      reads: requests.reads,
-      consistentKeys: requests.consistentKeys,
-      writes: requests.writes
-    }),
-    openOverview,
-    openBackup: openNodeBackup
+    quarantine: new QuarantineAdmin({ ...core, ...requests, quarantine: replica.quarantine })
   })
   core.metrics.labelHosts(node.config.node, (id) => sharedHostOf(node.cluster.members, id))
   for (const table of metricTables) core.metrics.expose(table(node))
-  await core.peers.listen(new PeerService(node, tracer))
+  await core.peers.listen(new PeerService(node))
   return node
-}
-
-function openReclaim(core: NodeCore, database: Database, { budget }: Governor): SpaceReclaim {
-  const { store, space, throttle, disk, clock, timers, log } = core
-  return new SpaceReclaim({
-    levels: database.levels,
-    store,
-    counters: space,
-    throttle,
-    disk,
-    budget,
-    clock,
-    timers,
-    log
-  })
 }
 
 function coordinatorContext(
@@ -139,10 +103,9 @@ function coordinatorContext(
   const { selfId, cluster, peers } = core
   const partitionOfKey = (key: ObjectKey) => partitionOf(key.ringPosition, core.partitions)
   return {
-    selfId,
-    cluster,
-    peers,
-    region: core.config.node.region ?? '',
+    ...core,
+    ...replica,
+    region: core.config.node.region,
     tick: peers.tick,
     slowPeers: new SlowPeers(core.clock),
     spares: new SpareReplicas(peers, cluster),
@@ -150,26 +113,6 @@ function coordinatorContext(
     replicasOf: (key) => cluster.ring.replicas(partitionOfKey(key)),
     regionOf: cluster.regionOf,
     isUp: (node) => node === selfId || peers.isUp(node),
-    eras: core.eras,
-    relays: core.relays,
-    memory: core.memory,
-    store: core.store,
-    counts: core.counts,
-    accepts: core.accepts,
-    fullDisk: core.fullDisk,
-    metrics: core.metrics,
-    keys: core.keys,
-    clock: core.clock,
-    timers: core.timers,
-    random: core.random,
-    config: core.config,
-    contextEntriesMax: core.contextEntriesMax,
-    local: replica.local,
-    ingest: replica.ingest,
-    watermarks: replica.watermarks,
-    collected: replica.collected,
-    peerCheck: replica.peerCheck,
-    standings: replica.standings,
     hints: handoff.local,
     hintStore: handoff.store,
     remoteHints: handoff.remoteHints

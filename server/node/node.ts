@@ -3,85 +3,35 @@ import type { ForegroundLatency } from '../../repair/pacing/foreground-latency.t
 import type { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
 import type { Requests } from '../data/open-requests.ts'
 import type { Founding } from '../membership/founding.ts'
-import type { History } from '../status/history/history.ts'
 import type { OverviewService } from '../status/overview-service.ts'
 import type { Watches } from '../watch/watches.ts'
+import { openNodeBackup } from './open-backup.ts'
+import { openOverview } from './open-overview.ts'
 import type { NodeCore } from './open-core.ts'
-import type { HintedHandoff } from './open-hints.ts'
 import type { NodeRepair } from './open-repair.ts'
-import type { Replica } from './open-replica.ts'
+import type { RepairParts } from './repair-parts.ts'
 import type { QuarantineAdmin } from './quarantine-admin.ts'
 import { Readiness, type ReadinessCheck } from './readiness.ts'
 
 /** The parts that `createNode` builds on the core. */
-interface NodeParts {
-  readonly replica: Replica
-  readonly handoff: HintedHandoff
-  readonly requests: Requests
+interface NodeParts extends RepairParts {
   readonly watches: Watches
   readonly repair: NodeRepair
   readonly reclaim: SpaceReclaim
   readonly founding: Founding
   readonly foreground: ForegroundLatency
   readonly quarantine: QuarantineAdmin
-  readonly history: History
-  /** The overview and the backups use the rest of the node, so the node opens them last. */
-  readonly openOverview: (node: Omit<Node, 'overview' | 'backup'>) => OverviewService
-  readonly openBackup: (node: Omit<Node, 'overview' | 'backup'>) => NodeBackup
 }
+
+export interface Node extends NodeCore, NodeParts {}
 
 /**
  * One running node. It holds the parts that the routes, metrics and peer handlers use, and starts and stops them.
  * Production and the simulator both build it with `createNode`.
  */
+// biome-ignore lint/suspicious/noUnsafeDeclarationMerging: the constructor assigns every field of the interface.
 export class Node {
   readonly id: string
-  readonly config: NodeCore['config']
-  readonly keys: NodeCore['keys']
-  readonly tls: NodeCore['tls']
-  readonly clock: NodeCore['clock']
-  readonly timers: NodeCore['timers']
-  readonly random: NodeCore['random']
-  readonly log: NodeCore['log']
-  readonly auditLog: NodeCore['auditLog']
-  readonly release: NodeCore['release']
-  readonly usage: NodeCore['usage']
-  readonly environment: NodeCore['environment']
-  readonly eventLoopDelayMs: NodeCore['eventLoopDelayMs']
-  readonly metrics: NodeCore['metrics']
-  readonly marks: NodeCore['marks']
-  readonly disk: NodeCore['disk']
-  readonly space: NodeCore['space']
-  readonly throttle: NodeCore['throttle']
-  readonly store: NodeCore['store']
-  readonly trees: NodeCore['trees']
-  readonly counts: NodeCore['counts']
-  readonly indexCheck: NodeCore['indexCheck']
-  readonly keeper: NodeCore['keeper']
-  readonly cluster: NodeCore['cluster']
-  readonly peers: NodeCore['peers']
-  readonly relays: NodeCore['relays']
-  readonly memory: NodeCore['memory']
-  readonly selfId: NodeCore['selfId']
-  readonly partitions: NodeCore['partitions']
-  readonly ring: NodeCore['ring']
-  readonly isReplica: NodeCore['isReplica']
-  readonly regionOf: NodeCore['regionOf']
-  readonly writesRefused: NodeCore['writesRefused']
-  readonly accepts: NodeCore['accepts']
-  readonly fullDisk: NodeCore['fullDisk']
-  readonly isSalvaged: NodeCore['isSalvaged']
-  readonly eras: NodeCore['eras']
-  readonly replica: Replica
-  readonly handoff: HintedHandoff
-  readonly requests: Requests
-  readonly watches: Watches
-  readonly repair: NodeRepair
-  readonly reclaim: SpaceReclaim
-  readonly founding: Founding
-  readonly foreground: ForegroundLatency
-  readonly quarantine: QuarantineAdmin
-  readonly history: History
   readonly data: Requests['data']
   readonly membership: NodeRepair['membership']
   readonly overview: OverviewService
@@ -92,59 +42,15 @@ export class Node {
   #isStopping = false
 
   constructor(core: NodeCore, parts: NodeParts) {
+    Object.assign(this, core, parts)
     this.id = core.selfId
-    this.config = core.config
-    this.keys = core.keys
-    this.tls = core.tls
-    this.clock = core.clock
-    this.timers = core.timers
-    this.random = core.random
-    this.log = core.log
-    this.auditLog = core.auditLog
-    this.release = core.release
-    this.usage = core.usage
-    this.environment = core.environment
-    this.eventLoopDelayMs = core.eventLoopDelayMs
-    this.metrics = core.metrics
-    this.marks = core.marks
-    this.disk = core.disk
-    this.space = core.space
-    this.throttle = core.throttle
-    this.store = core.store
-    this.trees = core.trees
-    this.counts = core.counts
-    this.indexCheck = core.indexCheck
-    this.keeper = core.keeper
-    this.cluster = core.cluster
-    this.peers = core.peers
-    this.relays = core.relays
-    this.memory = core.memory
-    this.selfId = core.selfId
-    this.partitions = core.partitions
-    this.ring = core.ring
-    this.isReplica = core.isReplica
-    this.regionOf = core.regionOf
-    this.writesRefused = core.writesRefused
-    this.accepts = core.accepts
-    this.fullDisk = core.fullDisk
-    this.isSalvaged = core.isSalvaged
-    this.eras = core.eras
-    this.replica = parts.replica
-    this.handoff = parts.handoff
-    this.requests = parts.requests
-    this.watches = parts.watches
-    this.repair = parts.repair
-    this.reclaim = parts.reclaim
-    this.founding = parts.founding
-    this.foreground = parts.foreground
-    this.quarantine = parts.quarantine
-    this.history = parts.history
     this.data = parts.requests.data
     this.membership = parts.repair.membership
     this.#readiness = new Readiness(core, parts.founding)
     this.#startedMs = core.clock.monotonic()
-    this.overview = parts.openOverview(this)
-    this.backup = parts.openBackup(this)
+    // The overview and the backups use the rest of the node, so they are opened last.
+    this.overview = openOverview(this)
+    this.backup = openNodeBackup(this)
   }
 
   /** Dials the peers, joins the cluster and starts the background work. */

@@ -22,35 +22,19 @@ export function openAntiEntropy(
 ) {
   const { config, clock, peers } = core
   const { replica, governor, handoff } = parts
-  const precedence = new RoundPrecedence({
-    selfId: core.selfId,
-    replica,
-    peers,
-    hints: handoff.store
-  })
+  const precedence = new RoundPrecedence({ ...core, replica, hints: handoff.store })
   const { initiator, createResponder } = openSessions(core, parts)
   const rows = scheduleRows(core.store, core.disk)
   const events = repairEvents(core.selfId, parts.history)
   const service = new RepairService({
-    selfId: core.selfId,
-    pollMs: core.pollMs,
-    ring: core.ring,
-    regionOf: core.regionOf,
-    changesIn: core.changesIn,
-    trees: core.trees,
-    clock: core.clock,
-    random: core.random,
-    log: core.log,
-    enabled: config.repair.enabled,
-    intervalMs: config.repair.intervalMs,
-    concurrency: config.repair.concurrency,
+    ...core,
+    ...config.repair,
+    ...events,
     ballotCatchUps: ballots,
     awaitsVotes: (peer) => precedence.awaitsVotes(peer),
     storage: rows.ledger,
     paused: rows.pause,
     timers: peers.polls,
-    onRun: events.onRun,
-    onSessionEnd: events.onSessionEnd,
     filled: replica.filled,
     newestLayout: () => core.cluster.metadata.layouts.at(-1),
     refusal: () => core.writesRefused('value')?.message ?? null,
@@ -82,34 +66,16 @@ export function openAntiEntropy(
 
 /** Builds both sides of a session. They share the local replica, the partition locks and the budget. */
 function openSessions(core: NodeCore, { replica, governor }: RepairParts) {
-  const { config, clock, timers, peers } = core
+  const { config, peers } = core
   const local = new AntiEntropyReplica({
-    disk: core.disk,
-    store: core.store,
-    trees: core.trees,
-    keeper: core.keeper,
-    writesRefused: core.writesRefused,
-    local: replica.local,
-    ingest: replica.ingest,
+    ...core,
+    ...replica,
     generations: core.cluster.generations,
-    facts: replica.facts,
-    ballots: replica.ballots,
-    standings: replica.standings,
     graceMs: config.tombstones.graceMs
   })
-  const locks = new PartitionLocks()
-  const { budget } = governor
-  const initiator = new Initiator({
-    clock,
-    timers,
-    random: core.random,
-    replica: local,
-    locks,
-    budget,
-    request: (...message) => peers.request(...message)
-  })
-  const createResponder = (onEnd: (report: ResponderReport) => void) =>
-    new Responder({ clock, timers, replica: local, locks, budget, onEnd })
+  const shared = { ...core, replica: local, locks: new PartitionLocks(), budget: governor.budget }
+  const initiator = new Initiator({ ...shared, request: (...message) => peers.request(...message) })
+  const createResponder = (onEnd: (report: ResponderReport) => void) => new Responder({ ...shared, onEnd })
   return { initiator, createResponder }
 }
 

@@ -36,11 +36,7 @@ export function openNodeBackup(node: Parts): NodeBackup {
   const { config, replica, keeper, log } = node
   const { budget } = node.repair.governor
   const leaves = new LeafSource({
-    clock: node.clock,
-    timers: node.timers,
-    store: node.store,
-    selfId: node.selfId,
-    trees: node.trees,
+    ...node,
     budget,
     hints: node.handoff.store,
     generations: node.cluster.generations,
@@ -88,10 +84,7 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
   const { cluster, peers } = node
   const { target, keep, intervalMs, at, verify } = node.config.backup
   return new Schedule({
-    clock: node.clock,
-    timers: node.timers,
-    log: node.log,
-    selfId: node.selfId,
+    ...node,
     plan: target === null ? null : { intervalMs, at },
     canRun: () => node.isReady && node.clock.isAgreed,
     async run() {

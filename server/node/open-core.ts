@@ -1,4 +1,3 @@
-import type { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { Member } from '../cluster/cluster-metadata.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/data-directory.ts'
@@ -24,50 +23,36 @@ const pollMsMax = 10_000
 
 /** Loads the cluster's metadata from the storage, and creates the links to the peers. */
 export async function openCore(ports: NodePorts, storage: NodeStorage) {
-  const { config } = ports
+  const { config, log } = ports
+  const { store } = storage
+  const { partitions } = config.cluster
   const memory = new RequestMemory(config, ports.clock, ports.timers)
-  const { cluster, peers, relays, directory } = await openCluster(ports, storage, memory)
-  const clock = openClock(ports, storage.store, cluster, peers)
+  const self = describeSelf(ports)
+  const cluster = new ClusterState(
+    { self, ring: { partitions, replication: replicationOf(config.replication) }, log },
+    await openTable(store, () => !storage.accepts('value'))
+  )
+  cluster.standing.load(store)
+  const directory = new DataDirectory(store, ports.directoryMark)
+  await directory.recognize(cluster, log)
+  if (directory.isUnconfirmed || ports.isSalvaged) cluster.standing.noteOutdated()
+  const peers = new Peers(
+    { ...peerOptions(ports), linkTimers: storage.timersAfterReads, memory, directory },
+    cluster
+  )
+  const links = { ...ports, selfId: self.id, cluster, peers }
+  const relays = new Relays({ ...links, batchMs: config.replication.regionBatchMs })
+  const clock = openClock(ports, store, cluster, peers)
   return {
-    config,
-    keys: ports.keys,
-    tls: ports.tls,
+    ...links,
+    ...storage,
+    /** The cluster's clock, which replaces that of the machine. */
     clock,
-    eras: openEras({ cluster, peers, timers: ports.timers }, clock),
-    timers: ports.timers,
-    random: ports.random,
-    log: ports.log,
-    auditLog: ports.auditLog,
-    release: ports.release,
-    isSalvaged: ports.isSalvaged,
-    usage: ports.usage,
-    environment: ports.environment,
-    eventLoopDelayMs: ports.eventLoopDelayMs,
-    contextEntriesMax: ports.contextEntriesMax,
-    metrics: storage.metrics,
-    marks: storage.marks,
-    disk: storage.disk,
-    space: storage.space,
-    throttle: storage.throttle,
-    store: storage.store,
-    trees: storage.trees,
-    counts: storage.counts,
-    indexCheck: storage.indexCheck,
-    keeper: storage.keeper,
-    pendingBytesMax: storage.pendingBytesMax,
-    fail: storage.fail,
-    failure: storage.failure,
-    writesRefused: storage.writesRefused,
-    accepts: storage.accepts,
-    fullDisk: storage.fullDisk,
-    onSystemRowDamage: storage.onSystemRowDamage,
-    cluster,
-    peers,
+    eras: new Eras(cluster.table, clock, (record) => spread(links, [record], toAllNodes)),
     relays,
     directory,
     memory,
-    selfId: config.node.id,
-    partitions: config.cluster.partitions,
+    partitions,
     /** How often background work checks for something to do. */
     pollMs: Math.min(Math.max(config.cluster.heartbeatMs, pollMsMin), pollMsMax),
     ring: () => cluster.ring,
@@ -77,98 +62,39 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
   }
 }
 
-async function openCluster(ports: NodePorts, storage: NodeStorage, memory: RequestMemory) {
-  const { config, log } = ports
-  const { store } = storage
-  const { partitions } = config.cluster
-  const batchMs = config.replication.regionBatchMs
-  const self = describeSelf(ports)
-  const cluster = new ClusterState(
-    {
-      self,
-      ring: { partitions, replication: replicationOf(config.replication) },
-      log
-    },
-    await openTable(store, () => !storage.accepts('value'))
-  )
-  cluster.standing.load(store)
-  const directory = new DataDirectory(store, ports.directoryMark)
-  await directory.recognize(cluster, log)
-  if (directory.isUnconfirmed || ports.isSalvaged) cluster.standing.noteOutdated()
-  const peers = openPeers(ports, storage, cluster, directory, memory)
-  const relays = new Relays({
-    clock: ports.clock,
-    timers: ports.timers,
-    selfId: self.id,
-    cluster,
-    peers,
-    batchMs
-  })
-  return {
-    cluster,
-    peers,
-    relays,
-    directory
-  }
-}
-
-function openEras(sender: Parameters<typeof spread>[0], clock: ClusterClock): Eras {
-  return new Eras(sender.cluster.table, clock, (record) => spread(sender, [record], toAllNodes))
-}
-
-function openPeers(
-  ports: NodePorts,
-  storage: NodeStorage,
-  cluster: ClusterState,
-  directory: DataDirectory,
-  memory: RequestMemory
-): Peers {
+function peerOptions(ports: NodePorts) {
   const { config, release } = ports
   const { name: clusterName, partitions, heartbeatMs } = config.cluster
   const { id: nodeId, peer: peerAddress } = describeSelf(ports)
-  const self = {
-    protocolVersion: spokenVersions.protocolVersion,
-    latestProtocolVersion: spokenVersions.latestProtocolVersion,
-    clusterName,
-    partitions,
-    nodeId,
-    release,
-    process: ports.random.bytes(processIdBytes),
-    peerAddress,
-    replicas: describeReplication(replicationOf(config.replication))
+  return {
+    ...ports,
+    listenAddress: config.node.peer,
+    seeds: config.seeds,
+    heartbeatMs,
+    compression: config.replication.regionCompression,
+    self: {
+      ...spokenVersions,
+      clusterName,
+      partitions,
+      nodeId,
+      release,
+      process: ports.random.bytes(processIdBytes),
+      peerAddress,
+      replicas: describeReplication(replicationOf(config.replication))
+    }
   }
-  const compression = config.replication.regionCompression
-  return new Peers(
-    {
-      keys: ports.keys,
-      clock: ports.clock,
-      timers: ports.timers,
-      linkTimers: storage.timersAfterReads,
-      random: ports.random,
-      transport: ports.transport,
-      memory,
-      log: ports.log,
-      listenAddress: config.node.peer,
-      seeds: config.seeds,
-      heartbeatMs,
-      compression,
-      self,
-      directory
-    },
-    cluster
-  )
 }
 
 function describeSelf({ config, sharedHttp }: NodePorts): Omit<Member, 'version' | 'state'> {
-  const { node, replication } = config
+  const { node } = config
   return {
     id: node.id,
     http: node.advertiseHttp ?? node.http,
     sharedHttp,
     peer: node.advertisePeer ?? node.peer,
     host: node.host ?? node.id,
-    zone: node.zone ?? '',
-    region: node.region ?? (replication.regions === null ? '' : 'default'),
+    zone: node.zone,
+    region: node.region,
     weight: node.weight
   }
 }

@@ -6,9 +6,7 @@ import type { Replica } from './open-replica.ts'
 export function openGovernor(core: NodeCore, replica: Replica): Governor {
   const { repair } = core.config
   return new Governor({
-    clock: core.clock,
-    timers: core.timers,
-    log: core.log,
+    ...core,
     bytesPerSecondMax: repair.maxBytesPerSecond,
     bytesPerSecondMaxAcrossRegions: repair.maxBytesPerSecondAcrossRegions,
     latencyTargetMs: repair.latencyTargetMs,

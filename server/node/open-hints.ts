@@ -28,37 +28,23 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
   const { selfId, cluster, peers } = core
   const settings = core.config.hints
   const parts = {
+    ...core,
     partitionOf: (key: ObjectKey) => partitionOf(key.ringPosition, core.partitions),
     onRangeMissed: (partition: number, target: string) => core.marks.missed(partition, target)
   }
   const hints = await HintStore.open({
-    store: core.store,
-    clock: core.clock,
-    log: core.log,
-    partitionOf: parts.partitionOf,
-    onRangeMissed: parts.onRangeMissed,
+    ...parts,
     bytesPerTargetMax: settings.maxBytesPerTarget,
     onUnreadable: (thrown) => core.fail(AnnealError.from(thrown)),
     followDamage: core.onSystemRowDamage
   })
   const local = new LocalHints({
-    selfId: core.selfId,
-    store: core.store,
-    log: core.log,
-    partitionOf: parts.partitionOf,
-    onRangeMissed: parts.onRangeMissed,
+    ...parts,
     hints,
     announce: () => peers.announceCondition()
   })
   const delivery = new HintDelivery({
-    selfId: core.selfId,
-    store: core.store,
-    pollMs: core.pollMs,
-    clock: core.clock,
-    random: core.random,
-    log: core.log,
-    partitionOf: parts.partitionOf,
-    onRangeMissed: parts.onRangeMissed,
+    ...parts,
     hints,
     budget,
     timers: peers.polls,

@@ -10,23 +10,14 @@ import type { RepairParts } from './repair-parts.ts'
 
 /** Assembles the periodic work on the node's own rows: the scrub, and the collection of tombstones and dropped rows. */
 export function openMaintenance(core: NodeCore, { replica, governor, requests }: RepairParts) {
-  const { config } = core
+  const { config, store } = core
   const timeoutMs = config.http.defaultTimeoutMs
   const fromAll = { r: 'all', sloppy: false, atLeast: null, timeoutMs } as const
-  const { store, clock } = core
   const { generations } = core.cluster
-  const droppedRows = new DroppedRows({
-    store,
-    quarantine: replica.quarantine,
-    generations,
-    indexCheck: core.indexCheck,
-    clock
-  })
+  const droppedRows = new DroppedRows({ ...core, quarantine: replica.quarantine, generations })
   const readFromAll = (key: ObjectKey) => requests.reads.read(key, fromAll)
   const tombstoneCollector = new TombstoneCollector({
-    partitions: core.partitions,
-    isReplica: core.isReplica,
-    store: core.store,
+    ...core,
     watermarks: replica.watermarks,
     agreedMs: () => core.clock.agreedMs(),
     graceMs: config.tombstones.graceMs,
@@ -37,22 +28,14 @@ export function openMaintenance(core: NodeCore, { replica, governor, requests }:
   })
   const acceptsWrites = () => core.accepts('value')
   const scrub = new PeriodicScrub({
-    store: core.store,
-    trees: core.trees,
-    keeper: core.keeper,
-    clock: core.clock,
-    pollMs: core.pollMs,
+    ...core,
     periodMs: config.repair.scrubPeriodMs,
     intervalMs: config.repair.intervalMs,
     governor,
     acceptsWrites
   })
   const tasks = maintenanceTasks({
-    pollMs: core.pollMs,
-    clock: core.clock,
-    keeper: core.keeper,
-    counts: core.counts,
-    indexCheck: core.indexCheck,
+    ...core,
     keysIn: (partition) => core.trees.keysIn(partition),
     scrub,
     governor,

@@ -16,7 +16,7 @@ export function openMembership(
   ballotCatchUps: BallotCatchUps
 ) {
   return new MembershipAdmin({
-    eras: core.eras,
+    ...core,
     onRecovery: (detail) =>
       history.record({
         kind: 'repair',
@@ -24,18 +24,6 @@ export function openMembership(
         outcome: 'done',
         detail
       }),
-    timers: core.timers,
-    cluster: core.cluster,
-    peers: core.peers,
-    selfId: core.selfId,
-    pollMs: core.pollMs,
-    disk: core.disk,
-    store: core.store,
-    trees: core.trees,
-    clock: core.clock,
-    random: core.random,
-    log: core.log,
-    config: core.config,
     hints,
     remoteHints,
     handover,
@@ -48,13 +36,7 @@ export function openMembership(
 export function openHandover(core: NodeCore, { governor, handoff }: RepairParts): Handover {
   const { cluster, peers } = core
   return new Handover({
-    selfId: core.selfId,
-    pollMs: core.pollMs,
-    ring: core.ring,
-    store: core.store,
-    trees: core.trees,
-    keeper: core.keeper,
-    clock: core.clock,
+    ...core,
     governor,
     hints: handoff.store,
     generations: cluster.generations,

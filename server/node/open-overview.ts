@@ -12,9 +12,7 @@ const askTimeoutMs = 2000
 
 export function openHistory(core: NodeCore): History {
   return new History({
-    selfId: core.selfId,
-    clock: core.clock,
-    random: core.random,
+    ...core,
     table: core.cluster.table,
     spread: (record) => void spread(core, [record], { until: 'majority', timeoutMs: askTimeoutMs })
   })
@@ -48,10 +46,7 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
     return outcome.kind === 'noResponse' ? null : outcome
   }
   return new OverviewService({
-    clock: node.clock,
-    random: node.random,
-    selfId: node.selfId,
-    history: node.history,
+    ...node,
     ask,
     others,
     peers: () => others().filter((id) => peers.isUp(id)),

@@ -26,9 +26,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
   const membership = openMembership(core, parts, handover, service, ballots.catchUps)
   const entropy = openEntropy(core, handoff, service)
   const backgroundTasks = new BackgroundTasks({
-    pollMs: core.pollMs,
-    random: core.random,
-    log: core.log,
+    ...core,
     timers: core.peers.polls,
     tasks: {
       ...tasks,

@@ -24,10 +24,10 @@ const peerCheckTimeoutMs = 2000
 
 /** Loads the watermarks and the quarantine, and builds the local replica on them. */
 export async function openReplica(core: NodeCore) {
-  const { selfId, store, clock, cluster, peers } = core
+  const { store, clock, cluster, peers } = core
   const replicasOf = (partition: number) => cluster.ring.replicas(partition)
   const isReachable = (id: string) => peers.isUp(id) || peers.awaited.includes(id)
-  const startupGate = new StartupReadGate({ selfId, timers: core.timers, replicasOf, isReachable })
+  const startupGate = new StartupReadGate({ ...core, replicasOf, isReachable })
   const watermarkAges = new WatermarkAges(clock)
   const filled = new FilledPartitions(core, cluster.hasChangedMembers)
   const watermarks = await openNodeWatermarks(core, watermarkAges)
@@ -44,11 +44,7 @@ export async function openReplica(core: NodeCore) {
   await quarantine.load()
   const peerCheck = createPeerCheck(core, watermarks)
   const ingest = new Ingest({
-    selfId: core.selfId,
-    partitions: core.partitions,
-    store: core.store,
-    clock: core.clock,
-    log: core.log,
+    ...core,
     graceMs: core.config.tombstones.graceMs,
     watermarks,
     ballots,
@@ -89,21 +85,11 @@ function needsRepair(
 }
 
 async function openBallots(core: NodeCore): Promise<Ballots> {
-  const { selfId, partitions, random, log, cluster } = core
+  const { cluster } = core
   const store = new BallotStore(core.store)
   const isInUse = () => cluster.generations.hasConsistent
-  const ballots = new Ballots(
-    {
-      selfId,
-      partitions,
-      random,
-      log,
-      store,
-      isInUse,
-      onOldDisk: () => cluster.standing.noteOutdated()
-    },
-    await store.load()
-  )
+  const onOldDisk = () => cluster.standing.noteOutdated()
+  const ballots = new Ballots({ ...core, store, isInUse, onOldDisk }, await store.load())
   if (core.directory.isCopy) ballots.markCopied()
   return ballots
 }
@@ -148,11 +134,7 @@ function createPeerCheck({ selfId, cluster, peers, partitions }: NodeCore, water
 function openNodeWatermarks(core: NodeCore, ages: WatermarkAges) {
   const { selfId, store, cluster } = core
   return openWatermarks({
-    selfId: core.selfId,
-    partitions: core.partitions,
-    regionOf: core.regionOf,
-    timers: core.timers,
-    log: core.log,
+    ...core,
     replicasOf: (partition) => {
       const replicas = cluster.ring.replicas(partition)
       return cluster.ring.pending(partition).includes(selfId) ? [...replicas, selfId] : replicas

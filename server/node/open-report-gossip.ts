@@ -16,21 +16,15 @@ export function openReportGossip(
   const { selfId, cluster, store, peers } = core
   const isHeldBy = (partition: number, id: string) => cluster.ring.holds(partition, id)
   const sources = {
+    ...core,
     hints: handoff.store,
-    trees: core.trees,
-    isReplica: core.isReplica,
     isRingUnknown: () => cluster.id === null,
     isChanging: () => cluster.ring.phase !== 'settled'
   }
   return new ReportGossip({
-    selfId: core.selfId,
-    partitions: core.partitions,
-    pollMs: core.pollMs,
-    clock: core.clock,
-    random: core.random,
+    ...core,
     timers: peers.polls,
-    watermarks: replica.watermarks,
-    startupGate: replica.startupGate,
+    ...replica,
     remoteHints: handoff.remoteHints,
     dotGenerator: store.dotGenerator,
     hinted: (incarnations) => undeliveredDots(sources, incarnations),

@@ -69,11 +69,10 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
   let opened: Store | null = null
   const disk = watchDisk(ports, () => opened?.pendingBytes ?? 0)
   const counts = new BucketCounts(trees)
-  const health = watchStore(ports, observers, disk, { space, counts })
+  const { events, ...health } = watchStore(ports, observers, disk, { space, counts })
   const readRounds = new ReadRounds(ports.timers)
   const store = await Store.open({
-    random: ports.random,
-    log: ports.log,
+    ...ports,
     database: stackDatabase(ports.database, {
       rowCacheBytes,
       space,
@@ -87,20 +86,14 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     readsInFlightMax: readsInFlightMaxOf(ports.environment['UV_THREADPOOL_SIZE']),
     trees,
     keyOf: ({ bucket, key }) => keyOf(bucket, key),
-    events: health.events
+    events
   })
   opened = store
   const { keeper, indexCheck } = await loadOrClose(ports, store, { counts, trees }, observers)
   health.onSystemRowDamage((row) => doubtDerivedRows(row, counts, indexCheck))
   return {
-    metrics: observers.metrics,
-    marks: observers.marks,
-    fail: health.fail,
-    failure: health.failure,
-    writesRefused: health.writesRefused,
-    accepts: health.accepts,
-    fullDisk: health.fullDisk,
-    onSystemRowDamage: health.onSystemRowDamage,
+    ...observers,
+    ...health,
     disk,
     space,
     throttle,
@@ -165,9 +158,7 @@ async function openTreeKeeper(
   const ready = (partition: number): Promise<void> => keeper.ready(partition)
   const indexCheck = new IndexCheck({ store, trees, log: ports.log, keyOf, ready })
   const keeper = await TreeKeeper.open({
-    clock: ports.clock,
-    timers: ports.timers,
-    log: ports.log,
+    ...ports,
     store,
     trees,
     checkTables: tableCheck(ports),

@@ -28,15 +28,7 @@ export function peerHandlersOf(
   node: Node,
   service: Pick<PeerHandler, 'handle' | 'condition'>
 ): PeerHandlers {
-  const replica = new ReplicaService({
-    handoff: node.handoff,
-    cluster: node.cluster,
-    store: node.store,
-    writesRefused: node.writesRefused,
-    local: node.replica.local,
-    ingest: node.replica.ingest,
-    standings: node.replica.standings
-  })
+  const replica = new ReplicaService({ ...node, ...node.replica })
   return {
     ...consistentHandlersOf(node),
     ...operatorHandlersOf(node),
@@ -125,10 +117,9 @@ function operatorHandlersOf(node: Node) {
 }
 
 function consistentHandlersOf(node: Node) {
-  const { ring, store, writesRefused, foreground } = node
-  const { local, ballots } = node.replica
+  const { foreground } = node
   const { commands } = node.requests
-  const acceptor = new Acceptor({ ring, store, local, ballots, writesRefused })
+  const acceptor = new Acceptor({ ...node, ...node.replica })
   return {
     propose: (request, { nodeId, trace }) => commands.answerForwarded(request, nodeId, trace),
     async resign({ partition }, { nodeId }) {

@@ -1,5 +1,4 @@
 import { AnnealError, DecodeError } from '../../core/errors.ts'
-import type { Tracer } from '../../core/trace.ts'
 import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts'
 import type { Fence } from '../cluster/buckets/transition.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
@@ -37,11 +36,9 @@ const learnTimeoutMs = 2000
 export class PeerService implements PeerHandler {
   readonly #node: Node
   readonly #handlers: PeerHandlers
-  readonly #tracer: Tracer | null
 
-  constructor(node: Node, tracer: Tracer | null = null) {
+  constructor(node: Node) {
     this.#node = node
-    this.#tracer = tracer
     this.#handlers = peerHandlersOf(node, this)
   }
 
@@ -92,7 +89,7 @@ export class PeerService implements PeerHandler {
     { traceparent = '', ...origin }: RequestOrigin,
     respond: Respond
   ): void {
-    const span = this.#tracer?.forPeer(request.kind, traceparent, origin.nodeId) ?? null
+    const span = this.#node.tracer?.forPeer(request.kind, traceparent, origin.nodeId) ?? null
     this.handle(request, { ...origin, trace: { span, waitedFor: '' } }, (response) => {
       span?.end(response.kind === 'failure' ? response.code : null)
       respond(response)
