@@ -1,42 +1,27 @@
 /** The progress of one session. */
-export interface SessionCounters {
-  readonly roundTrips: number
-  /** Bytes on the wire in both directions, without the rows. */
-  readonly indexBytes: number
-  readonly dataBytesSent: number
-  readonly dataBytesReceived: number
-  readonly rowsSent: number
-  readonly rowsReceived: number
-  /** Rows that are known to be missing and are not yet shipped. */
-  readonly rowsToShip: number
-  readonly keysCompared: number
-  readonly leavesCompared: number
-  /** Leaves that are known to differ and are not yet compared. */
-  readonly leavesToCompare: number
-  /** Keys found to differ. */
-  readonly differences: number
-  /** How often a partition had to restart from its root. */
-  readonly restarts: number
-  readonly quarantined: number
-  /** Rows that the receiver could not ingest. */
-  readonly refused: number
-}
+export type SessionCounters = Readonly<typeof noCounters>
 
-export const noCounters: SessionCounters = {
+export const noCounters = {
   roundTrips: 0,
+  /** Bytes on the wire in both directions, without the rows. */
   indexBytes: 0,
   dataBytesSent: 0,
   dataBytesReceived: 0,
   rowsSent: 0,
   rowsReceived: 0,
+  /** Rows that are known to be missing and are not yet shipped. */
   rowsToShip: 0,
   keysCompared: 0,
   leavesCompared: 0,
+  /** Leaves that are known to differ and are not yet compared. */
   leavesToCompare: 0,
+  /** Keys found to differ. */
   differences: 0,
+  /** How often a partition had to restart from its root. */
   restarts: 0,
   quarantined: 0,
-  refused: 0
+  /** Rows that the receiver could not ingest. */
+  refused: 0,
 }
 
 export function addCounters(a: SessionCounters, b: SessionCounters): SessionCounters {
@@ -61,16 +46,7 @@ export const noProgress: SessionProgress = {
 }
 
 /** The work on one partition. Partitions share the round trips of their session. */
-export interface ShippedTotals {
-  readonly differences: number
-  readonly rowsSent: number
-  readonly rowsReceived: number
-  readonly bytesSent: number
-  readonly bytesReceived: number
-  readonly roundTrips: number
-}
-
-export const nothingShipped: ShippedTotals = {
+export const nothingShipped = {
   differences: 0,
   rowsSent: 0,
   rowsReceived: 0,
@@ -83,7 +59,7 @@ export const nothingShipped: ShippedTotals = {
  * `caughtUp` takes the place of `equal` in a catch-up. `differs` means that a difference could not be repaired, `busy`
  * that another session holds the partition, and `later` that the comparison did not finish.
  */
-export interface PartitionOutcome extends ShippedTotals {
+export interface PartitionOutcome extends Readonly<typeof nothingShipped> {
   readonly verdict: 'equal' | 'caughtUp' | 'differs' | 'busy' | 'later'
   /** Empty for `equal` and `caughtUp`. */
   readonly reason: string

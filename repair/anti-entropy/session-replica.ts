@@ -1,6 +1,7 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Version, Versions } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
+import type { ReceiveOutcome } from '../ingest/ingest.ts'
 import type { PartitionStanding } from '../standings.ts'
 
 /** The 8-byte hash of a fact, in hexadecimal. */
@@ -57,13 +58,6 @@ export interface ShippedRow {
   readonly key: ObjectKey
   readonly object: Uint8Array
 }
-
-export type RowOutcome =
-  | { readonly kind: 'taken' }
-  /** The peer check found these versions resurrected. The other versions were merged. */
-  | { readonly kind: 'quarantined'; readonly dots: readonly Dot[] }
-  /** No version was merged. */
-  | { readonly kind: 'refused'; readonly reason: string }
 
 export interface RowSlice {
   readonly rows: readonly ShippedRow[]
@@ -141,7 +135,7 @@ export interface SessionReplica {
     peer: string,
     isWanted: () => boolean,
     catchesUp: boolean
-  ): Promise<readonly (RowOutcome | Promise<RowOutcome>)[]>
+  ): Promise<readonly (ReceiveOutcome | Promise<ReceiveOutcome>)[]>
   /** Moves versions to the quarantine, after the peer has done the same. */
   quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void>
   /** Resolves when all staged writes are on disk, even with `durability: os`. */

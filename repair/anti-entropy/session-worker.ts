@@ -3,10 +3,10 @@ import { AnnealError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
+import type { ReceiveOutcome } from '../ingest/ingest.ts'
 import type { Budget } from '../pacing/budget.ts'
 import type { PartitionLocks } from './partition-locks.ts'
 import type {
-  RowOutcome,
   RowToShip,
   SessionReplica,
   ShippedRow,
@@ -174,7 +174,7 @@ export class SessionWorker {
    * Ingests one message at a time. Concurrent messages would all finish together and leave the node idle until the next
    * ones arrive. A message that waits for a peer check lets the others pass.
    */
-  ingest(rows: Iterable<ShippedRow>, catchesUp: boolean): Promise<RowOutcome[]> {
+  ingest(rows: Iterable<ShippedRow>, catchesUp: boolean): Promise<ReceiveOutcome[]> {
     const ingest = async (batch: readonly ShippedRow[]) => {
       const outcomes = await this.#ports.replica.receive(
         batch,
@@ -216,7 +216,7 @@ export class SessionWorker {
   }
 }
 
-function isDecided(outcome: RowOutcome | Promise<RowOutcome>): outcome is RowOutcome {
+function isDecided(outcome: ReceiveOutcome | Promise<ReceiveOutcome>): outcome is ReceiveOutcome {
   return !(outcome instanceof Promise)
 }
 

@@ -1,16 +1,10 @@
+import { sumOf } from '../../core/sum.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 
 type HintsSource = Pick<HintStore, 'backlog'>
 
-export interface TargetBacklog {
-  readonly target: string
-  readonly count: number
-  readonly bytes: number
-  readonly oldestSeconds: number | null
-}
-
 /** Lists the hints that this node holds, by target. */
-export function hintsReport(source: HintsSource): readonly TargetBacklog[] {
+export function hintsReport(source: HintsSource) {
   return source
     .backlog()
     .filter(({ count }) => count > 0)
@@ -28,8 +22,8 @@ export function summarizeHints(source: HintsSource) {
   const targets = hintsReport(source)
   const ages = targets.flatMap(({ oldestSeconds }) => oldestSeconds ?? [])
   return {
-    count: targets.reduce((sum, { count }) => sum + count, 0),
-    bytes: targets.reduce((sum, { bytes }) => sum + bytes, 0),
+    count: sumOf(targets, ({ count }) => count),
+    bytes: sumOf(targets, ({ bytes }) => bytes),
     oldestSeconds: ages.length === 0 ? null : Math.max(...ages),
     targets
   }

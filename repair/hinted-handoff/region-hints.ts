@@ -1,14 +1,11 @@
 import { equalBytes } from '../../core/bytes.ts'
 import type { Hint, HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
+import { kindOfObject } from '../../storage/versions/write-kind.ts'
+import type { HintRouteOptions } from './hint-route.ts'
 
-export interface RegionHintsOptions {
+export interface RegionHintsOptions extends Pick<HintRouteOptions, 'replicasOf' | 'canTake' | 'isUp'> {
   readonly hints: HintStore
-  readonly replicasOf: (key: ObjectKey) => readonly string[]
-  /** Whether a node, including this one, accepts writes of this kind now. */
-  readonly canTake: (id: string, kind: WriteKind) => boolean
-  readonly isUp: (id: string) => boolean
   /** Null for the nodes in this node's region. */
   readonly otherRegionOf: (id: string) => string | null
 }

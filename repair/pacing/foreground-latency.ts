@@ -1,5 +1,6 @@
 import { LatencyHistogram } from '../../core/latency-histogram.ts'
 import type { Clock } from '../../core/ports.ts'
+import { sumOf } from '../../core/sum.ts'
 
 const slotMs = 250
 const slots = 4
@@ -33,13 +34,13 @@ export class ForegroundLatency {
   }
 
   get requestsPerSecond(): number {
-    return this.#recent.reduce((sum, { requests }) => sum + requests, 0)
+    return sumOf(this.#recent, ({ requests }) => requests)
   }
 
   /** Returns null if there were too few requests. */
   percentileMs(fraction: number): number | null {
     const recent = this.#recent
-    if (recent.reduce((sum, { latency }) => sum + latency.count, 0) < samplesMin) return null
+    if (sumOf(recent, ({ latency }) => latency.count) < samplesMin) return null
     this.#merged.reset()
     for (const { latency } of recent) this.#merged.add(latency)
     return this.#merged.percentileMs(fraction)

@@ -2,22 +2,11 @@ import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { RunningSession } from '../anti-entropy/initiator/initiator.ts'
+import type { SessionSpec } from '../anti-entropy/initiator/session-context.ts'
 import { noCounters, noProgress, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import type { Ledger } from './ledger.ts'
 
-export interface SessionRequest {
-  readonly peer: string
-  readonly partitions: readonly number[]
-  /** The partitions whose trees both sides first recompute from the rows. */
-  readonly recompute?: readonly number[]
-  readonly dryRun?: boolean
-  /** See `SessionSpec`. */
-  readonly catchesUp?: boolean
-  /** See `SessionSpec`. */
-  readonly lowBounds?: ReadonlyMap<number, number>
-  /** Reports finished partitions while the session continues with the others. */
-  readonly onReleased?: (outcomes: SessionOutcome['partitions']) => void
-}
+export type SessionRequest = Omit<SessionSpec, 'table' | 'connectedSinceMs'>
 
 export interface OutgoingSessionsOptions {
   readonly clock: Clock

@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { backoffMs } from '../../core/backoff.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
+import { sum, sumOf } from '../../core/sum.ts'
 import {
   addCounters,
   noCounters,
@@ -79,10 +80,10 @@ export class RepairRun {
 
   status() {
     const { id, mode, dryRun, skipped, peers, clock } = this.#options
-    const total = this.#work.reduce((sum, work) => sum + work.total, 0)
-    const left = this.#work.reduce((sum, { remaining }) => sum + remaining.size, 0)
+    const total = sumOf(this.#work, (work) => work.total)
+    const left = sumOf(this.#work, ({ remaining }) => remaining.size)
     const inSessions = this.unfinished.map(({ session }) => session?.partitions ?? 0)
-    const handled = this.unfinished.reduce((sum, work) => sum + work.handled, 0)
+    const handled = sumOf(this.unfinished, (work) => work.handled)
     const reasons = this.#work
       .filter(({ remaining, reason }) => remaining.size > 0 && reason !== '')
       .map(({ remaining, reason }) => `${reason} (${remaining.size} partitions left)`)
@@ -97,7 +98,7 @@ export class RepairRun {
       /** Counts pairs of a partition and a peer. */
       partitions,
       progress: this.#state === 'done' ? 1 : this.#estimate.fraction(partitions),
-      underWay: inSessions.reduce((sum, each) => sum + each, 0) - handled,
+      underWay: sum(inSessions) - handled,
       counters: this.#counters,
       peers: peers.map((peer) => peer.id),
       skipped: [...skipped],

@@ -52,22 +52,19 @@ export class RepairRuns {
         `${runningMax} repairs are in progress on this node; wait for one to end, or cancel one`
       )
     }
-    const { clock, random, peers, wake, keysIn, keysOf, onRun } = this.#options
+    const { random, peers, wake, keysOf, onRun } = this.#options
     const wanted = request.partitions && new Set(request.partitions)
     const isWanted = (partition: number) => wanted?.has(partition) ?? true
     const replicas = peers()
       .map((peer) => ({ ...peer, partitions: peer.partitions.filter(isWanted) }))
       .filter(({ partitions }) => partitions.length > 0)
     const run = new RepairRun({
-      mode: request.mode,
-      dryRun: request.dryRun,
+      ...this.#options,
+      ...request,
       id: id ?? toHex(random.bytes(idBytes)),
       peers: replicas.filter(({ up }) => up),
       skipped: replicas.filter(({ up }) => !up).map(({ id }) => id),
-      keysIn,
-      onEnd: onRun,
-      clock,
-      random
+      onEnd: onRun
     })
     this.#runs.set(run.id, run)
     for (const { id, isOver } of this.#runs.values()) {

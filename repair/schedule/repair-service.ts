@@ -76,8 +76,7 @@ export class RepairService {
   constructor(options: RepairServiceOptions) {
     this.#options = options
     this.#isPaused = options.paused.read()
-    const { selfId, intervalMs, clock, random, keysIn, keysOf, onRun } = options
-    this.#scheduler = new Scheduler({ selfId, intervalMs, random, start: this.#runBackground })
+    this.#scheduler = new Scheduler({ ...options, start: this.#runBackground })
     this.ledger = new Ledger(options.storage, options.log)
     this.#planner = new RoundPlanner(options, this.ledger)
     this.ledger.onEqual = (peer, partition) => this.#planner.foundEqual(peer, partition)
@@ -95,17 +94,8 @@ export class RepairService {
       this.responded(report.peer, report.proven, since)
     })
     const { outgoing, incoming } = this
-    this.totals = new SessionTotals({ outgoing, incoming, keysIn })
-    this.runs = new RepairRuns({
-      clock,
-      random,
-      keysIn,
-      keysOf,
-      onRun,
-      outgoing,
-      peers: () => this.peers,
-      wake: this.wake
-    })
+    this.totals = new SessionTotals({ ...options, outgoing, incoming })
+    this.runs = new RepairRuns({ ...options, outgoing, peers: () => this.peers, wake: this.wake })
     this.membershipCatchUps = new MembershipCatchUps(options, outgoing)
     this.#catchUps = new CatchUpDriver(options, outgoing, [
       options.ballotCatchUps,

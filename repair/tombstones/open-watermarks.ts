@@ -42,17 +42,7 @@ export async function openWatermarks(options: OpenOptions): Promise<Watermarks> 
     if (change === 'table') onReports(watermarks.reports)
     else if (change.list === 'watermark') onWatermark(change.partition)
   }
-  const watermarks = new Watermarks({
-    selfId: options.selfId,
-    partitions: options.partitions,
-    replicasOf: options.replicasOf,
-    regionOf: options.regionOf,
-    isRingUnknown: options.isRingUnknown,
-    isChanging: options.isChanging,
-    onInSync: options.onInSync,
-    onChange,
-    flush: save
-  })
+  const watermarks = new Watermarks({ ...options, onChange, flush: save })
   restore(watermarks, await store.load(), options.log)
   return watermarks
 }

@@ -84,7 +84,11 @@ async function assemble(core: NodeCore): Promise<Node> {
     repair,
     watches: new Watches(context, requests, () => repair.tombstoneCollector.expiredBeforeMs),
     reclaim: new SpaceReclaim({
-...core, levels: core.database.levels, counters: core.space, budget: governor.budget }),
+      ...core,
+      levels: core.database.levels,
+      counters: core.space,
+      budget: governor.budget
+    }),
     founding: new Founding(core),
     foreground: governor.foreground,
     quarantine: new QuarantineAdmin({ ...core, ...requests, quarantine: replica.quarantine })

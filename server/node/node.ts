@@ -6,12 +6,12 @@ import type { Founding } from '../membership/founding.ts'
 import type { OverviewService } from '../status/overview-service.ts'
 import type { Watches } from '../watch/watches.ts'
 import { openNodeBackup } from './open-backup.ts'
-import { openOverview } from './open-overview.ts'
 import type { NodeCore } from './open-core.ts'
+import { openOverview } from './open-overview.ts'
 import type { NodeRepair } from './open-repair.ts'
-import type { RepairParts } from './repair-parts.ts'
 import type { QuarantineAdmin } from './quarantine-admin.ts'
 import { Readiness, type ReadinessCheck } from './readiness.ts'
+import type { RepairParts } from './repair-parts.ts'
 
 /** The parts that `createNode` builds on the core. */
 interface NodeParts extends RepairParts {

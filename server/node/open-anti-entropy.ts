@@ -75,7 +75,8 @@ function openSessions(core: NodeCore, { replica, governor }: RepairParts) {
   })
   const shared = { ...core, replica: local, locks: new PartitionLocks(), budget: governor.budget }
   const initiator = new Initiator({ ...shared, request: (...message) => peers.request(...message) })
-  const createResponder = (onEnd: (report: ResponderReport) => void) => new Responder({ ...shared, onEnd })
+  const createResponder = (onEnd: (report: ResponderReport) => void) =>
+    new Responder({ ...shared, onEnd })
   return { initiator, createResponder }
 }
 

@@ -1,3 +1,4 @@
+import { sumOf } from '../../core/sum.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import type { NodeFacts, NodeLoad, NodeStatus } from '../status/cluster-view.ts'
 import type { Meters } from '../status/collect/load-recorder.ts'
@@ -68,8 +69,8 @@ export class OwnStatus {
     return {
       nowMs: clock.now(),
       cpuMs: usage?.cpuMs() ?? 0,
-      rowsRepaired: totals.reduce((sum, { counters }) => sum + counters.rowsReceived, 0),
-      hints: handoff.store.targets.reduce((sum, id) => sum + handoff.store.countFor(id), 0)
+      rowsRepaired: sumOf(totals, ({ counters }) => counters.rowsReceived),
+      hints: sumOf(handoff.store.targets, (id) => handoff.store.countFor(id))
     }
   }
 

@@ -1,3 +1,4 @@
+import type { ReceiveOutcome } from '../../repair/ingest/ingest.ts'
 import { compareBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { sliceRowsMax } from '../../core/limits.ts'
@@ -13,7 +14,6 @@ import type {
   PartitionSnapshot,
   PreparedProof,
   ProofNote,
-  RowOutcome,
   RowSlice,
   RowToShip,
   SessionReplica,
@@ -155,13 +155,13 @@ export class AntiEntropyReplica implements SessionReplica {
     peer: string,
     isWanted: () => boolean,
     catchesUp: boolean
-  ): Promise<readonly (RowOutcome | Promise<RowOutcome>)[]> {
+  ): Promise<readonly (ReceiveOutcome | Promise<ReceiveOutcome>)[]> {
     const { store, writesRefused } = this.#options
     const refusal = writesRefused('value')
     if (refusal !== null && writesRefused('delete') !== null) throw refusal
     if (store.throttle?.isSlowing || store.pendingBytes > pendingBytesMax)
       await this.#awaitDisk(rows)
-    const outcomes: (RowOutcome | Promise<RowOutcome>)[] = []
+    const outcomes: (ReceiveOutcome | Promise<ReceiveOutcome>)[] = []
     const take = (row: ShippedRow, index: number): void => {
       if (!isWanted()) throw new AnnealError('not_ready', 'the anti-entropy session was ended')
       if (!store.hasRoom) return
@@ -277,7 +277,7 @@ export class AntiEntropyReplica implements SessionReplica {
     { key, object }: ShippedRow,
     peer: string,
     isWanted: () => boolean
-  ): RowOutcome | Promise<RowOutcome> {
+  ): ReceiveOutcome | Promise<ReceiveOutcome> {
     try {
       return this.#options.local.takeBytes(key, object, peer, isWanted)
     } catch (thrown) {

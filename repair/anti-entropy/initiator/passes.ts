@@ -1,6 +1,6 @@
 import { assert } from '../../../core/assert.ts'
 import { noBytes } from '../../../core/bytes.ts'
-import { sum } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/sum.ts'
 import { decodeRanges, encodeDotLists, encodeRanges } from '../column-codec.ts'
 import { exceptUnsettled } from '../session-replica.ts'
 import { partitionOfLeaf } from '../tree-nodes.ts'
@@ -61,7 +61,7 @@ async function runPass(
   const { leaves, pulled, pushed } = await openPartitions(context, partitions)
 
   // Equal partitions do not wait for a long pass. Other peers may need them, and the session may fail.
-  const work = leaves.length + sum(due.map(({ rowsToStream }) => rowsToStream))
+  const work = leaves.length + sumOf(due, ({ rowsToStream }) => rowsToStream)
   const isLong = work > shortPassMax || backlog.length > 0 || due.some((each) => each.deferrals > 0)
   if (isLong && !dryRun) await closePartitions(context)
 

@@ -61,16 +61,7 @@ export class ResponderSession {
     this.worker = new SessionWorker(ports, peer)
     this.#ports = ports
     this.#facts = new PeerFacts(ports.replica, peer)
-    this.#leaves = new ResponderLeaves({
-      replica: ports.replica,
-      locks: ports.locks,
-      clock: ports.clock,
-      timers: ports.timers,
-      budget: ports.budget,
-      id,
-      worker: this.worker,
-      facts: this.#facts
-    })
+    this.#leaves = new ResponderLeaves({ ...ports, id, worker: this.worker, facts: this.#facts })
   }
 
   get isFinished(): boolean {

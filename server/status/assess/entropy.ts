@@ -1,3 +1,4 @@
+import { sum, sumOf } from '../../../core/sum.ts'
 import { amount, names, roughDuration } from '../../../core/wording.ts'
 import type { Overview } from '../schemas.ts'
 import type { Liveness } from './liveness.ts'
@@ -33,7 +34,7 @@ export function entropyOf(
     .sort(([a], [b]) => (a < b ? -1 : 1))
     .flatMap(([, group]) => {
       const sum = (field: keyof BacklogRates) =>
-        Number(group.reduce((total, entry) => total + entry[field], 0).toFixed(1))
+        Number(sumOf(group, (entry) => entry[field]).toFixed(1))
       const backlog = sum('backlog')
       if (backlog === 0) return []
       const regions = group[0]?.regions ?? []

@@ -1,4 +1,4 @@
-import { sum } from '../../../core/sum.ts'
+import { sum, sumOf } from '../../../core/sum.ts'
 import { amount, names, roughDuration } from '../../../core/wording.ts'
 import { foundByDryRun } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { ClusterView } from '../cluster-view.ts'
@@ -94,7 +94,7 @@ export function hintsByTarget({ answered, isUp }: Liveness, nameOf = (id: string
   )
   return new Map(
     targets.map(([target, group]) => {
-      const count = sum(group.map((hints) => hints.count))
+      const count = sumOf(group, (hints) => hints.count)
       return [
         target,
         {
@@ -132,7 +132,7 @@ function unrepaired(view: ClusterView, liveness: Liveness, states: readonly Part
   const found = [...Map.groupBy(behind, ({ host }) => host).values()].map((group) => {
     const shown = hosts.shorten(group.map(({ id }) => id))
     const partitions = amount(
-      sum(group.map(({ answer }) => answer.facts.behind.length)),
+      sumOf(group, ({ answer }) => answer.facts.behind.length),
       'partition'
     )
     const text = `${names(shown)} cannot serve reads of ${partitions} until ${shown.length === 1 ? 'it has' : 'they have'} caught up`
@@ -220,7 +220,10 @@ function overdueHints(liveness: Liveness): Finding[] {
   )
   const pairs = Map.groupBy(old, ({ holder, target }) => `${holder} ${target}`)
   return [...pairs.values()].map((group) => {
-    const hints = amount(sum(group.map(({ count }) => count)), 'old hint')
+    const hints = amount(
+      sumOf(group, ({ count }) => count),
+      'old hint'
+    )
     const text = `${group[0]?.holder} keeps ${hints} for ${group[0]?.target}, although ${group[0]?.target} is up`
     return finding('warning', 'hints', text, advice)
   })

@@ -1,3 +1,4 @@
+import { sum } from '../../../core/sum.ts'
 import type { LoadStep } from '../cluster-view.ts'
 import type { ClusterLoad } from '../schemas.ts'
 
@@ -79,7 +80,7 @@ export function sumLoads(
     const startMs = fromMs + i * stepSeconds * 1000
     const sums = steps.get(startMs) ?? noSums(startMs)
     const seconds = Math.min(stepSeconds, (toMs - startMs) / 1000)
-    const rate = (sum: number) => Number((sum / seconds).toFixed(2))
+    const rate = (total: number) => Number((total / seconds).toFixed(2))
     return {
       at: startMs / 1000,
       reads: rate(sums.reads),
@@ -107,7 +108,7 @@ function addTo(steps: Map<number, LoadSums>, sample: LoadStep, stepSeconds: numb
 }
 
 function percentileMs(latencies: readonly number[], fraction: number): number | null {
-  let rank = fraction * latencies.reduce((sum, count) => sum + count, 0)
+  let rank = fraction * sum(latencies)
   for (const [i, count] of latencies.entries()) {
     if (count > 0 && rank <= count)
       return Number((2 ** ((i - 1 + rank / count) / 2) / 8).toPrecision(2))

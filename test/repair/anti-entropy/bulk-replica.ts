@@ -1,10 +1,10 @@
+import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
 import { hash128 } from '../../../core/hash.ts'
 import { rowBytes } from '../../../repair/anti-entropy/column-codec.ts'
 import type {
   ComparedLeaf,
   PartitionSnapshot,
   PreparedProof,
-  RowOutcome,
   RowSlice,
   RowToShip,
   SessionReplica,
@@ -217,8 +217,8 @@ export class BulkReplica implements SessionReplica {
     return []
   }
 
-  async receive(rows: readonly ShippedRow[]): Promise<readonly RowOutcome[]> {
-    return rows.map(({ key, object }): RowOutcome => {
+  async receive(rows: readonly ShippedRow[]): Promise<readonly ReceiveOutcome[]> {
+    return rows.map(({ key, object }): ReceiveOutcome => {
       const generation = generationOf(object)
       const i = this.population.indexOf(key)
       if (!this.#has(i) || generation > (this.generations[i] ?? 0)) this.generations[i] = generation

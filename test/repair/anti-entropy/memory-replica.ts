@@ -1,3 +1,4 @@
+import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { createHasher } from '../../../core/hash.ts'
 import { rowBytes } from '../../../repair/anti-entropy/column-codec.ts'
@@ -11,7 +12,6 @@ import type {
   PartitionSnapshot,
   PreparedProof,
   ProofNote,
-  RowOutcome,
   RowSlice,
   RowToShip,
   SessionReplica,
@@ -100,7 +100,7 @@ export class MemoryReplica implements SessionReplica {
   received = 0
   size = 0
   /** Overrides the outcome of an incoming row. Null merges it. */
-  judge: (row: ShippedRow) => RowOutcome | null = () => null
+  judge: (row: ShippedRow) => ReceiveOutcome | null = () => null
   /** In these tests, both replicas have the same watermark. */
   watermark: FactName | null = null
   covered: (version: Version) => boolean = () => false
@@ -219,7 +219,7 @@ export class MemoryReplica implements SessionReplica {
     _isWanted: () => boolean
   ): ReturnType<SessionReplica['receive']> {
     this.onCall('receive')
-    return rows.map((row): RowOutcome => {
+    return rows.map((row): ReceiveOutcome => {
       const judged = this.judge(row)
       if (judged !== null) return judged
       this.received++
