@@ -52,7 +52,11 @@ const keepaliveMs = 3000
 const eventLinesPerMinute = 60
 
 /** The parts that survive when the node reopens its database. */
-interface ProcessParts extends Pick<NodePorts, 'log' | 'auditLog' | 'keys' | 'tls' | 'directoryMark' | 'usage' | 'eventLoopDelayMs'> {
+interface ProcessParts
+  extends Pick<
+    NodePorts,
+    'log' | 'auditLog' | 'keys' | 'tls' | 'directoryMark' | 'usage' | 'eventLoopDelayMs'
+  > {
   readonly stopping: AbortController
   /** Null if the node runs alone. */
   readonly supervisor: SupervisorLink | null

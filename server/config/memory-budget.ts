@@ -17,7 +17,7 @@ export interface MemoryBudget {
   /** The writes that the next memtable may take while the full one is being flushed. */
   readonly flushOverlapBytes: number
   readonly rowCacheBytes: number
-  /** The Bloom filters that spare new keys a lookup. */
+  /** The Bloom filters that let the write of a new key skip its lookup. */
   readonly keyFilterBytes: number
   /** LevelDB's cache of blocks that it had to copy or decompress. */
   readonly blockCacheBytes: number

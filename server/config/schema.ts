@@ -24,13 +24,13 @@ import {
   nameOrEmpty,
   oneOf,
   optional,
+  plainText,
   quorum,
   replicas,
   replicasByRegion,
   type SettingDefinition,
   secret,
   setting,
-  text,
   timeOfDay
 } from './setting-kinds.ts'
 
@@ -51,9 +51,9 @@ const partitionCount = oneOf<number>(8, 16, 32, 64, 128, 256, 512, 1024, 2048, 4
 function tlsFor(whom: string) {
   const instead = (name: string) => `For ${whom}, instead of \`tls.${name}\`.`
   return {
-    cert: optional(text, instead('cert')),
-    key: optional(text, instead('key')),
-    ca: optional(text, instead('ca')),
+    cert: optional(plainText, instead('cert')),
+    key: optional(plainText, instead('key')),
+    ca: optional(plainText, instead('ca')),
     allowPlain: optional(flag, instead('allowPlain'))
   }
 }
@@ -62,7 +62,11 @@ function tlsFor(whom: string) {
 export const configSchema = {
   node: {
     id: setting(name, 'n1', 'The name of this node. It must be unique and never reused.'),
-    data: setting(text, './anneal-data/{id}', 'The data directory. `{id}` stands for `node.id`.'),
+    data: setting(
+      plainText,
+      './anneal-data/{id}',
+      'The data directory. `{id}` stands for `node.id`.'
+    ),
     http: setting(listenAddress, '127.0.0.1:8801', 'The address to listen on for clients.'),
     peer: setting(listenAddress, '127.0.0.1:9801', 'The address to listen on for other nodes.'),
     advertiseHttp: optional(address, 'The address that clients connect to. Default: `node.http`.'),
@@ -257,11 +261,11 @@ export const configSchema = {
   },
   tls: {
     cert: optional(
-      text,
+      plainText,
       'A PEM file with the certificate of this node, then any intermediate ones. Turns on HTTPS, and mutual TLS between nodes.'
     ),
-    key: optional(text, 'A PEM file with the unencrypted private key of the certificate.'),
-    ca: optional(text, 'A PEM file with the authorities that vouch for peers and clients.'),
+    key: optional(plainText, 'A PEM file with the unencrypted private key of the certificate.'),
+    ca: optional(plainText, 'A PEM file with the authorities that vouch for peers and clients.'),
     allowPlain: setting(
       flag,
       false,
@@ -288,7 +292,7 @@ export const configSchema = {
     ),
     auth: {
       rootTokenFile: optional(
-        text,
+        plainText,
         'A file with the root token. With it, requests need a token. A change of the file applies at once.'
       ),
       open: setting(

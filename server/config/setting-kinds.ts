@@ -49,7 +49,7 @@ function string(allowed: string, keywords: object): ValueType<string> {
 }
 
 const textLength = { minLength: 1, maxLength: 4096 }
-export const text = string('a text of 1 to 4096 characters', textLength)
+export const plainText = string('a text of 1 to 4096 characters', textLength)
 
 /** The type of a secret. It rejects invalid UTF-8, which arrives as U+FFFD and would make different secrets equal. */
 export const secret: ValueType<string> = {

@@ -39,7 +39,7 @@ export function readSmallFile(path: string, kinds: 'regular' | 'regularOrPipe'):
   }
 }
 
-/** Reads a regular file that a node polls. A network mount that hangs must not stop the node. Errors: as above. */
+/** Reads a regular file without blocking, so that a hung network mount cannot stop the node. Errors: as `readSmallFile`. */
 export async function pollSmallFile(path: string): Promise<string> {
   try {
     const stats = await stat(path)

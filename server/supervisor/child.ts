@@ -28,7 +28,7 @@ export interface ChildEvents {
 const backoffMs = { first: 100, max: 30_000 }
 /** A process that has run for this long starts again with the first backoff. */
 const stableMs = 60_000
-/** A process that is frozen is killed before a call to it times out. */
+/** The time limit of a call. It is longer than the watchdog needs to kill a frozen process. */
 const callTimeoutMs = (missedHeartbeatsMax + 5) * heartbeatMs
 
 /** One member of a host, and the process that currently runs it. */

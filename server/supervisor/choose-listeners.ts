@@ -3,9 +3,9 @@ import type { ProcessStanding, Report } from '../process/supervisor-link.ts'
 const bestFirst: readonly ProcessStanding[] = ['member', 'outside', 'unready', 'stopping']
 
 /**
- * Chooses the processes that listen on the shared ports: all that have the best standing. If none can serve data, one
- * process listens, so that probes and `anneal init` get an answer. A process that listens goes on until a chosen one
- * does, so that the port is never closed in between.
+ * Chooses the processes that listen on the shared ports: those with the best standing. If none can serve data, one
+ * process listens, so that probes and `anneal init` get an answer. The present listeners continue until a chosen
+ * process listens, so that the port is never closed in between.
  */
 export function chooseListeners<Process extends { readonly report: Report | null }>(
   processes: readonly Process[]

@@ -32,7 +32,7 @@ export function processNumbers(config: Config): number[] {
   return [...Array.from({ length: count }, (_, i) => i + 1), ...surplus.sort((a, b) => a - b)]
 }
 
-/** The first process reports a directory that cannot be read. */
+/** Lists a directory. An unreadable one counts as empty, because the first process reports that error. */
 function namesIn(directory: string): string[] {
   try {
     return readdirSync(directory)
@@ -67,7 +67,7 @@ export async function planHost(config: Config, numbers: readonly number[]): Prom
   const surplus = nodes.slice(count).map(({ id }) => id)
   const advertiseSharedHttp = config.node.advertiseHttp ?? reachable(sharedHttp)
   return nodes.map((node) => {
-    // A surplus process must never join again. It does not count on its siblings, and so does not follow them in.
+    // A surplus process must never join again. With `processes: 1`, it does not join along with its siblings.
     const isSurplus = surplus.includes(node.id)
     const own = {
       node: { ...node, processes: isSurplus ? 1 : count },

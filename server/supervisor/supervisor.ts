@@ -89,7 +89,7 @@ class Supervisor implements ChildEvents {
     const { pid } = caller
     const siblings = [...this.#children].filter((child) => child !== caller)
     const results = (await Promise.all(siblings.map((child) => child.call(call)))).flat()
-    // The successor of a crashed caller counts its calls from the start.
+    // A restarted caller reuses the ids of its calls, so it must not get the results of its predecessor.
     if (caller.pid === pid) caller.send({ kind: 'results', id: call.id, results })
   }
 
@@ -123,7 +123,7 @@ class Supervisor implements ChildEvents {
     for (const child of this.#children) {
       const mayStart = child === first || first?.hasServed === true || existsSync(child.data)
       if (child.wasStarted || !mayStart) continue
-      // The process may join again, and its directory must then not be passed over.
+      // The process may join again. With the mark, a later start with fewer processes would ignore its data.
       if (existsSync(join(child.data, leftMark))) rmSync(join(child.data, leftMark))
       child.start()
     }

@@ -8,7 +8,7 @@ const checkMsMin = heartbeatMs / 10
 
 /**
  * Decides whether a silent process hangs. The time in which it waits for a core hardly counts, because a restart would
- * only add to the overload. Counting checks instead of time spares the process after the whole machine was paused.
+ * only add to the overload. The watchdog counts checks instead of time, so that a pause of the whole machine kills no process.
  */
 export class Watchdog {
   #silentMs = 0
