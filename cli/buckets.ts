@@ -47,8 +47,8 @@ export function registerBucket(program: Command, terminal: Terminal): void {
     .argument('<bucket>', 'the bucket name')
     .addOption(type.choices(['siblings', 'lww', 'crdt', 'consistent']))
     .option('--ttl <time>', 'time to live, such as 90s or 1h; 0 for never', timeToLive)
-    .addOption(quorumOption('r', 'the read quorum'))
-    .addOption(quorumOption('w', 'the write quorum'))
+    .addOption(quorumOption('r'))
+    .addOption(quorumOption('w'))
     .option('--reset', 'reset ttl, r and w to their defaults first')
   clusterAction(command, terminal, showOrChange)
   const drop = addCommand(command, 'drop', {

@@ -3,7 +3,7 @@ import type { Command } from 'commander'
 import { AnnealClientError, type Compaction } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
 import { addCommand, clusterAction } from './common/command.ts'
-import { CliExit, exitCodes } from './common/exit.ts'
+import { CliExit, exitCodes, failedExit } from './common/exit.ts'
 import { printable } from './common/format.ts'
 import type { Paint, Terminal } from './common/terminal.ts'
 import {
@@ -39,7 +39,7 @@ export function registerCompact(program: Command, terminal: Terminal): void {
     for (const { member, answer } of replies) {
       if (answer?.state !== 'failed') continue
       const message = `${member.id} did not finish: ${answer.reason}`
-      throw new CliExit(exitCodes.failed, printable(message))
+      throw failedExit(printable(message))
     }
     if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
   })

@@ -1,7 +1,7 @@
 import { CommanderError } from 'commander'
 import { AnnealClientError } from '../client/index.ts'
 import { redact } from '../core/redaction.ts'
-import { CliExit, type ExitCode, exitCodes, exitFor } from './common/exit.ts'
+import { type CliExit, type ExitCode, exitCodes, exitFor, usageExit } from './common/exit.ts'
 import { processTerminal, showJson, type Terminal } from './common/terminal.ts'
 import { createProgram } from './program.ts'
 
@@ -44,8 +44,7 @@ export async function runCommand(args: readonly string[], terminal: Terminal): P
  */
 function requireUtf8(args: readonly string[]): void {
   if (!args.some((arg) => arg.includes('\ufffd'))) return
-  throw new CliExit(
-    exitCodes.usage,
+  throw usageExit(
     'an argument has bytes that are not UTF-8; pass binary values on stdin with -; buckets and keys must be text'
   )
 }

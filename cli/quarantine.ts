@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
-import { type AnnealClient, AnnealClientError, type QuarantineEntry } from '../client/index.ts'
+import type { AnnealClient, AnnealClientError, QuarantineEntry } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
 import { addCommand, clusterAction, type Invocation } from './common/command.ts'
-import { CliExit, exitCodes } from './common/exit.ts'
+import { CliExit, exitCodes, failedExit, hasCode, usageExit } from './common/exit.ts'
 import { printable } from './common/format.ts'
 import type { Terminal } from './common/terminal.ts'
 import {
@@ -85,7 +85,7 @@ async function apply(
   const isBulk = options.all === true || options.from !== undefined
   const hasIds = ids.length > 0
   if (isBulk === hasIds) {
-    throw new CliExit(exitCodes.usage, 'select versions either by id, or with --all or --from')
+    throw usageExit('select versions either by id, or with --all or --from')
   }
   const replies = await askDataHolders(selection, (member) => member.quarantine())
   const selected = versionsOf(replies).filter(({ id, from }) =>
@@ -93,7 +93,7 @@ async function apply(
   )
   const missing = ids.find((id) => !selected.some((version) => version.id === id))
   if (missing !== undefined) {
-    throw new CliExit(exitCodes.failed, `no reachable node has ${printable(missing)} in quarantine`)
+    throw failedExit(`no reachable node has ${printable(missing)} in quarantine`)
   }
   const versions = []
   const refusals = []
@@ -107,13 +107,12 @@ async function apply(
       versions.push({ id, nodes: holders.map((holder) => holder.id) })
       if (!options.json) await terminal.out(`${done} ${id}\n`)
     } catch (thrown) {
-      if (!(thrown instanceof AnnealClientError && versionErrors.includes(thrown.code)))
-        throw thrown
+      if (!hasCode(thrown, ...versionErrors)) throw thrown
       refusals.push(thrown.message)
     }
   }
   await print({ done, versions }, () => (selected.length === 0 ? `nothing to ${name}\n` : ''))
-  if (refusals.length > 0) throw new CliExit(exitCodes.failed, refusals.join('\n'))
+  if (refusals.length > 0) throw failedExit(refusals.join('\n'))
   const silent = replies.filter(({ answer }) => answer === null).map(({ member }) => member.id)
   if (silent.length === 0) return
   const problem = `${silent.join(', ')} did not answer, and may have more to ${name}`

@@ -32,3 +32,17 @@ export function roughDuration(seconds: number): string {
 export function repairName(kind: string): string {
   return kind === 'dry run' ? kind : `${kind} repair`
 }
+
+export function capitalized(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1)
+}
+
+/**
+ * Turns a message of a node into a sentence. Only known words are capitalized, because a message may start with the id
+ * of a node. That id may be `a`.
+ */
+export function asSentence(text: string): string {
+  const words =
+    /^(all|no|the|there|a(?! is | and )|stored|consistent|connections|any|host|process|processes|between|within) /
+  return `${text.replace(words, capitalized)}.`
+}

@@ -6,16 +6,11 @@ import {
   s3AccessOf,
   withCaBundle
 } from '../../backup/target/s3-access.ts'
-import {
-  AnnealClientError,
-  type BackupAccess,
-  type BackupListing,
-  type BackupRequests
-} from '../../client/index.ts'
+import type { BackupAccess, BackupListing, BackupRequests } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { readSmallFile } from '../../server/config/small-file.ts'
 import type { Invocation } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { failedExit, hasCode, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { followBackupJob, type RunningBackupJob, startJobOnNode } from './backup-job.ts'
 import { showListing } from './wording.ts'
@@ -50,7 +45,7 @@ export async function runBackupRestore(
 ): Promise<void> {
   const { options } = call
   if (options.into !== undefined && options.bucket === undefined) {
-    throw new CliExit(exitCodes.usage, '--into needs --bucket, the one bucket to restore')
+    throw usageExit('--into needs --bucket, the one bucket to restore')
   }
   const request = {
     ...jobRequest(call, target),
@@ -87,12 +82,9 @@ export async function runBackupList(call: Invocation<BackupFlags>, target?: stri
   )
   await call.print(listing, (paint) => showListing(listing, paint))
   const { problems, backups } = listing
-  if (problems.length > 0) throw new CliExit(exitCodes.failed, problems.map(printable).join('\n'))
+  if (problems.length > 0) throw failedExit(problems.map(printable).join('\n'))
   if (backups.some(({ badPacks }) => badPacks.length > 0)) {
-    throw new CliExit(
-      exitCodes.failed,
-      'packs are missing or damaged; `anneal backup verify` names them'
-    )
+    throw failedExit('packs are missing or damaged; `anneal backup verify` names them')
   }
 }
 
@@ -117,12 +109,11 @@ async function onNodeOrHere<T>(
     try {
       return await remote()
     } catch (thrown) {
-      const isGone = thrown instanceof AnnealClientError && thrown.code === 'unreachable'
-      if (!isGone || target === undefined) throw thrown
+      if (!hasCode(thrown, 'unreachable') || target === undefined) throw thrown
       terminal.err('no node answers, so this command reads the target itself\n')
     }
   }
-  if (target === undefined) throw new CliExit(exitCodes.usage, '--local needs a target')
+  if (target === undefined) throw usageExit('--local needs a target')
   return here({
     ...secrets,
     target,
@@ -143,7 +134,7 @@ function accessOf(
   target: string | undefined
 ): BackupAccess {
   // An empty target usually comes from an unset variable, and would mean the working directory.
-  if (target === '') throw new CliExit(exitCodes.usage, 'the target is empty')
+  if (target === '') throw usageExit('the target is empty')
   // A user who has set the variable expects encryption. Ignoring it would write a plain backup.
   const keyFile = options.keyFile ?? terminal.env['ANNEAL_BACKUP__KEY_FILE']
   const isUrl = target !== undefined && /^\w+:\//.test(target)
@@ -171,7 +162,7 @@ function readKey(file: string): string {
   try {
     return readFile(file).replace(/\r?\n$/, '')
   } catch (thrown) {
-    throw new CliExit(exitCodes.usage, `cannot read the key file: ${messageOf(thrown)}`)
+    throw usageExit(`cannot read the key file: ${messageOf(thrown)}`)
   }
 }
 

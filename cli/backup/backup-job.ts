@@ -6,7 +6,7 @@ import {
   type BackupRequests
 } from '../../client/index.ts'
 import type { Invocation } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { clearLine, isStyled } from '../common/terminal.ts'
 import { showBackupProgress, showOutcome } from './wording.ts'
@@ -29,7 +29,7 @@ export async function startJobOnNode<Action extends keyof BackupRequests>(
     const consequence =
       action === 'restore' ? 'the restore may be incomplete' : 'its outcome is unknown'
     const message = `lost the node that runs the job, and ${consequence}; run the command again (${thrown.message})`
-    throw new CliExit(exitCodes.failed, message)
+    throw failedExit(message)
   }
   return {
     status: () => client.backupJob(id).catch(explain),
@@ -72,5 +72,5 @@ export async function followBackupJob(
   await print(job, (paint) => showOutcome(job, options.dryRun === true, paint))
   if (job.state === 'done') return
   const lines = [job.reason ?? job.state, ...job.problems].map(printable)
-  throw new CliExit(exitCodes.failed, lines.join('\n  '))
+  throw failedExit(lines.join('\n  '))
 }

@@ -3,7 +3,7 @@ import { tokenFromEnvironment } from '../../client/index.ts'
 import { tlsFromEnvironment } from '../../client/tls.ts'
 import { valueBytesCeiling } from '../../core/limits.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { failedExit } from '../common/exit.ts'
 import { table } from '../common/format.ts'
 import { listOf, secondsFrom, wholeNumber } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
@@ -94,7 +94,7 @@ async function bench(invocation: Invocation<BenchOptions>): Promise<void> {
   }
   await print({ workloads: results }, () => resultTable(results))
   if (results.some(({ errors }) => Object.keys(errors).length > 0)) {
-    throw new CliExit(exitCodes.failed, 'some operations failed')
+    throw failedExit('some operations failed')
   }
 }
 

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AnnealClient, BucketProperties } from '../../client/index.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { failedExit } from '../common/exit.ts'
 import { waitFor } from '../common/wait-for.ts'
 import { keyName } from './keys.ts'
 import {
@@ -52,7 +52,7 @@ async function writeKey(connection: LoadConnection, plan: FillPlan, key: number)
     if (failure === null) return
     if (!refusals.includes(failure) || retries === retriesMax) {
       const message = `${keyName(key)} could not be written to bucket ${plan.bucket}: ${failure}`
-      throw new CliExit(exitCodes.failed, message)
+      throw failedExit(message)
     }
     await sleep(retryMs)
   }

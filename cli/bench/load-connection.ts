@@ -3,7 +3,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from 'undici'
 import type { TlsOptions, TokenOption } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { failedExit } from '../common/exit.ts'
 import { keyName } from './keys.ts'
 
 /** A request fails if the node stays silent for this long. */
@@ -47,7 +47,7 @@ export class LoadConnection {
   /** Connects before the load starts, so that no latency includes a handshake. */
   async open(): Promise<void> {
     await this.#send('GET', '/readyz').catch((thrown) => {
-      throw new CliExit(exitCodes.failed, `${this.#url} cannot be reached: ${messageOf(thrown)}`)
+      throw failedExit(`${this.#url} cannot be reached: ${messageOf(thrown)}`)
     })
   }
 

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import type { AnnealClient, BatchResult, ListOptions, Quorum, Sibling } from '../../client/index.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
-import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
+import { CliExit, exitFor, failedExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
@@ -28,7 +28,7 @@ export function registerExport(program: Command, terminal: Terminal): void {
   })
     .argument('<bucket>', 'the bucket name')
     .option('--prefix <text>', 'only keys that start with this')
-    .addOption(quorumOption('r', 'the read quorum'))
+    .addOption(quorumOption('r'))
   clusterAction(command, terminal, exportBucket, { hasJson: false })
 }
 
@@ -56,8 +56,7 @@ async function exportBucket(
     throw keys === 0 ? thrown : new CliExit(exitCode, `the export is incomplete: ${message}`)
   }
   if (!terminal.isOutClosed()) await terminal.out(formatLine({ bucket, type }, last, false))
-  if (terminal.isOutClosed())
-    throw new CliExit(exitCodes.failed, 'the export is incomplete: its output was closed')
+  if (terminal.isOutClosed()) throw failedExit('the export is incomplete: its output was closed')
   terminal.err(`anneal: exported ${showCount(keys, 'key')} of ${printable(bucket)}\n`)
 }
 

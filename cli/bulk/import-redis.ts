@@ -3,7 +3,7 @@ import { keyText } from '../../core/key-text.ts'
 import { bucketOf, databaseCount, storedKeyOf } from '../../server/redis/databases.ts'
 import { byteString } from '../../server/redis/reply.ts'
 import type { Invocation } from '../common/command.ts'
-import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
+import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
@@ -20,10 +20,7 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
   const { options, terminal, print } = invocation
   const url = URL.parse(address)
   if (url === null || !/^\/?\d*$/.test(url.pathname)) {
-    throw new CliExit(
-      exitCodes.usage,
-      'the source is not of the form redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]'
-    )
+    throw usageExit('the source is not of the form redis://[USER:PASSWORD@]HOST[:PORT][/DATABASE]')
   }
   url.password ||= encodeURIComponent(terminal.env['REDISCLI_AUTH'] ?? '')
   const source = new RedisSource(url)
@@ -33,8 +30,7 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
     const databases =
       url.pathname.length > 1 ? [Number(url.pathname.slice(1))] : await source.databases()
     if (options.into !== undefined && databases.length > 1) {
-      throw new CliExit(
-        exitCodes.usage,
+      throw usageExit(
         `--into takes one database, and the server has ${databases.join(', ')}: end the URL with one, such as /0`
       )
     }
@@ -65,8 +61,7 @@ async function copyDatabase(
   const bucket = into ?? bucketOf(database)
   const kept = await setTypeIfUnused(client, bucket, 'consistent')
   if (kept !== null)
-    throw new CliExit(
-      exitCodes.failed,
+    throw failedExit(
       `the keys of Redis need a consistent bucket, but ${kept.problem}; choose another bucket with --into`
     )
   if (into === undefined && database >= databaseCount) {
@@ -105,11 +100,7 @@ class RedisImportReport {
     const { outcome, status, detail } = result
     if (outcome !== undefined) this.counts[outcome]++
     else if (status === 413 || 'maxKeyBytes' in result) this.noteSkipped(line, tooLarge, detail)
-    else
-      throw new CliExit(
-        exitCodes.failed,
-        printable(`cannot write ${line.bucket}/${line.key}: ${detail}`)
-      )
+    else throw failedExit(printable(`cannot write ${line.bucket}/${line.key}: ${detail}`))
   }
 
   noteSkipped(

@@ -4,7 +4,7 @@ import type { BatchResult, Quorum } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
-import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
+import { CliExit, exitCodes, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { quorumOption, reviveOption } from '../common/options.ts'
 import { clearLine, isStyled, type Terminal } from '../common/terminal.ts'
@@ -50,7 +50,7 @@ export function registerImport(program: Command, terminal: Terminal): void {
     .option('--if-absent', 'skip the keys that have a value')
     .addOption(reviveOption())
     .option('--partial', 'accept an empty input, or an export without its last line')
-    .addOption(quorumOption('w', 'the write quorum'))
+    .addOption(quorumOption('w'))
   clusterAction(command, terminal, importKeys)
 }
 
@@ -123,7 +123,7 @@ class ImportReport {
 async function importKeys(invocation: ImportCommand, file?: string): Promise<void> {
   const { client, options, terminal, print } = invocation
   if (file === undefined && terminal.stdinIsInteractive) {
-    throw new CliExit(exitCodes.usage, 'no input: name a file, or pipe NDJSON to the command')
+    throw usageExit('no input: name a file, or pipe NDJSON to the command')
   }
   // Writes are retried for a while, but a wrong address or quorum should fail at once.
   await firstCall(() => client.batch([], { w: options.w }))
@@ -146,7 +146,7 @@ async function importKeys(invocation: ImportCommand, file?: string): Promise<voi
   const { counts, badLines, whyCutShort } = report
   await print({ ...counts, badLines, cutShort: whyCutShort !== null }, () => `${report.summary}\n`)
   if (whyCutShort !== null && !options.partial) {
-    throw new CliExit(exitCodes.failed, `${whyCutShort}; export again, or accept it with --partial`)
+    throw failedExit(`${whyCutShort}; export again, or accept it with --partial`)
   }
   if (counts.bad > 0) throw new CliExit(exitCodes.failed)
 }
@@ -201,7 +201,7 @@ async function adoptType(
   if (kept === null) return
   const problem = `the export has the type ${type}, but ${kept.problem}`
   if (kept.held !== 'crdt' && type !== 'crdt') return terminal.err(`anneal: ${problem}\n`)
-  throw new CliExit(exitCodes.failed, `${problem}; choose another bucket with --into`)
+  throw failedExit(`${problem}; choose another bucket with --into`)
 }
 
 /** Gives an expired sibling a new time to live. Returns any other sibling unchanged. */
@@ -223,6 +223,6 @@ async function* chunksOf(file: string, terminal: Terminal): AsyncGenerator<Uint8
       yield chunk
     }
   } catch (thrown) {
-    throw new CliExit(exitCodes.failed, `cannot read ${name}: ${messageOf(thrown)}`)
+    throw failedExit(`cannot read ${name}: ${messageOf(thrown)}`)
   }
 }

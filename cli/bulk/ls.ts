@@ -25,7 +25,7 @@ export function registerLs(program: Command, terminal: Terminal): void {
     .option('--end <key>', 'only keys before this one')
     .option('--reverse', 'begin with the greatest key')
     .option('--limit <count>', 'at most this many keys', wholeNumber(1, 1e9))
-    .addOption(quorumOption('r', 'the read quorum'))
+    .addOption(quorumOption('r'))
   clusterAction(command, terminal, list)
 }
 

@@ -6,7 +6,7 @@ import { parseAnyDouble } from '../../server/redis/commands/floats.ts'
 import { inPairs } from '../../server/redis/commands/key-command.ts'
 import { storedExpiryMsMax } from '../../server/redis/commands/open-key.ts'
 import { byteString } from '../../server/redis/reply.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import type { LineSibling } from './line-format.ts'
 
@@ -140,8 +140,7 @@ export class RedisSource {
   }
 
   #fail(thrown: unknown): never {
-    throw new CliExit(
-      exitCodes.failed,
+    throw failedExit(
       printable(`cannot read from the Redis server at ${this.#host}: ${messageOf(thrown)}`)
     )
   }

@@ -5,7 +5,7 @@ import { isIP } from 'node:net'
 import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
 import { readSmallFile } from '../../server/config/small-file.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { failedExit, usageExit } from '../common/exit.ts'
 import { certificateOf, createAuthority, issueCertificate, type KeyPair } from './authority.ts'
 
 export interface CertificateOptions {
@@ -31,7 +31,7 @@ const hostPattern = /^(?=.{1,253}$)(\*\.)?[\w-]+(\.[\w-]+)*$/
 export function createCertificates(names: readonly string[], options: CertificateOptions) {
   return create(names, options).catch((thrown: unknown) => {
     if (!(thrown instanceof Error && 'syscall' in thrown)) throw thrown
-    throw new CliExit(exitCodes.failed, `cannot use ${options.dir}: ${thrown.message}`)
+    throw failedExit(`cannot use ${options.dir}: ${thrown.message}`)
   })
 }
 
@@ -39,7 +39,7 @@ async function create(names: readonly string[], options: CertificateOptions) {
   const { dir, days } = options
   const subjects = names.map((name) => subjectOf(name, options))
   const twice = subjects.find(({ name }, at) => subjects.findIndex((s) => s.name === name) < at)
-  if (twice !== undefined) throw wrongUsage(`${twice.name} is named twice`)
+  if (twice !== undefined) throw usageExit(`${twice.name} is named twice`)
   await mkdir(dir, { recursive: true })
   const nowMs = Date.now()
   const { pair, endMs, ...ca } = await openAuthority(dir, nowMs)
@@ -60,21 +60,21 @@ function subjectOf(written: string, { dir, host, client, renew }: CertificateOpt
   const [name = '', ...lists] = written.split('=')
   if (!namePattern.test(name) || name.toLowerCase() === 'ca') {
     const allowed = 'up to 64 letters, digits, dots, dashes and underscores, other than "ca"'
-    throw wrongUsage(`${JSON.stringify(name)} is not a name; it takes ${allowed}`)
+    throw usageExit(`${JSON.stringify(name)} is not a name; it takes ${allowed}`)
   }
   const given = [...lists.flatMap((list) => list.split(',')), ...host]
   const wrong = given.find(
     (one) => !hostPattern.test(one) && (isIP(one) === 0 || one.includes('%'))
   )
   if (wrong !== undefined) {
-    throw wrongUsage(`${JSON.stringify(wrong)} is not a DNS name or an IP address; omit any port`)
+    throw usageExit(`${JSON.stringify(wrong)} is not a DNS name or an IP address; omit any port`)
   }
-  if (client && given.length > 0) throw wrongUsage('a client certificate has no hosts')
-  if (given.length > hostsMax) throw wrongUsage(`a certificate takes up to ${hostsMax} hosts`)
+  if (client && given.length > 0) throw usageExit('a client certificate has no hosts')
+  if (given.length > hostsMax) throw usageExit(`a certificate takes up to ${hostsMax} hosts`)
   const paths = pathsOf(dir, name)
   const existing = Object.values(paths).find((path) => existsSync(path))
   if (existing !== undefined && !renew) {
-    throw new CliExit(exitCodes.failed, `${existing} exists; add --renew to replace it`)
+    throw failedExit(`${existing} exists; add --renew to replace it`)
   }
   const before = given.length === 0 ? hostsIn(paths.cert) : null
   return { name, hosts: client ? [] : (before ?? [...new Set([name, ...given, ...loopback])]) }
@@ -106,7 +106,7 @@ async function openAuthority(dir: string, nowMs: number) {
   } catch (thrown) {
     const problem = `the CA in ${dir} cannot sign: ${messageOf(thrown)}`
     const advice = 'put its ca.crt and ca.key there, or create a new CA with another --dir'
-    throw new CliExit(exitCodes.failed, `${problem}; ${advice}`)
+    throw failedExit(`${problem}; ${advice}`)
   }
 }
 
@@ -120,10 +120,6 @@ async function writePair(paths: KeyPair, { cert, key }: KeyPair): Promise<void> 
   await writeFile(paths.key + suffix, key, { mode: 0o600, flag: 'wx', flush: true })
   await writeFile(paths.cert + suffix, cert, { flag: 'wx', flush: true })
   for (const path of [paths.key, paths.cert]) await rename(path + suffix, path)
-}
-
-function wrongUsage(message: string): CliExit {
-  return new CliExit(exitCodes.usage, message)
 }
 
 function readPem(path: string): string {

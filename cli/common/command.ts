@@ -1,8 +1,9 @@
 import type { Command } from 'commander'
 import type { AnnealClient } from '../../client/index.ts'
 import { agentFor, tlsFromEnvironment } from '../../client/tls.ts'
+import { capitalized } from '../../core/wording.ts'
 import { ClusterConnection, defaultNode } from '../connection/cluster-connection.ts'
-import { CliExit, exitCodes } from './exit.ts'
+import { usageExit } from './exit.ts'
 import { type Paint, painter, showJson, type Terminal } from './terminal.ts'
 
 export interface CommandHelp {
@@ -15,12 +16,11 @@ export interface CommandHelp {
 
 export function addCommand(parent: Command, name: string, help: CommandHelp): Command {
   const { summary, details = '', examples } = help
-  const sentence = `${summary.charAt(0).toUpperCase()}${summary.slice(1)}.`
   const heading = examples.length === 1 ? '\nExample:' : '\nExamples:'
   return parent
     .command(name)
     .summary(summary)
-    .description(`${sentence}\n\n${details}`.trim())
+    .description(`${capitalized(summary)}.\n\n${details}`.trim())
     .addHelpText('after', [heading, ...examples].join('\n  $ anneal '))
 }
 
@@ -100,7 +100,7 @@ function checkTlsVariables({ env }: Terminal): void {
   try {
     agentFor(tlsFromEnvironment(env))
   } catch (thrown) {
-    if (thrown instanceof TypeError) throw new CliExit(exitCodes.usage, thrown.message)
+    if (thrown instanceof TypeError) throw usageExit(thrown.message)
     throw thrown
   }
 }

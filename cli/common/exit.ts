@@ -18,6 +18,21 @@ export class CliExit extends Error {
   }
 }
 
+/** Returns the error for a wrong command line. */
+export function usageExit(message: string): CliExit {
+  return new CliExit(exitCodes.usage, message)
+}
+
+/** Returns the error for a command that has failed. */
+export function failedExit(message: string): CliExit {
+  return new CliExit(exitCodes.failed, message)
+}
+
+/** Whether a call of the client has failed with one of these codes. */
+export function hasCode(thrown: unknown, ...codes: readonly string[]): thrown is AnnealClientError {
+  return thrown instanceof AnnealClientError && codes.includes(thrown.code)
+}
+
 /** Statuses of a cluster that is reachable but cannot serve the request now. */
 const degradedStatuses = new Set([503, 504, 507])
 const refusedByClient = new Set(['bad_key', 'bad_parameter'])
@@ -26,17 +41,17 @@ const refusedByClient = new Set(['bad_key', 'bad_parameter'])
 export function exitFor(thrown: unknown): CliExit {
   if (thrown instanceof CliExit) return thrown
   if (thrown instanceof CommanderError) return commanderExit(thrown)
-  if (thrown instanceof ConfigError) return new CliExit(exitCodes.usage, thrown.message)
+  if (thrown instanceof ConfigError) return usageExit(thrown.message)
   if (thrown instanceof AnnealClientError) return clientExit(thrown)
-  if (thrown instanceof AnnealError) return new CliExit(exitCodes.failed, thrown.message)
+  if (thrown instanceof AnnealError) return failedExit(thrown.message)
   const unexpected = thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown)
-  return new CliExit(exitCodes.failed, unexpected)
+  return failedExit(unexpected)
 }
 
 /** Converts an error of Commander, which also throws for --help and --version, with exit code 0. */
 function commanderExit({ exitCode, message }: CommanderError): CliExit {
   if (exitCode === 0) return new CliExit(exitCodes.ok)
-  return new CliExit(exitCodes.usage, message.replace(/^error: /, ''))
+  return usageExit(message.replace(/^error: /, ''))
 }
 
 function exitCodeOf({ status, code }: AnnealClientError): ExitCode {
@@ -49,11 +64,11 @@ function clientExit(error: AnnealClientError): CliExit {
     const advice = error.mayBeApplied
       ? 'the request may have been applied, so it was not sent to another node'
       : 'is a node running there? (--node URL or ANNEAL_NODE names others, with commas)'
-    return new CliExit(exitCodes.failed, `${error.message}; ${advice}`)
+    return failedExit(`${error.message}; ${advice}`)
   }
   if (error.code === 'unauthenticated') {
     const advice = 'this command takes its token from ANNEAL_TOKEN or ANNEAL_TOKEN_FILE'
-    return new CliExit(exitCodes.failed, `${error.message} (${error.code}); ${advice}`)
+    return failedExit(`${error.message} (${error.code}); ${advice}`)
   }
   return new CliExit(exitCodeOf(error), `${error.message} (${error.code})`)
 }

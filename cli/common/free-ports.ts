@@ -1,7 +1,7 @@
 import { lookup } from 'node:dns/promises'
 import { createConnection } from 'node:net'
 import { type Address, formatAddress } from '../../server/config/address.ts'
-import { CliExit, exitCodes } from './exit.ts'
+import { failedExit } from './exit.ts'
 
 interface PlannedAddress extends Address {
   /** What the address is needed for, such as `HTTP of n1`. The error message quotes it. */
@@ -24,7 +24,7 @@ export async function requireFree(
   const taken = failures.flat()
   if (taken.length === 0) return
   const separator = taken.length === 1 ? '; ' : '\n        '
-  throw new CliExit(exitCodes.failed, [...taken, advice].join(separator))
+  throw failedExit([...taken, advice].join(separator))
 }
 
 const reasons: ReadonlyMap<string, string> = new Map([

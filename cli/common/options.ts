@@ -17,7 +17,15 @@ export function timeToLive(text: string): number {
   )
 }
 
-export function quorumOption(name: 'r' | 'w', meaning: string): Option {
+export function ttlOption(byDefault = "the bucket's"): Option {
+  const meaning = `time to live, such as 90s or 1h; 0 for never (default: ${byDefault})`
+  return new Option('--ttl <time>', meaning).argParser(timeToLive)
+}
+
+export function quorumOption(
+  name: 'r' | 'w',
+  meaning = name === 'r' ? 'the read quorum' : 'the write quorum'
+): Option {
   return new Option(`--${name} <quorum>`, `${meaning}; a number or a name`)
     .choices(quorumNames)
     .argParser(parseQuorum)

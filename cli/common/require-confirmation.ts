@@ -1,4 +1,4 @@
-import { CliExit, exitCodes } from './exit.ts'
+import { failedExit, usageExit } from './exit.ts'
 import type { Terminal } from './terminal.ts'
 
 /** Asks the user a question. Unless the answer is yes, it ends the command with the message `otherwise`. */
@@ -9,7 +9,7 @@ export async function requireConfirmation(
 ): Promise<void> {
   if (!terminal.stdinIsInteractive) {
     const message = `${otherwise}: there is no terminal to ask on, so confirm with --yes`
-    throw new CliExit(exitCodes.usage, message)
+    throw usageExit(message)
   }
   terminal.err(`${question} This cannot be undone. [y/N] `)
   // A terminal delivers its input line by line.
@@ -17,5 +17,5 @@ export async function requireConfirmation(
     if (/^y(es)?$/i.test(Buffer.from(line).toString().trim())) return
     break
   }
-  throw new CliExit(exitCodes.failed, otherwise)
+  throw failedExit(otherwise)
 }

@@ -6,7 +6,7 @@ import {
   tokenFromEnvironment
 } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import type { Terminal } from '../common/terminal.ts'
 import {
@@ -169,7 +169,7 @@ function tokenOf({ env }: Terminal): TokenOption {
   try {
     return tokenFromEnvironment(env)
   } catch (thrown) {
-    throw new CliExit(exitCodes.usage, messageOf(thrown))
+    throw usageExit(messageOf(thrown))
   }
 }
 
@@ -178,6 +178,6 @@ function parseNodes(nodes: readonly string[]): readonly string[] {
     return new AnnealClient({ nodes, token: null }).nodes
   } catch {
     const problem = `${JSON.stringify(nodes.join())} is not the URL of a node`
-    throw new CliExit(exitCodes.usage, `${problem}; use one such as ${defaultNode}`)
+    throw usageExit(`${problem}; use one such as ${defaultNode}`)
   }
 }

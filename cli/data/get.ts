@@ -3,7 +3,7 @@ import type { Command } from 'commander'
 import type { GetResult, ReadOptions, Sibling } from '../../client/index.ts'
 import { Collection } from '../../server/redis/commands/collection.ts'
 import { addCommand, addKeyArguments, clusterAction } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
 import { printable, showCount, table } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import { showJson, type Terminal } from '../common/terminal.ts'
@@ -20,7 +20,7 @@ export function registerGet(program: Command, terminal: Terminal): void {
   })
   addKeyArguments(command)
     .option('--context <context>', 'require a result at least as new as this causal context')
-    .addOption(quorumOption('r', 'the read quorum'))
+    .addOption(quorumOption('r'))
     .addOption(quorumOption('w', 'ignored by reads'))
   clusterAction<ReadOptions>(command, terminal, async ({ client, options }, bucket, key) => {
     const result = await client.get(bucket, key, options)
@@ -35,14 +35,14 @@ export function registerGet(program: Command, terminal: Terminal): void {
 async function show(name: string, result: GetResult, terminal: Terminal): Promise<void> {
   if (result.kind === 'missing') {
     const why = result.deleted ? 'it was deleted' : 'there is no such key'
-    throw new CliExit(exitCodes.failed, `${name} has no value: ${why}`)
+    throw failedExit(`${name} has no value: ${why}`)
   }
   if (result.kind === 'siblings') {
     const rows = result.siblings.map(siblingRow)
     terminal.err(table(['etag', 'size', 'written', 'expires', 'value'], rows))
     const problem = `${name} has ${rows.length} values from concurrent writes`
     const advice = 'replace them with `anneal put`, or show them in full with --json'
-    throw new CliExit(exitCodes.failed, `${problem}; ${advice}`)
+    throw failedExit(`${problem}; ${advice}`)
   }
   if (!terminal.isInteractive) return terminal.out(result.value)
   const collection = Collection.decode(result.contentType, result.value)

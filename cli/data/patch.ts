@@ -1,9 +1,9 @@
 import type { Command } from 'commander'
 import type { PatchOperation, Quorum } from '../../client/index.ts'
 import { addCommand, addKeyArguments, clusterAction, type Invocation } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
-import { quorumOption, timeToLive } from '../common/options.ts'
+import { quorumOption, ttlOption } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { readValue } from './read-value.ts'
 
@@ -25,13 +25,9 @@ export function registerPatch(program: Command, terminal: Terminal): void {
   })
   addKeyArguments(command)
     .argument('[operations]', 'the operations; read from stdin if they are - or omitted')
-    .option(
-      '--ttl <time>',
-      'time to live, such as 90s or 1h; 0 for never (default: unchanged)',
-      timeToLive
-    )
+    .addOption(ttlOption('unchanged'))
     .option('--context <context>', 'remove only what the read with this causal context has seen')
-    .addOption(quorumOption('w', 'the write quorum'))
+    .addOption(quorumOption('w'))
   clusterAction(command, terminal, patch)
 }
 
@@ -58,6 +54,6 @@ function parsePatch(text: string): { ops: PatchOperation[]; ttl?: number } {
     return isBody ? parsed : { ops: [parsed].flat() }
   } catch {
     const example = '{"op":"increment","path":"/count","by":1}'
-    throw new CliExit(exitCodes.usage, `the operations must be JSON, such as '${example}'`)
+    throw usageExit(`the operations must be JSON, such as '${example}'`)
   }
 }

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import { addCommand, addKeyArguments, clusterAction, type Invocation } from '../common/command.ts'
 import { showCount } from '../common/format.ts'
-import { timeToLive } from '../common/options.ts'
+import { ttlOption } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { addWriteOptions, type ReadThenWriteOptions, readThenWrite } from './read-then-write.ts'
 import { readValue } from './read-value.ts'
@@ -26,11 +26,7 @@ export function registerPut(program: Command, terminal: Terminal): void {
     .argument('[value]', 'the value; read from stdin if it is - or omitted')
     .option('--if-absent', 'only if the key has no value; atomic only in a consistent bucket')
     .option('--content-type <type>', 'stored with the value', 'text/plain; charset=utf-8')
-    .option(
-      '--ttl <time>',
-      "time to live, such as 90s or 1h; 0 for never (default: the bucket's)",
-      timeToLive
-    )
+    .addOption(ttlOption())
   clusterAction(addWriteOptions(command), terminal, put)
 }
 

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import type { Quorum, WriteResult } from '../../client/index.ts'
 import type { Invocation } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { ifMatchOption, quorumOption } from '../common/options.ts'
 
@@ -21,7 +21,7 @@ export function addWriteOptions(command: Command): Command {
     .option('--context <context>', 'use this causal context instead of reading first')
     .option('--blind', 'do not read first')
     .addOption(quorumOption('r', 'the quorum of the initial read'))
-    .addOption(quorumOption('w', 'the write quorum'))
+    .addOption(quorumOption('w'))
 }
 
 /** Reads the key unless an option replaces the read, passes the causal context to `write`, and prints the result. */
@@ -33,7 +33,7 @@ export async function readThenWrite(
 ): Promise<void> {
   const { blind, context, r, ifMatch, ifAbsent } = options
   if (blind && context !== undefined) {
-    throw new CliExit(exitCodes.usage, '--blind and --context exclude each other')
+    throw usageExit('--blind and --context exclude each other')
   }
   const skipsRead = blind || ifAbsent || (context ?? ifMatch) !== undefined
   const read = skipsRead ? null : await client.get(bucket, key, { r })

@@ -1,5 +1,5 @@
 import { buffer } from 'node:stream/consumers'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { usageExit } from '../common/exit.ts'
 import type { Terminal } from '../common/terminal.ts'
 
 /** Returns the bytes of an argument, or those of stdin if the argument is `-` or omitted. */
@@ -9,7 +9,7 @@ export async function readValue(
 ): Promise<Uint8Array> {
   if (given !== undefined && given !== '-') return Buffer.from(given)
   if (given === undefined && terminal.stdinIsInteractive) {
-    throw new CliExit(exitCodes.usage, 'no value: give one, or - to type it and end with Ctrl-D')
+    throw usageExit('no value: give one, or - to type it and end with Ctrl-D')
   }
   return buffer(terminal.stdin())
 }

@@ -1,8 +1,8 @@
 import type { Command } from 'commander'
 import { addCommand, addKeyArguments, clusterAction, type Invocation } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
-import { ifMatchOption, timeToLive } from '../common/options.ts'
+import { ifMatchOption, ttlOption } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 
 type TouchCommand = Invocation<{ readonly ttl?: number; readonly ifMatch?: string }>
@@ -13,13 +13,7 @@ export function registerTouch(program: Command, terminal: Terminal): void {
     details: 'The exit code is 1 if the key has no value.',
     examples: ['touch sessions 4711 --ttl 1h']
   })
-  addKeyArguments(command)
-    .addOption(ifMatchOption())
-    .option(
-      '--ttl <time>',
-      "time to live, such as 90s or 1h; 0 for never (default: the bucket's)",
-      timeToLive
-    )
+  addKeyArguments(command).addOption(ifMatchOption()).addOption(ttlOption())
   clusterAction(command, terminal, touch)
 }
 
@@ -29,7 +23,7 @@ async function touch({ client, options, print }: TouchCommand, bucket: string, k
     ifMatch: options.ifMatch
   })
   const name = printable(`${bucket}/${key}`)
-  if (result === null) throw new CliExit(exitCodes.failed, `${name} has no value`)
+  if (result === null) throw failedExit(`${name} has no value`)
   const { etag, revision, expires } = result
   const expiry = expires === null ? 'never expires' : `expires at ${expires}`
   await print({ bucket, key, etag, revision, expires }, () => `${name} ${expiry}\n`)

@@ -4,7 +4,7 @@ import { createConnection, createServer, type Socket } from 'node:net'
 import { tmpdir, userInfo } from 'node:os'
 import { dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
-import { CliExit, type ExitCode, exitCodes, exitFor } from '../common/exit.ts'
+import { CliExit, type ExitCode, exitFor, failedExit } from '../common/exit.ts'
 import type { DemoCommand } from './demo-actions.ts'
 import type { Say } from './demo-cluster.ts'
 
@@ -74,7 +74,7 @@ export async function sendCommand(path: string, command: DemoCommand, say: Say):
   const socket = createConnection(path)
   await once(socket, 'connect').catch(() => {
     const advice = 'start one with `anneal demo`, or select another with --http-port'
-    throw new CliExit(exitCodes.failed, `you have no demo running on that port; ${advice}`)
+    throw failedExit(`you have no demo running on that port; ${advice}`)
   })
   socket.on('error', () => {})
   socket.write(`${JSON.stringify(command)}\n`)
@@ -87,5 +87,5 @@ export async function sendCommand(path: string, command: DemoCommand, say: Say):
       throw new CliExit(answer.exitCode, answer.message)
     }
   }
-  throw new CliExit(exitCodes.failed, 'the demo ended before it answered')
+  throw failedExit('the demo ended before it answered')
 }

@@ -1,5 +1,5 @@
 import { commandName } from '../../server/process/package-root.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { failedExit } from '../common/exit.ts'
 import { showCount } from '../common/format.ts'
 import { followRepair, showRepairProgress, showRepairSummary } from '../repair/progress.ts'
 import { type DemoCluster, type Say, showNodeIds } from './demo-cluster.ts'
@@ -91,7 +91,7 @@ export class DemoActions {
 }
 
 function refuse(message: string): never {
-  throw new CliExit(exitCodes.failed, message)
+  throw failedExit(message)
 }
 
 /** Repairs the nodes one at a time, resumes background repair, and reports whether the replicas are equal. */

@@ -1,6 +1,6 @@
 import { commandName } from '../../server/process/package-root.ts'
 import { removeOpeningMark } from '../../storage/leveldb/salvage/open-or-salvage.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { usageExit } from '../common/exit.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { waitFor, waitForMembers } from '../common/wait-for.ts'
 import { annealProgram, NodeProcess } from './node-process.ts'
@@ -48,7 +48,7 @@ export class DemoCluster {
     const found = this.nodes.find((node) => node.id === id)
     if (found !== undefined) return found
     const problem = `the demo has no node ${JSON.stringify(id)}`
-    throw new CliExit(exitCodes.usage, `${problem}; it has ${showNodeIds(this.nodes)}`)
+    throw usageExit(`${problem}; it has ${showNodeIds(this.nodes)}`)
   }
 
   /** Starts nodes and waits until all running nodes see each other. */

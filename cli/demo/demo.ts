@@ -7,7 +7,7 @@ import { parseAddress } from '../../server/config/address.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 import { addCommand } from '../common/command.ts'
-import { CliExit, exitCodes, exitFor } from '../common/exit.ts'
+import { exitFor, failedExit } from '../common/exit.ts'
 import { showCount, table } from '../common/format.ts'
 import { requireFree } from '../common/free-ports.ts'
 import { directoryName, wholeNumber } from '../common/options.ts'
@@ -84,7 +84,7 @@ async function runDemo(options: DemoOptions, terminal: Terminal): Promise<void> 
     await terminal.out(welcome(cluster, { ...options, directory, seconds, hasKeys }))
     await cluster.ended
     signal.throwIfAborted()
-    throw new CliExit(exitCodes.failed, 'every node has ended; stopping the demo')
+    throw failedExit('every node has ended; stopping the demo')
   } catch (thrown) {
     if (!signal.aborted) throw thrown
     terminal.err('anneal: stopping\n')
@@ -123,7 +123,7 @@ async function requireDirectory(path: string): Promise<void> {
     await readdir(path)
   } catch (thrown) {
     const problem = `cannot store data in ${path}: ${messageOf(thrown)}`
-    throw new CliExit(exitCodes.failed, `${problem}; choose another directory with --data`)
+    throw failedExit(`${problem}; choose another directory with --data`)
   }
 }
 

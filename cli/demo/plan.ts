@@ -1,5 +1,5 @@
 import { join } from 'node:path'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { usageExit } from '../common/exit.ts'
 
 export interface DemoOptions {
   readonly nodes: number
@@ -39,13 +39,13 @@ export function planDemo(options: DemoOptions, directory: string) {
 function checkPorts(nodes: number, firstPorts: Readonly<Record<string, number>>): void {
   const ranges = Object.entries(firstPorts)
   if (ranges.some(([, first]) => first + nodes - 1 > portMax)) {
-    throw new CliExit(exitCodes.usage, `the ports of ${nodes} nodes would exceed ${portMax}`)
+    throw usageExit(`the ports of ${nodes} nodes would exceed ${portMax}`)
   }
   for (const [i, [option, first]] of ranges.entries()) {
     const near = ranges.slice(i + 1).find(([, other]) => Math.abs(first - other) < nodes)
     if (near === undefined) continue
     const distance = `at least ${nodes} apart, one port for each node`
-    throw new CliExit(exitCodes.usage, `${option} and ${near[0]} must be ${distance}`)
+    throw usageExit(`${option} and ${near[0]} must be ${distance}`)
   }
 }
 

@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ChangeRequest, MembershipStatus } from '../../client/index.ts'
 import type { Invocation } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { CliExit, exitCodes, failedExit, hasCode } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { countMembers } from '../common/hosts.ts'
 import { painter } from '../common/terminal.ts'
-import { hasCode, warningsError } from './commit.ts'
+import { warningsError } from './commit.ts'
 import { isCancelledSince, isCommitted, isFinished } from './goal.ts'
 import { planSummary } from './plan.ts'
 import { isTransientError, readMembership, watchMembership } from './watch-membership.ts'
@@ -38,14 +38,11 @@ export async function changeNow(invocation: ChangeCommand, request: ChangeReques
     )
     if (isCommitted(request, membership)) break
     if (isCancelledSince(first.layout, membership)) {
-      throw new CliExit(exitCodes.failed, 'the change was cancelled')
+      throw failedExit('the change was cancelled')
     }
     if (attempt === attemptsMax) {
       const advice = `see ${nodeCommand('status', invocation.options)}`
-      throw new CliExit(
-        exitCodes.failed,
-        `concurrent changes superseded this one ${attemptsMax} times; ${advice}`
-      )
+      throw failedExit(`concurrent changes superseded this one ${attemptsMax} times; ${advice}`)
     }
     const hasCommitted = await tryCommit(invocation, request, membership)
     if (!hasCommitted) await sleep(Math.random() * backoffMs * (attempt + 1))

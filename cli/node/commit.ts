@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import { AnnealClientError, type ChangePlan } from '../../client/index.ts'
 import { addCommand, clusterAction } from '../common/command.ts'
+import { hasCode } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { planSummary } from './plan.ts'
@@ -37,10 +38,6 @@ export function registerCommit(node: Command, terminal: Terminal): void {
       (paint) => planSummary(plan) + showWarnings(plan.warnings, paint) + next
     )
   })
-}
-
-export function hasCode(thrown: unknown, ...codes: readonly string[]): thrown is AnnealClientError {
-  return thrown instanceof AnnealClientError && codes.includes(thrown.code)
 }
 
 /** Rewords `plan_has_warnings` with the warnings and the flag that accepts them. */

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import type { ChangePlan } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
-import { sum } from '../../core/sum.ts'
+import { sumOf } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { printable, showCount, showDuration, table } from '../common/format.ts'
@@ -33,7 +33,7 @@ export function planSummary({
   partitions,
   etaSeconds
 }: ChangePlan): string {
-  const total = (field: 'partitions' | 'rows' | 'bytes') => sum(moves.map((move) => move[field]))
+  const total = (field: 'partitions' | 'rows' | 'bytes') => sumOf(moves, (move) => move[field])
   const copies = `${showCount(total('partitions'), 'new replica')} of ${showCount(partitions.length, 'partition')}`
   const data = `${showCount(total('rows'), 'row')} (${showSize(total('bytes'))})`
   const time = showDuration(Math.max(1, Math.ceil(etaSeconds)))
@@ -61,7 +61,7 @@ function formatPlan(plan: ChangePlan, options: Invocation['options'], paint: Pai
 function nodeTable({ nodes }: ChangePlan): string {
   const { isShared } = new HostNames(nodes)
   const rows = linesByHost(nodes).map(({ name, nodes: group, model }) => {
-    const total = (field: Figure) => sum(group.map((node) => node[field]))
+    const total = (field: Figure) => sumOf(group, (node) => node[field])
     const holders = (field: Figure) => group.filter((node) => node[field] > 0).length
     const amount = (rows: Figure, bytes: Figure) =>
       total(rows) === 0 ? '-' : `${showCount(total(rows), 'row')}, ${showSize(total(bytes))}`
@@ -85,7 +85,7 @@ function moveTable({ moves, nodes }: ChangePlan): string {
   const ends = ({ from, to }: ChangePlan['moves'][number]) =>
     `${from === null ? '(lost)' : hosts.hostOf(from)} ${hosts.hostOf(to)}`
   const lines = [...Map.groupBy(moves, ends)].map(([names, group]) => {
-    const total = (field: 'partitions' | 'rows' | 'bytes') => sum(group.map((move) => move[field]))
+    const total = (field: 'partitions' | 'rows' | 'bytes') => sumOf(group, (move) => move[field])
     const figures = [`${total('partitions')}`, `${total('rows')}`, showSize(total('bytes'))]
     return [...names.split(' ').map(printable), ...figures]
   })

@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import type { ChangeRequest, ChangeStep } from '../../client/index.ts'
 import { addCommand, type CommandHelp, clusterAction, type Invocation } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { usageExit } from '../common/exit.ts'
 import { wholeNumber } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { changeNow } from './change-now.ts'
@@ -102,13 +102,10 @@ function setRequest([id = '']: readonly string[], options: StagingOptions): Chan
   const isStaged = zone !== undefined || weight !== undefined
   if (peer !== undefined) {
     if (!isStaged) return { set: { [id]: { peer } }, ...(force && { force }) }
-    throw new CliExit(
-      exitCodes.usage,
-      '--peer takes effect at once; set --zone and --weight separately'
-    )
+    throw usageExit('--peer takes effect at once; set --zone and --weight separately')
   }
   if (!isStaged) {
-    throw new CliExit(exitCodes.usage, 'there is nothing to set; add --zone, --weight or --peer')
+    throw usageExit('there is nothing to set; add --zone, --weight or --peer')
   }
   return { set: { [id]: { ...(zone !== undefined && { zone }), ...(weight && { weight }) } } }
 }
@@ -122,7 +119,7 @@ async function stage(invocation: Invocation<StagingOptions>, request: ChangeRequ
   if (options.now) return changeNow(invocation, request)
   if (options.force && !request.force) {
     const advice = 'add --now, or pass it to `anneal node commit`'
-    throw new CliExit(exitCodes.usage, `--force applies to a commit; ${advice}`)
+    throw usageExit(`--force applies to a commit; ${advice}`)
   }
   const staged = await client.stageChange(request)
   const isOwn = (step: ChangeStep) =>

@@ -1,6 +1,6 @@
 import type { Command } from 'commander'
 import type { MembershipStatus, PastChange, RingMember } from '../../client/index.ts'
-import { sum } from '../../core/sum.ts'
+import { sumOf } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { printable, showCount, showDuration, showIsoTime, table } from '../common/format.ts'
@@ -71,7 +71,7 @@ function memberTable(members: readonly RingMember[], paint: Paint): string {
       up ? paint('good', 'up') : paint('bad', 'down'),
       printable([region, zone].filter((part) => part !== '').join('/') || '-'),
       `${weight}`,
-      `${(sum(line.nodes.map(({ share }) => share)) * 100).toFixed(1)}%`
+      `${(sumOf(line.nodes, ({ share }) => share) * 100).toFixed(1)}%`
     ]
   })
   return table([...head, 'state', 'seen', 'zone', 'weight', 'share'], rows)

@@ -1,6 +1,6 @@
 import type { ChangeStep, RunningChange } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
-import { sum } from '../../core/sum.ts'
+import { sumOf } from '../../core/sum.ts'
 import type { Invocation } from '../common/command.ts'
 import { printable, showCount, showDuration } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
@@ -49,7 +49,7 @@ export function showChangeProgress(change: RunningChange): string {
 export function showWaits({ waitingFor }: RunningChange): string[] {
   const groups = Map.groupBy(waitingFor, ({ node, name = node, reason }) => `${name} ${reason}`)
   return [...groups].map(([sentence, group]) => {
-    const partitions = sum(group.map((wait) => wait.partitions))
+    const partitions = sumOf(group, (wait) => wait.partitions)
     const extent = partitions === 0 ? '' : ` in ${showCount(partitions, 'partition')}`
     return printable(`waiting for ${group[0]?.name ?? group[0]?.node}${extent}: ${sentence}`)
   })

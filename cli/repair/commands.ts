@@ -1,6 +1,7 @@
 import type { Command } from 'commander'
 import type { BackgroundRepair, ClusterStatus, RepairStatus } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
+import { asSentence } from '../../core/wording.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
@@ -12,13 +13,7 @@ import {
   showFailures
 } from '../connection/data-holders.ts'
 import { statusReportOf } from '../status/report.ts'
-import {
-  activityLines,
-  asSentence,
-  historyShown,
-  historyTable,
-  showReplicaHealth
-} from '../status/wording.ts'
+import { activityLines, historyShown, historyTable, showReplicaHealth } from '../status/wording.ts'
 import { showRepairSummary } from './progress.ts'
 
 /** Adds `anneal repair pause`, `resume`, `status` and `cancel`. */
@@ -85,7 +80,10 @@ function formatBackground({ state, reason }: BackgroundRepair, paint: Paint): st
 function formatCluster(status: ClusterStatus, paint: Paint): string {
   const report = statusReportOf(status)
   const past = report.history.filter(({ kind }) => kind === 'repair').slice(0, historyShown)
-  const lines = [asSentence(showReplicaHealth(report.replicas)), ...activityLines(report)]
+  const lines = [
+    printable(asSentence(showReplicaHealth(report.replicas))),
+    ...activityLines(report)
+  ]
   const sections = [
     `${lines.join('\n')}\n`,
     historyTable(past, paint),

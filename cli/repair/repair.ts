@@ -1,7 +1,7 @@
 import type { Command } from 'commander'
 import type { AnnealClient, RepairRunStatus } from '../../client/index.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { wholeNumber } from '../common/options.ts'
 import { clearLine, isStyled, type Terminal } from '../common/terminal.ts'
@@ -58,8 +58,7 @@ async function repair(invocation: RepairCommand): Promise<void> {
   if (outcomes.includes('failed')) throw new CliExit(exitCodes.failed)
   if (outcomes.includes('degraded') || isDegraded(replies)) throw new CliExit(exitCodes.degraded)
   const left = replies.filter(({ failure }) => failure !== null).map(({ member }) => member.id)
-  if (left.length > 0)
-    throw new CliExit(exitCodes.failed, printable(`no repair ran on ${left.join(', ')}`))
+  if (left.length > 0) throw failedExit(printable(`no repair ran on ${left.join(', ')}`))
 }
 
 /** Returns the name of the exit code for a repair. A failure with unreachable members counts as a degraded cluster. */
@@ -93,5 +92,5 @@ async function repairNode(entry: AnnealClient, { connection, options, terminal }
   if (last.state !== 'running') return last
   if (hasBar) await terminal.out('\n')
   const cancel = `anneal repair cancel ${id} --node ${nodes.join()}`
-  throw new CliExit(exitCodes.failed, `the repair continues; \`${cancel}\` stops it`)
+  throw failedExit(`the repair continues; \`${cancel}\` stops it`)
 }

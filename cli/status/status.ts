@@ -1,8 +1,9 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
 import { AnnealClientError } from '../../client/index.ts'
+import { asSentence } from '../../core/wording.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { CliExit, exitCodes, usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { countMembers } from '../common/hosts.ts'
 import { isStyled, onStopSignal, type Paint, painter, type Terminal } from '../common/terminal.ts'
@@ -10,7 +11,6 @@ import { fetchReport, isMember, type StatusReport } from './report.ts'
 import { memberTable, storageTable } from './tables.ts'
 import {
   activityLines,
-  asSentence,
   historyShown,
   historyTable,
   hotKeyTable,
@@ -53,7 +53,7 @@ export function registerStatus(program: Command, terminal: Terminal): void {
  * times has changed.
  */
 async function watch({ client, options, terminal }: Invocation<StatusOptions>): Promise<void> {
-  if (options.json) throw new CliExit(exitCodes.usage, '--watch and --json exclude each other')
+  if (options.json) throw usageExit('--watch and --json exclude each other')
   let report: StatusReport | string = await fetchReport(client)
   const stopping = new AbortController()
   const release = onStopSignal(() => stopping.abort())
@@ -89,8 +89,8 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
   const id = report.id === null ? '' : ` (id ${printable(report.id)})`
   const heading = [
     `cluster ${printable(report.cluster)}${id}: ${facts.join(', ')}`,
-    asSentence(health.summary),
-    asSentence(showReplicaHealth(report.replicas))
+    printable(asSentence(health.summary)),
+    printable(asSentence(showReplicaHealth(report.replicas)))
   ]
   const findings = report.findings.flatMap(({ severity, text, advice }) => [
     paint(

@@ -1,5 +1,5 @@
 import { showSize } from '../../core/show-size.ts'
-import { sum } from '../../core/sum.ts'
+import { sum, sumOf } from '../../core/sum.ts'
 import { printable, showDuration, table } from '../common/format.ts'
 import { hostColumns, linesByHost } from '../common/hosts.ts'
 import type { Paint } from '../common/terminal.ts'
@@ -50,7 +50,7 @@ export function storageTable(members: readonly NodeOverview[]): string {
     const stores = nodes.flatMap(({ storage }) => storage ?? [])
     if (stores.length === 0) return []
     const sizes = (['liveBytes', 'deadBytes', 'compactionDebtBytes'] as const).map((field) =>
-      showSize(sum(stores.map((store) => store[field])))
+      showSize(sumOf(stores, (store) => store[field]))
     )
     const amplification = Math.max(...stores.map((store) => store.writeAmplification))
     return [[printable(name), ...sizes, amplification.toFixed(1)]]

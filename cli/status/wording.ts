@@ -1,4 +1,4 @@
-import { amount, names, repairName } from '../../core/wording.ts'
+import { amount, asSentence, names, repairName } from '../../core/wording.ts'
 import type { Overview } from '../../server/status/schemas.ts'
 import { printable, showDuration, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
@@ -12,14 +12,6 @@ const outcomeTones = new Map<string, Parameters<Paint>[0]>([
   ['failed', 'bad'],
   ['raised', 'bad']
 ])
-
-/** Ends a message of a node with a full stop. The message may start with a node id, which keeps its case. */
-export function asSentence(text: string): string {
-  return printable(`${text}.`).replace(
-    /^(all|no|the|there|host|process|processes) /,
-    (word) => word.charAt(0).toUpperCase() + word.slice(1)
-  )
-}
 
 function ago(time: string): string {
   return `${showDuration(Math.max(0, Date.now() - Date.parse(time)) / 1000)} ago`

@@ -1,3 +1,4 @@
+import { messageOf } from '../../core/errors.ts'
 import type { BackupJobJson, BackupListJson } from '../api-types.ts'
 import { callMembers } from './api/call-members.ts'
 import { Card } from './components/card.tsx'
@@ -9,7 +10,6 @@ import { EmptyNote, Note, Notice, ViewError, WithCode } from './components/text.
 import {
   countText,
   durationText,
-  errorText,
   nodesText,
   percentText,
   sizeText,
@@ -119,7 +119,7 @@ function StoredBackups({ activity, polling }: { activity: BackupActivity; pollin
       const { answers } = await callMembers<BackupListJson>('GET', `backups/stored?node=${node}`)
       return { version, expiresMs, list: answers[0]?.result, error: '' }
     } catch (thrown) {
-      return { version, expiresMs, list: undefined, error: errorText(thrown) }
+      return { version, expiresMs, list: undefined, error: messageOf(thrown) }
     }
   }
 
@@ -149,9 +149,11 @@ function StoredBackups({ activity, polling }: { activity: BackupActivity; pollin
 }
 
 function BackupTable({ backups }: { backups: BackupListJson['backups'] }) {
-  if (backups.length === 0) return <EmptyNote text="The target holds no backup yet." />
   return (
-    <DataTable head={['Backup', 'State', 'Started', 'Took', 'Rows', 'Size', 'Added']}>
+    <DataTable
+      head={['Backup', 'State', 'Started', 'Took', 'Rows', 'Size', 'Added']}
+      emptyText="The target holds no backup yet."
+    >
       {backups.map((backup) => (
         <TableRow
           key={backup.id}
@@ -177,9 +179,11 @@ function BackupMark({ backup }: { backup: BackupListJson['backups'][number] }) {
 }
 
 function JobTable({ jobs }: { jobs: BackupActivity['jobs'] }) {
-  if (jobs.length === 0) return <EmptyNote text="No member has run a job since it started." />
   return (
-    <DataTable head={['Job', 'Outcome', 'Node', 'Started', 'Took', 'Rows', 'Transferred']}>
+    <DataTable
+      head={['Job', 'Outcome', 'Node', 'Started', 'Took', 'Rows', 'Transferred']}
+      emptyText="No member has run a job since it started."
+    >
       {jobs.map((job) => (
         <TableRow
           key={`${job.node} ${job.id}`}

@@ -43,11 +43,11 @@ function noteOn({ buckets, cursor, isEstimate }: BucketPageJson): string {
 }
 
 function BucketTable({ buckets }: { buckets: BucketPageJson['buckets'] }) {
-  if (buckets.length === 0) {
-    return <EmptyNote text="There are no buckets yet. The first write to a bucket creates it." />
-  }
   return (
-    <DataTable head={head}>
+    <DataTable
+      head={head}
+      emptyText="There are no buckets yet. The first write to a bucket creates it."
+    >
       {buckets.map(({ bucket, type, ttl, r, w, keys, bytes }) => (
         <TableRow
           key={bucket}

@@ -60,28 +60,10 @@ export function shortEtag(etag: string): string {
   return etag.replaceAll('"', '').slice(0, 10)
 }
 
-export function capitalized(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1)
-}
-
-/**
- * Turns a message of the node into a sentence. Only known words are capitalized, because a message
- * may start with the id of a node.
- */
-export function asSentence(text: string): string {
-  const words =
-    /^(all|no|the|there|a|stored|consistent|connections|any|host|process|processes|between|within) /
-  return `${text.replace(words, capitalized)}.`
-}
-
 /** Escapes invisible characters and those that reorder text, which could make one key look like another. */
 export function printableName(name: string): string {
   return name.replace(
     /[\p{Cc}\p{Cf}\p{Cs}]/gu,
     (found) => `\\u{${found.codePointAt(0)?.toString(16)}}`
   )
-}
-
-export function errorText(thrown: unknown): string {
-  return thrown instanceof Error ? thrown.message : String(thrown)
 }

@@ -1,7 +1,8 @@
+import { asSentence } from '../../core/wording.ts'
 import type { ClusterSnapshot } from '../api-types.ts'
 import { Facts } from './components/facts.tsx'
 import { Mark } from './components/mark.tsx'
-import { asSentence, countText, sizeText } from './format.ts'
+import { countText, sizeText } from './format.ts'
 import { groupByHost, isClusterMember, sumOfKnown } from './host-groups.ts'
 
 export const healthMarks = {

@@ -44,11 +44,9 @@ function VersionList({ answers, failure }: MemberAnswers<QuarantinedJson[]>) {
   return (
     <>
       <Notice text={failure} />
-      {rows.length === 0 ? (
-        <EmptyNote text="No version was found in quarantine." />
-      ) : (
-        <DataTable head={head}>{rows}</DataTable>
-      )}
+      <DataTable head={head} emptyText="No version was found in quarantine.">
+        {rows}
+      </DataTable>
       {answers.some(({ result }) => result.length >= listedPerMemberMax) && (
         <Note>Only the first {listedPerMemberMax} versions of each member are listed.</Note>
       )}

@@ -1,6 +1,6 @@
 import { type ComponentChildren, createContext, type TargetedSubmitEvent } from 'preact'
 import { useContext, useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import { errorText } from '../format.ts'
+import { messageOf } from '../../../core/errors.ts'
 
 /** An action that runs only after the user has confirmed it. */
 export interface ActionToConfirm {
@@ -111,7 +111,7 @@ function ConfirmForm({
       close()
       toast(message)
     } catch (thrown) {
-      setError(errorText(thrown))
+      setError(messageOf(thrown))
       setRunning(false)
     }
   }

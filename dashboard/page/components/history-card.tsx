@@ -3,7 +3,6 @@ import { timeText, tookText } from '../format.ts'
 import { Card } from './card.tsx'
 import { OutcomeMark } from './mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from './table.tsx'
-import { EmptyNote } from './text.tsx'
 
 interface HistoryCardProps {
   id: string
@@ -29,11 +28,9 @@ export function HistoryCard({ id, heading, events, emptyText }: HistoryCardProps
   return (
     <Card heading={heading} headingId={`${id}-title`}>
       <ScrollRegion id={id} kind="events" aria-labelledby={`${id}-title`}>
-        {rows.length === 0 ? (
-          <EmptyNote text={emptyText} />
-        ) : (
-          <DataTable head={['Event', 'Outcome', 'Started', 'Took']}>{rows}</DataTable>
-        )}
+        <DataTable head={['Event', 'Outcome', 'Started', 'Took']} emptyText={emptyText}>
+          {rows}
+        </DataTable>
       </ScrollRegion>
     </Card>
   )

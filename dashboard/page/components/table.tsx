@@ -1,7 +1,14 @@
-import type { ComponentChildren, HTMLAttributes } from 'preact'
+import { type ComponentChildren, type HTMLAttributes, toChildArray } from 'preact'
+import { EmptyNote } from './text.tsx'
 
-/** A table whose children are its rows. */
-export function DataTable({ head, children }: { head: string[]; children: ComponentChildren }) {
+/** A table whose children are its rows. Without rows, it shows the `emptyText` if there is one. */
+export function DataTable(props: {
+  head: string[]
+  emptyText?: string
+  children: ComponentChildren
+}) {
+  const { head, emptyText, children } = props
+  if (emptyText && toChildArray(children).length === 0) return <EmptyNote text={emptyText} />
   return (
     <table>
       <thead>

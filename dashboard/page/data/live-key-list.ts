@@ -1,5 +1,5 @@
+import { messageOf } from '../../../core/errors.ts'
 import { readEventStream } from '../api/read-event-stream.ts'
-import { errorText } from '../format.ts'
 import { pauseFor } from '../pause-for.ts'
 import { fetchKeyPage, keysPerPage, type ShownKeyPage, withKeyChange } from './key-page.ts'
 
@@ -89,7 +89,7 @@ export class LiveKeyList {
         }
         this.#show(page)
       } catch (thrown) {
-        if (!signal.aborted) this.#update({ error: errorText(thrown) })
+        if (!signal.aborted) this.#update({ error: messageOf(thrown) })
       }
     }
     this.#changesWhileListing = null

@@ -1,6 +1,6 @@
 import { useState } from 'preact/hooks'
+import { messageOf } from '../../../core/errors.ts'
 import type { InspectionJson, StoredValueJson } from '../../api-types.ts'
-import { errorText } from '../format.ts'
 import {
   fetchBucketType,
   fetchInspection,
@@ -48,7 +48,7 @@ export function useOpenKey(onListChange: () => void): KeyController {
       fetchBucketType(name.bucket),
       fetchInspection(name).then(
         (inspection) => ({ inspection }),
-        (thrown) => ({ inspectionError: errorText(thrown) })
+        (thrown) => ({ inspectionError: messageOf(thrown) })
       )
     ])
     updateIf(name, { bucketType, ...inspected })
@@ -57,7 +57,7 @@ export function useOpenKey(onListChange: () => void): KeyController {
       updateIf(name, { content })
       return content.values.length
     } catch (thrown) {
-      updateIf(name, { contentError: errorText(thrown) })
+      updateIf(name, { contentError: messageOf(thrown) })
       return 0
     }
   }

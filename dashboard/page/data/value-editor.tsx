@@ -1,6 +1,6 @@
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
+import { messageOf } from '../../../core/errors.ts'
 import type { StoredValueJson } from '../../api-types.ts'
-import { errorText } from '../format.ts'
 import type { NewValue } from './key-requests.ts'
 import { bytesOfValue, textOfBytes } from './value-bytes.ts'
 
@@ -35,7 +35,7 @@ export function ValueEditor({ basedOn, hasSiblings, onSave, onDiscard }: ValueEd
     // A second click would write a sibling.
     setSaving(true)
     const body = file ?? (text === original.text ? original.bytes : text)
-    await onSave({ body, contentType, basedOn }).catch((thrown) => setError(errorText(thrown)))
+    await onSave({ body, contentType, basedOn }).catch((thrown) => setError(messageOf(thrown)))
     setSaving(false)
   }
 

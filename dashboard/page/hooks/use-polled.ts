@@ -1,6 +1,6 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
+import { messageOf } from '../../../core/errors.ts'
 import { useDialogs } from '../components/dialogs.tsx'
-import { errorText } from '../format.ts'
 import { pauseFor } from '../pause-for.ts'
 import { useTabVisible } from './use-tab-visible.ts'
 
@@ -37,7 +37,7 @@ export function usePolled<T>(
         setData(loaded)
         setError('')
       } catch (thrown) {
-        if (!signal.aborted) setError(errorText(thrown))
+        if (!signal.aborted) setError(messageOf(thrown))
       }
       await pauseFor(latest.current.intervalMs)
     }

@@ -1,4 +1,5 @@
 import type { ComponentChildren } from 'preact'
+import { sumOf } from '../../../core/sum.ts'
 import { amount } from '../../../core/wording.ts'
 import type { PlanJson } from '../../api-types.ts'
 import { Mark } from '../components/mark.tsx'
@@ -126,5 +127,5 @@ function sum(
   host: PlannedHost,
   field: `partitions${'Before' | 'After'}` | `${'rows' | 'bytes'}${'In' | 'Out'}`
 ): number {
-  return host.nodes.reduce((total, node) => total + node[field], 0)
+  return sumOf(host.nodes, (node) => node[field])
 }

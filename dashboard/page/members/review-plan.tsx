@@ -1,3 +1,4 @@
+import { sumOf } from '../../../core/sum.ts'
 import { amount } from '../../../core/wording.ts'
 import type { ClusterSnapshot, PlanJson } from '../../api-types.ts'
 import { callNode } from '../api/call-node.ts'
@@ -59,8 +60,8 @@ async function commit({ digest, warnings }: PlanJson): Promise<boolean> {
 }
 
 function planText({ changes, moves, etaSeconds }: PlanJson, snapshot: ClusterSnapshot): string {
-  const rows = moves.reduce((sum, move) => sum + move.rows, 0)
-  const bytes = moves.reduce((sum, move) => sum + move.bytes, 0)
+  const rows = sumOf(moves, (move) => move.rows)
+  const bytes = sumOf(moves, (move) => move.bytes)
   const isDown = (node: string) =>
     snapshot.membership.members.some(({ id, up }) => id === node && !up)
   const dead = changes.flatMap(({ action, node = '' }) =>

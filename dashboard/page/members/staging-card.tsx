@@ -1,10 +1,11 @@
 import { useState } from 'preact/hooks'
+import { messageOf } from '../../../core/errors.ts'
 import type { ClusterSnapshot, StagedJson } from '../../api-types.ts'
 import { callNode } from '../api/call-node.ts'
 import { Card } from '../components/card.tsx'
 import { useDialogs } from '../components/dialogs.tsx'
 import { Note } from '../components/text.tsx'
-import { commaList, errorText } from '../format.ts'
+import { commaList } from '../format.ts'
 import { groupByHost, processGroups } from '../host-groups.ts'
 import { reviewPlan } from './review-plan.tsx'
 import { StepForm } from './step-form.tsx'
@@ -24,7 +25,7 @@ export function StagingCard({ snapshot }: { snapshot: ClusterSnapshot }) {
 
   function showFailure(work: Promise<void>): void {
     setError('')
-    work.catch((thrown) => setError(errorText(thrown)))
+    work.catch((thrown) => setError(messageOf(thrown)))
   }
 
   async function stage(method: 'POST' | 'DELETE', body?: unknown): Promise<void> {

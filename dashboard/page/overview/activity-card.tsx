@@ -1,19 +1,11 @@
-import { amount } from '../../../core/wording.ts'
+import { amount, asSentence, capitalized, repairName } from '../../../core/wording.ts'
 import type { SummaryJson } from '../../api-types.ts'
 import { callNode } from '../api/call-node.ts'
 import { Card } from '../components/card.tsx'
 import { ConfirmButton } from '../components/confirm-button.tsx'
 import type { ActionToConfirm } from '../components/dialogs.tsx'
 import { Note, WithCode } from '../components/text.tsx'
-import {
-  ageText,
-  asSentence,
-  capitalized,
-  commaList,
-  countText,
-  durationText,
-  sizeText
-} from '../format.ts'
+import { ageText, commaList, countText, durationText, sizeText } from '../format.ts'
 import { stepsText } from '../members/steps-text.ts'
 import { CancelRepairsButton } from './repair-buttons.tsx'
 
@@ -82,7 +74,7 @@ export function ActivityCard({ summary, nowMs }: { summary: SummaryJson; nowMs: 
 function RunningRepair(props: { repair: SummaryJson['repairs'][number]; nowMs: number }) {
   const { kind, node, peers, differences, rows, bytes, startedAt, progress, etaSeconds } =
     props.repair
-  const name = `${kind === 'dry run' ? 'Dry run' : `${capitalized(kind)} repair`} on ${node}`
+  const name = `${capitalized(repairName(kind))} on ${node}`
   const others = peers.length > namedPeersMax ? amount(peers.length, 'peer') : commaList(...peers)
   const details = commaList(
     `${amount(differences, 'difference')} found`,

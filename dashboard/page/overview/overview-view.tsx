@@ -1,11 +1,12 @@
+import { asSentence, capitalized } from '../../../core/wording.ts'
 import type { ClusterSnapshot, SummaryJson } from '../../api-types.ts'
 import { Card } from '../components/card.tsx'
 import { HistoryCard } from '../components/history-card.tsx'
 import { DataLink } from '../components/links.tsx'
 import { Mark } from '../components/mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
-import { EmptyNote, Note, WithCode } from '../components/text.tsx'
-import { ageText, asSentence, capitalized, countText } from '../format.ts'
+import { Note, WithCode } from '../components/text.tsx'
+import { ageText, countText } from '../format.ts'
 import type { ViewName } from '../hooks/use-route.ts'
 import { LoadCard, type LoadRange } from '../load/load-card.tsx'
 import { ActivityCard } from './activity-card.tsx'
@@ -123,11 +124,12 @@ function HotKeysCard({ hotKeys }: { hotKeys: ClusterSnapshot['hotKeys'] }) {
   return (
     <Card heading="Hottest keys" headingId="hot-keys-title">
       <ScrollRegion id="hot-keys" aria-labelledby="hot-keys-title">
-        {rows.length === 0 ? (
-          <EmptyNote text="No key is requested often at the moment." />
-        ) : (
-          <DataTable head={['Key', '', 'Reads/s', 'Writes/s']}>{rows}</DataTable>
-        )}
+        <DataTable
+          head={['Key', '', 'Reads/s', 'Writes/s']}
+          emptyText="No key is requested often at the moment."
+        >
+          {rows}
+        </DataTable>
       </ScrollRegion>
     </Card>
   )
