@@ -21,7 +21,7 @@ export const noCounters = {
   restarts: 0,
   quarantined: 0,
   /** Rows that the receiver could not ingest. */
-  refused: 0,
+  refused: 0
 }
 
 export function addCounters(a: SessionCounters, b: SessionCounters): SessionCounters {

@@ -6,12 +6,7 @@ import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { ReceiveOutcome } from '../ingest/ingest.ts'
 import type { Budget } from '../pacing/budget.ts'
 import type { PartitionLocks } from './partition-locks.ts'
-import type {
-  RowToShip,
-  SessionReplica,
-  ShippedRow,
-  SliceRequest
-} from './session-replica.ts'
+import type { RowToShip, SessionReplica, ShippedRow, SliceRequest } from './session-replica.ts'
 import { partitionOfLeaf } from './tree-nodes.ts'
 
 /** The parts of a node that all its sessions share. */

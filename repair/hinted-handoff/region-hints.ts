@@ -4,7 +4,8 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { kindOfObject } from '../../storage/versions/write-kind.ts'
 import type { HintRouteOptions } from './hint-route.ts'
 
-export interface RegionHintsOptions extends Pick<HintRouteOptions, 'replicasOf' | 'canTake' | 'isUp'> {
+export interface RegionHintsOptions
+  extends Pick<HintRouteOptions, 'replicasOf' | 'canTake' | 'isUp'> {
   readonly hints: HintStore
   /** Null for the nodes in this node's region. */
   readonly otherRegionOf: (id: string) => string | null

@@ -1,4 +1,3 @@
-import type { ReceiveOutcome } from '../../repair/ingest/ingest.ts'
 import { compareBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { sliceRowsMax } from '../../core/limits.ts'
@@ -20,7 +19,7 @@ import type {
   ShippedRow,
   SliceRequest
 } from '../../repair/anti-entropy/session-replica.ts'
-import type { Ingest } from '../../repair/ingest/ingest.ts'
+import type { Ingest, ReceiveOutcome } from '../../repair/ingest/ingest.ts'
 import type { PartitionStanding, Standings } from '../../repair/standings.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'

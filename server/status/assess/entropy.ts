@@ -1,4 +1,4 @@
-import { sum, sumOf } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/sum.ts'
 import { amount, names, roughDuration } from '../../../core/wording.ts'
 import type { Overview } from '../schemas.ts'
 import type { Liveness } from './liveness.ts'

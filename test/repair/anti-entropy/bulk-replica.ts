@@ -1,4 +1,3 @@
-import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
 import { hash128 } from '../../../core/hash.ts'
 import { rowBytes } from '../../../repair/anti-entropy/column-codec.ts'
 import type {
@@ -11,6 +10,7 @@ import type {
   ShippedRow,
   SliceRequest
 } from '../../../repair/anti-entropy/session-replica.ts'
+import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
 import { leafOf, partitionOf, ringPositionOf } from '../../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'

@@ -1,4 +1,3 @@
-import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { createHasher } from '../../../core/hash.ts'
 import { rowBytes } from '../../../repair/anti-entropy/column-codec.ts'
@@ -18,6 +17,7 @@ import type {
   ShippedRow,
   SliceRequest
 } from '../../../repair/anti-entropy/session-replica.ts'
+import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
 import { ringPositionOf } from '../../../ring/ring-position.ts'
 import { MerkleTrees } from '../../../storage/merkle/merkle-trees.ts'
 import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
