@@ -81,9 +81,16 @@ export class WriteReplication {
     assert(route.ring === cluster.ring, 'a write is routed, staged and sent on one ring')
     // While the write may still become a hint, this node's watermark reports stay below its dot.
     remoteHints.beginWrite(dot)
-    await this.#attempt.runFirst(route.role)
-    memory.release()
-    remoteHints.endWrite(dot)
+    try {
+      await this.#attempt.runFirst(route.role)
+    } catch (thrown) {
+      // Only a bug gets here. It fails the request if there still is one, and not the node.
+      if (this.#sender.isAnswered) throw thrown
+      this.#verdict.reject(thrown)
+    } finally {
+      memory.release()
+      remoteHints.endWrite(dot)
+    }
   }
 
   /** Replaces the current attempt by one on the current ring, and resolves when that has finished. */
