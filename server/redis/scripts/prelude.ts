@@ -126,6 +126,7 @@ local function readOnly(library)
 end
 
 local function widePattern(pattern)
+  if type(pattern) ~= 'string' then return pattern end
   return {format = function(_, ...) return string.format(pattern, ...) end}
 end
 
@@ -175,18 +176,21 @@ return {'error', worded(tostring(text)) .. ' script: on @user_script:' .. line .
 
 const longBracket = String.raw`\[(?<level>=*)\[[^]*?\]\k<level>\]`
 const quoted = String.raw`'(?:\\[^]|[^'\\])*'|"(?:\\[^]|[^"\\])*"`
-/** Matches `("…"):format`, and also comments and other strings, so that nothing inside them is taken for it. */
-const literalFormat = new RegExp(
-  String.raw`\(\s*(?<pattern>${quoted})\s*\)(?=\s*:\s*format\b)|(?:--)?${longBracket}|--.*|${quoted}`,
+/** A variable such as `a` or `a.b`, but not the field of another expression. */
+const variable = String.raw`(?<!\w|(?<!\.)\.\s*)[A-Za-z_]\w*(?:\.\w+)*`
+/** Matches the receiver of `:format`, and also comments and other strings, so that nothing inside them is taken for one. */
+const formatReceiver = new RegExp(
+  String.raw`(?:(?<literal>\(\s*(?:${quoted})\s*\))|(?<name>${variable}))(?=\s*:\s*format\b)|(?:--)?${longBracket}|--.*|${quoted}`,
   'g'
 )
 
 /**
- * Makes `("%d"):format(n)` use the prelude's `string.format`. A method of a string is always the engine's own, which cuts
- * an integer off at 32 bits.
+ * Makes `("%d"):format(n)` and `pattern:format(n)` use the prelude's `string.format`. The methods of strings belong to the
+ * engine and cannot be replaced, and its own `format` cuts an integer off at 32 bits. A time in milliseconds has 41.
  */
 export function withWidePatterns(source: string): string {
-  return source.replace(literalFormat, (whole, pattern?: string) =>
-    pattern === undefined ? whole : `(__widePattern${whole})`
-  )
+  return source.replace(formatReceiver, (whole, literal?: string, name?: string) => {
+    if (literal !== undefined) return `(__widePattern${literal})`
+    return name === undefined ? whole : `__widePattern(${name})`
+  })
 }
