@@ -13,7 +13,7 @@ import type { AuditedCaller } from './audit-log.ts'
 import { isRejection, type Rejection } from './authenticator.ts'
 import type { Credential } from './credential.ts'
 import type { Gateway } from './gateway.ts'
-import { operations, type RequestKind } from './operations.ts'
+import { type GatewayOperation, operations } from './operations.ts'
 import { joinBatch, loadOf } from './tick-batching.ts'
 
 /** What the gateway needs to know about the sender of a request. Each protocol implements it. */
@@ -48,7 +48,7 @@ export class Ticket implements Trace {
   readonly memory: Hold
   readonly #gateway: Gateway
   readonly #caller: Caller
-  #operation: RequestKind
+  #operation: GatewayOperation
   readonly #arrivedMs: number
   #identity: Grant | Rejection
   #startedMs: number | null = null
@@ -59,7 +59,7 @@ export class Ticket implements Trace {
   #recordedParts = 0
   #isFinished = false
 
-  constructor(gateway: Gateway, caller: Caller, operation: RequestKind) {
+  constructor(gateway: Gateway, caller: Caller, operation: GatewayOperation) {
     const identity = gateway.authenticator.identify(caller.credential)
     const group = isRejection(identity) ? strangers : (identity.name ?? openGroup)
     this.party = { group, address: caller.address }
@@ -165,7 +165,7 @@ export class Ticket implements Trace {
   }
 
   /** Records the outcome of one part. `finish` records the remaining parts with the outcome of the whole. */
-  finishPart(operation: RequestKind, status: number): void {
+  finishPart(operation: GatewayOperation, status: number): void {
     this.#recordedParts++
     assert(this.#recordedParts <= this.#parts, 'each part is recorded at most once')
     const { metrics, node } = this.#gateway

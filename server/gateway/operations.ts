@@ -32,6 +32,6 @@ const table = {
   other: { isData: false, isRead: false, needsReadyNode: false, turns: null }
 } as const
 
-export type RequestKind = keyof typeof table
+export type GatewayOperation = keyof typeof table
 
-export const operations: Readonly<Record<RequestKind, RequestTreatment>> = table
+export const operations: Readonly<Record<GatewayOperation, RequestTreatment>> = table

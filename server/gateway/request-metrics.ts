@@ -1,5 +1,5 @@
 import { Histogram, type Registry } from 'prom-client'
-import { operations, type RequestKind } from './operations.ts'
+import { type GatewayOperation, operations } from './operations.ts'
 
 /** The metrics of a node, as far as the gateway uses them. */
 export interface GatewayMetrics {
@@ -37,7 +37,7 @@ export class RequestMetrics {
    * was.
    */
   record(
-    operation: RequestKind,
+    operation: GatewayOperation,
     status: number,
     arrivedMs: number,
     startedMs: number | null,

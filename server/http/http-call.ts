@@ -3,7 +3,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { redact, redacted } from '../../core/redaction.ts'
 import { type Caller, overloaded, Ticket } from '../gateway/admission-ticket.ts'
 import { type Credential, credentialOf } from '../gateway/credential.ts'
-import type { RequestKind } from '../gateway/operations.ts'
+import type { GatewayOperation } from '../gateway/operations.ts'
 import { SlicedWriter } from '../gateway/sliced-writer.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { WatchClient } from '../watch/watch-client.ts'
@@ -34,7 +34,12 @@ export class HttpCall implements Caller, WatchClient {
   #body: Hold | null = null
   #answer: Hold | null = null
 
-  constructor(http: HttpContext, id: string, response: ServerResponse, operation: RequestKind) {
+  constructor(
+    http: HttpContext,
+    id: string,
+    response: ServerResponse,
+    operation: GatewayOperation
+  ) {
     const request = response.req
     this.id = id
     this.request = request

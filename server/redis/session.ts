@@ -4,7 +4,7 @@ import { type Grant, hasRole, type Role } from '../cluster/access/permissions.ts
 import { type Caller, type Scope, Ticket } from '../gateway/admission-ticket.ts'
 import type { Credential } from '../gateway/credential.ts'
 import type { Gateway } from '../gateway/gateway.ts'
-import type { RequestKind } from '../gateway/operations.ts'
+import type { GatewayOperation } from '../gateway/operations.ts'
 import type { Node } from '../node/node.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { ParserLimits } from './connection/request-parser.ts'
@@ -137,12 +137,15 @@ export class Session implements Caller {
     throw new ReplyError(`${refusal.code === 'forbidden' ? 'NOPERM' : 'NOAUTH'} ${why}`)
   }
 
-  ticket(operation: RequestKind): Ticket {
+  ticket(operation: GatewayOperation): Ticket {
     return new Ticket(this.server.gateway, this, operation)
   }
 
   /** Runs one request through the gateway. Errors: those of `work`, `Ticket.checkReady` and `Ticket.start`. */
-  async admit<T>(operation: RequestKind, work: (ticket: Ticket) => T | Promise<T>): Promise<T> {
+  async admit<T>(
+    operation: GatewayOperation,
+    work: (ticket: Ticket) => T | Promise<T>
+  ): Promise<T> {
     const ticket = this.ticket(operation)
     try {
       ticket.checkReady()

@@ -1,5 +1,5 @@
 import type { Role } from '../../cluster/access/permissions.ts'
-import type { RequestKind } from '../../gateway/operations.ts'
+import type { GatewayOperation } from '../../gateway/operations.ts'
 
 /** The role and the buckets that a route requires of an access token. */
 export interface RouteAccess {
@@ -10,7 +10,7 @@ export interface RouteAccess {
    * names no bucket, or itself hides the buckets that the token does not match.
    */
   readonly buckets: 'path' | 'all' | 'any'
-  readonly operation: RequestKind
+  readonly operation: GatewayOperation
 }
 
 /**
@@ -64,7 +64,7 @@ const lesserRoles: Readonly<Record<string, RouteAccess['role']>> = {
 const namingAnyBucket = new Set(['GET /admin/topology/plan', 'GET /admin/trees'])
 
 /** The routes that the gateway does not treat as `other`. */
-const operationByRoute: Readonly<Record<string, RequestKind>> = {
+const operationByRoute: Readonly<Record<string, GatewayOperation>> = {
   'GET /kv/{bucket}/{key}': 'get',
   'PUT /kv/{bucket}/{key}': 'put',
   'PATCH /kv/{bucket}/{key}': 'patch',
