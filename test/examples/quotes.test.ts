@@ -14,7 +14,8 @@ for (const page of [
   'docs/how-to/common-jobs.md'
 ]) {
   test(`the code of ${page} is quoted from the examples`, () => {
-    const quotes = codeBlocks(read(page)).filter(({ language }) => language !== 'sh')
+    // A block of `text` is a drawing.
+    const quotes = codeBlocks(read(page)).filter(({ language }) => !/^(sh|text)$/.test(language))
     assert.ok(quotes.length > 0)
     const stale = quotes.filter(
       ({ lines }) => !sources.some((source) => `\n${source}`.includes(`\n${lines.join('\n')}\n`))
