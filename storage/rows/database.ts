@@ -1,5 +1,6 @@
 import { sliceRowsMax } from '../../core/limits.ts'
-import { type RowRange, rowAfter } from './keys.ts'
+import { throwIfTransient } from './damage.ts'
+import { fenceRowKeys, type RowRange, rowAfter } from './keys.ts'
 
 /** An ordered key-value database. No method reads the disk synchronously. `storage/leveldb/level.ts` opens the real one. */
 export interface Database {
@@ -121,4 +122,15 @@ export function bytesOfRows(rows: readonly (readonly [Buffer, Buffer])[]): numbe
 /** The bytes of an operation's key and value. */
 export function operationBytes(operation: DatabaseOperation): number {
   return operation.key.length + (operation.type === 'put' ? operation.value.length : 0)
+}
+
+/** Whether the database is readable and holds only the fences. */
+export async function isEmptyDatabase(database: Database): Promise<boolean> {
+  try {
+    const rows = await database.slice(Buffer.of(0), Buffer.of(0xff), fenceRowKeys.length + 1)
+    return rows.every(([key]) => fenceRowKeys.some((fence) => fence.equals(key)))
+  } catch (thrown) {
+    throwIfTransient(thrown)
+    return false
+  }
 }

@@ -1,47 +1,33 @@
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError } from '../../core/errors.ts'
 import { batchBytesMax, sliceRowsMax } from '../../core/limits.ts'
-import { DotGenerator, encodeIdentity, type Identity } from '../versions/dot-generator.ts'
+import { DotGenerator, type Identity } from '../versions/dot-generator.ts'
 import { encodeObject, isLargeValue, isPlainObject } from '../versions/object-codec.ts'
 import { lacksValue, type Versions } from '../versions/version.ts'
-import { DamageList, throwIfTransient } from './damage.ts'
+import { DamageList } from './damage.ts'
 import { respondToDamage } from './damage-response.ts'
-import type { Database, DatabaseOperation, Throttle } from './database.ts'
+import { type Database, isEmptyDatabase, type Throttle } from './database.ts'
+import { RowWriter } from './row-writer.ts'
+import { StrayValues } from './stray-values.ts'
 import { DiskReads } from './disk-reads.ts'
 import { DueIndex, tombstoneCountName } from './due-index.ts'
-import { GroupCommit } from './group-commit.ts'
-import { indexAddition, indexRemoval } from './key-index.ts'
+import type { GroupCommit } from './group-commit.ts'
 import {
-  fenceRowKeys,
   isObjectRowKey,
   metaRowKey,
   type ObjectKey,
   parseObjectKey,
-  parseValueRowKey,
   type RowRange,
   rowAfter,
   valuesOfKey
 } from './keys.ts'
-import { identityKey, MetaRows } from './meta-rows.ts'
-import { encodeSealed, type Row } from './row-codec.ts'
-import { type Needs, RowLoader, rowOnly, type WantedRow } from './row-loader.ts'
-import {
-  makeRow,
-  removalsOfDamage,
-  rowOperations,
-  type StoredRow,
-  withIntact
-} from './row-operations.ts'
+import { MetaRows } from './meta-rows.ts'
+import { type Row } from './row-codec.ts'
+import { type Needs, RowLoader, type WantedRow } from './row-loader.ts'
+import { makeRow, removalsOfDamage, rowOperations, withIntact } from './row-operations.ts'
 import { RowReader, type ScannedRow } from './row-reader.ts'
 import { type FoundRow, type ScanRange, type Slice, StagedRows } from './staged-rows.ts'
 import type { Change, Mutation, StoreEvents, StoreOptions } from './store-options.ts'
-import {
-  deletionsOf,
-  type SystemRow,
-  type SystemRowChange,
-  SystemRows,
-  systemRowOperation
-} from './system-rows.ts'
-import { keepsLargeValue, needsBarrier } from './write-barriers.ts'
+import { type SystemRow, type SystemRowChange, SystemRows } from './system-rows.ts'
 
 export { DamagedRowError } from './damage.ts'
 export type { NewRow } from './row-operations.ts'
@@ -49,7 +35,6 @@ export type { ScannedRow } from './row-reader.ts'
 export type { Change, Mutation, RowWatcher, StoreEvents, StoreOptions } from './store-options.ts'
 
 const written = Promise.resolve()
-const noRows: readonly WantedRow[] = []
 
 /**
  * Reads and changes all rows. A mutation reads, merges and stages without an `await`, so two writers never start from
@@ -70,6 +55,8 @@ export class Store {
   readonly #loader: RowLoader
   readonly #reader: RowReader
   readonly #systemRows: SystemRows
+  readonly #writer: RowWriter
+  readonly #strayValues: StrayValues
   readonly dotGenerator: DotGenerator
   readonly dueIndex: DueIndex
   readonly #onUnreadable: (range: RowRange, reason: string) => void
@@ -78,7 +65,6 @@ export class Store {
   /** Set only while keys are watched. It receives the same calls as `StoreEvents.onReplace`. */
   onRowChange: StoreEvents['onReplace'] | null = null
   #closing = false
-  #sweeping: Promise<void> = written
 
   private constructor(
     options: StoreOptions,
@@ -86,7 +72,7 @@ export class Store {
     last: Identity | null,
     isNew: boolean
   ) {
-    const { database, timers, events } = options
+    const { database } = options
     this.#options = options
     this.isNew = isNew
     this.#database = database
@@ -94,17 +80,6 @@ export class Store {
     this.dotGenerator = new DotGenerator(options.random, last)
     this.dueIndex = new DueIndex(this.readMeta(tombstoneCountName))
 
-    this.#commit = new GroupCommit({
-      write: (operations, sync) => database.batch(this.#completed(operations), { sync }),
-      timers,
-      pendingBytesMax: () =>
-        Math.min(options.pendingBytesMax, database.throttle?.pendingBytesMax ?? Infinity),
-      onBatch: (report) => {
-        this.#staged.oldestWritten()
-        events.onBatch(report)
-      },
-      onFailure: events.onFailure
-    })
     const damage = this.#damage
     const { onMalformed, onDamage, onReadable, onSystemRowDamage, onUnreadable } = respondToDamage(
       this,
@@ -125,15 +100,37 @@ export class Store {
     this.#reader = new RowReader({ loader, staged, damage, onDamage, onReadable })
     this.#systemRows = new SystemRows({ loader, staged, onDamage: onSystemRowDamage })
     this.#onUnreadable = onUnreadable
+    this.#writer = new RowWriter(options, {
+      staged,
+      loader,
+      damage,
+      meta,
+      systemRows: this.#systemRows,
+      dotGenerator: this.dotGenerator,
+      dueIndex: this.dueIndex,
+      onReplace: (key, before, after) => {
+        options.events.onReplace(key, before, after)
+        this.onRowChange?.(key, before, after)
+      }
+    })
+    this.#commit = this.#writer.commit
+    this.#strayValues = new StrayValues({
+      store: this,
+      scan: (range) => this.#slice(range, sliceRowsMax, (found) => found),
+      isStray: (key, rowKey) => {
+        this.#checkOpen()
+        return this.#reader.isStrayValue(key, rowKey)
+      }
+    })
   }
 
   /** Opens the store under a new incarnation. */
   static async open(options: StoreOptions): Promise<Store> {
     const meta = await MetaRows.load(options.database, options.log)
     const last = meta.readIdentity()
-    const isNew = last === null && (await isEmpty(options.database))
+    const isNew = last === null && (await isEmptyDatabase(options.database))
     const store = new Store(options, meta, last, isNew)
-    await options.database.batch([store.#identityOperation(false)], { sync: true })
+    await options.database.batch([store.#writer.identityOperation(false)], { sync: true })
     const { incarnation } = store.dotGenerator
     const kept = last?.clean === true
     options.log.info(
@@ -170,6 +167,7 @@ export class Store {
     return this.#damage.take(countMax).map((id) => parseObjectKey(Buffer.from(id, 'latin1')))
   }
 
+  /** Whether a row in the range is known to be damaged. */
   hasDamage({ from, to }: RowRange): boolean {
     return this.#damage.hasIn(from.toString('latin1'), to.toString('latin1'))
   }
@@ -227,19 +225,20 @@ export class Store {
     const removals = removalsOfDamage(key, this.#damage.get(key.id))
     const operations = [...removals, ...rowOperations(key, current, row)]
     if (stored === 'damaged') this.deleteStrayValues(valuesOfKey(key))
-    return { result, row, durable: this.#stage(key, stored, row, operations, changes) }
+    return { result, row, durable: this.#writer.stage(key, stored, row, operations, changes) }
   }
 
-  /** Reads a named record of this node. Null if it is missing or damaged. */
+  /** Reads a named record of this node. Returns null if it is missing or damaged. */
   readMeta(name: string): Buffer | null {
     return this.#meta.read(metaRowKey(name))
   }
 
+  /** Replaces a named record of this node. Resolves once it is durable. */
   writeMeta(name: string, content: Uint8Array): Promise<void> {
     return this.changeSystemRows([{ type: 'put', key: metaRowKey(name), content }])
   }
 
-  /** Reads a loaded system row, staged changes included. Null if it is missing or damaged. */
+  /** Reads a loaded system row, staged changes included. Returns null if it is missing or damaged. */
   readSystemRow(rowKey: Buffer): Buffer | null {
     this.#checkOpen()
     return this.#systemRows.read(rowKey)
@@ -257,7 +256,7 @@ export class Store {
    */
   changeSystemRows(changes: readonly SystemRowChange[], isBarrier = false): Promise<void> {
     this.#checkOpen()
-    return this.#addToBatch([], changes, isBarrier)
+    return this.#writer.addToBatch([], changes, isBarrier)
   }
 
   /** Reads one slice of system rows. Rejects if files are unreadable. */
@@ -274,7 +273,7 @@ export class Store {
     }
   }
 
-  /** Like `scanSystemRows`, but skips unreadable blocks. For rows that can be rebuilt. */
+  /** Like `scanSystemRows`, but skips unreadable blocks. Use it for rows that can be rebuilt. */
   scanReadableSystemRows(range: ScanRange, limit: number): Promise<Slice<SystemRow>> {
     return this.#slice(range, limit, (found) => this.#systemRows.decodeSlice(found))
   }
@@ -294,20 +293,9 @@ export class Store {
     return this.#slice(range, sliceRowsMax, decode)
   }
 
-  /** Deletes, in the background, the large values that a damaged or lost row has left behind. */
+  /** Deletes, in the background, the large values that damaged or lost rows in this range have left behind. */
   deleteStrayValues(range: RowRange): void {
-    const sweep = async () => {
-      for (let from: Buffer | null = range.from; from !== null; ) {
-        const keysOf = ({ rows, next }: Slice<FoundRow>) => ({
-          rows: rows.map(([key]) => key),
-          next
-        })
-        const slice: Slice<Buffer> = await this.#slice({ from, to: range.to }, sliceRowsMax, keysOf)
-        await Promise.all(slice.rows.map((rowKey) => this.#deleteIfStray(rowKey)))
-        from = slice.next
-      }
-    }
-    this.#sweeping = this.#sweeping.then(sweep).catch(() => {})
+    this.#strayValues.sweep(range)
   }
 
   /** Starts a new incarnation, because the data on disk is in doubt. */
@@ -358,9 +346,10 @@ export class Store {
   sync(): Promise<void> {
     this.#checkOpen()
     if (this.#options.durability === 'fsync') return this.#commit.written()
-    return this.#addToBatch([this.#identityOperation(false)], [], true)
+    return this.#writer.addToBatch([this.#writer.identityOperation(false)], [], true)
   }
 
+  /** The bytes that are staged and not yet written. */
   get pendingBytes(): number {
     return this.#commit.pendingBytes
   }
@@ -371,7 +360,7 @@ export class Store {
     try {
       if (this.#commit.failure === null) {
         await this.#commit.drained()
-        await this.#database.batch([this.#identityOperation(true)], { sync: true })
+        await this.#database.batch([this.#writer.identityOperation(true)], { sync: true })
       }
     } finally {
       await this.#database.close()
@@ -385,26 +374,11 @@ export class Store {
   }
 
   #missing(key: ObjectKey, needs: Needs): readonly WantedRow[] {
-    // The operation runs at once then, and its first read throws.
-    if (this.#closing || this.#commit.failure !== null) return noRows
-    const ofObject = needs.row ? this.#reader.missing(key, needs) : noRows
-    const ofSystem = needs.systemRows?.() ?? noRows
-    if (ofSystem.length === 0) return ofObject
+    // With nothing to load, the operation runs at once, and its first read throws.
+    if (this.#closing || this.#commit.failure !== null) return []
+    const ofObject = needs.row ? this.#reader.missing(key, needs) : []
+    const ofSystem = needs.systemRows?.() ?? []
     return [...ofObject, ...ofSystem.filter((row) => !this.#systemRows.isLoaded(row.key))]
-  }
-
-  async #deleteIfStray(rowKey: Buffer): Promise<void> {
-    try {
-      const key = parseValueRowKey(rowKey)
-      await this.withRows(key, rowOnly, () => {
-        this.#checkOpen()
-        // A barrier, or a power cut could bring back the old row without its value.
-        if (this.#reader.isStrayValue(key, rowKey))
-          void this.changeSystemRows(deletionsOf([rowKey]), true)
-      })
-    } catch (thrown) {
-      if (!(thrown instanceof DecodeError)) throw thrown
-    }
   }
 
   async #slice<T>(
@@ -421,68 +395,5 @@ export class Store {
     }
     const onUnreadable = skipsUnreadable ? this.#onUnreadable : undefined
     return this.#staged.slice(range, limit, visitIfOpen, onUnreadable)
-  }
-
-  #stage(
-    key: ObjectKey,
-    stored: StoredRow,
-    row: Row | null,
-    operations: DatabaseOperation[],
-    alongside: readonly SystemRowChange[]
-  ): Promise<void> {
-    // A row with a damaged value counts as missing.
-    const known = this.#damage.get(key.id) === undefined ? stored : 'damaged'
-    const changes = [...this.dueIndex.change(key, known, row), ...alongside]
-    // An overwrite leaves the entry alone. A removal also deletes an entry whose row was lost.
-    if (row === null) changes.push(indexRemoval(key))
-    else if (stored === null || stored === 'damaged') changes.push(indexAddition(key))
-    const before = known === 'damaged' ? null : known
-    this.#options.trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null)
-    const durable = this.#addToBatch(operations, changes, keepsLargeValue(before, row))
-    this.#staged.add(key.id, { rowKey: key.row, row, content: null })
-    this.#damage.healed(key.id)
-    this.#options.events.onReplace(key, before, row)
-    this.onRowChange?.(key, before, row)
-    return durable
-  }
-
-  #addToBatch(
-    operations: DatabaseOperation[],
-    changes: readonly SystemRowChange[],
-    isBarrier: boolean
-  ): Promise<void> {
-    for (const change of changes) operations.push(systemRowOperation(change))
-    if (!this.dotGenerator.isRecorded) operations.push(this.#identityOperation(false))
-    const sync = isBarrier || this.#options.durability === 'fsync' || operations.some(needsBarrier)
-    const durable = this.#commit.add(operations, sync)
-    this.#loader.noteWrites(operations)
-    this.#meta.noteWrites(operations)
-    this.#staged.begin(durable)
-    for (const change of changes) this.#systemRows.stage(change)
-    return durable
-  }
-
-  /** Adds the rows that summarize a batch. They are read only at the start, so they are not staged. */
-  #completed(operations: DatabaseOperation[]): DatabaseOperation[] {
-    const record = this.#options.trees.closeBatch(operations.some(needsBarrier))
-    const summaries = [record, this.dueIndex.closeBatch()].filter((change) => change !== null)
-    summaries.push(...this.#options.events.onBatchEnd())
-    return operations.concat(summaries.map(systemRowOperation))
-  }
-
-  #identityOperation(clean: boolean): DatabaseOperation {
-    const value = encodeSealed(identityKey, encodeIdentity(this.dotGenerator.identity(clean)))
-    return { type: 'put', key: identityKey, value }
-  }
-}
-
-/** Whether the database is readable and holds only the fences. */
-async function isEmpty(database: Database): Promise<boolean> {
-  try {
-    const rows = await database.slice(Buffer.of(0), Buffer.of(0xff), fenceRowKeys.length + 1)
-    return rows.every(([key]) => fenceRowKeys.some((fence) => fence.equals(key)))
-  } catch (thrown) {
-    throwIfTransient(thrown)
-    return false
   }
 }

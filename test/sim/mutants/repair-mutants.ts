@@ -117,7 +117,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: deletedKeys,
     edits: [
       {
-        file: 'storage/rows/store.ts',
+        file: 'storage/rows/row-writer.ts',
         find: 'trees.change(key, before?.objectHash ?? null, row?.objectHash ?? null)',
         replace: `trees.change(
           key,
@@ -134,7 +134,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: everyRequest,
     edits: [
       {
-        file: 'storage/rows/store.ts',
+        file: 'storage/rows/row-writer.ts',
         find: '.change(key, before?.objectHash ?? null, row?.objectHash ?? null)',
         replace:
           '.change(key, before?.objectHash ?? null, (row?.localActor === null ? before : row)?.objectHash ?? null)'

@@ -228,7 +228,7 @@ export const storageMutants: readonly Mutant[] = [
     caughtBy: ['copies', 'read'],
     situation: shortOutages,
     edits: [
-      { file: 'storage/rows/store.ts', find: 'this.#loader.noteWrites(operations)', replace: '' },
+      { file: 'storage/rows/row-writer.ts', find: 'loader.noteWrites(operations)', replace: '' },
       {
         file: 'storage/rows/row-loader.ts',
         find: 'for (const id of queue.rowIds) this.#fetches.delete(id)',
@@ -282,9 +282,9 @@ export const storageMutants: readonly Mutant[] = [
     edits: [
       {
         file: store,
-        find: 'return { result, row, durable: this.#stage(key, stored, row, operations, changes) }',
+        find: 'return { result, row, durable: this.#writer.stage(key, stored, row, operations, changes) }',
         replace:
-          'this.#stage(key, stored, row, operations, changes)\n    return { result, row, durable: written }'
+          'this.#writer.stage(key, stored, row, operations, changes)\n    return { result, row, durable: written }'
       }
     ]
   },

@@ -1,0 +1,50 @@
+import { DecodeError } from '../../core/errors.ts'
+import { type ObjectKey, parseValueRowKey, type RowRange } from './keys.ts'
+import { rowOnly } from './row-loader.ts'
+import type { FoundRow, Slice } from './staged-rows.ts'
+import type { Store } from './store.ts'
+import { deletionsOf } from './system-rows.ts'
+
+interface StrayValuesOptions {
+  readonly store: Pick<Store, 'withRows' | 'changeSystemRows'>
+  /** Reads the first slice of a range. */
+  readonly scan: (range: RowRange) => Promise<Slice<FoundRow>>
+  /** Whether the loaded row of the object does not refer to this large value. */
+  readonly isStray: (key: ObjectKey, rowKey: Buffer) => boolean
+}
+
+/** Deletes the large values that no row refers to. A damaged or lost row cannot name its values, so they stay behind. */
+export class StrayValues {
+  readonly #options: StrayValuesOptions
+  #lastSweep = Promise.resolve()
+
+  constructor(options: StrayValuesOptions) {
+    this.#options = options
+  }
+
+  /** Sweeps a range of large values in the background, after the earlier sweeps. A failed sweep only wastes space. */
+  sweep(range: RowRange): void {
+    this.#lastSweep = this.#lastSweep.then(() => this.#sweep(range)).catch(() => {})
+  }
+
+  async #sweep(range: RowRange): Promise<void> {
+    for (let from: Buffer | null = range.from; from !== null; ) {
+      const { rows, next } = await this.#options.scan({ from, to: range.to })
+      await Promise.all(rows.map(([rowKey]) => this.#deleteIfStray(rowKey)))
+      from = next
+    }
+  }
+
+  async #deleteIfStray(rowKey: Buffer): Promise<void> {
+    const { store, isStray } = this.#options
+    try {
+      const key = parseValueRowKey(rowKey)
+      await store.withRows(key, rowOnly, () => {
+        // The batch is a write barrier. Otherwise a power cut could bring back the old row without its value.
+        if (isStray(key, rowKey)) void store.changeSystemRows(deletionsOf([rowKey]), true)
+      })
+    } catch (thrown) {
+      if (!(thrown instanceof DecodeError)) throw thrown
+    }
+  }
+}
