@@ -1,4 +1,4 @@
-import { compareBytes, equalBytes, noBytes } from '../../core/bytes.ts'
+import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { sliceRowsMax } from '../../core/limits.ts'
 import type { Clock, Log } from '../../core/ports.ts'
@@ -14,7 +14,8 @@ import { merge } from '../versions/merge.ts'
 import { hashObject, type Versions } from '../versions/version.ts'
 import type { Incarnation } from '../versions/version-vector.ts'
 import { type HintBacklog, HintIndex, type IndexedHint } from './hint-index.ts'
-import { groupOf, HintPlaces } from './hint-places.ts'
+import { HintIndexer } from './hint-indexer.ts'
+import type { HintPlaces } from './hint-places.ts'
 import {
   afterTarget,
   allHints,
@@ -38,7 +39,7 @@ export interface HintStoreOptions {
   >
   readonly clock: Clock
   readonly log: Log
-  /** Includes the row keys. */
+  /** The most bytes that the hints of one target may have, including their row keys. */
   readonly bytesPerTargetMax: number
   readonly partitionOf: (key: ObjectKey) => number
   /** A hint was dropped, so the target needs anti-entropy for the partition soon. */
@@ -65,27 +66,25 @@ export type HintPut =
  */
 export class HintStore {
   readonly #options: HintStoreOptions
-  readonly #index = new HintIndex()
-  readonly #places = new HintPlaces()
-  /** Since the node started. */
+  readonly #indexer: HintIndexer
+  /** Counts hints since the node started. */
   readonly counters = { stored: 0, overflowed: 0, damaged: 0 }
   /** Set only while keys are watched. It is called for each hint that is about to be staged. */
   onHint: ((key: ObjectKey) => void) | null = null
-  /** Rows before the cursor are indexed. Null once all are. */
-  #cursor: Buffer | null = null
-  /** Rows from the cursor on that changed while the scan was reading, with their new hints. */
-  readonly #touched = new Map<string, readonly [row: Buffer, hint: IndexedHint | null]>()
-  /** The versions that `withHint` is about to store. */
+  /** The versions that the callers of `beforePut` are about to store. */
   readonly #arriving = new HintIndex()
   /** The size of the largest hint since the start. */
   #largestBytes = 0
-  #generation = 0
-  #ready: Promise<void> = Promise.resolve()
-  /** The last scan failed. The next caller that needs the index restarts it. */
-  #hasFailed = false
 
   private constructor(options: HintStoreOptions) {
     this.#options = options
+    this.#indexer = new HintIndexer({
+      scan: (range) => this.#slice(range, sliceRowsMax),
+      decode: (row) => {
+        const hint = this.#read(row)
+        return hint && this.#indexed(hint)
+      }
+    })
   }
 
   /** Finds the targets, with one read each, and starts to build the index. */
@@ -102,20 +101,20 @@ export class HintStore {
       const [first] = slice.rows
       if (first === undefined) continue
       const { target } = parseHintRowKey(first.key)
-      hints.#places.addAll(target)
+      hints.#indexer.places.addAll(target)
       from = afterTarget(target)
     }
-    if (!hints.#places.isEmpty) hints.#count()
+    if (!hints.#indexer.places.isEmpty) hints.#indexer.rebuild()
     return hints
   }
 
   /** Resolves once the index is complete. */
   get ready(): Promise<void> {
-    return this.#ready
+    return this.#indexer.ready
   }
 
   get isReady(): boolean {
-    return this.#cursor === null
+    return this.#indexer.isReady
   }
 
   /** The rows to load for a key's hints, as `Needs.systemRows`. */
@@ -161,7 +160,7 @@ export class HintStore {
     return { kind: 'stored', durable: store.changeSystemRows(changes) }
   }
 
-  /** Like `put`, but the caller stages the changes, synchronously. Null if the target is full. */
+  /** Like `put`, but the caller stages the changes, synchronously. Returns null if the target is full. */
   change(
     target: string,
     key: ObjectKey,
@@ -175,22 +174,22 @@ export class HintStore {
     const row = hintRowKey(target, key)
     const content = encodeHint({ storedMs, versions: merged })
     const bytes = row.length + content.length
-    if (this.#index.bytesOf(target) - (held?.bytes ?? 0) + bytes > bytesPerTargetMax) {
+    if (this.#indexer.index.bytesOf(target) - (held?.bytes ?? 0) + bytes > bytesPerTargetMax) {
       this.counters.overflowed++
       return null
     }
     this.counters.stored++
     this.onHint?.(key)
-    const partition = partitionOf(key)
-    this.#places.add(target, partition)
-    this.#changed(row, held, { target, partition, bytes, storedMs, versions: merged })
+    this.#largestBytes = Math.max(this.#largestBytes, bytes)
+    const hint = { target, partition: partitionOf(key), bytes, storedMs, versions: merged }
+    this.#indexer.noteChange(row, held && this.#indexed(held), hint)
     return [
       { type: 'put', key: row, content },
       { type: 'put', key: hintEntryKey(target, key), content: noBytes }
     ]
   }
 
-  /** Null if the hint is missing or damaged. */
+  /** Returns null if the hint is missing or damaged. */
   get(target: string, key: ObjectKey): Hint | null {
     const row = hintRowKey(target, key)
     const content = this.#options.store.readSystemRow(row)
@@ -208,25 +207,25 @@ export class HintStore {
   }
 
   get places(): Pick<HintPlaces, 'isEmpty' | 'periodOf' | 'encode'> {
-    return this.#places
+    return this.#indexer.places
   }
 
   get targets(): readonly string[] {
-    return this.#places.targets
+    return this.#indexer.places.targets
   }
 
-  /** Incomplete until `isReady`. */
+  /** Returns the totals of each target. They are incomplete until `isReady`. */
   backlog(): HintBacklog[] {
-    return this.#index.backlog(this.#options.clock.now())
+    return this.#indexer.index.backlog(this.#options.clock.now())
   }
 
   countFor(target: string): number {
-    return this.#index.countFor(target)
+    return this.#indexer.index.countFor(target)
   }
 
   /** The age of the target's oldest indexed hint. */
   oldestMs(target: string): number | null {
-    return this.#index.oldestMs(target, this.#options.clock.now())
+    return this.#indexer.index.oldestMs(target, this.#options.clock.now())
   }
 
   /** Reads one slice of a target's hints, in the order of their ring positions. */
@@ -279,7 +278,7 @@ export class HintStore {
     if (held === null) return 'gone'
     if (!equalBytes(held.objectHash, objectHash)) return 'changed'
     const row = hintRowKey(target, key)
-    this.#changed(row, held, null)
+    this.#indexer.noteChange(row, this.#indexed(held), null)
     // If a crash loses the deletion, the hint is delivered again.
     void this.#options.store
       .changeSystemRows(deletionsOf([row, hintEntryKey(target, key)]), reliesOnOwnRow)
@@ -294,32 +293,14 @@ export class HintStore {
   ownDotsByPartition(
     incarnations: ReadonlySet<Incarnation>
   ): ReadonlyMap<number, ReadonlyMap<Incarnation, number>> | null {
-    if (this.#hasFailed) this.#count()
-    return this.isReady ? HintIndex.leastDots([this.#index, this.#arriving], incarnations) : null
+    this.#indexer.retryIfFailed()
+    if (!this.isReady) return null
+    return HintIndex.leastDots([this.#indexer.index, this.#arriving], incarnations)
   }
 
   #indexed(hint: Hint): IndexedHint {
     const { target, bytes, storedMs, versions } = hint
     return { target, partition: this.#options.partitionOf(hint.key), bytes, storedMs, versions }
-  }
-
-  #changed(row: Buffer, before: Hint | null, after: IndexedHint | null): void {
-    this.#largestBytes = Math.max(this.#largestBytes, after?.bytes ?? 0)
-    if (this.#cursor !== null && compareBytes(row, this.#cursor) >= 0) {
-      this.#touched.set(row.toString('latin1'), [row, after])
-      return
-    }
-    if (before !== null) this.#index.remove(this.#indexed(before))
-    if (after !== null) this.#index.add(after)
-    else if (before !== null && this.isReady) {
-      this.#forgetPlaces(before.target, [groupOf(this.#options.partitionOf(before.key))])
-    }
-  }
-
-  #forgetPlaces(target: string, groups: readonly number[]): void {
-    for (const group of groups) {
-      if (!this.#index.hasIn(target, group)) this.#places.remove(target, group)
-    }
   }
 
   #read({ key, content }: SystemRow): Hint | null {
@@ -339,7 +320,7 @@ export class HintStore {
     }
   }
 
-  // The damaged row's share of the totals is unknown, so the index is rebuilt.
+  /** Deletes a damaged hint, and leaves its write to anti-entropy. */
   #drop(row: Buffer, reason: string): void {
     const { log, store, partitionOf, onRangeMissed } = this.#options
     const { target, key } = parseHintRowKey(row)
@@ -350,35 +331,7 @@ export class HintStore {
     )
     onRangeMissed(partitionOf(key), target)
     void store.changeSystemRows(deletionsOf([row, hintEntryKey(target, key)])).catch(() => {})
-    if (this.#cursor === null || compareBytes(row, this.#cursor) < 0) this.#count()
-    else this.#touched.set(row.toString('latin1'), [row, null])
-  }
-
-  #count(): void {
-    this.#index.clear()
-    this.#touched.clear()
-    this.#cursor = allHints.from
-    this.#hasFailed = false
-    const generation = ++this.#generation
-    const counted = this.#countFrom(generation)
-    this.#ready = counted
-    counted.catch(() => {
-      if (generation === this.#generation) this.#hasFailed = true
-    })
-  }
-
-  async #countFrom(generation: number): Promise<void> {
-    for (let from: Buffer | null = allHints.from; from !== null; from = this.#cursor) {
-      this.#touched.clear()
-      const range = { from, to: allHints.to }
-      const { rows, next } = await this.#slice(range, sliceRowsMax)
-      if (generation !== this.#generation) return this.#ready
-      this.#addSlice(rows, next ?? allHints.to)
-      // Damage behind the cursor starts another scan.
-      if (generation !== this.#generation) return this.#ready
-      this.#cursor = next
-    }
-    for (const target of this.targets) this.#forgetPlaces(target, this.#places.groupsOf(target))
+    this.#indexer.noteDamage(row)
   }
 
   async #slice(range: ScanRange, limit: number): Promise<Slice<SystemRow>> {
@@ -387,18 +340,6 @@ export class HintStore {
     } catch (thrown) {
       if (areFilesDamaged(thrown)) this.#options.onUnreadable(thrown)
       throw thrown
-    }
-  }
-
-  // Synchronous, so that the slice and the touched rows describe one moment.
-  #addSlice(rows: readonly SystemRow[], end: Buffer): void {
-    for (const row of rows) {
-      if (this.#touched.has(row.key.toString('latin1'))) continue
-      const hint = this.#read(row)
-      if (hint !== null) this.#index.add(this.#indexed(hint))
-    }
-    for (const [row, hint] of this.#touched.values()) {
-      if (hint !== null && compareBytes(row, end) < 0) this.#index.add(hint)
     }
   }
 }
