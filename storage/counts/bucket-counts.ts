@@ -16,8 +16,9 @@ import type { Slice } from '../rows/staged-rows.ts'
 import type { Store } from '../rows/store.ts'
 import { nameBytesOf } from '../rows/stored-bucket.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
+import { valueBytesOf } from '../versions/object-codec.ts'
 import { liveVersions } from '../versions/version.ts'
-import { type Count, CountTable, idOf } from './count-table.ts'
+import { type Count, CountTable, latin1Of } from './count-table.ts'
 
 /** The counts of some buckets, summed over some partitions. */
 export interface CountSlice {
@@ -133,7 +134,7 @@ export class BucketCounts implements RowFollower {
     const bytes = added.bytes - removed.bytes
     if (keys === 0 && bytes === 0) return
     const { partition } = this.#trees.leafOf(key)
-    const bucket = idOf(key.bucket)
+    const bucket = latin1Of(key.bucket)
     const change = { stamp: this.#stamps[partition] ?? 0, keys, bytes }
     this.#open.add(bucket, partition, change)
     const scanned = this.#scanned.get(partition)
@@ -149,7 +150,8 @@ export class BucketCounts implements RowFollower {
     if (from.equals(whole.from)) this.#recounts.set(partition, { cursor: from, buckets: new Map() })
     const recount = this.#recounts.get(partition)
     if (!recount?.cursor.equals(from)) return
-    for (const { key, row } of rows) addToBucket(recount.buckets, idOf(key.bucket), countOf(row))
+    for (const { key, row } of rows)
+      addToBucket(recount.buckets, latin1Of(key.bucket), countOf(row))
     recount.cursor = cursor
     if (!cursor.equals(whole.to)) return
     this.#recounts.delete(partition)
@@ -245,7 +247,7 @@ export class BucketCounts implements RowFollower {
       from = slice.next
     }
     const next = from?.subarray(1) ?? null
-    const [first, end] = [idOf(names.from), idOf(next ?? names.to ?? Buffer.of(0xff))]
+    const [first, end] = [latin1Of(names.from), latin1Of(next ?? names.to ?? Buffer.of(0xff))]
     const isInRange = (bucket: string) => nameOf(bucket) >= first && nameOf(bucket) < end
     for (const table of [this.#pending, this.#open]) visitTable(table, isInRange)
     return next
@@ -344,13 +346,11 @@ export class BucketCounts implements RowFollower {
 function countOf(row: Row | null): Readonly<Count> {
   if (row === null) return noCount
   const live = liveVersions(row.versions, 0)
-  let bytes = 0
-  for (const { size } of live) bytes += size
-  return live.length === 0 ? noCount : { keys: 1, bytes }
+  return live.length === 0 ? noCount : { keys: 1, bytes: valueBytesOf(live) }
 }
 
 function nameOf(bucket: string): string {
-  return idOf(nameBytesOf(Buffer.from(bucket, 'latin1')))
+  return latin1Of(nameBytesOf(Buffer.from(bucket, 'latin1')))
 }
 
 function addTo(sum: Count, { keys, bytes }: Count): void {

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { asBuffer, ByteReader, ByteWriter } from '../../core/bytes.ts'
 
 /** Live keys and the bytes of their values, or a change of both. */
 export interface Count {
@@ -67,7 +67,7 @@ export class CountTable {
   static decode(content: Uint8Array): CountTable {
     const table = new CountTable()
     for (const reader = new ByteReader(content); reader.remaining > 0; ) {
-      const bucket = idOf(reader.bytes(reader.varint()))
+      const bucket = latin1Of(reader.bytes(reader.varint()))
       for (let left = reader.varint(); left > 0; left--) {
         const [partition, stamp] = [reader.varint(), reader.uint32()]
         const [keys, bytes] = [unzigzag(reader.varint()), unzigzag(reader.varint())]
@@ -78,9 +78,9 @@ export class CountTable {
   }
 }
 
-/** Bytes as a Latin-1 string, which sorts like them. The reader reuses the strings of recent names. */
-export function idOf(bytes: Uint8Array): string {
-  return new ByteReader(bytes).latin1(bytes.length)
+/** Returns bytes as a Latin-1 string, which sorts like them and can be the key of a map. */
+export function latin1Of(bytes: Uint8Array): string {
+  return asBuffer(bytes).toString('latin1')
 }
 
 function zigzag(value: number): number {

@@ -36,8 +36,6 @@ type AnyLevel = AbstractLevel<string | Buffer | Uint8Array, Buffer, Buffer>
 const blockBytes = 8 * 1024
 // LevelDB reserves these for its log, manifest and lock.
 const openFilesBesideTables = 10
-/** A chained batch costs less per operation than an array, but more to create. */
-const arrayBatchMax = 3
 const bufferEncodings = { keyEncoding: 'buffer', valueEncoding: 'buffer' } as const
 
 /** Opens or creates a LevelDB. Errors: `internal`, with advice for the operator. */
@@ -188,7 +186,6 @@ export function adaptLevel(level: AnyLevel): Database {
     async batch(operations, { sync }) {
       // The abstract types do not know `sync`.
       const options: object = { sync }
-      if (operations.length <= arrayBatchMax) return level.batch([...operations], options)
       const batch = level.batch()
       for (const operation of operations) {
         if (operation.type === 'put') batch.put(operation.key, operation.value)

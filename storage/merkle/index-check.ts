@@ -103,11 +103,8 @@ export class IndexCheck implements RowFollower {
       for (let partition = 0; partition < trees.partitions; partition++) {
         await ready(partition)
         const { leaves } = trees.of(partition)
-        for (
-          let leaf = 0, id = partition * leavesPerPartition;
-          leaf < leavesPerPartition;
-          leaf++, id++
-        ) {
+        for (let leaf = 0; leaf < leavesPerPartition; leaf++) {
+          const id = partition * leavesPerPartition + leaf
           if (entries[id] === leaves.count(leaf)) continue
           yield* this.#addMissing(counts, partition, leaf)
           if (entries[id] !== leaves.count(leaf)) hasStrays.add(id)

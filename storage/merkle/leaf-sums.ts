@@ -1,3 +1,5 @@
+import { asBuffer } from '../../core/bytes.ts'
+
 /** The row count and four 32-bit sums. */
 const lanes = 5
 
@@ -80,14 +82,8 @@ export class LeafSums {
     const at = leaf * lanes
     this.#lanes[at] = (this.#lanes[at] ?? 0) + sign
     for (let i = 0; i < 4; i++) {
-      const lane = laneOf(digest, i * 4)
+      const lane = asBuffer(digest).readUInt32BE(i * 4)
       this.#lanes[at + 1 + i] = (this.#lanes[at + 1 + i] ?? 0) + sign * lane
     }
   }
-}
-
-function laneOf(digest: Uint8Array, at: number): number {
-  const high = ((digest[at] ?? 0) << 8) | (digest[at + 1] ?? 0)
-  const low = ((digest[at + 2] ?? 0) << 8) | (digest[at + 3] ?? 0)
-  return ((high << 16) | low) >>> 0
 }

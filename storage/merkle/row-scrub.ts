@@ -17,8 +17,8 @@ export class RowScrub {
   readonly #store: Store
   readonly #clock: Clock
   readonly #timers: Timers
-  #entries: DueEntry[] = []
-  #values: { readonly key: ObjectKey; readonly dot: Dot }[] = []
+  readonly #entries: DueEntry[] = []
+  readonly #values: { readonly key: ObjectKey; readonly dot: Dot }[] = []
 
   constructor(store: Store, { clock, timers }: { readonly clock: Clock; readonly timers: Timers }) {
     this.#store = store
@@ -58,10 +58,8 @@ export class RowScrub {
   /** Checks the slice's index entries and reads its large values, yielding to the event loop every `tickMsMax`. */
   async afterSlice(): Promise<void> {
     await Promise.all(this.#entries.splice(0).map((entry) => this.#restoreEntry(entry)))
-    const values = this.#values
-    this.#values = []
     let beganMs = this.#clock.monotonic()
-    for (const { key, dot } of values) {
+    for (const { key, dot } of this.#values.splice(0)) {
       // The version may have been superseded since the slice.
       const select = (row: Row | null) => row?.versions.filter((one) => sameDot(one.dot, dot)) ?? []
       await this.#store.withRows(key, { row: true, values: select, skipsCache: true }, () =>

@@ -91,33 +91,7 @@ export function makeObjectKey(
   row.writeUInt16BE(bucket.length, bucketLengthOffset)
   row.set(bucket, bucketOffset)
   row.set(key, bucketOffset + bucket.length)
-  return new RowKey(bucket, key, row, ringPosition)
-}
-
-/** Computes `ringPosition` and `id` lazily, because scans rarely need them. */
-class RowKey implements ObjectKey {
-  readonly bucket: Uint8Array
-  readonly key: Uint8Array
-  readonly row: Buffer
-  #ringPosition: Uint8Array | null
-  #id: string | null = null
-
-  constructor(bucket: Uint8Array, key: Uint8Array, row: Buffer, ringPosition: Uint8Array | null) {
-    this.bucket = bucket
-    this.key = key
-    this.row = row
-    this.#ringPosition = ringPosition
-  }
-
-  get ringPosition(): Uint8Array {
-    this.#ringPosition ??= this.row.subarray(positionOffset, bucketLengthOffset)
-    return this.#ringPosition
-  }
-
-  get id(): string {
-    this.#id ??= this.row.toString('latin1')
-    return this.#id
-  }
+  return { bucket, key, ringPosition, row, id: row.toString('latin1') }
 }
 
 export function isObjectRowKey(row: Uint8Array): boolean {
@@ -129,7 +103,9 @@ export function parseObjectKey(row: Uint8Array): ObjectKey {
   const reader = new ByteReader(row, bucketLengthOffset)
   const bucket = reader.bytes(reader.uint8() * 256 + reader.uint8())
   const key = reader.bytes(reader.remaining)
-  return new RowKey(bucket, key, asBuffer(row), null)
+  const bytes = asBuffer(row)
+  const ringPosition = bytes.subarray(positionOffset, bucketLengthOffset)
+  return { bucket, key, ringPosition, row: bytes, id: bytes.toString('latin1') }
 }
 
 export function valueRowKey(key: ObjectKey, dot: Dot): Buffer {

@@ -47,7 +47,9 @@ export function encodeRow(rowKey: Uint8Array, row: Row): Buffer {
  */
 export function decodeRow(rowKey: Uint8Array, bytes: Buffer): Row {
   const row = new LazyRow(open(rowKey, bytes))
-  return isPlainObject(row.objectBytes) ? row : row.decoded()
+  if (isPlainObject(row.objectBytes)) return row
+  const { versions, localActor, objectHash, objectBytes } = row
+  return { versions, localActor, objectHash, objectBytes }
 }
 
 /** Like `decodeRow`, for bytes that this node has encoded or verified and has kept in memory since. */
@@ -58,9 +60,7 @@ export function decodeCheckedRow(bytes: Buffer): Row {
 class LazyRow implements Row {
   readonly localActor: Actor | null
   readonly objectHash: Buffer
-  /** Positioned at the object. */
-  readonly #reader: ByteReader
-  #objectBytes: Buffer | null = null
+  readonly objectBytes: Buffer
   #versions: Versions | null = null
 
   constructor(reader: ByteReader) {
@@ -69,24 +69,12 @@ class LazyRow implements Row {
     if (flags > localActorFlag) throw new DecodeError(`unknown row flags ${flags}`)
     this.localActor = flags & localActorFlag ? decodeActor(reader) : null
     this.objectHash = reader.bytes(digestBytes)
-    this.#reader = reader
-  }
-
-  get objectBytes(): Buffer {
-    const reader = this.#reader
-    this.#objectBytes ??= reader.fork().bytes(reader.remaining)
-    return this.#objectBytes
+    this.objectBytes = reader.bytes(reader.remaining)
   }
 
   get versions(): Versions {
-    this.#versions ??= decodeObject(this.#reader.fork(), this.objectHash)
+    this.#versions ??= decodeObject(this.objectBytes)
     return this.#versions
-  }
-
-  /** Decodes the versions now, so that a DecodeError is thrown here. */
-  decoded(): this {
-    this.#versions ??= this.versions
-    return this
   }
 }
 
@@ -98,6 +86,7 @@ export function encodeSealed(rowKey: Uint8Array, content: Uint8Array): Buffer {
   return bytes
 }
 
+/** Verifies the checksum of a large value or a system row, and returns the content. Errors: DecodeError. */
 export function decodeSealed(rowKey: Uint8Array, bytes: Buffer): Buffer {
   const reader = open(rowKey, bytes)
   return reader.bytes(reader.remaining)
@@ -111,8 +100,7 @@ function seal(rowKey: Uint8Array, bytes: Buffer): Buffer {
 function open(rowKey: Uint8Array, bytes: Buffer): ByteReader {
   if (bytes.length < checksumBytes) throw new DecodeError('a row shorter than its checksum')
   const checksum = checksum64(rowKey, bytes.subarray(checksumBytes))
-  for (let i = 0; i < checksumBytes; i++) {
-    if (bytes[i] !== checksum[i]) throw new DecodeError('the checksum does not match')
-  }
+  const isIntact = bytes.subarray(0, checksumBytes).equals(checksum)
+  if (!isIntact) throw new DecodeError('the checksum does not match')
   return new ByteReader(bytes, checksumBytes)
 }

@@ -100,9 +100,9 @@ const operationBytes = 1024
 export class RowLoader {
   readonly #options: RowLoaderOptions
   /** By the id of the object's key. */
-  #queues = new Map<string, KeyQueue>()
+  readonly #queues = new Map<string, KeyQueue>()
   /** By row id. */
-  #fetches = new Map<string, Fetch>()
+  readonly #fetches = new Map<string, Fetch>()
   /** The cached row of the running operation. It outlives a cache that is cleared because the operation found damage. */
   #pinned: LoadedRow | null = null
   #waitingBytes = 0
@@ -113,12 +113,12 @@ export class RowLoader {
 
   /** See `Store.withRows`. */
   withRows<T>(key: ObjectKey, needs: Needs, use: () => T): T | Promise<Awaited<T>> {
-    const queue = this.#queues.size === 0 ? undefined : this.#queues.get(key.id)
+    const queue = this.#queues.get(key.id)
     // A call from within an operation on the same key is part of that operation.
     if (queue === undefined || queue.isRunning) {
       const outer = this.#pinned
       try {
-        if (this.#missing(key, needs).length === 0) return use()
+        if (this.#options.missing(key, needs).length === 0) return use()
       } finally {
         this.#pinned = outer
       }
@@ -129,7 +129,7 @@ export class RowLoader {
   /** Returns a row that is in memory. The caller must look among the staged rows first. */
   find(rowKey: Buffer, id: string): LoadedRow | undefined {
     if (this.#pinned?.id === id) return this.#pinned
-    const fetched = this.#fetches.size === 0 ? undefined : this.#fetches.get(id)?.loaded
+    const fetched = this.#fetches.get(id)?.loaded
     if (fetched) return fetched
     const { isAbsent, database } = this.#options
     const checked = isObjectRowKey(rowKey) ? database.rowCache?.get(rowKey) : undefined
@@ -156,7 +156,6 @@ export class RowLoader {
 
   /** Discards the fetches of rows that are being staged. */
   noteWrites(operations: readonly DatabaseOperation[]): void {
-    if (this.#fetches.size === 0) return
     for (const { key } of operations) this.#fetches.delete(key.toString('latin1'))
   }
 
@@ -164,10 +163,6 @@ export class RowLoader {
   forget(): void {
     this.#options.database.rowCache?.clear()
     for (const [id, { queue }] of this.#fetches) if (!queue.isRunning) this.#fetches.delete(id)
-  }
-
-  #missing(key: ObjectKey, needs: Needs): readonly WantedRow[] {
-    return this.#options.missing(key, needs)
   }
 
   #enqueue<T>(key: ObjectKey, needs: Needs, use: () => T): Promise<Awaited<T>> {
@@ -203,7 +198,8 @@ export class RowLoader {
     queue.isRunning = true
     for (let next = operations[0]; next !== undefined; next = operations[0]) {
       this.#pinned = null
-      for (const wanted of this.#missing(key, next.needs)) this.#fetch(queue, wanted, next.needs)
+      for (const wanted of this.#options.missing(key, next.needs))
+        this.#fetch(queue, wanted, next.needs)
       if (queue.fetchesInFlight > 0) break
       operations.shift()
       this.#waitingBytes -= next.bytes
@@ -214,15 +210,11 @@ export class RowLoader {
     if (operations.length > 0) return
     this.#queues.delete(key.id)
     for (const id of queue.rowIds) this.#fetches.delete(id)
-    if (this.#queues.size > 0) return
-    // A long-lived Map rehashes into the old generation, where its former tables keep finished requests alive.
-    this.#queues = new Map()
-    this.#fetches = new Map()
   }
 
   #fetch(queue: KeyQueue, { key, bytes }: WantedRow, needs: Needs): void {
     const { skipsCache = false } = needs
-    const id = key === queue.key.row ? queue.key.id : key.toString('latin1')
+    const id = key.toString('latin1')
     if (this.#fetches.get(id)?.queue === queue) return
     const fetch: Fetch = { queue, loaded: null }
     this.#fetches.set(id, fetch)

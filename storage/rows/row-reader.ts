@@ -31,8 +31,6 @@ export interface RowReaderOptions {
   readonly onReadable: (key: ObjectKey) => void
 }
 
-const noRows: readonly WantedRow[] = []
-
 /** Reads object rows from memory, staged changes included, and verifies their checksums. */
 export class RowReader {
   readonly #options: RowReaderOptions
@@ -50,8 +48,8 @@ export class RowReader {
       if (loaded === undefined) return [{ key: key.row, bytes: 0 }]
       row = intactRowOf(key, loaded)
     }
-    if (row === null || isPlainObject(row.objectBytes)) return noRows
-    if (!row.versions.some(isLargeValue)) return noRows
+    if (row === null || isPlainObject(row.objectBytes)) return []
+    if (!row.versions.some(isLargeValue)) return []
     // A change tries the damaged values again, and keeps the others.
     const versions = damage.get(key.id) === undefined ? needs.values?.(row) : row.versions
     return (versions ?? [])
@@ -122,8 +120,7 @@ export class RowReader {
   }
 
   #hasDamagedValue(key: ObjectKey): boolean {
-    const { damage } = this.#options
-    return !damage.isEmpty && Array.isArray(damage.get(key.id))
+    return Array.isArray(this.#options.damage.get(key.id))
   }
 
   /** Whether the object's row does not refer to this large value. A damaged row might. */
@@ -181,7 +178,7 @@ export class RowReader {
       throwIfTransient(thrown)
       throw this.#damaged(key, thrown, damage.addRow(key.id))
     }
-    if (!damage.isEmpty && damage.get(key.id) === 'row') {
+    if (damage.get(key.id) === 'row') {
       damage.healed(key.id)
       onReadable(key)
     }

@@ -43,7 +43,7 @@ export interface StagedRowsOptions {
 /** The rows that wait to be written. They shadow the database in reads and scans. */
 export class StagedRows {
   readonly #options: StagedRowsOptions
-  /** At most two, oldest first. Each has its own map, because one long-lived map keeps V8 from freeing written rows early. */
+  /** The batch that is being written and the open one, oldest first. */
   readonly #batches: StagedBatch[] = []
   /** For each slice in progress, the latest changes of the rows that it may show outdated. */
   readonly #slices = new Set<Map<string, StagedRow>>()

@@ -1,4 +1,3 @@
-import { noBytes } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import { DamageList, throwIfTransient } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
@@ -70,15 +69,10 @@ export class SystemRows {
 
   stage(change: SystemRowChange): void {
     const id = change.key.toString('latin1')
-    const content = change.type === 'put' ? copyOf(change.content) : null
+    const content = change.type === 'put' ? Buffer.from(change.content) : null
     this.#options.staged.add(id, { rowKey: change.key, row: null, content })
     this.#damage.healed(id)
   }
-}
-
-/** The index entry of every new key is empty, and an empty buffer would get an allocation outside Node's pool. */
-function copyOf(content: Uint8Array): Buffer {
-  return content.length === 0 ? noBytes : Buffer.from(content)
 }
 
 export function systemRowOperation(change: SystemRowChange): DatabaseOperation {

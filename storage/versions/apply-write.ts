@@ -5,6 +5,8 @@ import type { ObjectKey } from '../rows/keys.ts'
 import type { DotGenerator } from './dot-generator.ts'
 import { isKnown, merge } from './merge.ts'
 import { type CausalContext, contextOfShown } from './shortened-context.ts'
+import { valueBytesOf } from './object-codec.ts'
+import { checkSiblingLimits, type SiblingLimits } from './sibling-limits.ts'
 import type { WriteStamp } from './stamp.ts'
 import { nextTimestamp, timeMsMax } from './timestamp.ts'
 import {
@@ -23,7 +25,6 @@ import {
   addDot,
   addVector,
   condensed,
-  copyOf,
   covers,
   type Dot,
   descends,
@@ -93,11 +94,9 @@ export interface Held {
   readonly localActor: Actor | null
 }
 
-export interface WriteRules {
+export interface WriteRules extends SiblingLimits {
   readonly mode: ConflictMode
-  readonly siblingsMax: number
   readonly contextEntriesMax: number
-  readonly objectBytesMax: number
   readonly nowMs: number
   /** The time for expiry, or 0 if it is unconfirmed. Superseding is final, so a guess must not decide it. */
   readonly expiryMs: () => number
@@ -105,7 +104,6 @@ export interface WriteRules {
   readonly isProven?: (dot: Dot) => boolean
 }
 
-const howToResolve = 'read it, merge the values, and write the result with the context of that read'
 const nothing: Held = { versions: [], localActor: null }
 /** While the watermark stands still, a context keeps this many of a coordinator's earlier gaps. */
 const unprovenGapsMax = 8
@@ -166,7 +164,7 @@ export function applyStamped(
     return { ...payload, dot, causalContext, contentHash: hashContent(dot, payload) }
   })
   const versions = added.reduce((merged, one) => merge(merged, [one], mode), held.versions)
-  checkLimits(held.versions, versions, rules)
+  checkSiblingLimits(held.versions, versions, rules)
   const [version, last] = [added[0], added.at(-1)]
   assert(version !== undefined && last !== undefined, 'a write has a version')
   const row = {
@@ -250,7 +248,7 @@ function addVersion(
   }
 
   const merged = merge(versions, [version], mode)
-  checkLimits(versions, merged, rules)
+  checkSiblingLimits(versions, merged, rules)
   return {
     versions: merged,
     localActor: generated.localActor,
@@ -333,38 +331,11 @@ function contextOfWriter(
   const hasSeen = (version: Version) => merged.includes(version) || covers(context, version.dot)
   const isWhole = headsOnly !== true && held.every(hasSeen)
   if (isWhole || entriesMax === Number.POSITIVE_INFINITY) {
-    const seen = copyOf(isWhole ? context : causalContext)
+    const seen = new Map(isWhole ? context : causalContext)
     addDot(seen, own)
     if (seen.size <= entriesMax) return { context: seen, headsOnly: false }
   }
   return { context: new Map([[own.actor, own.counter]]), headsOnly: true }
-}
-
-/** Limits the number and the total size of siblings. A write that increases neither is always allowed. */
-function checkLimits(
-  held: Versions,
-  merged: Versions,
-  { siblingsMax, objectBytesMax }: WriteRules
-): void {
-  if (merged.length > siblingsMax && merged.length > held.length) {
-    throw new AnnealError(
-      'too_many_siblings',
-      `the key has ${held.length} siblings and may have ${siblingsMax}: ${howToResolve}`,
-      { siblings: held.length, siblingsMax }
-    )
-  }
-  if (merged.length < 2) return
-  const objectBytes = valueBytesOf(merged)
-  if (objectBytes <= objectBytesMax || objectBytes <= valueBytesOf(held)) return
-  throw new AnnealError(
-    'too_many_siblings',
-    `with this write the ${merged.length} siblings of the key would have ${objectBytes} bytes together, and they may have ${objectBytesMax}: ${howToResolve}`,
-    { siblings: held.length, objectBytes, objectBytesMax }
-  )
-}
-
-function valueBytesOf(versions: Versions): number {
-  return versions.reduce((sum, { size }) => sum + size, 0)
 }
 
 /**

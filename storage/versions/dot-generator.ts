@@ -3,6 +3,7 @@ import { DecodeError } from '../../core/errors.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { Timed } from './merge.ts'
+import { RecentDots } from './recent-dots.ts'
 import type { ConflictMode, Version, Versions } from './version.ts'
 import {
   type Actor,
@@ -26,7 +27,7 @@ export interface Identity {
 }
 
 /** A row before a write. */
-export interface GeneratedOn {
+export interface RowBeforeWrite {
   /** See `Row`. */
   readonly localActor: Actor | null
   /** The join of its dots and causal contexts. */
@@ -39,7 +40,7 @@ export interface GeneratedOn {
 }
 
 /** A new dot, and the row's `localActor` from now on. */
-export interface Generated {
+export interface GeneratedDot {
   readonly dot: Dot
   readonly localActor: Actor
 }
@@ -118,7 +119,7 @@ export class DotGenerator {
    * A dot stands for the interval of this node's writes to the row from the actor epoch on. The interval starts after
    * the unseen siblings and the open stamps, so that the dot covers none of them.
    */
-  generateDot(key: ObjectKey, row: GeneratedOn, unseen: Versions = []): Generated {
+  generateDot(key: ObjectKey, row: RowBeforeWrite, unseen: Versions = []): GeneratedDot {
     const incarnation = this.#incarnation
     const counter = ++this.#counter
     const localActor = this.#actorOn(key, row) ?? makeActor(incarnation, counter)
@@ -141,7 +142,7 @@ export class DotGenerator {
    * Returns null if the row may lack such a write, because it came from another node, was deleted in between, or has
    * reverted to an older state.
    */
-  #actorOn(key: ObjectKey, { localActor, context, timeMs, mode }: GeneratedOn): Actor | null {
+  #actorOn(key: ObjectKey, { localActor, context, timeMs, mode }: RowBeforeWrite): Actor | null {
     let newest: Actor | null = null
     let counter = 0
     for (const [actor, last] of context) {
@@ -179,7 +180,7 @@ export class DotGenerator {
    * Like `noteOnRow`, for a stamp of the running incarnation. Returns the row's `localActor` from now on, or null if a
    * later write has overtaken this one. The stamp must then stay open, because `RecentDots` would not notice its loss.
    */
-  noteStampOnRow(key: ObjectKey, row: GeneratedOn, version: Version): Actor | null {
+  noteStampOnRow(key: ObjectKey, row: RowBeforeWrite, version: Version): Actor | null {
     const { dot, timeMs } = version
     if ((row.mode === 'lww' ? timeMs : dot.counter) < this.#generated.last(key)) return null
     const localActor = this.#actorOn(key, row) ?? dot.actor
@@ -224,7 +225,7 @@ export class DotGenerator {
   hasForgotten(versions: Versions): boolean {
     for (const { dot, causalContext } of versions) {
       if (dot.counter > this.#counter && isOfIncarnation(dot.actor, this.#incarnation)) return true
-      if (causalContext.size > 0 && this.isAheadOfMe(causalContext)) return true
+      if (this.isAheadOfMe(causalContext)) return true
     }
     return false
   }
@@ -253,64 +254,4 @@ export function decodeIdentity(bytes: Uint8Array): Identity {
   for (let left = reader.varint(); left > 0; left--) writers.push(reader.latin1(incarnationLength))
   reader.finish()
   return { incarnation, clean: flags === 1, writers }
-}
-
-const placesByDefault = 1 << 17
-const tagOffset = 0
-const placeOffset = 4
-
-/**
- * Remembers the last counter (with `lww`, the time) that this process wrote to recent rows. It detects a row that has
- * reverted on disk with a valid checksum. An actor must not continue on such a row: its vectors would cover the lost
- * versions and delete them on other replicas.
- *
- * A direct-mapped table of 2.5 MiB. See decision 0008 for the rows that it has evicted.
- */
-export class RecentDots {
-  readonly #tags: Uint32Array
-  readonly #lasts: Float64Array
-  readonly #epochs: Float64Array
-
-  constructor(places = placesByDefault) {
-    this.#tags = new Uint32Array(places)
-    this.#lasts = new Float64Array(places)
-    this.#epochs = new Float64Array(places)
-  }
-
-  /** Returns the last counter or time that was recorded for the key, or 0 if it is unknown. */
-  last({ ringPosition }: ObjectKey): number {
-    const place = this.#placeOf(ringPosition)
-    return this.#tags[place] === tagOf(ringPosition) ? (this.#lasts[place] ?? 0) : 0
-  }
-
-  /** The actor epoch of the write with which the key entered the table. */
-  since(key: ObjectKey): number | undefined {
-    return this.last(key) === 0 ? undefined : this.#epochs[this.#placeOf(key.ringPosition)]
-  }
-
-  note(key: ObjectKey, last: number, epoch: number): void {
-    const place = this.#placeOf(key.ringPosition)
-    if (this.last(key) === 0) this.#epochs[place] = epoch
-    this.#tags[place] = tagOf(key.ringPosition)
-    this.#lasts[place] = last
-  }
-
-  clear(): void {
-    this.#lasts.fill(0)
-  }
-
-  #placeOf(ringPosition: Uint8Array): number {
-    return uint32At(ringPosition, placeOffset) % this.#tags.length
-  }
-}
-
-function tagOf(ringPosition: Uint8Array): number {
-  return uint32At(ringPosition, tagOffset)
-}
-
-// A DataView would force V8 to move a fresh digest off its heap.
-function uint32At(bytes: Uint8Array, at: number): number {
-  const low = (bytes[at] ?? 0) | ((bytes[at + 1] ?? 0) << 8)
-  const high = (bytes[at + 2] ?? 0) | ((bytes[at + 3] ?? 0) << 8)
-  return ((high << 16) | low) >>> 0
 }

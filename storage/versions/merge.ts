@@ -16,11 +16,8 @@ import {
  * al. 2010). The merge is commutative, associative and idempotent. Errors: `internal` if a dot has two payloads.
  */
 export function merge(a: Versions, b: Versions, mode: ConflictMode): Versions {
-  const [left] = a
-  const [right] = b
-  if (right === undefined) return mode === 'lww' ? greatest(a) : a
-  if (left === undefined) return mode === 'lww' ? greatest(b) : b
-  if (mode === 'lww' && a.length === 1 && b.length === 1) return [greaterOf(left, right)]
+  if (mode === 'siblings' && a.length === 0) return b
+  if (mode === 'siblings' && b.length === 0) return a
   const union = unionByDot(a, b)
   if (mode === 'lww') return greatest(union)
   if (union.length > comparedEachMax) return notSuperseded(union)
@@ -126,12 +123,12 @@ function sameVersion(a: Version, b: Version): Version {
   return a.value === null && b.value !== null ? b : a
 }
 
-/** Removes the collectable versions. */
+/** Removes the collectable versions. Returns `versions` itself if there are none. */
 export function withoutCollectable(
   versions: Versions,
-  mayGo: (version: Version) => boolean
+  isCollectable: (version: Version) => boolean
 ): Versions {
-  return versions.some(mayGo) ? versions.filter((version) => !mayGo(version)) : versions
+  return versions.some(isCollectable) ? versions.filter((one) => !isCollectable(one)) : versions
 }
 
 /** Finds the first index at which the monotonic predicate holds, or `length`. */

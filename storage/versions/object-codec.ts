@@ -7,6 +7,7 @@ import {
   metaEntriesMax,
   storedMetaBytesMax
 } from '../../core/limits.ts'
+import { sumOf } from '../../core/sum.ts'
 import { decodeAcceptance, encodeAcceptance } from './acceptance.ts'
 import { decodeLifetime, encodeLifetime } from './lifetime.ts'
 import { logicalPartOf, timestampOf } from './timestamp.ts'
@@ -61,9 +62,7 @@ export function hasLargeValue(versions: Versions, dot: Dot): boolean {
 
 /** The bytes of all values of an object. */
 export function valueBytesOf(versions: Versions): number {
-  let bytes = 0
-  for (const { size } of versions) bytes += size
-  return bytes
+  return sumOf(versions, ({ size }) => size)
 }
 
 /** Whether the object is one inline value without expiry. Both forms are then identical. */
@@ -120,19 +119,16 @@ function encodeMeta(writer: ByteWriter, meta: Meta): void {
 }
 
 /** Decodes either form; values share memory with the input. Errors: DecodeError. */
-export function decodeObject(
-  object: Uint8Array | ByteReader,
-  objectHash: Buffer | null = null
-): Versions {
+export function decodeObject(object: Uint8Array | ByteReader): Versions {
   const reader = object instanceof ByteReader ? object : new ByteReader(object)
   const found = reader.uint8()
-  if (found === acceptedFormat) return decodeAccepted(reader, objectHash)
+  if (found === acceptedFormat) return decodeAccepted(reader)
   if (found !== format) throw new DecodeError(`object format ${found}, expected ${format}`)
   const count = reader.varint()
   const versions: Version[] = []
   let previous: Version | null = null
   for (let i = 0; i < count; i++) {
-    const version = decodeVersion(reader, count === 1 ? objectHash : null)
+    const version = decodeVersion(reader)
     if (previous !== null && compareDots(previous.dot, version.dot) >= 0) {
       throw new DecodeError('versions out of order')
     }
@@ -144,11 +140,9 @@ export function decodeObject(
   return versions
 }
 
-function decodeAccepted(reader: ByteReader, objectHash: Buffer | null): Versions {
+function decodeAccepted(reader: ByteReader): Versions {
   if (reader.varint() !== 1) throw new DecodeError('a consistent key must have one version')
-  const version = Object.assign(decodeVersion(reader, objectHash), {
-    acceptance: decodeAcceptance(reader)
-  })
+  const version = { ...decodeVersion(reader), acceptance: decodeAcceptance(reader) }
   reader.finish()
   return [version]
 }
@@ -187,7 +181,7 @@ export function checkForeignContent({
   decodeMeta(new ByteReader(writer.finish()))
 }
 
-function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
+function decodeVersion(reader: ByteReader): Version {
   const flags = reader.uint8()
   const tombstone = (flags & tombstoneFlag) !== 0
   const omitted = (flags & omittedFlag) !== 0
@@ -198,10 +192,9 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   const timeMs = timestampOf(reader.varint(), flags & logicalFlag ? decodeLogical(reader) : 0)
   const expiresAtMs = flags & expiryFlag ? decodeExpiry(reader) : 0
   const contentType = flags & contentTypeFlag ? decodeContentType(reader) : ''
-  const meta = flags & metaFlag ? decodeMeta(reader) : noMeta
+  const meta = flags & metaFlag ? decodeMeta(reader) : []
   const lifetime = flags & stateFlag ? decodeLifetime(reader) : undefined
-  const contentHash = knownHash ?? reader.bytes(digestBytes)
-  if (knownHash !== null) reader.skip(digestBytes)
+  const contentHash = reader.bytes(digestBytes)
   const hasValue = !tombstone || (flags & stateFlag) !== 0
   const size = hasValue ? reader.varint() : 0
   if (lifetime && tombstone && expiresAtMs > 0) {
@@ -223,8 +216,6 @@ function decodeVersion(reader: ByteReader, knownHash: Buffer | null): Version {
   }
   return lifetime === undefined ? version : { ...version, lifetime }
 }
-
-const noMeta: Meta = []
 
 function decodeLogical(reader: ByteReader): number {
   const logical = reader.varint()

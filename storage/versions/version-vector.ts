@@ -65,6 +65,7 @@ export function sameDot(a: Dot, b: Dot): boolean {
   return a.counter === b.counter && a.actor === b.actor
 }
 
+/** Whether the vector includes the write with this dot. */
 export function covers(vector: VersionVector, { actor, counter }: Dot): boolean {
   const known = vector.get(actor)
   return (known !== undefined && known >= counter) || hasInterval(vector, actor, counter, counter)
@@ -95,8 +96,7 @@ export function entriesCovering(
 }
 
 function sameIncarnation(a: Actor, b: Actor): boolean {
-  for (let i = 0; i < incarnationLength; i++) if (a.charCodeAt(i) !== b.charCodeAt(i)) return false
-  return true
+  return isOfIncarnation(a, incarnationOf(b))
 }
 
 /** Whether `a` covers all of `b`. */
@@ -119,7 +119,6 @@ export function missingFrom(a: VersionVector, b: VersionVector): Dot[] {
 
 /** Joins adjacent and overlapping intervals. */
 export function condensed(vector: VersionVector): VersionVector {
-  if (isCondensed(vector)) return vector
   const intervals = new Map<Actor, number>()
   let first: Actor = ''
   let last = 0
@@ -132,44 +131,18 @@ export function condensed(vector: VersionVector): VersionVector {
   return intervals
 }
 
-function isInOrder(vector: VersionVector): boolean {
-  let previous = ''
-  for (const actor of vector.keys()) {
-    if (actor < previous) return false
-    previous = actor
-  }
-  return true
+function sortedEntries(vector: VersionVector): (readonly [Actor, number])[] {
+  return [...vector].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-/** Whether the entries are in order, with one per incarnation. This is the common case. */
-function isCondensed(vector: VersionVector): boolean {
-  let previous = ''
-  for (const actor of vector.keys()) {
-    if (actor < previous || sameIncarnation(previous, actor)) return false
-    previous = actor
-  }
-  return true
-}
-
-function sortedEntries(vector: VersionVector): Iterable<readonly [Actor, number]> {
-  return isInOrder(vector) ? vector : [...vector].sort(([a], [b]) => (a < b ? -1 : 1))
-}
-
-/** Copies a vector, twice as fast as `new Map(vector)`. */
-export function copyOf(vector: VersionVector): Map<Actor, number> {
-  const copy = new Map<Actor, number>()
-  for (const [actor, counter] of vector) copy.set(actor, counter)
-  return copy
-}
-
+/** Adds a dot, and with it the earlier dots of its actor. */
 export function addDot(vector: Map<Actor, number>, dot: Dot): void {
   if ((vector.get(dot.actor) ?? 0) < dot.counter) vector.set(dot.actor, dot.counter)
 }
 
+/** Joins `other` into `vector`. */
 export function addVector(vector: Map<Actor, number>, other: VersionVector): void {
-  for (const [actor, counter] of other) {
-    if ((vector.get(actor) ?? 0) < counter) vector.set(actor, counter)
-  }
+  for (const [actor, counter] of other) addDot(vector, { actor, counter })
 }
 
 /** Removes dots by splitting the intervals that cover them. */
@@ -198,14 +171,12 @@ export function without(vector: VersionVector, dots: readonly Dot[]): VersionVec
 /** Encodes a vector canonically, with its entries in the order of their actors. */
 export function encodeVector(writer: ByteWriter, vector: VersionVector): void {
   writer.varint(vector.size)
-  if (vector.size === 0) return
   for (const [actor, counter] of sortedEntries(vector)) writer.latin1(actor).varint(counter)
 }
 
 /** Decodes a vector. Errors: DecodeError, also for entries that are out of order. */
 export function decodeVector(reader: ByteReader): VersionVector {
   const size = reader.varint()
-  if (size === 0) return emptyVector
   const vector = new Map<Actor, number>()
   let previous = ''
   for (let i = 0; i < size; i++) {

@@ -8,7 +8,6 @@ import {
   type Actor,
   addDot,
   addVector,
-  compareDots,
   type Dot,
   encodeDot,
   sameDot,
@@ -54,8 +53,9 @@ export interface Version extends Payload {
 /** An object: versions ordered by dot, none of which supersedes another. */
 export type Versions = readonly Version[]
 
+/** Computes `Version.contentHash`. The value must be in memory. */
 export function hashContent(dot: Dot, payload: Payload): Uint8Array {
-  const writer = hashed.clear()
+  const writer = new ByteWriter()
   encodeDot(writer, dot)
   const logical = logicalPartOf(payload.timeMs)
   writer.uint8(
@@ -78,9 +78,6 @@ export function hashContent(dot: Dot, payload: Payload): Uint8Array {
   }
   return hash128(writer.finish(), payload.value)
 }
-
-// Reused by `hashContent`.
-const hashed = new ByteWriter(1024)
 
 /**
  * Hashes an object. Two hashes are equal exactly if the objects have the same versions. Causal contexts are ignored.
@@ -160,14 +157,9 @@ export function hasDot(versions: Versions, dot: Dot): boolean {
   return versions.some((version) => sameDot(version.dot, dot))
 }
 
+/** Whether two objects have the same dots. */
 export function sameVersions(a: Versions, b: Versions): boolean {
-  return (
-    a.length === b.length &&
-    a.every((version, i) => {
-      const other = b[i]
-      return other !== undefined && compareDots(version.dot, other.dot) === 0
-    })
-  )
+  return a.length === b.length && a.every(({ dot }, i) => b[i] && sameDot(dot, b[i].dot))
 }
 
 /** Whether the version has a large value that was not read. */

@@ -4,9 +4,9 @@ import { decodeRow, decodeSealed, encodeRow, encodeSealed } from '../../storage/
 import {
   DotGenerator,
   decodeIdentity,
-  encodeIdentity,
-  RecentDots
+  encodeIdentity
 } from '../../storage/versions/dot-generator.ts'
+import { RecentDots } from '../../storage/versions/recent-dots.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import {
   decodeForeignObject,

@@ -13,7 +13,7 @@ import { Store } from '../../storage/rows/store.ts'
 import type { Mutation, StoreOptions } from '../../storage/rows/store-options.ts'
 import type { Generations } from '../../storage/rows/stored-bucket.ts'
 import { type AppliedWrite, applyWrite, type Write } from '../../storage/versions/apply-write.ts'
-import type { GeneratedOn } from '../../storage/versions/dot-generator.ts'
+import type { RowBeforeWrite } from '../../storage/versions/dot-generator.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
@@ -162,7 +162,7 @@ export function writeOf(value: string | Uint8Array | null, fields: Partial<Write
 export const objectBytesMax = 1024 * 1024
 
 /** The dot generator's input for a missing row. */
-export const newRow: GeneratedOn = {
+export const newRow: RowBeforeWrite = {
   localActor: null,
   context: emptyVector,
   timeMs: 0,

@@ -3,7 +3,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { typeOf } from '../../../storage/rows/stored-bucket.ts'
 import { staleContext, type Write } from '../../../storage/versions/apply-write.ts'
 import { contextOf, type Versions } from '../../../storage/versions/version.ts'
-import { addVector, copyOf, covers, descends } from '../../../storage/versions/version-vector.ts'
+import { addVector, covers, descends } from '../../../storage/versions/version-vector.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { mayHaveHints } from '../read/hint-holders.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
@@ -31,7 +31,7 @@ export async function fetchHeads(
     const received = versions.length === 0 ? null : await context.local.receive(key, versions, null)
     if (received?.kind === 'refused') throw staleContext()
     // The row may still not know a head: it drops a tombstone that it has collected, and with `lww` a loser.
-    const seen = copyOf(change.context)
+    const seen = new Map(change.context)
     for (const { causalContext } of versions) addVector(seen, causalContext)
     return { ...change, context: seen, headsFetched: true }
   } catch (thrown) {

@@ -165,8 +165,8 @@ export const storageMutants: readonly Mutant[] = [
     edits: [
       {
         file: merge,
-        find: 'return [greaterOf(left, right)]',
-        replace: 'return [right]'
+        find: "if (mode === 'lww') return greatest(union)",
+        replace: "if (mode === 'lww') return greatest(b.length > 0 ? b : a)"
       }
     ]
   },
@@ -217,8 +217,8 @@ export const storageMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'storage/rows/row-codec.ts',
-        find: 'if (bytes[i] !== checksum[i]) throw',
-        replace: 'if (checksum[i] === undefined) throw'
+        find: 'if (!isIntact) throw',
+        replace: 'if (isIntact === undefined) throw'
       }
     ]
   },
