@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { compareBytes, noBytes } from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
@@ -210,7 +211,7 @@ export class BucketCounts implements RowFollower {
   }
 
   get #store(): Store {
-    if (this.#loaded === null) throw new Error('the counts are used before they are loaded')
+    assert(this.#loaded !== null, 'the counts are loaded before they are used')
     return this.#loaded
   }
 

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { asBuffer } from '../../core/bytes.ts'
 
 /** The row count and four 32-bit sums. */
@@ -20,6 +21,7 @@ export class LeafSums {
   }
 
   static fromBytes(bytes: Buffer): LeafSums {
+    assert(bytes.length % leafBytes === 0, 'the bytes are those of whole leaves')
     const sums = new LeafSums(bytes.length / leafBytes)
     const own = Buffer.from(sums.#lanes.buffer)
     bytes.copy(own)

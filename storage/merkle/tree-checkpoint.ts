@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { ByteWriter } from '../../core/bytes.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
@@ -144,6 +145,11 @@ export class TreeCheckpoints {
 
   #write(partition: number, deletesMarks: boolean): Promise<void> {
     const tree = this.#trees.of(partition)
+    const recountsDistrusted = tree.hasCheckpoint && !deletesMarks
+    assert(
+      tree.distrusted.size === 0 || recountsDistrusted,
+      'a start recounts every distrusted leaf'
+    )
     const nextRecord = Buffer.alloc(recordNumberBytes)
     nextRecord.writeUIntBE(this.#trees.journal.next, 0, recordNumberBytes)
     const content = Buffer.concat([this.#header, nextRecord, tree.leaves.toBytes()])

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { journalHeadKey, journalRange, journalRowKey } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
@@ -116,6 +117,7 @@ export class TreeJournal {
   /** Runs `checkpointAll`, and then deletes the records that preceded it. */
   async truncateAfter(store: Store, checkpointAll: () => Promise<void>): Promise<void> {
     const [end, cost] = [this.#next, this.#cost]
+    assert(this.#first <= end, 'the journal does not begin after its next record')
     await checkpointAll()
     this.#cost = Math.max(0, this.#cost - cost)
     while (this.#first < end) {

@@ -3,13 +3,17 @@ import { noBytes } from '../../core/bytes.ts'
 import { digestBytes } from '../../core/hash.ts'
 import { leavesPerNode, treeFanOut } from '../../core/limits.ts'
 import { type LeafSums, leafBytes } from './leaf-sums.ts'
+
 /** The nodes of a tree, from the root to the leaves. An inner node is the sum of its children. */
 export type TreeLevels = readonly Buffer[]
 
+/** Adds the leaves up to the inner nodes and the root. */
 export function levelsOf(leaves: LeafSums): TreeLevels {
   const lower = leaves.addedUp(leavesPerNode)
   const upper = lower.addedUp(treeFanOut)
-  return [upper.addedUp(treeFanOut), upper, lower, leaves].map((sums) => sums.toBytes())
+  const levels = [upper.addedUp(treeFanOut), upper, lower, leaves].map((sums) => sums.toBytes())
+  assert(levels[0]?.length === leafBytes, 'a Merkle tree has one root')
+  return levels
 }
 
 /** An immutable copy of a partition's hash tree. */

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { AnnealError, messageOf } from '../../core/errors.ts'
 import { batchBytesMax } from '../../core/limits.ts'
 import type { Timers } from '../../core/ports.ts'
@@ -105,6 +106,7 @@ export class GroupCommit {
   }
 
   #openBatch(): Batch {
+    assert(this.#open === null, 'one batch is open at a time')
     const durable = Promise.withResolvers<void>()
     // A failed batch without a waiter must not be an unhandled rejection.
     durable.promise.catch(() => {})
@@ -126,15 +128,18 @@ export class GroupCommit {
   }
 
   #written(batch: Batch): void {
+    assert(this.#writing === batch, 'batches are written one at a time, in order')
     this.#writing = null
     this.#pendingBytes -= batch.bytes
     this.#largeBytes -= batch.largeBytes
+    assert(this.#pendingBytes === (this.#open?.bytes ?? 0), 'only the open batch is still pending')
     this.#options.onBatch({ operations: batch.operations.length, bytes: batch.bytes })
     batch.durable.resolve()
     this.#writeNext()
   }
 
   #fail(batch: Batch, error: unknown): void {
+    assert(this.#failure === null, 'no batch is written after a failed one')
     const message = `a write to the database failed: ${messageOf(error)}. The node stops serving. ${whatToDo(error)}`
     const failure = new AnnealError('internal', message, {}, error)
     this.#failure = failure

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { merge } from '../versions/merge.ts'
 import {
@@ -6,7 +7,7 @@ import {
   isLargeValue,
   isPlainObject
 } from '../versions/object-codec.ts'
-import { hashObject, type Version, type Versions } from '../versions/version.ts'
+import { hashObject, isOrderedByDot, type Version, type Versions } from '../versions/version.ts'
 import { type Actor, compareDots, covers } from '../versions/version-vector.ts'
 import type { Damage } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
@@ -42,8 +43,11 @@ export function withIntact(next: NewRow, { versions, lost }: IntactVersions): Ne
   return { versions: merge(next.versions, versions, 'siblings'), localActor: null }
 }
 
+/** Hashes and encodes the result of a mutation. Returns null if the row is deleted. */
 export function makeRow(next: NewRow): Row | null {
   if (next.versions.length === 0) return null
+  // Any other order would change the object's hash, and the row could not be decoded again.
+  assert(isOrderedByDot(next.versions), 'the versions of a row are ordered by dot')
   return {
     versions: next.versions,
     localActor: next.localActor,

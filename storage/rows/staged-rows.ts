@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { compareBytes, noBytes } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import { type DamageList, isDamage, throwIfTransient } from './damage.ts'
@@ -64,15 +65,20 @@ export class StagedRows {
   /** Selects the batch that `add` fills. Every batch must be announced, so that `oldestWritten` drops the right one. */
   begin(durable: Promise<void>): void {
     if (this.#batches.at(-1)?.durable !== durable) this.#batches.push({ durable, rows: new Map() })
+    assert(this.#batches.length <= 2, 'at most one batch is open and one is being written')
   }
 
   add(id: string, staged: StagedRow): void {
-    this.#batches.at(-1)?.rows.set(id, staged)
+    const open = this.#batches.at(-1)
+    assert(open !== undefined, 'a row is staged in an open batch')
+    open.rows.set(id, staged)
     for (const changed of this.#slices) changed.set(id, staged)
   }
 
+  /** Drops the rows of the batch that has just been written. The database has them now. */
   oldestWritten(): void {
-    this.#batches.shift()
+    const oldest = this.#batches.shift()
+    assert(oldest !== undefined, 'every written batch was announced')
   }
 
   /**

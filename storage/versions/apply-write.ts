@@ -233,6 +233,7 @@ function addVersion(
   }
   if (counter >= epochOf(actor)) addDot(known, { actor, counter })
   addVector(known, write.context)
+  assert(!covers(known, dot), 'neither the row nor the client knows a new dot')
   const unseenDots = unseen.map((version) => version.dot)
   const causalContext = without(condensed(known), unseenDots)
   const timeMs = nextTimestamp(rules.nowMs, Math.max(write.contextTimeMs, rowTimeMs))

@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { ByteReader, ByteWriter, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { RandomSource } from '../../core/ports.ts'
@@ -209,6 +210,7 @@ export class DotGenerator {
     if (before.length === 0) return
     const open = before.filter((stamp) => !isClosed(stamp))
     this.#openStampCount -= before.length - open.length
+    assert(this.#openStampCount >= open.length, 'every open stamp is counted')
     if (open.length === 0) this.#openStamps.delete(toHex(key.ringPosition))
     else this.#openStamps.set(toHex(key.ringPosition), open)
   }

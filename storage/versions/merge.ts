@@ -1,3 +1,4 @@
+import { assert } from '../../core/assert.ts'
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { ConflictMode, Version, Versions } from './version.ts'
@@ -57,7 +58,10 @@ function notSuperseded(versions: Versions): Versions {
     const at = positions[i] ?? ''
     const begun = firstIndex(starts.length, (j) => (starts[j] ?? '') > at)
     const ended = firstIndex(ends.length, (j) => (ends[j] ?? '') >= at)
-    return begun - ended === ownCounts[i]
+    const covering = begun - ended
+    const own = ownCounts[i] ?? 0
+    assert(covering >= own, "the intervals that cover a dot include those of the dot's version")
+    return covering === own
   })
 }
 

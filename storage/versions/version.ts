@@ -8,6 +8,7 @@ import {
   type Actor,
   addDot,
   addVector,
+  compareDots,
   type Dot,
   encodeDot,
   sameDot,
@@ -52,6 +53,14 @@ export interface Version extends Payload {
 
 /** An object: versions ordered by dot, none of which supersedes another. */
 export type Versions = readonly Version[]
+
+/** Whether the dots of the versions ascend strictly, as they do in every object. */
+export function isOrderedByDot(versions: Versions): boolean {
+  return versions.every(({ dot }, i) => {
+    const next = versions[i + 1]
+    return next === undefined || compareDots(dot, next.dot) < 0
+  })
+}
 
 /** Computes `Version.contentHash`. The value must be in memory. */
 export function hashContent(dot: Dot, payload: Payload): Uint8Array {
