@@ -127,7 +127,7 @@ export class BucketCounts implements RowFollower {
     for (const partition of this.#stamps.keys()) this.doubt(partition)
   }
 
-  /** Counts the replacement of a row, in the tick that stages it. Null stands for a missing or damaged row. */
+  /** Counts the replacement of a row, in the tick that stages it. A missing or damaged row is null. */
   noteRow(key: ObjectKey, before: Row | null, after: Row | null): void {
     const removed = countOf(before)
     const added = countOf(after)

@@ -30,11 +30,11 @@ import type { PatchGroup } from './patch.ts'
 import { beginRound, type IsProven, withoutRetired } from './retirement.ts'
 import { isSameDocument } from './writers.ts'
 
-/** What a coordinator has learned from other replicas just before a patch. */
+/** The result of the read from other replicas that a coordinator makes just before a patch. */
 export interface Confirmation {
-  /** Its own versions before it asked. */
+  /** The coordinator's own versions before the read. */
   readonly held: Versions
-  /** The result of its read, which leaves out resurrected versions. */
+  /** The versions that the read found, without resurrected ones. */
   readonly found: Versions
   /** The read has found every extension of the TTL up to this time, so an earlier expiry is final. */
   readonly finalMs: number

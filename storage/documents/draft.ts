@@ -71,7 +71,7 @@ export class Draft {
     const { nowMs, counter } = this.#terms
     const { imported, observed } = patch
     const { writer } = imported ?? this.#terms
-    // Another attempt of the same import has been here.
+    // The state already holds another attempt of the same import.
     if (imported && state.writers.has(writer)) return
     const timeMs = nextTimestamp(nowMs, this.#timeMs)
     const edit = new DocumentEdit(

@@ -38,7 +38,7 @@ export function dueRound(versions: Versions, isProven: IsProven): number | null 
   return isDue ? head.round + 1 : null
 }
 
-/** Begins the next round with the version `dot`. It closes all open writers, and retires those whose time has come. */
+/** Begins the next round with the version `dot`. It closes all open writers, and retires the writers that were closed three rounds ago. */
 export function beginRound(state: Document, dot: Dot): void {
   const { writers } = state
   state.round++

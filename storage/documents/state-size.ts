@@ -6,7 +6,7 @@ import { bytesOfPatch, isRemoval, type Patch } from './patch.ts'
 
 /** More than the bytes that one level of a path adds to a state, apart from its name. */
 const levelBytesMax = 160
-/** The patches of one version may have this many bytes encoded to measure the state, which blocks the event loop. */
+/** Measuring a state encodes it, which blocks the event loop. The patches of one version may encode this many bytes. */
 const measuredBytesMax = 4 * 2 ** 20
 
 /** Deleted counters and imports may take a state to this multiple of the largest document. */

@@ -1,4 +1,4 @@
-/** What the state of a document knows of its writers, and so which patches it has seen. */
+/** The writers of a document. Their table tells which patches a state has seen. */
 import type { Actor } from '../versions/version-vector.ts'
 
 /** A sequence of patches, each of which has seen the one before. It has the form of an actor. */

@@ -144,7 +144,10 @@ const levelCount = 7
 /** Each level has ten times the tables of the one before. */
 const tablesPerCompaction = 12
 
-/** The fences after the objects get their own table. With any earlier row in it, the table would overlap all objects. */
+/**
+ * Writes the missing fences. Those after the objects get a table of their own: with any earlier row in it, that table
+ * would overlap all objects.
+ */
 async function putFences(database: Database, flush: () => Promise<void>): Promise<void> {
   const found = await readEach(database, fenceRowKeys)
   const missing = fenceRowKeys.filter((_, i) => !Buffer.isBuffer(found[i]))
@@ -226,7 +229,7 @@ export function adaptLevel(level: AnyLevel): Database {
   }
 }
 
-/** Below this size the extra read costs more than it saves. */
+/** A closed iterator may keep this many bytes of its last result. Freeing fewer is not worth another read. */
 const leftBytesMax = 16 * 1024
 
 /**

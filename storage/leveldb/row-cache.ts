@@ -8,17 +8,17 @@ const entryBytesMax = 16 * 1024
 /** Gives the index more slots than rows, so that collisions are rare. */
 const bytesPerSlot = 128
 const free = 0
-/** Room for a row to grow in slot: three version vector entries and the local actor. */
+/** Room for a row to grow in place: three version vector entries and the local actor. */
 const growthBytes = 72
 /** The reference bit. It is free in the length, which is aligned. */
 const inUse = 1
-/** Second chances per insertion. */
+/** One insertion gives at most this many entries a second chance. */
 const movesMax = 32
 
 /**
- * Caches rows in one ring buffer outside the V8 heap. As objects they would take twice the memory
- * and slow down every garbage collection. Eviction is second-chance (Corbató, "A paging experiment
- * with the Multics system", 1968).
+ * Caches rows in one ring buffer outside the JavaScript heap, so that its bound in bytes is exact. In `lru-cache`, a small
+ * row takes two to three times the memory (see docs/internals/storage.md). Eviction is second-chance (Corbató, "A paging
+ * experiment with the Multics system", 1968).
  *
  *   entry: its length 4, with `inUse` | length of the key 2 | length of the row's bytes 2 | key | bytes
  *          | room to grow, up to a multiple of 8
@@ -106,7 +106,7 @@ export class RowCache {
     bytes.copy(this.#ring, at + headBytes + keyLength)
   }
 
-  /** -1 if the row is not cached. */
+  /** Returns -1 if the row is not cached. */
   #slotOf(rowKey: Buffer): number {
     const first = this.#firstSlot(rowKey, 0)
     for (let slot = first; slot < first + ways; slot++) {
@@ -183,7 +183,7 @@ export class RowCache {
     return true
   }
 
-  /** -1 if the entry is no longer indexed. */
+  /** Returns -1 if the entry is no longer indexed. */
   #slotOfEntry(at: number): number {
     const first = this.#firstSlot(this.#ring, at + headBytes)
     for (let slot = first; slot < first + ways; slot++) {

@@ -46,7 +46,7 @@ export class SpaceCounters {
   /** Whether the counters have changed since `encode`. */
   isChanged = false
   readonly #dead = new Float64Array(areas.length)
-  /** A moving average. The deletion of a hint does not tell its size. */
+  /** A moving average of the size of hints, because a deletion does not tell the size. */
   #hintBytes = 1024
 
   get deadBytes(): number {
@@ -60,7 +60,7 @@ export class SpaceCounters {
     return sum
   }
 
-  /** Counts the replacement of an object's row. Null stands for a missing row. */
+  /** Counts the replacement of an object's row. A missing row is null. */
   noteRow(key: ObjectKey, before: Row | null, after: Row | null): void {
     const piece = pieceOf(key.row, pieceBits)
     const deadRow = rowBytes(key, before)

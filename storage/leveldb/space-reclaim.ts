@@ -38,13 +38,13 @@ export interface RequestedCompaction {
 }
 
 /** `requested` and `sweep` compact all areas; `dead` only the areas that have their share of the dead bytes. */
-type Round = 'requested' | 'sweep' | 'dead'
+type ReclaimRound = 'requested' | 'sweep' | 'dead'
 
 const mebi = 1024 * 1024
 const pollMs = 2000
 /** A round starts at this many dead bytes and this share of the database, while more rows keep dying. */
 const whileGrowing = { bytes: 32 * mebi, share: 1 / 3 }
-/** The same limits once the dead bytes grow by less than `settledGrowth` between two polls. */
+/** These limits apply instead once the dead bytes grow by less than `settledGrowth` between two polls. */
 const onceSettled = { bytes: mebi, share: 1 / 20 }
 const settledGrowth = 0.002
 const whileFullBytes = 64 * 1024
@@ -141,7 +141,7 @@ export class SpaceReclaim {
     void store.changeSystemRows([{ type: 'put', key: spaceRange.from, content: counters.encode() }])
   }
 
-  #dueRound(): Round | null {
+  #dueRound(): ReclaimRound | null {
     const { deadBytes } = this.#options.counters
     const hasSettled = deadBytes - this.#polledDeadBytes < deadBytes * settledGrowth
     this.#polledDeadBytes = deadBytes
@@ -169,13 +169,13 @@ export class SpaceReclaim {
     return deadBytes / Math.max(1, tableBytes, liveBytes + deadBytes)
   }
 
-  #isWanted(round: Round): boolean {
+  #isWanted(round: ReclaimRound): boolean {
     if (this.#isStopped) return false
     if (round === 'requested') return true
     return this.#requested.state !== 'running' && (round === 'dead' || this.#isDiskFull)
   }
 
-  async #round(round: Round): Promise<void> {
+  async #round(round: ReclaimRound): Promise<void> {
     const { counters, log } = this.#options
     const { deadBytes } = counters
     // Skipping the steps with less than half the average leaves less than half of the dead bytes.
@@ -214,7 +214,7 @@ export class SpaceReclaim {
   }
 
   /** Sleeps in proportion to the previous step, and while LevelDB or the clients need the compaction thread. */
-  async #awaitTurn(round: Round, isUrgent: boolean, stepMs: number): Promise<void> {
+  async #awaitTurn(round: ReclaimRound, isUrgent: boolean, stepMs: number): Promise<void> {
     const { clock, throttle, budget } = this.#options
     const sinceMs = clock.monotonic()
     const sleepPerWork = () => {
@@ -240,7 +240,7 @@ export class SpaceReclaim {
   }
 
   /** Returns false if the round is no longer wanted, or the disk has too little room. */
-  async #compactInSteps(range: RowRange, round: Round, isUrgent: boolean): Promise<boolean> {
+  async #compactInSteps(range: RowRange, round: ReclaimRound, isUrgent: boolean): Promise<boolean> {
     const { store, clock } = this.#options
     for (let { from } = range; from !== range.to; ) {
       await this.#awaitTurn(round, isUrgent, this.#stepMs)

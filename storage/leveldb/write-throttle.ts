@@ -24,7 +24,7 @@ const harmlessMs = 500
 const stalledMs = 2000
 /** The longest wait of a batch for a flush. A write may wait for the previous batch too. */
 const flushWaitMsMax = waitMsMax / 2
-/** The debt and the speed are estimates. */
+/** The throttle leaves this margin, because the debt and the speed are estimates. */
 const safetyFactor = 1.5
 /** LevelDB reports whole seconds, so a shorter measurement would be too coarse. */
 const measuredSecondsMin = 5
@@ -102,7 +102,7 @@ export class WriteThrottle implements Throttle {
     if (!this.isSlowing) return true
     const nowMs = this.#clock.monotonic()
     if (nowMs < this.#backgroundUntilMs) return false
-    // The holder of a refused hint waits for its other hints and then for its next poll. It may use the share of both waits.
+    // A node whose hint was refused waits for its other hints, and then for its next poll. It may use the share of both waits.
     const fromMs = Math.max(this.#backgroundUntilMs, nowMs - 2 * waitMsMax)
     const takesMs = (waitMsMax * bytes) / (this.pendingBytesMax * backgroundShare)
     this.#backgroundUntilMs = Math.min(fromMs + takesMs, nowMs + waitMsMax)

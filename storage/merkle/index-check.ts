@@ -70,7 +70,7 @@ export class IndexCheck implements RowFollower {
     this.#isIndexDamaged = true
   }
 
-  /** The pass meets the same blocks, so it must not start another. */
+  /** Schedules a pass, unless one is running: each pass meets the same unreadable blocks, so the passes would never end. */
   unreadable({ from }: RowRange): void {
     if (from[0] === indexPrefix && !this.#isRunning) this.#isIndexDamaged = true
   }

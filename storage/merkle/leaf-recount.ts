@@ -6,6 +6,7 @@ import type { SystemRowChange } from '../rows/system-rows.ts'
 import { LeafSums } from './leaf-sums.ts'
 import type { LeafObserver, LeafRange, MerkleTrees } from './merkle-trees.ts'
 import type { RowScrub } from './row-scrub.ts'
+
 export interface RecountContext {
   readonly store: Store
   readonly trees: MerkleTrees

@@ -22,12 +22,20 @@ class LeafSet {
   }
 }
 
-/** The hash tree of one partition, and the state of its leaves. */
+/**
+ * The Merkle tree of one partition, and the state of its leaves. Anti-entropy compares the roots of two replicas, and
+ * descends only into the nodes that differ.
+ *
+ *   1 root  ->  16 nodes  ->  256 nodes  ->  1,024 leaves  ->  the rows of one range of ring positions
+ *
+ * A leaf is the sum of its rows' digests, and an inner node is the sum of its children. A tombstone counts like any
+ * other version, so a missed delete shows as a difference. Only the leaves are kept; `levels` computes the rest.
+ */
 export class MerkleTree {
   readonly leaves = new LeafSums(leavesPerPartition)
   /** Leaves with a dirty mark on disk, which makes the next start recount them. They had damage or a correction. */
   readonly dirty = new Set<number>()
-  /** Leaves to recount from the rows. Invariant: they are dirty if a checkpoint exists, so a restart recounts them too. */
+  /** Leaves to recount from the rows. If a checkpoint exists, they are also dirty, so that a restart recounts them too. */
   readonly distrusted = new LeafSet()
   /** Leaves that were recounted at the start. Only other replicas can tell whether they lost rows. */
   readonly unconfirmed = new LeafSet()
@@ -39,7 +47,7 @@ export class MerkleTree {
   hasCheckpoint = false
   /** Whether the journal has changes that the checkpoint lacks. */
   isInJournal = false
-  /** Shared by snapshots until the next change. Weak, because it is as large as the tree. */
+  /** Snapshots share the levels until the next change. The reference is weak, because they are as large as the tree. */
   #levels: WeakRef<TreeLevels> | null = null
 
   levels(): TreeLevels {
@@ -48,6 +56,7 @@ export class MerkleTree {
     return levels
   }
 
+  /** Replaces the digest of one row in its leaf. Null means that the row is absent. */
   change(leaf: number, removed: Uint8Array | null, added: Uint8Array | null): void {
     this.leaves.change(leaf, removed, added)
     this.keys += Number(added !== null) - Number(removed !== null)

@@ -58,7 +58,7 @@ export interface MerkleTreesOptions {
 }
 
 /**
- * The hash trees of all partitions, in memory. A write subtracts the row's old digest from its leaf and adds the new one.
+ * The Merkle trees of all partitions, in memory. A write subtracts the row's old digest from its leaf and adds the new one.
  * The caller must stage the system row changes that a method returns before it awaits anything.
  */
 export class MerkleTrees implements RowWatcher {
@@ -110,7 +110,7 @@ export class MerkleTrees implements RowWatcher {
     return this.of(partition).keys
   }
 
-  /** Equal on two replicas if and only if they hold the same versions of the same keys. */
+  /** Returns the root hash. It is equal on two replicas if and only if they hold the same versions of the same keys. */
   root(partition: number): Uint8Array {
     return new TreeSnapshot(0, partition, this.of(partition).levels()).root
   }

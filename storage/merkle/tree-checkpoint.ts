@@ -20,7 +20,7 @@ const format = 2
 const checkpointsPerBatch = 16
 
 /**
- * Saves and loads the leaves of the hash trees. With the journal, they spare a start from reading the rows.
+ * Saves and loads the leaves of the Merkle trees. With the journal, they spare a start from reading the rows.
  *
  *   format 1 | fingerprint of the tree key 16 | leaf count 4 | number of the next journal record 6 | leaves
  */
@@ -32,6 +32,7 @@ export class TreeCheckpoints {
   constructor(store: Store, trees: MerkleTrees) {
     this.#store = store
     this.#trees = trees
+    // This text is part of the disk format.
     const fingerprint = trees.entryDigest(Buffer.from('the key of the hash trees'))
     const writer = new ByteWriter().uint8(format).bytes(fingerprint).uint32(leavesPerPartition)
     this.#header = writer.finish()
@@ -56,7 +57,7 @@ export class TreeCheckpoints {
     const emptying = await trees.journal.replay(store, nextMin, apply)
     if (emptying !== null) {
       const reason = 'a batch of writes is missing, after a power cut or damage to the disk'
-      log.warn({ partitions: checkpoints.size, reason }, 'rebuilding hash trees')
+      log.warn({ partitions: checkpoints.size, reason }, 'rebuilding Merkle trees')
       unusable.push(...checkpoints.keys().map(checkpointRowKey))
       checkpoints.clear()
     }
@@ -116,7 +117,7 @@ export class TreeCheckpoints {
       }
     }
     const reason = 'the checkpoint was written with another cluster.secret or format'
-    if (foreign > 0) log.warn({ partitions: foreign, reason }, 'rebuilding hash trees')
+    if (foreign > 0) log.warn({ partitions: foreign, reason }, 'rebuilding Merkle trees')
     return { checkpoints, unusable }
   }
 

@@ -124,7 +124,7 @@ export class TreeJournal {
       const from = this.#first
       this.#first = Math.min(end, from + deletionsPerBatch)
       const keys = Array.from({ length: this.#first - from }, (_, i) => journalRowKey(from + i))
-      // A barrier, or a power cut could keep a later head and leave these records behind it for ever.
+      // The batch is a write barrier. Otherwise a power cut could keep a later head and leave these records behind it for ever.
       await store.changeSystemRows([...deletionsOf(keys), headAt(this.#first)], true)
     }
   }

@@ -41,7 +41,7 @@ const journalCostMin = 65_536
 /** Scattered leaves are read together, so that their waits for the disk overlap. */
 const scansAtOnce = 16
 
-/** Keeps the hash trees consistent with the rows across restarts, crashes and damage. */
+/** Keeps the Merkle trees consistent with the rows across restarts, crashes and damage. */
 export class TreeKeeper {
   readonly checkpoints: TreeCheckpoints
   readonly #options: TreeKeeperOptions
@@ -211,12 +211,12 @@ export class TreeKeeper {
   #noteMismatch(partition: number, leaves: readonly number[]): void {
     this.#options.log.error(
       { partition, leaves: leaves.slice(0, 16), count: leaves.length },
-      'rows do not match the hash tree; fetching them from the other replicas'
+      'rows do not match the Merkle tree; fetching them from the other replicas'
     )
     this.#trees.filters.discard(partition)
     this.#trees.doubt(partition)
     // The lost rows may have held this node's dots.
-    this.#store.noteLoss('rows do not match the hash tree')
+    this.#store.noteLoss('rows do not match the Merkle tree')
     for (const leaf of leaves) {
       this.#options.events.onLeafMismatch(partition, leaf)
       const rows = this.#trees.rangeOf(partition, leaf, leaf + 1)

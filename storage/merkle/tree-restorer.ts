@@ -47,7 +47,7 @@ export class TreeRestorer {
   }
 
   async #restoreAll(): Promise<void> {
-    // Let the read or write that found the damage finish first.
+    // The read or write that found the damage must finish first.
     await null
     while (this.#stopped === null) {
       const [partition] = this.#waiting.size > 0 ? this.#waiting.keys() : this.#queued
@@ -73,7 +73,7 @@ export class TreeRestorer {
         this.#ports.timers.set(resolve, retryMs)
       })
     }
-    this.#ports.log.warn({ partition, error }, 'cannot rebuild a hash tree')
+    this.#ports.log.warn({ partition, error }, 'cannot rebuild a Merkle tree')
     // A failed or closing store affects all partitions; an unreadable file may affect only this one.
     if (error instanceof AnnealError) return this.#end(error)
     const message = `rows of partition ${partition} cannot be read: ${messageOf(error)}. If this persists, move the data directory away and start again: the node fetches its data from the other replicas`

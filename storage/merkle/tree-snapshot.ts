@@ -16,7 +16,7 @@ export function levelsOf(leaves: LeafSums): TreeLevels {
   return levels
 }
 
-/** An immutable copy of a partition's hash tree. */
+/** An immutable copy of a partition's Merkle tree. */
 export class TreeSnapshot {
   /** Unique in this process. */
   readonly id: number

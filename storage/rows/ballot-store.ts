@@ -35,6 +35,7 @@ export class BallotStore {
     this.#store = store
   }
 
+  /** Reads the ballot rows by partition, and the start counters by node. */
   async load() {
     const rows = new Map<number, BallotRow>()
     const starts = new Map<string, number>()

@@ -37,7 +37,7 @@ export const isTransient = matches(
 /** A compaction ran out of space. LevelDB then refuses all writes until it is reopened. */
 export const hasMetFullDisk = matches(/IO error: .*\.ldb: No space left/)
 
-/** Only a salvage helps. LevelDB reports a table of zero bytes as an invalid argument. */
+/** Files of the database are damaged, and only a salvage helps. LevelDB reports a table of zero bytes as an invalid argument. */
 export const areFilesDamaged = matches(
   /corrupt|IO error: .*(No such file|\.ldb: Invalid argument)/i
 )
@@ -56,7 +56,7 @@ export function throwIfTransient(thrown: unknown): void {
 
 const keysMax = 65_536
 
-/** Known damage by row id, so that each is reported once. A read finds evicted entries again. */
+/** Lists the known damage by row id, so that it is reported once. If an entry is evicted, the next read finds it again. */
 export class DamageList {
   readonly #keys = new Map<string, Damage>()
 

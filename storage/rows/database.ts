@@ -8,7 +8,7 @@ export interface Database {
   getMany(keys: Buffer[]): Promise<(Buffer | undefined)[]>
   /** Reads a row at once, if the database lies in memory. Null means missing, and undefined that only `getMany` can tell. */
   getSync(key: Buffer): Buffer | null | undefined
-  /** All or nothing. With `sync` it is a write barrier: earlier batches reach the disk first, and it resolves once it is on disk. */
+  /** Writes all operations or none. With `sync` the batch is a write barrier: earlier batches reach the disk first, and it resolves once it is on disk. */
   batch(operations: DatabaseOperation[], options: { readonly sync: boolean }): Promise<void>
   /**
    * Reads up to `limit` rows of [from, to), with `reverse` from the end, and stops early at `sliceBytesMax`. There are no
@@ -93,7 +93,7 @@ export type DatabaseOperation =
   | { readonly type: 'put'; readonly key: Buffer; readonly value: Buffer }
   | { readonly type: 'del'; readonly key: Buffer }
 
-/** Matters for hints and large values; other rows have a few KiB. */
+/** The bytes at which a slice stops early. Only hints and large values are large enough to reach them. */
 export const sliceBytesMax = 4 * 1024 * 1024
 
 /** Whether a slice stopped at `sliceBytesMax`. */

@@ -17,7 +17,7 @@ export interface GroupCommitOptions {
   readonly pendingBytesMax: () => number
   /** Called after a batch is written, before its promise resolves. */
   readonly onBatch: (report: BatchReport) => void
-  /** Called once. All unwritten operations are lost. */
+  /** Called once, when a batch fails. All unwritten operations are lost. */
   readonly onFailure: (error: AnnealError) => void
 }
 
@@ -55,7 +55,10 @@ export class GroupCommit {
     return this.#failure
   }
 
-  /** Large operations do not count, or one large value would get all small writes refused. See `isBacklogged`. */
+  /**
+   * Whether further writes are accepted. Large operations do not count, or one large value would get all small writes
+   * refused. See `isBacklogged`.
+   */
   get hasRoom(): boolean {
     return this.#pendingBytes - this.#largeBytes < this.#options.pendingBytesMax()
   }

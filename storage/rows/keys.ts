@@ -14,7 +14,7 @@ import { type Dot, incarnationLength } from '../versions/version-vector.ts'
  *   v | position 8 | bucket length 2 | bucket | key | actor 14 | counter 6         a large value
  *   t | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a tombstone, see due-index.ts
  *   x | time 6 | position 8 | bucket length 2 | bucket | key                       the object has a value that expires
- *   c | partition 2                                                             the checkpoint of a hash tree
+ *   c | partition 2                                                             the checkpoint of a Merkle tree
  *   d | partition 2 | leaf 2                                                    a start must recount the leaf
  *   e | name                                                                    the keys and bytes of a bucket, see bucket-counts.ts
  *   f | partition 2                                                             a filter of its keys, see key-filters.ts

@@ -35,7 +35,7 @@ function quarantineId(key: ObjectKey, dot: Dot): string {
   return toHex(hash128(key.row, writer.finish()))
 }
 
-/** Never evicts. If a version does not fit, ingest refuses it and the sender retries. */
+/** Stores the quarantined versions, and never evicts one. If a version does not fit, ingest refuses it and the sender retries. */
 export class QuarantineStore {
   readonly #store: Store
   readonly #bytesMax: number
@@ -121,7 +121,7 @@ export class QuarantineStore {
     return true
   }
 
-  // An operator can neither see nor restore a damaged entry.
+  /** Deletes a damaged entry, which an operator could neither see nor restore. */
   #dropDamaged(id: string): void {
     void this.drop(id).catch(() => {})
   }
@@ -159,6 +159,6 @@ function decodeEntry(id: string, content: Buffer): Quarantined {
   const reason = reader.string()
   const from = reader.string()
   const [version] = decodeObject(reader.bytes(reader.remaining))
-  if (version === undefined) throw new DecodeError('nothing in quarantine under this id')
+  if (version === undefined) throw new DecodeError('a quarantine entry has no version')
   return { id, key, version, reason, from, sinceMs }
 }

@@ -233,7 +233,7 @@ export class RowLoader {
   }
 }
 
-/** Returns null for any other kind of row, and for a damaged one. The operation's own read reports the damage. */
+/** Decodes an object's row. Returns null for any other kind of row, and for a damaged one. The operation's own read reports the damage. */
 function intactObjectRow(key: Buffer, result: RowReadResult): Row | null {
   if (!isObjectRowKey(key) || !(result instanceof Buffer)) return null
   try {

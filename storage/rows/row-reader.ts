@@ -146,7 +146,7 @@ export class RowReader {
     return hasLength ? loaded.value : new DecodeError('a value of another length')
   }
 
-  /** Retries each value, because the error may have been transient. */
+  /** Returns the versions whose values are still damaged. It reads each one again, because the error may have been transient. */
   #damagedValues(key: ObjectKey, row: Row): Versions {
     const { damage, onReadable } = this.#options
     const known = damage.get(key.id)

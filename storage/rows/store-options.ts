@@ -29,7 +29,7 @@ export interface StoreOptions {
 
 export interface StoreEvents {
   onBatch(report: BatchReport): void
-  /** An object's row was staged. Null stands for a missing or damaged row. */
+  /** An object's row was staged. A missing or damaged row is null. */
   onReplace(key: ObjectKey, before: Row | null, after: Row | null): void
   /** Returns the rows that summarize the calls of `onReplace` in the batch that is about to be written. */
   onBatchEnd(): readonly SystemRowChange[]

@@ -9,7 +9,7 @@ import type { Row } from './row-codec.ts'
 export function needsBarrier({ key }: DatabaseOperation): boolean {
   switch (String.fromCharCode(key[0] ?? 0)) {
     case 'a': // A promise must survive a power cut, and a low bound says that rows are on disk.
-    case 'b': // Later rows belong to a bucket's new generation, and a revoked access token must stay so.
+    case 'b': // Later rows belong to a bucket's new generation, and a revoked access token must stay revoked.
     case 'c': // A tree checkpoint counts rows, and its batch deletes their dirty marks.
     case 'm': // The ledger says that rows were repaired; the identity says whose rows they are.
     case 'q': // A version leaves quarantine after it was restored to its row.

@@ -1,7 +1,7 @@
 import type { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 
-/** What a version in a consistent bucket has beside the fields of any version. */
+/** The fields that Paxos adds to a version in a consistent bucket. */
 export interface Acceptance {
   /** The ballot of the term that proposed the version. */
   readonly ballot: number
@@ -19,7 +19,7 @@ const msPerBallot = 10
 /** The year 2122. The remaining ballots are for clusters whose time is beyond it. */
 const timedBallotMax = 2 ** 39 - 2 ** 36
 
-/** The least ballot of a term that begins at this time. A time that is out of range counts for nothing. */
+/** The least ballot of a term that begins at this time. It is 0 if the time is out of range. */
 export function ballotAt(timeMs: number): number {
   const ballot = Math.floor(timeMs / msPerBallot)
   return ballot > 0 && ballot <= timedBallotMax ? ballot : 0

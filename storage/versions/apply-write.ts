@@ -4,8 +4,8 @@ import { bytesOfPatch, type PatchGroup } from '../documents/patch.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { DotGenerator } from './dot-generator.ts'
 import { isKnown, merge } from './merge.ts'
-import { type CausalContext, contextOfShown } from './shortened-context.ts'
 import { valueBytesOf } from './object-codec.ts'
+import { type CausalContext, contextOfShown } from './shortened-context.ts'
 import { checkSiblingLimits, type SiblingLimits } from './sibling-limits.ts'
 import type { WriteStamp } from './stamp.ts'
 import { nextTimestamp, timeMsMax } from './timestamp.ts'
@@ -105,7 +105,7 @@ export interface WriteRules extends SiblingLimits {
 }
 
 const nothing: Held = { versions: [], localActor: null }
-/** While the watermark stands still, a context keeps this many of a coordinator's earlier gaps. */
+/** While the watermark does not rise, a context keeps this many of a coordinator's earlier gaps. */
 const unprovenGapsMax = 8
 
 /**
@@ -215,7 +215,7 @@ function addVersion(
   checkHeads(known, write)
   const unseen = unseenBy(write, versions, rules)
   const rowTimeMs = latestTimeOf(versions)
-  // With `lww`, the write supersedes what the row has lost anyway.
+  // With `lww`, the write wins over any version that the row has lost, so its interval needs no gap.
   const epochMin = mode === 'lww' ? 0 : dotGenerator.rememberedSince(key)
   const generated = dotGenerator.generateDot(
     key,
@@ -352,7 +352,7 @@ function payloadOf(write: Write, timeMs: number, nowMs: number): Payload {
   return { tombstone: false, contentType, meta, timeMs, expiresAtMs, size: value.length, value }
 }
 
-/** The bytes of the values that a write brings. */
+/** Returns the bytes of the values or patches in a write. */
 export function bytesOfWrite({
   value,
   siblings = [],

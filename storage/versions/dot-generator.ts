@@ -47,7 +47,7 @@ export interface GeneratedDot {
 }
 
 const format = 1
-// Older writers are in the report table. Any that never got there is ended later as an orphan.
+/** The identity keeps this many writers. An older one is in the report table, or else is ended later as an orphan. */
 const writersMax = 16
 /** A node with more open stamps draws a new incarnation, which has none. */
 const openStampsMax = 32_768
@@ -117,7 +117,7 @@ export class DotGenerator {
   /**
    * Generates the next dot for a row. `unseen` lists the siblings that the writer has not seen.
    *
-   * A dot stands for the interval of this node's writes to the row from the actor epoch on. The interval starts after
+   * A dot covers the interval of this node's writes to the row from the actor epoch on. The interval starts after
    * the unseen siblings and the open stamps, so that the dot covers none of them.
    */
   generateDot(key: ObjectKey, row: RowBeforeWrite, unseen: Versions = []): GeneratedDot {
@@ -132,7 +132,7 @@ export class DotGenerator {
     return { dot: { actor, counter }, localActor }
   }
 
-  /** Generates a dot that stands for no other write. Within an incarnation, a later one compares greater. */
+  /** Generates a dot that covers no other write. Within an incarnation, a later such dot compares greater. */
   generateLoneDot(): Dot {
     this.#counter++
     return { actor: makeActor(this.#incarnation, this.#counter), counter: this.#counter }
@@ -167,7 +167,7 @@ export class DotGenerator {
     return this.#generated.last(key) > 0
   }
 
-  /** The counter from which on this node would have noticed that the row lacks one of its writes. */
+  /** Returns the lowest counter whose loss from the row this node would have noticed. */
   rememberedSince(key: ObjectKey): number {
     return this.#generated.since(key) ?? this.#counter + 1
   }
@@ -197,6 +197,7 @@ export class DotGenerator {
     return this.#openStampCount === 0 ? [] : (this.#openStamps.get(toHex(ringPosition)) ?? [])
   }
 
+  /** Records the stamps that this node has issued for a write. See `openStampsOf`. */
   openStamps(key: ObjectKey, versions: Versions): void {
     const stamps = versions.map(({ dot, timeMs }) => ({ dot, timeMs }))
     this.#openStamps.set(toHex(key.ringPosition), [...this.openStampsOf(key), ...stamps])

@@ -28,12 +28,12 @@ export function merge(a: Versions, b: Versions, mode: ConflictMode): Versions {
   )
 }
 
-/** Up to this many versions, comparing all pairs is faster. */
+/** Comparing all pairs takes quadratic time, so an object with more versions goes through `notSuperseded`. */
 const comparedEachMax = 16
 
 /**
- * Removes the superseded versions in O(n log n). A version stays if no interval but its own contains its dot. Positions
- * sort like actors.
+ * Removes the superseded versions in O(n log n). It counts the intervals that contain each dot, and keeps a version if
+ * they all belong to its own causal context. A position is an incarnation and a counter, encoded like an actor.
  */
 function notSuperseded(versions: Versions): Versions {
   const position = (actor: Actor, counter: number) => makeActor(incarnationOf(actor), counter)

@@ -55,7 +55,7 @@ export function isLargeValue(version: { readonly size: number }): boolean {
   return version.size > inlineValueBytesMax
 }
 
-/** Whether the version with this dot is among them and has a large value. An expired one loses its value. */
+/** Whether the version with this dot is in `versions` and has a large value. An expired version loses its value. */
 export function hasLargeValue(versions: Versions, dot: Dot): boolean {
   return versions.some((version) => isLargeValue(version) && sameDot(version.dot, dot))
 }

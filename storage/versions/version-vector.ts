@@ -1,3 +1,8 @@
+/**
+ * Dotted version vectors (Preguiça et al. 2010), which take the place of Dynamo's vector clocks. Each version has a *dot*,
+ * which names its write, and a version vector of the writes that it supersedes. Two versions are concurrent, and stay as
+ * siblings, if the vector of neither covers the dot of the other.
+ */
 import { type ByteReader, type ByteWriter, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 
@@ -80,7 +85,7 @@ function hasInterval(vector: VersionVector, actor: Actor, first: number, last: n
   return false
 }
 
-/** Up to `entriesMax` entries that cover one of the dots. */
+/** Returns up to `entriesMax` entries that cover one of the dots. */
 export function entriesCovering(
   vector: VersionVector,
   dots: readonly Dot[],
@@ -104,7 +109,7 @@ export function descends(a: VersionVector, b: VersionVector): boolean {
   return missingFrom(a, b).length === 0
 }
 
-/** The last dot of each entry of `b` that `a` does not fully cover. */
+/** Returns the last dot of each entry of `b` that `a` does not fully cover. */
 export function missingFrom(a: VersionVector, b: VersionVector): Dot[] {
   const missing: Dot[] = []
   let whole: VersionVector | null = null

@@ -42,7 +42,12 @@ export interface Payload {
   readonly lifetime?: Lifetime | undefined
 }
 
-/** One write. A dot has the same payload on every node, until `withoutExpiredValues` reduces it. */
+/**
+ * One write: a value, or the tombstone of a delete. A delete must leave a version that supersedes the value. Otherwise a
+ * replica that missed the delete would hand the value back to the others.
+ *
+ * A dot has the same payload on every node, until `withoutExpiredValues` reduces it.
+ */
 export interface Version extends Payload {
   readonly dot: Dot
   /** The writes that this version supersedes. */

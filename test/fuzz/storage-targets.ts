@@ -6,13 +6,13 @@ import {
   decodeIdentity,
   encodeIdentity
 } from '../../storage/versions/dot-generator.ts'
-import { RecentDots } from '../../storage/versions/recent-dots.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import {
   decodeForeignObject,
   decodeObject,
   encodeObject
 } from '../../storage/versions/object-codec.ts'
+import { RecentDots } from '../../storage/versions/recent-dots.ts'
 import { nextTimestamp } from '../../storage/versions/timestamp.ts'
 import {
   contextOf,

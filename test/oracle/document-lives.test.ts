@@ -12,9 +12,9 @@ import { deleteKey, isRemoval, type PatchOperation } from '../../storage/documen
 import { dueRound } from '../../storage/documents/retirement.ts'
 import { observationOf } from '../../storage/documents/sight.ts'
 import { DotGenerator } from '../../storage/versions/dot-generator.ts'
-import { RecentDots } from '../../storage/versions/recent-dots.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
+import { RecentDots } from '../../storage/versions/recent-dots.ts'
 import type { Version, Versions } from '../../storage/versions/version.ts'
 import {
   type Actor,

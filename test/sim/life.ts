@@ -453,7 +453,7 @@ class Life {
     const error: Log['error'] = (fields, message) => {
       if (message.startsWith('the database is damaged') && !this.#faults.lostSynced)
         this.#violate('evidence', `a node takes a torn log for damage: ${JSON.stringify(fields)}`)
-      if (!message.startsWith('rows do not match the hash tree') || !this.#areDisksSound) return
+      if (!message.startsWith('rows do not match the Merkle tree') || !this.#areDisksSound) return
       this.#violate('trees', `a node with a sound disk logged ${JSON.stringify(fields)} ${message}`)
     }
     return { debug: ignore, info: ignore, warn: ignore, error }

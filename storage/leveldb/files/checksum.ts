@@ -12,7 +12,7 @@ export function levelChecksum(bytes: Buffer): number {
   return (((crc >>> 15) | (crc << 17)) + maskDelta) >>> 0
 }
 
-/** Words damage as LevelDB does, so that `areFilesDamaged` recognises it. */
+/** Returns an error in the wording of LevelDB, so that `areFilesDamaged` recognises it. */
 export function corruption(path: string, reason: string): Error {
   return new Error(`Corruption: ${path}: ${reason}`)
 }

@@ -10,6 +10,8 @@ import { syncLogs } from '../sync-barrier.ts'
 import { survivesSalvage } from './salvaged-rows.ts'
 
 const rowsAtOnce = 256
+/** Logs and manifests take file numbers too, so the number of the next table is not known exactly. */
+const blockedTableNames = 64
 
 /** `levels` trusts the manifest and is fast. `tables` reads every table in the directory. */
 export type SalvageWay = 'levels' | 'tables'
@@ -63,16 +65,25 @@ async function gatherTables(from: string, to: string, leftOut: readonly string[]
   for (const { name } of files) await link(join(from, name), join(to, name))
   assert('repair' in Level && typeof Level.repair === 'function', 'level is classic-level')
   await Level.repair(to)
-  // A compaction aborts on unordered keys. Block its output names with directories.
-  const numbers = (await readdir(to)).map((name) => Number.parseInt(name.replace(/\D*/, ''), 10))
-  const last = Math.max(0, ...numbers.filter(Number.isInteger))
-  for (let number = last + 1; number <= last + blockedTableNames; number++) {
-    await mkdir(join(to, `${String(number).padStart(6, '0')}.ldb`))
-  }
+  await preventCompactions(to)
 }
 
-// LevelDB stops compacting at the first table that it cannot write.
-const blockedTableNames = 64
+/**
+ * Makes the first compaction fail, after which LevelDB attempts no other. The `level` package has no read-only mode, so
+ * this takes the names of the next tables with directories. Without it:
+ *
+ * 1. A flipped bit has put the keys of one table out of order.
+ * 2. The repair moves all tables to level 0, so LevelDB compacts them as soon as it opens.
+ * 3. The compaction meets those keys and aborts the process, although every row could have been read.
+ */
+async function preventCompactions(directory: string): Promise<void> {
+  const names = await readdir(directory)
+  const numbers = names.map((name) => Number.parseInt(name.replace(/\D*/, ''), 10))
+  const last = Math.max(0, ...numbers.filter(Number.isInteger))
+  for (let number = last + 1; number <= last + blockedTableNames; number++) {
+    await mkdir(join(directory, `${String(number).padStart(6, '0')}.ldb`))
+  }
+}
 
 async function copyReadable(source: LevelDb, target: LevelDb): Promise<number> {
   let rows = 0

@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { makeObjectKey } from '../../../storage/rows/keys.ts'
 import { applyWrite } from '../../../storage/versions/apply-write.ts'
 import { DotGenerator } from '../../../storage/versions/dot-generator.ts'
-import { RecentDots } from '../../../storage/versions/recent-dots.ts'
 import { merge } from '../../../storage/versions/merge.ts'
+import { RecentDots } from '../../../storage/versions/recent-dots.ts'
 import {
   type ConflictMode,
   contextOf,
