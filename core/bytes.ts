@@ -207,11 +207,6 @@ export class ByteReader {
     return new ByteReader(this.#buffer, at, at + length)
   }
 
-  /** Returns an independent reader at the same position. */
-  fork(): ByteReader {
-    return new ByteReader(this.#buffer, this.#offset, this.#end)
-  }
-
   latin1(length: number): string {
     const at = this.#take(length)
     return this.#buffer.toString('latin1', at, at + length)

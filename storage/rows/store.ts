@@ -29,11 +29,6 @@ import type { Change, Mutation, StoreEvents, StoreOptions } from './store-option
 import { StrayValues } from './stray-values.ts'
 import { type SystemRow, type SystemRowChange, SystemRows } from './system-rows.ts'
 
-export { DamagedRowError } from './damage.ts'
-export type { NewRow } from './row-operations.ts'
-export type { ScannedRow } from './row-reader.ts'
-export type { Change, Mutation, RowWatcher, StoreEvents, StoreOptions } from './store-options.ts'
-
 const written = Promise.resolve()
 
 /**
