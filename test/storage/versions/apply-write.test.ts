@@ -234,7 +234,7 @@ describe('the causal context of a key', () => {
 
 describe('a context that would be too long', () => {
   const dotOf = (node: number) => ({
-    actor: makeActor(String(node).padStart(8, 'n'), 1),
+    actor: makeActor(String(node).padStart(8, '0'), 1),
     counter: 1
   })
 
