@@ -1,4 +1,3 @@
-import { Link, type LinkedList } from '../../core/linked-list.ts'
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
 import { PartyUsage } from './party-usage.ts'
 
@@ -209,8 +208,8 @@ export class FairShare {
     return best?.waiter
   }
 
-  /** Records a change of a party's use, and returns the list of its holds that wait for their client. */
-  book(party: Party, change: number): LinkedList<Hold> {
+  /** Records a change of a party's use, and returns its holds that wait for their client. */
+  book(party: Party, change: number): Set<Hold> {
     this.#used += change
     if (change < 0) this.#scheduleWake()
     return this.#usage.add(party, change)
@@ -242,8 +241,7 @@ export class Hold {
   waitsSinceMs = 0
   readonly #share: FairShare
   /** The holds of the party that wait for their client. Null while this hold is empty. */
-  #waitingHolds: LinkedList<Hold> | null = null
-  readonly #place = new Link<Hold>(this)
+  #waitingHolds: Set<Hold> | null = null
   #onEvicted: (() => void) | null = null
   #movedBytes = 0
   #hasWaited = false
@@ -294,9 +292,9 @@ export class Hold {
     const wasEmpty = this.amount === 0
     this.root.total += amount - this.amount
     this.amount = amount
+    if (amount === 0) this.#waitingHolds?.delete(this)
     this.#waitingHolds = amount === 0 ? null : waitingHolds
-    if (amount === 0) this.#place.remove()
-    else if (wasEmpty && this.#onEvicted !== null) this.waitForClient(this.#onEvicted)
+    if (amount > 0 && wasEmpty && this.#onEvicted !== null) this.waitForClient(this.#onEvicted)
   }
 
   release(): void {
@@ -311,7 +309,9 @@ export class Hold {
     this.#onEvicted = onEvicted
     this.#movedBytes = 0
     this.waitsSinceMs = this.#share.clock.monotonic()
-    this.#waitingHolds?.append(this.#place)
+    // A set keeps the order of insertion, so this moves the hold to the end.
+    this.#waitingHolds?.delete(this)
+    this.#waitingHolds?.add(this)
   }
 
   /** Notes that the client has sent or read bytes. */
@@ -323,7 +323,7 @@ export class Hold {
 
   stopWaiting(): void {
     this.#onEvicted = null
-    this.#place.remove()
+    this.#waitingHolds?.delete(this)
   }
 
   evict(): void {

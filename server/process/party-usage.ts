@@ -1,4 +1,3 @@
-import { LinkedList } from '../../core/linked-list.ts'
 import type { Hold, Party, ShareRules } from './fair-share.ts'
 
 /** Each of these amounts adds the patience once more, because a large transfer is costly to repeat. */
@@ -12,7 +11,7 @@ interface GroupUsage {
 interface AddressUsage {
   used: number
   /** The holds that wait for their client, the longest wait first. */
-  readonly waiting: LinkedList<Hold>
+  readonly waiting: Set<Hold>
 }
 
 /** Records how much of a `FairShare` each group and each of its addresses uses. It forgets a party that uses nothing. */
@@ -30,12 +29,12 @@ export class PartyUsage {
     return { byGroup: group?.used ?? 0, byAddress: group?.addresses.get(party.address)?.used ?? 0 }
   }
 
-  /** Records a change of a party's use, and returns the list of its holds that wait for their client. */
-  add(party: Party, change: number): LinkedList<Hold> {
+  /** Records a change of a party's use, and returns its holds that wait for their client. */
+  add(party: Party, change: number): Set<Hold> {
     const group: GroupUsage = this.#groups.get(party.group) ?? { used: 0, addresses: new Map() }
     const address = group.addresses.get(party.address) ?? {
       used: 0,
-      waiting: new LinkedList<Hold>()
+      waiting: new Set<Hold>()
     }
     group.used += change
     address.used += change
