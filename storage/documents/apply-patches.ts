@@ -1,5 +1,4 @@
 /** Turns patches into a version of a document's row. */
-import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { siblingsCeiling } from '../../core/limits.ts'
 import type { ObjectKey } from '../rows/keys.ts'
@@ -128,7 +127,6 @@ function generate(key: ObjectKey, { versions, localActor }: Held, dotGenerator: 
     timeMs: latestTimeOf(versions),
     mode: 'siblings'
   })
-  assert(!covers(context, generated.dot), 'the row does not know a new dot')
   const own = [...context].filter(([actor]) => isOfIncarnation(actor, dotGenerator.incarnation))
   const last = Math.max(0, ...own.map(([, counter]) => counter))
   return { ...generated, last: epochOf(generated.localActor) > last ? null : last }

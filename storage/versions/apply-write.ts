@@ -233,9 +233,10 @@ function addVersion(
   }
   if (counter >= epochOf(actor)) addDot(known, { actor, counter })
   addVector(known, write.context)
-  assert(!covers(known, dot), 'neither the row nor the client knows a new dot')
   const unseenDots = unseen.map((version) => version.dot)
   const causalContext = without(condensed(known), unseenDots)
+  const coversUnseen = unseenDots.some((sibling) => covers(causalContext, sibling))
+  assert(!coversUnseen, 'a write supersedes no sibling that its client has not seen')
   const timeMs = nextTimestamp(rules.nowMs, Math.max(write.contextTimeMs, rowTimeMs))
   const payload = payloadOf(write, timeMs, rules.nowMs)
   if (Math.max(timeMs, payload.expiresAtMs) > timeMsMax) {
