@@ -9,10 +9,6 @@ import { compareMembers, type Member, validateMember } from '../../ring/member.t
 import type { MembershipState } from '../../ring/ring.ts'
 import { metadataKindName, type RecordKind } from './table/records.ts'
 
-export type { Member, MemberState } from '../../ring/member.ts'
-export type { QuorumSpec } from '../../ring/replication.ts'
-export type { BucketProperties, BucketRecord } from './buckets/bucket-record.ts'
-
 /**
  * The state that every node stores and gossips. It is a state-based CRDT (Shapiro et al. 2011): nodes that have merged
  * the same updates agree, whatever the order.

@@ -3,7 +3,7 @@ import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import type { Log } from '../../core/ports.ts'
 import type { Layout } from '../../ring/layout.ts'
-import { hasFixedAddress, nextVersion } from '../../ring/member.ts'
+import { hasFixedAddress, type Member, nextVersion } from '../../ring/member.ts'
 import { memberIn, type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
 import { firstGeneration, type Generation, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { accessTokenKind, type TokenRecord } from './access/token-record.ts'
@@ -11,20 +11,15 @@ import { Absentees } from './buckets/absentees.ts'
 import { bucketKind } from './buckets/bucket-kind.ts'
 import { checkBucketLimits } from './buckets/bucket-limits.ts'
 import {
+  type BucketProperties,
+  type BucketRecord,
   changedRecord,
   defaultProperties,
   generationIn,
   recordOf
 } from './buckets/bucket-record.ts'
 import { KnownGenerations } from './buckets/known-generations.ts'
-import {
-  type BucketProperties,
-  type BucketRecord,
-  type ClusterMetadata,
-  emptyMetadata,
-  type Member,
-  metadataKind
-} from './cluster-metadata.ts'
+import { type ClusterMetadata, emptyMetadata, metadataKind } from './cluster-metadata.ts'
 import { OwnRecord } from './own-record.ts'
 import type { GossipedTable } from './table/gossiped-table.ts'
 import { type EncodedRecord, isMetadata, type Records } from './table/records.ts'

@@ -1,9 +1,9 @@
 import { membersMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
-import { compareMembers } from '../../ring/member.ts'
+import { compareMembers, type Member } from '../../ring/member.ts'
 import { type Ring, type RingOptions, targetOf } from '../../ring/ring.ts'
 import { describeReplication } from '../config/replicas-setting.ts'
-import type { ClusterMetadata, Member } from './cluster-metadata.ts'
+import type { ClusterMetadata } from './cluster-metadata.ts'
 
 interface Settings {
   readonly self: Omit<Member, 'version' | 'state'>

@@ -2,10 +2,10 @@
 
 import { toHex } from '../../core/bytes.ts'
 import type { Trace } from '../../core/trace.ts'
+import type { QuorumSpec } from '../../ring/replication.ts'
 import type { PatchOperation } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
-import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'

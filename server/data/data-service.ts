@@ -1,6 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { keyBytes, keyText } from '../../core/key-text.ts'
 import { keyBytesCeiling } from '../../core/limits.ts'
+import type { QuorumSpec } from '../../ring/replication.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import {
@@ -10,7 +11,6 @@ import {
   storedBucket,
   typeOf
 } from '../../storage/rows/stored-bucket.ts'
-import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import { notApplied } from '../paxos/command.ts'
 import { spread } from '../peers/spread-records.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'

@@ -1,6 +1,7 @@
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
+import type { QuorumSpec } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { bytesOfWrite, type Write } from '../../storage/versions/apply-write.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
@@ -13,7 +14,6 @@ import {
   type Versions
 } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
-import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
 import { transferMs } from '../process/request-memory.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'

@@ -1,4 +1,4 @@
-import type { Member } from '../cluster/cluster-metadata.ts'
+import type { Member } from '../../ring/member.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/data-directory.ts'
 import { Eras } from '../cluster/eras.ts'

@@ -1,5 +1,5 @@
 import type { Clock } from '../../core/ports.ts'
-import type { Member } from '../cluster/cluster-metadata.ts'
+import type { Member } from '../../ring/member.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Discovery } from './discovery.ts'
 

@@ -1,7 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import { majority, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
-import { type Replication, replicaCount } from '../../ring/replication.ts'
-import type { QuorumSpec } from '../cluster/cluster-metadata.ts'
+import { type QuorumSpec, type Replication, replicaCount } from '../../ring/replication.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 
 /** What a quorum depends on: the ring, this node's region, and the regions of the replicas. */

@@ -7,15 +7,16 @@ import {
   nothingStaged,
   type Staged
 } from '../../ring/layout.ts'
+import type { Member } from '../../ring/member.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
+import type { QuorumSpec } from '../../ring/replication.ts'
 import { type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
-import { changedRecord, recordOf } from '../../server/cluster/buckets/bucket-record.ts'
-import type {
-  BucketRecord,
-  ClusterMetadata,
-  Member,
-  QuorumSpec
-} from '../../server/cluster/cluster-metadata.ts'
+import {
+  type BucketRecord,
+  changedRecord,
+  recordOf
+} from '../../server/cluster/buckets/bucket-record.ts'
+import type { ClusterMetadata } from '../../server/cluster/cluster-metadata.ts'
 import { firstGeneration } from '../../storage/rows/stored-bucket.ts'
 
 /** A member with defaults for the fields that a test leaves out. */

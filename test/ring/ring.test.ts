@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { hash64 } from '../../core/hash.ts'
+import type { Member } from '../../ring/member.ts'
 import type { Ring } from '../../ring/ring.ts'
-import type { Member } from '../../server/cluster/cluster-metadata.ts'
 import { foundedRing, memberOf } from './arbitraries.ts'
 
 const partitions = 256

@@ -1,7 +1,7 @@
 import type { Trace } from '../../../core/trace.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
-import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { ReplicaCounts } from '../quorum.ts'
 import type { ClientContext } from '../signed-context.ts'

@@ -1,6 +1,6 @@
 import { isMetBy, type Quorum } from '../../../ring/quorum.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { resolveQuorum, shortfall } from '../quorum.ts'
 import { quorumUnavailable } from '../quorum-errors.ts'

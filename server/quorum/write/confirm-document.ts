@@ -1,6 +1,7 @@
 /** The read before a patch, by which a coordinator learns that its row is no old copy. See docs/internals/documents.md. */
 
 import { isMetBy } from '../../../ring/quorum.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Confirmation } from '../../../storage/documents/apply-patches.ts'
 import { dueRound } from '../../../storage/documents/retirement.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
@@ -8,7 +9,6 @@ import { rowOnly } from '../../../storage/rows/row-loader.ts'
 import { expiredStates } from '../../../storage/versions/lifetime.ts'
 import { contextOf, hasDot, type Versions } from '../../../storage/versions/version.ts'
 import { isOfIncarnation } from '../../../storage/versions/version-vector.ts'
-import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { resolveQuorum } from '../quorum.ts'
 import { mayHaveHints } from '../read/hint-holders.ts'

@@ -1,10 +1,10 @@
 import type { Trace } from '../../../core/trace.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Confirmation } from '../../../storage/documents/apply-patches.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { AppliedWrite, Write } from '../../../storage/versions/apply-write.ts'
 import type { WriteStamp } from '../../../storage/versions/stamp.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
-import type { QuorumSpec } from '../../cluster/cluster-metadata.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { ReplicaCounts } from '../quorum.ts'
 

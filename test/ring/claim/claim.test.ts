@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
+import type { Member } from '../../../ring/member.ts'
 import type { Ring } from '../../../ring/ring.ts'
-import type { Member } from '../../../server/cluster/cluster-metadata.ts'
 import { foundedRing, initialMembersOf, memberOf } from '../arbitraries.ts'
 
 const partitions = 256

@@ -3,10 +3,10 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { DecodeError } from '../../../core/errors.ts'
 import { membersMax, metadataMembersMax } from '../../../core/limits.ts'
+import type { Member } from '../../../ring/member.ts'
 import {
   type ClusterMetadata,
   emptyMetadata,
-  type Member,
   mergeMetadata,
   metadataKind,
   validateMetadata

@@ -2,8 +2,10 @@ import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { bucketRecordsMax, bucketsMax } from '../../../core/limits.ts'
 import { checkBucketLimits } from '../../../server/cluster/buckets/bucket-limits.ts'
-import { defaultProperties } from '../../../server/cluster/buckets/bucket-record.ts'
-import type { BucketRecord } from '../../../server/cluster/cluster-metadata.ts'
+import {
+  type BucketRecord,
+  defaultProperties
+} from '../../../server/cluster/buckets/bucket-record.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../sim/world/sim-disk.ts'

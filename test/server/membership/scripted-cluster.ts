@@ -1,7 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
-import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { StageRequest } from '../../../server/membership/membership-admin.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { atOnce } from '../../sim/world/sim-disk.ts'

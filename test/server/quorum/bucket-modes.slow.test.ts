@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { BucketProperties } from '../../../server/cluster/cluster-metadata.ts'
+import type { BucketProperties } from '../../../server/cluster/buckets/bucket-record.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'

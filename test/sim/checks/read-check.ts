@@ -1,6 +1,6 @@
 import { majority } from '../../../ring/quorum.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
-import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { KeyView } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { hasTrueTime, timeToleranceMs } from '../faults/wrong-clocks.ts'

@@ -1,6 +1,6 @@
 import { majority } from '../../../ring/quorum.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
-import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import type { WriteReceipt } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { keyNamed } from './disk-inspection.ts'

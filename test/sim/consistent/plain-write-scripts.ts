@@ -1,7 +1,7 @@
 /** Scripts for keys of `siblings` and `lww` buckets. A, B and C are the replicas, and D forwards its writes to A. */
 import assert from 'node:assert/strict'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
-import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { PutRequest, WriteRequest } from '../../../server/data/data-request.ts'
 import type { ConflictMode } from '../../../storage/versions/version.ts'

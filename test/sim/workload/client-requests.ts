@@ -1,5 +1,5 @@
 import { AnnealError } from '../../../core/errors.ts'
-import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { KeyView, WriteReceipt } from '../../../server/data/data-request.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { KeyHistory, WriteId, WriteRecord } from '../checks/key-history.ts'

@@ -1,5 +1,5 @@
 import { AnnealError } from '../../../core/errors.ts'
-import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { decodeListingCursor, encodeListingCursor } from '../../../server/quorum/list/cursor.ts'
 import { type ListedPage, listPage } from '../../support/list-page.ts'

@@ -1,6 +1,5 @@
 import { majority } from '../../../ring/quorum.ts'
-import type { Replication } from '../../../ring/replication.ts'
-import type { QuorumSpec } from '../../../server/cluster/cluster-metadata.ts'
+import type { QuorumSpec, Replication } from '../../../ring/replication.ts'
 
 /** The replication factor per region, and the resulting quorum sizes. */
 export class ReplicaPlacement {
