@@ -4,7 +4,7 @@ import { traceDisk } from '../../core/trace.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
 import { Acceptor } from '../paxos/acceptor.ts'
 import type { Body, Response } from '../peers/codec/frames.ts'
-import type { RequestKind } from '../peers/codec/request-table.ts'
+import type { PeerRequestKind } from '../peers/codec/request-table.ts'
 import { answerGossip } from '../peers/metadata-gossip.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peer-mesh.ts'
@@ -16,12 +16,12 @@ import { answerAction } from './member-actions.ts'
 import type { Node } from './node.ts'
 
 /** Answers one kind of peer request. If it throws or rejects, the sender gets a failure. */
-type Handler<Kind extends RequestKind> = (
+type Handler<Kind extends PeerRequestKind> = (
   request: Body<Kind>,
   origin: RequestOrigin
 ) => Response | Promise<Response>
 
-export type PeerHandlers = { readonly [Kind in RequestKind]: Handler<Kind> }
+export type PeerHandlers = { readonly [Kind in PeerRequestKind]: Handler<Kind> }
 
 /** Maps each request of the request table to the part of the node that answers it. */
 export function peerHandlersOf(
@@ -157,7 +157,7 @@ function afterBacklog(
 }
 
 /** Calls the handler of a request. The type parameter lets the compiler match the two. */
-export function callHandler<Kind extends RequestKind>(
+export function callHandler<Kind extends PeerRequestKind>(
   handlers: PeerHandlers,
   kind: Kind,
   request: Body<Kind>,

@@ -3,7 +3,7 @@ import { bucketDropped, bucketNameOf } from '../../storage/rows/stored-bucket.ts
 import type { Fence } from '../cluster/buckets/transition.ts'
 import { encodeDetails } from '../peers/codec/failure-details.ts'
 import type { NodeCondition, Pong, Request, Response } from '../peers/codec/frames.ts'
-import { type RequestKind, requestTable } from '../peers/codec/request-table.ts'
+import { type PeerRequestKind, requestTable } from '../peers/codec/request-table.ts'
 import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peer-mesh.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
@@ -12,9 +12,15 @@ import { callHandler, type PeerHandlers, peerHandlersOf, removedError } from './
 
 type Respond = (response: Response) => void
 
-const servedWhileEmpty = new Set<RequestKind>(['ping', 'gossip', 'init', 'askStatus', 'askLoad'])
+const servedWhileEmpty = new Set<PeerRequestKind>([
+  'ping',
+  'gossip',
+  'init',
+  'askStatus',
+  'askLoad'
+])
 /** The requests that read or write keys for a client. */
-const keyRequests = new Set<RequestKind>([
+const keyRequests = new Set<PeerRequestKind>([
   'read',
   'listKeys',
   'readAccepted',
@@ -26,7 +32,7 @@ const keyRequests = new Set<RequestKind>([
   'accept'
 ])
 /** The requests whose answers count towards the quorum of a write. */
-const confirmations = new Set<RequestKind>(['replicate', 'storeHint', 'accept'])
+const confirmations = new Set<PeerRequestKind>(['replicate', 'storeHint', 'accept'])
 const learnTimeoutMs = 2000
 
 /**
@@ -105,7 +111,7 @@ export class PeerService implements PeerHandler {
    * A node serves a key only in the generation that it knows. So after a majority has answered in a new generation, no
    * majority answers in the old one.
    */
-  #checkGeneration(kind: RequestKind, bucket: Uint8Array): void {
+  #checkGeneration(kind: PeerRequestKind, bucket: Uint8Array): void {
     const { generations, standing, isAbsentee } = this.#node.cluster
     if (isAbsentee)
       throw new AnnealError('not_ready', `node ${this.#node.id} has missed a recovery`)
@@ -119,7 +125,7 @@ export class PeerService implements PeerHandler {
 
   /** Holds back the confirmation of a stored write during a transition, whose search for keys may have missed the write. */
   async #confirm(
-    kind: RequestKind,
+    kind: PeerRequestKind,
     bucket: Uint8Array,
     stored: Response | Promise<Response>
   ): Promise<Response> {

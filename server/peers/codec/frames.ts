@@ -6,7 +6,7 @@ import type { Meta } from '../../../storage/versions/version.ts'
 import type { FullDisk } from '../../process/disk-watch.ts'
 import {
   type BodyKind,
-  type RequestKind,
+  type PeerRequestKind,
   type ResponseKind,
   requestTable
 } from './request-table.ts'
@@ -19,7 +19,7 @@ export interface Frame<Body extends Request | Response = Request | Response> {
   readonly traceparent?: string | undefined
 }
 
-export type Request = Body<RequestKind>
+export type Request = Body<PeerRequestKind>
 export type Response = Body<ResponseKind>
 
 export function isRequest(body: Request | Response): body is Request {

@@ -66,18 +66,18 @@ export const requestTable = {
 } as const satisfies { readonly [Kind in BodyKind]?: RequestRule }
 
 type Table = typeof requestTable
-export type RequestKind = keyof Table
-export type ResponseKind = Table[RequestKind]['response'] | 'failure'
+export type PeerRequestKind = keyof Table
+export type ResponseKind = Table[PeerRequestKind]['response'] | 'failure'
 
 /** The streams on which a request of this kind may be sent. */
-export type ChannelOf<Kind extends RequestKind> = {
+export type ChannelOf<Kind extends PeerRequestKind> = {
   small: 'small'
   bulk: 'bulk'
   either: Channel
 }[Table[Kind]['channel']]
 
 /** Why a request is sent. A metric label. */
-export type Cause = Table[RequestKind]['cause'] | 'read_repair' | 'relay'
+export type Cause = Table[PeerRequestKind]['cause'] | 'read_repair' | 'relay'
 
 // A body in the schema that has no place in the table is a compile error here.
-undefined as Exclude<BodyKind, RequestKind | ResponseKind> | undefined satisfies undefined
+undefined as Exclude<BodyKind, PeerRequestKind | ResponseKind> | undefined satisfies undefined

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { RequestKind } from '../../../server/peers/codec/request-table.ts'
+import type { PeerRequestKind } from '../../../server/peers/codec/request-table.ts'
 import { ScriptedCluster } from '../../server/membership/scripted-cluster.ts'
 import { versionsInUse } from '../checks/disk-inspection.ts'
 import type { DiskImage } from '../world/sim-disk.ts'
@@ -27,12 +27,12 @@ export interface Script {
   play(stage: Stage): Promise<void>
 }
 
-type Filter = (from: string, to: string, kind: RequestKind) => boolean
+type Filter = (from: string, to: string, kind: PeerRequestKind) => boolean
 
 const letters = 'ABCDEFGH'
 const timeoutMs = 3000
 /** Without these requests, each node proposes its own commands, and learns of other ballots only from votes. */
-const coordination: readonly RequestKind[] = ['propose', 'resign', 'askBallots', 'antiEntropy']
+const coordination: readonly PeerRequestKind[] = ['propose', 'resign', 'askBallots', 'antiEntropy']
 
 /**
  * A simulated cluster for scripts, with the consistent keys `k` and `l` in one partition. Its replicas are named A, B, C in
@@ -93,14 +93,14 @@ export class Stage {
   readonly versionOn = (name: string) => versionsInUse(this.host(name).disk, this.k.key.id)[0]
 
   /** Lets only these nodes exchange requests, except of the `lost` kinds. A space separates groups. */
-  connect(names: string, ...lost: readonly RequestKind[]): void {
+  connect(names: string, ...lost: readonly PeerRequestKind[]): void {
     const groups = names.split(' ')
     this.#passes = (from, to, kind) =>
       !lost.includes(kind) && groups.some((group) => group.includes(from) && group.includes(to))
   }
 
   /** Like `connect`, without forwarding and catch-ups. */
-  only(names: string, ...lost: readonly RequestKind[]): void {
+  only(names: string, ...lost: readonly PeerRequestKind[]): void {
     this.connect(names, ...lost, ...coordination)
   }
 
@@ -115,14 +115,14 @@ export class Stage {
   }
 
   /** Lets these nodes run their catch-ups for longer than a replica waits before it trusts its disk. */
-  async catchUp(names: string, ...lost: readonly RequestKind[]): Promise<void> {
+  async catchUp(names: string, ...lost: readonly PeerRequestKind[]): Promise<void> {
     this.connect(names, ...lost)
     await this.wait(8000)
     this.only(names)
   }
 
   /** Like `catchUp`, with enough rounds of anti-entropy to prove and collect a tombstone. */
-  async repair(names: string, ...lost: readonly RequestKind[]): Promise<void> {
+  async repair(names: string, ...lost: readonly PeerRequestKind[]): Promise<void> {
     this.connect(names, ...lost)
     for (const { repair } of this.cluster.running) void repair.service.resume()
     await this.wait(20_000)
