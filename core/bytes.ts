@@ -200,13 +200,6 @@ export class ByteReader {
     return this.bytes(this.varint())
   }
 
-  /** Returns a reader of the next length-prefixed field. */
-  prefixedPart(): ByteReader {
-    const length = this.varint()
-    const at = this.#take(length)
-    return new ByteReader(this.#buffer, at, at + length)
-  }
-
   latin1(length: number): string {
     const at = this.#take(length)
     return this.#buffer.toString('latin1', at, at + length)

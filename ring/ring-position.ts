@@ -1,8 +1,6 @@
 import { ByteWriter, varintRoom } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
 
-export const positionBytes = 8
-
 /** At most 16 bits, so that partition and leaf fit into the first 32 bits of a ring position. */
 export const partitionsMax = 65536
 

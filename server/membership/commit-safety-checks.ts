@@ -194,9 +194,10 @@ function quorumDangers({ cluster, config }: MembershipParts, { replication }: Pr
     replicaCount(replication)
   ]
   if (before === after) return []
-  const buckets = [...cluster.buckets].flatMap(([name, { properties }]) =>
-    properties === null ? [] : [{ ...properties, owner: `bucket ${JSON.stringify(name)}` }]
-  )
+  const buckets = [...cluster.buckets].map(([name, { properties }]) => ({
+    ...properties,
+    owner: `bucket ${JSON.stringify(name)}`
+  }))
   const dangers = [{ ...config.replication, owner: 'the settings' }, ...buckets].flatMap(
     ({ r, w, owner }) => {
       if ([r, w].some((quorum) => typeof quorum === 'number' && quorum > after)) {

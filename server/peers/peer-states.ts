@@ -99,13 +99,6 @@ export class PeerStates {
     return all.reduce((sum, hints) => sum + (hints.target === target ? hints.count : 0), 0)
   }
 
-  /** False if `hintHolders` is empty for every target. */
-  get hasHintHolders(): boolean {
-    const sinceMs = this.#nowMs - this.mesh.silenceMs
-    for (const { hints } of this.#linked.values()) if (!hints.areNone(sinceMs)) return true
-    return false
-  }
-
   /**
    * The peers that are up and may hold hints for the target in this partition. A peer must have reported its hints
    * recently to be left out, unless it is one of `replicas`.

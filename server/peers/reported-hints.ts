@@ -35,11 +35,6 @@ export class ReportedHints {
     this.#announcedMs = Number.NEGATIVE_INFINITY
   }
 
-  /** Whether the peer has reported since `sinceMs` that it holds no hints. */
-  areNone(sinceMs: number): boolean {
-    return this.#knownMs >= sinceMs && this.#answered.length === 0 && this.#announced.length === 0
-  }
-
   /**
    * Whether the peer may hold hints for the target in this partition. A report from before `sinceMs` proves nothing:
    * the peer may since have considered this node down and not notified it.

@@ -3,9 +3,10 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { ByteWriter, toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
-import { leafOf, partitionOf, positionBytes, ringPositionOf } from '../../ring/ring-position.ts'
+import { leafOf, partitionOf, ringPositionOf } from '../../ring/ring-position.ts'
 
 const names = fc.uint8Array({ maxLength: 700 })
+const positionBytes = 8
 const positions = fc.uint8Array({ minLength: positionBytes, maxLength: positionBytes })
 const powers = fc.integer({ min: 0, max: 16 }).map((exponent) => 2 ** exponent)
 

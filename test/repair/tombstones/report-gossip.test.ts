@@ -4,7 +4,7 @@ import { RemoteHints } from '../../../repair/tombstones/remote-hints.ts'
 import { ReportGossip } from '../../../repair/tombstones/report-gossip.ts'
 import { StartupReadGate } from '../../../repair/tombstones/startup-read-gate.ts'
 import { Watermarks } from '../../../repair/tombstones/watermarks.ts'
-import type { ReportRequest } from '../../../server/peers/codec/frames.ts'
+import type { Body } from '../../../server/peers/codec/frames.ts'
 
 const partitions = 1000
 const replicas = ['n1', 'n2']
@@ -14,12 +14,12 @@ interface Node {
   readonly watermarks: Watermarks
   readonly startupGate: StartupReadGate
   readonly gossip: ReportGossip
-  readonly asked: ReportRequest[]
+  readonly asked: Body<'report'>[]
 }
 
 /** Creates an empty node whose requests go to `peer`. */
 function openNode(selfId: string, peer: () => Node, monotonic = () => 0): Node {
-  const asked: ReportRequest[] = []
+  const asked: Body<'report'>[] = []
   const watermarks = new Watermarks({
     isChanging: () => false,
     isRingUnknown: () => false,

@@ -5,9 +5,9 @@ import { ReportedHints } from '../../../server/peers/reported-hints.ts'
 test('a peer may hold hints until its own ping shows that it would announce them', () => {
   const hints = new ReportedHints()
   hints.answered([], 100)
-  assert.deepEqual([hints.areNone(0), hints.mayBeFor('n1', 0, 0)], [false, true])
+  assert.equal(hints.mayBeFor('n1', 0, 0), true)
   hints.announced([], 200)
-  assert.deepEqual([hints.areNone(0), hints.mayBeFor('n1', 0, 0)], [true, false])
+  assert.equal(hints.mayBeFor('n1', 0, 0), false)
 })
 
 test('a peer may hold hints while its link to this node is closed', () => {
@@ -16,7 +16,7 @@ test('a peer may hold hints while its link to this node is closed', () => {
   hints.answered([], 200)
   hints.lostAnnouncements()
   hints.answered([], 300)
-  assert.deepEqual([hints.areNone(0), hints.mayBeFor('n1', 0, 0)], [false, true])
+  assert.equal(hints.mayBeFor('n1', 0, 0), true)
   hints.announced([], 400)
-  assert.deepEqual([hints.areNone(0), hints.mayBeFor('n1', 0, 0)], [true, false])
+  assert.equal(hints.mayBeFor('n1', 0, 0), false)
 })

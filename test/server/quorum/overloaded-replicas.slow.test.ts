@@ -70,7 +70,9 @@ describe('an overloaded replica gets no fallback', () => {
     await cluster.settle(up(first).data.put('b', 'k', { ...put, w: 'all' }))
     const { store, peers, data } = up(second)
     // Otherwise the read asks the fallbacks for hints first, and the overload ends meanwhile.
-    assert.ok(await cluster.time.runUntil(() => !peers.hasHintHolders, 5000))
+    const partition = partitionOf(key.ringPosition, cluster.partitions)
+    const hasNoHints = ({ id }: SimNode) => peers.hintHolders(id, partition).length === 0
+    assert.ok(await cluster.time.runUntil(() => cluster.replicas.every(hasNoHints), 5000))
     // Simulates a missed write.
     atOnce(() =>
       store.mutate(key, () => ({ next: { versions: [], localActor: null }, result: null }))

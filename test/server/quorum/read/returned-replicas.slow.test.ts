@@ -162,15 +162,17 @@ describe('replicas that come back', () => {
     const { cluster, fallbacks } = outage
     const [one, two] = fallbacks
     assert.ok(one && two)
+    const partition = partitionOf(objectKey.ringPosition, cluster.partitions)
     // A node that assumes hints anyway would not show a missing announcement.
-    const knowsOfNone = ({ node }: SimNode) => node?.peers.hasHintHolders !== true
+    const knowsOfNone = ({ node }: SimNode) =>
+      node === null ||
+      cluster.nodes.every(({ id }) => node.peers.hintHolders(id, partition).length === 0)
     assert.ok(await cluster.time.runUntil(() => cluster.nodes.every(knowsOfNone), 10_000))
     // The announcement between the fallbacks takes longer than the rest of the write.
     cluster.network.setLatency(one.id, two.id, { minMs: 200, maxMs: 200 })
     await outage.overwrite()
     const holders = fallbacks.filter((node) => up(node).handoff.store.targets.length > 0)
     assert.ok(holders.length > 0)
-    const partition = partitionOf(objectKey.ringPosition, cluster.partitions)
     for (const holder of holders) {
       const [target = ''] = up(holder).handoff.store.targets
       for (const { id, node } of cluster.nodes) {
