@@ -1,14 +1,24 @@
 import { PollTimers } from '../../core/poll-timers.ts'
 import { Tick } from '../../core/tick.ts'
 import type { Span } from '../../core/trace.ts'
+import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
+import { restoredNotice } from '../cluster/data-directory.ts'
+import type { FullDisk } from '../process/disk-watch.ts'
 import type { Ping, Request } from './codec/frames.ts'
 import type { ChannelOf } from './codec/request-table.ts'
+import type { SeedState } from './discovery.ts'
+import { hasOtherSecret } from './handshake-digests.ts'
 import { gossip } from './metadata-gossip.ts'
 import type { Outcome, SendOptions } from './peer-link.ts'
 import { type PeerHandler, PeerMesh, type PeerMeshOptions } from './peer-mesh.ts'
-import { PeerStates } from './peer-states.ts'
+import type { RemoteNode } from './remote-node.ts'
+import type { RoundTrip } from './round-trip.ts'
+import type { Traffic } from './traffic.ts'
 
+/** A link in use is pinged in every interval, so a peer that is silent for this many has missed a ping. */
+const unresponsiveHeartbeats = 1.75
+const unresponsiveMsMin = 1000
 const announceRetryMs = 25
 const clientRequests: ReadonlySet<Request['kind']> = new Set([
   'read',
@@ -17,31 +27,40 @@ const clientRequests: ReadonlySet<Request['kind']> = new Set([
   'listKeys'
 ])
 
-/** The other nodes, as the rest of this node uses them. It adds the sending of requests to the queries of `PeerStates`. */
-export class Peers extends PeerStates {
+/** The other nodes, as the rest of this node uses them: it sends them requests, and reports what their links and heartbeats show. */
+export class Peers {
+  readonly traffic: Traffic
   readonly tick: Tick
   /** Timers that slow down while the links are idle. */
   readonly polls: PollTimers
+  readonly #options: PeerMeshOptions
+  readonly #cluster: ClusterState
+  readonly #mesh: PeerMesh
+  readonly #linked: ReadonlyMap<string, RemoteNode>
 
   constructor(options: PeerMeshOptions, cluster: ClusterState) {
-    super(options, cluster, new PeerMesh(options, cluster))
+    this.#options = options
+    this.#cluster = cluster
+    this.#mesh = new PeerMesh(options, cluster)
+    this.#linked = this.#mesh.discovery.linked
+    this.traffic = this.#mesh.traffic
     this.tick = new Tick(options.clock, options.timers)
-    this.polls = new PollTimers(options.timers, () => this.mesh.heartbeats.isIdle)
+    this.polls = new PollTimers(options.timers, () => this.#mesh.heartbeats.isIdle)
   }
 
   /** Errors: AnnealError if the address cannot be bound. */
   listen(handler: PeerHandler): Promise<void> {
-    return this.mesh.listen(handler)
+    return this.#mesh.listen(handler)
   }
 
   start(): void {
-    this.mesh.start(() => {
-      if (!this.mesh.heartbeats.isIdle) this.polls.release()
+    this.#mesh.start(() => {
+      if (!this.#mesh.heartbeats.isIdle) this.polls.release()
     })
   }
 
   close(): Promise<void> {
-    return this.mesh.close()
+    return this.#mesh.close()
   }
 
   /**
@@ -61,15 +80,15 @@ export class Peers extends PeerStates {
       const sampled = { ...options, trace: undefined, traceparent: span.traceparent }
       return this.request(id, channel, body, timeoutMs, endingSpan(span, callback), sampled)
     }
-    const remote = this.mesh.ifUp(id)
+    const remote = this.#mesh.ifUp(id)
     if (remote === undefined) return callback({ kind: 'noResponse', reason: 'unreachable' })
-    const { cluster } = this
+    const cluster = this.#cluster
     const keepsTimeout = clientRequests.has(body.kind) || !cluster.isFar(id)
     // A client's request depends on recent heartbeats, which report the peer's hints, clock and round trip. With
     // `replication.n`, any node may hold hints for a read. Other work for another region causes pings only while it
     // waits for a response.
     const isForClients = keepsTimeout || options?.isAwaited || 'n' in cluster.ring.replication
-    this.mesh.heartbeats.use(isForClients ? remote : null)
+    this.#mesh.heartbeats.use(isForClients ? remote : null)
     const extraMs = keepsTimeout ? 0 : this.roundTripTo(id).boundMs
     const done = 'bucket' in body ? this.#learningOfDrops(id, timeoutMs, callback) : callback
     remote[channel].request(body, timeoutMs + extraMs, done, options)
@@ -96,29 +115,29 @@ export class Peers extends PeerStates {
 
   /** Gossips with a peer after a ring epoch mismatch. Calls back once, within `timeoutMs`. */
   gossipMetadata(id: string, timeoutMs: number, callback: () => void): void {
-    const remote = this.mesh.discovery.linked.get(id)
+    const remote = this.#linked.get(id)
     if (remote === undefined) return callback()
     let isOver = false
     const end = () => {
       if (isOver) return
       isOver = true
-      this.options.timers.clear(timer)
+      this.#options.timers.clear(timer)
       callback()
     }
-    const timer = this.options.timers.set(end, Math.max(0, timeoutMs))
-    gossip(this.cluster, remote, end)
+    const timer = this.#options.timers.set(end, Math.max(0, timeoutMs))
+    gossip(this.#cluster, remote, end)
   }
 
   /** Sends this node's condition to all peers now. Resolves once each has replied or is down. */
   async announceCondition(): Promise<void> {
-    const announcements = [...this.mesh.discovery.linked].map(async ([id, remote]) => {
-      while (this.mesh.ifUp(id) === remote) {
+    const announcements = [...this.#linked].map(async ([id, remote]) => {
+      while (this.#mesh.ifUp(id) === remote) {
         const outcome = await new Promise<Outcome>((done) =>
-          this.mesh.heartbeats.ping(remote, done)
+          this.#mesh.heartbeats.ping(remote, done)
         )
         if (outcome.kind === 'pong') return
         // An overloaded link refuses the ping at once, and the peer has learned nothing.
-        await new Promise<void>((resume) => this.options.timers.set(resume, announceRetryMs))
+        await new Promise<void>((resume) => this.#options.timers.set(resume, announceRetryMs))
       }
     })
     await Promise.all(announcements)
@@ -126,21 +145,174 @@ export class Peers extends PeerStates {
 
   /** Pings all peers shortly, and makes each of them ping all its peers. */
   alertAll(): void {
-    this.mesh.heartbeats.alertAll()
+    this.#mesh.heartbeats.alertAll()
   }
 
   /** Records a peer's ping. If the peer has begun or ceased to stop, this node pings back, because an older pong may be in transit. */
   receivePing(id: string, { stopping, hints, alert }: Ping): void {
-    if (alert) this.mesh.heartbeats.useAll()
-    const remote = this.mesh.discovery.linked.get(id)
+    if (alert) this.#mesh.heartbeats.useAll()
+    const remote = this.#linked.get(id)
     if (remote === undefined) return
-    remote.hints.announced(hints, this.options.clock.monotonic())
-    if (this.isStopping(id) !== stopping) this.mesh.heartbeats.ping(remote)
+    remote.hints.announced(hints, this.#nowMs)
+    if (this.isStopping(id) !== stopping) this.#mesh.heartbeats.ping(remote)
   }
 
   /** Notes a client request. Reads need recent heartbeats from the whole region. */
   noteClient(): void {
-    this.mesh.heartbeats.useRegion()
+    this.#mesh.heartbeats.useRegion()
+  }
+
+  isUp(id: string): boolean {
+    return this.#mesh.ifUp(id) !== undefined
+  }
+
+  /** Whether the peer is up and has missed no ping. A request that cannot be repeated goes only to such a peer. */
+  isResponsive(id: string): boolean {
+    const patienceMs = Math.max(
+      this.#options.heartbeatMs * unresponsiveHeartbeats,
+      unresponsiveMsMin
+    )
+    return this.#mesh.ifUp(id)?.detector.hasHeardAfter(this.#mesh.listenedMs - patienceMs) === true
+  }
+
+  /** How long the peer has been up without a break; 0 if it is down. */
+  upForMs(id: string): number {
+    const remote = this.#mesh.ifUp(id)
+    return remote === undefined ? 0 : this.#nowMs - remote.detector.upSinceMs
+  }
+
+  /** Whether the peer is up and accepts writes of this kind. */
+  accepts(id: string, kind: WriteKind): boolean {
+    const remote = this.#mesh.ifUp(id)
+    if (remote === undefined) return false
+    if (remote.pong === null || remote.pong.acceptsWrites) return true
+    // A replica that has no room for a move still acknowledges the versions that it holds.
+    return kind !== 'value' && remote.pong.fullDisk?.acceptsDeletes === true
+  }
+
+  fullDisk(id: string): FullDisk | null {
+    return this.#linked.get(id)?.pong?.fullDisk ?? null
+  }
+
+  isStopping(id: string): boolean {
+    return this.#linked.get(id)?.pong?.stopping === true
+  }
+
+  /** Whether the peer refuses some reads until anti-entropy has brought it up to date. */
+  isBehind(id: string): boolean {
+    return this.#mesh.ifUp(id)?.pong?.behind === true
+  }
+
+  get isAnyBehind(): boolean {
+    return [...this.#linked.keys()].some((id) => this.isBehind(id))
+  }
+
+  /** Whether the peer is linked and at another step of a change of the secret. */
+  hasOtherSecret(id: string): boolean {
+    return hasOtherSecret(this.#options.keys, this.#linked.get(id)?.small.peer ?? null)
+  }
+
+  /** A lower bound on the peer's monotonic clock; 0 without a link. */
+  clockOf(id: string): number {
+    return this.#linked.get(id)?.clock.at(this.#nowMs) ?? 0
+  }
+
+  /** Whether this process has just been paused. See `PauseDetector`. */
+  get wasPaused(): boolean {
+    return this.#mesh.heartbeats.pauses.wasPaused(this.#nowMs)
+  }
+
+  wasPausedSince(sinceMs: number): boolean {
+    return this.#mesh.heartbeats.pauses.wasPaused(this.#nowMs, sinceMs)
+  }
+
+  /** The number of hints for the target on the peers that are up. */
+  hintsFor(target: string): number {
+    const all = [...this.#linked.keys()].flatMap((id) => this.#mesh.ifUp(id)?.pong?.hints ?? [])
+    return all.reduce((sum, hints) => sum + (hints.target === target ? hints.count : 0), 0)
+  }
+
+  /**
+   * The peers that are up and may hold hints for the target in this partition. A peer must have reported its hints
+   * recently to be left out, unless it is one of `replicas`.
+   */
+  hintHolders(
+    target: string,
+    partition: number,
+    replicas: readonly string[] = []
+  ): readonly string[] {
+    const recentMs = this.#nowMs - this.#mesh.silenceMs
+    return [...this.#linked].flatMap(([id, { hints }]) => {
+      const sinceMs = replicas.includes(id) ? Number.NEGATIVE_INFINITY : recentMs
+      return id !== target && hints.mayBeFor(target, partition, sinceMs) && this.isUp(id)
+        ? [id]
+        : []
+    })
+  }
+
+  roundTripTo(id: string): RoundTrip {
+    return this.traffic.with(id).roundTrip
+  }
+
+  /** Whether a small request to the peer would share its message with earlier ones. */
+  hasOpenBatch(id: string): boolean {
+    return this.#linked.get(id)?.small.hasOpenBatch === true
+  }
+
+  /** The number of small requests that wait for the peer's response. */
+  backlogOf(id: string): number {
+    return this.#linked.get(id)?.small.inFlight ?? 0
+  }
+
+  /** The members that a starting node waits for. See `StartupWait`. */
+  get awaited(): readonly string[] {
+    return this.#mesh.startup.awaited
+  }
+
+  /** Whether a member has accepted a connection, but has yet to answer its first ping. */
+  get expectsFirstPong(): boolean {
+    return this.#cluster.others.some(({ peer }) => {
+      const remote = this.#mesh.discovery.dialed.get(peer)
+      return remote?.small.isReady === true && remote.pong === null
+    })
+  }
+
+  /** What this empty node knows of its seeds. */
+  get seeds(): readonly SeedState[] {
+    const isUp = (id: string) => this.isUp(id)
+    return this.#options.seeds.map((seed) => this.#mesh.discovery.stateOfSeed(seed, isUp))
+  }
+
+  /** The dialed addresses whose last handshake was refused, except those of other clusters. */
+  get refusals(): readonly { readonly address: string; readonly detail: string }[] {
+    return [...this.#mesh.discovery.dialed].flatMap(([address, { small, bulk }]) => {
+      const detail = small.refusal ?? bulk.refusal
+      return detail === null ? [] : [{ address, detail }]
+    })
+  }
+
+  /** The recent refusals between this node and nodes of other clusters. */
+  get foreignRefusals(): readonly string[] {
+    return this.#mesh.refusals.foreign().map(({ detail }) => detail)
+  }
+
+  /** Why the other nodes do not use this member although they may be running, or null. */
+  get isolationReason(): string | null {
+    const cluster = this.#cluster
+    if (cluster.isMisplaced) return cluster.misplacedNotice
+    if (this.#linked.size > 0 || cluster.others.length === 0) return null
+    const reachesPeer = this.#mesh.discovery.links.some(({ isReady }) => isReady)
+    if (this.#options.directory.isUnconfirmed && reachesPeer) return restoredNotice
+    return this.refusals[0]?.detail ?? null
+  }
+
+  /** The number of requests that wait for a response. */
+  get inFlight(): number {
+    return this.#mesh.discovery.links.reduce((sum, link) => sum + link.inFlight, 0)
+  }
+
+  get #nowMs(): number {
+    return this.#options.clock.monotonic()
   }
 }
 
