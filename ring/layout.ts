@@ -123,6 +123,11 @@ export function includesMember({ members }: Placement, id: string): boolean {
   return members.some((member) => member.id === id)
 }
 
+/** The number of partitions of which the node is a replica. */
+export function copiesOn(id: string, { replicas }: Placement): number {
+  return replicas.filter((ids) => ids.includes(id)).length
+}
+
 /** Formats "join n4, leave n2". */
 export function formatChangeSteps(steps: readonly ChangeStep[]): string {
   return steps.map(describeStep).join(', ')

@@ -1,12 +1,11 @@
+import { sum } from '../core/sum.ts'
+
 /** The number of replicas of each key, in total or per region. */
 export type Replication = { readonly n: number } | { readonly regions: ReadonlyMap<string, number> }
 
 /** The number of replicas of a key, over all regions. */
 export function replicaCount(replication: Replication): number {
-  if ('n' in replication) return replication.n
-  let sum = 0
-  for (const count of replication.regions.values()) sum += count
-  return sum
+  return 'n' in replication ? replication.n : sum([...replication.regions.values()])
 }
 
 /** Lists the replicas by region, sorted. The region is null if the count is for the whole cluster. */

@@ -54,9 +54,12 @@ export const metadataKind: RecordKind<ClusterMetadata> = {
  */
 export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMetadata {
   let room = metadataMembersMax - a.members.size
-  const members = mergeRecords(a.members, b.members, compareMembers, () => room-- > 0)
+  const updates = [...b.members].filter(([id, record]) => {
+    const known = a.members.get(id)
+    return known === undefined ? room-- > 0 : compareMembers(record, known) > 0
+  })
   const merged: ClusterMetadata = {
-    members,
+    members: updates.length === 0 ? a.members : new Map([...a.members, ...updates]),
     id: a.id,
     layouts: mergeLayouts(a.layouts, b.layouts),
     staged: mergeStaged(a.staged, b.staged)
@@ -102,7 +105,11 @@ export function validateMetadata(metadata: ClusterMetadata): void {
   if ((clusterId === null) !== (layouts.length === 0)) {
     throw new DecodeError('the metadata must have both a cluster id and a layout, or neither')
   }
-  checkSize('members', members.size, metadataMembersMax)
+  if (members.size > metadataMembersMax) {
+    throw new DecodeError(
+      `the metadata has ${members.size} members, more than ${metadataMembersMax}`
+    )
+  }
   for (const [id, member] of members) {
     validateMember(member)
     if (member.id !== id) throw new DecodeError(`member ${member.id} is filed under another id`)
@@ -113,25 +120,4 @@ export function validateMetadata(metadata: ClusterMetadata): void {
 export function validateClusterId(id: string): void {
   if (/^[0-9a-f]{32}$/.test(id)) return
   throw new DecodeError(`the cluster id ${JSON.stringify(id)} is not 32 hexadecimal digits`)
-}
-
-function checkSize(what: string, size: number, max: number): void {
-  if (size > max) throw new DecodeError(`the metadata has ${size} ${what}, more than ${max}`)
-}
-
-/**
- * Keeps the greater record under each name; returns `ours` itself if `theirs` adds nothing. Adds a new name only if
- * `hasRoom` allows it.
- */
-function mergeRecords<Value>(
-  ours: ReadonlyMap<string, Value>,
-  theirs: ReadonlyMap<string, Value>,
-  compare: (a: Value, b: Value) => number,
-  hasRoom: () => boolean
-): ReadonlyMap<string, Value> {
-  const updates = [...theirs].filter(([name, record]) => {
-    const known = ours.get(name)
-    return known === undefined ? hasRoom() : compare(record, known) > 0
-  })
-  return updates.length === 0 ? ours : new Map([...ours, ...updates])
 }

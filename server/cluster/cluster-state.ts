@@ -25,7 +25,7 @@ import type { GossipedTable } from './table/gossiped-table.ts'
 import { type EncodedRecord, isMetadata, type Records } from './table/records.ts'
 import { TableStanding } from './table/table-standing.ts'
 
-interface ClusterStateOptions {
+export interface ClusterStateOptions {
   readonly self: Omit<Member, 'version' | 'state'>
   /** The settings of this node. The replication counts only until the cluster is founded. */
   readonly ring: RingOptions
@@ -107,6 +107,11 @@ export class ClusterState {
   /** The id of the cluster. Null while this node is empty: it is new, or has lost its disk or its metadata. */
   get id(): string | null {
     return this.#metadata.id
+  }
+
+  /** Undefined on an empty node. */
+  get newestLayout(): Layout | undefined {
+    return this.#metadata.layouts.at(-1)
   }
 
   /** Whether there has been a membership change since the cluster was founded. */

@@ -66,7 +66,7 @@ export class ChangeDriver {
     this.#markLeft()
     await this.#autoLeave()
     const { phase, memberIds } = cluster.ring
-    const isDriver = memberIds.find((id) => id === selfId || peers.isUp(id)) === selfId
+    const isDriver = memberIds.find(peers.isRunning) === selfId
     if (!isDriver || peers.awaited.length > 0) return pollMs
     if (phase === 'settled' || phase === 'handover') await this.#autoJoin()
     const { ring } = cluster
@@ -78,7 +78,7 @@ export class ChangeDriver {
 
   /** Makes these nodes, of which this node is one, leave in one change as soon as that has no dangers. */
   leaveTogether(ids: readonly string[]): void {
-    const sinceLayout = this.#parts.cluster.metadata.layouts.at(-1)?.number ?? 0
+    const sinceLayout = this.#parts.cluster.newestLayout?.number ?? 0
     this.#leavers = { ids, sinceLayout, hasWarned: false }
   }
 
@@ -117,7 +117,7 @@ export class ChangeDriver {
     const { selfId, cluster, random } = this.#parts
     const announcement = { id: `${selfId}/${toHex(random.bytes(8))}`, nowMs: this.#nowMs }
     cluster.merge(announce(cluster.metadata, cluster.ring, proposal, announcement))
-    return cluster.metadata.layouts.at(-1)?.number ?? 0
+    return cluster.newestLayout?.number ?? 0
   }
 
   get #nowMs(): number {
@@ -126,7 +126,7 @@ export class ChangeDriver {
 
   #advance(state: (typeof nextState)[keyof typeof nextState], moved: Survey['moved']): void {
     const { cluster } = this.#parts
-    const newest = cluster.metadata.layouts.at(-1)
+    const newest = cluster.newestLayout
     const before = layoutStates[layoutStates.indexOf(state) - 1]
     assert(newest?.state === before, 'the newest layout advances by one state at a time')
     const finishedMs = state === 'complete' ? this.#nowMs : 0
@@ -214,13 +214,13 @@ export class ChangeDriver {
   }
 
   #describeNewest(): string {
-    const { layouts } = this.#parts.cluster.metadata
-    return `${layouts.at(-1)?.id} ${layouts.at(-1)?.state}`
+    const { newestLayout } = this.#parts.cluster
+    return `${newestLayout?.id} ${newestLayout?.state}`
   }
 
   #logState(): void {
     const { cluster, log } = this.#parts
-    const newest = cluster.metadata.layouts.at(-1)
+    const newest = cluster.newestLayout
     if (newest === undefined || newest.number === 0 || this.#logged === this.#describeNewest())
       return
     this.#logged = this.#describeNewest()

@@ -107,7 +107,7 @@ function nodeDangers(
   hosts: HostNames
 ): string[] {
   const current = targetOf(cluster.ring)
-  const { dead = [] } = cluster.metadata.layouts.at(-1) ?? {}
+  const { dead = [] } = cluster.newestLayout ?? {}
   const known = new HostNames(cluster.metadata.members.values())
   const named = (name: string, test: (id: string) => boolean) =>
     hosts.shorten(known.idsOf(name).filter((id) => !includesMember(proposal, id) && test(id)))

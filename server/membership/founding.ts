@@ -136,7 +136,7 @@ export class Founding {
   get hasTakenPart(): boolean {
     const { selfId, cluster } = this.#parts
     const proposers = [...this.#agreedWith, ...(this.#isFounding ? [selfId] : [])]
-    const newest = cluster.metadata.layouts.at(-1)
+    const newest = cluster.newestLayout
     return this.#hasRows === false && proposers.some((id) => newest?.id === `${id}/${cluster.id}`)
   }
 
@@ -243,8 +243,8 @@ export class Founding {
 
   /** This node and the peers that are up, sorted by id. */
   get #met(): readonly Member[] {
-    const { selfId, cluster, peers } = this.#parts
-    return cluster.members.filter(({ id }) => id === selfId || peers.isUp(id))
+    const { cluster, peers } = this.#parts
+    return cluster.members.filter(({ id }) => peers.isRunning(id))
   }
 
   get #metHosts(): number {

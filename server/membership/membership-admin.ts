@@ -171,8 +171,7 @@ export class MembershipAdmin {
       cluster.separate()
       return this.#spread()
     }
-    const isRunning = (id: string) => id === selfId || peers.isUp(id)
-    const moved = movedRecords(cluster.metadata.members, addresses, isRunning)
+    const moved = movedRecords(cluster.metadata.members, addresses, peers.isRunning)
     for (const record of moved) {
       cluster.putMember(record)
       log.info({ member: record.id, address: record.peer }, 'the member has a new peer address')
@@ -181,9 +180,9 @@ export class MembershipAdmin {
   }
 
   #propose(steps: readonly ChangeStep[]): Proposal {
-    const { selfId, cluster, peers } = this.#parts
+    const { cluster, peers } = this.#parts
     if (steps.length === 0) return { ...targetOf(cluster.ring), steps, dead: [] }
-    return propose(cluster.metadata, cluster.ring, steps, (id) => id === selfId || peers.isUp(id))
+    return propose(cluster.metadata, cluster.ring, steps, peers.isRunning)
   }
 
   #proposeStaged(): Proposal {

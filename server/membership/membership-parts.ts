@@ -39,9 +39,9 @@ export interface MembershipParts {
 }
 
 /** This node and all peers that are up, whether or not they are members. */
-export function reachableNodes({ selfId, cluster, peers }: MembershipParts): string[] {
+export function reachableNodes({ cluster, peers }: MembershipParts): string[] {
   return cluster.members
-    .filter(({ id, state }) => state !== 'removed' && (id === selfId || peers.isUp(id)))
+    .filter(({ id, state }) => state !== 'removed' && peers.isRunning(id))
     .map(({ id }) => id)
 }
 

@@ -1,5 +1,5 @@
 import { mark } from '../../core/coverage-marks.ts'
-import { hasReached, includesMember, layoutsSince, type Placement } from '../../ring/layout.ts'
+import { copiesOn, hasReached, includesMember, layoutsSince } from '../../ring/layout.ts'
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
 import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
@@ -86,10 +86,6 @@ function excusedNodes({ ring, answers, isLongGone }: ChangeFacts): ReadonlySet<s
     (!isFilling || older.some((layout) => copiesOn(id, layout) > copiesOn(id, target)))
   const living = ring.memberIds.filter((id) => isFull(id) || (isLongGone(id) && !isNew(id)))
   return new Set([...ring.dead, ...living])
-}
-
-function copiesOn(id: string, { replicas }: Placement): number {
-  return replicas.filter((ids) => ids.includes(id)).length
 }
 
 /**

@@ -1,5 +1,7 @@
 import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
+import { sumOf } from '../../core/sum.ts'
+import { copiesOn } from '../../ring/layout.ts'
 import { sourcesFor } from '../../ring/membership/sources.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import type { Ring } from '../../ring/ring.ts'
@@ -26,7 +28,7 @@ export function describePlan(parts: MembershipParts, proposal: Proposal, answers
   const most = (field: 'rowsIn' | 'bytesIn') => Math.max(0, ...nodes.map((node) => node[field]))
   const secondsAtCap = most('bytesIn') / config.repair.maxBytesPerSecond
   const { members, replicas, steps, dead } = proposal
-  const base = cluster.metadata.layouts.at(-1)?.id ?? ring.epoch
+  const base = cluster.newestLayout?.id ?? ring.epoch
   const warnings = steps.length === 0 ? [] : dangersOf(parts, proposal, nodes, answers)
   // The digest covers the dangers, so that force accepts only the ones that the operator has seen. It omits the figures
   // after the colon, which may drift.
@@ -47,7 +49,7 @@ export function describePlan(parts: MembershipParts, proposal: Proposal, answers
 
 function shiftsOf(ring: Ring, proposal: Proposal, answers: ProgressAnswers): Shift[] {
   const samples = [...answers.values()].map(({ rowBytes }) => rowBytes).filter((size) => size > 0)
-  const rowBytes = samples.reduce((sum, size) => sum + size / samples.length, 0)
+  const rowBytes = sumOf(samples, (size) => size / samples.length)
   return proposal.replicas.flatMap((after, id) => {
     const before = ring.inForce.at(-1)?.replicas[id] ?? []
     if (before.length === after.length && before.every((node) => after.includes(node))) return []
@@ -57,7 +59,7 @@ function shiftsOf(ring: Ring, proposal: Proposal, answers: ProgressAnswers): Shi
 }
 
 function total(shifts: readonly Shift[], field: 'rows' | 'bytes'): number {
-  return shifts.reduce((sum, shift) => sum + shift[field], 0)
+  return sumOf(shifts, (shift) => shift[field])
 }
 
 const gains = (id: string) => (shift: Shift) =>
@@ -93,16 +95,15 @@ function nodesOf(
 ) {
   const current = ring.inForce.at(-1) ?? proposal
   const members = new Map([...current.members, ...proposal.members].map((one) => [one.id, one]))
-  const count = (table: Proposal['replicas'], id: string) =>
-    table.filter((replicas) => replicas.includes(id)).length
+
   return [...members.keys()].sort().map((id) => {
     const [gained, lost] = [shifts.filter(gains(id)), shifts.filter(loses(id))]
     return {
       id,
       host: members.get(id)?.host ?? id,
       zone: members.get(id)?.zone ?? '',
-      partitionsBefore: count(current.replicas, id),
-      partitionsAfter: count(proposal.replicas, id),
+      partitionsBefore: copiesOn(id, current),
+      partitionsAfter: copiesOn(id, proposal),
       rowsIn: total(gained, 'rows'),
       bytesIn: total(gained, 'bytes'),
       rowsOut: total(lost, 'rows'),

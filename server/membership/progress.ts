@@ -125,16 +125,13 @@ export async function askProgress(
 ): Promise<ProgressAnswers> {
   const { selfId, peers } = parts
   const ask = (id: string) =>
-    new Promise<Progress | null>((resolve) => {
-      if (id === selfId) ownProgress(parts, wantsSizes).then(resolve, () => resolve(null))
-      else {
-        peers.request(id, 'small', { kind: 'askProgress', wantsSizes }, timeoutMs, (outcome) =>
-          resolve(outcome.kind === 'progress' ? outcome : null)
-        )
-      }
-    })
+    id === selfId
+      ? ownProgress(parts, wantsSizes).catch(() => null)
+      : peers.ask(id, 'small', { kind: 'askProgress', wantsSizes }, timeoutMs)
   const answers = await Promise.all(ids.map(async (id) => [id, await ask(id)] as const))
-  return new Map(answers.flatMap(([id, progress]) => (progress === null ? [] : [[id, progress]])))
+  return new Map(
+    answers.flatMap(([id, answer]) => (answer?.kind === 'progress' ? [[id, answer]] : []))
+  )
 }
 
 /** Returns the number of rows in a partition, as counted by the replica that has the most. */

@@ -17,7 +17,7 @@ const work = {
 
 /** Describes the members and their changes. `membershipSchema` describes the fields. */
 export function describeMembership(parts: MembershipParts, survey: Survey | null) {
-  const { selfId, cluster, peers } = parts
+  const { cluster, peers } = parts
   const { ring, metadata } = cluster
   const target = targetOf(ring)
   const copies = target.replicas.flat()
@@ -25,10 +25,10 @@ export function describeMembership(parts: MembershipParts, survey: Survey | null
   const members = cluster.members.filter(isPresent).map((member) => {
     const { id, host, state, zone, region, weight } = member
     const share = (shares.get(id)?.length ?? 0) / (copies.length || 1)
-    const up = id === selfId || peers.isUp(id)
+    const up = peers.isRunning(id)
     return { id, host, state, waiting: cluster.isWaiting(id), up, zone, region, weight, share }
   })
-  const newest = metadata.layouts.at(-1)
+  const newest = cluster.newestLayout
   return {
     layout: newest?.number ?? 0,
     state: ring.phase === 'handover' ? 'settled' : ring.phase,
@@ -76,10 +76,10 @@ function describeChange(parts: MembershipParts, layout: Layout, survey: Survey) 
 
 function waitsOf(parts: MembershipParts, { holdups, answers }: Survey, doing: string) {
   const hosts = hostNamesOf(parts)
-  const isUp = (id: string) => id === parts.selfId || parts.peers.isUp(id)
+  const { isRunning } = parts.peers
   return [...holdups].map(([node, partitions]) => {
-    const name = hosts.awaitedAs(node, isUp)
-    const reason = reasonFor(answers.get(node), isUp(node), name, doing)
+    const name = hosts.awaitedAs(node, isRunning)
+    const reason = reasonFor(answers.get(node), isRunning(node), name, doing)
     return { node, ...(name !== node && { name }), partitions: partitions.length, reason }
   })
 }

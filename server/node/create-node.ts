@@ -104,7 +104,7 @@ function coordinatorContext(
   replica: Replica,
   handoff: HintedHandoff
 ): CoordinatorContext {
-  const { selfId, cluster, peers } = core
+  const { cluster, peers } = core
   const partitionOfKey = (key: ObjectKey) => partitionOf(key.ringPosition, core.partitions)
   return {
     ...core,
@@ -116,7 +116,7 @@ function coordinatorContext(
     partitionOf: partitionOfKey,
     replicasOf: (key) => cluster.ring.replicas(partitionOfKey(key)),
     regionOf: cluster.regionOf,
-    isUp: (node) => node === selfId || peers.isUp(node),
+    isUp: peers.isRunning,
     hints: handoff.local,
     hintStore: handoff.store,
     remoteHints: handoff.remoteHints

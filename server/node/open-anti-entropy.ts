@@ -36,7 +36,7 @@ export function openAntiEntropy(
     paused: rows.pause,
     timers: peers.polls,
     filled: replica.filled,
-    newestLayout: () => core.cluster.metadata.layouts.at(-1),
+    newestLayout: () => core.cluster.newestLayout,
     refusal: () => core.writesRefused('value')?.message ?? null,
     flushWatermarks: () => replica.watermarks.flush(),
     isUp: (peer) => peers.isUp(peer),

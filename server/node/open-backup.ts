@@ -188,7 +188,7 @@ function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
         : [],
     hintHolders: (partition) =>
       [...requests.hintHoldersOf(partition)]
-        .filter(([replica]) => replica === selfId || peers.isUp(replica))
+        .filter(([replica]) => peers.isRunning(replica))
         .flatMap(([replica, holders]) => holders.map((holder) => [holder, replica] as const)),
     ask: (id, request) => (id === selfId ? leaves.answer(request, null) : ask(node, id, request)),
     async read(key, r) {

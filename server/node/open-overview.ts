@@ -31,7 +31,7 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
       .map((member) => ({
         ...member,
         waiting: cluster.isWaiting(member.id),
-        isReachable: member.id === selfId || peers.isUp(member.id),
+        isReachable: peers.isRunning(member.id),
         acceptsWrites: peers.accepts(member.id, 'value'),
         answer: answers.get(member.id) ?? null
       })),

@@ -114,8 +114,8 @@ export class CommandRouter {
     if (outcome === 'declined')
       throw new AnnealError('not_ready', `node ${selfId} does not propose now`)
     if (outcome instanceof AnnealError) throw outcome
-    const { result: object, revision, expiresAtMs, proposer, answered, asked } = outcome
-    return { kind: 'proposed', object, revision, expiresAtMs, proposer, answered, asked }
+    const { result: object, ...reply } = outcome
+    return { ...reply, kind: 'proposed', object }
   }
 
   /** Makes way for a peer that wants to propose. See `Proposer.resign`. */

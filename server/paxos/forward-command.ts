@@ -66,8 +66,8 @@ export async function forwardCommand(
   noteWait(routed.trace, peer)
   const outcome = await peers.ask(peer, channel, body, timeoutMs, sampledOnly(routed.trace))
   if (outcome.kind === 'proposed') {
-    const { object: result, revision, expiresAtMs, proposer, answered, asked } = outcome
-    return { result, revision, expiresAtMs, proposer, answered, asked }
+    const { kind: _, object: result, ...reply } = outcome
+    return { ...reply, result }
   }
   if (outcome.kind === 'failure') return judgeFailure(context, routed, target, outcome)
   const reason = outcome.kind === 'noResponse' ? outcome.reason : 'lost'

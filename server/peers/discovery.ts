@@ -147,8 +147,7 @@ export class Discovery {
   }
 
   #dial(address: string): void {
-    const { transport, clock, timers, random, handshake, epoch, routeTo } = this.#options
-    const { log, refusals, silenceMs } = this.#options
+    const { clock, handshake, log, refusals, silenceMs } = this.#options
     const found = (peer: Answer) => this.#found.set(address, { peer, atMs: clock.monotonic() })
     const events: PeerLinkOptions['events'] = {
       onReady: (peer, clockMs) => {
@@ -173,18 +172,7 @@ export class Discovery {
       }
     }
     const create = (channel: Channel) =>
-      new PeerLink({
-        address,
-        channel,
-        transport,
-        clock,
-        timers,
-        random,
-        handshake,
-        epoch,
-        routeTo,
-        events
-      })
+      new PeerLink({ ...this.#options, address, channel, events })
     const remote = new RemoteNode(create, silenceMs)
     this.dialed.set(address, remote)
     remote.small.start()

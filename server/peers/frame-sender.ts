@@ -1,5 +1,6 @@
 import { batchFramesMax, lingerMsMax, linkPayloadBytesMax } from '../../core/limits.ts'
 import type { Connection, TimerHandle, Timers } from '../../core/ports.ts'
+import { sumOf } from '../../core/sum.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { EncodedFrame } from './codec/frame-codec.ts'
 import { compressMessage, encodeBatch, encodePieces } from './codec/link-codec.ts'
@@ -77,7 +78,7 @@ export class FrameSender {
   dropUnawaited(): void {
     this.#frames = this.#frames.filter(({ id }) => this.#isAwaited(id))
     if (this.#pieces?.frame !== this.#frames[0]) this.#pieces = null
-    this.#bytes = this.#frames.reduce((sum, { bytes }) => sum + bytes, 0)
+    this.#bytes = sumOf(this.#frames, ({ bytes }) => bytes)
   }
 
   close(): void {

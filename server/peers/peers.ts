@@ -1,4 +1,5 @@
 import { PollTimers } from '../../core/poll-timers.ts'
+import { sumOf } from '../../core/sum.ts'
 import { Tick } from '../../core/tick.ts'
 import type { Span } from '../../core/trace.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
@@ -166,6 +167,9 @@ export class Peers {
     return this.#mesh.ifUp(id) !== undefined
   }
 
+  /** Whether the node is this one, or a peer that is up. */
+  readonly isRunning = (id: string): boolean => id === this.#options.self.nodeId || this.isUp(id)
+
   /** Whether the peer is up and has missed no ping. A request that cannot be repeated goes only to such a peer. */
   isResponsive(id: string): boolean {
     const patienceMs = Math.max(
@@ -229,7 +233,7 @@ export class Peers {
   /** The number of hints for the target on the peers that are up. */
   hintsFor(target: string): number {
     const all = [...this.#linked.keys()].flatMap((id) => this.#mesh.ifUp(id)?.pong?.hints ?? [])
-    return all.reduce((sum, hints) => sum + (hints.target === target ? hints.count : 0), 0)
+    return sumOf(all, (hints) => (hints.target === target ? hints.count : 0))
   }
 
   /**
@@ -308,7 +312,7 @@ export class Peers {
 
   /** The number of requests that wait for a response. */
   get inFlight(): number {
-    return this.#mesh.discovery.links.reduce((sum, link) => sum + link.inFlight, 0)
+    return sumOf(this.#mesh.discovery.links, (link) => link.inFlight)
   }
 
   get #nowMs(): number {

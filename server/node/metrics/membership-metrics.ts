@@ -7,7 +7,7 @@ export function membershipMetrics({ cluster, repair: { service, handover } }: No
   return {
     anneal_membership_layout: [
       'The number of the newest layout',
-      () => cluster.metadata.layouts.at(-1)?.number ?? 0
+      () => cluster.newestLayout?.number ?? 0
     ],
     anneal_membership_phase: [
       '1 for the phase of the membership change',

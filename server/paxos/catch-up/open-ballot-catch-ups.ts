@@ -33,19 +33,18 @@ export function openBallotCatchUps(
     }
   })
   const catchUps = new BallotCatchUps({
-    selfId,
+    ...core,
     ballots,
     ring,
     exchange,
     onQueued,
     terms: proposer,
     standings: replica.standings,
-    clock: core.clock,
+
     timers: peers.polls,
-    random: core.random,
-    pollMs: core.pollMs,
+
     isUp: (id) => id === selfId || (peers.isUp(id) && !peers.isStopping(id)),
-    declaredDead: () => new Set([...ring().dead, ...(cluster.metadata.layouts.at(-1)?.dead ?? [])]),
+    declaredDead: () => new Set([...ring().dead, ...(cluster.newestLayout?.dead ?? [])]),
     onLoss: (promise) => core.eras.noteLoss(promise)
   })
   cluster.onChange(catchUps.reconsider)

@@ -28,8 +28,7 @@ export function dialGrpc(
 ): Connection {
   const closed = new AbortController()
   const connection = new GrpcConnection({
-    keepaliveMs: options.keepaliveMs,
-    messageBytesMax: options.messageBytesMax,
+    ...options,
     channel,
     remote: address,
     hangUp: () => closed.abort()

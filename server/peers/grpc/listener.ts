@@ -162,8 +162,7 @@ export class GrpcListener implements Listener {
   #connect(stream: AcceptedStream, accepted: AcceptedSocket, channel: Channel): GrpcConnection {
     const { socket } = accepted
     const connection = new GrpcConnection({
-      keepaliveMs: this.#options.keepaliveMs,
-      messageBytesMax: this.#options.messageBytesMax,
+      ...this.#options,
       channel,
       remote: stream.getPeer(),
       hangUp: (reason) => hangUp(stream, socket, reason),
