@@ -15,7 +15,7 @@ interface PropertiesOptions {
   readonly dryRun?: boolean
 }
 
-export const defaultProperties: SavedProperties = {
+export const defaultSavedProperties: SavedProperties = {
   type: 'siblings',
   ttlSeconds: null,
   r: null,
@@ -37,10 +37,11 @@ export async function restoreProperties(
   const wanted = saved && { ...saved, r: capped(saved.r), w: capped(saved.w) }
   const held = destination.propertiesOf(into)
   const bucket = `bucket ${JSON.stringify(into)}`
-  if (isDeepStrictEqual({ ...(held ?? defaultProperties) }, wanted ?? defaultProperties)) return
+  if (isDeepStrictEqual({ ...(held ?? defaultSavedProperties) }, wanted ?? defaultSavedProperties))
+    return
   const shown = wanted === null ? 'the default properties' : JSON.stringify(wanted)
-  const { type } = held ?? defaultProperties
-  const savedType = (saved ?? defaultProperties).type
+  const { type } = held ?? defaultSavedProperties
+  const savedType = (saved ?? defaultSavedProperties).type
   if (!isAskedFor && (await retryTransient(job, () => destination.isInUse(into, job.signal)))) {
     return job.note(
       `${bucket} keeps its properties${effectOfType(bucket, type, savedType)}; --properties gives it those of the backup: ${shown}`
@@ -55,7 +56,7 @@ export async function restoreProperties(
     job.note(
       `${bucket} has keys and keeps the type ${type}${effectOfType(bucket, type, savedType)}`
     )
-    const others = { ...(wanted ?? defaultProperties), type }
+    const others = { ...(wanted ?? defaultSavedProperties), type }
     await retryTransient(job, () => destination.setProperties(into, others))
     job.note(`${bucket} gets ${JSON.stringify(others)}`)
   }

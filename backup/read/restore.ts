@@ -18,7 +18,7 @@ import {
 } from './backup-reader.ts'
 import { type Destination, retryTransient, type SetOptions } from './destination.ts'
 import { EmptyLeaves } from './empty-leaves.ts'
-import { defaultProperties, restoreProperties } from './restore-properties.ts'
+import { defaultSavedProperties, restoreProperties } from './restore-properties.ts'
 import { WriteWindow } from './write-window.ts'
 
 export interface RestoreRequest {
@@ -121,7 +121,9 @@ export class Restore {
     const { bucket, prefix, into, skipDamaged, reviveSeconds, dryRun } = this.#request
     const saved = new Map(
       manifest.buckets.flatMap(({ name, properties }) =>
-        isDeepStrictEqual({ ...properties }, defaultProperties) ? [] : [[name, properties] as const]
+        isDeepStrictEqual({ ...properties }, defaultSavedProperties)
+          ? []
+          : [[name, properties] as const]
       )
     )
     // Without a prefix, a request also concerns the buckets that have properties and no keys.
