@@ -1,3 +1,4 @@
+import { compareText } from '../../core/order.ts'
 import { sumOf } from '../../core/sum.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 
@@ -14,7 +15,7 @@ export function hintsReport(source: HintsSource) {
       bytes,
       oldestSeconds: oldestMs === null ? null : Math.round(oldestMs / 1000)
     }))
-    .sort((a, b) => (a.target < b.target ? -1 : 1))
+    .sort((a, b) => compareText(a.target, b.target))
 }
 
 /** Adds the totals over all targets. */

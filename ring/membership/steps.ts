@@ -1,4 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
+import { byId } from '../../core/order.ts'
 import { type Claimant, claimantOf } from '../claim/claimant.ts'
 import type { ChangeStep, Placement } from '../layout.ts'
 import type { Member } from '../member.ts'
@@ -75,7 +76,7 @@ export function applySteps(
   const dead = applied.flatMap((step) =>
     step.action === 'remove' || (step.action === 'replace' && !isUp(step.node)) ? step.node : []
   )
-  const sorted = [...members.values()].sort((a, b) => (a.id < b.id ? -1 : 1))
+  const sorted = [...members.values()].sort(byId)
   if (!sorted.some((member) => holdsData(replication, member))) {
     refuse('this change would leave no node to hold the data')
   }

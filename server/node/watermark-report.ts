@@ -1,3 +1,4 @@
+import { compareText } from '../../core/order.ts'
 import type { ReplicaPair } from '../../repair/tombstones/pair-proofs.ts'
 import type { Node } from './node.ts'
 
@@ -37,7 +38,7 @@ export function watermarkReport({ repair, replica, cluster }: WatermarkSources) 
     behind: standings.partitionsBehind,
     awaitingBallots: repair.ballots.catchUps.report?.unsettled ?? 0,
     oldestSeconds: oldestSeconds === null ? null : Math.round(oldestSeconds),
-    pairs: [...pairs.values()].sort((a, b) => (a.nodes.join() < b.nodes.join() ? -1 : 1)),
+    pairs: [...pairs.values()].sort((a, b) => compareText(a.nodes.join(), b.nodes.join())),
     membersUnreported: [...watermarks.lag.withoutReport(cluster.ring.memberIds)]
   }
 }

@@ -1,4 +1,5 @@
 import { equalBytes } from '../../../core/bytes.ts'
+import { byKey } from '../../../core/order.ts'
 
 /** Describes one kind of record to the gossiped table: its limits, its encoding and its merge. */
 export interface RecordKind<Value> {
@@ -78,7 +79,7 @@ export class Records<Value> implements Iterable<readonly [string, Value]> {
   }
 
   [Symbol.iterator](): Iterator<readonly [string, Value]> {
-    this.#sorted ??= [...this.#values].sort(([a], [b]) => (a < b ? -1 : 1))
+    this.#sorted ??= [...this.#values].sort(byKey)
     return this.#sorted.values()
   }
 

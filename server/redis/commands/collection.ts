@@ -2,9 +2,11 @@
  * Hashes, sets and sorted sets. Each is stored as one JSON array under its own content type, so HTTP, the dashboard and an
  * export show it as it is. docs/reference/redis-values.md describes the format.
  */
+
 import { isUtf8 } from 'node:buffer'
 import { assert } from '../../../core/assert.ts'
 import { asBuffer } from '../../../core/bytes.ts'
+import { compareText } from '../../../core/order.ts'
 
 /** What a member maps to, by the name that TYPE replies. */
 export interface Payloads {
@@ -140,7 +142,7 @@ export class Collection<T extends CollectionType = CollectionType> {
     this.#ordered = [...this.#items.values()]
     if (this.type !== 'zset') return this.#ordered
     return this.#ordered.sort(
-      ({ entry: a }, { entry: b }) => Number(a[1]) - Number(b[1]) || (a[0] < b[0] ? -1 : 1)
+      ({ entry: a }, { entry: b }) => Number(a[1]) - Number(b[1]) || compareText(a[0], b[0])
     )
   }
 }

@@ -1,3 +1,4 @@
+import { byKey } from '../../../core/order.ts'
 import { sumOf } from '../../../core/sum.ts'
 import { amount, names, roughDuration } from '../../../core/wording.ts'
 import type { Overview } from '../schemas.ts'
@@ -30,30 +31,28 @@ export function entropyOf(
     }))
   )
   const pairs = [...Map.groupBy(entries, ({ regions }) => regions.join(' '))]
-  return pairs
-    .sort(([a], [b]) => (a < b ? -1 : 1))
-    .flatMap(([, group]) => {
-      const sum = (field: keyof BacklogRates) =>
-        Number(sumOf(group, (entry) => entry[field]).toFixed(1))
-      const backlog = sum('backlog')
-      if (backlog === 0) return []
-      const regions = group[0]?.regions ?? []
-      const figures = {
-        backlog,
-        divergingPerSecond: sum('divergingPerSecond'),
-        convergingPerSecond: sum('convergingPerSecond')
-      }
-      const absent = down.filter((id) => regions.includes(liveness.member(id)?.region ?? ''))
-      const { etaSeconds, outlook } = outlookOf(figures, liveness.hosts.shorten(absent))
-      // Between regions, the two rates tell whether the link is fast enough.
-      const rates =
-        regions[0] === regions[1]
-          ? ''
-          : `. Each second, ${figures.divergingPerSecond} rows diverge and ${figures.convergingPerSecond} converge`
-      // The backlog is a lower bound, because it does not count a write whose hint was dropped.
-      const summary = `${placeOf(regions)}the replicas are at least ${amount(backlog, 'row')} behind, and ${outlook}${rates}`
-      return [{ regions, ...figures, etaSeconds, summary }]
-    })
+  return pairs.sort(byKey).flatMap(([, group]) => {
+    const sum = (field: keyof BacklogRates) =>
+      Number(sumOf(group, (entry) => entry[field]).toFixed(1))
+    const backlog = sum('backlog')
+    if (backlog === 0) return []
+    const regions = group[0]?.regions ?? []
+    const figures = {
+      backlog,
+      divergingPerSecond: sum('divergingPerSecond'),
+      convergingPerSecond: sum('convergingPerSecond')
+    }
+    const absent = down.filter((id) => regions.includes(liveness.member(id)?.region ?? ''))
+    const { etaSeconds, outlook } = outlookOf(figures, liveness.hosts.shorten(absent))
+    // Between regions, the two rates tell whether the link is fast enough.
+    const rates =
+      regions[0] === regions[1]
+        ? ''
+        : `. Each second, ${figures.divergingPerSecond} rows diverge and ${figures.convergingPerSecond} converge`
+    // The backlog is a lower bound, because it does not count a write whose hint was dropped.
+    const summary = `${placeOf(regions)}the replicas are at least ${amount(backlog, 'row')} behind, and ${outlook}${rates}`
+    return [{ regions, ...figures, etaSeconds, summary }]
+  })
 }
 
 /**
