@@ -11,6 +11,8 @@ import {
 /**
  * The vectors that a node stores for a partition.
  *
+ * A node's *floor* is its watermark plus the counters that it has proven with all its peers.
+ *
  * - `watermark`: the writes that have reached all replicas.
  * - `doubt`: the floor that a damaged partition would have without the damage.
  * - `floor`: the floor of earlier ring epochs, whose proofs are gone.
@@ -83,6 +85,7 @@ export class PartitionVectors {
     this.#byName.set(name, known)
     // Each partition may have two own vectors and those of two peers.
     if (this.#byName.size > 4 * this.#partitions + 2 * evictedAtOnce) {
+      // Peers ask for own vectors by name, so these stay. A `doubt` vector is interned again whenever it is offered.
       const { watermark, floor, stated } = this.#lists
       const own = new Set([...watermark.values(), ...floor.values(), ...stated.values()])
       const unused = [...this.#byName].filter(([, other]) => !own.has(other))

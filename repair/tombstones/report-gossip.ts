@@ -1,31 +1,19 @@
-import { noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
-import type { Plain } from '../../core/protobuf.ts'
-import type * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import {
-  aboutMax,
-  contentBytesMax,
-  decodeHintedDots,
-  encodeHintedDots,
-  wantedMax
-} from './gossip-codec.ts'
-import { decodeIds, encodeIds } from './incarnation-archives.ts'
-import type { HintedDots } from './remote-hints.ts'
+  type Report,
+  ReportExchange,
+  type ReportExchangeOptions,
+  type Reported
+} from './report-exchange.ts'
 import type { ReportTable } from './report-table.ts'
-import { decodeTable, encodeTable } from './report-table-codec.ts'
-import { Reporter, type ReporterOptions } from './reporter.ts'
-import { WatermarkExchange, type WatermarkExchangeOptions } from './watermark-exchange.ts'
+import { encodeTable } from './report-table-codec.ts'
+import { Reporter } from './reporter.ts'
 
-type Report = Plain<schema.Report> & { readonly kind: 'report' }
-type Reported = Plain<schema.Reported> & { readonly kind: 'reported' }
-
-export interface ReportGossipOptions extends ReporterOptions, WatermarkExchangeOptions {
+export interface ReportGossipOptions extends ReportExchangeOptions {
   readonly isUp: (peer: string) => boolean
   readonly regionOf: (id: string) => string
-  /** Resolves with null if the peer does not answer. */
-  readonly request: (peer: string, body: Report) => Promise<Reported | null>
   readonly clock: Pick<Clock, 'monotonic'>
   readonly timers: Timers
   readonly random: RandomSource
@@ -36,7 +24,6 @@ export interface ReportGossipOptions extends ReporterOptions, WatermarkExchangeO
 const startupPollMs = 200
 /** How often a node gossips with each peer while there are updates, and while it is idle. */
 const gossipEveryMs = { updates: 30_000, idle: 900_000 }
-const syncRoundsMax = 32
 
 /**
  * Spreads reports, archives and watermarks. A node learns at its first contact that it is behind.
@@ -47,7 +34,7 @@ const syncRoundsMax = 32
 export class ReportGossip {
   readonly #options: ReportGossipOptions
   readonly #reporter: Reporter
-  readonly #exchange: WatermarkExchange
+  readonly #exchange: ReportExchange
   /**
    * The last complete gossip with each peer: its time, and the table if both had it. A peer in this region loses its
    * entry when it is down.
@@ -60,13 +47,11 @@ export class ReportGossip {
   constructor(options: ReportGossipOptions) {
     this.#options = options
     this.#reporter = new Reporter(options, options.watermarks.reports)
-    this.#exchange = new WatermarkExchange(options, async (peer, wanted) => {
-      const answer = await this.#ask(peer, { wanted })
-      return answer?.content ?? noBytes
-    })
+    this.#exchange = new ReportExchange(options, this.#reporter, () => this.#closed)
   }
 
-  start(): void {
+  /** Sets the timer for the next poll. The node calls this once, and then each poll does. */
+  schedulePoll(): void {
     const { timers, random, pollMs, members, isUp, startupGate } = this.#options
     if (this.#closed) return
     const isUrgent = members().others.some((peer) => isUp(peer) && !startupGate.hasHeard(peer))
@@ -80,9 +65,10 @@ export class ReportGossip {
   }
 
   /**
-   * Fetches new reports from the reachable members, and resolves with the members that gave none. Leaves out a member
-   * that was asked within `ageMsMax`, or within a sixth of it if there have been updates since. Unless `ageMsMax` is 0, only
-   * the partners are asked for reports. `needed` is asked in any case.
+   * Fetches new reports from `needed`, and from the partners whose last contact is older than `ageMsMax`. Resolves with
+   * the members that gave no answer. With an `ageMsMax` of 0, every member counts as a partner.
+   *
+   * If there have been updates since the last contact, the limit is a sixth of `ageMsMax`, so that they spread sooner.
    */
   async refresh(ageMsMax = 0, needed?: string): Promise<string[]> {
     this.#reporter.report()
@@ -106,15 +92,16 @@ export class ReportGossip {
   async gossipWith(peer: string, partners = this.#partners()): Promise<boolean> {
     if (this.#closed || !this.#options.isUp(peer)) return false
     try {
-      const answer = await this.#askAboutHints(peer, partners.has(peer))
+      const answer = await this.#exchange.askAboutHints(peer, partners.has(peer))
       if (answer === null) return false
       this.#reportAndArchive()
-      await this.#syncSettled(peer, answer)
+      await this.#exchange.syncSettled(peer, answer)
       // The table may have grown since it was sent.
       const { table } = this.#options.watermarks.reports
       const isShared = encodeTable(table).live.equals(answer.live)
       const contact = { atMs: this.#options.clock.monotonic(), table: isShared ? table : null }
-      if (await this.#exchange.hear(peer, answer.watermarks)) this.#contacts.set(peer, contact)
+      const hasHeardAll = await this.#exchange.watermarkExchange.hear(peer, answer.watermarks)
+      if (hasHeardAll) this.#contacts.set(peer, contact)
       return true
     } catch (thrown) {
       if (thrown instanceof DecodeError) return false
@@ -124,25 +111,7 @@ export class ReportGossip {
 
   /** Errors: DecodeError. */
   answer(request: Report, peer: string): Reported {
-    const { watermarks, hinted, dotGenerator } = this.#options
-    const about = new Set(decodeIds(request.about, aboutMax))
-    this.#reporter.report()
-    const wantedArchives = this.#learn(request)
-    void this.#exchange.hear(peer, request.watermarks).catch(() => {})
-    const { live, settled, settledName } = encodeTable(watermarks.reports.table)
-    // The peer must not end the running incarnation as an orphan, even if a full table omits it.
-    const mayAnswer = about.size > 0 && !about.has(dotGenerator.incarnation)
-    return {
-      kind: 'reported',
-      live: request.live.length === 0 ? noBytes : live,
-      settledName,
-      settled: settledName.equals(request.settledName) ? noBytes : settled,
-      watermarks: this.#exchange.namesFor(peer),
-      content: this.#exchange.contentsOf(request.wanted),
-      hinted: encodeHintedDots(mayAnswer ? hinted(about) : null),
-      archives: this.#archivesFor(request),
-      wantedArchives
-    }
+    return this.#exchange.answer(request, peer)
   }
 
   #poll(): void {
@@ -155,7 +124,7 @@ export class ReportGossip {
     }
     const partners = this.#partners()
     for (const peer of this.#due(gossipEveryMs, partners)) void this.gossipWith(peer, partners)
-    this.start()
+    this.schedulePoll()
   }
 
   /** The nodes of this region that are up, and the counterpart in each other region. The salt is this node's place in its own. */
@@ -189,79 +158,4 @@ export class ReportGossip {
     // A peer can prove nothing with this node until it has the new archives.
     if (this.#reporter.archive()) void this.refresh()
   }
-
-  async #askAboutHints(peer: string, isPartner: boolean): Promise<Reported | null> {
-    this.#reporter.report()
-    const ids = [...this.#reporter.unsettled().keys()].slice(0, aboutMax)
-    const { remoteHints, dotGenerator, watermarks } = this.#options
-    const answered = remoteHints.ask(peer, ids)
-    const about = answered === null ? noBytes : encodeIds(ids)
-    let hinted: HintedDots | null = null
-    try {
-      // The peer may have the report of an incarnation that looks like an orphan here.
-      const isFull = isPartner || ids.some((id) => id !== dotGenerator.incarnation)
-      const live = isFull ? encodeTable(watermarks.reports.table).live : noBytes
-      const answer = await this.#ask(peer, {
-        live,
-        about,
-        watermarks: this.#exchange.namesFor(peer)
-      })
-      if (answer === null) return null
-      this.#learn(answer)
-      hinted = decodeHintedDots(answer.hinted)
-      return answer
-    } finally {
-      answered?.(hinted)
-    }
-  }
-
-  /** Sends the settled reports if the peer's differ, and trades the archives that either lacks. */
-  async #syncSettled(peer: string, first: Reported): Promise<void> {
-    let answer: Reported | null = first
-    for (let round = 0; answer !== null && round < syncRoundsMax; round++) {
-      const wantedArchives = this.#learn(answer)
-      const archives = this.#archivesFor(answer)
-      const { settled, settledName } = encodeTable(this.#options.watermarks.reports.table)
-      const isProgress = round === 0 || archives.length + answer.archives.length > 0
-      if (!isProgress || settledName.equals(answer.settledName)) return
-      answer = await this.#ask(peer, { settled, archives, wantedArchives })
-    }
-  }
-
-  /** Merges the archives and reports of a message. Returns the ids of the archives to ask for. */
-  #learn(message: Report | Reported): Buffer {
-    const { reports } = this.#options.watermarks
-    const table = decodeTable(message)
-    for (const archive of message.archives) reports.archives.add(archive)
-    reports.learn(table)
-    return encodeIds(reports.missingArchives(table).slice(0, wantedMax))
-  }
-
-  async #ask(peer: string, fields: Partial<Report>): Promise<Reported | null> {
-    const { settledName } = encodeTable(this.#options.watermarks.reports.table)
-    const body = { ...emptyFields, settledName, ...fields }
-    const answer = await this.#options.request(peer, body)
-    return this.#closed ? null : answer
-  }
-
-  #archivesFor({ wantedArchives }: Report | Reported): Buffer[] {
-    const { archives } = this.#options.watermarks.reports
-    const found = decodeIds(wantedArchives, wantedMax).flatMap((id) => archives.bytesOf(id) ?? [])
-    let bytes = 0
-    return found.filter(({ length }) => {
-      bytes += length
-      return bytes <= contentBytesMax
-    })
-  }
 }
-
-const emptyFields = {
-  kind: 'report',
-  live: noBytes,
-  settled: noBytes,
-  watermarks: noBytes,
-  wanted: noBytes,
-  about: noBytes,
-  archives: [],
-  wantedArchives: noBytes
-} as const

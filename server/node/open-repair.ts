@@ -54,7 +54,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     requestFailures,
     trees: treesSourceOf(core.trees, core.keeper, core.isReplica),
     start(): void {
-      reports.start()
+      reports.schedulePoll()
       handoff.delivery.start()
       service.start()
       backgroundTasks.start()
