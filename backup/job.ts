@@ -125,7 +125,13 @@ export class Job {
     const phaseMs = performance.now() - this.#phaseStartedMs
     const hasEstimate = state === 'running' && fraction > 0 && phaseMs > estimateAfterMs
     return {
-      ...{ id, action, state, phase: this.#phase, target, backup, reason },
+      id,
+      action,
+      state,
+      phase: this.#phase,
+      target,
+      backup,
+      reason,
       startedAt: new Date(this.startedMs).toISOString(),
       finishedAt: this.#finishedMs === null ? null : new Date(this.#finishedMs).toISOString(),
       progress: Math.floor(fraction * 1000) / 1000,

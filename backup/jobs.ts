@@ -3,26 +3,20 @@ import type { Log } from '../core/ports.ts'
 import type { ClusterSource } from './create/cluster-source.ts'
 import { createBackup } from './create/create-backup.ts'
 import { checkKeepRule } from './create/retention-rule.ts'
-import { Envelope } from './format/encryption.ts'
 import type { Archive } from './format/pack.ts'
 import { type Action, Job } from './job.ts'
-import { checkHasKey, checkNotVanished, type KnownTargets } from './known-targets.ts'
-import { type ArchiveAccess, openArchive } from './open-archive.ts'
+import { checkHasKey, checkNotVanished } from './known-targets.ts'
+import type { ArchiveAccess } from './open-archive.ts'
+import { type ArchiveDefaults, openJobArchive } from './open-job-archive.ts'
 import type { Courtesy } from './read/backup-reader.ts'
 import type { Destination } from './read/destination.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
 import { Restore, type RestoreRequest } from './read/restore.ts'
 import { verifyBackups } from './read/verify-backups.ts'
-import { type AwsVariables, s3AccessOf, withCaBundle } from './target/s3-access.ts'
 import { backupFailed } from './target/target.ts'
 
-export interface JobsOptions {
+export interface JobsOptions extends ArchiveDefaults {
   readonly courtesy: Courtesy
-  readonly settings: { readonly target: string | null; readonly key: string | null }
-  readonly environment: AwsVariables
-  /** Reads the file that `AWS_CA_BUNDLE` names. */
-  readonly readFile: (path: string) => string
-  readonly knownTargets: KnownTargets
   readonly source: ClusterSource
   readonly destination: Destination
   readonly log: Log
@@ -136,7 +130,12 @@ export class Jobs {
     if (this.#listings >= listingsMax) {
       throw new AnnealError('overloaded', `this node is listing ${listingsMax} targets; retry`)
     }
-    const archive = this.#open('list', request, AbortSignal.timeout(listTimeoutMs))
+    const archive = openJobArchive(
+      this.#options,
+      'list',
+      request,
+      AbortSignal.timeout(listTimeoutMs)
+    )
     const { name } = archive.target
     this.#listings++
     try {
@@ -159,23 +158,6 @@ export class Jobs {
     await Promise.all(this.all.map((job) => this.ended(job)))
   }
 
-  #open(action: Action | 'list', request: ReadBackupRequest, signal: AbortSignal): Archive {
-    const { settings, environment, readFile, knownTargets } = this.#options
-    const { target = settings.target, key = settings.key } = request
-    if (target === null) {
-      throw new AnnealError('bad_parameter', 'give a target, or set backup.target on the node')
-    }
-    // The request's credentials and the node's are never mixed, or a request could send the node's to its own endpoint.
-    const credentials = target.startsWith('s3:') ? (request.s3 ?? s3AccessOf(environment)) : null
-    const s3 = credentials && withCaBundle(credentials, environment, readFile)
-    const plain = openArchive({ target, ...(s3 && { s3 }) }, signal)
-    // Only the operator or the cluster's own record may waive the key. An attacker can forge the files in the target.
-    const isKnownPlain =
-      request.key === undefined && knownTargets.get(plain.target.name)?.isEncrypted === false
-    const needsNoKey = action !== 'create' && (request.unencrypted || isKnownPlain)
-    return needsNoKey ? plain : { ...plain, envelope: new Envelope(key) }
-  }
-
   #start(
     action: Action,
     request: ReadBackupRequest & CreateBackupRequest,
@@ -190,7 +172,7 @@ export class Jobs {
       )
     }
     const job = new Job(action, this.#options.destination.nowMs, request.maxBytesPerSecond)
-    const archive = this.#open(action, request, job.signal)
+    const archive = openJobArchive(this.#options, action, request, job.signal)
     job.target = archive.target.name
     if (!archive.envelope.isEncrypted && this.#options.settings.key !== null) {
       job.note(

@@ -61,6 +61,7 @@ export class PackWriter {
     this.#open = null
     this.#previous = this.#writing
     this.#writing = this.#previous.then(() => this.#write(pack))
+    // The next caller that waits for the writes gets the failure.
     this.#writing.catch(() => {})
   }
 

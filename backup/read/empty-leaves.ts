@@ -33,6 +33,7 @@ export class EmptyLeaves {
 
   async #find(partition: number): Promise<Uint8Array> {
     const flags = new Uint8Array(leavesPerPartition)
+    // Without a view, no leaf counts as empty, and the restore reads each key before it writes.
     const view = await PartitionView.take(this.#source, this.#job, partition).catch(() => null)
     if (view === null || view.absent.length > 0) return flags
     const trees = [...view.trees.values()]

@@ -112,6 +112,7 @@ export class Restore {
     this.#checkIntact(manifest, reader)
     if (job.counts.failed > 0) throw backupFailed(`this cluster refused ${job.counts.failed} keys`)
     const isOver = (other: Pin) => other.backup === pin.backup && this.#isOwn(other)
+    // The restore has succeeded, even if the target is read-only.
     if (!dryRun) await removePins(archive.target, this.#destination.nowMs(), isOver).catch(() => {})
   }
 

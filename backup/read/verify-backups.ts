@@ -38,6 +38,7 @@ export async function verifyBackups(options: BackupJobContext, wanted?: string):
     }
   }
   for (const name of (await target.list('damaged')).keys()) {
+    // The target may be read-only. A mark that stays only makes the next backup store these leaves again.
     if (intactPacks.has(name)) await target.remove(`damaged/${name}`).catch(() => {})
   }
   if (damaged.length === 0 && gapOfNewest === null) return

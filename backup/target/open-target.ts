@@ -24,7 +24,7 @@ export function openTarget(name: string, access: S3Access, signal: AbortSignal):
   // Each call reports a failure. There may be no call.
   loading.catch(() => {})
   return {
-    name: ['s3:/', bucket, ...segments].join('/'),
+    name: `s3://${[bucket, ...segments].join('/')}`,
     list: async (folder) => (await loading).list(folder),
     read: async (path, range) => (await loading).read(path, range),
     write: async (path, content) => (await loading).write(path, content),

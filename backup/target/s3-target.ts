@@ -75,7 +75,7 @@ export class S3Target implements Target {
     signal: AbortSignal,
     silenceMs = defaultSilenceMs
   ) {
-    this.name = ['s3:/', bucket, ...segments].join('/')
+    this.name = `s3://${[bucket, ...segments].join('/')}`
     this.#client = createS3Client(access, silenceMs)
     this.#bucket = bucket
     this.#prefix = segments.map((segment) => `${segment}/`).join('')
@@ -98,7 +98,7 @@ export class S3Target implements Target {
       if (page.IsTruncated === undefined && page.Name === undefined) throw failed(notS3)
       for (const { Key: key = '', Size: size = 0 } of page.Contents ?? []) {
         const name = key.slice(key.lastIndexOf('/') + 1).slice(0, nameCharactersMax)
-        // A slice of a string would keep the whole page in memory.
+        // The name is copied, because a slice keeps its whole page alive. A hostile store could fill the memory that way.
         sizes.set(String(Buffer.from(name)), size)
       }
       checkFileCount(this, folder, sizes.size)
