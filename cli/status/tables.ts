@@ -13,7 +13,11 @@ export function memberTable(
 ): string {
   const hasZones = members.some(({ zone, region }) => zone + region !== '')
   const { head, cells } = hostColumns(members, isAnswering)
-  const lines = linesByHost(members, (member) => `${stateOf(member)} ${member.version}`, rankOf)
+  const lines = linesByHost(
+    members,
+    (member) => `${stateOf(member)} ${member.version}`,
+    flawScoreOf
+  )
   const rows = lines.map((line) => {
     const { model, nodes } = line
     const uptimes = nodes.flatMap(({ uptimeSeconds }) => uptimeSeconds ?? [])
@@ -59,10 +63,10 @@ export function storageTable(members: readonly NodeOverview[]): string {
   return rows.length === 0 ? '' : table(head, rows)
 }
 
-/** Orders the processes of a host by their health. The healthiest has the lowest rank. */
-function rankOf(node: NodeOverview): number {
+/** Orders the processes of a host by their health. The healthiest has the lowest score. */
+function flawScoreOf(node: NodeOverview): number {
   const flaws = [node.state === 'down', node.state !== 'ready', node.membership !== 'normal']
-  return flaws.reduce((rank, isFlawed) => 2 * rank + Number(isFlawed), 0)
+  return flaws.reduce((score, isFlawed) => 2 * score + Number(isFlawed), 0)
 }
 
 function stateOf({ state, waiting, membership }: NodeOverview): string {

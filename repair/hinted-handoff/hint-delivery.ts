@@ -108,7 +108,8 @@ export class HintDelivery {
       clock.monotonic() >= queue.nextExpiryCheckMs && (hints.oldestMs(target) ?? -1) >= maxAgeMs
     // Hints for this node are leftover rows, which go to the replicas even if this disk is full.
     const isBack = target === selfId || canTake(target, 'delete')
-    const isCurrent = queue.epoch === ringEpoch() && queue.drops === this.#options.generations.drops
+    const isCurrent =
+      queue.epoch === ringEpoch() && queue.dropVersion === this.#options.generations.dropVersion
     if (!isBack && isCurrent && !hasExpired()) return
     queue.pass = new HintPass(this.#options, queue, this.#regions, this.#totals)
       .run()

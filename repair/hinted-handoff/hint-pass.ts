@@ -98,7 +98,7 @@ export class HintPass {
     const { store, hints, ringEpoch, generations, clock, random } = this.#options
     const queue = this.#queue
     const epoch = ringEpoch()
-    const { drops } = generations
+    const { dropVersion } = generations
     const isFullPass = queue.from === null
     queue.nextExpiryCheckMs = clock.monotonic() + expiryCheckEveryMs
     let workingSinceMs = clock.monotonic()
@@ -115,7 +115,7 @@ export class HintPass {
     if (this.#left.refused > 0) queue.window.backOff(clock.monotonic(), random)
     if (!isFullPass) return
     queue.overdue = this.#left.overdue
-    queue.drops = drops
+    queue.dropVersion = dropVersion
     if (this.#left.stranded === 0) queue.epoch = epoch
   }
 

@@ -20,8 +20,8 @@ export class TargetQueue {
   from: Buffer | null = null
   /** The ring epoch of the last full pass that left no hint stranded. */
   epoch = ''
-  /** `Generations.drops` at the start of the last full pass. */
-  drops = 0
+  /** `Generations.dropVersion` at the start of the last full pass. */
+  dropVersion = 0
   nextExpiryCheckMs = 0
   /** The number of expired hints that the last full pass could not hand over. */
   overdue = 0

@@ -37,9 +37,11 @@ export function startDueSessions(
   running: Pick<OutgoingSessions, 'freeSlots' | 'isRunningWith' | 'isFree'>,
   nowMs: number
 ): number {
-  const rankOf = ({ reason }: QueueEntry) => reasons.indexOf(reason)
+  const reasonOrderOf = ({ reason }: QueueEntry) => reasons.indexOf(reason)
   let waitMs = Number.POSITIVE_INFINITY
-  for (const entry of queue.toSorted((a, b) => rankOf(a) - rankOf(b) || a.dueMs - b.dueMs)) {
+  for (const entry of queue.toSorted(
+    (a, b) => reasonOrderOf(a) - reasonOrderOf(b) || a.dueMs - b.dueMs
+  )) {
     if (entry.dueMs > nowMs) waitMs = Math.min(waitMs, entry.dueMs - nowMs)
     else if (running.freeSlots > 0 && !running.isRunningWith(entry.peer)) {
       const free = entry.partitions.filter((partition) => running.isFree(partition))

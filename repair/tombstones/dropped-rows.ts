@@ -38,7 +38,7 @@ export class DroppedRows {
   readonly #options: DroppedRowsOptions
   /** The latest stored bucket of the running walk, and its keys that are still to be deleted. */
   #walk: { bucket: Uint8Array | null; rest: KeyRange | null } | null = null
-  #lastWalk = { drops: 0, corrected: 0, startedMs: 0 }
+  #lastWalk = { dropVersion: 0, corrected: 0, startedMs: 0 }
 
   constructor(options: DroppedRowsOptions) {
     this.#options = options
@@ -47,9 +47,9 @@ export class DroppedRows {
   /** Whether this node may still hold dropped rows. */
   get isDue(): boolean {
     const { generations, indexCheck, clock } = this.#options
-    const { drops, corrected, startedMs } = this.#lastWalk
-    if (this.#walk !== null || generations.drops !== drops) return true
-    if (drops === 0) return false
+    const { dropVersion, corrected, startedMs } = this.#lastWalk
+    if (this.#walk !== null || generations.dropVersion !== dropVersion) return true
+    if (dropVersion === 0) return false
     return indexCheck.corrected !== corrected || clock.monotonic() >= startedMs + walkEveryMs
   }
 
@@ -59,7 +59,7 @@ export class DroppedRows {
     if (this.#walk === null) {
       this.#walk = { bucket: null, rest: null }
       this.#lastWalk = {
-        drops: generations.drops,
+        dropVersion: generations.dropVersion,
         corrected: indexCheck.corrected,
         startedMs: clock.monotonic()
       }

@@ -13,7 +13,7 @@ import type { AuditedCaller } from './audit-log.ts'
 import { isRejection, type Rejection } from './authenticator.ts'
 import type { Credential } from './credential.ts'
 import type { Gateway } from './gateway.ts'
-import { type GatewayOperation, operations } from './operations.ts'
+import { type GatewayOperation, requestTreatments } from './request-treatments.ts'
 import { joinBatch, loadOf } from './tick-batching.ts'
 
 /** What the gateway needs to know about the sender of a request. Each protocol implements it. */
@@ -105,7 +105,7 @@ export class Ticket implements Trace {
   checkReady(): void {
     const { node } = this.#gateway
     const why =
-      !operations[this.#operation].needsReadyNode || node.servesData ? '' : node.unreadiness
+      !requestTreatments[this.#operation].needsReadyNode || node.servesData ? '' : node.unreadiness
     if (why === '') return
     const detail = `node ${node.id} does not serve data yet (${why}); try again in a second, or use another node`
     throw new AnnealError('not_ready', detail)
@@ -124,7 +124,7 @@ export class Ticket implements Trace {
   async start(bodyBytes: number, parts = 0): Promise<void> {
     if (this.#running !== null) return
     const gateway = this.#gateway
-    const { isData, isRead, isWatch, isPipelined, turns } = operations[this.#operation]
+    const { isData, isRead, isWatch, isPipelined, turns } = requestTreatments[this.#operation]
     const requests = isData ? gateway.dataRequests : gateway.adminRequests
     this.#running = requests.hold(this.party)
     this.#parts = parts
@@ -218,7 +218,7 @@ export class Ticket implements Trace {
   /** Logs a slow request. The time of the upload does not count, because the client chooses it. */
   #logIfSlow(status: number, nowMs: number): void {
     const { config, log } = this.#gateway.node
-    const { isData, isWatch } = operations[this.#operation]
+    const { isData, isWatch } = requestTreatments[this.#operation]
     const { slowRequestMs } = config.log
     if (!isData || isWatch || this.#startedMs === null || slowRequestMs === 0) return
     const durationMs = Math.round(nowMs - this.#startedMs)

@@ -1,5 +1,5 @@
 import { Histogram, type Registry } from 'prom-client'
-import { type GatewayOperation, operations } from './operations.ts'
+import { type GatewayOperation, requestTreatments } from './request-treatments.ts'
 
 /** The metrics of a node, as far as the gateway uses them. */
 export interface GatewayMetrics {
@@ -44,7 +44,7 @@ export class RequestMetrics {
     nowMs: number
   ): void {
     const { metrics, foreground, overview } = this.#node
-    const { isData, isWatch, isRead, turns } = operations[operation]
+    const { isData, isWatch, isRead, turns } = requestTreatments[operation]
     metrics.countResponse(isData ? operation : 'other', status)
     // A flood of refusals must not distort the latency.
     if (!isData || isWatch || status === 401 || status === 403) return

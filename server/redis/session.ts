@@ -4,7 +4,7 @@ import { type Grant, hasRole, type Role } from '../cluster/access/permissions.ts
 import { type Caller, type Scope, Ticket } from '../gateway/admission-ticket.ts'
 import type { Credential } from '../gateway/credential.ts'
 import type { Gateway } from '../gateway/gateway.ts'
-import type { GatewayOperation } from '../gateway/operations.ts'
+import type { GatewayOperation } from '../gateway/request-treatments.ts'
 import type { Node } from '../node/node.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { ParserLimits } from './connection/request-parser.ts'

@@ -33,7 +33,7 @@ export interface Generations {
   /** Whether this generation is later than the one that the node knows. */
   isUnknown(bucket: Uint8Array): boolean
   /** A number that grows whenever the node learns of a drop. It is 0 if no bucket was ever dropped. */
-  readonly drops: number
+  readonly dropVersion: number
 }
 
 const firstMark = 0xf8

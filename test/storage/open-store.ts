@@ -214,4 +214,8 @@ export function rowsUnder(database: Database, prefix: string): Promise<[Buffer, 
 }
 
 /** The generations of a node on which no bucket was ever dropped. */
-export const noDrops: Generations = { isDropped: () => false, isUnknown: () => false, drops: 0 }
+export const noDrops: Generations = {
+  isDropped: () => false,
+  isUnknown: () => false,
+  dropVersion: 0
+}

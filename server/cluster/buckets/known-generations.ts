@@ -15,13 +15,13 @@ import { type Fence, hasFence } from './transition.ts'
 export class KnownGenerations implements Generations {
   readonly #records: Records<BucketRecord>
   /** These two depend on all buckets, so they are computed once after each change. */
-  #drops: number | null = null
+  #dropVersion: number | null = null
   #hasConsistent: boolean | null = null
 
   constructor(records: Records<BucketRecord>) {
     this.#records = records
     records.beforeWrite(() => {
-      this.#drops = null
+      this.#dropVersion = null
       this.#hasConsistent = null
     })
   }
@@ -38,12 +38,13 @@ export class KnownGenerations implements Generations {
     return hasFence(this.#records.get(bucketNameOf(bucket))?.transition, fence)
   }
 
-  get drops(): number {
+  /** The sum of the ordinals of all current generations. Every drop raises one of them. */
+  get dropVersion(): number {
     // A generation with the same number and a later type drops its rival, so the type counts too.
-    this.#drops ??= this.#records
+    this.#dropVersion ??= this.#records
       .values()
-      .reduce((sum, record) => sum + rankOf(generationIn(record)), 0)
-    return this.#drops
+      .reduce((sum, record) => sum + ordinalOf(generationIn(record)), 0)
+    return this.#dropVersion
   }
 
   /** Whether some bucket has the type `consistent`. */
@@ -66,6 +67,6 @@ export class KnownGenerations implements Generations {
   }
 }
 
-function rankOf({ number, type }: Generation): number {
+function ordinalOf({ number, type }: Generation): number {
   return number * bucketTypes.length + bucketTypes.indexOf(type)
 }

@@ -1,5 +1,5 @@
 import type { Role } from '../../cluster/access/permissions.ts'
-import type { GatewayOperation } from '../../gateway/operations.ts'
+import type { GatewayOperation } from '../../gateway/request-treatments.ts'
 
 /** The role and the buckets that a route requires of an access token. */
 export interface RouteAccess {

@@ -34,4 +34,4 @@ const table = {
 
 export type GatewayOperation = keyof typeof table
 
-export const operations: Readonly<Record<GatewayOperation, RequestTreatment>> = table
+export const requestTreatments: Readonly<Record<GatewayOperation, RequestTreatment>> = table
