@@ -177,7 +177,10 @@ class ResponseBuilder {
     if (this.isFull) return
     this.#position = position
     const object = row && unlessDamaged(() => store.wholeObject(key, row))
-    if (row === null || object === null) return void this.#damaged.add(leaf)
+    if (row === null || object === null) {
+      this.#damaged.add(leaf)
+      return
+    }
     if (before + object.length > leafBytesMax) {
       const message = `leaf ${leaf} of partition ${partition} is too large for a backup`
       throw new AnnealError('value_too_large', message)

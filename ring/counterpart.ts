@@ -1,3 +1,5 @@
+import { rotateBy } from './ring.ts'
+
 /**
  * Chooses the node that does some work for a region (docs/internals/regions.md). It counts `salt` places through the region's
  * nodes, in the order of their ids, and takes the first from there that is up. Two nodes with the same view therefore
@@ -12,7 +14,6 @@ export function counterpart(
   isUp: (id: string) => boolean,
   isPreferred: (id: string) => boolean = () => true
 ): string | undefined {
-  const ids = region.toSorted()
-  ids.push(...ids.splice(0, salt % ids.length))
+  const ids = rotateBy(region.toSorted(), salt)
   return ids.find((id) => isUp(id) && isPreferred(id)) ?? ids.find(isUp)
 }

@@ -132,7 +132,12 @@ function tablesOf(
 
 /** Starts the list at a position that depends on the partition, so that all entries come first equally often. */
 export function rotate<T>(list: readonly T[], partition: number): T[] {
-  const first = (Math.imul(partition + 1, 0x9e3779b1) >>> 16) % list.length
+  return rotateBy(list, Math.imul(partition + 1, 0x9e3779b1) >>> 16)
+}
+
+/** Moves the first `places` entries to the end. `places` may exceed the length. */
+export function rotateBy<T>(list: readonly T[], places: number): T[] {
+  const first = places % list.length
   return [...list.slice(first), ...list.slice(0, first)]
 }
 

@@ -140,11 +140,12 @@ function accessOf(
   const isUrl = target !== undefined && /^\w+:\//.test(target)
   const s3 = isUrl ? s3AccessHere(terminal.env) : {}
   const { accessKeyId, secretAccessKey } = s3
+  let encryption: Pick<BackupAccess, 'key' | 'unencrypted'> = {}
+  if (options.unencrypted) encryption = { unencrypted: true }
+  else if (keyFile !== undefined) encryption = { key: readKey(keyFile) }
   return {
     ...(target !== undefined && { target: isUrl ? target : resolve(target) }),
-    ...(options.unencrypted
-      ? { unencrypted: true }
-      : keyFile !== undefined && { key: readKey(keyFile) }),
+    ...encryption,
     ...(accessKeyId && secretAccessKey && { s3: { ...s3, accessKeyId, secretAccessKey } })
   }
 }

@@ -47,8 +47,10 @@ export function encodeRanges(partitions: readonly number[]): number[] {
   const ranges: number[] = []
   let next = 0
   for (const partition of partitions.toSorted((a, b) => a - b)) {
-    if (partition === next && ranges.length > 0) ranges.push((ranges.pop() ?? 0) + 1)
-    else ranges.push(partition - next, 1)
+    if (partition === next && ranges.length > 0) {
+      const length = ranges.pop() ?? 0
+      ranges.push(length + 1)
+    } else ranges.push(partition - next, 1)
     next = partition + 1
   }
   return ranges

@@ -151,7 +151,8 @@ export class HintPass {
     }
     const epoch = ringEpoch()
     if (generations.isDropped(hint.key.bucket)) {
-      return void this.#delete(hint, { how: 'drop', reliesOnOwnRow: false, epoch })
+      void this.#delete(hint, { how: 'drop', reliesOnOwnRow: false, epoch })
+      return
     }
     const route = currentRoute(hint, this.#options)
     if (route.kind === 'wait') return this.#countWaiting(hint, route)
@@ -160,7 +161,10 @@ export class HintPass {
     const reliesOnOwnRow = hint.target === selfId || !route.to.includes(hint.target)
     const deletion = { how: route.kind, reliesOnOwnRow, epoch }
     const acknowledged: string[] = []
-    if (route.isEnough(acknowledged)) return void this.#delete(hint, deletion)
+    if (route.isEnough(acknowledged)) {
+      void this.#delete(hint, deletion)
+      return
+    }
     await this.#sendToAll(hint, route.to, (to, verdict) => {
       // A receiver outside the route is a companion: it had an equal hint, which was delivered with this one.
       const isCompanion = !route.to.includes(to)

@@ -65,7 +65,8 @@ export function guardRoutes(app: App, http: HttpContext): void {
       payload.length >= largeBodyBytes
     ) {
       // Without a call of `done`, Fastify sends nothing.
-      return void sendLargeBody(reply, [Buffer.isBuffer(payload) ? payload : Buffer.from(payload)])
+      sendLargeBody(reply, [Buffer.isBuffer(payload) ? payload : Buffer.from(payload)])
+      return
     }
     reply.headers({ ...call.commonHeaders(), ...reply.getHeaders() })
     call.finish(reply.statusCode)

@@ -148,7 +148,10 @@ export class HttpCall implements Caller, WatchClient {
   /** Sends the body after `writeHead`. The response keeps its memory as long as the client makes progress. */
   writeBody(parts: readonly Buffer[]): void {
     const { request, response } = this
-    if (request.method === 'HEAD') return void response.end()
+    if (request.method === 'HEAD') {
+      response.end()
+      return
+    }
     const writer = new SlicedWriter(response, (bytes) => this.#answer?.noteProgress(bytes))
     writer.write(parts, () => response.end())
   }

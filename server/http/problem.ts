@@ -71,7 +71,10 @@ export function sendError(
   call.finish(errorStatus[failure.code])
   logFailure(http, call, failure, thrown)
   void discardBody(call.response, call.isLast).then(() => {
-    if (call.response.headersSent) return void call.response.destroy()
+    if (call.response.headersSent) {
+      call.response.destroy()
+      return
+    }
     const {
       status,
       headers,

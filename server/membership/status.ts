@@ -55,7 +55,7 @@ function describeChange(parts: MembershipParts, layout: Layout, survey: Survey) 
   const waiting = new Set([...survey.holdups.values()].flat())
   // Once a layout is complete, the ring no longer shows where the partitions came from.
   const before = metadata.layouts.slice(0, -1).findLast((one) => hasReached(one, 'complete'))
-  const moving = { ...ring, inForce: [...(before ? [before] : []), ...ring.inForce] }
+  const moving = before ? { ...ring, inForce: [before, ...ring.inForce] } : ring
   const total = layout.replicas.filter((_, i) => waiting.has(i) || isMoving(moving, i)).length
   const { moved } = survey
   const rowsMoved = Math.max(moved.rowsMoved, layout.rowsMoved)

@@ -36,7 +36,10 @@ const timeoutMs = 5000
  * missed the caller's updates, so another one follows it.
  */
 export function gossip(cluster: ClusterState, remote: RemoteNode, done = () => {}): void {
-  if (remote.nextGossip !== null) return void remote.nextGossip.push(done)
+  if (remote.nextGossip !== null) {
+    remote.nextGossip.push(done)
+    return
+  }
   const waiting: (() => void)[] = []
   remote.nextGossip = waiting
   const wakeAll = () => {

@@ -67,7 +67,10 @@ export class TlsEndpoint {
     }
     socket.once('readable', () => {
       const first: Buffer | null = socket.read(1)
-      if (first === null) return void socket.destroy()
+      if (first === null) {
+        socket.destroy()
+        return
+      }
       socket.unshift(first)
       if (first[0] === handshakeRecord) {
         void takeTurn().then(() => this.#pace(socket, (secure) => ready('tls', secure)))
@@ -130,7 +133,10 @@ export class TlsEndpoint {
     const isPaced = this.options.listener === 'peer'
     const waitMs = isPaced ? this.#pacer.reserve(remoteAddress, performance.now(), pacedMsMax) : 0
     if (waitMs === 0) return this.#shakeHands(socket, onSecure)
-    if (waitMs !== null) return void setTimeout(() => this.#shakeHands(socket, onSecure), waitMs)
+    if (waitMs !== null) {
+      setTimeout(() => this.#shakeHands(socket, onSecure), waitMs)
+      return
+    }
     this.#refused(remoteAddress, 'too many handshakes from this address')
     socket.destroy()
   }

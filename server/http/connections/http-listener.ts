@@ -96,7 +96,10 @@ export class HttpListener {
   #accept(socket: Socket, sharedPort: SharedPort | null): void {
     this.#acceptedCount++
     const slot = ConnectionSlot.take(socket, this.#gateway.connections)
-    if (slot === null) return void socket.destroy()
+    if (slot === null) {
+      socket.destroy()
+      return
+    }
     this.#track(socket)
     const isDraining = () => !this.#ownPort.listening || sharedPort?.isOpen === false
     const serve = (ready: Socket) => {

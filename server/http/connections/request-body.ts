@@ -78,7 +78,10 @@ class Upload {
   }
 
   readonly #onEnd = (): void => {
-    if (this.#paused !== null) return void this.#paused.then(this.#onEnd)
+    if (this.#paused !== null) {
+      void this.#paused.then(this.#onEnd)
+      return
+    }
     this.#hold.stopWaiting()
     const parts = this.#chunks.splice(0)
     this.#result.resolve(parts.length === 1 && parts[0] ? parts[0] : Buffer.concat(parts))

@@ -233,8 +233,10 @@ export class KeyQueues {
   #retryLarge(list: List): void {
     const { first, replyBytesMax } = list
     const { used, rules } = this.#session.server.gateway.memory
-    if (used + this.#runningBytes + replyBytesMax < rules.limit / 2)
-      return void this.#runBatch([list])
+    if (used + this.#runningBytes + replyBytesMax < rules.limit / 2) {
+      void this.#runBatch([list])
+      return
+    }
     const waiting = this.#large.get(first.slot) ?? []
     this.#large.set(first.slot, waiting)
     waiting.push(list)

@@ -170,8 +170,10 @@ function splitInline(line: string): string[] {
       plain ??
       single?.replaceAll("\\'", "'") ??
       double?.replace(/\\(x[\da-fA-F]{2}|.)/gs, unescaped)
-    if (text !== undefined) words.push(isInWord ? words.pop() + text : text)
-    else if (blanks === undefined) throw new DecodeError('unbalanced quotes in request')
+    if (text === undefined) {
+      if (blanks === undefined) throw new DecodeError('unbalanced quotes in request')
+    } else if (isInWord) words[words.length - 1] += text
+    else words.push(text)
     isInWord = text !== undefined
   }
   return words

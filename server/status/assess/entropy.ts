@@ -19,7 +19,7 @@ export function entropyOf(
   liveness: Liveness,
   { differing }: Overview['replicas']
 ): Overview['entropy'] {
-  const { answered, down } = liveness
+  const { answered } = liveness
   const isRepairing = answered.some(({ answer }) =>
     answer.repairs.some(({ kind, differences }) => kind !== 'move' && differences > 0)
   )
@@ -30,29 +30,33 @@ export function entropyOf(
       regions: [own, entry.region].sort()
     }))
   )
-  const pairs = [...Map.groupBy(entries, ({ regions }) => regions.join(' '))]
-  return pairs.sort(byKey).flatMap(([, group]) => {
-    const sum = (field: keyof BacklogRates) =>
-      Number(sumOf(group, (entry) => entry[field]).toFixed(1))
-    const backlog = sum('backlog')
-    if (backlog === 0) return []
-    const regions = group[0]?.regions ?? []
-    const figures = {
-      backlog,
-      divergingPerSecond: sum('divergingPerSecond'),
-      convergingPerSecond: sum('convergingPerSecond')
-    }
-    const absent = down.filter((id) => regions.includes(liveness.member(id)?.region ?? ''))
-    const { etaSeconds, outlook } = outlookOf(figures, liveness.hosts.shorten(absent))
-    // Between regions, the two rates tell whether the link is fast enough.
-    const rates =
-      regions[0] === regions[1]
-        ? ''
-        : `. Each second, ${figures.divergingPerSecond} rows diverge and ${figures.convergingPerSecond} converge`
-    // The backlog is a lower bound, because it does not count a write whose hint was dropped.
-    const summary = `${placeOf(regions)}the replicas are at least ${amount(backlog, 'row')} behind, and ${outlook}${rates}`
-    return [{ regions, ...figures, etaSeconds, summary }]
-  })
+  return [...Map.groupBy(entries, ({ regions }) => regions.join(' '))]
+    .sort(byKey)
+    .map(([, group]) => budgetOf(group, liveness))
+    .filter(({ backlog }) => backlog !== 0)
+}
+
+/** Adds up the entries of one pair of regions. */
+function budgetOf(group: readonly (BacklogRates & { regions: string[] })[], liveness: Liveness) {
+  const sum = (field: keyof BacklogRates) =>
+    Number(sumOf(group, (entry) => entry[field]).toFixed(1))
+  const regions = group[0]?.regions ?? []
+  const figures = {
+    backlog: sum('backlog'),
+    divergingPerSecond: sum('divergingPerSecond'),
+    convergingPerSecond: sum('convergingPerSecond')
+  }
+  const absent = liveness.down.filter((id) => regions.includes(liveness.member(id)?.region ?? ''))
+  const { etaSeconds, outlook } = outlookOf(figures, liveness.hosts.shorten(absent))
+  return { regions, ...figures, etaSeconds, summary: summaryOf(regions, figures, outlook) }
+}
+
+function summaryOf(regions: readonly string[], figures: BacklogRates, outlook: string): string {
+  // The backlog is a lower bound, because it does not count a write whose hint was dropped.
+  const summary = `${placeOf(regions)}the replicas are at least ${amount(figures.backlog, 'row')} behind, and ${outlook}`
+  if (regions[0] === regions[1]) return summary
+  // Between regions, the two rates tell whether the link is fast enough.
+  return `${summary}. Each second, ${figures.divergingPerSecond} rows diverge and ${figures.convergingPerSecond} converge`
 }
 
 /**
