@@ -72,7 +72,10 @@ export class Witness {
     }
   }
 
-  /** Whether this replica has had every version of the ballot, or a later one. See rule 9 of docs/internals/consistent.md. */
+  /**
+   * Whether this replica has had every version of the ballot, or a later one. Such a version may have been deleted and
+   * collected since, so it needs a peer check (rule 9 of docs/internals/consistent.md).
+   */
   isBelowLowBound(key: ObjectKey, ballot: number): boolean {
     return ballot > 0 && ballot < this.#options.ballots.rowOf(this.#partitionOf(key)).lowBound
   }

@@ -118,8 +118,10 @@ export class Ticket implements Trace {
    * A small batch, or the commands of a pipeline that start together, combine several single requests. Such a ticket counts
    * as that many `parts`, in the limits and in the metrics, and needs no turn.
    *
-   * Errors: `overloaded`; `unauthenticated` or `not_ready` if the access token is no longer valid; `not_ready` if the
-   * client of a write has disconnected during a process pause.
+   * Errors:
+   * - `overloaded` if the request is over a limit.
+   * - `unauthenticated` or `not_ready` if the access token is no longer valid.
+   * - `not_ready` if the client of a write has disconnected during a process pause.
    */
   async start(bodyBytes: number, parts = 0): Promise<void> {
     if (this.#running !== null) return

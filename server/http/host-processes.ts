@@ -73,6 +73,6 @@ export class HostProcesses {
 /** Returns the results of a call that every process must follow. Errors: `not_ready` if one has not. */
 export function ofAllProcesses<Result>({ results, silent }: HostResults<Result>) {
   if (silent.length === 0) return results
-  const message = `this host did so, except for ${silent.join(', ')}, which gave no answer; retry once \`anneal status\` shows all processes up`
+  const message = `${silent.join(', ')} did not confirm the change; the other processes of this host applied it. Retry once \`anneal status\` shows all processes up`
   throw new AnnealError('not_ready', message)
 }

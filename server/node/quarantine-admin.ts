@@ -47,8 +47,10 @@ export class QuarantineAdmin {
    * Writes the value again as a blind write, unless the key already has it, and drops the entry. Concurrent calls for
    * one id share a single write.
    *
-   * Rejects with `not_found`, `disk_full`, a quorum error, `bad_request` if the value has expired, or
-   * `precondition_failed` if it would supersede a newer value in an `lww`, `crdt` or consistent bucket.
+   * Errors:
+   * - `not_found`, `disk_full` and the quorum errors.
+   * - `bad_request` if the value has expired.
+   * - `precondition_failed` if it would supersede a newer value in an `lww`, `crdt` or consistent bucket.
    */
   restore(id: string): Promise<void> {
     const running = this.#restoring.get(id)

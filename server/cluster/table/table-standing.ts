@@ -92,6 +92,7 @@ export class TableStanding {
   setHadLoss(hadLoss: boolean): void {
     if (hadLoss === this.#hadLoss) return
     this.#hadLoss = hadLoss
+    // The store reports its own failure, which stops the node.
     this.#save(this.#loss, this.#founder).catch(() => {})
   }
 
