@@ -5,10 +5,13 @@ export function compareText(a: string, b: string): number {
 }
 
 /** Orders the entries of a map by their keys. */
-export function byKey([a]: readonly [string, unknown], [b]: readonly [string, unknown]): number {
+export function compareByKey(
+  [a]: readonly [string, unknown],
+  [b]: readonly [string, unknown]
+): number {
   return compareText(a, b)
 }
 
-export function byId(a: { readonly id: string }, b: { readonly id: string }): number {
+export function compareById(a: { readonly id: string }, b: { readonly id: string }): number {
   return compareText(a.id, b.id)
 }

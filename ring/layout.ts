@@ -1,3 +1,4 @@
+import { compareById } from '../core/order.ts'
 import type { Claimant } from './claim/claimant.ts'
 import type { Replication } from './replication.ts'
 
@@ -72,7 +73,7 @@ export function hasReached({ state }: Layout, wanted: LayoutState): boolean {
 }
 
 export function compareLayouts(a: Layout, b: Layout): number {
-  return a.number - b.number || Number(a.id > b.id) - Number(a.id < b.id)
+  return a.number - b.number || compareById(a, b)
 }
 
 /** The newest layout that has reached the state, and all later ones. */

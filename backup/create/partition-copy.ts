@@ -1,6 +1,7 @@
 import { compareBytes, equalBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
+import { compareByKey } from '../../core/order.ts'
 import { sumOf } from '../../core/sum.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -142,7 +143,7 @@ export class PartitionCopy {
 
   /** Chooses the replica to copy from. The choice spreads the partitions over the replicas of this region. */
   #chooseReplica({ trees }: PartitionView): readonly [string, LeafSums] {
-    const all = [...trees].sort(([a], [b]) => (a < b ? -1 : 1))
+    const all = [...trees].sort(compareByKey)
     const near = all.filter(([node]) => !this.#options.source.isFar(node))
     const candidates = near.length > 0 ? near : all
     return candidates[this.#partition % candidates.length] ?? ['', new LeafSums(0)]

@@ -1,3 +1,4 @@
+import { compareById } from '../../core/order.ts'
 import { sum } from '../../core/sum.ts'
 import type { Replication } from '../replication.ts'
 import type { Claimant } from './claimant.ts'
@@ -19,7 +20,7 @@ export function rebalance(
   replacements: ReadonlyMap<string, string> = new Map(),
   former: readonly Claimant[] = []
 ): string[][] {
-  const members = next.members.toSorted((a, b) => (a.id < b.id ? -1 : 1))
+  const members = next.members.toSorted(compareById)
   const successorOf = (id: string) => replacements.get(id) ?? id
   const renamed = previous.map((ids) => [...new Set(ids.map(successorOf))])
   const formerOf = (id: string) => former.find((member) => successorOf(member.id) === id)

@@ -1,3 +1,5 @@
+import { compareText } from '../../core/order.ts'
+
 interface Hosted {
   readonly id: string
   readonly host: string
@@ -69,5 +71,5 @@ export function isFurtherProcess({ id, host }: Hosted): boolean {
 
 /** Orders the ids of one host, so that `n1.10` follows `n1.9`. */
 function compareIds(a: string, b: string): number {
-  return a.length - b.length || Number(a > b) - Number(a < b)
+  return a.length - b.length || compareText(a, b)
 }

@@ -1,5 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
-import { byId } from '../../core/order.ts'
+import { compareById } from '../../core/order.ts'
 import { type Claimant, claimantOf } from '../claim/claimant.ts'
 import type { ChangeStep, Placement } from '../layout.ts'
 import type { Member } from '../member.ts'
@@ -76,7 +76,7 @@ export function applySteps(
   const dead = applied.flatMap((step) =>
     step.action === 'remove' || (step.action === 'replace' && !isUp(step.node)) ? step.node : []
   )
-  const sorted = [...members.values()].sort(byId)
+  const sorted = [...members.values()].sort(compareById)
   if (!sorted.some((member) => holdsData(replication, member))) {
     refuse('this change would leave no node to hold the data')
   }

@@ -1,7 +1,7 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { DecodeError } from '../../core/errors.ts'
 import { messageBytesMax, metadataMembersMax } from '../../core/limits.ts'
-import { byId } from '../../core/order.ts'
+import { compareById } from '../../core/order.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import * as schema from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { mergeLayouts, mergeStaged, nothingStaged, type Staged } from '../../ring/layout.ts'
@@ -71,7 +71,7 @@ export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMe
 
 /** Encodes the metadata. The members are sorted, so that equal metadata has equal bytes. */
 function encodeMetadata({ id, members, layouts, staged }: ClusterMetadata): Uint8Array {
-  const sorted = [...members.values()].sort(byId)
+  const sorted = [...members.values()].sort(compareById)
   const message = create(schema.ClusterMetadataSchema, {
     members: sorted.map((member) => ({ ...member, version: BigInt(member.version) })),
     id: id ?? '',

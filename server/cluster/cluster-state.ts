@@ -1,7 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
-import { byId } from '../../core/order.ts'
+import { compareById } from '../../core/order.ts'
 import type { Log } from '../../core/ports.ts'
 import type { Layout } from '../../ring/layout.ts'
 import { hasFixedAddress, type Member, nextVersion } from '../../ring/member.ts'
@@ -297,7 +297,7 @@ export class ClusterState {
 
   #describeMembers(): ReadonlyMap<string, Member> {
     const { members, layouts } = this.#metadata
-    const sorted = [...members.values()].sort(byId)
+    const sorted = [...members.values()].sort(compareById)
     return new Map(sorted.map((record) => [record.id, memberIn(this.#ring, layouts, record)]))
   }
 }

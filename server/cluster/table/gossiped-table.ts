@@ -3,7 +3,7 @@ import { ByteWriter, equalBytes, noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { digestBytes, hash128 } from '../../../core/hash.ts'
 import { keyBytesCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
-import { byKey } from '../../../core/order.ts'
+import { compareByKey } from '../../../core/order.ts'
 import { type EncodedRecord, metadataKindName, type RecordKind, Records } from './records.ts'
 
 /** Where the table keeps its rows. The id of a row is `kind/key`. */
@@ -222,7 +222,7 @@ class Group {
   }
 
   sorted(): [string, EncodedRecord][] {
-    return [...this.#records].sort(byKey)
+    return [...this.#records].sort(compareByKey)
   }
 }
 

@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
 import { AnnealError } from '../../../core/errors.ts'
 import { metaBytesMax, metaEntriesMax } from '../../../core/limits.ts'
-import { byKey } from '../../../core/order.ts'
+import { compareByKey } from '../../../core/order.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import { headerValue } from '../../quorum/write/value-limits.ts'
 import type { ResponseHeaders } from '../response.ts'
@@ -45,7 +45,7 @@ export function metaOf(headers: IncomingHttpHeaders): Meta {
   if (meta.some(([name]) => name === '')) {
     throw new AnnealError('bad_parameter', 'an X-Meta- header has no name', { parameter: 'X-Meta' })
   }
-  return meta.sort(byKey)
+  return meta.sort(compareByKey)
 }
 
 export function metaHeaders(meta: Meta): ResponseHeaders {

@@ -1,4 +1,4 @@
-import { byKey } from '../../../core/order.ts'
+import { compareByKey } from '../../../core/order.ts'
 import { sumOf } from '../../../core/sum.ts'
 import { amount, names, roughDuration } from '../../../core/wording.ts'
 import type { Overview } from '../schemas.ts'
@@ -31,7 +31,7 @@ export function entropyOf(
     }))
   )
   return [...Map.groupBy(entries, ({ regions }) => regions.join(' '))]
-    .sort(byKey)
+    .sort(compareByKey)
     .map(([, group]) => budgetOf(group, liveness))
     .filter(({ backlog }) => backlog !== 0)
 }

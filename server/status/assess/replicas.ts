@@ -1,3 +1,4 @@
+import { compareByKey } from '../../../core/order.ts'
 import { sum, sumOf } from '../../../core/sum.ts'
 import { amount, names, roughDuration } from '../../../core/wording.ts'
 import { foundByDryRun } from '../../../repair/anti-entropy/session-outcome.ts'
@@ -89,9 +90,7 @@ export function hintsByTarget({ answered, isUp }: Liveness, nameOf = (id: string
   const all = answered.flatMap(({ id, answer }) =>
     answer.figures.hints.map((hints) => ({ ...hints, holder: id }))
   )
-  const targets = [...Map.groupBy(all, ({ target }) => nameOf(target))].sort(([a], [b]) =>
-    a < b ? -1 : 1
-  )
+  const targets = [...Map.groupBy(all, ({ target }) => nameOf(target))].sort(compareByKey)
   return new Map(
     targets.map(([target, group]) => {
       const count = sumOf(group, (hints) => hints.count)

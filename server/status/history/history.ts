@@ -1,7 +1,7 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { compareBytes, toHex } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
-import { byId } from '../../../core/order.ts'
+import { compareById } from '../../../core/order.ts'
 import type { Clock, RandomSource } from '../../../core/ports.ts'
 import { decodeMessage } from '../../../core/protobuf.ts'
 import { HistoryEntrySchema } from '../../../proto/gen/anneal/peer/v1/overview_pb.ts'
@@ -59,7 +59,7 @@ const historyKind: RecordKind<HistoryEntry> = {
   displaced(entries) {
     const room = new Map(Object.entries(keptByKind))
     const newestFirst = [...entries.values()].sort(
-      (a, b) => b.startedMs - a.startedMs || byId(a, b)
+      (a, b) => b.startedMs - a.startedMs || compareById(a, b)
     )
     return newestFirst.flatMap(({ id, kind }) => {
       const left = room.get(kind) ?? 0
