@@ -1,8 +1,12 @@
 import { asBuffer } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
-import { withoutCollectable } from '../../storage/versions/merge.ts'
-import { hashObject, type Version, type Versions } from '../../storage/versions/version.ts'
+import {
+  hashObject,
+  type Version,
+  type Versions,
+  withoutCollectable
+} from '../../storage/versions/version.ts'
 import type { AbsenceRule, ComparedLeaf, ComparedRow, SessionReplica } from './session-replica.ts'
 
 export const keyDigestBytes = 5

@@ -16,7 +16,7 @@ import { checkMessage } from './messages.ts'
 export interface VersionHeader {
   readonly dot: Dot
   readonly causalContext: VersionVector
-  /** The `rankOf` the version, which is its ballot in a consistent bucket. Null unless the mode is `lww`. */
+  /** The `lwwRankOf` the version, which is its ballot in a consistent bucket. Null unless the mode is `lww`. */
   readonly timeMs: number | null
 }
 

@@ -13,8 +13,12 @@ import type { Row } from '../../storage/rows/row-codec.ts'
 import { rowUncached } from '../../storage/rows/row-loader.ts'
 import type { NewRow } from '../../storage/rows/row-operations.ts'
 import type { Store } from '../../storage/rows/store.ts'
-import { withoutCollectable } from '../../storage/versions/merge.ts'
-import { isLive, type Version, withoutExpiredValues } from '../../storage/versions/version.ts'
+import {
+  isLive,
+  type Version,
+  withoutCollectable,
+  withoutExpiredValues
+} from '../../storage/versions/version.ts'
 import { type CollectionRuleOptions, mayCollect } from './collection-rule.ts'
 import { CollectionWait, DueBacklog } from './due-backlog.ts'
 

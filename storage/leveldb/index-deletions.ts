@@ -47,7 +47,9 @@ export class IndexDeletions {
       if (from === undefined) continue
       const deletedBytes = deletionsPerSample * (to.length + entryOverheadBytes)
       if (deletedBytes < deletedShareMin * (await levels.sizeOf({ from, to }))) continue
-      ranges.push({ from: taken.has(from) ? (ranges.pop()?.from ?? from) : from, to })
+      // A range that touches the previous one extends it.
+      const previous = taken.has(from) ? ranges.pop() : undefined
+      ranges.push({ from: previous?.from ?? from, to })
       taken.add(from).add(to)
     }
     this.#samples = this.#samples.filter((sample) => !taken.has(sample))

@@ -45,7 +45,10 @@ export async function listLeaves(
   const observer = { partition, first, end: last + 1, changed, distrusted: changed }
   const put = (key: ObjectKey, row: Row | null): void => {
     const ofLeaf = listed.get(trees.leafOf(key).leaf)
-    if (row === null) return void ofLeaf?.delete(key.id)
+    if (row === null) {
+      ofLeaf?.delete(key.id)
+      return
+    }
     const { versions, objectHash } = row
     const entryDigest = trees.entryDigest(key.row, objectHash)
     ofLeaf?.set(key.id, { key, versions, objectHash, entryDigest })

@@ -47,8 +47,9 @@ export class TreeRestorer {
   }
 
   async #restoreAll(): Promise<void> {
-    // The read or write that found the damage must finish first.
-    await null
+    // The read or write that found the damage must finish first. The wait also lets `#enqueue` set `#running` before the
+    // end of this function clears it.
+    await Promise.resolve()
     while (this.#stopped === null) {
       const [partition] = this.#waiting.size > 0 ? this.#waiting.keys() : this.#queued
       if (partition === undefined) break
@@ -69,8 +70,11 @@ export class TreeRestorer {
   async #failed(partition: number, error: unknown): Promise<void> {
     if (isTransient(error)) {
       return new Promise((resolve) => {
-        this.#endPause = resolve
-        this.#ports.timers.set(resolve, retryMs)
+        const timer = this.#ports.timers.set(resolve, retryMs)
+        this.#endPause = () => {
+          this.#ports.timers.clear(timer)
+          resolve()
+        }
       })
     }
     this.#ports.log.warn({ partition, error }, 'cannot rebuild a Merkle tree')

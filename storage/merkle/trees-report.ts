@@ -49,10 +49,14 @@ export async function treesReport(
   for (const partition of source.partitions) {
     await source.ready(partition)
     const leaves = verify ? await source.verify(partition) : null
-    const found = leaves === null ? {} : { verified: leaves.length === 0 }
-    const differing = leaves === null || leaves.length === 0 ? {} : { leaves }
-    const keys = source.keysIn(partition)
-    reports.push({ partition, keys, root: toHex(source.root(partition)), ...found, ...differing })
+    const report = {
+      partition,
+      keys: source.keysIn(partition),
+      root: toHex(source.root(partition))
+    }
+    if (leaves === null) reports.push(report)
+    else if (leaves.length === 0) reports.push({ ...report, verified: true })
+    else reports.push({ ...report, verified: false, leaves })
   }
   return reports
 }

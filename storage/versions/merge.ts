@@ -1,16 +1,8 @@
-import { assert } from '../../core/assert.ts'
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { notSuperseded } from './not-superseded.ts'
 import type { ConflictMode, Version, Versions } from './version.ts'
-import {
-  type Actor,
-  compareDots,
-  covers,
-  type Dot,
-  formatDot,
-  incarnationOf,
-  makeActor
-} from './version-vector.ts'
+import { compareDots, covers, type Dot, formatDot } from './version-vector.ts'
 
 /**
  * Merges two objects into the union of their versions, without the superseded ones (dotted version vectors, Preguiça et
@@ -31,40 +23,6 @@ export function merge(a: Versions, b: Versions, mode: ConflictMode): Versions {
 /** Comparing all pairs takes quadratic time, so an object with more versions goes through `notSuperseded`. */
 const comparedEachMax = 16
 
-/**
- * Removes the superseded versions in O(n log n). It counts the intervals that contain each dot, and keeps a version if
- * they all belong to its own causal context. A position is an incarnation and a counter, encoded like an actor.
- */
-function notSuperseded(versions: Versions): Versions {
-  const position = (actor: Actor, counter: number) => makeActor(incarnationOf(actor), counter)
-  const positions = versions.map(({ dot }) => position(dot.actor, dot.counter))
-  const starts: string[] = []
-  const ends: string[] = []
-  const ownCounts = versions.map(({ causalContext }, i) => {
-    const at = positions[i] ?? ''
-    let own = 0
-    for (const [start, counter] of causalContext) {
-      const end = position(start, counter)
-      if (end < start) continue
-      starts.push(start)
-      ends.push(end)
-      if (start <= at && at <= end) own++
-    }
-    return own
-  })
-  starts.sort()
-  ends.sort()
-  return versions.filter((_, i) => {
-    const at = positions[i] ?? ''
-    const begun = firstIndex(starts.length, (j) => (starts[j] ?? '') > at)
-    const ended = firstIndex(ends.length, (j) => (ends[j] ?? '') >= at)
-    const covering = begun - ended
-    const own = ownCounts[i] ?? 0
-    assert(covering >= own, "the intervals that cover a dot include those of the dot's version")
-    return covering === own
-  })
-}
-
 /** Keeps the greatest (time, dot). Times follow causality, so `lww` needs no causal contexts. */
 function greatest(versions: Versions): Versions {
   if (versions.length < 2) return versions
@@ -83,13 +41,13 @@ export interface Timed extends Pick<Version, 'acceptance'> {
 }
 
 /** The number that orders the versions of a key before their dots do: the ballot of a consistent key, or else the time. */
-export function rankOf({ acceptance, timeMs }: Timed): number {
+export function lwwRankOf({ acceptance, timeMs }: Timed): number {
   return acceptance?.ballot ?? timeMs ?? 0
 }
 
 /** Whether `a` wins over `b` in the mode `lww`. Merge and anti-entropy must both use this order. */
 export function isLater(a: Timed, b: Timed): boolean {
-  return (rankOf(a) - rankOf(b) || compareDots(a.dot, b.dot)) > 0
+  return (lwwRankOf(a) - lwwRankOf(b) || compareDots(a.dot, b.dot)) > 0
 }
 
 /** Whether the row holds or supersedes the version. */
@@ -125,24 +83,4 @@ function sameVersion(a: Version, b: Version): Version {
   // The remnant of an expired value wins, so that the bytes do not come back.
   if (a.tombstone !== b.tombstone) return a.tombstone ? a : b
   return a.value === null && b.value !== null ? b : a
-}
-
-/** Removes the collectable versions. Returns `versions` itself if there are none. */
-export function withoutCollectable(
-  versions: Versions,
-  isCollectable: (version: Version) => boolean
-): Versions {
-  return versions.some(isCollectable) ? versions.filter((one) => !isCollectable(one)) : versions
-}
-
-/** Finds the first index at which the monotonic predicate holds, or `length`. */
-function firstIndex(length: number, isBeyond: (index: number) => boolean): number {
-  let first = 0
-  let end = length
-  while (first < end) {
-    const middle = (first + end) >>> 1
-    if (isBeyond(middle)) end = middle
-    else first = middle + 1
-  }
-  return first
 }

@@ -3,8 +3,10 @@
  * which names its write, and a version vector of the writes that it supersedes. Two versions are concurrent, and stay as
  * siblings, if the vector of neither covers the dot of the other.
  */
+
 import { type ByteReader, type ByteWriter, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { compareByKey } from '../../core/order.ts'
 
 /**
  * An incarnation (8 bytes) and an actor epoch (6 bytes, big-endian) as a latin1 string. The string serves as a map key
@@ -137,7 +139,7 @@ export function condensed(vector: VersionVector): VersionVector {
 }
 
 function sortedEntries(vector: VersionVector): (readonly [Actor, number])[] {
-  return [...vector].sort(([a], [b]) => (a < b ? -1 : 1))
+  return [...vector].sort(compareByKey)
 }
 
 /** Adds a dot, and with it the earlier dots of its actor. */

@@ -185,3 +185,11 @@ export function lacksValue(version: Version): boolean {
 export function withoutValue(version: Version): Version {
   return { ...version, value: null, meta: [], contentHash: new Uint8Array(version.contentHash) }
 }
+
+/** Removes the collectable versions. Returns `versions` itself if there are none. */
+export function withoutCollectable(
+  versions: Versions,
+  isCollectable: (version: Version) => boolean
+): Versions {
+  return versions.some(isCollectable) ? versions.filter((one) => !isCollectable(one)) : versions
+}

@@ -8,7 +8,7 @@ import type {
 } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
-import { rankOf } from '../../../storage/versions/merge.ts'
+import { lwwRankOf } from '../../../storage/versions/merge.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
@@ -149,7 +149,12 @@ export class ResponderLeaves {
       youngMs: Math.ceil(youngMsOf(versions, clock.now())),
       versions: versions.map((version) => {
         const { dot, causalContext, size } = version
-        return { dot, causalContext, size, timeMs: modeOf(key) === 'lww' ? rankOf(version) : null }
+        return {
+          dot,
+          causalContext,
+          size,
+          timeMs: modeOf(key) === 'lww' ? lwwRankOf(version) : null
+        }
       })
     }))
     const number = partition * leavesPerPartition + leaf
