@@ -93,6 +93,14 @@ export function integerOf(text = '', problem = 'value is not an integer or out o
   return parseInt64(text) ?? fail(problem)
 }
 
+/** Parses the number of keys of a script, which are the first of `words`. */
+export function scriptKeyCountOf(text: string | undefined, words: readonly string[]): number {
+  const count = Number(integerOf(text))
+  if (count > words.length) fail("Number of keys can't be greater than number of args")
+  if (count < 0) fail("Number of keys can't be negative")
+  return count
+}
+
 /** Returns a word as C code sees it, which is up to its first zero byte. */
 export function beforeZeroByte(word: string): string {
   const end = word.indexOf('\0')

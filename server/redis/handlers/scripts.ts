@@ -1,6 +1,6 @@
 import { hash } from 'node:crypto'
 import { asBuffer } from '../../../core/bytes.ts'
-import { fail, integerOf, optionOf } from '../commands/key-command.ts'
+import { fail, optionOf, scriptKeyCountOf } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
 import { refuseCommand } from '../error-replies.ts'
 import { error, isErrorReply, ok, ReplyError } from '../reply.ts'
@@ -93,9 +93,7 @@ function onlyKey(
   name: string,
   [countText, ...args]: readonly string[]
 ): string | null {
-  const count = Number(integerOf(countText))
-  if (count > args.length) fail("Number of keys can't be greater than number of args")
-  if (count < 0) fail("Number of keys can't be negative")
+  const count = scriptKeyCountOf(countText, args)
   const [key = null, ...others] = new Set(args.slice(0, count))
   if (others.length > 0) refuseCommand(name, needsSeveralKeys)
   checkKey(session, key ?? '')

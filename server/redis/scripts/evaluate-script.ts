@@ -3,8 +3,8 @@ import {
   execute,
   fail,
   fitsArity,
-  integerOf,
-  type KeyCommand
+  type KeyCommand,
+  scriptKeyCountOf
 } from '../commands/key-command.ts'
 import { OpenKey } from '../commands/open-key.ts'
 import { needsSeveralKeys, refusals } from '../commands/refused.ts'
@@ -26,9 +26,7 @@ interface ScriptScope {
 /** Runs EVAL on the job's copy of the key. Errors: ScriptStopped. */
 export function evaluateScript(sandbox: LuaSandbox, job: ScriptJob): ScriptResult {
   const run: KeyCommand['run'] = (key, [countText, ...words], [, text = '']) => {
-    const count = Number(integerOf(countText))
-    if (count > words.length) fail("Number of keys can't be greater than number of args")
-    if (count < 0) fail("Number of keys can't be negative")
+    const count = scriptKeyCountOf(countText, words)
     const { source, flags } = parseShebang(text)
     if (job.mode === 'read' && flags?.includes('no-writes') === false)
       fail('Can not execute a script with write flag using *_ro command.')
