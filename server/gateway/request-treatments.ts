@@ -12,20 +12,23 @@ interface RequestTreatment {
   readonly turns: 'scans' | 'batches' | null
 }
 
+const read = { isData: true, isRead: true, needsReadyNode: true, turns: null }
+const write = { ...read, isRead: false }
+
 const table = {
-  get: { isData: true, isRead: true, needsReadyNode: true, turns: null },
-  head: { isData: true, isRead: true, needsReadyNode: true, turns: null },
-  put: { isData: true, isRead: false, needsReadyNode: true, turns: null },
-  patch: { isData: true, isRead: false, needsReadyNode: true, turns: null },
-  delete: { isData: true, isRead: false, needsReadyNode: true, turns: null },
-  increment: { isData: true, isRead: false, needsReadyNode: true, turns: null },
-  touch: { isData: true, isRead: false, needsReadyNode: true, turns: null },
-  list: { isData: true, isRead: true, needsReadyNode: true, turns: 'scans' },
-  batch: { isData: true, isRead: false, needsReadyNode: true, turns: 'batches' },
-  redisRead: { isData: true, isPipelined: true, isRead: true, needsReadyNode: true, turns: null },
-  redisWrite: { isData: true, isPipelined: true, isRead: false, needsReadyNode: true, turns: null },
-  wait: { isData: true, isWatch: true, isRead: true, needsReadyNode: true, turns: null },
-  watch: { isData: true, isWatch: true, isRead: true, needsReadyNode: true, turns: null },
+  get: read,
+  head: read,
+  put: write,
+  patch: write,
+  delete: write,
+  increment: write,
+  touch: write,
+  list: { ...read, turns: 'scans' },
+  batch: { ...write, turns: 'batches' },
+  redisRead: { ...read, isPipelined: true },
+  redisWrite: { ...write, isPipelined: true },
+  wait: { ...read, isWatch: true },
+  watch: { ...read, isWatch: true },
   adminScan: { isData: false, isRead: true, needsReadyNode: false, turns: 'scans' },
   // A member with a new disk knows no other members yet, and would be a majority by itself.
   changeTokens: { isData: false, isRead: false, needsReadyNode: true, turns: null },
