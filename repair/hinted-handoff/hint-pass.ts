@@ -107,7 +107,10 @@ export class HintPass {
       for (const hint of slice.hints) {
         workingSinceMs = await this.#yieldToClients(workingSinceMs)
         await store.withRows(hint.key, this.#needsOf(hint), () => this.#deliver(hint))
-        if (queue.isHalted) return queue.drain()
+        if (!queue.isHalted) continue
+        // A slow target may take longer for the hints in flight than the backoff lasts. The pass then goes on.
+        await queue.drain()
+        if (queue.isHalted) return
       }
       queue.from = slice.next
     } while (queue.from !== null)
