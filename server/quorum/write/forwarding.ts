@@ -77,8 +77,6 @@ export class Forwarding {
         const result = await this.#awaitResult(offer)
         if (result !== null) return result
       }
-    } catch (thrown) {
-      throw AnnealError.from(thrown)
     } finally {
       this.#cancellation.cancel()
     }
