@@ -25,7 +25,7 @@ export interface JobsOptions extends ArchiveDefaults {
 }
 
 /** Omitted fields default to the node's settings and environment. */
-export interface JobRequest extends Partial<ArchiveAccess> {
+interface JobRequest extends Partial<ArchiveAccess> {
   readonly maxBytesPerSecond?: number
 }
 

@@ -4,7 +4,7 @@ import { agentFor, type TlsOptions } from './tls.ts'
 /** Headers by their lower-case names. A value has one character for each byte. */
 export type HeaderMap = ReadonlyMap<string, string>
 
-export interface HttpRequest {
+interface HttpRequest {
   readonly method?: string
   readonly headers?: HeaderMap
   readonly body?: Uint8Array | undefined

@@ -7,8 +7,3 @@ import { AnnealError } from './errors.ts'
 export function assert(condition: boolean, message: string): asserts condition {
   if (!condition) throw new AnnealError('internal', `assertion failed: ${message}`)
 }
-
-/** Marks a branch that the type checker has proven dead. */
-export function unreachable(value: never): never {
-  throw new AnnealError('internal', `unreachable case: ${JSON.stringify(value)}`)
-}

@@ -231,3 +231,8 @@ export class ByteReader {
     return at
   }
 }
+
+/** Returns the bytes of a string that holds one byte in each character. */
+export function latin1Bytes(text: string): Buffer {
+  return Buffer.from(text, 'latin1')
+}

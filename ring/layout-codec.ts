@@ -99,14 +99,14 @@ function stepFrom({ action, node, by, zone, weight, replicas, force }: schema.St
   return { action, node, ...attributes }
 }
 
-export function encodeReplication(replication: Replication): schema.Replication {
+function encodeReplication(replication: Replication): schema.Replication {
   if ('n' in replication) return create(schema.ReplicationSchema, replication)
   const regions = [...replication.regions].map(([name, copies]) => ({ name, copies }))
   return create(schema.ReplicationSchema, { regions })
 }
 
 /** Decodes and validates the numbers of replicas. Errors: DecodeError. */
-export function decodeReplication({ n, regions }: schema.Replication): Replication {
+function decodeReplication({ n, regions }: schema.Replication): Replication {
   if (regions.length === 0) return { n: checkCopies(n) }
   for (const { name } of regions) check(isPlainText(name), 'a region has a bad name')
   return { regions: new Map(regions.map(({ name, copies }) => [name, checkCopies(copies)])) }

@@ -6,7 +6,7 @@ import type { Claimant } from './claim/claimant.ts'
 const memberStates = ['joining', 'normal', 'leaving', 'removed', 'left'] as const
 
 /** A node that has `left` may join again. A `removed` one was declared dead, and its id never returns. */
-export type MemberState = (typeof memberStates)[number]
+type MemberState = (typeof memberStates)[number]
 
 /** The record of one node. */
 export interface Member extends Claimant {

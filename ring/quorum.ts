@@ -6,7 +6,7 @@ import type { Placement } from './layout.ts'
 import type { Ring } from './ring.ts'
 
 /** Requires `needed` of these replicas. */
-export interface QuorumGroup {
+interface QuorumGroup {
   readonly replicas: readonly string[]
   readonly needed: number
 }

@@ -207,7 +207,7 @@ export function concludeInDoubt(
  *
  * The exception is a live value for which an undamaged receiver has no row (`mayBeCollected`). The sender's row may have reverted.
  */
-export function concludeAccepted(inDoubt: boolean, mayBeCollected: boolean): typeof conclude {
+function concludeAccepted(inDoubt: boolean, mayBeCollected: boolean): typeof conclude {
   return (votes, sender = null) => {
     if (sender === 'has' || sender === 'damaged')
       return mayBeCollected && !inDoubt ? concludeLone([...votes, 'lacks']) : 'take'

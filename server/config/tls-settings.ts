@@ -1,6 +1,6 @@
 import type { Config } from './schema.ts'
 
-export const tlsListeners = ['http', 'peer'] as const
+const tlsListeners = ['http', 'peer'] as const
 export type TlsListener = (typeof tlsListeners)[number]
 
 /** The paths of the PEM files of one listener. */

@@ -6,7 +6,7 @@ import type { RunStatus } from '../../repair/schedule/repair-run.ts'
 import type { RepairService } from '../../repair/schedule/repair-service.ts'
 import { fullRoundIntervals } from '../../repair/schedule/round-planner.ts'
 
-export type PairState = 'equal' | 'differs' | 'running' | 'waiting' | 'never'
+type PairState = 'equal' | 'differs' | 'running' | 'waiting' | 'never'
 /** After this many repair intervals, an equal pair counts as waiting again. */
 const staleIntervals = fullRoundIntervals + 2
 

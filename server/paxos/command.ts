@@ -16,7 +16,7 @@ export interface CurrentValue extends Value {
 }
 
 /** What a change function may know beside the value and its argument. */
-export interface Circumstances {
+interface Circumstances {
   /** The cluster's time. It is the same for all commands of a round. */
   readonly nowMs: number
   readonly key: Uint8Array

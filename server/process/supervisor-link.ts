@@ -21,7 +21,7 @@ export interface Assignment {
  */
 export type ProcessStanding = 'stopping' | 'unready' | 'outside' | 'member'
 
-export interface Report {
+export interface ProcessReport {
   readonly kind: 'report'
   readonly standing: ProcessStanding
   readonly takesClients: boolean
@@ -45,14 +45,14 @@ export interface SiblingCall {
   readonly argument: unknown
 }
 
-export interface SiblingResults {
+interface SiblingResults {
   readonly kind: 'results'
   readonly id: number
   readonly results: readonly unknown[]
 }
 
 /** Tells the supervisor that the event loop of a process is still running. */
-export interface Heartbeat {
+interface Heartbeat {
   readonly kind: 'heartbeat'
 }
 
@@ -60,7 +60,7 @@ export const heartbeatMs = 1000
 /** A process hangs if it misses this many heartbeats in a row. */
 export const missedHeartbeatsMax = 15
 
-export type ToSupervisor = Heartbeat | Report | SiblingCall | SiblingResults
+export type ToSupervisor = Heartbeat | ProcessReport | SiblingCall | SiblingResults
 export type ToProcess = Orders | SiblingCall | SiblingResults
 
 /** Connects the thread of a node to its supervisor. It outlives a reopening of the database. */

@@ -59,7 +59,7 @@ function encode(reply: Reply, protocol: Protocol): string {
   return protocol === 2 ? encodeResp2(reply) : encodeResp3(reply)
 }
 
-export type TaggedReply = Extract<Reply, { kind: string }>
+type TaggedReply = Extract<Reply, { kind: string }>
 
 function encodeResp2(reply: TaggedReply): string {
   switch (reply.kind) {

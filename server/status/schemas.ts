@@ -188,7 +188,7 @@ export const overviewSchema = Type.Object(
   { description: 'The whole cluster, as its members describe it. Every node gives the same answer' }
 )
 
-export const copyStates = [
+const copyStates = [
   'verified',
   'unverified',
   'copied',

@@ -6,7 +6,7 @@ import {
   type Assignment,
   heartbeatMs,
   missedHeartbeatsMax,
-  type Report,
+  type ProcessReport,
   type SiblingCall,
   type ToProcess,
   type ToSupervisor
@@ -36,7 +36,7 @@ export class Child {
   readonly id: string
   readonly data: string
   /** The latest report of the running process. Null until it serves. */
-  report: Report | null = null
+  report: ProcessReport | null = null
   /** Whether any process of this member has come as far as serving. */
   hasServed = false
   readonly #assignment: Assignment

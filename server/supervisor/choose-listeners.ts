@@ -1,4 +1,4 @@
-import type { ProcessStanding, Report } from '../process/supervisor-link.ts'
+import type { ProcessReport, ProcessStanding } from '../process/supervisor-link.ts'
 
 const bestFirst: readonly ProcessStanding[] = ['member', 'outside', 'unready', 'stopping']
 
@@ -7,7 +7,7 @@ const bestFirst: readonly ProcessStanding[] = ['member', 'outside', 'unready', '
  * process listens, so that probes and `anneal init` get an answer. The present listeners continue until a chosen
  * process listens, so that the port is never closed in between.
  */
-export function chooseListeners<Process extends { readonly report: Report | null }>(
+export function chooseListeners<Process extends { readonly report: ProcessReport | null }>(
   processes: readonly Process[]
 ): Set<Process> {
   const listens = ({ report }: Process) => report?.takesClients === true

@@ -3,7 +3,7 @@ import { includesMember } from '../../ring/layout.ts'
 import { targetOf } from '../../ring/ring.ts'
 import type { Node } from '../node/node.ts'
 import type { SharedPort } from '../process/shared-port.ts'
-import type { ProcessStanding, Report, SupervisorLink } from '../process/supervisor-link.ts'
+import type { ProcessReport, ProcessStanding, SupervisorLink } from '../process/supervisor-link.ts'
 
 /** Readiness has no event, so it is polled: often while the node is not ready, and rarely afterwards. */
 const pollMs = { unready: 50, ready: 500 }
@@ -44,7 +44,7 @@ export class SupervisedNode {
     clearTimeout(this.#timer)
     const isWanted = this.#link.orders.takesClients && !this.#isClosed
     await Promise.all(this.#ports.map((port) => (isWanted ? this.#open(port) : port.close())))
-    const report: Report = {
+    const report: ProcessReport = {
       kind: 'report',
       standing: this.#standing,
       takesClients: this.#ports.every(({ isOpen }) => isOpen),

@@ -19,7 +19,7 @@ export interface PathInputs {
 }
 
 /** The time from which connections fail, and the certificate that causes it. */
-export interface Expiry {
+interface Expiry {
   readonly endMs: number
   readonly name: string
 }
@@ -73,7 +73,7 @@ export function judgePath(inputs: PathInputs, nowMs: number): PathReport {
 }
 
 /** Identifies a certificate in a message. */
-export function nameOf({ subject, subjectAltName, serialNumber }: X509Certificate): string {
+function nameOf({ subject, subjectAltName, serialNumber }: X509Certificate): string {
   return `${quoted(subject || subjectAltName)} (serial ${serialNumber.slice(0, nameLengthMax)})`
 }
 

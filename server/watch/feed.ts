@@ -1,9 +1,10 @@
+import { latin1Bytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { decodeWatermark, type WatermarkVector } from '../../repair/tombstones/watermark-vector.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { Notifier } from './notifier.ts'
-import { inMessages, latin1Bytes, type Topic } from './topics.ts'
+import { inMessages, type Topic } from './topics.ts'
 
 export interface FeedOwner {
   readonly notifier: Notifier

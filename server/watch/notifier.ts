@@ -1,4 +1,4 @@
-import { noBytes } from '../../core/bytes.ts'
+import { latin1Bytes, noBytes } from '../../core/bytes.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import {
   encodeWatermark,
@@ -14,7 +14,6 @@ import type { Bookmarks } from './bookmarks.ts'
 import {
   decodeTopic,
   inMessages,
-  latin1Bytes,
   type Topic,
   TopicIndex,
   type WatchPath,

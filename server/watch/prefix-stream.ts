@@ -1,4 +1,4 @@
-import { noBytes } from '../../core/bytes.ts'
+import { latin1Bytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
 import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
@@ -12,7 +12,7 @@ import { advanceCursor, isAfterCursor, isOwed, stayBeforeExpiry } from './cursor
 import { SentKeys } from './sent-keys.ts'
 import type { StreamPage, StreamReads } from './stream-reads.ts'
 import { type Checkpoint, type Subscriptions, stopping, type Watcher } from './subscriptions.ts'
-import { latin1Bytes, type Topic, topicOf } from './topics.ts'
+import { type Topic, topicOf } from './topics.ts'
 import { Alarm, isTemporary, type WatchClient } from './watch-client.ts'
 
 /** `progress` carries only a newer cursor, and shows that the stream is alive. */

@@ -49,10 +49,6 @@ export function* inMessages(texts: Iterable<string>): Generator<string[]> {
   if (list.length > 0) yield list
 }
 
-export function latin1Bytes(text: string): Buffer {
-  return Buffer.from(text, 'latin1')
-}
-
 /** Finds the followers of a key. A lookup costs one probe for the key, and one for each length that a prefix has. */
 export class TopicIndex<Follower> {
   readonly #followers = new Map<Topic, Set<Follower>>()

@@ -12,7 +12,7 @@ import { LeafSums } from './leaf-sums.ts'
 import type { MerkleTree } from './merkle-tree.ts'
 import type { MerkleTrees } from './merkle-trees.ts'
 
-export interface ListedRow {
+interface ListedRow {
   readonly key: ObjectKey
   /** Without large values. */
   readonly versions: Versions

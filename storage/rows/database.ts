@@ -32,7 +32,7 @@ export interface Database {
 }
 
 /** A cache of object rows that were encoded or verified here. A hit needs no checksum. */
-export interface VerifiedRows {
+interface VerifiedRows {
   get(key: Buffer): Buffer | undefined
   /** Offers a row that has passed its checksum. No write of that row may have been staged since it was read. */
   set(key: Buffer, bytes: Buffer): void

@@ -10,7 +10,7 @@ import type { Version } from './version.ts'
 import { type Dot, decodeDot, decodeVector, encodeDot, encodeVector } from './version-vector.ts'
 
 /** The parts of a version that do not come from the client. */
-export type VersionStamp = Pick<Version, 'dot' | 'causalContext' | 'timeMs' | 'expiresAtMs'>
+type VersionStamp = Pick<Version, 'dot' | 'causalContext' | 'timeMs' | 'expiresAtMs'>
 
 export interface WriteStamp {
   /** One for the value of the write, and one for each of its further values. */

@@ -11,7 +11,7 @@ import { withAnyPorts } from '../../server/process/any-port.ts'
 const tmpfsType = 0x01021994
 const pollMs = 100
 
-export type Durability = 'fsync' | 'os'
+type Durability = 'fsync' | 'os'
 export type Cluster = readonly [NodeProcess, NodeProcess, NodeProcess]
 
 export interface ClusterOptions {

@@ -1,7 +1,7 @@
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import type { TestContext } from 'node:test'
 
-export interface Request {
+interface Request {
   readonly method: string
   /** The raw path and query. */
   readonly url: string

@@ -54,7 +54,7 @@ export class YamlNode {
 }
 
 /** All documents of a file of this repository, with merge keys resolved. */
-export function readYaml(path: string): readonly YamlNode[] {
+function readYaml(path: string): readonly YamlNode[] {
   return parseYaml(readFileSync(join(root, path), 'utf8'), path)
 }
 

@@ -3,7 +3,7 @@ import { Level } from 'level'
 import type { SeededRandom } from '../sim/world/seeded-random.ts'
 import type { LaunchedProcess } from './launched-process.ts'
 
-export const rowDamageKinds = ['removed', 'flipped', 'turned old'] as const
+const rowDamageKinds = ['removed', 'flipped', 'turned old'] as const
 export type RowDamageKind = (typeof rowDamageKinds)[number]
 
 /** Rows by hexadecimal key. */

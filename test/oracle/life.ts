@@ -15,7 +15,7 @@ import { type SeededRandom, seededRandom } from './seeded-random.ts'
 import { type Knowledge, nothingKnown, TrueHistory, type Verdict } from './true-history.ts'
 
 /** Faults in addition to pauses, clean restarts, and lost, late or repeated messages. */
-export interface Faults {
+interface Faults {
   /** One node or all nodes lose their unsynced writes. */
   readonly crash?: boolean
   /** The first replica loses its row without noticing. */

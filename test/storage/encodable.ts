@@ -17,7 +17,7 @@ export const actors = fc
   .map((bytes) => Buffer.from(bytes).toString('latin1'))
 const counters = fc.integer({ min: 1, max: 2 ** 48 - 1 })
 /** No counter is below the epoch of its actor. */
-export const dots: fc.Arbitrary<Dot> = fc
+const dots: fc.Arbitrary<Dot> = fc
   .tuple(incarnations, counters, counters)
   .map(([incarnation, a, b]) => {
     return { actor: makeActor(incarnation, Math.min(a, b)), counter: Math.max(a, b) }

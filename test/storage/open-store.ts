@@ -20,7 +20,7 @@ import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { seededRandom } from '../oracle/seeded-random.ts'
 
 /** The events that a store has emitted. */
-export interface Told {
+interface Told {
   readonly batches: BatchReport[]
   readonly damage: { readonly key: ObjectKey; readonly reason: string }[]
   readonly systemRowDamage: Buffer[]

@@ -1,4 +1,4 @@
-export interface MetricFamily {
+interface MetricFamily {
   readonly type: string
   readonly help: string
 }

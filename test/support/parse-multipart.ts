@@ -1,4 +1,4 @@
-export interface Part {
+interface Part {
   readonly headers: Headers
   readonly body: Buffer
 }

@@ -69,7 +69,7 @@ const sessionSchema = Type.Object({
   ...counts
 })
 
-export const watermarksSchema = Type.Object({
+const watermarksSchema = Type.Object({
   partitions: count('Partitions that this node replicates'),
   unproven: count('Partitions in which a pair of replicas has no proof yet'),
   lagging: count('Partitions in which the proof of a pair does not cover all writes'),

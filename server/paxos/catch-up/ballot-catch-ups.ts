@@ -44,7 +44,7 @@ interface BegunCatchUp {
 }
 
 /** After a start, a replica tries this long to catch up before it trusts its disk (rule 11). */
-export const trustAfterMs = 5000
+const trustAfterMs = 5000
 /** A session locks its partitions on both nodes, and none of them counts before it has ended. */
 const partitionsPerSession = 64
 /** The takeovers that follow a failure share their sessions. */

@@ -67,7 +67,6 @@ export type Inspected = Body<'inspected'>
 export type ListKeysRequest = Body<'listKeys'>
 export type KeysListed = Body<'keysListed'>
 export type PeerCheckRequest = Body<'peerCheck'>
-export type Reported = Body<'reported'>
 export type OverviewRequest = Body<'askStatus'> | Body<'askLoad'>
 export type CountBucketsRequest = Body<'countBuckets'>
 export type BucketsCounted = Body<'bucketsCounted'>

@@ -1,12 +1,10 @@
 /** Converts values between Redis and Lua. */
+
 import type { ReplyValue } from 'lua-redis-wasm'
+import { latin1Bytes } from '../../../core/bytes.ts'
 import { formatDouble } from '../commands/format-double.ts'
 import { beforeZeroByte, inPairs } from '../commands/key-command.ts'
 import { byteString, double, error, map, type Protocol, type Reply, set } from '../reply.ts'
-
-export function latin1Bytes(text: string): Buffer {
-  return Buffer.from(text, 'latin1')
-}
 
 /** Converts the reply of a command for the script that has called it. */
 export function toLua(reply: Reply, protocol: Protocol): ReplyValue {

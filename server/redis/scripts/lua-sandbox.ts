@@ -1,8 +1,9 @@
 import { randomInt } from 'node:crypto'
 import { type LuaEngine, type LuaWasmModule, load, type ReplyValue } from 'lua-redis-wasm'
+import { latin1Bytes } from '../../../core/bytes.ts'
 import { formatDouble } from '../commands/format-double.ts'
 import { byteString, error, type Protocol, type Reply } from '../reply.ts'
-import { formatInteger, fromLua, latin1Bytes, toLua } from './conversions.ts'
+import { formatInteger, fromLua, toLua } from './conversions.ts'
 import { prelude, withWidePatterns } from './prelude.ts'
 
 const instructionsMax = 10_000_000

@@ -3,7 +3,7 @@ import type { CopyState } from '../schemas.ts'
 import type { AnsweredMember, Liveness } from './liveness.ts'
 
 /** One partition on one node. */
-export interface AssessedCopy {
+interface AssessedCopy {
   readonly node: string
   readonly state: CopyState
   /** When the copy was last found equal to another replica, or 0 if never. */

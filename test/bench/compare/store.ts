@@ -18,7 +18,7 @@ export interface CompareOptions extends ClusterOptions {
 }
 
 /** One run of a workload, on random keys among the first `keys`. */
-export interface Turn {
+interface Turn {
   readonly workload: ComparedWorkload
   readonly keys: number
   /** The number of the turn. Turn 0 is the warm-up. */

@@ -14,7 +14,7 @@ import {
 import { measure, type Usage } from './usage.ts'
 
 export const scenarioNames = ['writes', 'heal', 'idle', 'rest', 'far'] as const
-export type ScenarioName = (typeof scenarioNames)[number]
+type ScenarioName = (typeof scenarioNames)[number]
 
 export interface RegionsOptions extends RegionalOptions {
   readonly scenarios: readonly ScenarioName[]

@@ -7,7 +7,7 @@ import type { Arena } from '../arena.ts'
 import type { LaunchedProcess } from '../launched-process.ts'
 
 /** The three nodes, in a random order. */
-export type Victims = Readonly<Record<'a' | 'b' | 'c', LaunchedProcess>>
+type Victims = Readonly<Record<'a' | 'b' | 'c', LaunchedProcess>>
 
 /** A fault that consistent keys must survive. The scenario starts the nodes that it leaves stopped. */
 export interface Fault {

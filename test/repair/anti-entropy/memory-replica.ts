@@ -36,7 +36,7 @@ import { compareDots, type Dot, makeActor } from '../../../storage/versions/vers
 const hasher = await createHasher(16, Buffer.alloc(32, 7))
 
 export const tableName: FactName = 'aa'.repeat(8)
-export const tableContent = Buffer.from('the table')
+const tableContent = Buffer.from('the table')
 
 export function keyOf(bucket: string, key: string, type: BucketType = 'siblings'): ObjectKey {
   const [b, k] = [Buffer.from(bucket), Buffer.from(key)]

@@ -8,7 +8,7 @@ export interface Era {
   readonly isSettled: boolean
 }
 
-export interface ConfirmedIn extends Era {
+interface ConfirmedIn extends Era {
   /** Whether a majority of the replicas of every layout in force acknowledged. Fallbacks do not count. */
   readonly isMajority: boolean
   readonly isAll: boolean
@@ -18,7 +18,7 @@ export interface ConfirmedIn extends Era {
   readonly copiesKept: () => number
 }
 
-export interface ReadIn extends Era {
+interface ReadIn extends Era {
   /** Like `ConfirmedIn.isMajority`. */
   readonly isMajority: boolean
   readonly regions: readonly boolean[]
