@@ -19,17 +19,17 @@ import type { ResurrectionFilter } from './resurrection-filter.ts'
 export async function mergeAtLeast(
   seen: ClientContext,
   merged: Versions,
-  replicas: QuorumRead,
+  read: QuorumRead,
   resurrections: ResurrectionFilter
 ): Promise<Versions> {
-  const { mode } = replicas.tally
+  const { mode } = read.tally
   let versions = merged
   for (;;) {
-    if (covers(versions, seen, mode)) versions = await resurrections.filter(versions)
-    if (covers(versions, seen, mode)) return versions
-    if (!replicas.widen()) break
+    if (isAtLeast(versions, seen, mode)) versions = await resurrections.filter(versions)
+    if (isAtLeast(versions, seen, mode)) return versions
+    if (!read.widen()) break
     resurrections.forgetConclusions()
-    versions = await replicas.awaitQuorum()
+    versions = await read.awaitQuorum()
   }
   // All replicas have answered. The versions that the client saw may have been deleted and collected.
   const missing = missingFrom(contextOf(versions), seen.context)
@@ -40,7 +40,7 @@ export async function mergeAtLeast(
 }
 
 /** In an `lww` bucket the timestamp decides too, because no context records the writes that lost. */
-function covers(versions: Versions, { context, timeMs }: ClientContext, mode: ConflictMode) {
+function isAtLeast(versions: Versions, { context, timeMs }: ClientContext, mode: ConflictMode) {
   if (descends(contextOf(versions), context)) return true
   return mode === 'lww' && latestTimeOf(versions) >= timeMs
 }

@@ -27,6 +27,7 @@ export interface KeyReadOptions {
 
 export interface KeyRead extends KeyReadOptions {
   readonly key: ObjectKey
+  readonly isStable?: boolean
 }
 
 export interface KeyReadResult extends ReplicaCounts {

@@ -62,7 +62,6 @@ export class NodeReads {
     return this.#read(node, false)
   }
 
-  /** Reads all hints that the node holds for the key. */
   readHints(node: string): Promise<ReadAnswer> {
     return this.#read(node, true)
   }

@@ -73,7 +73,7 @@ export class QuorumRead {
         if (more.length > 0) this.#ask(more)
         continue
       }
-      if (this.#turnsToFallback(reply)) continue
+      if (this.#tryFallback(reply)) continue
       const { replica, answer } = reply
       const decision = this.tally.add(replica, answer, this.#plan.hasFallback(replica))
       if (decision.kind === 'fail') throw this.#missedQuorum(decision.timedOut)
@@ -109,7 +109,7 @@ export class QuorumRead {
   #ask(replicas: readonly string[]): void {
     const { selfId } = this.#context
     // The local row comes first, so that peers can compare theirs with its hash.
-    const localFirst = replicas.toSorted((a, b) => Number(b === selfId) - Number(a === selfId))
+    const localFirst = replicas.includes(selfId) ? new Set([selfId, ...replicas]) : replicas
     for (const replica of localFirst)
       this.#replies.add(this.#readReplica(replica).then((answer) => ({ replica, answer })))
     this.#speculation.schedule(replicas)
@@ -138,8 +138,8 @@ export class QuorumRead {
   }
 
   /** Asks a fallback in place of an unreachable replica. That is the last resort, because any replica that is up knows more. */
-  #turnsToFallback({ replica, answer }: Reply): boolean {
-    if (answer.kind !== 'unreachable' || this.tally.spares().some(this.#context.isUp)) return false
+  #tryFallback({ replica, answer }: Reply): boolean {
+    if (answer.kind !== 'unreachable' || this.tally.unasked().some(this.#context.isUp)) return false
     if (!this.#plan.assignFallback(replica)) return false
     this.#ask([replica])
     return true

@@ -1,4 +1,3 @@
-import { AnnealError } from '../../../core/errors.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { mergeAtLeast } from './at-least.ts'
@@ -36,34 +35,35 @@ export class ReadCoordinator {
   /** A get, from the preference list to read repair. */
   async #get(attempt: ReadAttempt, repairer: Repairer): Promise<KeyReadResult> {
     const context = this.#context
-    const { key, r, sloppy, atLeast } = attempt.read
+    const { key, r, sloppy, atLeast, isStable } = attempt.read
 
     // 1. Take the replicas from the key's preference list, and a fallback for each replica that is down.
     const plan = new ReadPlan(context, key, r, sloppy)
-    const replicas = new QuorumRead(context, this.reader, attempt, plan)
-    const resurrections = new ResurrectionFilter(context, attempt, replicas.tally)
-    const stale = new StaleReplicas(context, key, replicas, resurrections, repairer)
+    const quorumRead = new QuorumRead(context, this.reader, attempt, plan)
+    const resurrections = new ResurrectionFilter(context, attempt, quorumRead.tally)
+    const stale = new StaleReplicas(context, key, quorumRead, resurrections, repairer)
     try {
       // 2. Ask R replicas. Some reads ask all of them, in order to find the stale ones.
-      replicas.start(stale.search)
+      quorumRead.start(stale.breadth)
 
       // 3. Wait for R answers, and merge their versions.
-      const merged = await replicas.awaitQuorum()
+      const merged = await quorumRead.awaitQuorum()
 
       // 4. Leave out the versions that were deleted and have come back from an old disk.
       const versions =
         atLeast === null
           ? await resurrections.filter(merged)
-          : await mergeAtLeast(atLeast, merged, replicas, resurrections)
+          : await mergeAtLeast(atLeast, merged, quorumRead, resurrections)
 
       // 5. Answer.
-      const result = { versions, ...replicas.tally.summary }
-      if (repairer.policy.mode === 'sync') await stale.repairBeforeAnswer()
+      const result = { versions, ...quorumRead.tally.summary }
+      if (isStable) await stale.stabilize(versions)
+      else if (repairer.policy.mode === 'sync') await stale.repairBeforeAnswer()
       return result
     } finally {
-      // 6. Read repair: wait for the remaining answers, and send the merged object to the stale replicas.
-      replicas.close()
-      void stale.repairAfterAnswer()
+      // 6. Read repair, also after a failure: wait for the remaining answers, and send the merged object to the stale replicas.
+      quorumRead.close()
+      void stale.repairAfterAllReplies()
     }
   }
 
@@ -71,14 +71,10 @@ export class ReadCoordinator {
    * Like `read`, but resolves only once the replicas that answered hold the result. If `r` is a majority, no later read
    * with a majority returns less. Errors: as `read`.
    */
-  async readStable(key: ObjectKey, options: KeyReadOptions): Promise<KeyReadResult> {
+  readStable(key: ObjectKey, options: KeyReadOptions): Promise<KeyReadResult> {
     const policy = { mode: 'sync', probability: 0, waitMs: options.timeoutMs } as const
-    const repairer = new Repairer(this.#context, policy)
     this.#context.peers.noteClient()
-    const result = await this.#run({ ...options, key }, repairer)
-    if (repairer.unconfirmedCopies === 0) return result
-    const message = 'a stale replica did not store the latest version of the key; retry'
-    throw new AnnealError('quorum_unavailable', message)
+    return this.#run({ ...options, key, isStable: true }, new Repairer(this.#context, policy))
   }
 
   /** Reads the key from all reachable replicas and waits for their repair. Errors: as `read`. */

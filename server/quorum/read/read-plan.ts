@@ -7,6 +7,9 @@ import { quorumUnavailable } from '../quorum-errors.ts'
 import { Fallbacks } from '../sloppy-quorum.ts'
 import { hintHoldersOf } from './hint-holders.ts'
 
+/** The order in which a read asks replicas. Pending hints cost one more round trip. */
+const costs = { self: 0, batched: 1, near: 2, nearHinted: 3, far: 4, farHinted: 5, down: 6 }
+
 /** Decides which nodes one read asks, and in which order. */
 export class ReadPlan {
   /** The replicas of the key, the fastest first. */
@@ -17,7 +20,6 @@ export class ReadPlan {
   readonly #context: CoordinatorContext
   readonly #key: ObjectKey
   readonly #sloppy: boolean
-  /** Null until a replica is unreachable. */
   #unused: Fallbacks | null = null
   /** A replica gets at most one fallback. */
   readonly #fallbackOf = new Map<string, string>()
@@ -55,7 +57,7 @@ export class ReadPlan {
     return this.nodeFor(replica) !== replica
   }
 
-  /** Tries to assign a fallback to the replica, and returns whether that succeeded. */
+  /** Returns whether it has found one. */
   assignFallback(replica: string): boolean {
     if (!this.#sloppy || this.hasFallback(replica)) return false
     this.#unused ??= Fallbacks.of(this.#context, this.#key, this.#context.isUp)
@@ -63,18 +65,14 @@ export class ReadPlan {
     return this.hasFallback(replica)
   }
 
-  /**
-   * Ranks a replica: this node comes first, then its region, then other regions, then a replica that is down. Pending hints cost one more round
-   * trip. Within the region, the reads of one tick prefer the same peers, because a message costs more than several
-   * reads in it.
-   */
+  /** The reads of one tick prefer the same peers, because a message costs more than several reads in it. */
   #costOf(replica: string): number {
     const { selfId, region, regionOf, peers, isUp } = this.#context
-    if (!isUp(replica)) return 6
+    if (!isUp(replica)) return costs.down
     const isNear = replica === selfId || regionOf(replica) === region
-    if (this.hintHolders.has(replica)) return isNear ? 3 : 5
-    if (replica === selfId) return 0
-    if (!isNear) return 4
-    return peers.hasOpenBatch(replica) ? 1 : 2
+    if (this.hintHolders.has(replica)) return isNear ? costs.nearHinted : costs.farHinted
+    if (replica === selfId) return costs.self
+    if (!isNear) return costs.far
+    return peers.hasOpenBatch(replica) ? costs.batched : costs.near
   }
 }

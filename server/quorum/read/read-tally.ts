@@ -117,7 +117,7 @@ export class ReadTally {
 
   /** Returns the replicas to ask first: just enough for the quorum, or all that can count for it. */
   start(all: boolean): readonly string[] {
-    return this.#ask(all ? this.spares() : this.#missing())
+    return this.#ask(all ? this.unasked() : this.#missing())
   }
 
   /** Records an answer. A fallback's answer counts for the quorum, but says nothing about the replica's row. */
@@ -144,7 +144,7 @@ export class ReadTally {
   }
 
   /** The replicas that were not asked yet and whose group still lacks answers. */
-  spares(): string[] {
+  unasked(): string[] {
     const unmet = this.#quorum.filter((group) => !isMetBy([group], this.#counts))
     const helps = (id: string) => unmet.some(({ replicas }) => replicas.includes(id))
     return this.#replicas.filter(
@@ -154,7 +154,7 @@ export class ReadTally {
 
   /** Returns at most one more replica to ask, because another is slow. */
   speculate(isEligible: ReplicaFilter): readonly string[] {
-    return this.#ask(this.spares().filter(isEligible).slice(0, 1))
+    return this.#ask(this.unasked().filter(isEligible).slice(0, 1))
   }
 
   /** Requires one more answer. Returns the replicas to ask, or null if all have answered. */
@@ -162,7 +162,7 @@ export class ReadTally {
     if (this.isComplete && this.asked === this.#replicas.length) return null
     this.#isDecided = false
     this.#answersMin = this.answered + 1
-    return this.isComplete ? this.#ask(this.spares().slice(0, 1)) : []
+    return this.isComplete ? this.#ask(this.unasked().slice(0, 1)) : []
   }
 
   /**
@@ -263,11 +263,11 @@ export class ReadTally {
     const versions = this.merged()
     const onlyFallbacks = needsFallbacks && this.hinted === this.answered
     if (versions.length > 0 || !onlyFallbacks) return { kind: 'answer', versions }
-    return this.#askOrWait(this.spares().slice(0, 1)) ?? this.#fail()
+    return this.#askOrWait(this.unasked().slice(0, 1)) ?? this.#fail()
   }
 
   #unaskedInQuorum(): string[] {
-    return this.spares().filter((id) => this.#quorum.some(({ replicas }) => replicas.includes(id)))
+    return this.unasked().filter((id) => this.#quorum.some(({ replicas }) => replicas.includes(id)))
   }
 
   #fail(): ReadDecision {

@@ -1,4 +1,3 @@
-import { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
@@ -8,58 +7,63 @@ import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
 export const repairTimeoutMs = 5000
+const keysInFlightMax = 1024
+
+/** `skipped`: a repair of the same key, or of too many keys, was already in flight. */
+export const readRepairOutcomes = ['repaired', 'failed', 'skipped'] as const
 
 /** Sends the merged objects of read repair to stale replicas, for all reads that share one policy. */
 export class Repairer {
   readonly policy: Config['readRepair']
   readonly #context: CoordinatorContext
-  readonly #readRepair: ReadRepair
-  #unconfirmedCopies = 0
+  /** By key. A thousand concurrent reads of a hot key repair it once. */
+  readonly #inFlight = new Map<string, Promise<boolean>>()
 
   constructor(context: CoordinatorContext, policy: Config['readRepair']) {
     this.policy = policy
     this.#context = context
-    this.#readRepair = new ReadRepair({
-      push: (replicas, key, versions, report) => this.#push(replicas, key, versions, report),
-      onOutcome: (outcome) => context.metrics.readRepairs.inc({ outcome })
-    })
   }
 
-  /** The number of copies that were sent and that their replicas have not stored, or not yet. */
-  get unconfirmedCopies(): number {
-    return this.#unconfirmedCopies
+  /** Resolves with whether all replicas have stored the object. A skipped repair waits for the one in flight. */
+  async repair(key: ObjectKey, merged: Versions, replicas: readonly string[]): Promise<boolean> {
+    if (replicas.length === 0) return true
+    const { staleReplicas, readRepairs } = this.#context.metrics
+    staleReplicas.inc(replicas.length)
+    if (this.#inFlight.has(key.id) || this.#inFlight.size >= keysInFlightMax) {
+      readRepairs.inc({ outcome: 'skipped' })
+      await this.#inFlight.get(key.id)
+      return false
+    }
+    const pushing = this.#push(key, merged, replicas)
+    this.#inFlight.set(key.id, pushing)
+    return pushing.finally(() => this.#inFlight.delete(key.id))
   }
 
-  /** Resolves when the replicas have answered, or when a repair of the key that was in flight has finished. */
-  repair(key: ObjectKey, merged: Versions, replicas: readonly string[]): Promise<void> {
-    this.#context.metrics.staleReplicas.inc(replicas.length)
-    return new Promise((done) => this.#readRepair.repair(key, merged, replicas, done))
-  }
-
-  #push(
-    replicas: readonly string[],
+  async #push(
     objectKey: ObjectKey,
     versions: Versions,
-    report: (isStored: boolean) => void
-  ): void {
-    const { selfId, local, relays, memory } = this.#context
-    this.#unconfirmedCopies += replicas.length
+    replicas: readonly string[]
+  ): Promise<boolean> {
+    const { selfId, local, relays, memory, metrics } = this.#context
     const hold = memory.partOf(undefined)
+    const { promise, resolve } = Promise.withResolvers<boolean>()
+    const outcomes: boolean[] = []
+    const done = (isStored: boolean) => {
+      metrics.readRepairs.inc({ outcome: isStored ? 'repaired' : 'failed' })
+      outcomes.push(isStored)
+      if (outcomes.length < replicas.length) return
+      hold.release()
+      resolve(outcomes.every(Boolean))
+    }
     if (!hold.tryKeep(valueBytesOf(versions))) {
-      for (const _ of replicas) report(false)
-      return
+      for (const _ of replicas) done(false)
+      return false
     }
     const cancellation = new Cancellation()
     hold.waitForClient(() => cancellation.cancel())
-    let outstanding = replicas.length
-    const done = (isStored: boolean) => {
-      if (--outstanding === 0) hold.release()
-      if (isStored) this.#unconfirmedCopies--
-      report(isStored)
-    }
     if (replicas.includes(selfId)) void local.tryReceive(objectKey, versions).then(done)
     const others = replicas.filter((id) => id !== selfId)
-    if (others.length === 0) return
+    if (others.length === 0) return promise
     const { bucket, key } = objectKey
     const object = encodeObject(versions, 'whole')
     relays.send(others.map(replicaReceiver), {
@@ -74,5 +78,6 @@ export class Repairer {
         done(outcome.kind === 'acknowledged')
       }
     })
+    return promise
   }
 }

@@ -44,14 +44,19 @@ export class ResurrectionFilter {
   }
 
   /**
-   * Whether read repair may spread the tally's copies. A resurrected value must not spread. A tombstone may, because a
-   * damaged row might get nothing else.
+   * Returns the versions without the resurrected values, or null if the replicas cannot tell. A tombstone may always
+   * spread, because a damaged row might get nothing else.
    */
-  async maySpread(): Promise<boolean> {
+  async spreadable(versions: Versions): Promise<Versions | null> {
     const suspects = this.#suspects()
     const dots = suspects.flatMap(({ version }) => (version.tombstone ? [] : [version.dot]))
-    if (!dots.every((dot) => this.#conclusionOf(dot))) await this.#checkWithPeers(suspects)
-    return dots.every((dot) => this.#conclusionOf(dot) === 'take')
+    // A check that fails leaves its dots without a conclusion.
+    if (!dots.every((dot) => this.#conclusionOf(dot)))
+      await this.#checkWithPeers(suspects).catch(() => {})
+    if (dots.some((dot) => (this.#conclusionOf(dot) ?? 'refuse') === 'refuse')) return null
+    return versions.filter(
+      ({ dot, tombstone }) => tombstone || this.#conclusionOf(dot) !== 'quarantine'
+    )
   }
 
   /** Whether all replicas once had these versions and have since deleted them. Errors: `timeout`. */

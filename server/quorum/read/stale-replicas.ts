@@ -1,7 +1,8 @@
 import { equalBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
+import { AnnealError } from '../../../core/errors.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
-import { hashObject } from '../../../storage/versions/version.ts'
+import { hashObject, type Versions } from '../../../storage/versions/version.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { withTimeLimit } from '../time-limit.ts'
 import type { QuorumRead, ReadBreadth } from './quorum-read.ts'
@@ -11,10 +12,10 @@ import type { ResurrectionFilter } from './resurrection-filter.ts'
 /** The read repair of one read: finds the replicas whose answer differs from the merge, and sends them the merge. */
 export class StaleReplicas {
   /** Which replicas the read must ask so that this repair finds the stale ones. */
-  readonly search: ReadBreadth
+  readonly breadth: ReadBreadth
   readonly #context: CoordinatorContext
   readonly #key: ObjectKey
-  readonly #replicas: QuorumRead
+  readonly #read: QuorumRead
   readonly #resurrections: ResurrectionFilter
   readonly #repairer: Repairer
   #finalRepair: Promise<void> | null = null
@@ -24,16 +25,16 @@ export class StaleReplicas {
   constructor(
     context: CoordinatorContext,
     key: ObjectKey,
-    replicas: QuorumRead,
+    read: QuorumRead,
     resurrections: ResurrectionFilter,
     repairer: Repairer
   ) {
     const { mode, probability } = repairer.policy
-    if (mode === 'off' || context.random.fraction() >= probability) this.search = 'quorum'
-    else this.search = mode === 'sync' ? 'all' : 'all, one lazily'
+    if (mode === 'off' || context.random.fraction() >= probability) this.breadth = 'quorum'
+    else this.breadth = mode === 'sync' ? 'all' : 'all, one lazily'
     this.#context = context
     this.#key = key
-    this.#replicas = replicas
+    this.#read = read
     this.#resurrections = resurrections
     this.#repairer = repairer
   }
@@ -43,16 +44,25 @@ export class StaleReplicas {
    * agree and the read has set out to ask all.
    */
   async repairBeforeAnswer(): Promise<void> {
-    const { tally } = this.#replicas
+    const { tally } = this.#read
     const canRepairNow = tally.isComplete || tally.differing().length > 0
-    if (!canRepairNow && this.search === 'quorum') return
-    const repair = canRepairNow ? this.#repair() : this.repairAfterAnswer()
+    if (!canRepairNow && this.breadth === 'quorum') return
+    const repair = canRepairNow ? this.#repair() : this.repairAfterAllReplies()
     await withTimeLimit(this.#context.tick, this.#repairer.policy.waitMs, repair)
   }
 
-  /** Waits for all outstanding answers, and then repairs. Never rejects. */
-  repairAfterAnswer(): Promise<void> {
-    this.#finalRepair ??= this.#replicas
+  /** Waits until the replicas that have answered hold the result of the read. Errors: `quorum_unavailable`. */
+  async stabilize(result: Versions): Promise<void> {
+    if (this.#read.tally.differing().length === 0) return
+    const { waitMs } = this.#repairer.policy
+    if ((await withTimeLimit(this.#context.tick, waitMs, this.#spread(result))) === true) return
+    const message = 'a stale replica did not store the latest version of the key; retry'
+    throw new AnnealError('quorum_unavailable', message)
+  }
+
+  /** Never rejects. */
+  repairAfterAllReplies(): Promise<void> {
+    this.#finalRepair ??= this.#read
       .awaitRest()
       .then(() => this.#repair())
       // Answers that contradict each other cannot be merged, and the client has no use for that error any more.
@@ -60,8 +70,16 @@ export class StaleReplicas {
     return this.#finalRepair
   }
 
+  async #spread(result: Versions): Promise<boolean> {
+    const versions = await this.#resurrections.spreadable(result)
+    if (versions === null) return false
+    const replicas = this.#read.tally.stale(versions)
+    this.#sent = { hash: hashObject(versions), replicas }
+    return this.#repairer.repair(this.#key, versions, replicas)
+  }
+
   async #repair(): Promise<void> {
-    const { tally } = this.#replicas
+    const { tally } = this.#read
     if (tally.isUnanimous) return
     const merged = tally.merged()
     // A damaged row is repaired even if read repair is off: it cannot answer until it has a copy.
@@ -72,8 +90,9 @@ export class StaleReplicas {
     const targets = stale.filter((replica) => !served.includes(replica))
     if (targets.length === 0) return
     this.#sent = { hash, replicas: stale }
-    if (await this.#resurrections.maySpread().catch(() => false))
-      return this.#repairer.repair(this.#key, merged, targets)
-    mark('read repair holds back a version that may be deleted')
+    const spreadable = await this.#resurrections.spreadable(merged)
+    if (spreadable?.length === merged.length)
+      await this.#repairer.repair(this.#key, merged, targets)
+    else mark('read repair holds back a version that may be deleted')
   }
 }

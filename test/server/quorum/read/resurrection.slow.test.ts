@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Node } from '../../../../server/node/node.ts'
 import { keyOf } from '../../../../server/replica/object-key.ts'
+import { merge } from '../../../../storage/versions/merge.ts'
 import type { Versions } from '../../../../storage/versions/version.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../../sim/world/sim-disk.ts'
@@ -93,4 +94,21 @@ test('a read repairs a damaged row with a tombstone that another replica has col
   await assert.rejects(cluster.settle(data.get('b', 'k', { r: 'all' })))
   await cluster.time.advance(50)
   assert.equal((await cluster.settle(data.get('b', 'k', { r: 'all' }))).answered, 3)
+})
+
+test('a stable read spreads a new version that lies beside a resurrected one', async () => {
+  const { cluster, siblings } = await collectedKey()
+  const { data } = cluster.nodeAt(0)
+  const held = (i: number) => atOnce(() => cluster.nodeAt(i).store.read(key))?.versions ?? []
+  for (const i of [0, 1, 2]) await cluster.settle(cluster.nodeAt(i).repair.service.pause())
+  const put = { value: Buffer.from('new'), contentType: 'text/plain', meta: [], w: 'all' } as const
+  await cluster.settle(data.put('b', 'k', put))
+  const fresh = held(0)
+  const rows = [merge(fresh, siblings, 'siblings'), [], []]
+  assert.equal(rows[0]?.length, 3)
+  await cluster.settle(Promise.all(rows.map((row, i) => rollBack(cluster.nodeAt(i), row))))
+  const dotsOf = (versions: Versions) => versions.map(({ dot }) => dot)
+  const { versions } = await cluster.settle(data.getStable(key, 2, false))
+  assert.deepEqual(dotsOf(versions), dotsOf(fresh))
+  assert.deepEqual(dotsOf([...held(1), ...held(2)]), dotsOf(fresh))
 })
