@@ -69,6 +69,7 @@ export async function confirmDocument(
     if (found.length <= uncrowdedMax) return confirmation
     return { held, found: await read('quorum'), finalMs, round: null }
   } catch {
+    // A patch needs no confirmation, so a failed read must not fail it.
     return confirmation
   } finally {
     memory.release()

@@ -1,5 +1,3 @@
-/** Decides whether this node can coordinate a write. */
-
 import type { AnnealError } from '../../../core/errors.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'

@@ -1,15 +1,19 @@
 import type { TimerHandle } from '../../../core/ports.ts'
 import type { PatchGroup } from '../../../storage/documents/patch.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import type { Coordinate, KeyWrite, WriteResult } from './key-write.ts'
+import type { CoordinatorRole } from './fitness.ts'
+import type { KeyWrite, WriteResult } from './key-write.ts'
 import { timedOutBeforeStart } from './write-errors.ts'
 
 /** The longest that a patch waits for the previous version of its document, which may be waiting for a far replica. */
 const waitMsMax = 10
 const patchesMax = 256
 
+type CoordinateAs = (write: KeyWrite, role: CoordinatorRole) => Promise<WriteResult>
+
 interface Waiting {
   readonly write: KeyWrite
+  readonly role: CoordinatorRole
   readonly deadlineMs: number
   readonly result: PromiseWithResolvers<WriteResult>
 }
@@ -20,26 +24,23 @@ interface Waiting {
  */
 export class PatchGroups {
   readonly #context: CoordinatorContext
-  readonly #coordinate: Coordinate
+  readonly #coordinate: CoordinateAs
   /** Has an entry while a version is being written. */
   readonly #waiting = new Map<string, Waiting[]>()
 
-  constructor(context: CoordinatorContext, coordinate: Coordinate) {
+  constructor(context: CoordinatorContext, coordinate: CoordinateAs) {
     this.#context = context
     this.#coordinate = coordinate
   }
 
   /** Coordinates a write of one patch on this node. Errors: those of the patch, and those of its group's write. */
-  write(write: KeyWrite): Promise<WriteResult> {
-    const { key, change, w, sloppy, localRegion, timeoutMs } = write
-    // A group has the shortest timeout of its members, so only similar timeouts share one.
-    const terms = [w, sloppy, localRegion, Math.round(Math.log2(timeoutMs)), change.value === null]
-    const id = `${terms.join()} ${Buffer.from(key.row).toString('latin1')}`
-    const deadlineMs = this.#context.clock.monotonic() + timeoutMs
-    const waiting = { write, deadlineMs, result: Promise.withResolvers<WriteResult>() }
+  write(write: KeyWrite, role: CoordinatorRole): Promise<WriteResult> {
+    const id = groupKeyOf(write, role)
+    const deadlineMs = this.#context.clock.monotonic() + write.timeoutMs
+    const waiting = { write, role, deadlineMs, result: Promise.withResolvers<WriteResult>() }
     const queue = this.#waiting.get(id)
     // A patch that needs certain versions may have to fetch them, or fail for lack of them.
-    if (change.context.size > 0) void this.#run(write, [waiting])
+    if (write.change.context.size > 0) void this.#run(waiting, [waiting])
     else if (queue !== undefined) queue.push(waiting)
     else {
       this.#waiting.set(id, [waiting])
@@ -52,7 +53,10 @@ export class PatchGroups {
     const { timers } = this.#context
     const members = this.#waiting.get(id)?.splice(0, patchesMax) ?? []
     const [first] = members
-    if (first === undefined) return void this.#waiting.delete(id)
+    if (first === undefined) {
+      this.#waiting.delete(id)
+      return
+    }
     let timer: TimerHandle | null = null
     const goOn = () => {
       if (timer === null) return
@@ -61,10 +65,10 @@ export class PatchGroups {
       this.#startNext(id)
     }
     timer = timers.set(goOn, waitMsMax)
-    void this.#run(first.write, members).then(goOn)
+    void this.#run(first, members).then(goOn)
   }
 
-  async #run(first: KeyWrite, members: readonly Waiting[]): Promise<void> {
+  async #run({ write: first, role }: Waiting, members: readonly Waiting[]): Promise<void> {
     const patchOf = ({ write }: Waiting) => write.change.group?.patches ?? []
     const group: PatchGroup = { patches: members.flatMap(patchOf), refusals: new Map() }
     const least = (of: (member: Waiting) => number) => Math.min(...members.map(of))
@@ -72,17 +76,26 @@ export class PatchGroups {
     const notAfterMs = least(({ write }) => write.notAfterMs ?? Number.POSITIVE_INFINITY)
     const wantedMs = least(({ write }) => write.wantedMs)
     const change = { ...first.change, group }
-    const [outcome] = await Promise.allSettled([
+    const write = { ...first, change, timeoutMs, notAfterMs, wantedMs }
+    const writing =
       timeoutMs > 0
-        ? this.#coordinate({ ...first, change, timeoutMs, notAfterMs, wantedMs })
+        ? this.#coordinate(write, role)
         : Promise.reject(timedOutBeforeStart(first.timeoutMs))
-    ])
+    // Each member gets the error below, unless its own patch was refused.
+    await writing.catch(() => {})
     for (const member of members) {
       const [patch] = patchOf(member)
       const refusal = patch && group.refusals.get(patch)
-      if (refusal !== undefined) member.result.reject(refusal)
-      else if (outcome.status === 'rejected') member.result.reject(outcome.reason)
-      else member.result.resolve(outcome.value)
+      if (refusal === undefined) member.result.resolve(writing)
+      else member.result.reject(refusal)
     }
   }
+}
+
+/** A group has the shortest timeout of its members, so only similar timeouts share one. */
+function groupKeyOf(write: KeyWrite, role: CoordinatorRole): string {
+  const { key, change, w, sloppy, localRegion, timeoutMs } = write
+  const timeoutClass = Math.round(Math.log2(timeoutMs))
+  const isDelete = change.value === null
+  return [role, w, sloppy, localRegion, timeoutClass, isDelete, key.id].join()
 }

@@ -6,7 +6,8 @@ import type { CoordinateRequest, Response } from '../../peers/codec/frames.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
-import { isFit } from './fitness.ts'
+import { tooLate, withTimeLimit } from '../time-limit.ts'
+import { type CoordinatorRole, isFit, roleFor } from './fitness.ts'
 import { forwardWrite } from './forward-write.ts'
 import { acceptForwarded, toResponse } from './forwarding-protocol.ts'
 import type { KeyWrite, WriteResult } from './key-write.ts'
@@ -15,7 +16,7 @@ import { PatchGroups } from './patch-groups.ts'
 import { routeWrite } from './route-write.ts'
 import { stageWrite } from './stage-write.ts'
 import { issueStamp } from './stamps.ts'
-import { isRefusal } from './write-errors.ts'
+import { isRefusal, timedOutBeforeStart } from './write-errors.ts'
 import { WritePreparation } from './write-preparation.ts'
 import { WriteReplication } from './write-replication.ts'
 
@@ -30,39 +31,55 @@ export class WriteCoordinator {
   constructor(context: CoordinatorContext, reads: ReadCoordinator) {
     this.#context = context
     this.#reads = reads
-    this.#patches = new PatchGroups(context, (group) => this.#put(group))
+    this.#patches = new PatchGroups(context, (group, role) => this.#put(group, role))
   }
 
   /**
    * Writes a key to a quorum. Errors: `quorum_unavailable`, `timeout`, `stale`, `too_many_siblings`, `overloaded`,
    * `bad_parameter`, `disk_full`.
    */
-  async write(write: KeyWrite): Promise<WriteResult> {
+  async write(request: KeyWrite): Promise<WriteResult> {
     const context = this.#context
-    const { peers, standings, clock } = context
-    assert(typeOf(write.key) !== 'consistent', 'only its proposer writes a consistent key')
+    const { peers, standings, clock, tick } = context
+    assert(typeOf(request.key) !== 'consistent', 'only its proposer writes a consistent key')
     peers.noteClient()
-    if (write.returnObject) await standings.startupWait(write.key, null)
+    const deadlineMs = clock.monotonic() + request.timeoutMs
+    const leftMs = () => Math.ceil(deadlineMs - clock.monotonic())
+    let write = request
+    const startup = write.returnObject ? standings.startupWait(write.key, null) : null
+    if (startup !== null) {
+      const isLate = (await withTimeLimit(tick, request.timeoutMs, startup)) === tooLate
+      write = { ...request, timeoutMs: leftMs() }
+      if (isLate || write.timeoutMs <= 0) throw timedOutBeforeStart(request.timeoutMs)
+    }
 
     // 1. A replica of the key coordinates the write. Any other node, or a replica whose disk is too slow, forwards it.
     if (!isFit(context, write, 'replica')) return this.#forward(write)
-    const deadlineMs = clock.monotonic() + write.timeoutMs
     try {
       return await this.#coordinate(write)
     } catch (thrown) {
       // This node may have become unfit while the write waited. Another can take over if nothing was stored.
-      const timeoutMs = Math.ceil(deadlineMs - clock.monotonic())
+      const timeoutMs = leftMs()
       if (!isRefusal(thrown) || timeoutMs <= 0 || isFit(context, write, 'replica')) throw thrown
       return this.#forward({ ...write, timeoutMs })
     }
   }
 
+  /** Carries out a write on this node. The concurrent patches of a document share one put. */
+  #coordinate(write: KeyWrite): Promise<WriteResult> {
+    const role = roleFor(this.#context, write.key)
+    if (write.change.group !== undefined) return this.#patches.write(write, role)
+    if (!write.onlyStamp) return this.#put(write, role)
+    const preparation = new WritePreparation(this.#context, this.#reads, write, role)
+    return preparation.whenReady((ready) => issueStamp(this.#context, ready))
+  }
+
   /** A put on its coordinator, from the new version to the hints. */
-  async #put(request: KeyWrite): Promise<WriteResult> {
+  async #put(request: KeyWrite, role: CoordinatorRole): Promise<WriteResult> {
     const context = this.#context
 
-    // 2. Wait until the key's row is in memory. The callback has no `await`, so no other write starts from the same row.
-    const preparation = new WritePreparation(context, this.#reads, request)
+    // 2. Wait until the key's row is in memory. An `await` in the callback would let two writes start from the same row.
+    const preparation = new WritePreparation(context, this.#reads, request, role)
     const replication = await preparation.whenReady((write, memory) => {
       // 3. Take the replicas from the key's preference list, and a fallback for each replica that is down.
       const route = routeWrite(context, write)
@@ -116,13 +133,5 @@ export class WriteCoordinator {
 
   #forward(write: KeyWrite): Promise<WriteResult> {
     return forwardWrite(this.#context, write, (step) => this.#coordinate(step))
-  }
-
-  /** Carries out a write on this node. The concurrent patches of a document share one put. */
-  #coordinate(write: KeyWrite): Promise<WriteResult> {
-    if (write.change.group !== undefined) return this.#patches.write(write)
-    if (!write.onlyStamp) return this.#put(write)
-    const preparation = new WritePreparation(this.#context, this.#reads, write)
-    return preparation.whenReady((ready) => issueStamp(this.#context, ready))
   }
 }

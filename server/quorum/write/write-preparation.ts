@@ -9,7 +9,7 @@ import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { confirmDocument } from './confirm-document.ts'
 import { fetchHeads } from './fetch-heads.ts'
-import { type CoordinatorRole, isFit, roleFor, whyUnfit } from './fitness.ts'
+import { type CoordinatorRole, isFit, whyUnfit } from './fitness.ts'
 import type { KeyWrite } from './key-write.ts'
 import { closeProvenStamps } from './stamps.ts'
 import { notStored, ringChanged, timedOutBeforeStart } from './write-errors.ts'
@@ -32,12 +32,20 @@ export class WritePreparation {
   #room: WriteRoom
   #deadlineMs: number
   /** Until the first wait, the caller's check that this node may coordinate the write still holds. */
-  #hasWaited = false
+  #hasWaited: boolean
+  #hasExpired = false
 
-  constructor(context: CoordinatorContext, reads: ReadCoordinator, write: KeyWrite) {
+  constructor(
+    context: CoordinatorContext,
+    reads: ReadCoordinator,
+    write: KeyWrite,
+    role: CoordinatorRole
+  ) {
     this.#context = context
     this.#reads = reads
-    this.#role = roleFor(context, write.key)
+    this.#role = role
+    // A patch may have waited for its group.
+    this.#hasWaited = write.change.group !== undefined
     this.#write = write
     this.#room = new WriteRoom(context, write.change, write.memory)
     this.#deadlineMs = context.clock.monotonic() + write.timeoutMs
@@ -67,7 +75,6 @@ export class WritePreparation {
     }
   }
 
-  /** Runs while the rows are in memory. */
   #tryToStart<T>(start: StartWrite<T>): Progress<T> {
     const context = this.#context
     const role = this.#role
@@ -80,7 +87,7 @@ export class WritePreparation {
     if (role === 'fallback') {
       // A fallback can neither stamp a write nor tell whether a stamp is still valid.
       if (write.onlyStamp || change.stamp) throw ringChanged(context.selfId)
-      this.#room.valuesToLoad(context.hintStore.heldFor(key))
+      this.#room.noteHeld(context.hintStore.heldFor(key))
     }
     if (!this.#room.tryTake()) return 'lacks room'
     closeProvenStamps(context, key)
@@ -100,7 +107,7 @@ export class WritePreparation {
     const { key, change, onlyStamp } = this.#write
     if (onlyStamp) return { row: true }
     const asFallback = this.#role === 'fallback'
-    const values = (row: Row) => this.#room.valuesToLoad(row.versions)
+    const values = (row: Row) => this.#room.noteHeld(row.versions)
     if (hints === null) return { row: true, values }
     const isDown = (id: string) => id !== selfId && !peers.accepts(id, kindOfWrite(change))
     const targets = () =>
@@ -116,7 +123,7 @@ export class WritePreparation {
     const expiry = Promise.withResolvers<never>()
     const timer = tick.deadline(() => {
       // A timer can fire before the clock shows its time. The client is told that nothing was written, so that must stay true.
-      this.#deadlineMs = Number.NEGATIVE_INFINITY
+      this.#hasExpired = true
       expiry.reject(timedOutBeforeStart(timeoutMs))
     }, this.#leftMs)
     this.#hasWaited = true
@@ -130,7 +137,6 @@ export class WritePreparation {
   }
 
   async #confirmPatch(): Promise<void> {
-    this.#hasWaited = true
     const confirmation = await confirmDocument(this.#context, this.#reads, this.#write)
     this.#write = { ...this.#write, confirmation }
   }
@@ -151,7 +157,7 @@ export class WritePreparation {
   #withTimeLeft(): KeyWrite {
     if (!this.#hasWaited) return this.#write
     const timeoutMs = this.#leftMs
-    if (timeoutMs === 0) throw timedOutBeforeStart(this.#write.timeoutMs)
+    if (timeoutMs === 0 || this.#hasExpired) throw timedOutBeforeStart(this.#write.timeoutMs)
     return { ...this.#write, timeoutMs }
   }
 }

@@ -5,6 +5,7 @@ import type { Versions } from '../../../storage/versions/version.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import { outOfMemory } from '../../process/request-memory.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
+import { tooLate, withTimeLimit } from '../time-limit.ts'
 
 /** A write waits for at most this share of its timeout. It needs the rest, because a timeout has an unknown outcome. */
 const waitShare = 0.75
@@ -30,7 +31,7 @@ export class WriteRoom {
   }
 
   /** Notes the versions that this node holds for the key, and returns those whose values may be loaded now. */
-  valuesToLoad(held: Versions): Versions {
+  noteHeld(held: Versions): Versions {
     this.#objectBytes = valueBytesOf(held) + this.#writeBytes
     this.#lacksValues = this.#lackingBytes > 0 && held.some(isLargeValue)
     return this.#lacksValues ? [] : held
@@ -60,15 +61,10 @@ export class WriteRoom {
     return this.#objectBytes <= inlineValueBytesMax ? 0 : this.#objectBytes - this.memory.amount
   }
 
-  #waitForDisk(waitMs: number): Promise<boolean> {
-    const { store, timers } = this.#context
-    return new Promise((resolve) => {
-      const timer = timers.set(() => resolve(false), waitMs)
-      // After a failure of the disk, the next attempt reports it.
-      void Promise.allSettled([store.written()]).then(() => {
-        timers.clear(timer)
-        resolve(true)
-      })
-    })
+  async #waitForDisk(waitMs: number): Promise<boolean> {
+    const { store, tick } = this.#context
+    // After a failure of the disk, the next attempt reports it.
+    const written = store.written().catch(() => {})
+    return (await withTimeLimit(tick, waitMs, written)) !== tooLate
   }
 }

@@ -257,3 +257,18 @@ describe('documents in a cluster', () => {
     assert.ok(late < early + 50)
   })
 })
+
+it('a patch that waits for its group is forwarded if its node is no replica any more', async (t) => {
+  const cluster = await start()
+  const node = cluster.nodeAt(0)
+  const { ring } = node.cluster
+  const writes = t.mock.method(node.requests.writes, 'write')
+  const patches = Promise.allSettled([1, 2].map((by) => patch(node, [increment(by)])))
+  // Both patches reach their group before any simulated time passes.
+  for (let i = 0; i < 100; i++) await Promise.resolve()
+  assert.equal(writes.mock.callCount(), 2)
+  t.mock.method(ring, 'replicas', () => ring.memberIds.filter((id) => id !== node.id))
+  await cluster.settle(patches)
+  for (const { result } of writes.mock.calls) assert.notEqual((await result)?.coordinator, node.id)
+  assert.deepEqual(await read(cluster, 1), { n: 3 })
+})

@@ -29,3 +29,19 @@ it('a write on a node with an old disk does not return deleted versions', async 
     ['new']
   )
 })
+
+it('the wait after a start counts against the timeout of a write', async (t) => {
+  const cluster = new SimCluster({ seed: 1, nodes: 3, partitions: 8 })
+  assert.equal(await cluster.start(), true)
+  const { data, replica, timers } = cluster.nodeAt(0)
+  t.mock.method(
+    replica.standings,
+    'startupWait',
+    () => new Promise<void>((end) => timers.set(end, 500))
+  )
+  const request = { ...put, value: Buffer.from('new'), returnObject: true, timeoutMs: 100 }
+  await assert.rejects(cluster.settle(data.put('b', 'k', request)), {
+    code: 'timeout',
+    details: { stored: false }
+  })
+})
