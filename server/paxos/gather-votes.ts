@@ -144,7 +144,7 @@ class VoteGathering {
       if (outcome.kind === 'vote') this.#count(tally, replica, outcome)
       else tally.abstain(replica)
     } catch {
-      // The vote is malformed.
+      // A peer's malformed vote must not end this node.
       tally.abstain(replica)
     }
     if (tally.result === 'won') this.#noteWait(replica)

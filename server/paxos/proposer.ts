@@ -3,6 +3,7 @@ import { backoffMs } from '../../core/backoff.ts'
 import type { Trace } from '../../core/trace.ts'
 import { isVotingMajority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { withTimeLimit } from '../quorum/time-limit.ts'
 import type { Terms } from './catch-up/partition-catch-up.ts'
 import { type Command, type CommandOutcome, outcomeUnknown } from './command.ts'
 import { gatherVotes } from './gather-votes.ts'
@@ -166,26 +167,21 @@ export class Proposer implements Terms {
 
   /** Lets the rounds of earlier terms finish, and learns the promises of the peers. Safety does not depend on it. */
   async #askToResign(partition: number, former: Leadership | undefined): Promise<void> {
-    const { selfId, ballots, cluster, peers, timers } = this.#context
+    const { selfId, ballots, cluster, peers, tick } = this.#context
     const ask = async (peer: string) => {
       const asking = peers.ask(peer, 'small', { kind: 'resign', partition }, resignMs)
       const outcome = peers.isResponsive(peer) ? await asking : null
       if (outcome?.kind === 'vote') ballots.raisePromise(partition, outcome.promise)
     }
     const others = cluster.ring.replicas(partition).filter((id) => id !== selfId)
-    const { promise: timeout, resolve } = Promise.withResolvers<void>()
-    const timer = timers.set(resolve, resignMs)
-    await Promise.race([
-      Promise.allSettled([...others.map(ask), former && roundsOf(former)]),
-      timeout
-    ])
-    timers.clear(timer)
+    const resigning = Promise.allSettled([...others.map(ask), former && roundsOf(former)])
+    await withTimeLimit(tick, resignMs, resigning)
   }
 
   /** Runs the rounds of a key until its queue is empty. It declines the commands that outlast the term. */
   async #serve({ term, queues }: Leadership, { key, waiting }: KeyQueue): Promise<void> {
-    // The commands that arrive together share the first round.
-    await null
+    // The commands that arrive together share the first round, and the caller sets `served` before this ends.
+    await Promise.resolve()
     while (waiting.length > 0 && term.state === 'active' && term.lasts()) {
       const commands = waiting.splice(0, commandsPerRoundMax)
       this.counters.rounds++

@@ -41,7 +41,7 @@ export function checkWrite({ context, term, key }: Round, next: Value | null): v
  * received a later version than the round has read, or if a change may no longer be proposed. For example, a command that was
  * declined meanwhile is sent again, and would then take effect twice.
  */
-export function mustStartAgain(
+export function areResultsVoid(
   round: Round,
   read: Version | null,
   { results }: AppliedCommands,

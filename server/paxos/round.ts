@@ -20,7 +20,7 @@ import { type FoundVersions, isChosen, latestVersion } from './latest-version.ts
 import { withOwnVersion } from './own-version.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { withholdFrom } from './reserved-read.ts'
-import { checkWrite, declineLateCommands, mustStartAgain } from './round-checks.ts'
+import { areResultsVoid, checkWrite, declineLateCommands } from './round-checks.ts'
 import { type Submission, unanswered } from './submission.ts'
 import type { Term } from './term.ts'
 import type { VoteTally } from './vote-tally.ts'
@@ -60,10 +60,11 @@ export async function runRound(round: Round): Promise<void> {
   await answerUnfinished(round, failure)
 }
 
-/** The four steps of a round. If one of them fails, the function returns and leaves the commands unanswered. */
+/** If a step fails, the commands stay unanswered. */
 async function decide(round: Round): Promise<void> {
   // 1. Read.
   const latest = await withOwnVersion(round, (own) => read(round, own))
+  // Null: the term has ended, no command waits, or the replicas could not tell the latest version.
   if (latest === null || !round.term.lasts()) return
 
   // 2. Apply.
@@ -71,13 +72,13 @@ async function decide(round: Round): Promise<void> {
 
   // 3. Accept. No other change of this node's row comes between the checks and the new version.
   const chosen = await withOwnVersion(round, (own) => {
-    if (mustStartAgain(round, latest.version, applied, own)) return null
+    if (areResultsVoid(round, latest.version, applied, own)) return null
     // Rule 3: a round without a write skips the accept phase, unless a later round could still miss the version.
     if (applied.writes === 0 && isChosen(round, latest, own)) return latest
     return accept(round, applied)
   })
 
-  // 4. Answer.
+  // 4. Answer, unless the results were void or no majority has accepted them.
   if (chosen !== null) answer(round, applied, chosen)
 }
 
@@ -136,18 +137,20 @@ async function accept(round: Round, applied: AppliedCommands): Promise<VotedVers
   // This node's reports must not cover the version while it is on its way.
   remoteHints.beginWrite(version.dot)
   const synced = store.sync()
-  const votes = await askReplicas(round, {
-    body: (starts) => ({ kind: 'accept', bucket, key, starts, object }),
-    ownVote: synced,
-    isWanted: term.hasVote
-  })
-  const endWrite = () => remoteHints.endWrite(version.dot)
-  synced.then(endWrite, endWrite)
-
-  if (votes !== null) return { version, votes }
-  // Rule 4: the row has the term's ballot now, and the next round of this term would take it for chosen.
-  term.end()
-  return null
+  let votes: VoteTally | null = null
+  try {
+    votes = await askReplicas(round, {
+      body: (starts) => ({ kind: 'accept', bucket, key, starts, object }),
+      ownVote: synced,
+      isWanted: term.hasVote
+    })
+    return votes && { version, votes }
+  } finally {
+    const endWrite = () => remoteHints.endWrite(version.dot)
+    synced.then(endWrite, endWrite)
+    // Rule 4: a failed round ends its term, or the next round would take the row for chosen, because it has the term's ballot.
+    if (votes === null) term.end()
+  }
 }
 
 /** Gives each command its result. A `readVersion` gets the chosen version, because the states in between have none. */

@@ -1,6 +1,7 @@
 import { asBuffer } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import type { TimerHandle, Timers } from '../../core/ports.ts'
+import type { TimerHandle } from '../../core/ports.ts'
+import type { Tick } from '../../core/tick.ts'
 import {
   joinWatermarks,
   meetWatermarks,
@@ -13,6 +14,7 @@ import type { Ring } from '../../ring/ring.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { quorumOf } from '../quorum/quorum.ts'
+import { withTimeLimit } from '../quorum/time-limit.ts'
 import { Bookmarks } from './bookmarks.ts'
 import { Feed, type FeedOwner, type FeedReport } from './feed.ts'
 import { Notifier } from './notifier.ts'
@@ -236,11 +238,11 @@ export class Subscriptions {
    */
   async #runRound(): Promise<WatermarkVector> {
     if (this.#watchers.size === 0) return this.#watermark
-    const { cluster, clock, timers } = this.#context
+    const { cluster, clock, tick } = this.#context
     const { ring } = cluster
     const startedMs = clock.now()
     this.#openFeeds()
-    const all = await reportsOf([...this.#feeds.values()], timers)
+    const all = await reportsOf([...this.#feeds.values()], tick)
     const reports = all.filter(({ epoch }) => epoch === ring.epoch)
     const timeMs = Math.min(startedMs, ...reports.map((report) => report.expiredBeforeMs - 1))
     const checkpoint = { watermark: this.#watermark, timeMs }
@@ -259,13 +261,10 @@ export function stopping(node: string): AnnealError {
 }
 
 /** Collects the reports that arrive within the patience of a round. */
-async function reportsOf(feeds: readonly Feed[], timers: Timers): Promise<FeedReport[]> {
+async function reportsOf(feeds: readonly Feed[], tick: Tick): Promise<FeedReport[]> {
   const reports: FeedReport[] = []
-  const late = Promise.withResolvers<void>()
-  const timer = timers.set(late.resolve, roundPatienceMs)
   const asked = feeds.map((feed) => feed.report().then((report) => report && reports.push(report)))
-  await Promise.race([Promise.all(asked), late.promise])
-  timers.clear(timer)
+  await withTimeLimit(tick, roundPatienceMs, Promise.all(asked))
   return [...reports]
 }
 

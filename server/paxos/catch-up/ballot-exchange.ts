@@ -29,12 +29,8 @@ export class BallotExchange {
   }
 
   /** Resolves with the peer's state in each partition, or with null if it gives no valid answer. Never rejects. */
-  async ask(peer: string, partitions: readonly number[]): Promise<PeerBallots[] | null> {
-    try {
-      return await this.#ask(peer, partitions)
-    } catch {
-      return null
-    }
+  ask(peer: string, partitions: readonly number[]): Promise<PeerBallots[] | null> {
+    return this.#ask(peer, partitions).catch(() => null)
   }
 
   /** Errors: DecodeError, or the store's failure. */

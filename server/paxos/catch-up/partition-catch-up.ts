@@ -174,7 +174,7 @@ export class PartitionCatchUp {
   #openSources({ goal, heard, caughtUp }: CatchUpAttempt, view: ReplicaView): string[] {
     return [...heard.keys()].filter((peer) => {
       // A damaged or unsound source may have recovered since, and then counts for more.
-      const isDone = rankOf(caughtUp.get(peer)) >= rankOf(heard.get(peer))
+      const isDone = trustOf(caughtUp.get(peer)) >= trustOf(heard.get(peer))
       return !isDone && view.isUp(peer) && isSourceFor(goal, view, peer)
     })
   }
@@ -205,7 +205,7 @@ export class PartitionCatchUp {
 }
 
 /** Orders the answers of a peer by how far its disk can be trusted. */
-function rankOf(theirs: PeerBallots | undefined): number {
+function trustOf(theirs: PeerBallots | undefined): number {
   if (theirs === undefined) return 0
   return theirs.isSound ? (theirs.isDamaged ? 2 : 3) : 1
 }

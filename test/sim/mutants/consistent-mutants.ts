@@ -128,7 +128,7 @@ export const consistentMutants: readonly Mutant[] = [
     rule: 'Rule 4: a failed round ends its term.',
     caughtBy: ['linearizable'],
     script: 'a version of a failed round is not taken for chosen',
-    edits: [{ file: round, find: 'term.end()', replace: '' }]
+    edits: [{ file: round, find: 'if (votes === null) term.end()', replace: '' }]
   },
   {
     name: 'proposed-command-repeated',
