@@ -1,6 +1,6 @@
-import type { TimerHandle } from '../../../core/ports.ts'
 import type { PatchGroup } from '../../../storage/documents/patch.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
+import { withTimeLimit } from '../time-limit.ts'
 import type { CoordinatorRole } from './fitness.ts'
 import type { KeyWrite, WriteResult } from './key-write.ts'
 import { timedOutBeforeStart } from './write-errors.ts'
@@ -42,30 +42,17 @@ export class PatchGroups {
     // A patch that needs certain versions may have to fetch them, or fail for lack of them.
     if (write.change.context.size > 0) void this.#run(waiting, [waiting])
     else if (queue !== undefined) queue.push(waiting)
-    else {
-      this.#waiting.set(id, [waiting])
-      this.#startNext(id)
-    }
+    else void this.#serve(id, [waiting])
     return waiting.result.promise
   }
 
-  #startNext(id: string): void {
-    const { timers } = this.#context
-    const members = this.#waiting.get(id)?.splice(0, patchesMax) ?? []
-    const [first] = members
-    if (first === undefined) {
-      this.#waiting.delete(id)
-      return
+  async #serve(id: string, queue: Waiting[]): Promise<void> {
+    this.#waiting.set(id, queue)
+    while (queue[0] !== undefined) {
+      const writing = this.#run(queue[0], queue.splice(0, patchesMax))
+      await withTimeLimit(this.#context.tick, waitMsMax, writing)
     }
-    let timer: TimerHandle | null = null
-    const goOn = () => {
-      if (timer === null) return
-      timers.clear(timer)
-      timer = null
-      this.#startNext(id)
-    }
-    timer = timers.set(goOn, waitMsMax)
-    void this.#run(first, members).then(goOn)
+    this.#waiting.delete(id)
   }
 
   async #run({ write: first, role }: Waiting, members: readonly Waiting[]): Promise<void> {
