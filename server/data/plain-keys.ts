@@ -152,8 +152,11 @@ export class PlainKeys implements KeyService {
    * clients.
    */
   #encodeContext(key: ObjectKey, seen: ClientContext): string {
-    const { keys } = this.#context
     const dropsHistory = seen.headsOnly && modeOf(key) === 'lww'
-    return encodeContext(keys, key, dropsHistory ? { ...seen, headsOnly: false } : seen)
+    return encodeContext(
+      this.#context.keys,
+      key,
+      dropsHistory ? { ...seen, headsOnly: false } : seen
+    )
   }
 }

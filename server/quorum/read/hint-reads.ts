@@ -46,7 +46,7 @@ export class HintReads {
     const node = this.#plan.nodeFor(replica)
     const holders = this.#plan.hintHolders.get(replica)?.filter((id) => id !== node) ?? []
     const waits = holders.map((id) => once(this.#waits, id, () => this.#awaitHolder(id, replica)))
-    return (await Promise.all(waits)).find((failure) => failure !== null) ?? null
+    return (await Promise.all(waits)).find(Boolean) ?? null
   }
 
   /**

@@ -22,6 +22,7 @@ export class NodeReads {
   spare: string | null = null
   /** Resolves when this node's row has been read, but after a few milliseconds at most. Null before `readOwnRow`. */
   ownRowWait: Promise<unknown> | null = null
+  isClosed = false
   readonly #context: CoordinatorContext
   readonly #reader: ReplicaReader
   readonly #attempt: ReadAttempt
@@ -30,7 +31,6 @@ export class NodeReads {
   /** Null unless a node has withheld a large copy. Released after `close`, once no read is open. */
   #large: LargeCopies | null = null
   #openReads = 0
-  #isClosed = false
 
   constructor(context: CoordinatorContext, reader: ReplicaReader, attempt: ReadAttempt) {
     this.#context = context
@@ -41,10 +41,6 @@ export class NodeReads {
 
   get waitsForMemory(): boolean {
     return this.#large?.waitsForMemory === true
-  }
-
-  get isClosed(): boolean {
-    return this.#isClosed
   }
 
   /** Reads this node's row. Later reads send its hash to the peers. */
@@ -68,7 +64,7 @@ export class NodeReads {
 
   /** Open reads still finish after this call, but no longer wait for memory. */
   close(): void {
-    this.#isClosed = true
+    this.isClosed = true
     this.#large?.stopWaiting()
     this.#releaseIfOver()
   }
@@ -90,7 +86,7 @@ export class NodeReads {
       const first = await this.#reader.read(request)
       const answer =
         first.kind === 'withheld' ? await this.#fetchLarge(request, first.bytes) : first
-      if (!this.#isClosed) noteWait(read.trace, node)
+      if (!this.isClosed) noteWait(read.trace, node)
       if (answer.kind !== 'epoch' && this.#context.cluster.ring === this.#ring) return answer
       if (isLast) return { kind: 'epoch' }
       throw new EpochMismatch(node)
@@ -104,13 +100,13 @@ export class NodeReads {
     const { read, deadline } = this.#attempt
     deadline.allowFor(bytes)
     this.#large ??= new LargeCopies(this.#context, this.#reader, read)
-    if (this.#isClosed) this.#large.stopWaiting()
+    if (this.isClosed) this.#large.stopWaiting()
     return this.#large
       .fetch({ ...request, deadlineMs: deadline.atMs }, bytes)
       .catch((): ReadAnswer => ({ kind: 'failed' }))
   }
 
   #releaseIfOver(): void {
-    if (this.#isClosed && this.#openReads === 0) this.#large?.release()
+    if (this.isClosed && this.#openReads === 0) this.#large?.release()
   }
 }

@@ -14,24 +14,20 @@ export interface ReadAttempt {
 
 /** The time limit of a read, by the monotonic clock. */
 export class ReadDeadline {
+  timeoutMs: number
   readonly #clock: Clock
   readonly #read: KeyRead
   readonly #startedMs: number
-  #timeoutMs: number
 
   constructor(clock: Clock, read: KeyRead) {
     this.#clock = clock
     this.#read = read
     this.#startedMs = clock.monotonic()
-    this.#timeoutMs = read.timeoutMs
-  }
-
-  get timeoutMs(): number {
-    return this.#timeoutMs
+    this.timeoutMs = read.timeoutMs
   }
 
   get atMs(): number {
-    return this.#startedMs + this.#timeoutMs
+    return this.#startedMs + this.timeoutMs
   }
 
   get leftMs(): number {
@@ -41,12 +37,12 @@ export class ReadDeadline {
   /** Adds the time for the transfer of a large object, unless the client has chosen the timeout. */
   allowFor(objectBytes: number): void {
     if (!this.#read.isDefaultTimeout) return
-    this.#timeoutMs = Math.max(this.#timeoutMs, this.#read.timeoutMs + transferMs(objectBytes))
+    this.timeoutMs = Math.max(this.timeoutMs, this.#read.timeoutMs + transferMs(objectBytes))
   }
 
   /** The error of a read whose time ran out while a replica checked with its peers. */
   missedInCheck(numbers: QuorumNumbers): AnnealError {
-    const message = `the read did not finish within ${this.#timeoutMs} ms: replicas that have just started or that disagree must check with their peers first; retry`
+    const message = `the read did not finish within ${this.timeoutMs} ms: replicas that have just started or that disagree must check with their peers first; retry`
     return new AnnealError('timeout', message, { ...numbers })
   }
 }

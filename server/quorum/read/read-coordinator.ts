@@ -84,15 +84,14 @@ export class ReadCoordinator {
       ({ replicas }) => replicas[partitionOf(key)]?.filter(isUp).length ?? 0
     )
     const r = Math.max(1, Math.min(...upByLayout))
-    const timeoutMs = repairTimeoutMs
     // The shared repairer would skip this repair while it is busy.
     const repairer = new Repairer(this.#context, {
       mode: 'sync',
       probability: 1,
-      waitMs: timeoutMs
+      waitMs: repairTimeoutMs
     })
     await this.#run(
-      { key, r, timeoutMs, sloppy: false, atLeast: null, countsDamaged: true },
+      { key, r, timeoutMs: repairTimeoutMs, sloppy: false, atLeast: null, countsDamaged: true },
       repairer
     )
   }
