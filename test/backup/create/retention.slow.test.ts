@@ -2,7 +2,6 @@ import assert from 'node:assert/strict'
 import { readFile, rm, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { test } from 'node:test'
-import { setTimeout as sleep } from 'node:timers/promises'
 import { backupId } from '../../../backup/format/manifest.ts'
 import { DirectoryTarget } from '../../../backup/target/directory-target.ts'
 import { TargetLock } from '../../../backup/target/target-lock.ts'
@@ -85,7 +84,7 @@ test('a run that has waited for the lock does not get the id of the holder', asy
   const holder = { clusterId: '', nodeId: 'other', signal: t.signal, onWait: () => {} }
   const job = await TargetLock.hold(new DirectoryTarget(target), holder, async () => {
     const waiting = cluster.node('n1').backup.jobs.create({ target })
-    await sleep(1100)
+    await runUntil(cluster, () => waiting.nowMs() > waiting.startedMs + 1000)
     return waiting
   })
   assert.notEqual((await succeed(cluster, job)).backup, backupId(1, job.startedMs))
