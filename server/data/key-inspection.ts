@@ -6,7 +6,7 @@ import { decodeObject } from '../../storage/versions/object-codec.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import { hashObject, type Version } from '../../storage/versions/version.ts'
 import { formatDot } from '../../storage/versions/version-vector.ts'
-import type { Outcome } from '../peers/peer-link.ts'
+import type { Outcome } from '../peers/link-requests.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { etagOf } from './data-request.ts'
 

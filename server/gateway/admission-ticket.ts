@@ -8,7 +8,8 @@ import {
   type Grant,
   type Role
 } from '../cluster/access/permissions.ts'
-import { type Hold, openGroup, type Party, strangers } from '../process/fair-share.ts'
+import { type Hold, openGroup, strangers } from '../process/fair-share.ts'
+import type { Party } from '../process/party-usage.ts'
 import type { AuditedCaller } from './audit-log.ts'
 import { isRejection, type Rejection } from './authenticator.ts'
 import type { Credential } from './credential.ts'

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net'
-import { type FairShare, type Hold, type Party, strangers } from '../process/fair-share.ts'
+import { type FairShare, type Hold, strangers } from '../process/fair-share.ts'
+import type { Party } from '../process/party-usage.ts'
 import { joinBatch } from './tick-batching.ts'
 
 /** The share of a tick that a handshake fills. The handshakes of one address thus leave time for other clients. */

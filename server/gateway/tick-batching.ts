@@ -1,4 +1,5 @@
-import { openGroup, type Party, strangers } from '../process/fair-share.ts'
+import { openGroup, strangers } from '../process/fair-share.ts'
+import type { Party } from '../process/party-usage.ts'
 import { scheduleEndOfTick } from '../process/system-ports.ts'
 
 /** The replicas work on one batch while this node starts the next. */

@@ -22,10 +22,11 @@ import { tlsMetrics } from './metrics/tls-metrics.ts'
 import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.ts'
 import { Node } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
+import { openNodeBackup } from './open-backup.ts'
 import { type NodeCore, openCore } from './open-core.ts'
 import { openGovernor } from './open-governor.ts'
 import { type HintedHandoff, openHints } from './open-hints.ts'
-import { openHistory } from './open-overview.ts'
+import { openHistory, openOverview } from './open-overview.ts'
 import { openRepair } from './open-repair.ts'
 import { openReplica, type Replica } from './open-replica.ts'
 import { openNodeStorage } from './open-storage.ts'
@@ -91,7 +92,9 @@ async function assemble(core: NodeCore): Promise<Node> {
     }),
     founding: new Founding(core),
     foreground: governor.foreground,
-    quarantine: new QuarantineAdmin({ ...core, ...requests, quarantine: replica.quarantine })
+    quarantine: new QuarantineAdmin({ ...core, ...requests, quarantine: replica.quarantine }),
+    openOverview,
+    openBackup: openNodeBackup
   })
   core.metrics.labelHosts(node.config.node, (id) => sharedHostOf(node.cluster.members, id))
   for (const table of metricTables) core.metrics.expose(table(node))

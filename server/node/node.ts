@@ -5,9 +5,7 @@ import type { Requests } from '../data/open-requests.ts'
 import type { Founding } from '../membership/founding.ts'
 import type { OverviewService } from '../status/overview-service.ts'
 import type { Watches } from '../watch/watches.ts'
-import { openNodeBackup } from './open-backup.ts'
 import type { NodeCore } from './open-core.ts'
-import { openOverview } from './open-overview.ts'
 import type { NodeRepair } from './open-repair.ts'
 import type { QuarantineAdmin } from './quarantine-admin.ts'
 import { Readiness, type ReadinessCheck } from './readiness.ts'
@@ -21,6 +19,8 @@ interface NodeParts extends RepairParts {
   readonly founding: Founding
   readonly foreground: ForegroundLatency
   readonly quarantine: QuarantineAdmin
+  readonly openOverview: (node: Omit<Node, 'overview' | 'backup'>) => OverviewService
+  readonly openBackup: (node: Omit<Node, 'overview' | 'backup'>) => NodeBackup
 }
 
 export interface Node extends NodeCore, NodeParts {}
@@ -49,8 +49,8 @@ export class Node {
     this.#readiness = new Readiness(core, parts.founding)
     this.#startedMs = core.clock.monotonic()
     // The overview and the backups use the rest of the node, so they are opened last.
-    this.overview = openOverview(this)
-    this.backup = openNodeBackup(this)
+    this.overview = parts.openOverview(this)
+    this.backup = parts.openBackup(this)
   }
 
   /** Dials the peers, joins the cluster and starts the background work. */

@@ -1,7 +1,7 @@
 import { isVotingMajority } from '../../ring/quorum.ts'
 import { type CommandOutcome, outcomeUnknown } from './command.ts'
 import type { PaxosContext } from './paxos-context.ts'
-import type { Round } from './round.ts'
+import type { Round } from './round-state.ts'
 import type { Term } from './term.ts'
 
 const timeoutMs = 1000

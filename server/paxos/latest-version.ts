@@ -4,10 +4,7 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { isLater } from '../../storage/versions/merge.ts'
 import { isLive, type Version } from '../../storage/versions/version.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import type { Round, RoundRead } from './round.ts'
-
-/** The version that each other replica has returned for a read, or null if it has no row. */
-export type FoundVersions = ReadonlyMap<string, Version | null>
+import type { FoundVersions, Round, RoundRead } from './round-state.ts'
 
 /**
  * Returns the latest of the versions that a round has read, apart from resurrected ones, and stores it on this node. The result

@@ -4,7 +4,7 @@ import type { Version } from '../../storage/versions/version.ts'
 import { isOfIncarnation } from '../../storage/versions/version-vector.ts'
 import { readAccepted } from './acceptor.ts'
 import { lacksRoom, withholdFrom } from './reserved-read.ts'
-import type { Round } from './round.ts'
+import type { Round } from './round-state.ts'
 import { unanswered } from './submission.ts'
 
 /**

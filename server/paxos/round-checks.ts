@@ -9,7 +9,7 @@ import type { Version } from '../../storage/versions/version.ts'
 import { checkValueSize } from '../quorum/write/value-limits.ts'
 import type { AppliedCommands } from './apply-commands.ts'
 import type { Value } from './command.ts'
-import type { Round } from './round.ts'
+import type { Round } from './round-state.ts'
 import type { Submission } from './submission.ts'
 
 export function declineLateCommands(round: Round): void {

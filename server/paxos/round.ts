@@ -5,7 +5,6 @@
 import { assert } from '../../core/assert.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import type { ObjectKey } from '../../storage/rows/keys.ts'
 import {
   decodeForeignObject,
   encodeObject,
@@ -16,33 +15,13 @@ import { type AppliedCommands, applyCommands, versionOf } from './apply-commands
 import { type CommandOutcome, notApplied, readVersion } from './command.ts'
 import { answerUnfinished } from './failed-round.ts'
 import { gatherVotes, type VoteRequest } from './gather-votes.ts'
-import { type FoundVersions, isChosen, latestVersion } from './latest-version.ts'
+import { isChosen, latestVersion } from './latest-version.ts'
 import { withOwnVersion } from './own-version.ts'
-import type { PaxosContext } from './paxos-context.ts'
 import { withholdFrom } from './reserved-read.ts'
 import { areResultsVoid, checkWrite, declineLateCommands } from './round-checks.ts'
-import { type Submission, unanswered } from './submission.ts'
-import type { Term } from './term.ts'
+import type { Round, RoundRead, VotedVersion } from './round-state.ts'
+import { unanswered } from './submission.ts'
 import type { VoteTally } from './vote-tally.ts'
-
-/** The commands of one key that a proposer decides together. */
-export interface Round {
-  readonly context: PaxosContext
-  readonly term: Term
-  readonly key: ObjectKey
-  readonly commands: readonly Submission[]
-}
-
-/** A version of the key, or null if it has no row, and the votes that a majority has granted for it. */
-interface VotedVersion {
-  readonly version: Version | null
-  readonly votes: VoteTally
-}
-
-/** The latest version that a read has found, and the version of each other replica. */
-export interface RoundRead extends VotedVersion {
-  readonly found: FoundVersions
-}
 
 /** A failed round ends its term, so a client's short timeout must not make it fail. */
 const votingMsMin = 2000

@@ -2,9 +2,9 @@ import type { Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.
 import { counterpart } from '../../ring/counterpart.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { NodeCondition, Pong } from './codec/frames.ts'
+import type { Outcome } from './link-requests.ts'
 import { gossipIfDifferent } from './metadata-gossip.ts'
 import { PauseDetector } from './pause-detector.ts'
-import type { Outcome } from './peer-link.ts'
 import type { RemoteNode } from './remote-node.ts'
 
 interface HeartbeatsOptions {

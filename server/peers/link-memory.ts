@@ -1,7 +1,8 @@
 import { batchBytesMax, inlineValueBytesMax } from '../../core/limits.ts'
 import type { TimerHandle, Timers } from '../../core/ports.ts'
 import { bytesOfWrite } from '../../storage/versions/apply-write.ts'
-import type { FairShare, Hold, Party } from '../process/fair-share.ts'
+import type { FairShare, Hold } from '../process/fair-share.ts'
+import type { Party } from '../process/party-usage.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import type { Request, ReserveRequest } from './codec/frames.ts'
 

@@ -1,12 +1,41 @@
 import { linkRequestsInFlightMax } from '../../core/limits.ts'
 import type { Clock, Connection, TimerHandle, Timers } from '../../core/ports.ts'
+import type { Trace } from '../../core/trace.ts'
 import { type DecodedFrame, type EncodedFrame, encodeFrame } from './codec/frame-codec.ts'
-import { isRequest, type Request, type ReserveRequest } from './codec/frames.ts'
+import { isRequest, type Request, type ReserveRequest, type Response } from './codec/frames.ts'
 import { type Cause, requestTable } from './codec/request-table.ts'
 import { FrameSender, type PeerRoute } from './frame-sender.ts'
 import { reservationFor } from './link-memory.ts'
-import type { Outcome, SendOptions } from './peer-link.ts'
 import type { RequestCounts } from './traffic.ts'
+
+/** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
+export type Outcome =
+  | Response
+  | { kind: 'noResponse'; reason: 'unreachable' | 'lost' | 'timeout' | 'overloaded' }
+
+export interface SendOptions {
+  /** Default: the usual cause of this kind of request. */
+  readonly cause?: Cause
+  /** How long the request may wait to share a message with later ones. */
+  readonly lingerMs?: number
+  /** A client waits for the response to this write. */
+  readonly isAwaited?: boolean
+  readonly cancellation?: Cancellation | undefined
+  /** The client's request. If it is sampled, `Peers` starts a span and sets `traceparent`. */
+  readonly trace?: Trace | undefined
+  readonly traceparent?: string
+}
+
+/** Lets a sender give up requests before their deadline, so that their bytes are freed. They end as timeouts. */
+export class Cancellation {
+  isCancelled = false
+  readonly listeners: (() => void)[] = []
+
+  cancel(): void {
+    this.isCancelled = true
+    for (const listener of this.listeners.splice(0)) listener()
+  }
+}
 
 interface LinkRequestsOptions {
   readonly clock: Clock

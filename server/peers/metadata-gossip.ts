@@ -3,7 +3,7 @@ import { AnnealError, DecodeError } from '../../core/errors.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { type EncodedRecord, isMetadata } from '../cluster/table/records.ts'
 import type { Body } from './codec/frames.ts'
-import type { Outcome } from './peer-link.ts'
+import type { Outcome } from './link-requests.ts'
 import type { RemoteNode } from './remote-node.ts'
 
 type Gossip = Body<'gossip'>

@@ -1,12 +1,10 @@
 import { backoffMs } from '../../core/backoff.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type * as ports from '../../core/ports.ts'
-import type { Trace } from '../../core/trace.ts'
 import type { DecodedFrame } from './codec/frame-codec.ts'
-import type { Request, Response } from './codec/frames.ts'
+import type { Request } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import { LinkDecoder } from './codec/link-codec.ts'
-import type { Cause } from './codec/request-table.ts'
 import type { PeerRoute } from './frame-sender.ts'
 import {
   type AgreedPeer,
@@ -15,36 +13,7 @@ import {
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
-import { LinkRequests } from './link-requests.ts'
-
-/** A response, or why none came. After `lost` and `timeout` the request may have been executed. */
-export type Outcome =
-  | Response
-  | { kind: 'noResponse'; reason: 'unreachable' | 'lost' | 'timeout' | 'overloaded' }
-
-export interface SendOptions {
-  /** Default: the usual cause of this kind of request. */
-  readonly cause?: Cause
-  /** How long the request may wait to share a message with later ones. */
-  readonly lingerMs?: number
-  /** A client waits for the response to this write. */
-  readonly isAwaited?: boolean
-  readonly cancellation?: Cancellation | undefined
-  /** The client's request. If it is sampled, `Peers` starts a span and sets `traceparent`. */
-  readonly trace?: Trace | undefined
-  readonly traceparent?: string
-}
-
-/** Lets a sender give up requests before their deadline, so that their bytes are freed. They end as timeouts. */
-export class Cancellation {
-  isCancelled = false
-  readonly listeners: (() => void)[] = []
-
-  cancel(): void {
-    this.isCancelled = true
-    for (const listener of this.listeners.splice(0)) listener()
-  }
-}
+import { LinkRequests, type Outcome, type SendOptions } from './link-requests.ts'
 
 export interface PeerLinkOptions {
   readonly address: string

@@ -1,27 +1,10 @@
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
-import { PartyUsage } from './party-usage.ts'
-
-/** A client as far as a node can tell clients apart. A resource is shared first among groups, then among their addresses. */
-export interface Party {
-  /** The name of the access token, `openGroup` or `strangers`; or the id of a peer. */
-  readonly group: string
-  readonly address: string
-}
+import { type Party, PartyUsage, type ShareRules } from './party-usage.ts'
 
 /** The clients of a node without access tokens. */
 export const openGroup = '(open)'
 /** The clients that have shown no valid access token. */
 export const strangers = '(strangers)'
-
-export interface ShareRules {
-  readonly limit: number
-  /** How far the clients within their fair share may exceed the limit together. */
-  readonly reserve: number
-  /** How long a hold may wait for its client before a smaller party may evict it. */
-  readonly patienceMs: number
-  /** The same for an eviction by its own party. */
-  readonly ownPatienceMs: number
-}
 
 /** The indivisible thing for which a hold grows, such as a body or the copy of an object. */
 interface Message {
@@ -60,7 +43,7 @@ export class FairShare {
   readonly rules: ShareRules
   readonly clock: Clock
   readonly #timers: Timers
-  readonly #usage: PartyUsage
+  readonly #usage: PartyUsage<Hold>
   /** In the order of their arrival. */
   readonly #waiters = new Set<Waiter>()
   /** The request that may exceed the limit, until it has ended or everything fits again. */

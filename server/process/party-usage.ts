@@ -1,23 +1,45 @@
-import type { Hold, Party, ShareRules } from './fair-share.ts'
+/** A client as far as a node can tell clients apart. A resource is shared first among groups, then among their addresses. */
+export interface Party {
+  /** The name of the access token, `openGroup` or `strangers`; or the id of a peer. */
+  readonly group: string
+  readonly address: string
+}
+
+export interface ShareRules {
+  readonly limit: number
+  /** How far the clients within their fair share may exceed the limit together. */
+  readonly reserve: number
+  /** How long a hold may wait for its client before a smaller party may evict it. */
+  readonly patienceMs: number
+  /** The same for an eviction by its own party. */
+  readonly ownPatienceMs: number
+}
+
+/** The part of a resource that one request or connection has. */
+interface Held {
+  readonly party: Party
+  readonly amount: number
+  readonly waitsSinceMs: number
+}
 
 /** Each of these amounts adds the patience once more, because a large transfer is costly to repeat. */
 const amountPerPatience = 8 * 1024 * 1024
 
-interface GroupUsage {
+interface GroupUsage<Hold> {
   used: number
-  readonly addresses: Map<string, AddressUsage>
+  readonly addresses: Map<string, AddressUsage<Hold>>
 }
 
-interface AddressUsage {
+interface AddressUsage<Hold> {
   used: number
   /** The holds that wait for their client, the longest wait first. */
   readonly waiting: Set<Hold>
 }
 
 /** Records how much of a `FairShare` each group and each of its addresses uses. It forgets a party that uses nothing. */
-export class PartyUsage {
+export class PartyUsage<Hold extends Held> {
   readonly #rules: ShareRules
-  readonly #groups = new Map<string, GroupUsage>()
+  readonly #groups = new Map<string, GroupUsage<Hold>>()
 
   constructor(rules: ShareRules) {
     this.#rules = rules
@@ -31,7 +53,10 @@ export class PartyUsage {
 
   /** Records a change of a party's use, and returns its holds that wait for their client. */
   add(party: Party, change: number): Set<Hold> {
-    const group: GroupUsage = this.#groups.get(party.group) ?? { used: 0, addresses: new Map() }
+    const group: GroupUsage<Hold> = this.#groups.get(party.group) ?? {
+      used: 0,
+      addresses: new Map()
+    }
     const address = group.addresses.get(party.address) ?? {
       used: 0,
       waiting: new Set<Hold>()
@@ -65,7 +90,7 @@ export class PartyUsage {
    */
   findStalled(hold: Hold, amount: number, nowMs: number): Hold | undefined {
     const { patienceMs, ownPatienceMs } = this.#rules
-    const stalledAt = (address: AddressUsage | undefined, waitedMs: number) => {
+    const stalledAt = (address: AddressUsage<Hold> | undefined, waitedMs: number) => {
       for (const other of address?.waiting ?? []) {
         if (other === hold) continue
         const factor = 1 + Math.floor(other.amount / amountPerPatience)
@@ -73,8 +98,9 @@ export class PartyUsage {
       }
       return undefined
     }
-    const atAddress = (address: AddressUsage) => stalledAt(address, patienceMs)
-    const inGroup = ({ addresses }: GroupUsage) => fromLargest(addresses.values(), 0, atAddress)
+    const atAddress = (address: AddressUsage<Hold>) => stalledAt(address, patienceMs)
+    const inGroup = ({ addresses }: GroupUsage<Hold>) =>
+      fromLargest(addresses.values(), 0, atAddress)
     const group = this.#groups.get(hold.party.group)
     const own = group?.addresses.get(hold.party.address)
     return (
@@ -86,7 +112,7 @@ export class PartyUsage {
 }
 
 /** Returns what `find` yields for the largest user that has at least `usedMin` and yields anything. */
-function fromLargest<User extends { readonly used: number }>(
+function fromLargest<Hold, User extends { readonly used: number }>(
   users: Iterable<User>,
   usedMin: number,
   find: (user: User) => Hold | undefined

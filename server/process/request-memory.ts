@@ -2,7 +2,8 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { inFlightBytesOf } from '../config/object-bytes.ts'
 import type { Config } from '../config/schema.ts'
-import { FairShare, type Hold, type Party } from './fair-share.ts'
+import { FairShare, type Hold } from './fair-share.ts'
+import type { Party } from './party-usage.ts'
 
 /** A transfer that makes no progress for this long gives way when memory is short. */
 const stalledMs = 1000

@@ -1,4 +1,4 @@
-import type { Outcome } from '../peers/peer-link.ts'
+import type { Outcome } from '../peers/link-requests.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 
 /** Returns why a peer request failed: the peer's error code, or why no response came. */

@@ -1,12 +1,13 @@
 import { DecodeError } from '../../core/errors.ts'
 import { type ObjectKey, parseValueRowKey, type RowRange } from './keys.ts'
-import { rowOnly } from './row-loader.ts'
+import { type RowLoader, rowOnly } from './row-loader.ts'
 import type { FoundRow, Slice } from './staged-rows.ts'
-import type { Store } from './store.ts'
-import { deletionsOf } from './system-rows.ts'
+import { deletionsOf, type SystemRowChange } from './system-rows.ts'
 
 interface StrayValuesOptions {
-  readonly store: Pick<Store, 'withRows' | 'changeSystemRows'>
+  readonly store: Pick<RowLoader, 'withRows'> & {
+    changeSystemRows(changes: readonly SystemRowChange[], isBarrier: boolean): Promise<void>
+  }
   /** Reads the first slice of a range. */
   readonly scan: (range: RowRange) => Promise<Slice<FoundRow>>
   /** Whether the loaded row of the object does not refer to this large value. */

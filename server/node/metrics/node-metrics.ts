@@ -1,6 +1,6 @@
 import { Counter, Gauge, Registry } from 'prom-client'
 import { type ErrorCode, errorCodes } from '../../../core/errors.ts'
-import { readRepairOutcomes } from '../../quorum/read/repairer.ts'
+import { readRepairOutcomes } from '../../../repair/read-repair.ts'
 
 /** The label values of a series and its value. A null value omits the series. */
 type Sample = readonly [labels: string | readonly string[], value: number | null]

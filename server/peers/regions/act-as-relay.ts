@@ -1,8 +1,8 @@
 import { DecodeError } from '../../../core/errors.ts'
 import type { Clock, TimerHandle, Timers } from '../../../core/ports.ts'
 import type { Relayed, RelayRequest } from '../codec/frames.ts'
+import { Cancellation, type Outcome } from '../link-requests.ts'
 import type { RequestHandler, RequestOrigin } from '../peer-acceptor.ts'
-import { Cancellation, type Outcome } from '../peer-link.ts'
 import type { Peers } from '../peers.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 

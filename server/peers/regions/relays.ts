@@ -8,7 +8,7 @@ import type { Ring } from '../../../ring/ring.ts'
 import type { ClusterState } from '../../cluster/cluster-state.ts'
 import type { Receiver, ReplicateRequest, Request } from '../codec/frames.ts'
 import type { Cause } from '../codec/request-table.ts'
-import type { Cancellation, Outcome } from '../peer-link.ts'
+import type { Cancellation, Outcome } from '../link-requests.ts'
 import type { Peers } from '../peers.ts'
 import { receiversMax, requestFor } from './relay-protocol.ts'
 

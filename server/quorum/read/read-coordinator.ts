@@ -1,12 +1,13 @@
+import type { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { mergeAtLeast } from './at-least.ts'
 import { restartOnEpochMismatch } from './epoch-restart.ts'
 import type { KeyRead, KeyReadOptions, KeyReadResult } from './key-read.ts'
+import { openReadRepair, repairTimeoutMs } from './open-read-repair.ts'
 import { QuorumRead } from './quorum-read.ts'
 import type { ReadAttempt } from './read-attempt.ts'
 import { ReadPlan } from './read-plan.ts'
-import { Repairer, repairTimeoutMs } from './repairer.ts'
 import { ReplicaReader } from './replica-reader.ts'
 import { ResurrectionFilter } from './resurrection-filter.ts'
 import { StaleReplicas } from './stale-replicas.ts'
@@ -15,12 +16,12 @@ import { StaleReplicas } from './stale-replicas.ts'
 export class ReadCoordinator {
   readonly reader: ReplicaReader
   readonly #context: CoordinatorContext
-  readonly #repairer: Repairer
+  readonly #readRepair: ReadRepair
 
   constructor(context: CoordinatorContext) {
     this.reader = new ReplicaReader(context)
     this.#context = context
-    this.#repairer = new Repairer(context, context.config.readRepair)
+    this.#readRepair = openReadRepair(context, context.config.readRepair)
   }
 
   /**
@@ -29,11 +30,11 @@ export class ReadCoordinator {
    */
   read(key: ObjectKey, options: KeyReadOptions): Promise<KeyReadResult> {
     this.#context.peers.noteClient()
-    return this.#run({ ...options, key }, this.#repairer)
+    return this.#run({ ...options, key }, this.#readRepair)
   }
 
   /** A get, from the preference list to read repair. */
-  async #get(attempt: ReadAttempt, repairer: Repairer): Promise<KeyReadResult> {
+  async #get(attempt: ReadAttempt, readRepair: ReadRepair): Promise<KeyReadResult> {
     const context = this.#context
     const { key, r, sloppy, atLeast, isStable } = attempt.read
 
@@ -41,7 +42,7 @@ export class ReadCoordinator {
     const plan = new ReadPlan(context, key, r, sloppy)
     const quorumRead = new QuorumRead(context, this.reader, attempt, plan)
     const resurrections = new ResurrectionFilter(context, attempt, quorumRead.tally)
-    const stale = new StaleReplicas(context, key, quorumRead, resurrections, repairer)
+    const stale = new StaleReplicas(context, key, quorumRead, resurrections, readRepair)
     try {
       // 2. Ask R replicas. Some reads ask all of them, in order to find the stale ones.
       quorumRead.start(stale.breadth)
@@ -58,7 +59,7 @@ export class ReadCoordinator {
       // 5. Answer.
       const result = { versions, ...quorumRead.tally.summary }
       if (isStable) await stale.stabilize(versions)
-      else if (repairer.policy.mode === 'sync') await stale.repairBeforeAnswer()
+      else if (readRepair.policy.mode === 'sync') await stale.repairBeforeAnswer()
       return result
     } finally {
       // 6. Read repair, also after a failure: wait for the remaining answers, and send the merged object to the stale replicas.
@@ -74,7 +75,7 @@ export class ReadCoordinator {
   readStable(key: ObjectKey, options: KeyReadOptions): Promise<KeyReadResult> {
     const policy = { mode: 'sync', probability: 0, waitMs: options.timeoutMs } as const
     this.#context.peers.noteClient()
-    return this.#run({ ...options, key, isStable: true }, new Repairer(this.#context, policy))
+    return this.#run({ ...options, key, isStable: true }, openReadRepair(this.#context, policy))
   }
 
   /** Reads the key from all reachable replicas and waits for their repair. Errors: as `read`. */
@@ -84,19 +85,19 @@ export class ReadCoordinator {
       ({ replicas }) => replicas[partitionOf(key)]?.filter(isUp).length ?? 0
     )
     const r = Math.max(1, Math.min(...upByLayout))
-    // The shared repairer would skip this repair while it is busy.
-    const repairer = new Repairer(this.#context, {
+    // The shared read repair would skip this repair while it is busy.
+    const readRepair = openReadRepair(this.#context, {
       mode: 'sync',
       probability: 1,
       waitMs: repairTimeoutMs
     })
     await this.#run(
       { key, r, timeoutMs: repairTimeoutMs, sloppy: false, atLeast: null, countsDamaged: true },
-      repairer
+      readRepair
     )
   }
 
-  #run(read: KeyRead, repairer: Repairer): Promise<KeyReadResult> {
-    return restartOnEpochMismatch(this.#context, read, (attempt) => this.#get(attempt, repairer))
+  #run(read: KeyRead, readRepair: ReadRepair): Promise<KeyReadResult> {
+    return restartOnEpochMismatch(this.#context, read, (attempt) => this.#get(attempt, readRepair))
   }
 }

@@ -1,12 +1,12 @@
 import { equalBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import type { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { hashObject, type Versions } from '../../../storage/versions/version.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { withTimeLimit } from '../time-limit.ts'
 import type { QuorumRead, ReadBreadth } from './quorum-read.ts'
-import type { Repairer } from './repairer.ts'
 import type { ResurrectionFilter } from './resurrection-filter.ts'
 
 /** The read repair of one read: finds the replicas whose answer differs from the merge, and sends them the merge. */
@@ -17,7 +17,7 @@ export class StaleReplicas {
   readonly #key: ObjectKey
   readonly #read: QuorumRead
   readonly #resurrections: ResurrectionFilter
-  readonly #repairer: Repairer
+  readonly #readRepair: ReadRepair
   #finalRepair: Promise<void> | null = null
   /** The last object that was sent, and its receivers. No replica receives it twice. */
   #sent: { readonly hash: Uint8Array; readonly replicas: readonly string[] } | null = null
@@ -27,16 +27,16 @@ export class StaleReplicas {
     key: ObjectKey,
     read: QuorumRead,
     resurrections: ResurrectionFilter,
-    repairer: Repairer
+    readRepair: ReadRepair
   ) {
-    const { mode, probability } = repairer.policy
+    const { mode, probability } = readRepair.policy
     if (mode === 'off' || context.random.fraction() >= probability) this.breadth = 'quorum'
     else this.breadth = mode === 'sync' ? 'all' : 'all, one lazily'
     this.#context = context
     this.#key = key
     this.#read = read
     this.#resurrections = resurrections
-    this.#repairer = repairer
+    this.#readRepair = readRepair
   }
 
   /**
@@ -48,13 +48,13 @@ export class StaleReplicas {
     const canRepairNow = tally.isComplete || tally.differing().length > 0
     if (!canRepairNow && this.breadth === 'quorum') return
     const repair = canRepairNow ? this.#repair() : this.repairAfterAllReplies()
-    await withTimeLimit(this.#context.tick, this.#repairer.policy.waitMs, repair)
+    await withTimeLimit(this.#context.tick, this.#readRepair.policy.waitMs, repair)
   }
 
   /** Waits until the replicas that have answered hold the result of the read. Errors: `quorum_unavailable`. */
   async stabilize(result: Versions): Promise<void> {
     if (this.#read.tally.differing().length === 0) return
-    const { waitMs } = this.#repairer.policy
+    const { waitMs } = this.#readRepair.policy
     if ((await withTimeLimit(this.#context.tick, waitMs, this.#spread(result))) === true) return
     const message = 'a stale replica did not store the latest version of the key; retry'
     throw new AnnealError('quorum_unavailable', message)
@@ -75,7 +75,7 @@ export class StaleReplicas {
     if (versions === null) return false
     const replicas = this.#read.tally.stale(versions)
     this.#sent = { hash: hashObject(versions), replicas }
-    return this.#repairer.repair(this.#key, versions, replicas)
+    return this.#send(versions, replicas)
   }
 
   async #repair(): Promise<void> {
@@ -83,7 +83,8 @@ export class StaleReplicas {
     if (tally.isUnanimous) return
     const merged = tally.merged()
     // A damaged row is repaired even if read repair is off: it cannot answer until it has a copy.
-    const stale = this.#repairer.policy.mode === 'off' ? tally.damaged(merged) : tally.stale(merged)
+    const stale =
+      this.#readRepair.policy.mode === 'off' ? tally.damaged(merged) : tally.stale(merged)
     if (stale.length === 0) return
     const hash = hashObject(merged)
     const served = this.#sent && equalBytes(this.#sent.hash, hash) ? this.#sent.replicas : []
@@ -91,8 +92,12 @@ export class StaleReplicas {
     if (targets.length === 0) return
     this.#sent = { hash, replicas: stale }
     const spreadable = await this.#resurrections.spreadable(merged)
-    if (spreadable?.length === merged.length)
-      await this.#repairer.repair(this.#key, merged, targets)
+    if (spreadable?.length === merged.length) await this.#send(merged, targets)
     else mark('read repair holds back a version that may be deleted')
+  }
+
+  #send(versions: Versions, replicas: readonly string[]): Promise<boolean> {
+    this.#context.metrics.staleReplicas.inc(replicas.length)
+    return this.#readRepair.repair(this.#key, versions, replicas)
   }
 }

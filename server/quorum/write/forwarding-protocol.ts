@@ -18,7 +18,7 @@ import { decodeVector, encodeVector } from '../../../storage/versions/version-ve
 import { isQuorumSpec } from '../../cluster/buckets/bucket-record.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import type { Coordinated, CoordinateRequest } from '../../peers/codec/frames.ts'
-import type { Cancellation, Outcome } from '../../peers/peer-link.ts'
+import type { Cancellation, Outcome } from '../../peers/link-requests.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'

@@ -1,7 +1,7 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { noteWait } from '../../../core/trace.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
-import { Cancellation, type Outcome } from '../../peers/peer-link.ts'
+import { Cancellation, type Outcome } from '../../peers/link-requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { failureReasonOf, mergeMetadataWith } from '../peer-outcome.ts'
 import { resolveQuorum } from '../quorum.ts'

@@ -1,5 +1,5 @@
 import type { Receiver } from '../../peers/codec/frames.ts'
-import type { Outcome } from '../../peers/peer-link.ts'
+import type { Outcome } from '../../peers/link-requests.ts'
 import { replicaReceiver } from '../../peers/regions/relay-protocol.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { failureReasonOf, mergeMetadataWith } from '../peer-outcome.ts'

@@ -1,5 +1,5 @@
 import type { Receiver } from '../../peers/codec/frames.ts'
-import type { Outcome } from '../../peers/peer-link.ts'
+import type { Outcome } from '../../peers/link-requests.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { failureReasonOf } from '../peer-outcome.ts'
 import { type FallbackPlan, Fallbacks } from '../sloppy-quorum.ts'
