@@ -1,5 +1,6 @@
 import { backoffMs } from '../../core/backoff.ts'
 import { smallMessageBytesMax, spareLingerMs } from '../../core/limits.ts'
+import { logIfBug } from '../../core/log-if-bug.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import { noteWait, type Trace, traceDisk } from '../../core/trace.ts'
 import type { Body } from '../peers/codec/frames.ts'
@@ -143,8 +144,9 @@ class VoteGathering {
     try {
       if (outcome.kind === 'vote') this.#count(tally, replica, outcome)
       else tally.abstain(replica)
-    } catch {
+    } catch (thrown) {
       // A peer's malformed vote must not end this node.
+      logIfBug(this.#context.log, thrown)
       tally.abstain(replica)
     }
     if (tally.result === 'won') this.#noteWait(replica)

@@ -1,5 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { backoffMs } from '../../core/backoff.ts'
+import { logIfBug } from '../../core/log-if-bug.ts'
 import type { Trace } from '../../core/trace.ts'
 import { isVotingMajority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -129,7 +130,10 @@ export class Proposer implements Terms {
 
   async #takeOver(leadership: Leadership, former: Leadership | undefined): Promise<void> {
     const { term } = leadership
-    const isWon = await this.#prepare(term, former).catch(() => false)
+    const isWon = await this.#prepare(term, former).catch((thrown) => {
+      logIfBug(this.#context.log, thrown)
+      return false
+    })
     if (isWon && term.lasts()) {
       term.activate()
       leadership.failures = 0

@@ -1,4 +1,4 @@
-import type { RandomSource, Timers } from '../../core/ports.ts'
+import type { Log, RandomSource, Timers } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Tick } from '../../core/tick.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
@@ -28,6 +28,7 @@ import type { SpareReplicas } from './spare-replicas.ts'
 /** The parts of a node that all its coordinators share. The functions answer from the current ring. */
 export interface CoordinatorContext {
   readonly config: Config
+  readonly log: Log
   readonly clock: ClusterClock
   readonly timers: Timers
   readonly tick: Tick

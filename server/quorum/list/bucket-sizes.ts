@@ -1,5 +1,6 @@
 import { asBuffer, compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
 import { listLimitMax } from '../../../core/limits.ts'
+import { logIfBug } from '../../../core/log-if-bug.ts'
 import type { NameRange } from '../../../storage/counts/bucket-counts.ts'
 import type { Count } from '../../../storage/counts/count-table.ts'
 import { bucketNameOf, nameBytesOf } from '../../../storage/rows/stored-bucket.ts'
@@ -102,7 +103,11 @@ async function askNode(
     limit: namesPerRequest,
     partitions
   } as const
-  if (id === selfId) return countBuckets(context, request, null).catch(() => null)
+  if (id === selfId)
+    return countBuckets(context, request, null).catch((thrown) => {
+      logIfBug(context.log, thrown)
+      return null
+    })
   const outcome = await peers.ask(id, 'bulk', request, patienceMs + peers.roundTripTo(id).boundMs)
   if (outcome.kind === 'noResponse') slowPeers.add(id)
   if (outcome.kind !== 'bucketsCounted') return null

@@ -62,10 +62,10 @@ export class HintReads {
     if (inTime === tooLate && !slowPeers.has(holder)) slowPeers.add(holder)
     const others = this.#readAllBut(holder)
     // Either source is enough, so the wait fails only if both do.
-    return Promise.race([
-      reading.then(async (failure) => (failure === null || (await others) ? null : failure)),
-      others.then((haveAnswered) => (haveAnswered ? null : reading))
-    ])
+    const holderAnswers = reading.then((failure) => failure === null)
+    const isCovered =
+      (await Promise.race([holderAnswers, others])) || (await holderAnswers) || (await others)
+    return isCovered ? null : reading
   }
 
   #readHolder(holder: string, replica: string): Promise<HintFailure> {

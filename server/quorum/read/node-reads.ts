@@ -1,3 +1,4 @@
+import { logIfBug } from '../../../core/log-if-bug.ts'
 import { noteWait } from '../../../core/trace.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -103,7 +104,10 @@ export class NodeReads {
     if (this.isClosed) this.#large.stopWaiting()
     return this.#large
       .fetch({ ...request, deadlineMs: deadline.atMs }, bytes)
-      .catch((): ReadAnswer => ({ kind: 'failed' }))
+      .catch((thrown): ReadAnswer => {
+        logIfBug(this.#context.log, thrown)
+        return { kind: 'failed' }
+      })
   }
 
   #releaseIfOver(): void {

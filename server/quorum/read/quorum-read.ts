@@ -1,4 +1,5 @@
 import type { AnnealError } from '../../../core/errors.ts'
+import { logIfBug } from '../../../core/log-if-bug.ts'
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -95,8 +96,10 @@ export class QuorumRead {
   async awaitRest(): Promise<void> {
     while (this.#replies.size > 0) {
       // A replica whose read has thrown is not repaired. The others still are.
-      const reply = await this.#replies.next().catch(() => null)
-      if (reply === null || reply === tooLate) continue
+      const reply = await this.#replies
+        .next()
+        .catch((thrown) => logIfBug(this.#context.log, thrown))
+      if (reply === undefined || reply === tooLate) continue
       this.tally.record(reply.replica, reply.answer, this.#plan.hasFallback(reply.replica))
     }
   }

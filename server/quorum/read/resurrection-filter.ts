@@ -1,6 +1,7 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { logIfBug } from '../../../core/log-if-bug.ts'
 import type { Conclusions } from '../../../repair/ingest/resurrection-rule.ts'
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { isLive, type Versions } from '../../../storage/versions/version.ts'
@@ -52,7 +53,7 @@ export class ResurrectionFilter {
     const dots = suspects.flatMap(({ version }) => (version.tombstone ? [] : [version.dot]))
     // A check that fails leaves its dots without a conclusion.
     if (!dots.every((dot) => this.#conclusionOf(dot)))
-      await this.#checkWithPeers(suspects).catch(() => {})
+      await this.#checkWithPeers(suspects).catch((thrown) => logIfBug(this.#context.log, thrown))
     if (dots.some((dot) => (this.#conclusionOf(dot) ?? 'refuse') === 'refuse')) return null
     return versions.filter(
       ({ dot, tombstone }) => tombstone || this.#conclusionOf(dot) !== 'quarantine'

@@ -1,6 +1,7 @@
 import { equalBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { logIfBug } from '../../../core/log-if-bug.ts'
 import type { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { hashObject, type Versions } from '../../../storage/versions/version.ts'
@@ -65,8 +66,8 @@ export class StaleReplicas {
     this.#finalRepair ??= this.#read
       .awaitRest()
       .then(() => this.#repair())
-      // Answers that contradict each other cannot be merged, and the client has no use for that error any more.
-      .catch(() => {})
+      // Answers that contradict each other cannot be merged, and the client has its answer already.
+      .catch((thrown) => logIfBug(this.#context.log, thrown))
     return this.#finalRepair
   }
 

@@ -1,5 +1,6 @@
 /** The read before a patch, by which a coordinator learns that its row is no old copy. See docs/internals/documents.md. */
 
+import { logIfBug } from '../../../core/log-if-bug.ts'
 import { isMetBy } from '../../../ring/quorum.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Confirmation } from '../../../storage/documents/apply-patches.ts'
@@ -68,8 +69,9 @@ export async function confirmDocument(
     if (canReadAllCopies(context, key)) return { held, found: await read('all'), finalMs, round }
     if (found.length <= uncrowdedMax) return confirmation
     return { held, found: await read('quorum'), finalMs, round: null }
-  } catch {
+  } catch (thrown) {
     // A patch needs no confirmation, so a failed read must not fail it.
+    logIfBug(context.log, thrown)
     return confirmation
   } finally {
     memory.release()
