@@ -50,7 +50,7 @@ export const objectBytesMax = 64 * mebi
 /** A key always has room for this many values of the maximum size. */
 export const largestValuesPerObject = 3
 
-/** The shape of a hash tree: 16 x 16 x 4 leaves, three steps from the root. */
+/** The shape of a Merkle tree: 16 x 16 x 4 leaves, three steps from the root. */
 export const leavesPerPartition = 1024
 export const treeFanOut = 16
 export const leavesPerNode = 4

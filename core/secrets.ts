@@ -12,7 +12,7 @@ export interface SecretKeys {
   readonly context: Hasher
   /** Authenticates and hides the position in a listing's cursor. */
   readonly cursor: Hasher
-  /** Keys the hash trees, so that a client cannot craft rows that cancel out in a sum. */
+  /** Keys the Merkle trees, so that a client cannot craft rows that cancel out in a sum. */
   readonly tree: Hasher
 }
 

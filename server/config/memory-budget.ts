@@ -28,7 +28,7 @@ export interface MemoryBudget {
 const mebi = 1024 * 1024
 const gibi = 1024 * mebi
 
-/** The program, its threads, the least young heap, the hash trees, and memory that malloc has not returned. */
+/** The program, its threads, the least young heap, the Merkle trees, and memory that malloc has not returned. */
 const fixedBytes = 160 * mebi
 const youngHeapBytesMin = 48 * mebi
 /** From this budget on, the young heap is twice as large, so that fewer requests are in flight during a collection. */

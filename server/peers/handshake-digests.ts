@@ -23,7 +23,7 @@ export function sharedKeys(
     .sort((a, b) => positionIn(dialer, a) - positionIn(dialer, b))[0]
 }
 
-/** Whether an authenticated peer has another `cluster.secret`, and so keys its hash trees differently. */
+/** Whether an authenticated peer has another `cluster.secret`, and so keys its Merkle trees differently. */
 export function hasOtherSecret(keys: ClusterKeys, peer: Greeting | null): boolean {
   return peer !== null && positionIn(peer, keys) !== 0
 }

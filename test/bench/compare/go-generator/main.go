@@ -1,4 +1,4 @@
-// The load generator of `anneal bench compare` for etcd and Valkey. It runs the plan in its argument, which is JSON,
+// The load generator of `npm run bench -- compare` for etcd and Valkey. It runs the plan in its argument, which is JSON,
 // and prints the result as JSON. ../go-generator.ts has the other side.
 package main
 

@@ -13,7 +13,7 @@ export const file_anneal_peer_v1_backup: GenFile = /*@__PURE__*/
   fileDesc("Chthbm5lYWwvcGVlci92MS9iYWNrdXAucHJvdG8SDmFubmVhbC5wZWVyLnYxIh4KCVN1bUxlYXZlcxIRCglwYXJ0aXRpb24YASABKA0iHAoMTGVhdmVzU3VtbWVkEgwKBHN1bXMYASABKAwiLwoKUmVhZExlYXZlcxIRCglwYXJ0aXRpb24YASABKA0SDgoGbGVhdmVzGAIgAygNIjoKCkxlYXZlc1JlYWQSDQoFZnJhbWUYASABKAwSDAoEc3VtcxgCIAEoDBIPCgdkYW1hZ2VkGAMgAygNIjwKCUxpc3RIaW50cxIRCglwYXJ0aXRpb24YASABKA0SDgoGdGFyZ2V0GAIgASgJEgwKBGZyb20YAyABKAwiKQoLSGludHNMaXN0ZWQSDAoEa2V5cxgBIAMoDBIMCgRuZXh0GAIgASgMIjEKCkJhY2t1cFRpbWUSDwoHdmVyc2lvbhgBIAEoDRISCgpzdGFydGVkX21zGAIgASgBIg0KC0Fza1NjaGVkdWxlIjkKDVNjaGVkdWxlU3RhdGUSFAoMaGFzX3NjaGVkdWxlGAEgASgIEhIKCmlzX3J1bm5pbmcYAiABKAhiBnByb3RvMw");
 
 /**
- * Asks a replica for all leaves of a partition's hash tree.
+ * Asks a replica for all leaves of a partition's Merkle tree.
  *
  * @generated from message anneal.peer.v1.SumLeaves
  */
