@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
+import { decode, encode } from '@jridgewell/sourcemap-codec'
 import { build, type OutputFile, type Plugin } from 'esbuild'
 
 const root = join(import.meta.dirname, '..')
@@ -46,7 +47,22 @@ export async function bundleServer(packageFolder: string, plugins: Plugin[] = []
     legalComments: 'linked',
     logLevel: 'warning'
   })
+  for (const file of outputFiles) {
+    if (file.path.endsWith('.map')) file.contents = Buffer.from(withLinesOnly(file.text))
+  }
   await replaceFiles(server, outputFiles)
+}
+
+/**
+ * Reduces a source map to the first position of each source line. Node.js decodes a whole map for the first stack trace,
+ * and keeps the result. With all columns, that takes 50 MB of the heap instead of 15.
+ */
+function withLinesOnly(text: string): string {
+  const map = JSON.parse(text)
+  const lines = decode(map.mappings).map((segments) =>
+    segments.filter(([, , line], i) => line !== segments[i - 1]?.[2])
+  )
+  return JSON.stringify({ ...map, mappings: encode(lines) })
 }
 
 /** Bundles the dashboard's page for the browser. `dashboard/routes.ts` serves the files of the folder. */
