@@ -320,7 +320,7 @@ export const serverMutants: readonly Mutant[] = [
         file: 'server/node/create-node.ts',
         find: 'cluster.ring.replicas(partitionOfKey(key))',
         replace:
-          'cluster.ring.preferenceList(partitionOfKey(key)).filter((id) => id === selfId || peers.isUp(id)).slice(0, 3)'
+          'cluster.ring.preferenceList(partitionOfKey(key)).filter(peers.isRunning).slice(0, 3)'
       },
       {
         file: 'server/quorum/write/route-write.ts',
