@@ -1,5 +1,6 @@
 import type { OutgoingHttpHeaders } from 'node:http'
 import type { FastifyReply } from 'fastify'
+import { totalLength } from '../../core/bytes.ts'
 import { largeBodyBytes } from './http-call.ts'
 
 /** Headers by their names in lower case. */
@@ -19,7 +20,7 @@ export function sendResponse(
 ): FastifyReply {
   reply.code(status).headers(headers)
   if (body === null) return reply.send()
-  if (lengthOf(body) >= largeBodyBytes) return sendLargeBody(reply, body)
+  if (totalLength(body) >= largeBodyBytes) return sendLargeBody(reply, body)
   // Given a plain Buffer, Fastify would replace a stored `Content-Type` that it cannot parse.
   // @ts-expect-error: a serializer may return a Buffer, although Fastify's types allow only a string.
   return reply.serializer(() => Buffer.concat(body)).send(body)
@@ -28,14 +29,10 @@ export function sendResponse(
 /** Takes a reply over from Fastify, which would pass the body to the socket in one write and hide the client's progress. */
 export function sendLargeBody(reply: FastifyReply, parts: readonly Buffer[]): FastifyReply {
   const { call } = reply.request
-  const bytes = lengthOf(parts)
+  const bytes = totalLength(parts)
   const headers = reply.getHeaders() as OutgoingHttpHeaders
   call.countResponse(bytes)
   call.writeHead(reply.statusCode, { ...headers, 'content-length': bytes })
   call.writeBody(parts)
   return reply.hijack()
-}
-
-export function lengthOf(parts: readonly Buffer[]): number {
-  return parts.reduce((sum, { length }) => sum + length, 0)
 }

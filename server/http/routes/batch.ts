@@ -1,3 +1,4 @@
+import { totalLength } from '../../../core/bytes.ts'
 import { AnnealError, type ErrorCode } from '../../../core/errors.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import type { KeyView, WriteReceipt, WriteRequest } from '../../data/data-request.ts'
@@ -10,7 +11,6 @@ import { readResult } from '../kv/read-result.ts'
 import { amountOf, optionsOf } from '../kv/request-options.ts'
 import { defaultContentType, expiryAsJson, joinJson } from '../kv/value-formats.ts'
 import { problemOf, withApplied } from '../problem.ts'
-import { lengthOf } from '../response.ts'
 import { type BatchOperation, batchSchema } from '../schemas/batch.ts'
 
 interface OperationResult {
@@ -137,7 +137,7 @@ async function runOne(
     const view = await node.data.get(operation.bucket, operation.key, options)
     hold(0)
     const result = resultOfView(view)
-    hold(lengthOf(result.json))
+    hold(totalLength(result.json))
     return result
   } catch (thrown) {
     const error = AnnealError.from(thrown)
@@ -212,7 +212,7 @@ async function patch(
   if (view?.state !== 'found') return receipt
   const result = resultOfView(view)
   try {
-    hold(lengthOf(result.json))
+    hold(totalLength(result.json))
     return result
   } catch {
     return receipt

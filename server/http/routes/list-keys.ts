@@ -1,5 +1,6 @@
 import type { FastifyReply } from 'fastify'
 import type { Static } from 'typebox'
+import { totalLength } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { keyText } from '../../../core/key-text.ts'
 import { answerHeadBytesMax } from '../../../core/limits.ts'
@@ -14,7 +15,6 @@ import type { App, HttpContext } from '../http-context.ts'
 import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { jsonWithList } from '../kv/value-formats.ts'
-import { lengthOf } from '../response.ts'
 import { bucketParams } from '../schemas/data.ts'
 import { listKeysSchema, listLimitDefault } from '../schemas/list-keys.ts'
 
@@ -124,7 +124,7 @@ async function readValues(
     const view = await node.data.get(bucket, key, { ...options, memory, context: undefined })
     if (view.state !== 'found') return null
     const item = readResult(view, { key })
-    call.growResponse(key.length + lengthOf(item))
+    call.growResponse(key.length + totalLength(item))
     return { key, item }
   }
   const endMs =

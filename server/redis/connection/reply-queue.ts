@@ -1,4 +1,5 @@
 import type { Socket } from 'node:net'
+import { totalLength } from '../../../core/bytes.ts'
 import { SlicedWriter } from '../../gateway/sliced-writer.ts'
 import type { Hold } from '../../process/fair-share.ts'
 
@@ -109,7 +110,7 @@ export class ReplyQueue {
 
   answer(slot: ReplySlot, reply: readonly Buffer[]): void {
     slot.reply = reply
-    this.grow(slot, reply.reduce((sum, part) => sum + part.length, 0) - slot.replyBytes)
+    this.grow(slot, totalLength(reply) - slot.replyBytes)
     if (this.#isFlushDue || slot !== this.first) return
     this.#isFlushDue = true
     setImmediate(this.#flush)
