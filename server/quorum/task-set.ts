@@ -1,6 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import type { Tick } from '../../core/tick.ts'
-import { tooLate, withTimeLimit } from './time-limit.ts'
+import { tooLate, withTimeLimit } from '../../core/time-limit.ts'
 
 /** Concurrent tasks whose results one caller takes in the order in which the tasks finish. */
 export class TaskSet<T> {

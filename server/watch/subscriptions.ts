@@ -2,6 +2,7 @@ import { asBuffer } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import type { Tick } from '../../core/tick.ts'
+import { withTimeLimit } from '../../core/time-limit.ts'
 import {
   joinWatermarks,
   meetWatermarks,
@@ -14,7 +15,6 @@ import type { Ring } from '../../ring/ring.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { quorumOf } from '../quorum/quorum.ts'
-import { withTimeLimit } from '../quorum/time-limit.ts'
 import { Bookmarks } from './bookmarks.ts'
 import { Feed, type FeedOwner, type FeedReport } from './feed.ts'
 import { Notifier } from './notifier.ts'

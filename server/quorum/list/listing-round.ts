@@ -1,6 +1,7 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
+import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { isMetBy } from '../../../ring/quorum.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import { isTransient } from '../../../storage/rows/damage.ts'
@@ -12,7 +13,6 @@ import { resolveQuorum, shortfall } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
 import { hintHoldersOf, maySkipHolder, patienceMsFor } from '../read/hint-holders.ts'
 import { Fallbacks } from '../sloppy-quorum.ts'
-import { tooLate, withTimeLimit } from '../time-limit.ts'
 import {
   awaitsIntact,
   isInQuorum,

@@ -1,6 +1,6 @@
 import { mark } from '../../../core/coverage-marks.ts'
+import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { tooLate, withTimeLimit } from '../time-limit.ts'
 import { maySkipHolder, patienceMsFor } from './hint-holders.ts'
 import type { NodeReads } from './node-reads.ts'
 import type { ReadDeadline } from './read-attempt.ts'

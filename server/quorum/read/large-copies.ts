@@ -1,6 +1,6 @@
+import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { tooLate, withTimeLimit } from '../time-limit.ts'
 import type { KeyRead } from './key-read.ts'
 import type { ReadAnswer } from './read-tally.ts'
 import type { NodeRead, ReplicaReader } from './replica-reader.ts'

@@ -1,6 +1,6 @@
+import { withTimeLimit } from '../../../core/time-limit.ts'
 import type { PatchGroup } from '../../../storage/documents/patch.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { withTimeLimit } from '../time-limit.ts'
 import type { CoordinatorRole } from './fitness.ts'
 import type { KeyWrite, WriteResult } from './key-write.ts'
 import { timedOutBeforeStart } from './write-errors.ts'

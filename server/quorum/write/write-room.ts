@@ -1,11 +1,11 @@
 import { inlineValueBytesMax } from '../../../core/limits.ts'
+import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { bytesOfWrite, type Write } from '../../../storage/versions/apply-write.ts'
 import { isLargeValue, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import { outOfMemory } from '../../process/request-memory.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { tooLate, withTimeLimit } from '../time-limit.ts'
 
 /** A write waits for at most this share of its timeout. It needs the rest, because a timeout has an unknown outcome. */
 const waitShare = 0.75

@@ -1,4 +1,4 @@
-import type { Tick } from '../../core/tick.ts'
+import type { Tick } from './tick.ts'
 
 /** The result of a wait that has reached its time limit. */
 export const tooLate = Symbol('too late')
