@@ -240,3 +240,8 @@ export class ByteReader {
 export function latin1Bytes(text: string): Buffer {
   return Buffer.from(text, 'latin1')
 }
+
+/** Returns a string with one character for each byte. It sorts like the bytes, and can be the key of a map. */
+export function latin1Of(bytes: Uint8Array): string {
+  return asBuffer(bytes).toString('latin1')
+}

@@ -1,7 +1,7 @@
 import type { BatchResult } from '../../client/index.ts'
+import { latin1Of } from '../../core/bytes.ts'
 import { keyText } from '../../core/key-text.ts'
 import { bucketOf, databaseCount, storedKeyOf } from '../../server/redis/databases.ts'
-import { byteString } from '../../server/redis/reply.ts'
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
@@ -78,7 +78,7 @@ async function copyDatabase(
     const place = {
       number: ++report.counts.keys,
       bucket,
-      key: keyText(storedKeyOf(byteString(found.key)))
+      key: keyText(storedKeyOf(latin1Of(found.key)))
     }
     if ('skipped' in found) report.noteSkipped(place, found.skipped)
     else await writer.add({ ...place, siblings: [found.sibling] })

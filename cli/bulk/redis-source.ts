@@ -1,11 +1,11 @@
 import { createClient, ErrorReply, RESP_TYPES } from '@redis/client'
+import { latin1Of } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import { valueBytesCeiling } from '../../core/limits.ts'
 import { Collection } from '../../server/redis/commands/collection.ts'
 import { parseAnyDouble } from '../../server/redis/commands/floats.ts'
 import { inPairs } from '../../server/redis/commands/key-command.ts'
 import { storedExpiryMsMax } from '../../server/redis/commands/open-key.ts'
-import { byteString } from '../../server/redis/reply.ts'
 import { failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import type { LineSibling } from './line-format.ts'
@@ -164,7 +164,7 @@ function* groupsBySize(keys: readonly DescribedKey[]): Generator<DescribedKey[]>
 
 function storedValue(type: string, content: Buffer | Buffer[]) {
   if (!Array.isArray(content)) return { value: content, contentType: 'application/octet-stream' }
-  const words = content.map(byteString)
+  const words = content.map(latin1Of)
   const collection = new Collection(type === 'hash' || type === 'set' ? type : 'zset')
   if (type === 'set') collection.put(words.map((member) => [member, null]))
   else

@@ -1,5 +1,5 @@
 import { LRUCache } from 'lru-cache'
-import { asBuffer, noBytes } from '../../core/bytes.ts'
+import { latin1Of, noBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { formatAddress, parseAddress } from '../config/address.ts'
 import type { Body } from '../peers/codec/frames.ts'
@@ -70,7 +70,7 @@ export class RedisState {
     if (action === 'address') found = this.#ownAddress()
     else if (table !== 'scripts' && table !== 'cursors')
       throw new DecodeError('a request names an unknown table of Redis state')
-    else if (action === 'remember') this.remember(table, id, asBuffer(content).toString('latin1'))
+    else if (action === 'remember') this.remember(table, id, latin1Of(content))
     else if (action === 'forgetAll') this.#tables[table].clear()
     else found = this.recall(table, id)
     return {
@@ -107,7 +107,7 @@ export class RedisState {
       const outcome = await asking
       if (outcome.kind === 'noResponse') slowPeers.add(peer)
       if (outcome.kind === 'redisStateReply' && outcome.isFound)
-        onFound?.(asBuffer(outcome.content).toString('latin1'), peer)
+        onFound?.(latin1Of(outcome.content), peer)
     }
     peers.noteClient()
     await Promise.all(cluster.others.flatMap(({ id }) => (peers.isUp(id) ? ask(id) : [])))

@@ -1,4 +1,4 @@
-import { noBytes } from '../../core/bytes.ts'
+import { latin1Of, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { bucketDropped } from '../../storage/rows/stored-bucket.ts'
@@ -7,7 +7,6 @@ import type { Node } from '../node/node.ts'
 import { type Command, type CommandReply, notApplied } from '../paxos/command.ts'
 import { transferMs } from '../process/request-memory.ts'
 import { keyOf } from '../replica/object-key.ts'
-import { byteString } from './reply.ts'
 
 export const databaseCount = 16
 export const databaseBuckets = Array.from({ length: databaseCount }, (_, database) =>
@@ -29,7 +28,7 @@ export function storedKeyOf(key: string): Buffer {
 }
 
 function keyOfStored(stored: Buffer): string {
-  const key = byteString(stored)
+  const key = latin1Of(stored)
   return escapedKey.test(key) ? key.slice(1) : key
 }
 

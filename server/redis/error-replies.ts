@@ -1,10 +1,11 @@
+import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Node } from '../node/node.ts'
 import { referencePage } from './commands/refused.ts'
-import { byteString, error, type Reply, ReplyError } from './reply.ts'
+import { error, type Reply, ReplyError } from './reply.ts'
 
 export function asByteString(text: string): string {
-  return byteString(Buffer.from(text))
+  return latin1Of(Buffer.from(text))
 }
 
 /** Refuses a command that Valkey would run. */

@@ -1,4 +1,3 @@
-import { asBuffer } from '../../core/bytes.ts'
 import { formatDouble } from './commands/format-double.ts'
 
 export type Protocol = 2 | 3
@@ -9,7 +8,6 @@ export type Protocol = 2 | 3
  */
 export type Reply =
   | string
-  | Uint8Array
   | number
   | bigint
   | boolean
@@ -36,10 +34,6 @@ export const ok = status('OK')
 /** Ends a command with an error reply. The message starts with its code, such as `ERR`. */
 export class ReplyError extends Error {}
 
-export function byteString(bytes: Uint8Array): string {
-  return asBuffer(bytes).toString('latin1')
-}
-
 export function encodeReply(reply: Reply, protocol: Protocol): Buffer {
   return Buffer.from(encode(reply, protocol), 'latin1')
 }
@@ -54,7 +48,6 @@ function encode(reply: Reply, protocol: Protocol): string {
     return protocol === 2 ? `:${Number(reply)}\r\n` : `#${reply ? 't' : 'f'}\r\n`
   if (typeof reply !== 'object') return `:${reply}\r\n`
   if (reply === null) return protocol === 2 ? '$-1\r\n' : '_\r\n'
-  if (reply instanceof Uint8Array) return bulk(byteString(reply))
   if (Array.isArray(reply)) return aggregate(`*${reply.length}`, reply, protocol)
   return protocol === 2 ? encodeResp2(reply) : encodeResp3(reply)
 }

@@ -1,4 +1,4 @@
-import { asBuffer } from '../../core/bytes.ts'
+import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import type { Tick } from '../../core/tick.ts'
@@ -143,7 +143,7 @@ export class Subscriptions {
   /** Passes the notices of a node to the watchers. */
   receive({ paths }: Body<'notify'>): void {
     for (const bytes of paths) {
-      const path = asBuffer(bytes).toString('latin1')
+      const path = latin1Of(bytes)
       this.#index.match(path, (watcher) => watcher.onNotice(keyIn(path)))
     }
   }

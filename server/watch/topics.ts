@@ -1,4 +1,4 @@
-import { asBuffer } from '../../core/bytes.ts'
+import { latin1Of } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
 
@@ -11,9 +11,9 @@ export type WatchPath = string
 export type Topic = string
 
 export function watchPathOf(bucket: Uint8Array, key: Uint8Array): WatchPath {
-  const name = asBuffer(nameBytesOf(bucket))
+  const name = latin1Of(nameBytesOf(bucket))
   const length = String.fromCharCode(name.length >> 8, name.length & 0xff)
-  return length + name.toString('latin1') + asBuffer(key).toString('latin1')
+  return length + name + latin1Of(key)
 }
 
 /** Returns the key in a path, as a latin1 string. */
@@ -27,7 +27,7 @@ export function topicOf(kind: 'key' | 'prefix', bucket: Uint8Array, key: Uint8Ar
 
 /** Errors: DecodeError. */
 export function decodeTopic(bytes: Uint8Array): Topic {
-  const topic = asBuffer(bytes).toString('latin1')
+  const topic = latin1Of(bytes)
   if (!/^[kp]../s.test(topic)) throw new DecodeError('a topic is malformed')
   return topic
 }

@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { compareBytes, noBytes } from '../../core/bytes.ts'
+import { compareBytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { MerkleTrees, RowFollower } from '../merkle/merkle-trees.ts'
@@ -19,7 +19,7 @@ import { nameBytesOf } from '../rows/stored-bucket.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
 import { valueBytesOf } from '../versions/object-codec.ts'
 import { liveVersions } from '../versions/version.ts'
-import { type Count, CountTable, latin1Of } from './count-table.ts'
+import { type Count, CountTable } from './count-table.ts'
 
 /** The counts of some buckets, summed over some partitions. */
 export interface CountSlice {

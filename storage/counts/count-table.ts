@@ -1,4 +1,4 @@
-import { asBuffer, ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, latin1Of } from '../../core/bytes.ts'
 
 /** Live keys and the bytes of their values, or a change of both. */
 export interface Count {
@@ -76,11 +76,6 @@ export class CountTable {
     }
     return table
   }
-}
-
-/** Returns bytes as a Latin-1 string, which sorts like them and can be the key of a map. */
-export function latin1Of(bytes: Uint8Array): string {
-  return asBuffer(bytes).toString('latin1')
 }
 
 function zigzag(value: number): number {

@@ -57,7 +57,7 @@ export function execute(command: KeyCommand, key: OpenKey, words: readonly strin
 /** Returns the bytes in the strings of a reply, and counts the steps to encode it. */
 function weigh(reply: Reply, key: OpenKey): number {
   key.steps += itemSteps + (typeof reply === 'string' ? reply.length >> 2 : 0)
-  if (typeof reply === 'string' || reply instanceof Uint8Array) return reply.length
+  if (typeof reply === 'string') return reply.length
   if (typeof reply !== 'object' || reply === null) return 0
   if (Array.isArray(reply)) return reply.reduce<number>((sum, item) => sum + weigh(item, key), 0)
   if ('entries' in reply) return weigh(reply.entries, key)

@@ -1,7 +1,7 @@
-import { asBuffer } from '../../../core/bytes.ts'
+import { asBuffer, latin1Of } from '../../../core/bytes.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import type { Value } from '../../paxos/command.ts'
-import { byteString, ReplyError } from '../reply.ts'
+import { ReplyError } from '../reply.ts'
 import { Collection, type CollectionType, type Entry } from './collection.ts'
 
 /** The last time that has a year of four digits, as HTTP and exports need. */
@@ -186,7 +186,7 @@ function failType(): never {
 function decode({ contentType, bytes }: Value): string | Collection {
   const last = lastClosed
   if (last?.collection.contentType !== contentType || !asBuffer(bytes).equals(last.bytes)) {
-    return Collection.decode(contentType, bytes) ?? byteString(bytes)
+    return Collection.decode(contentType, bytes) ?? latin1Of(bytes)
   }
   lastClosed = null
   return last.collection

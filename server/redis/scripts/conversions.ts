@@ -1,17 +1,16 @@
 /** Converts values between Redis and Lua. */
 
 import type { ReplyValue } from 'lua-redis-wasm'
-import { latin1Bytes } from '../../../core/bytes.ts'
+import { latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { formatDouble } from '../commands/format-double.ts'
 import { beforeZeroByte, inPairs } from '../commands/key-command.ts'
-import { byteString, double, error, map, type Protocol, type Reply, set } from '../reply.ts'
+import { double, error, map, type Protocol, type Reply, set } from '../reply.ts'
 
 /** Converts the reply of a command for the script that has called it. */
 export function toLua(reply: Reply, protocol: Protocol): ReplyValue {
   const convert = (item: Reply) => toLua(item, protocol)
   if (typeof reply === 'string') return latin1Bytes(reply)
   if (typeof reply !== 'object' || reply === null) return reply
-  if (reply instanceof Uint8Array) return Buffer.from(reply)
   if (Array.isArray(reply)) return reply.map(convert)
   if (reply.kind === 'nullArray') return null
   if ('text' in reply)
@@ -41,7 +40,7 @@ function typed(reply: Resp3Reply): ReplyValue {
 /** Converts a script's result, in the form that `tagged` of the prelude gives it. */
 export function fromLua(value: ReplyValue): Reply {
   if (typeof value === 'number' || typeof value === 'bigint') return value
-  if (Buffer.isBuffer(value)) return byteString(value)
+  if (Buffer.isBuffer(value)) return latin1Of(value)
   if (!Array.isArray(value))
     return error('ERR the result of the script cannot be converted to a reply')
   const [kind, ...items] = value.map(fromLua)

@@ -1,8 +1,8 @@
 import { randomInt } from 'node:crypto'
 import { type LuaEngine, type LuaWasmModule, load, type ReplyValue } from 'lua-redis-wasm'
-import { latin1Bytes } from '../../../core/bytes.ts'
+import { latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { formatDouble } from '../commands/format-double.ts'
-import { byteString, error, type Protocol, type Reply } from '../reply.ts'
+import { error, type Protocol, type Reply } from '../reply.ts'
 import { formatInteger, fromLua, toLua } from './conversions.ts'
 import { prelude, withWidePatterns } from './prelude.ts'
 
@@ -37,7 +37,7 @@ export class LuaSandbox {
   }
 
   private constructor(module: LuaWasmModule) {
-    const answer = (words: Buffer[]) => this.#answer(words.map(byteString))
+    const answer = (words: Buffer[]) => this.#answer(words.map(latin1Of))
     this.#engine = module.create({
       redisCall: answer,
       redisPcall: answer,
