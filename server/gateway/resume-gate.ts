@@ -1,3 +1,4 @@
+import { pause } from '../../core/pause.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Peers } from '../peers/peers.ts'
@@ -47,7 +48,7 @@ export class ResumeGate {
         this.#fetchedMs = nowMs
         return
       }
-      await new Promise<void>((resume) => timers.set(resume, retryMs))
+      await pause(timers, retryMs)
     }
   }
 }

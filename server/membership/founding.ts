@@ -1,5 +1,6 @@
 import { noBytes, toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { pause } from '../../core/pause.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import type { Member } from '../../ring/member.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
@@ -79,7 +80,7 @@ export class Founding {
     this.#lastRefusal = `it founds a new one unless an existing cluster dials it within ${listenMs / 1000} seconds`
     log.info({}, `this node belongs to no cluster: ${this.#lastRefusal}`)
     while (cluster.id === null && !this.#isStopped && clock.monotonic() < untilMs)
-      await new Promise<void>((resolve) => timers.set(resolve, retryMs))
+      await pause(timers, retryMs)
   }
 
   /** Whether this member would found a second cluster if it lost its disk while no other host could dial it. */
@@ -107,7 +108,7 @@ export class Founding {
         const isEarly = AnnealError.from(thrown).code === 'not_ready'
         if (!isEarly || this.#isStopped || clock.monotonic() >= deadlineMs) throw thrown
       }
-      await new Promise<void>((resolve) => timers.set(resolve, retryMs))
+      await pause(timers, retryMs)
     }
   }
 

@@ -1,5 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { pause } from '../../core/pause.ts'
 import type { Trace } from '../../core/trace.ts'
 import { isVotingMajority, majority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -153,8 +154,7 @@ export class CommandRouter {
             }))
         if (outcome !== 'declined') return outcome
       }
-      if (chosen === null || chosen === selfId)
-        await new Promise<void>((resume) => timers.set(resume, pauseMs))
+      if (chosen === null || chosen === selfId) await pause(timers, pauseMs)
     }
     return 'declined'
   }

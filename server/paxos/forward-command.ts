@@ -1,5 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
+import { pause } from '../../core/pause.ts'
 import { noteWait, sampledOnly, type Trace } from '../../core/trace.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { decodeDetails } from '../peers/codec/failure-details.ts'
@@ -105,8 +106,7 @@ async function judgeFailure(
       peers.gossipMetadata(peer, Math.min(leftMs, readPatienceMs), done)
     )
     // Either the peer has learned this node's ring, or the gossip has failed.
-    if (ring === cluster.ring)
-      await new Promise<void>((resume) => context.timers.set(resume, pauseMs))
+    if (ring === cluster.ring) await pause(context.timers, pauseMs)
   } else if ('applied' in details) return new AnnealError(code, message, details)
   else if (code === 'internal')
     return outcomeUnknown('quorum_unavailable', `the proposer ${peer} has failed (${message})`)

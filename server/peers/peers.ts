@@ -1,3 +1,4 @@
+import { pause } from '../../core/pause.ts'
 import { PollTimers } from '../../core/poll-timers.ts'
 import { sumOf } from '../../core/sum.ts'
 import { Tick } from '../../core/tick.ts'
@@ -138,7 +139,7 @@ export class Peers {
         )
         if (outcome.kind === 'pong') return
         // An overloaded link refuses the ping at once, and the peer has learned nothing.
-        await new Promise<void>((resume) => this.#options.timers.set(resume, announceRetryMs))
+        await pause(this.#options.timers, announceRetryMs)
       }
     })
     await Promise.all(announcements)

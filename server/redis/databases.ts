@@ -1,5 +1,6 @@
 import { latin1Of, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { pause } from '../../core/pause.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { bucketDropped } from '../../storage/rows/stored-bucket.ts'
 import { changeBucket, emptyBuckets } from '../data/change-bucket.ts'
@@ -135,7 +136,7 @@ export class Databases {
       } catch (thrown) {
         if (AnnealError.from(thrown).code !== 'bucket_dropped' || clock.monotonic() > deadlineMs)
           throw thrown
-        await new Promise<void>((resume) => this.#node.timers.set(resume, 1))
+        await pause(this.#node.timers, 1)
       }
     }
   }

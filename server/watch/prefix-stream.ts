@@ -1,6 +1,7 @@
 import { latin1Bytes, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
+import { pause } from '../../core/pause.ts'
 import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { liveVersions } from '../../storage/versions/version.ts'
@@ -225,7 +226,7 @@ export class PrefixStream implements Watcher {
   async #deliverAll(keys: readonly string[]): Promise<void> {
     await this.#deliver(keys)
     while (this.#retries.size > 0) {
-      await this.#pause(this.#retryMs)
+      await pause(this.#parts.context.timers, this.#retryMs)
       await this.#deliver([...this.#retries.keys()])
     }
   }
@@ -302,12 +303,8 @@ export class PrefixStream implements Watcher {
         this.#check()
         if (!isTemporary(thrown) || clock.monotonic() - startedMs > failingMsMax) throw thrown
       }
-      await this.#pause(delayMs)
+      await pause(this.#parts.context.timers, delayMs)
     }
-  }
-
-  #pause(delayMs: number): Promise<void> {
-    return new Promise((resume) => this.#parts.context.timers.set(resume, delayMs))
   }
 
   /** Errors: those of `checkCursor`. */

@@ -1,3 +1,4 @@
+import { pause } from '../../core/pause.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { unlessDamaged } from '../rows/damage.ts'
 import { dueKinds, dueTimeOf } from '../rows/due-index.ts'
@@ -66,7 +67,7 @@ export class RowScrub {
         unlessDamaged(() => this.#store.withValues(key, select(this.#store.read(key))))
       )
       if (this.#clock.monotonic() < beganMs + tickMsMax) continue
-      await new Promise<void>((resolve) => this.#timers.set(resolve, 0))
+      await pause(this.#timers, 0)
       beganMs = this.#clock.monotonic()
     }
   }
