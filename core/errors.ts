@@ -66,6 +66,12 @@ export class AnnealError extends Error {
   }
 }
 
+/** Returns the error with further details. */
+export function withDetails(thrown: unknown, more: ErrorDetails): AnnealError {
+  const { code, message, details, cause } = AnnealError.from(thrown)
+  return new AnnealError(code, message, { ...details, ...more }, cause)
+}
+
 export function messageOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown)
 }

@@ -1,4 +1,4 @@
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, withDetails } from '../../core/errors.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
 import { isFencingQuorum, type TableQuorum } from '../../ring/table-quorums.ts'
 import { checkBucketLimits } from '../cluster/buckets/bucket-limits.ts'
@@ -265,6 +265,5 @@ class BucketCall {
 }
 
 function withOutcome(thrown: unknown, mayHaveEffect: boolean): AnnealError {
-  const { code, message, details, cause } = AnnealError.from(thrown)
-  return new AnnealError(code, message, { ...details, applied: mayHaveEffect && 'unknown' }, cause)
+  return withDetails(thrown, { applied: mayHaveEffect && 'unknown' })
 }

@@ -1,5 +1,5 @@
 import { noBytes } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, withDetails } from '../../core/errors.ts'
 import type { Meta } from '../../storage/versions/version.ts'
 
 /** The content of a consistent key. */
@@ -84,8 +84,7 @@ export const readVersion: Command = {
 
 /** Adds `applied: false` to an error. */
 export function notApplied(thrown: unknown): AnnealError {
-  const { code, message, details, cause } = AnnealError.from(thrown)
-  return new AnnealError(code, message, { ...details, applied: false }, cause)
+  return withDetails(thrown, { applied: false })
 }
 
 export function outcomeUnknown(code: 'timeout' | 'quorum_unavailable', why: string): AnnealError {

@@ -1,9 +1,8 @@
-import { AnnealError } from '../../../core/errors.ts'
+import { AnnealError, withDetails } from '../../../core/errors.ts'
 
 /** Marks an error with `stored: false`, which tells the client that a retry is safe. */
 export function notStored(thrown: unknown): AnnealError {
-  const { code, message, details, cause } = AnnealError.from(thrown)
-  return new AnnealError(code, message, { ...details, stored: false }, cause)
+  return withDetails(thrown, { stored: false })
 }
 
 export function timedOutBeforeStart(timeoutMs: number): AnnealError {
