@@ -43,6 +43,11 @@ export interface Ring {
   readonly regionOf: (id: string) => string
 }
 
+/** Returns the numbers of all partitions, in ascending order. */
+export function allPartitions({ partitions }: Pick<Ring, 'partitions'>): number[] {
+  return Array.from({ length: partitions }, (_, partition) => partition)
+}
+
 /** The part of the cluster metadata that decides where the partitions are. */
 export interface MembershipState {
   /** By id. Removed members stay, because their ids must not return. */

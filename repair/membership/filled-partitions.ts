@@ -1,4 +1,5 @@
 import type { Ring } from '../../ring/ring.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import type { Store } from '../../storage/rows/store.ts'
 
 /** A node's role in a partition. An `unfilled` replica lacks the rows from before it became one. */
@@ -58,7 +59,7 @@ export class FilledPartitions {
    */
   enter(isKept: (partition: number) => boolean, hasData: boolean): void {
     const ring = this.#options.ring()
-    const founded = hasData ? Array.from({ length: ring.partitions }, (_, i) => i) : []
+    const founded = hasData ? allPartitions(ring) : []
     this.#filled = new Set([...(this.#filled ?? founded)].filter(isKept))
     this.#save()
   }

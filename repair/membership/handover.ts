@@ -5,6 +5,7 @@ import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
 import { handoverQuorum, isMetBy } from '../../ring/quorum.ts'
 import type { Ring } from '../../ring/ring.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
@@ -81,7 +82,7 @@ export class Handover {
       trees.keysIn(partition) !== 0 ||
       !keeper.isReady(partition) ||
       store.hasDamage(trees.rangeOf(partition, 0, leavesPerPartition))
-    return Array.from({ length: ring.partitions }, (_, partition) => partition).filter(
+    return allPartitions(ring).filter(
       (partition) => !ring.holds(partition, selfId) && mayHaveRows(partition)
     )
   }

@@ -1,7 +1,7 @@
 import { mark } from '../../core/coverage-marks.ts'
 import { copiesOn, hasReached, includesMember, layoutsSince } from '../../ring/layout.ts'
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
-import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
+import { allPartitions, isMoving, type Ring, targetOf } from '../../ring/ring.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
 import type { ProgressAnswers } from './progress.ts'
 
@@ -106,7 +106,7 @@ function handoverHoldups(facts: ChangeFacts): Holdups {
     const isDone = answer?.hasHandedOver && answer.metadataDigest === metadataDigest
     if (isGone || !mayHold || isDone) continue
     mark('a change waits for a handover')
-    const former = Array.from({ length: ring.partitions }, (_, i) => i).filter(
+    const former = allPartitions(ring).filter(
       (i) => !ring.holds(i, id) && counted.some(({ replicas }) => replicas[i]?.includes(id))
     )
     holdups.set(id, answer?.waiting ?? former)

@@ -1,5 +1,6 @@
 import { sumOf } from '../../core/sum.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import type { NodeFacts, NodeLoad, NodeStatus } from '../status/cluster-view.ts'
 import type { Meters } from '../status/collect/load-recorder.ts'
 import { OwnRepairs } from '../status/collect/own-repairs.ts'
@@ -31,7 +32,7 @@ export class OwnStatus {
   status(load: NodeLoad): NodeStatus {
     const { repair, handoff, trees, disk, clock } = this.#node
     const { state, reason } = repair.governor.pace
-    const partitions = Array.from({ length: trees.partitions }, (_, i) => i)
+    const partitions = allPartitions(trees)
     // After a crash, the trees count too few rows until their leaves are recounted.
     const isCounted = partitions.every((partition) => trees.isTrusted(partition))
     const counts = isCounted ? partitions.map((id) => Math.max(0, trees.keysIn(id))) : []

@@ -5,6 +5,7 @@ import {
   meetWatermarks,
   noWatermark
 } from '../../repair/tombstones/watermark-vector.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { hasDot } from '../../storage/versions/version.ts'
@@ -171,7 +172,7 @@ export class Notifier {
   #leastWatermark() {
     const { selfId, cluster, watermarks } = this.#context
     const { ring } = cluster
-    const own = Array.from({ length: ring.partitions }, (_, partition) => partition)
+    const own = allPartitions(ring)
       .filter((partition) => ring.replicas(partition).includes(selfId))
       .map((partition) => watermarks.vector(partition))
     return own.length === 0 ? noWatermark : own.reduce((a, b) => meetWatermarks(a, b))

@@ -12,6 +12,7 @@ import {
 import { countHosts } from '../../ring/hosts.ts'
 import { isMetBy, majority } from '../../ring/quorum.ts'
 import type { Ring } from '../../ring/ring.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { quorumOf } from '../quorum/quorum.ts'
@@ -169,7 +170,7 @@ export class Subscriptions {
       isMetBy(quorumOf(context, watchQuorum, partition, ring.replicas(partition)), (id) =>
         nodes.includes(id)
       )
-    const isQuorum = this.#quorums.get(name) ?? partitionsOf(ring).every(isMetIn)
+    const isQuorum = this.#quorums.get(name) ?? allPartitions(ring).every(isMetIn)
     this.#quorums.set(name, isQuorum)
     return isQuorum
   }
@@ -275,11 +276,7 @@ function leastWatermark(ring: Ring, reports: readonly FeedReport[]): WatermarkVe
     ring
       .replicas(partition)
       .reduce((highest, id) => joinWatermarks(highest, byNode.get(id) ?? noWatermark), noWatermark)
-  return partitionsOf(ring)
+  return allPartitions(ring)
     .map(highestIn)
     .reduce((a, b) => meetWatermarks(a, b))
-}
-
-function partitionsOf({ partitions }: Ring): number[] {
-  return Array.from({ length: partitions }, (_, partition) => partition)
 }

@@ -4,6 +4,7 @@ import type { TimerHandle } from '../../../core/ports.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { isMetBy } from '../../../ring/quorum.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
+import { allPartitions } from '../../../ring/ring.ts'
 import { isTransient } from '../../../storage/rows/damage.ts'
 import type { KeyRange } from '../../../storage/rows/key-index.ts'
 import type { KeysListed, ListKeysRequest } from '../../peers/codec/frames.ts'
@@ -78,8 +79,7 @@ export class ListingRound {
     this.#request = request
     this.#usesFallbacks = failed !== null
     this.unreachable = new Set(failed?.unreachable ?? request.without)
-    const { partitions } = context.cluster.ring
-    this.#parts = Array.from({ length: partitions }, (_, partition) => this.#plan(partition))
+    this.#parts = allPartitions(context.cluster.ring).map((partition) => this.#plan(partition))
   }
 
   /** Errors: `quorum_unavailable`, `timeout`, `overloaded`. */

@@ -1,5 +1,6 @@
 import { compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
 import { listLimitMax, sliceRowsMax } from '../../../core/limits.ts'
+import { allPartitions } from '../../../ring/ring.ts'
 import { unlessDamaged } from '../../../storage/rows/damage.ts'
 import { type KeyRange, scanIndex } from '../../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
@@ -36,7 +37,7 @@ export async function scanLocal(
   const limit = Math.max(1, Math.min(request.limit, listLimitMax))
   if (request.hintsFor.length > 0) return listHints(context, request.hintsFor, range, limit)
   const { standings, cluster } = context
-  const all = Array.from({ length: cluster.ring.partitions }, (_, partition) => partition)
+  const all = allPartitions(cluster.ring)
   await Promise.all(all.flatMap((partition) => standings.startupWait(partition, peer) ?? []))
   const markOf = (partition: number) => (standings.mayLackWrites(partition) ? servedAfterLoss : 1)
   const served = Uint8Array.from(all, (partition) =>
