@@ -15,6 +15,7 @@ import type { EncodedRecord } from '../cluster/table/records.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
+import type { DiskWatch } from '../process/disk-watch.ts'
 import type { Requests } from './open-requests.ts'
 
 interface BucketCoordinator {
@@ -26,8 +27,7 @@ interface BucketCoordinator {
   readonly timers: Timers
   readonly requests: Requests
   readonly servesData: boolean
-  checkDisk(): void
-  written(work: Promise<void>): Promise<void>
+  readonly disk: DiskWatch
 }
 
 /** A new generation also waits this long for the nodes that it does not need, so that `r=1` on them finds nothing old. */
@@ -185,14 +185,14 @@ class BucketCall {
       this.#checkMayWrite()
       checkBucketLimits(cluster.buckets, this.#bucket, successorOf(this.#record))
       await (requests.transitions.passFence(this.#bucket, 'newWrites', this.#leftMs) ??
-        this.#node.written(requests.transitions.attempt(this.#bucket, intent)))
+        this.#node.disk.unlessFull(requests.transitions.attempt(this.#bucket, intent)))
       if (!isDone()) await this.#catchUp(isFencingQuorum)
     }
   }
 
   /** After a pause the client may have given up, repeated the call elsewhere, and written keys that this call would drop. */
   #checkMayWrite(): void {
-    this.#node.checkDisk()
+    this.#node.disk.checkRoom()
     if (this.#node.peers.wasPausedSince(this.#startedMs))
       throw new AnnealError('overloaded', `the node was paused: ${this.#outcome}`)
     if (this.#leftMs <= 0)
@@ -226,7 +226,7 @@ class BucketCall {
 
   async #publish(until: 'majority' | TableQuorum): Promise<void> {
     const { table, buckets } = this.#node.cluster
-    await this.#node.written(table.persisted)
+    await this.#node.disk.unlessFull(table.persisted)
     // A second client that asks for the same type must not return before the first one's generation has spread.
     const mayBeNew = until !== 'majority' || this.#record.properties.type !== 'siblings'
     await this.#exchange(

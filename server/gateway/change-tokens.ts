@@ -6,6 +6,7 @@ import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { Config } from '../config/schema.ts'
 import type { Peers } from '../peers/peers.ts'
 import { spread } from '../peers/spread-records.ts'
+import type { DiskWatch } from '../process/disk-watch.ts'
 
 interface TokenCoordinator {
   readonly cluster: ClusterState
@@ -13,8 +14,7 @@ interface TokenCoordinator {
   readonly timers: Timers
   readonly config: Config
   readonly clock: Clock
-  checkDisk(): void
-  written(work: Promise<void>): Promise<void>
+  readonly disk: DiskWatch
 }
 
 /**
@@ -33,7 +33,7 @@ export async function addToken(node: TokenCoordinator, token: TokenRecord): Prom
     throw new AnnealError('bad_parameter', problem)
   }
   checkName(node, token)
-  node.checkDisk()
+  node.disk.checkRoom()
   try {
     const unreached = await storeEverywhere(node, [token], 'no token was created')
     // The peers may know a token of this name that this node had missed.
@@ -99,7 +99,7 @@ async function storeEverywhere(
   const { cluster, config } = node
   const encoded = records.map((token) => cluster.tokens.put(token.id, token))
   const [, { asked, needed, answered, unreached }] = await Promise.all([
-    node.written(cluster.table.persisted),
+    node.disk.unlessFull(cluster.table.persisted),
     spread(node, encoded, { until: 'all', timeoutMs: config.http.defaultTimeoutMs })
   ])
   if (answered >= needed) return [...unreached]

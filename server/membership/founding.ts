@@ -181,8 +181,7 @@ export class Founding {
   }
 
   async #found(met: readonly Member[], origin: Origin): Promise<void> {
-    const founding = this.#agreeAndCommit(met, origin)
-    await (this.#parts.disk?.unlessFull(founding) ?? founding)
+    await this.#parts.disk.unlessFull(this.#agreeAndCommit(met, origin))
   }
 
   async #agreeAndCommit(met: readonly Member[], origin: Origin): Promise<void> {

@@ -238,7 +238,7 @@ export class MembershipAdmin {
   /** Resolves once the metadata is on this disk and with the reachable nodes. */
   async #spread(): Promise<void> {
     const { cluster, disk } = this.#parts
-    await (disk?.unlessFull(cluster.table.persisted) ?? cluster.table.persisted)
+    await disk.unlessFull(cluster.table.persisted)
     await this.#gossip()
   }
 

@@ -30,7 +30,7 @@ export interface MembershipParts {
   readonly peers: Peers
   readonly store: Store
   readonly trees: MerkleTrees
-  readonly disk: DiskWatch | null
+  readonly disk: DiskWatch
   readonly hints: HintStore
   readonly remoteHints: RemoteHints
   readonly membershipCatchUps: MembershipCatchUps

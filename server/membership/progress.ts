@@ -38,15 +38,15 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
     unsound: parts.ballotCatchUps.unsound,
     lacksRecords: !cluster.standing.isWhole,
     hasHandedOver: hasHandedOver(parts),
-    ...(disk?.space && { freeBytes: disk.space.freeBytes }),
-    reservedBytes: disk?.minFreeBytes ?? 0,
-    isFull: (disk?.full ?? null) !== null,
+    ...(disk.space && { freeBytes: disk.space.freeBytes }),
+    reservedBytes: disk.minFreeBytes ?? 0,
+    isFull: disk.full !== null,
     autoJoin: joinsByItself(parts),
     metadataDigest: cluster.digest
   }
   const rowBytes = wantsSizes ? await sampleRowBytes(parts, rows) : 0
   // A node that forgot the epoch in a crash would confirm writes by the old layout again.
-  if (phase !== 'settled') await (parts.disk?.unlessFull(parts.store.sync()) ?? parts.store.sync())
+  if (phase !== 'settled') await disk.unlessFull(parts.store.sync())
   return { kind: 'progress', ...facts, rowsMoved, bytesMoved, rows, rowBytes }
 }
 

@@ -34,8 +34,7 @@ export interface NodePorts {
   readonly release: string
   /** The change functions of Redis. A peer may forward their commands even if this node does not listen for Redis clients. */
   readonly changeFunctions: readonly ChangeFunction[]
-  /** Null if there is no disk to watch. */
-  readonly readDisk: (() => Promise<DiskSpace>) | null
+  readonly readDisk: () => Promise<DiskSpace>
   /** Measures the process and its data directory. Null in the simulator. */
   readonly usage: UsageProbe | null
   /** Null or missing if tracing is off. */

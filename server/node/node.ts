@@ -56,7 +56,7 @@ export class Node {
   /** Dials the peers, joins the cluster and starts the background work. */
   async start(): Promise<void> {
     const { disk, cluster, peers, founding } = this
-    await disk?.start()
+    await disk.start()
     cluster.announceSelf()
     peers.start()
     cluster.onChange(() => this.#startRepair())
@@ -98,7 +98,7 @@ export class Node {
     repair.ballots.catchUps.stop()
     // A backup may be waiting for the budget, which ends with repair.
     const stopped = [this.overview.stop(), this.backup.stop(), this.reclaim.stop()]
-    disk?.close()
+    disk.close()
     this.throttle.close()
     await Promise.all([repair.stop(), ...stopped])
     await peers.close()
@@ -160,16 +160,6 @@ export class Node {
 
   /** Why the disk refuses values; null if it has room. */
   get diskRefusal(): string | null {
-    return this.disk?.refusal('value')?.message ?? null
-  }
-
-  /** Throws `disk_full` if there is no room to store an operator's change. */
-  checkDisk(): void {
-    this.disk?.checkRoom()
-  }
-
-  /** Waits for a write, but rejects with `disk_full` if the disk fills up first. */
-  written<T>(work: Promise<T>): Promise<T> {
-    return this.disk?.unlessFull(work) ?? work
+    return this.disk.refusal('value')?.message ?? null
   }
 }

@@ -77,7 +77,7 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
       rowCacheBytes,
       space,
       throttle,
-      room: () => disk?.room ?? null
+      room: () => disk.room
     }),
     timers: afterSending(ports.timers, readRounds),
     readRounds,
@@ -178,10 +178,10 @@ function tableCheck({ database: { levels }, onFailure }: StoragePorts) {
     })
 }
 
-/** Watches the free space of the data directory. Returns null if there is no disk to watch. */
+/** Watches the free space of the data directory. */
 function watchDisk(ports: StoragePorts, pendingBytes: () => number) {
   const { readDisk, timers, log, config } = ports
-  if (readDisk === null) return null
+
   return new DiskWatch({
     read: readDisk,
     timers,
@@ -197,7 +197,7 @@ function watchDisk(ports: StoragePorts, pendingBytes: () => number) {
 function watchStore(
   ports: StoragePorts,
   { metrics, marks }: Observers,
-  disk: DiskWatch | null,
+  disk: DiskWatch,
   { space, counts }: { readonly space: SpaceCounters; readonly counts: BucketCounts }
 ) {
   const { partitions } = ports.config.cluster
@@ -208,7 +208,7 @@ function watchStore(
       metrics.batches.inc()
       metrics.batchOperations.inc(operations)
       metrics.batchBytes.inc(bytes)
-      disk?.noteWritten(bytes)
+      disk.noteWritten(bytes)
     },
     onReplace(key, before, after) {
       space.noteRow(key, before, after)
@@ -238,7 +238,7 @@ function watchStore(
       ports.onFailure(error)
     }
   }
-  const writesRefused = (kind: WriteKind) => failure ?? disk?.refusal(kind) ?? null
+  const writesRefused = (kind: WriteKind) => failure ?? disk.refusal(kind)
   return {
     events,
     /** Stops the node. If the database files are damaged, it then salvages them. */
@@ -247,7 +247,7 @@ function watchStore(
     /** Why the node refuses writes of this kind; null if it accepts them. */
     writesRefused,
     accepts: (kind: WriteKind) => writesRefused(kind) === null,
-    fullDisk: () => disk?.full ?? null,
+    fullDisk: () => disk.full,
     onSystemRowDamage: (listener: DamageListener) => damageListeners.push(listener)
   }
 }

@@ -42,8 +42,8 @@ export class OwnStatus {
       ...storageReport(this.#node),
       ...clock.report,
       nowMs: clock.now(),
-      diskFreeBytes: disk?.space?.freeBytes ?? 0,
-      diskBytes: disk?.space?.totalBytes ?? 0,
+      diskFreeBytes: disk.space?.freeBytes ?? 0,
+      diskBytes: disk.space?.totalBytes ?? 0,
       entropy: repair.entropy.byRegion.filter(
         (each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0
       ),

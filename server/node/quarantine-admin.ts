@@ -70,7 +70,7 @@ export class QuarantineAdmin {
     const wantedMs = clock.monotonic()
     const change = writeOf(entry, clock.now())
     // Without room to drop the entry, the value could be restored twice.
-    disk?.checkRoom()
+    disk.checkRoom()
     if (typeOf(entry.key) === 'consistent') await this.#restoreConsistent(entry)
     else if (entry.version.lifetime) await this.#restoreDocument(entry)
     else if (!(await this.#isRestored(entry))) {
@@ -141,8 +141,7 @@ export class QuarantineAdmin {
 
   #drop(id: string): Promise<boolean> {
     const { quarantine, disk } = this.#options
-    const gone = quarantine.drop(id)
-    return disk?.unlessFull(gone) ?? gone
+    return disk.unlessFull(quarantine.drop(id))
   }
 
   #notFound(id: string): AnnealError {

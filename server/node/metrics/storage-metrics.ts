@@ -18,7 +18,7 @@ export function storageMetrics(node: Node): MetricTable {
     anneal_scrub_progress_ratio: ['Progress of the current scrub', () => repair.scrub.progress],
     anneal_scrub_rounds_total: ['Completed scrubs of all rows', () => scrubbed.rounds],
     ...compactionMetrics(node),
-    ...(disk && diskMetrics(disk))
+    ...diskMetrics(disk)
   }
 }
 

@@ -33,7 +33,7 @@ async function open(
         readFile: () => ''
       }),
       keys: await deriveKeys('a cluster', 'a secret'),
-      readDisk: null,
+      readDisk: async () => ({ freeBytes: 1e12, totalBytes: 2e12 }),
       environment: {},
       onFailure: (error) => assert.fail(error)
     },
