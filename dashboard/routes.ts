@@ -14,7 +14,7 @@ export const registerDashboard: ExtraRoutes = (app, http) => {
       const state = new DashboardState(node, publish)
       return () => state.read()
     },
-    isStopping: () => node.isStopping
+    isStopping: () => node.lifecycle.isStopping
   })
   app.addHook('preClose', async () => feed.close())
   const schema = {

@@ -17,7 +17,7 @@ import type { Config } from './config/schema.ts'
 import { Gateway } from './gateway/gateway.ts'
 import { type ExtraRoutes, type HttpServer, startHttpServer } from './http/http-server.ts'
 import { createNode } from './node/create-node.ts'
-import type { Node } from './node/node.ts'
+import { beginDrain, type Node, startNode, stopNode } from './node/node.ts'
 import type { NodePorts } from './node/node-ports.ts'
 import { logStartup } from './node/startup-log.ts'
 import { createGrpcTransport } from './peers/grpc/transport.ts'
@@ -148,9 +148,9 @@ async function serve(
     http = await startHttpServer(node, gateway, extraRoutes, supervisor)
     redis = new RedisListener(node, gateway)
     if (supervisor === null) await redis.listen()
-    await node.start()
+    await startNode(node)
   } catch (thrown) {
-    await node.stop()
+    await stopNode(node)
     throw thrown
   }
   const shared = [http.sharedPort, redis.sharedPort].filter((port) => port !== null)
@@ -289,7 +289,7 @@ async function drainAndStop(
   supervised: SupervisedNode | null
 ): Promise<void> {
   const { drainMs } = node.config.http
-  node.beginStop()
+  beginDrain(node)
   await supervised?.update()
   await setTimeout(drainMs * noticeShare)
   await supervised?.close()
@@ -301,5 +301,5 @@ async function drainAndStop(
     timeout
   ])
   await Promise.all([...listeners.map((listener) => listener.close(leftMs)), forwarded])
-  await node.stop()
+  await stopNode(node)
 }

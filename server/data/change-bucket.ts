@@ -26,7 +26,7 @@ interface BucketCoordinator {
   readonly clock: Clock
   readonly timers: Timers
   readonly requests: Requests
-  readonly servesData: boolean
+  readonly lifecycle: { readonly servesData: boolean }
   readonly disk: DiskWatch
 }
 
@@ -96,7 +96,8 @@ class BucketCall {
 
   async run(work: () => Promise<void>): Promise<BucketRecord> {
     try {
-      if (!this.#node.servesData) throw new AnnealError('not_ready', 'the node is not ready; retry')
+      if (!this.#node.lifecycle.servesData)
+        throw new AnnealError('not_ready', 'the node is not ready; retry')
       await work()
       return this.#record
     } catch (thrown) {

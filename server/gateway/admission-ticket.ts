@@ -106,7 +106,9 @@ export class Ticket implements Trace {
   checkReady(): void {
     const { node } = this.#gateway
     const why =
-      !requestTreatments[this.#operation].needsReadyNode || node.servesData ? '' : node.unreadiness
+      !requestTreatments[this.#operation].needsReadyNode || node.lifecycle.servesData
+        ? ''
+        : node.lifecycle.unreadiness
     if (why === '') return
     const detail = `node ${node.id} does not serve data yet (${why}); try again in a second, or use another node`
     throw new AnnealError('not_ready', detail)

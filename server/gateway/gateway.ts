@@ -16,8 +16,7 @@ export interface GatewayParts extends AuthenticatorParts, RequestMetricsParts {
   /** The log without its rate limit. */
   readonly auditLog: Log
   readonly memory: RequestMemory
-  readonly servesData: boolean
-  readonly unreadiness: string
+  readonly lifecycle: { readonly servesData: boolean; readonly unreadiness: string }
 }
 
 export const streamsMax = 32

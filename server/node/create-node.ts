@@ -8,6 +8,7 @@ import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { SlowPeers } from '../quorum/slow-peers.ts'
 import { SpareReplicas } from '../quorum/spare-replicas.ts'
 import { Watches } from '../watch/watches.ts'
+import { Lifecycle } from './lifecycle.ts'
 import { backupMetrics } from './metrics/backup-metrics.ts'
 import { clusterMetrics } from './metrics/cluster-metrics.ts'
 import { consistentMetrics } from './metrics/consistent-metrics.ts'
@@ -20,7 +21,7 @@ import { governorMetrics, ledgerMetrics, sessionMetrics } from './metrics/repair
 import { storageMetrics } from './metrics/storage-metrics.ts'
 import { tlsMetrics } from './metrics/tls-metrics.ts'
 import { tombstoneMetrics, watermarkMetrics } from './metrics/tombstone-metrics.ts'
-import { Node } from './node.ts'
+import type { Node, NodeParts } from './node.ts'
 import type { NodePorts } from './node-ports.ts'
 import { openNodeBackup } from './open-backup.ts'
 import { type NodeCore, openCore } from './open-core.ts'
@@ -53,7 +54,7 @@ const metricTables = [
 ]
 
 /**
- * Opens the storage, assembles the node and listens for peers. `start` then joins the cluster.
+ * Opens the storage, assembles the node and listens for peers. `startNode` then joins the cluster.
  *
  * Rejects if the data directory belongs to another node or cluster, the peer address is in use, or
  * the database is unreadable. The caller then closes the database.
@@ -80,8 +81,13 @@ async function assemble(core: NodeCore): Promise<Node> {
   requests.commands.register(core.changeFunctions)
   const parts = { replica, governor, handoff, requests, history: openHistory(core) }
   const repair = openRepair(core, parts)
-  const node = new Node(core, {
+  const founding = new Founding(core)
+  const assembled: NodeParts = {
+    ...core,
     ...parts,
+    id: core.selfId,
+    data: requests.data,
+    membership: repair.membership,
     repair,
     watches: new Watches(context, requests, () => repair.tombstoneCollector.expiredBeforeMs),
     reclaim: new SpaceReclaim({
@@ -90,12 +96,16 @@ async function assemble(core: NodeCore): Promise<Node> {
       counters: core.space,
       budget: governor.budget
     }),
-    founding: new Founding(core),
+    founding,
     foreground: governor.foreground,
     quarantine: new QuarantineAdmin({ ...core, ...requests, quarantine: replica.quarantine }),
-    openOverview,
-    openBackup: openNodeBackup
-  })
+    lifecycle: new Lifecycle({ ...core, founding, replica, repair })
+  }
+  const node = {
+    ...assembled,
+    overview: openOverview(assembled),
+    backup: openNodeBackup(assembled)
+  }
   core.metrics.labelHosts(node.config.node, (id) => sharedHostOf(node.cluster.members, id))
   for (const table of metricTables) core.metrics.expose(table(node))
   await core.peers.listen(new PeerService(node))

@@ -43,7 +43,7 @@ const actions = {
   },
   listBackups: (node) => node.backup.jobs.list({}),
   startBackup(node) {
-    if (!node.isReady) throw new AnnealError('not_ready', `node ${node.id} is not ready`)
+    if (!node.lifecycle.isReady) throw new AnnealError('not_ready', `node ${node.id} is not ready`)
     return node.backup.jobs.create({ verify: node.config.backup.verify }).status()
   }
 } satisfies Record<string, (node: Node, given: Arguments) => unknown>

@@ -24,15 +24,13 @@ import { readSmallFile } from '../config/small-file.ts'
 import { changeBucket } from '../data/change-bucket.ts'
 import { spread } from '../peers/spread-records.ts'
 import { behindError } from '../replica/local-replica.ts'
-import type { Node } from './node.ts'
-
-type Parts = Omit<Node, 'overview' | 'backup'>
+import type { NodeParts } from './node.ts'
 
 const readTimeoutMs = 60_000
 const exchangeTimeoutMs = 5000
 
 /** Connects backups and restores to the node. */
-export function openNodeBackup(node: Parts): NodeBackup {
+export function openNodeBackup(node: NodeParts): NodeBackup {
   const { config, replica, keeper, log } = node
   const { budget } = node.repair.governor
   const leaves = new LeafSource({
@@ -80,13 +78,13 @@ export function openNodeBackup(node: Parts): NodeBackup {
   }
 }
 
-function openSchedule(node: Parts, jobs: Jobs): Schedule {
+function openSchedule(node: NodeParts, jobs: Jobs): Schedule {
   const { cluster, peers } = node
   const { target, keep, intervalMs, at, verify } = node.config.backup
   return new Schedule({
     ...node,
     plan: target === null ? null : { intervalMs, at },
-    canRun: () => node.isReady && node.clock.isAgreed,
+    canRun: () => node.lifecycle.isReady && node.clock.isAgreed,
     async run() {
       // The first attempt of an interval may save an incomplete backup of the readable keys. A retry must be complete.
       const hasSaved = jobs.all.some(
@@ -116,7 +114,7 @@ function openSchedule(node: Parts, jobs: Jobs): Schedule {
  * Stores the known targets in the history, which reaches every node and outlasts restarts. It has one entry for each
  * target.
  */
-function knownTargetsOf({ history, clock }: Parts): KnownTargets {
+function knownTargetsOf({ history, clock }: NodeParts): KnownTargets {
   const idOf = (target: string) => createHash('sha256').update(target).digest('hex')
   return {
     get(target) {
@@ -137,7 +135,7 @@ function knownTargetsOf({ history, clock }: Parts): KnownTargets {
   }
 }
 
-function backupTimesOf(node: Parts): BackupTimes {
+function backupTimesOf(node: NodeParts): BackupTimes {
   const records = node.cluster.table.register(backupTimeKind)
   const toAll = { until: 'all', timeoutMs: exchangeTimeoutMs } as const
   return {
@@ -154,7 +152,7 @@ function backupTimesOf(node: Parts): BackupTimes {
   }
 }
 
-function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
+function sourceOf(node: NodeParts, leaves: LeafSource): ClusterSource {
   const { selfId, cluster, peers, requests, release } = node
   return {
     selfId,
@@ -204,7 +202,11 @@ function sourceOf(node: Parts, leaves: LeafSource): ClusterSource {
   }
 }
 
-async function ask({ peers }: Parts, id: string, request: SourceRequest): Promise<SourceResponse> {
+async function ask(
+  { peers }: NodeParts,
+  id: string,
+  request: SourceRequest
+): Promise<SourceResponse> {
   if (!peers.isUp(id)) throw new AnnealError('not_ready', 'it is down')
   const outcome = await peers.ask(id, 'bulk', request, readTimeoutMs)
   const { kind } = outcome
@@ -213,7 +215,7 @@ async function ask({ peers }: Parts, id: string, request: SourceRequest): Promis
   throw new AnnealError(outcome.code === 'epoch' ? 'not_ready' : outcome.code, outcome.message)
 }
 
-function destinationOf(node: Parts): Destination {
+function destinationOf(node: NodeParts): Destination {
   const { cluster } = node
   const { data } = node.requests
   return {
@@ -256,6 +258,6 @@ function destinationOf(node: Parts): Destination {
   }
 }
 
-function clusterOf({ config, cluster }: Parts) {
+function clusterOf({ config, cluster }: NodeParts) {
   return { name: config.cluster.name, id: cluster.id ?? '' }
 }

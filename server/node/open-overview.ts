@@ -4,7 +4,7 @@ import { spread } from '../peers/spread-records.ts'
 import type { AskPeer } from '../status/collect/status-exchange.ts'
 import { History } from '../status/history/history.ts'
 import { OverviewService, type OverviewSources } from '../status/overview-service.ts'
-import type { Node } from './node.ts'
+import type { NodeParts } from './node.ts'
 import type { NodeCore } from './open-core.ts'
 import { OwnStatus } from './own-status.ts'
 
@@ -19,7 +19,7 @@ export function openHistory(core: NodeCore): History {
 }
 
 /** Connects the overview to a node. */
-export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewService {
+export function openOverview(node: NodeParts): OverviewService {
   const { cluster, peers, config, clock, selfId } = node
   const own = new OwnStatus(node)
   const view: OverviewSources['view'] = (answers) => ({
@@ -37,7 +37,7 @@ export function openOverview(node: Omit<Node, 'overview' | 'backup'>): OverviewS
       })),
     quorumOf: node.requests.defaultQuorum,
     hasFallbacks: config.replication.sloppy && config.hints.enabled,
-    shortage: node.shortage,
+    shortage: node.requests.shortage(),
     pastChanges: pastChangesOf(cluster.metadata.layouts)
   })
   const others = () => cluster.others.map(({ id }) => id)

@@ -6,7 +6,7 @@ import type { Meters } from '../status/collect/load-recorder.ts'
 import { OwnRepairs } from '../status/collect/own-repairs.ts'
 import type { Vitals } from '../status/history/alarm-watch.ts'
 import { endpointsOf, hasFailedReload } from '../tls/node-tls.ts'
-import type { Node } from './node.ts'
+import type { NodeParts } from './node.ts'
 import { backgroundReport } from './repair-report.ts'
 import { storageReport } from './storage-report.ts'
 
@@ -15,12 +15,12 @@ const startMs = 5000
 
 /** Collects the status that this node reports to its peers. */
 export class OwnStatus {
-  readonly #node: Omit<Node, 'overview' | 'backup'>
+  readonly #node: NodeParts
   readonly #repairs: OwnRepairs
   #startedMs = 0
   #usage = { dataBytes: 0, memoryBytes: 0, openFiles: 0, openFilesMax: 0 }
 
-  constructor(node: Omit<Node, 'overview' | 'backup'>) {
+  constructor(node: NodeParts) {
     this.#node = node
     this.#repairs = new OwnRepairs(node.id, node.repair.service, node.clock)
   }
@@ -81,12 +81,13 @@ export class OwnStatus {
     const members = cluster.ring.memberIds
     const others = members.filter((id) => id !== node.id)
     const down = others.filter((id) => !peers.isUp(id))
-    if (!node.isReady || (down.length > 0 && node.uptimeMs < startMs)) return null
+    if (!node.lifecycle.isReady || (down.length > 0 && node.lifecycle.uptimeMs < startMs))
+      return null
     return {
       members,
       down,
       full: others.filter((id) => peers.isUp(id) && !peers.accepts(id, 'value')),
-      isDiskFull: node.diskRefusal !== null,
+      isDiskFull: node.disk.full !== null,
       hasUnusableTlsFiles: hasFailedReload(node.tls),
       isBehind: replica.standings.isBehindAnywhere,
       isDamaged: this.#isDamaged,
@@ -101,17 +102,17 @@ export class OwnStatus {
     const partitions = [...Array(node.partitions).keys()].filter(node.isReplica)
     const background = backgroundReport(repair.service, repair.governor)
     // The time may have been corrected since the start. Otherwise the facts stay equal, and need not be sent again.
-    const startedMs = Math.floor(node.clock.now() - node.uptimeMs)
+    const startedMs = Math.floor(node.clock.now() - node.lifecycle.uptimeMs)
     if (Math.abs(startedMs - this.#startedMs) > 1000) this.#startedMs = startedMs
     const votes = repair.ballots.catchUps.report
     return {
       release: node.release,
-      state: node.state,
-      unreadiness: node.unreadiness,
+      state: node.lifecycle.state,
+      unreadiness: node.lifecycle.unreadiness,
       startedMs: this.#startedMs,
       epoch: cluster.ring.epoch,
       down: cluster.others.map(({ id }) => id).filter((id) => !peers.isUp(id)),
-      diskRefusal: node.diskRefusal ?? '',
+      diskRefusal: node.disk.refusal('value')?.message ?? '',
       refusals: peers.refusals.map(
         ({ address, detail }) =>
           `${node.id} and the node at ${address} refuse each other: ${detail}`

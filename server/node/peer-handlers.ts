@@ -60,7 +60,8 @@ export function peerHandlersOf(
     },
     relay: (request, origin) => actAsRelay(node, request, origin, service.handle),
     coordinate(request, { memory, trace }) {
-      if (node.isReady) return node.requests.writes.answerForwarded(request, memory, trace)
+      if (node.lifecycle.isReady)
+        return node.requests.writes.answerForwarded(request, memory, trace)
       throw new AnnealError('not_ready', 'this node is starting or stopping')
     },
     storeHint: (request) => afterBacklog(node, request, () => replica.storeHint(request)),

@@ -71,7 +71,7 @@ export class PeerService implements PeerHandler {
         count: hints.countFor(target),
         places: hints.places.encode(target)
       })),
-      stopping: node.isStopping
+      stopping: node.lifecycle.isStopping
     }
   }
 

@@ -50,7 +50,9 @@ export class SupervisedNode {
       takesClients: this.#ports.every(({ isOpen }) => isOpen),
       isFinished:
         this.#node.cluster.self?.state === 'removed' ||
-        (this.#isSurplus && this.#node.servesData && this.#node.membership.driver.isDispensable)
+        (this.#isSurplus &&
+          this.#node.lifecycle.servesData &&
+          this.#node.membership.driver.isDispensable)
     }
     if (JSON.stringify(report) !== this.#reported) this.#link.send(report)
     this.#reported = JSON.stringify(report)
@@ -73,8 +75,8 @@ export class SupervisedNode {
 
   get #standing(): ProcessStanding {
     const node = this.#node
-    if (node.isStopping) return 'stopping'
-    if (!node.readiness().every(({ ok }) => ok)) return 'unready'
+    if (node.lifecycle.isStopping) return 'stopping'
+    if (!node.lifecycle.readiness().every(({ ok }) => ok)) return 'unready'
     const { ring } = node.cluster
     const layouts = [...ring.inForce.slice(-1), targetOf(ring)]
     const isMember = layouts.every((layout) => includesMember(layout, node.id))

@@ -113,11 +113,11 @@ function describeStatus(node: Node) {
     node: {
       id: node.id,
       version: release,
-      state: node.state,
-      reason: node.unreadiness === '' ? null : node.unreadiness,
-      uptimeSeconds: Math.floor(node.uptimeMs / 1000),
+      state: node.lifecycle.state,
+      reason: node.lifecycle.unreadiness === '' ? null : node.lifecycle.unreadiness,
+      uptimeSeconds: Math.floor(node.lifecycle.uptimeMs / 1000),
       behind: node.replica.standings.partitionsBehind,
-      diskFull: node.diskRefusal,
+      diskFull: node.disk.refusal('value')?.message ?? null,
       tls: describeTls(node.tls)
     },
     cluster: {
@@ -128,7 +128,7 @@ function describeStatus(node: Node) {
       members,
       refused: peers.refusals,
       strangers: peers.foreignRefusals,
-      shortage: node.shortage
+      shortage: node.requests.shortage()
     },
     hints: summarizeHints(node.handoff.store),
     repair: repairStatusReport(repair.service, repair.governor, clock.now())

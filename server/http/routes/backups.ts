@@ -33,8 +33,11 @@ async function preValidation(request: FastifyRequest): Promise<void> {
 export function registerBackupRoutes(app: App, { node, host }: HttpContext): void {
   const { jobs } = node.backup
   const whenReady = () => {
-    if (node.isReady) return jobs
-    throw new AnnealError('not_ready', `this node is not ready (${node.unreadiness || 'stopping'})`)
+    if (node.lifecycle.isReady) return jobs
+    throw new AnnealError(
+      'not_ready',
+      `this node is not ready (${node.lifecycle.unreadiness || 'stopping'})`
+    )
   }
 
   app.post('/admin/backups', starting('Start a backup', schemas.createBody), ({ body }, reply) =>

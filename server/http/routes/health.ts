@@ -38,7 +38,7 @@ export function registerHealthRoutes(app: App, { node, gateway, host }: HttpCont
   })
 
   app.get('/readyz', { schema: { ...readiness, querystring } }, (request, reply) => {
-    const checks = [...node.readiness()]
+    const checks = [...node.lifecycle.readiness()]
     const notice = gateway.authenticator.formerMemberNotice
     if (notice !== null) checks.push({ name: 'tokens', ok: false, detail: notice })
     if (host.isShared(request.raw)) {

@@ -135,7 +135,7 @@ class EventStream implements StreamClient {
     this.#stalledMs = 0
     const timer = setInterval(() => {
       this.#stalledMs += readerCheckMs
-      if (this.#stalledMs >= stalledMsMax || this.#http.node.isStopping) socket.destroy()
+      if (this.#stalledMs >= stalledMsMax || this.#http.node.lifecycle.isStopping) socket.destroy()
     }, readerCheckMs)
     const { promise, resolve } = Promise.withResolvers<void>()
     this.#writer.whenFlushed(resolve)

@@ -6,7 +6,8 @@ import type { MetricTable } from './node-metrics.ts'
 export function storageMetrics(node: Node): MetricTable {
   const { store, repair, disk, isSalvaged, clock } = node
   const scrubbed = repair.scrub.counters
-  const salvagedSeconds = () => (isSalvaged ? Math.floor((clock.now() - node.uptimeMs) / 1000) : 0)
+  const salvagedSeconds = () =>
+    isSalvaged ? Math.floor((clock.now() - node.lifecycle.uptimeMs) / 1000) : 0
   return {
     anneal_storage_pending_bytes: ['Bytes waiting to be written', () => store.pendingBytes],
     anneal_storage_salvaged_timestamp_seconds: [

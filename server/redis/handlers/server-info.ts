@@ -44,7 +44,7 @@ function sectionsOf({ server, socket }: Session) {
       arch_bits: 64,
       run_id: runIdOf(node.id),
       tcp_port: socket.localPort,
-      uptime_in_seconds: Math.floor(node.uptimeMs / 1000)
+      uptime_in_seconds: Math.floor(node.lifecycle.uptimeMs / 1000)
     },
     Clients: {
       connected_clients: sessions.size,
@@ -56,7 +56,7 @@ function sectionsOf({ server, socket }: Session) {
       maxmemory: 0,
       maxmemory_policy: 'noeviction'
     },
-    Persistence: { loading: Number(!node.servesData), aof_enabled: 1 },
+    Persistence: { loading: Number(!node.lifecycle.servesData), aof_enabled: 1 },
     Stats: {
       total_connections_received: counters.connections,
       total_commands_processed: counters.commands,

@@ -57,7 +57,8 @@ test('an emptied replica votes nearly as soon under slow requests as without any
     const sinceMs = cluster.time.nowMs
     void victim.start()
     const votes = () =>
-      victim.node?.readiness().some(({ detail }) => detail === 'in all partitions') === true
+      victim.node?.lifecycle.readiness().some(({ detail }) => detail === 'in all partitions') ===
+      true
     assert.ok(await cluster.time.runUntil(votes, 120_000))
     return cluster.time.nowMs - sinceMs
   }

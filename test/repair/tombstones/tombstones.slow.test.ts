@@ -211,7 +211,7 @@ describe('tombstones in a simulated cluster', () => {
     assert.equal((await read(3)).state, 'deleted')
     const isGone = () =>
       cluster.nodes.reduce((sum, each) => sum + collectedBy(each), 0) === 3 &&
-      cluster.nodes.every((each) => each.node?.isReady)
+      cluster.nodes.every((each) => each.node?.lifecycle.isReady)
     assert.equal(await cluster.time.runUntil(isGone, waitLimitMs), true)
     for (const index of cluster.nodes.keys()) assert.equal((await read(index)).state, 'none')
 

@@ -63,7 +63,7 @@ it('a node with a new disk knows all buckets before it is ready, from messages o
     largest = Math.max(largest, Number(line.slice(line.lastIndexOf(' '))))
   }
   void third.start()
-  assert.ok(await cluster.time.runUntil(() => third.node?.isReady === true, 60_000))
+  assert.ok(await cluster.time.runUntil(() => third.node?.lifecycle.isReady === true, 60_000))
   assert.equal(third.node?.cluster.buckets.size, count)
   assert.ok(largest < 100_000, `${largest} bytes`)
 })
@@ -79,9 +79,12 @@ it('a round of gossip that fails does not make a node ready without the buckets'
     })
   )
   void third.start()
-  assert.equal(await cluster.time.runUntil(() => third.node?.isReady === true, 10_000), false)
+  assert.equal(
+    await cluster.time.runUntil(() => third.node?.lifecycle.isReady === true, 10_000),
+    false
+  )
   for (const { mock } of failures) mock.restore()
-  assert.ok(await cluster.time.runUntil(() => third.node?.isReady === true, 10_000))
+  assert.ok(await cluster.time.runUntil(() => third.node?.lifecycle.isReady === true, 10_000))
   assert.equal(third.node?.cluster.buckets.size, count)
 })
 

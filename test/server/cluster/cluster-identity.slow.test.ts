@@ -22,7 +22,7 @@ async function assertWhole(cluster: SimCluster): Promise<void> {
     const node = cluster.nodeAt(index)
     const members = [...node.cluster.metadata.members.values()]
     assert.deepEqual(members.map(({ peer }) => peer).sort(), addresses.toSorted(), id)
-    assert.ok(node.isReady, `${id}: ${node.unreadiness}`)
+    assert.ok(node.lifecycle.isReady, `${id}: ${node.lifecycle.unreadiness}`)
     const { siblings } = await cluster.settle(node.data.get('b', 'k', { r: 'all' }))
     const values = siblings.map(({ value }) => Buffer.from(value ?? []).toString())
     assert.deepEqual(values, [`of cluster ${cluster.place}`])
@@ -116,8 +116,8 @@ describe('two clusters with data, the same node ids and one secret', () => {
     first.network.alias(gone.address, second.nodes[1]?.address ?? '')
     await first.settle(restarted.stop())
     void restarted.start()
-    const isReady = () => restarted.node?.isReady === true
-    assert.ok(await first.time.runUntil(isReady, 10_000), restarted.node?.unreadiness)
+    const isReady = () => restarted.node?.lifecycle.isReady === true
+    assert.ok(await first.time.runUntil(isReady, 10_000), restarted.node?.lifecycle.unreadiness)
     first.network.alias(gone.address, gone.address)
     void gone.start()
     await later(first, 10_000)

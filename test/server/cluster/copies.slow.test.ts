@@ -26,7 +26,7 @@ function assertMembers(cluster: SimCluster, addresses = cluster): void {
   for (const { id, node } of cluster.nodes) {
     const members = [...(node?.cluster.metadata.members.values() ?? [])]
     assert.deepEqual(members.map(({ peer }) => peer).sort(), expected.toSorted(), id)
-    assert.ok(node?.isReady, `${id}: ${node?.unreadiness}`)
+    assert.ok(node?.lifecycle.isReady, `${id}: ${node?.lifecycle.unreadiness}`)
   }
 }
 
@@ -51,11 +51,14 @@ for (const what of ['copy', 'disk snapshot']) {
     if (what === 'disk snapshot') copy.directoryMark = original.directoryMark
     original.crash()
     await run(cluster, copy)
-    assert.match(copy.node?.unreadiness ?? '', RegExp(`anneal node set n3 --peer ${copy.address}`))
+    assert.match(
+      copy.node?.lifecycle.unreadiness ?? '',
+      RegExp(`anneal node set n3 --peer ${copy.address}`)
+    )
     await assert.rejects(move(cluster, copy, copy), { code: 'impossible_change' })
     await move(cluster, copy, copy, true)
     await later(cluster, 8000)
-    assert.ok(copy.node?.isReady, copy.node?.unreadiness)
+    assert.ok(copy.node?.lifecycle.isReady, copy.node?.lifecycle.unreadiness)
     assert.equal((await cluster.settle(copy.node.data.get('b', 'k', { r: 1 }))).state, 'found')
     assert.ok(cluster.nodeAt(0).peers.foreignRefusals.length > 0)
     await run(cluster, original)
@@ -67,7 +70,7 @@ test('separated copies of all nodes are a cluster of their own', async () => {
   const cluster = await clusterWithData()
   const copy = copyOf(cluster)
   for (const node of copy.nodes) await run(cluster, node)
-  assert.ok(copy.nodes.every(({ node }) => node?.isReady === false))
+  assert.ok(copy.nodes.every(({ node }) => node?.lifecycle.isReady === false))
   for (const node of copy.nodes) await move(cluster, node, node, true)
   await later(copy, 10_000)
   for (const one of [cluster, copy]) assertMembers(one)
@@ -84,10 +87,10 @@ for (const directory of ['its own', 'a copied', 'an empty']) {
     await assert.rejects(move(cluster, cluster.nodes[0], moved), /is running at .*stop it first/)
     await cluster.settle(original.stop())
     await run(cluster, moved)
-    assert.match(moved.node?.unreadiness ?? '', /anneal node set n3 --peer/)
+    assert.match(moved.node?.lifecycle.unreadiness ?? '', /anneal node set n3 --peer/)
     await move(cluster, cluster.nodes[0], moved)
     await later(cluster, 8000)
-    assert.ok(moved.node?.isReady, moved.node?.unreadiness)
+    assert.ok(moved.node?.lifecycle.isReady, moved.node?.lifecycle.unreadiness)
     assert.equal(cluster.nodeAt(1).cluster.member('n3')?.http, moved.node.config.node.http)
     await cluster.settle(cluster.nodeAt(1).data.put('b', 'other', write))
   })
@@ -150,12 +153,12 @@ test('a restored node is not ready if it reaches peers that do not dial it', asy
   await run(cluster, copy)
   await later(cluster, 30_000)
   for (let i = 0; i < 20; i++) {
-    assert.match(copy.node?.unreadiness ?? '', /was copied or restored/)
+    assert.match(copy.node?.lifecycle.unreadiness ?? '', /was copied or restored/)
     await later(cluster, 1000)
   }
   for (const node of cluster.nodes.slice(0, 2)) await cluster.settle(node.stop())
   await later(cluster, 30_000)
-  assert.match(copy.node?.unreadiness ?? '', /is a copy or has lost data.*start n1, n2/)
+  assert.match(copy.node?.lifecycle.unreadiness ?? '', /is a copy or has lost data.*start n1, n2/)
 })
 
 test('a cluster whose directories are all restored in place comes back', async () => {
@@ -200,7 +203,10 @@ test('a backup from before a move does not take the place of the node, until it 
   moved.crash()
   backup.replaceDisk(backup.disk.copy())
   await run(cluster, backup)
-  assert.match(backup.node?.unreadiness ?? '', RegExp(`its cluster has it at ${moved.address}`))
+  assert.match(
+    backup.node?.lifecycle.unreadiness ?? '',
+    RegExp(`its cluster has it at ${moved.address}`)
+  )
   assert.equal(cluster.nodeAt(0).peers.isUp('n3'), false)
   await move(cluster, cluster.nodes[0], backup)
   await later(cluster, 8000)

@@ -12,7 +12,8 @@ async function threeMembers(options: SimClusterOptions): Promise<SimCluster> {
   const cluster = new SimCluster(options)
   const first = cluster.nodes.slice(0, 3)
   for (const node of first) void node.start()
-  const isWhole = () => first.every(({ node }) => node?.isReady && node.cluster.others.length === 2)
+  const isWhole = () =>
+    first.every(({ node }) => node?.lifecycle.isReady && node.cluster.others.length === 2)
   assert.ok(await cluster.time.runUntil(isWhole, 60_000))
   return cluster
 }
@@ -71,7 +72,7 @@ test('a node that was started once under another id does not keep the others fro
   for (const node of [...cluster.nodes].reverse()) {
     await cluster.settle(node.stop())
     void node.start()
-    const isReady = () => node.node?.isReady === true
+    const isReady = () => node.node?.lifecycle.isReady === true
     assert.ok(await cluster.time.runUntil(isReady, 10_000), `${node.id} is ready again`)
   }
 })

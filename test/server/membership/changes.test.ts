@@ -41,10 +41,10 @@ test('a replacement gets exactly the partitions of the dead node, which cannot r
 
   void cluster.host('n3').start()
   await cluster.until('n3 knows', () =>
-    /was removed from the cluster/.test(cluster.host('n3').node?.unreadiness ?? '')
+    /was removed from the cluster/.test(cluster.host('n3').node?.lifecycle.unreadiness ?? '')
   )
   await cluster.sim.time.advance(30_000)
-  assert.deepEqual([cluster.node('n3').isReady, cluster.rowsOn('n3')], [false, rows])
+  assert.deepEqual([cluster.node('n3').lifecycle.isReady, cluster.rowsOn('n3')], [false, rows])
   await assert.rejects(cluster.plan({ join: ['n3'] }), /n3 was removed and cannot return/)
 })
 

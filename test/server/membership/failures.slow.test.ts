@@ -14,7 +14,7 @@ test('a node leaves under writes, ends empty, and joins again', async () => {
   }
   assert.equal(cluster.rowsOn('n2'), 0)
   assert.deepEqual(await cluster.members(), ['n1 normal', 'n3 normal', 'n4 normal'])
-  assert.ok(cluster.node('n1').isReady, 'cluster.expectedNodes no longer applies')
+  assert.ok(cluster.node('n1').lifecycle.isReady, 'cluster.expectedNodes no longer applies')
 })
 
 test('a change waits for a new node that has died, and a cancel ends it at once', async () => {

@@ -28,7 +28,7 @@ async function assertOneCluster(cluster: SimCluster): Promise<void> {
 test('empty nodes are not ready and say what to do, until init founds their cluster', async () => {
   const cluster = await waiting()
   assert.deepEqual(idsOf(cluster), [null, null, null])
-  assert.match(cluster.nodeAt(1).unreadiness, /belongs to no cluster: run `anneal init`/)
+  assert.match(cluster.nodeAt(1).lifecycle.unreadiness, /belongs to no cluster: run `anneal init`/)
   const { members } = await cluster.settle(cluster.nodeAt(2).founding.init())
   assert.deepEqual(members, ['n1', 'n2', 'n3'])
   await assertOneCluster(cluster)
@@ -95,7 +95,7 @@ test('wiped nodes found no second cluster while a seed is unreachable, and rejoi
   }
   await cluster.time.advance(40_000)
   const silentSeed = /the seed 10.0.0.3:9801 of node n1 has not answered/
-  assert.match(cluster.nodeAt(0).unreadiness, silentSeed)
+  assert.match(cluster.nodeAt(0).lifecycle.unreadiness, silentSeed)
   await assert.rejects(cluster.settle(cluster.nodeAt(0).founding.init()), silentSeed)
   assert.ok(await cluster.startAfterLoss())
   assert.deepEqual(idsOf(cluster), before)
@@ -122,7 +122,7 @@ for (const survivor of [0, 2]) {
     await cluster.time.advance(40_000)
     assert.deepEqual(idsOf(cluster), [null, null, null, null])
     const silentSeed = new RegExp(`the seed 10.0.0.${survivor + 1}:9801 .* has not answered`)
-    for (const { node } of empty) assert.match(node?.unreadiness ?? '', silentSeed)
+    for (const { node } of empty) assert.match(node?.lifecycle.unreadiness ?? '', silentSeed)
     await assert.rejects(cluster.settle(cluster.nodeAt(3).founding.init()), silentSeed)
     assert.ok(await cluster.startAfterLoss())
     assert.deepEqual(idsOf(cluster), [id, id, id, id])
@@ -145,7 +145,7 @@ for (const survivor of [0, 1]) {
     assert.deepEqual(idsOf(cluster), [null, null, null])
     for (const { node } of cluster.nodes) {
       assert.match(
-        node?.unreadiness ?? '',
+        node?.lifecycle.unreadiness ?? '',
         /has data but has lost its cluster metadata.*`anneal init`/
       )
     }
@@ -170,7 +170,7 @@ for (const [expectedNodes, seeds, founds] of [
     }
     await cluster.time.advance(10_000)
     for (const { node } of started) {
-      assert.equal(node?.isReady, founds, node?.unreadiness)
+      assert.equal(node?.lifecycle.isReady, founds, node?.lifecycle.unreadiness)
       assert.equal(node?.cluster.ring.memberIds.length, founds ? expectedNodes : 0)
     }
   })
@@ -190,7 +190,7 @@ test('nodes that disagree on the number of replicas found no cluster, and say wh
   hostOf(cluster, 2).changeSettings(['replication.n=2'])
   assert.equal(await cluster.start(10_000), false)
   assert.deepEqual(idsOf(cluster), [null, null, null])
-  assert.match(cluster.nodeAt(0).unreadiness, /must agree on the number of replicas/)
+  assert.match(cluster.nodeAt(0).lifecycle.unreadiness, /must agree on the number of replicas/)
 })
 
 /** Returns a cluster of three whose first node has founded it alone, and has no other seed than itself. */

@@ -24,7 +24,7 @@ async function setFull(cluster: ScriptedCluster, ids: readonly string[], bytes: 
     else disk.empty()
   }
   await cluster.until(`only ${ids} are full`, () =>
-    cluster.running.every(({ id, diskRefusal }) => (diskRefusal !== null) === ids.includes(id))
+    cluster.running.every(({ id, disk }) => (disk.full !== null) === ids.includes(id))
   )
   await cluster.sim.time.advance(3000)
 }

@@ -70,8 +70,10 @@ export class OperatedCluster {
     // A node that has lost data is not ready while a majority of the others is missing.
     const hasStarted = (node: Node | null) =>
       node !== null &&
-      (node.isReady ||
-        (node.cluster.id !== null && !node.cluster.standing.isWhole && node.uptimeMs > 2000))
+      (node.lifecycle.isReady ||
+        (node.cluster.id !== null &&
+          !node.cluster.standing.isWhole &&
+          node.lifecycle.uptimeMs > 2000))
     await this.until(`${ids} are ready`, () =>
       ids.every((id) => hasStarted(this.host(id).node) && isLinked(id))
     )

@@ -57,7 +57,7 @@ export class ScriptedCluster extends OperatedCluster {
   /** Unlike `startNodes`, it does not wait for the links, which may be cut. */
   async restart(id: string): Promise<void> {
     void this.host(id).start()
-    await this.until(`${id} is ready`, () => this.host(id).node?.isReady === true)
+    await this.until(`${id} is ready`, () => this.host(id).node?.lifecycle.isReady === true)
   }
 
   /** Cuts all links between the two groups and waits until they have noticed. */
@@ -72,7 +72,7 @@ export class ScriptedCluster extends OperatedCluster {
 
   async fillDisks(...ids: readonly string[]): Promise<void> {
     for (const id of ids) this.host(id).disk.freeBytes = nearlyFullBytes
-    await this.until(`${ids} are full`, () => ids.every((id) => this.node(id).diskRefusal !== null))
+    await this.until(`${ids} are full`, () => ids.every((id) => this.node(id).disk.full !== null))
   }
 
   /** Resolves with the coordinator, or with the error code. */

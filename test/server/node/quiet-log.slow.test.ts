@@ -1,11 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { beginDrain } from '../../../server/node/node.ts'
 import { OperatedCluster } from '../membership/operated-cluster.ts'
 
 test('a first start, a join, a restart and a leave log no warning, and a crash does', async () => {
   const cluster = await OperatedCluster.start({ keys: 5 })
   const stop = async (id: string) => {
-    cluster.node(id).beginStop()
+    beginDrain(cluster.node(id))
     await cluster.sim.time.advance(500)
     await cluster.sim.settle(cluster.host(id).stop())
   }

@@ -79,7 +79,10 @@ test('commands go on while each node crashes in turn, and the ballots settle aft
     await expectAll((i + 1) % 3, ++expected)
     void host.start()
     assert.ok(
-      await cluster.time.runUntil(() => host.node?.readiness().every(({ ok }) => ok) === true, 4000)
+      await cluster.time.runUntil(
+        () => host.node?.lifecycle.readiness().every(({ ok }) => ok) === true,
+        4000
+      )
     )
     await expectAll(i, ++expected)
   }

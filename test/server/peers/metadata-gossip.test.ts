@@ -105,7 +105,7 @@ for (const disk of ['its own', 'an empty']) {
       })
     }
     void late.start()
-    const isReady = () => late.node?.isReady === true
+    const isReady = () => late.node?.lifecycle.isReady === true
     assert.equal(await cluster.time.runUntil(isReady, 45_000), false)
     t.mock.restoreAll()
     assert.ok(await cluster.time.runUntil(isReady, 45_000))

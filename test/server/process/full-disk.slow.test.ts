@@ -44,7 +44,7 @@ describe('a disk that another program has filled completely', () => {
     await cluster.fill()
     await cluster.time.advance(120_000)
     const node = cluster.nodeAt(2)
-    assert.ok(node.isReady)
+    assert.ok(node.lifecycle.isReady)
     const { siblings } = await cluster.settle(node.data.get('b', 'k', { r: 'all' }))
     assert.equal(siblings.length, 1)
     await cluster.empty()

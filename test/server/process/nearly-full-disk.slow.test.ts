@@ -143,7 +143,7 @@ describe('while one disk of three is nearly full', () => {
     const [full] = cluster.nodes
     assert.ok(full)
     full.disk.freeBytes = nearlyFullBytes
-    assert.ok(await cluster.time.runUntil(() => full.node?.diskRefusal !== null, 10_000))
+    assert.ok(await cluster.time.runUntil(() => full.node?.disk.full !== null, 10_000))
     const { code, message } = await failure(cluster.put(1, 'a', large, 'all'))
     assert.equal(code, 'disk_full', message)
     assert.match(message, new RegExp(`${full.id} .100 MiB free, limit 256 MiB`))

@@ -67,7 +67,7 @@ it('a node that was down returns nothing of the bucket, and deletes its rows acr
   await cluster.time.advance(30_000)
   assert.deepEqual(cluster.rowsOf('o'), [0, 0, 600])
   void third.start()
-  assert.ok(await cluster.time.runUntil(() => third.node?.servesData === true, 60_000))
+  assert.ok(await cluster.time.runUntil(() => third.node?.lifecycle.servesData === true, 60_000))
   assert.deepEqual(await cluster.valuesAt(2, 'k0', 1), [])
   const { droppedRows } = cluster.nodeAt(2).repair
   t.mock.getter(droppedRows, 'isDue', () => droppedRows.deleted === 0)

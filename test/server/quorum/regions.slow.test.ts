@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { beginDrain, stopNode } from '../../../server/node/node.ts'
 import { keyOf } from '../../../server/replica/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'
@@ -52,7 +53,7 @@ async function down(cluster: SimCluster, gone: SimNode): Promise<void> {
 }
 
 async function stop(cluster: SimCluster): Promise<void> {
-  for (const { node } of cluster.nodes) if (node !== null) await cluster.settle(node.stop())
+  for (const { node } of cluster.nodes) if (node !== null) await cluster.settle(stopNode(node))
 }
 
 describe('local quorums', () => {
@@ -148,7 +149,7 @@ describe('another region', () => {
   it('coordinates them if the local replica is stopping', async () => {
     const cluster = await startOf('eu=1,us=1', ['eu', 'eu', 'us', 'us'])
     const { key, asked, near, far } = placesIn(cluster)
-    up(near).beginStop()
+    beginDrain(up(near))
     await cluster.time.runUntil(() => up(asked).peers.isStopping(near.id), 1000)
     const writing = up(asked).data.put('b', key, { ...put, w: 1 })
     near.crash()

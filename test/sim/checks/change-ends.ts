@@ -29,7 +29,7 @@ export async function changeThatNeverEnds(
   if (!operator) return null
   const isMember = ({ id }: SimNode) => includesMember(targetOf(operator.cluster.ring), id)
   const members = cluster.present.filter(isMember)
-  const joiner = cluster.present.find((host) => !isMember(host) && host.node?.isReady)
+  const joiner = cluster.present.find((host) => !isMember(host) && host.node?.lifecycle.isReady)
   if (joiner === undefined || unsettled(cluster) !== null) return null
   const isFull = obstacle === undefined ? random.chance(0.5) : obstacle === 'full disks'
   const stop = isFull

@@ -9,7 +9,7 @@ export function unsettled(cluster: SimCluster): string | null {
   const epochs = new Set<string>()
   for (const { id, node } of cluster.present) {
     if (node === null) return `${id} is down`
-    if (!node.isReady) return `${id} is not ready: ${node.unreadiness}`
+    if (!node.lifecycle.isReady) return `${id} is not ready: ${node.lifecycle.unreadiness}`
     const { phase, epoch } = node.cluster.ring
     epochs.add(epoch)
     if (phase !== 'settled') return `${id} is in phase ${phase}`
@@ -19,7 +19,7 @@ export function unsettled(cluster: SimCluster): string | null {
 
 /** Says what a running change waits for, as an operator would see it. */
 export async function describeChange(cluster: SimCluster): Promise<string> {
-  const node = cluster.present.find((host) => host.node?.isReady)?.node
+  const node = cluster.present.find((host) => host.node?.lifecycle.isReady)?.node
   const status = node && (await cluster.settle(node.membership.status()))
   return JSON.stringify(status?.change?.waitingFor ?? null)
 }
@@ -68,9 +68,9 @@ export async function probeRemovedNode(cluster: SimCluster, dead: SimNode): Prom
   await cluster.time.advance(refusedAfterMs)
   const { node } = dead
   const wrong =
-    node?.isReady === false && /removed/.test(node.unreadiness)
+    node?.lifecycle.isReady === false && /removed/.test(node.lifecycle.unreadiness)
       ? []
-      : [`${dead.id} was removed, and does not say so: ${node?.unreadiness}`]
+      : [`${dead.id} was removed, and does not say so: ${node?.lifecycle.unreadiness}`]
   dead.isAbsent = true
   dead.crash()
   return wrong

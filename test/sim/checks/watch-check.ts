@@ -107,7 +107,7 @@ export class WatchCheck {
 
   #readyNodes(): Node[] {
     return this.#options.cluster.present.flatMap(({ node }) =>
-      node?.isReady && node.cluster.ring.memberIds.includes(node.id) ? [node] : []
+      node?.lifecycle.isReady && node.cluster.ring.memberIds.includes(node.id) ? [node] : []
     )
   }
 

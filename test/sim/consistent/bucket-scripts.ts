@@ -83,7 +83,7 @@ function forgetsType(disk: 'empty' | 'old'): Script {
       for (const when of ['at first', 'after a restart']) {
         await start(s, 'BC')
         assert.equal(await take(), 'quorum_unavailable', `the lock waits ${when}`)
-        assert.match(s.node('B').unreadiness, new RegExp(`start ${s.id('A')}`))
+        assert.match(s.node('B').lifecycle.unreadiness, new RegExp(`start ${s.id('A')}`))
         s.host('B').crash()
       }
       await start(s, 'AB')
@@ -111,7 +111,7 @@ export const bucketScripts = {
       for (const name of 'AB') s.host(name).replaceDisk(new Map())
       await start(s, 'CAB')
       assert.equal(await s.cluster.sim.settle(put(s, 'C', 'locks', ifAbsent)), 'quorum_unavailable')
-      assert.match(s.node('A').unreadiness, /a majority has lost its disks/)
+      assert.match(s.node('A').lifecycle.unreadiness, /a majority has lost its disks/)
       await s.cluster.sim.settle(s.node('A').membership.recover(true))
       assert.equal(await s.cluster.sim.settle(put(s, 'B', 'plain')), 'ok')
     }
@@ -128,12 +128,12 @@ export const bucketScripts = {
       await start(s, 'A')
       await s.repair('ABC')
       assert.equal(await stateOn(s, 'C', 'locks', 'later'), 'found', 'the write stays')
-      assert.match(s.node('A').unreadiness, /start it with an empty data directory/)
+      assert.match(s.node('A').lifecycle.unreadiness, /start it with an empty data directory/)
       s.host('A').crash()
       s.host('A').replaceDisk(new Map())
       await start(s, 'A')
       await s.repair('ABC')
-      assert.ok(s.node('A').isReady)
+      assert.ok(s.node('A').lifecycle.isReady)
       assert.equal(await stateOn(s, 'A', 'locks', 'later'), 'found')
     }
   },

@@ -24,7 +24,7 @@ async function expectLeaseHeld(s: Stage, name: string): Promise<void> {
 async function start(s: Stage, names: string): Promise<void> {
   for (const name of names) void s.host(name).start()
   await s.cluster.until('they are ready', () =>
-    [...names].every((name) => s.host(name).node?.isReady)
+    [...names].every((name) => s.host(name).node?.lifecycle.isReady)
   )
 }
 

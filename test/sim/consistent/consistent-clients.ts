@@ -213,7 +213,7 @@ export class ConsistentClients {
 
   get #readyNodes(): Node[] {
     return this.#options.cluster.nodes.flatMap(({ node, isPaused }) =>
-      node?.isReady && !isPaused ? node : []
+      node?.lifecycle.isReady && !isPaused ? node : []
     )
   }
 }

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { AnnealError } from '../../../core/errors.ts'
+import { beginDrain } from '../../../server/node/node.ts'
 import { learnFlush } from '../../server/cluster/decided-records.ts'
 import { CommandHistory } from './command-history.ts'
 import type { Script, Stage } from './stage.ts'
@@ -123,7 +124,7 @@ export const operationScripts = {
       s.connect('ABC')
       await underLoad(s, 'BBCC', async () => {
         await s.wait(200)
-        s.node('A').beginStop()
+        beginDrain(s.node('A'))
         await s.wait(200)
         await s.cluster.sim.settle(s.host('A').stop())
         assert.equal(proposersOf(s, 'BC'), 'B')

@@ -50,7 +50,7 @@ export class DirectoryCopies {
   async #startCopy(original: SimNode, copy: SimNode): Promise<void> {
     const { node } = original
     // A copy of a directory without metadata is an empty node, which may replace a member.
-    if (!node?.isReady) return
+    if (!node?.lifecycle.isReady) return
     await node.cluster.table.persisted.catch(() => {})
     if (this.#stopped || original.node !== node || original.isPaused) return
     this.#options.note(`${original.id} restarts while a copy of it starts at ${copy.address}`)

@@ -33,7 +33,9 @@ export async function failuresWhileSilent(
   count: number
 ): Promise<string[]> {
   const hosts = cluster.present.filter((host) => host !== silent)
-  const nodes = hosts.flatMap(({ node }) => (node?.isReady && node.servesData ? [node] : []))
+  const nodes = hosts.flatMap(({ node }) =>
+    node?.lifecycle.isReady && node.lifecycle.servesData ? [node] : []
+  )
   const failures: string[] = []
   const useKeys = async (use: (node: Node, name: string, sloppy: boolean) => Promise<void>) => {
     const uses: Promise<unknown>[] = []

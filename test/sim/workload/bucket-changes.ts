@@ -88,7 +88,7 @@ export class BucketChanges {
   async #changeToken(): Promise<void> {
     const host = this.#random.pick(this.#options.cluster.nodes)
     const { node, isPaused } = host
-    if (node === null || isPaused || !node.isReady) return
+    if (node === null || isPaused || !node.lifecycle.isReady) return
     this.#options.faults.interrupt(host)
     const valid = this.#created.find((id) => !this.#revoked.has(id))
     if (valid !== undefined) {

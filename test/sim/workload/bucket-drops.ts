@@ -101,7 +101,7 @@ export class BucketDrops {
     const { node, isPaused } = host
     const tenant = this.#random.pick(this.#tenants)
     const choice = this.#random.int(requestsPerDrop)
-    if (node === null || isPaused || !node.isReady) return
+    if (node === null || isPaused || !node.lifecycle.isReady) return
     if (choice === 0) await this.#drop(host, node, tenant)
     else if (choice === 1) await this.#changeType(host, node, tenant)
     else if (choice < 4) await this.#list(node, tenant)
@@ -148,7 +148,7 @@ export class BucketDrops {
   /** Starts a put beside an administrative call. A slow one waits for all replicas, and is read meanwhile. Never rejects. */
   async #race(tenant: TenantHistory, isSlow: boolean): Promise<void> {
     const { node, isPaused } = this.#random.pick(this.#options.cluster.nodes)
-    if (node === null || isPaused || !node.isReady) return
+    if (node === null || isPaused || !node.lifecycle.isReady) return
     this.#put(node, tenant, isSlow ? 'all' : 'quorum').catch(() => {})
     const write = tenant.writes.at(-1)
     if (isSlow && write) await this.#get(node, tenant, write).catch(() => {})

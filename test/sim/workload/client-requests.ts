@@ -313,8 +313,11 @@ export class ClientRequests {
   }
 
   /** A simulated node stops without draining its clients, so a write that it has forwarded runs until its timeout. */
-  #givenUpMs({ isStopping, config }: Node, { invokedMs }: WriteRecord): number {
-    return Math.max(this.#nowMs, isStopping ? invokedMs + config.http.defaultTimeoutMs : 0)
+  #givenUpMs({ lifecycle, config }: Node, { invokedMs }: WriteRecord): number {
+    return Math.max(
+      this.#nowMs,
+      lifecycle.isStopping ? invokedMs + config.http.defaultTimeoutMs : 0
+    )
   }
 
   #timeoutMs(): number | undefined {

@@ -263,7 +263,7 @@ export class MemberChanges {
 
   #anyNode(hosts = this.#options.cluster.present): Node | null {
     const up = hosts.flatMap((host) =>
-      host.node?.isReady && !host.isPaused && host !== this.dead ? [host.node] : []
+      host.node?.lifecycle.isReady && !host.isPaused && host !== this.dead ? [host.node] : []
     )
     return up.length === 0 ? null : this.#random.pick(up)
   }

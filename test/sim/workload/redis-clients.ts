@@ -167,7 +167,7 @@ export class RedisClients {
 
   get #readyNodes(): Node[] {
     return this.#cluster.nodes.flatMap(({ node, isPaused }) =>
-      node?.isReady && !isPaused ? node : []
+      node?.lifecycle.isReady && !isPaused ? node : []
     )
   }
 }

@@ -19,7 +19,7 @@ export function answerInTime<T>(
   return new Promise((resolve, reject) => {
     const giveUp = () => {
       reject(new AnnealError('timeout', 'the client timed out'))
-      if (host === undefined || host.lives !== life || node.isStopping) return
+      if (host === undefined || host.lives !== life || node.lifecycle.isStopping) return
       if (!host.isPaused && host.pausedMs < invokedMs) onLate()
     }
     const timer = time.schedule(giveUp, withinMs)

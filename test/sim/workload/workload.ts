@@ -75,7 +75,11 @@ export class Workload {
     for (let left = this.#options.parameters.returnReads; left > 0; left--) {
       this.#options.cluster.time.schedule(
         () => {
-          if (this.requests.phase === 'stopped' || host.node?.servesData !== true || host.isPaused)
+          if (
+            this.requests.phase === 'stopped' ||
+            host.node?.lifecycle.servesData !== true ||
+            host.isPaused
+          )
             return
           this.#active++
           void this.requests.read(host.node, this.#anyKey(), 1, 0).finally(() => this.#active--)
@@ -162,7 +166,7 @@ export class Workload {
 
   #anyNode(random = this.#random): Node | null {
     const up = this.#options.cluster.nodes.flatMap(({ node, isPaused }) =>
-      node?.isReady && !isPaused ? [node] : []
+      node?.lifecycle.isReady && !isPaused ? [node] : []
     )
     return up.length === 0 ? null : random.pick(up)
   }

@@ -154,7 +154,8 @@ export class SimCluster {
     return this.time.runUntil(
       () =>
         this.nodes.every(
-          ({ node, isAbsent }) => isAbsent || (node?.isReady === true && this.#seesAll(node))
+          ({ node, isAbsent }) =>
+            isAbsent || (node?.lifecycle.isReady === true && this.#seesAll(node))
         ),
       limitMs
     )

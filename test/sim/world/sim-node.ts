@@ -3,7 +3,7 @@ import type { Log } from '../../../core/ports.ts'
 import { deriveKeys } from '../../../core/secrets.ts'
 import type { Config } from '../../../server/config/schema.ts'
 import { createNode } from '../../../server/node/create-node.ts'
-import type { Node } from '../../../server/node/node.ts'
+import { type Node, startNode, stopNode } from '../../../server/node/node.ts'
 import { redisChanges } from '../../../server/redis/commands/command-list.ts'
 import { noTls } from '../../../server/tls/node-tls.ts'
 import { openBatchChain } from '../../../storage/leveldb/batch-chain.ts'
@@ -136,7 +136,7 @@ export class SimNode {
       })
       if (life !== this.#lives) return
       this.#node = node
-      await node.start()
+      await startNode(node)
       if (life !== this.#lives) return
       onStarted()
       this.#state = 'up'
@@ -186,7 +186,7 @@ export class SimNode {
     const life = this.#lives
     this.#state = 'stopping'
     try {
-      await node.stop()
+      await stopNode(node)
     } catch (thrown) {
       this.failures.push(AnnealError.from(thrown))
     }

@@ -74,7 +74,7 @@ class Outage {
     for (const node of this.away) void node.start()
     const others = [...this.away, ...this.fallbacks]
     const isWhole = ({ id, node }: SimNode) =>
-      node?.isReady === true &&
+      node?.lifecycle.isReady === true &&
       this.away.every((other) => other.id === id || node.peers.isUp(other.id))
     const areBack = () => {
       // The hints must still be hints when the test reads.

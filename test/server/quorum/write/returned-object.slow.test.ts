@@ -20,7 +20,7 @@ it('a write on a node with an old disk does not return deleted versions', async 
   await cluster.settle(third.stop())
   third.replaceDisk(old)
   void third.start()
-  const isBack = () => third.node?.isReady === true && third.node.peers.isUp(first.id)
+  const isBack = () => third.node?.lifecycle.isReady === true && third.node.peers.isUp(first.id)
   assert.equal(await cluster.time.runUntil(isBack, 60_000), true)
   const request = { ...put, value: Buffer.from('new'), returnObject: true }
   const { view } = await cluster.settle(cluster.nodeAt(2).data.put('b', 'k', request))

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { changeBucket } from '../../../../server/data/change-bucket.ts'
+import { beginDrain } from '../../../../server/node/node.ts'
 import type { CoordinateRequest } from '../../../../server/peers/codec/frames.ts'
 import type { Outcome } from '../../../../server/peers/link-requests.ts'
 import { failureReasonOf } from '../../../../server/quorum/peer-outcome.ts'
@@ -235,7 +236,7 @@ it('a write is not forwarded to a stopping replica', async () => {
   const { cluster, replicas, first } = await clusterWithDisks()
   const outsider = cluster.nodes.find((node) => !replicas.includes(node))?.node
   assert.ok(outsider)
-  first.beginStop()
+  beginDrain(first)
   await cluster.time.advance(100)
   const writing = outsider.data.put('b', 'k', request)
   await cluster.settle(replicas[0]?.stop() ?? assert.fail())

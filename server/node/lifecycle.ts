@@ -1,0 +1,135 @@
+import { absenteeNotice } from '../cluster/buckets/absentees.ts'
+import { removedNotice } from '../cluster/own-record.ts'
+import type { NodeParts } from './node.ts'
+
+/** One condition of `/readyz`, and its present state in words. */
+interface ReadinessCheck {
+  readonly name: string
+  readonly ok: boolean
+  readonly detail: string
+}
+
+type Sources = Pick<
+  NodeParts,
+  'cluster' | 'peers' | 'clock' | 'failure' | 'founding' | 'replica' | 'repair'
+>
+
+/** A node that has only its own clock gives its peers this long to connect, even if its first attempts have failed. */
+const guessAfterMs = 2000
+
+/** Tells whether a node is starting, ready or stopping, and why it is not ready. */
+export class Lifecycle {
+  readonly #sources: Sources
+  readonly #startedMs: number
+  #isStopping = false
+
+  constructor(sources: Sources) {
+    this.#sources = sources
+    this.#startedMs = sources.clock.monotonic()
+  }
+
+  noteStopping(): void {
+    this.#isStopping = true
+  }
+
+  get uptimeMs(): number {
+    return this.#sources.clock.monotonic() - this.#startedMs
+  }
+
+  get isStopping(): boolean {
+    return this.#isStopping
+  }
+
+  get isReady(): boolean {
+    return this.servesData && !this.#isStopping
+  }
+
+  get state(): 'starting' | 'ready' | 'stopping' {
+    if (this.#isStopping) return 'stopping'
+    return this.isReady ? 'ready' : 'starting'
+  }
+
+  /** Whether all checks of `readiness` but `votes` and `running` pass. It is cheap enough for every request. */
+  get servesData(): boolean {
+    const { cluster, failure } = this.#sources
+    const { self } = cluster
+    return (
+      failure() === null &&
+      cluster.id !== null &&
+      self !== undefined &&
+      self.state !== 'removed' &&
+      this.#peerProblem === null
+    )
+  }
+
+  /** Why `servesData` is false; empty if it is true. */
+  get unreadiness(): string {
+    const failed = this.#dataChecks().filter(({ ok }) => !ok)
+    return failed.map(({ name, detail }) => `${name}: ${detail}`).join('; ')
+  }
+
+  readiness(): readonly ReadinessCheck[] {
+    const detail = this.#isStopping ? 'stopping' : 'running'
+    return [
+      ...this.#dataChecks(),
+      ...this.#voteChecks(),
+      { name: 'running', ok: !this.#isStopping, detail }
+    ]
+  }
+
+  /** A rolling restart must not stop the next node before this one can vote in its place. */
+  #voteChecks(): ReadinessCheck[] {
+    const { replica, repair } = this.#sources
+    if (!replica.ballots.isInUse) return []
+    const { abstentions, hasWaited } = repair.ballots.catchUps
+    const detail =
+      abstentions.length === 0
+        ? 'in all partitions'
+        : `catching up in ${abstentions.length} partitions`
+    return [{ name: 'votes', ok: abstentions.length === 0 || hasWaited, detail }]
+  }
+
+  #dataChecks(): readonly ReadinessCheck[] {
+    const { cluster, peers, failure } = this.#sources
+    const { self, others } = cluster
+    const up = others.filter(({ id }) => peers.isUp(id)).length
+    return [
+      { name: 'storage', ok: failure() === null, detail: failure()?.message ?? 'open' },
+      {
+        name: 'members',
+        ok: cluster.id !== null,
+        detail:
+          cluster.id === null
+            ? this.#sources.founding.waitingReason
+            : `${cluster.ring.memberIds.length} known`
+      },
+      {
+        name: 'membership',
+        ok: self !== undefined && self.state !== 'removed',
+        detail: self?.state === 'removed' ? removedNotice : (self?.state ?? 'not announced yet')
+      },
+      {
+        name: 'peers',
+        ok: this.#peerProblem === null,
+        detail: this.#peerProblem ?? `${up} of ${others.length} up`
+      }
+    ]
+  }
+
+  /** What the node still needs from its peers before it serves data; null if it needs nothing. */
+  get #peerProblem(): string | null {
+    const { awaited, isolationReason } = this.#sources.peers
+    const { id, standing, isAbsentee } = this.#sources.cluster
+    if (isAbsentee) return absenteeNotice
+    if (id !== null && !standing.isWhole) return isolationReason ?? standing.notice
+    if (awaited.length > 0) return `waiting for ${awaited.join(', ')}`
+    return (
+      isolationReason ?? (id !== null && this.#awaitsTime ? "waiting for the cluster's time" : null)
+    )
+  }
+
+  get #awaitsTime(): boolean {
+    const { clock, peers } = this.#sources
+    return clock.isGuessed && (this.uptimeMs < guessAfterMs || peers.expectsFirstPong)
+  }
+}
