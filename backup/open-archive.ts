@@ -6,8 +6,8 @@ import type { S3Access } from './target/s3-access.ts'
 /** Names a target and carries the secrets for it. */
 export interface ArchiveAccess {
   readonly target: string
-  readonly key?: string
-  readonly s3?: S3Access
+  readonly key?: string | undefined
+  readonly s3?: S3Access | undefined
 }
 
 /** Opens a target together with the key to its files. Errors: `bad_parameter`. */

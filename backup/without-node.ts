@@ -11,7 +11,10 @@ export function listHere(access: ArchiveAccess): Promise<BackupList> {
 }
 
 export function verifyHere(
-  request: ArchiveAccess & { readonly backup?: string; readonly maxBytesPerSecond?: number }
+  request: ArchiveAccess & {
+    readonly backup?: string | undefined
+    readonly maxBytesPerSecond?: number | undefined
+  }
 ): Job {
   const job = new Job('verify', Date.now, request.maxBytesPerSecond)
   const archive = openArchive(request, job.signal)

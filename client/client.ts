@@ -1,36 +1,40 @@
-import type {
-  BackgroundRepair,
-  ClusterStatus,
-  Compaction,
-  HintBacklog,
-  KeyStatus,
-  NodeIdentity,
-  QuarantineEntry,
-  RepairOptions,
-  RepairRunStatus,
-  RepairStatus,
-  RingStatus,
-  TreeStatus
-} from './admin-types.ts'
-import type { BackupAccess, BackupJob, BackupListing, BackupRequests } from './backup-types.ts'
 import type { Call } from './call.ts'
 import { DataClient } from './data-client.ts'
 import type {
+  BackgroundRepair,
+  BackupAccess,
+  BackupJob,
+  BackupListing,
+  BackupRequests,
   ChangePlan,
   ChangeRequest,
   ChangeStep,
+  ClusterStatus,
+  Compaction,
+  CreatedToken,
+  HintBacklog,
+  KeyStatus,
   MembershipStatus,
-  Recovery
-} from './membership-types.ts'
+  Permissions,
+  QuarantineEntry,
+  Recovery,
+  RepairOptions,
+  RepairRunStatus,
+  RepairStatus,
+  Revocation,
+  RingStatus,
+  TokenInfo,
+  TokenOptions,
+  TreeStatus
+} from './gen/admin-types.ts'
 import { call, callLimits, segment, withQuery } from './requests.ts'
 import type {
-  CreatedToken,
-  Permissions,
-  Revocation,
-  TokenInfo,
-  TokenOptions
-} from './token-types.ts'
-import type { BucketProperties, BucketSize, BucketSummary, CallOptions } from './types.ts'
+  BucketProperties,
+  BucketSize,
+  BucketSummary,
+  CallOptions,
+  NodeIdentity
+} from './types.ts'
 
 /**
  * A client for one cluster. If a node is unavailable, the client tries the next and keeps using it. It resends a write

@@ -296,3 +296,12 @@ export interface RangeOptions extends ReadOptions {
 export type RangeResult =
   | (Extract<GetResult, { kind: 'value' }> & { readonly start: number; readonly size: number })
   | Exclude<GetResult, { kind: 'value' }>
+
+export interface NodeIdentity {
+  readonly node: string | null
+  /** The id of the cluster. Empty while the node belongs to none. */
+  readonly clusterIds: readonly string[]
+  readonly epoch: string | null
+  /** Whether the processes of a host share this address, so that the next call may reach another node. */
+  readonly isSharedPort: boolean
+}

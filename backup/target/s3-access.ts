@@ -5,12 +5,12 @@ export interface S3Access {
   /** Without keys, the AWS SDK looks for the credentials of this process. A request must therefore always have them. */
   readonly accessKeyId?: string
   readonly secretAccessKey?: string
-  readonly sessionToken?: string
-  readonly region?: string
+  readonly sessionToken?: string | undefined
+  readonly region?: string | undefined
   /** Default: Amazon S3. */
-  readonly endpoint?: string
+  readonly endpoint?: string | undefined
   /** The PEM text of the authorities to trust. Default: the public ones. */
-  readonly caBundle?: string
+  readonly caBundle?: string | undefined
 }
 
 export type AwsVariables = Readonly<Record<string, string | undefined>>

@@ -39,7 +39,11 @@ export async function startJobOnNode<Action extends keyof BackupRequests>(
 
 /** Shows a job's progress and then its outcome. Ctrl-C cancels the job. */
 export async function followBackupJob(
-  { options, terminal, print }: Invocation<{ readonly watch?: boolean; readonly dryRun?: boolean }>,
+  {
+    options,
+    terminal,
+    print
+  }: Invocation<{ readonly watch?: boolean; readonly dryRun?: boolean | undefined }>,
   running: RunningBackupJob
 ): Promise<void> {
   const isRedrawn = isStyled(terminal) && !options.json

@@ -1,7 +1,8 @@
 import type { AnnealClient, ClusterStatus } from '../../client/index.ts'
-import type { Overview } from '../../server/status/schemas.ts'
+import { failedExit } from '../common/exit.ts'
 
 export type StatusReport = ReturnType<typeof statusReportOf>
+export type Overview = NonNullable<ClusterStatus['overview']>
 export type NodeOverview = Overview['nodes'][number]
 
 export function isMember({ waiting, membership }: NodeOverview): boolean {
@@ -19,8 +20,8 @@ export async function fetchReport(client: AnnealClient): Promise<StatusReport> {
 
 /** The document of `anneal status --json`. */
 export function statusReportOf(status: ClusterStatus) {
-  // The client's type does not list all fields of the overview.
-  const overview = status.overview as Overview
+  const { overview } = status
+  if (overview === undefined) throw failedExit('the node has sent no overview of the cluster')
   const { nodes, ...rest } = overview
   const { name: cluster, id = null, epoch } = status.cluster
   const texts = (isProblem: boolean) =>

@@ -1,8 +1,8 @@
 import { amount, asSentence, names, repairName } from '../../core/wording.ts'
-import type { Overview } from '../../server/status/schemas.ts'
 import { printable, showDuration, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 import { showChangeProgress, showSteps } from '../node/wording.ts'
+import type { Overview } from './report.ts'
 
 export const historyShown = 5
 

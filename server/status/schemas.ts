@@ -101,6 +101,13 @@ export const storageSchema = Type.Object({
   })
 })
 
+export const compactionSchema = Type.Object({
+  state: Type.Enum(['none', 'running', 'done', 'failed']),
+  progress: Type.Number({ description: 'The fraction of the key ranges that is compacted' }),
+  reason: nullable(text('Why it failed')),
+  storage: storageSchema
+})
+
 const node = Type.Object({
   id: Type.String(),
   host,

@@ -17,6 +17,7 @@ const root = join(import.meta.dirname, '../..')
 const copy = mkdtempSync(join(tmpdir(), 'anneal-schema-'))
 const schema = 'proto/anneal/peer/v1/sample.proto'
 const generated = 'proto/gen/anneal/peer/v1/sample_pb.ts'
+const clientTypes = 'client/gen/admin-types.ts'
 
 // The same PATH as in an npm script.
 const path = [join(root, 'node_modules/.bin'), dirname(process.execPath), process.env['PATH']]
@@ -32,11 +33,13 @@ before(() => {
     'buf.yaml',
     'buf.gen.yaml',
     'package.json',
+    clientTypes,
     'test/house/check-generated.ts'
   ]) {
     cpSync(join(root, file), join(copy, file))
   }
-  symlinkSync(join(root, 'node_modules'), join(copy, 'node_modules'))
+  for (const folder of ['node_modules', 'deploy'])
+    symlinkSync(join(root, folder), join(copy, folder))
   mkdirSync(dirname(join(copy, schema)), { recursive: true })
   const text =
     'syntax = "proto3";\npackage anneal.peer.v1;\nmessage Sample {\n  uint64 id = 1;\n}\n'
@@ -62,6 +65,11 @@ test('a schema that changed makes the code stale, and the message says what to r
 test('generated code without a schema is reported', () => {
   cpSync(join(copy, generated), join(copy, 'proto/gen/left_pb.ts'))
   assert.match(check().stderr, /left_pb\.ts has no schema any more/)
+})
+
+test("client types that differ from the server's schemas are reported", () => {
+  appendFileSync(join(copy, clientTypes), 'export type Extra = string\n')
+  assert.match(check().stderr, /client\/gen\/admin-types\.ts differs from its schema/)
 })
 
 test("an invalid schema is reported with the compiler's message", () => {

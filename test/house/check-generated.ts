@@ -4,12 +4,12 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
 /**
- * `npm run check:generated`: regenerates the protobuf code in a temporary directory and compares it with proto/gen.
- * Exits with 1 if the code is stale or generation fails.
+ * `npm run check:generated`: regenerates the protobuf code and the client's types in a temporary directory, and compares
+ * them with the committed files. Exits with 1 if the code is stale or generation fails.
  */
 
 const root = join(import.meta.dirname, '../..')
-const generated = 'proto/gen'
+const generatedFolders = ['proto/gen', 'client/gen']
 
 function fail(message: string): never {
   console.error(`check:generated: ${message}`)
@@ -28,8 +28,10 @@ function filesBelow(directory: string): Map<string, string> {
   return files
 }
 
-/** Returns a line for each missing, obsolete or changed file. */
-function differences(committed: Map<string, string>, fresh: Map<string, string>): string[] {
+/** Returns a line for each missing, obsolete or changed file of a generated folder. */
+function differences(generated: string): string[] {
+  const committed = filesBelow(join(root, generated))
+  const fresh = filesBelow(join(directory, generated))
   const lines: string[] = []
   for (const [path, text] of fresh) {
     if (!committed.has(path)) lines.push(`${generated}/${path} is missing`)
@@ -52,7 +54,11 @@ if (buf.error !== undefined) {
 }
 if (buf.status !== 0) fail(`buf generate failed:\n${buf.stderr}`)
 
-const stale = differences(filesBelow(join(root, generated)), filesBelow(join(directory, generated)))
+const script = join(root, 'deploy/client-types.ts')
+const types = spawnSync(process.execPath, [script, directory], { encoding: 'utf8' })
+if (types.status !== 0) fail(`the client's types could not be generated:\n${types.stderr}`)
+
+const stale = generatedFolders.flatMap(differences)
 if (stale.length > 0) {
   fail(
     `the generated code is stale; run \`npm run generate\` and commit it.\n  ${stale.join('\n  ')}`

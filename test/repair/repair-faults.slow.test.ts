@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { after, before, describe, it } from 'node:test'
-import type { RepairStatus } from '../../client/admin-types.ts'
+import type { RepairStatus } from '../../client/index.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
 import { jsonOf, sendJson } from '../support/http-request.ts'
 import { parseMetrics } from '../support/parse-metrics.ts'

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import type { RepairOptions, RepairRunStatus } from '../../client/admin-types.ts'
+import type { RepairOptions, RepairRunStatus } from '../../client/index.ts'
 import type { ServerProcess } from './server-process.ts'
 
 export interface Tree {

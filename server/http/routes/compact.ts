@@ -1,19 +1,13 @@
-import { Type } from 'typebox'
-import { json, nullable, operation, text } from '../../../core/schema-parts.ts'
+import { json, operation } from '../../../core/schema-parts.ts'
 import { combineCompactions } from '../../node/host-reports.ts'
 import { compactionReport } from '../../node/storage-report.ts'
-import { storageSchema } from '../../status/schemas.ts'
+import { compactionSchema } from '../../status/schemas.ts'
 import { ofAllProcesses } from '../host-processes.ts'
 import type { App, HttpContext } from '../http-context.ts'
 
 const compaction = json(
   'The compaction that was requested last, and the storage of this node',
-  Type.Object({
-    state: text('none, running, done or failed'),
-    progress: Type.Number({ description: 'The fraction of the key ranges that is compacted' }),
-    reason: nullable(text('Why it failed')),
-    storage: storageSchema
-  })
+  compactionSchema
 )
 const show = operation('admin', 'Show the requested compaction', { 200: compaction })
 const start = operation('admin', 'Give the space of dead rows back now', { 202: compaction })

@@ -1,10 +1,15 @@
 import { Type } from 'typebox'
-import { json, operation, optionalFields, text } from '../../../core/schema-parts.ts'
+import { json, operation, text } from '../../../core/schema-parts.ts'
 import { backgroundReport, repairReport } from '../../node/repair-report.ts'
 import { watermarkReport } from '../../node/watermark-report.ts'
 import { ofAllProcesses } from '../host-processes.ts'
 import type { App, HttpContext } from '../http-context.ts'
-import { backgroundSchema, repairSchema, runSchema } from '../schemas/repair.ts'
+import {
+  backgroundSchema,
+  repairOptionsSchema,
+  repairSchema,
+  runSchema
+} from '../schemas/repair.ts'
 import { requestedRepairs } from './requested-repairs.ts'
 
 const report = { 200: json('Repair on this node', repairSchema) }
@@ -23,14 +28,7 @@ function startSchema(partitions: number) {
   const refusals = ['bad_body', 'bad_parameter', 'value_too_large'] as const
   return {
     ...operation('admin', summary, started, ...refusals, 'overloaded', 'not_ready'),
-    body: optionalFields({
-      mode: Type.Enum(['incremental', 'full']),
-      dryRun: Type.Boolean(),
-      partitions: Type.Array(Type.Integer({ minimum: 0, maximum: partitions - 1 }), {
-        maxItems: partitions,
-        description: 'Default: all'
-      })
-    })
+    body: repairOptionsSchema(partitions)
   }
 }
 

@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { count, dateTime, nullable, text } from '../../../core/schema-parts.ts'
+import { count, dateTime, nullable, optionalFields, text } from '../../../core/schema-parts.ts'
 
 const time = nullable(dateTime)
 const reason = nullable(text('A human-readable explanation of the state'))
@@ -11,7 +11,7 @@ const traffic = {
   bytesReceived: count('Row bytes'),
   roundTrips: Type.Integer()
 }
-const counts = {
+export const repairCountFields = {
   ...traffic,
   keysCompared: Type.Integer(),
   rowsToShip: count('Rows that one side lacks and that have not been sent yet'),
@@ -19,6 +19,20 @@ const counts = {
   dataBytes: count('Row bytes in both directions'),
   quarantined: Type.Integer(),
   refused: Type.Integer()
+}
+
+/** The body of a request for a repair, on a ring with this many partitions. */
+export function repairOptionsSchema(partitions: number) {
+  return optionalFields({
+    mode: Type.Enum(['incremental', 'full'], {
+      description: 'With full, both sides first recompute their trees from the rows'
+    }),
+    dryRun: Type.Boolean({ description: 'Count the differences, but transfer no rows' }),
+    partitions: Type.Array(Type.Integer({ minimum: 0, maximum: partitions - 1 }), {
+      maxItems: partitions,
+      description: 'Default: all'
+    })
+  })
 }
 
 const runSummary = Type.Object({
@@ -37,7 +51,7 @@ export const runSchema = Type.Object({
   progress: Type.Number({ description: 'The estimated share of the work that is done, 0 to 1' }),
   underWay: count('Pairs that are being compared now'),
   skipped: Type.Array(text('An unreachable member')),
-  ...counts,
+  ...repairCountFields,
   etaSeconds: nullable(Type.Number(), { description: 'null while there is no progress' })
 })
 
@@ -66,7 +80,7 @@ const sessionSchema = Type.Object({
   run: nullable(Type.String()),
   partitions: Type.Integer(),
   startedAt: dateTime,
-  ...counts
+  ...repairCountFields
 })
 
 const watermarksSchema = Type.Object({

@@ -63,10 +63,12 @@ const newToken = Type.Object(
   },
   { additionalProperties: false }
 )
-const created = json(
-  'The token. Its secret is shown only this once',
-  Type.Object({ token: text('ID.SECRET'), ...tokenFields, unreached })
-)
+export const createdTokenSchema = Type.Object({
+  token: text('ID.SECRET'),
+  ...tokenFields,
+  unreached
+})
+const created = json('The token. Its secret is shown only this once', createdTokenSchema)
 const createErrors = ['bad_body', 'bad_parameter', 'token_exists', 'value_too_large'] as const
 
 export const createTokenSchema = {
@@ -80,7 +82,8 @@ export const listTokensSchema = {
   querystring: optionalFields({ all: Type.Boolean({ description: 'Include revoked tokens' }) })
 }
 
-const revoked = { 200: json('The revoked tokens', Type.Object({ tokens, unreached })) }
+export const revocationSchema = Type.Object({ tokens, unreached })
+const revoked = { 200: json('The revoked tokens', revocationSchema) }
 export const revokeTokenSchema = {
   ...operation(
     'tokens',

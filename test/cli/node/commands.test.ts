@@ -114,7 +114,10 @@ test('status shows the progress, what the change waits for, and the history', as
   const script = { membership: [membership('joining', { state: 'filling', change, history })] }
   const { exitCode, stdout } = await runNode(t, 'status', script)
   assert.equal(exitCode, 0)
-  assert.match(stdout, /\nfilling: 3 of 12 partitions; 1m 30s left, 1000 rows moved \(2\.0 KiB\)\n/)
+  assert.match(
+    stdout,
+    /\nfilling: 3 of 12 partitions; 15 % overall, 1m 30s left, 1000 rows moved \(2\.0 KiB\)\n/
+  )
   assert.match(stdout, /\nwaiting for n4 in 9 partitions: n4 down/)
   assert.match(stdout, /\n1 +2026-01-01T12:00:00Z +1m 5s +7 +cancelled +join n4\n/)
   assert.ok(!stdout.includes('\u001b'))
@@ -139,7 +142,8 @@ test('status --watch redraws its progress on a terminal', async (t) => {
   const script = { membership: [membership('joining', { change: filling }), membership('normal')] }
   const { stdout, stderr } = await runNode(t, 'status --watch', script, { isInteractive: true })
   assert.equal(stderr, '')
-  assert.ok(stdout.includes('(2.0 KiB)\n\u001b[A\u001b[Klayout 0: '), stdout)
+  // The line is cut to the width of the terminal.
+  assert.ok(stdout.includes('(2.0 Ki\n\u001b[A\u001b[Klayout 0: '), stdout)
 })
 
 test('a wrong address fails at once, also for commands that wait', async () => {

@@ -20,6 +20,7 @@ export const filling: RunningChange = {
   partitions: { done: 3, total: 12, waiting: [] },
   rowsMoved: 1000,
   bytesMoved: 2048,
+  progress: 0.15,
   etaSeconds: 90,
   waitingFor: []
 }

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { type TestContext, test } from 'node:test'
 import { showRepairProgress } from '../../../cli/repair/progress.ts'
-import type { RepairRunStatus } from '../../../client/admin-types.ts'
+import type { RepairRunStatus } from '../../../client/index.ts'
 import { describeCluster } from '../../../server/status/describe-cluster.ts'
 import { fakeView } from '../../server/status/fake-view.ts'
 import { startCluster } from '../fake-cluster.ts'
@@ -23,6 +23,8 @@ const counts = {
 
 const finished: RepairRunStatus = {
   ...counts,
+  quarantined: 0,
+  refused: 0,
   id: 'r1',
   mode: 'incremental',
   dryRun: false,

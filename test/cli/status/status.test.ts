@@ -68,8 +68,7 @@ test('status --json is one document with the same facts', async (t) => {
 test('status shows a repair of another node, a change, and what waits', async (t) => {
   const change = {
     ...filling,
-    changes: [...filling.changes],
-    progress: 0.15,
+    changes: [{ action: 'join' as const, node: 'n4' }],
     waitingFor: [{ node: 'n3', partitions: 2, reason: 'is busy' }]
   }
   const partitions = { ...filling.partitions, waiting: [] }

@@ -1,0 +1,1394 @@
+// `npm run generate` writes this file from the server's schemas. Do not edit it.
+
+export type Role = 'read' | 'write' | 'admin'
+
+export interface ClusterStatus {
+  readonly node: {
+    readonly id: string
+    readonly version: string
+    readonly state: string
+    /**
+     * Why the node is not ready
+     */
+    readonly reason: string | null
+    readonly uptimeSeconds: number
+    /**
+     * Partitions for which the node serves no reads until it has caught up
+     */
+    readonly behind: number
+    /**
+     * Why the node refuses values
+     */
+    readonly diskFull: string | null
+    /**
+     * The listeners that use TLS
+     */
+    readonly tls: readonly TlsStatus[]
+  }
+  readonly cluster: {
+    readonly name: string
+    /**
+     * The random id of the cluster; null while the node belongs to none
+     */
+    readonly id: string | null
+    /**
+     * Identifies the ring; equal on nodes that know the same members
+     */
+    readonly epoch: string
+    readonly partitions: number
+    readonly members: readonly MemberStatus[]
+    /**
+     * Peers whose settings are incompatible with this node
+     */
+    readonly refused: readonly {
+      readonly address: string
+      readonly detail: string
+    }[]
+    /**
+     * Items: A node of another cluster that this node has met, with advice
+     */
+    readonly strangers: readonly string[]
+    /**
+     * Why requests are refused, if there are fewer members than a quorum
+     */
+    readonly shortage: string | null
+  }
+  readonly hints: {
+    /**
+     * Hints stored on this node
+     */
+    readonly count: number
+    readonly bytes: number
+    readonly oldestSeconds: number | null
+    readonly targets: readonly {
+      readonly target: string
+      readonly count: number
+    }[]
+  }
+  readonly repair: {
+    readonly state: string
+    readonly reason: string | null
+    /**
+     * null: some replicas were never verified
+     */
+    readonly oldestEqualSeconds: number | null
+    readonly neverEqual: number
+    readonly sessionsInFlight: number
+    readonly partitions: {
+      readonly [k: string]: number
+    }
+  }
+  /**
+   * The whole cluster, as its members describe it. Every node gives the same answer
+   */
+  readonly overview?:
+    | {
+        readonly health: {
+          readonly state: 'healthy' | 'recovering' | 'degraded' | 'unavailable'
+          /**
+           * What the state means for clients that use the default quorums
+           */
+          readonly summary: string
+          /**
+           * The keys that cannot be read, from 0 to 1
+           */
+          readonly unreadable: number
+          /**
+           * The keys that cannot be written, from 0 to 1
+           */
+          readonly unwritable: number
+          /**
+           * The most replicas of one partition that are down
+           */
+          readonly copiesMissing: number
+        }
+        readonly replicas: {
+          /**
+           * Whether the replicas are equal, as far as any member knows
+           */
+          readonly summary: string
+          readonly partitions: number
+          /**
+           * Partitions in which a replica is known to lack something
+           */
+          readonly differing: number
+          /**
+           * Partitions whose running replicas were never found equal
+           */
+          readonly unverified: number
+          /**
+           * The oldest verification of any partition; null while a replica is down, differs or has hints waiting
+           */
+          readonly verifiedAt: string | null
+          /**
+           * Keys in the cluster, with the tombstones that are not collected yet; null for an access token that is limited to some buckets
+           */
+          readonly keys: number | null
+        }
+        /**
+         * The most severe first
+         */
+        readonly findings: readonly {
+          /**
+           * A problem makes the cluster degraded
+           */
+          readonly severity: 'problem' | 'warning' | 'info'
+          readonly kind:
+            | 'availability'
+            | 'votes'
+            | 'reachability'
+            | 'members'
+            | 'identity'
+            | 'versions'
+            | 'clocks'
+            | 'disks'
+            | 'files'
+            | 'damage'
+            | 'quarantine'
+            | 'certificates'
+            | 'transitions'
+            | 'differences'
+            | 'verification'
+            | 'repair'
+            | 'hints'
+          readonly text: string
+          /**
+           * What to do; may be empty
+           */
+          readonly advice: string
+        }[]
+        /**
+         * The repairs that run on any node
+         */
+        readonly repairs: readonly {
+          /**
+           * For /admin/repair/{id} on its node; null for background repair
+           */
+          readonly id: string | null
+          /**
+           * The node that runs the repair
+           */
+          readonly node: string
+          /**
+           * incremental, full, dry run or background
+           */
+          readonly kind: string
+          /**
+           * The peers of the repair
+           */
+          readonly peers: readonly string[]
+          readonly startedAt: string
+          readonly partitions: {
+            readonly done: number
+            /**
+             * Pairs of partition and peer
+             */
+            readonly total: number
+          }
+          /**
+           * The estimated share of the work that is done, from 0 to 1
+           */
+          readonly progress: number
+          /**
+           * null while there is no progress
+           */
+          readonly etaSeconds: number | null
+          /**
+           * Keys found to differ
+           */
+          readonly differences: number
+          /**
+           * Rows shipped, in both directions
+           */
+          readonly rows: number
+          readonly bytes: number
+        }[]
+        /**
+         * The running change. In its handover phase, the state is settled already
+         */
+        readonly change: RunningChange | null
+        readonly waits: readonly {
+          readonly what: string
+          readonly waitsFor: string
+          /**
+           * The other two fields as a sentence
+           */
+          readonly summary: string
+        }[]
+        /**
+         * The pairs of regions that have a backlog; empty while replicas differ, since the backlog is not known then
+         */
+        readonly entropy: readonly {
+          /**
+           * Two regions, or the same one twice
+           */
+          readonly regions: readonly string[]
+          /**
+           * Copies of rows that are known to be missing
+           */
+          readonly backlog: number
+          /**
+           * The average of the last 30 seconds
+           */
+          readonly divergingPerSecond: number
+          readonly convergingPerSecond: number
+          /**
+           * The time until the backlog is gone at these rates; null if the backlog does not shrink, or a member is down
+           */
+          readonly etaSeconds: number | null
+          readonly summary: string
+        }[]
+        readonly nodes: readonly {
+          readonly id: string
+          /**
+           * The machine. It is the id of a node that runs alone
+           */
+          readonly host: string
+          readonly http: string
+          /**
+           * The address that the processes of its host share, or empty
+           */
+          readonly sharedHttp: string
+          readonly peer: string
+          readonly zone: string
+          readonly region: string
+          readonly membership: string
+          /**
+           * The node is in no layout and waits for a join
+           */
+          readonly waiting: boolean
+          /**
+           * ready, starting, stopping, down, or silent if it runs but has not answered
+           */
+          readonly state: string
+          /**
+           * The members that cannot reach this node
+           */
+          readonly downAsSeenBy: readonly string[]
+          readonly version: string | null
+          readonly epoch: string | null
+          /**
+           * null, like the other figures, if the node has not answered
+           */
+          readonly uptimeSeconds: number | null
+          readonly partitionsOwned: number
+          readonly partitionsHeld: number
+          /**
+           * The number of keys, including tombstones; null while the node recounts them after a crash
+           */
+          readonly keys: number | null
+          /**
+           * The size of its data directory
+           */
+          readonly dataBytes: number | null
+          readonly storage: StorageFigures | null
+          /**
+           * The free space on the disk of its data directory
+           */
+          readonly diskFreeBytes: number | null
+          /**
+           * The size of that disk
+           */
+          readonly diskBytes: number | null
+          /**
+           * The time until its certificate or a CA on the path expires; null without TLS
+           */
+          readonly certificateSeconds: number | null
+          /**
+           * Resident
+           */
+          readonly memoryBytes: number | null
+          /**
+           * In cores
+           */
+          readonly cpu: number | null
+          /**
+           * Data requests of clients
+           */
+          readonly requestsPerSecond: number | null
+          readonly hints: {
+            /**
+             * The hints that this node keeps for other nodes
+             */
+            readonly count: number
+            readonly bytes: number
+          } | null
+          readonly repair: {
+            /**
+             * The state of background repair: running, slowed or paused
+             */
+            readonly state: string
+            readonly reason: string | null
+            /**
+             * By an operator
+             */
+            readonly isPaused: boolean
+            /**
+             * null: some of its partitions were never verified
+             */
+            readonly oldestEqualSeconds: number | null
+            /**
+             * Partitions that were never verified
+             */
+            readonly neverEqual: number
+          } | null
+        }[]
+        /**
+         * The ten most requested keys that the access token may read, the hottest first
+         */
+        readonly hotKeys: readonly {
+          readonly bucket: string
+          readonly key: string
+          /**
+           * An estimate, mostly of the last 20 seconds
+           */
+          readonly readsPerSecond: number
+          readonly writesPerSecond: number
+        }[]
+        /**
+         * The newest first
+         */
+        readonly history: readonly {
+          readonly kind: 'repair' | 'members' | 'backup' | 'alarm'
+          /**
+           * The node that did the work or raised the alarm
+           */
+          readonly node: string | null
+          readonly subject: string
+          /**
+           * running, done, incomplete, failed, cancelled, interrupted, superseded; or raised, resolved
+           */
+          readonly outcome: string
+          readonly detail: string
+          readonly startedAt: string
+          readonly finishedAt: string | null
+        }[]
+      }
+    | undefined
+}
+export interface TlsStatus {
+  readonly listener: 'http' | 'peer'
+  /**
+   * The serial number of the certificate in force
+   */
+  readonly serial: string
+  readonly expires: string
+  readonly caExpires: string | null
+  readonly allowPlain: boolean
+  /**
+   * Why the files on disk are not in force
+   */
+  readonly reloadFailure: string | null
+}
+export interface MemberStatus {
+  readonly id: string
+  /**
+   * The machine. It is the id of a node that runs alone.
+   */
+  readonly host: string
+  readonly http: string
+  readonly peer: string
+  readonly zone: string
+  readonly region: string
+  readonly weight: number
+  readonly state: string
+  /**
+   * The node is in no layout and waits for a join
+   */
+  readonly waiting: boolean
+  /**
+   * As this node sees it
+   */
+  readonly up: boolean
+}
+export interface RunningChange {
+  readonly changes: readonly ChangeStep[]
+  readonly started: string
+  readonly phase: 'filling' | 'joint' | 'handover'
+  readonly partitions: {
+    /**
+     * Partitions that have finished this phase
+     */
+    readonly done: number
+    /**
+     * Partitions whose replicas change
+     */
+    readonly total: number
+    /**
+     * The partitions that are not done
+     */
+    readonly waiting: readonly number[]
+  }
+  readonly rowsMoved: number
+  readonly bytesMoved: number
+  /**
+   * The finished share of all phases, from 0 to 1
+   */
+  readonly progress: number
+  /**
+   * The time until the last phase ends; null while the change is stuck
+   */
+  readonly etaSeconds: number | null
+  readonly waitingFor: readonly {
+    readonly node: string
+    /**
+     * What to call the node, if not by its id: its host, or `n1.1` for a first process alone
+     */
+    readonly name?: string | undefined
+    /**
+     * How many partitions wait for this node
+     */
+    readonly partitions: number
+    readonly reason: string
+  }[]
+}
+export interface ChangeStep {
+  readonly action: 'join' | 'leave' | 'remove' | 'replace' | 'set' | 'replicas' | 'cancel'
+  /**
+   * A node, or a host with all its nodes
+   */
+  readonly node?: string | undefined
+  /**
+   * For replace: the new node or host
+   */
+  readonly by?: string | undefined
+  readonly zone?: string | undefined
+  readonly weight?: number | undefined
+  readonly replicas?: number | undefined
+  readonly force?: boolean | undefined
+}
+export interface StorageFigures {
+  /**
+   * The current rows and values, before compression
+   */
+  readonly liveBytes: number
+  /**
+   * At most this much of replaced and deleted rows is still on disk
+   */
+  readonly deadBytes: number
+  /**
+   * What the pending compactions must rewrite
+   */
+  readonly compactionDebtBytes: number
+  /**
+   * Bytes written to disk for each byte stored, since the start of the node
+   */
+  readonly writeAmplification: number
+}
+export interface RingStatus {
+  readonly epoch: string
+  readonly partitions: readonly {
+    readonly id: number
+    /**
+     * The owner first
+     */
+    readonly replicas: readonly string[]
+    readonly pending: readonly string[]
+  }[]
+}
+export interface KeyStatus {
+  readonly partition: number
+  readonly leaf: number
+  readonly replicas: readonly {
+    readonly node: string
+    readonly state: 'ok' | 'missing' | 'damaged' | 'unreachable'
+    readonly digest: string | null
+    readonly versions: readonly ReplicaVersion[]
+  }[]
+}
+export interface ReplicaVersion {
+  readonly etag: string
+  readonly dot: string
+  /**
+   * In a consistent bucket: the term that wrote this version
+   */
+  readonly ballot?: number | undefined
+  /**
+   * In a consistent bucket: as X-Revision
+   */
+  readonly revision?: string | undefined
+  readonly tombstone: boolean
+  readonly lastModified: string
+  readonly expires: string | null
+  readonly bytes: number
+}
+export interface Compaction {
+  readonly state: 'none' | 'running' | 'done' | 'failed'
+  /**
+   * The fraction of the key ranges that is compacted
+   */
+  readonly progress: number
+  /**
+   * Why it failed
+   */
+  readonly reason: string | null
+  readonly storage: StorageFigures
+}
+export interface RepairOptions {
+  /**
+   * With full, both sides first recompute their trees from the rows
+   */
+  readonly mode?: 'incremental' | 'full' | undefined
+  /**
+   * Count the differences, but transfer no rows
+   */
+  readonly dryRun?: boolean | undefined
+  /**
+   * Default: all
+   *
+   * @maxItems 9007199254740991
+   */
+  readonly partitions?: readonly number[] | undefined
+}
+export interface RepairCounts {
+  /**
+   * Keys that differed
+   */
+  readonly differences: number
+  readonly rowsSent: number
+  readonly rowsReceived: number
+  /**
+   * Row bytes
+   */
+  readonly bytesSent: number
+  /**
+   * Row bytes
+   */
+  readonly bytesReceived: number
+  readonly roundTrips: number
+  readonly keysCompared: number
+  /**
+   * Rows that one side lacks and that have not been sent yet
+   */
+  readonly rowsToShip: number
+  /**
+   * Bytes other than rows, in both directions
+   */
+  readonly indexBytes: number
+  /**
+   * Row bytes in both directions
+   */
+  readonly dataBytes: number
+  readonly quarantined: number
+  readonly refused: number
+}
+export interface RepairRunStatus {
+  readonly id: string
+  readonly mode: string
+  readonly state: 'running' | 'done' | 'failed' | 'cancelled'
+  readonly startedAt: string
+  readonly finishedAt: string | null
+  readonly dryRun: boolean
+  /**
+   * A human-readable explanation of the state
+   */
+  readonly reason: string | null
+  readonly partitions: {
+    readonly done: number
+    /**
+     * Pairs of partition and peer
+     */
+    readonly total: number
+  }
+  /**
+   * The estimated share of the work that is done, 0 to 1
+   */
+  readonly progress: number
+  /**
+   * Pairs that are being compared now
+   */
+  readonly underWay: number
+  /**
+   * Items: An unreachable member
+   */
+  readonly skipped: readonly string[]
+  /**
+   * Keys that differed
+   */
+  readonly differences: number
+  readonly rowsSent: number
+  readonly rowsReceived: number
+  /**
+   * Row bytes
+   */
+  readonly bytesSent: number
+  /**
+   * Row bytes
+   */
+  readonly bytesReceived: number
+  readonly roundTrips: number
+  readonly keysCompared: number
+  /**
+   * Rows that one side lacks and that have not been sent yet
+   */
+  readonly rowsToShip: number
+  /**
+   * Bytes other than rows, in both directions
+   */
+  readonly indexBytes: number
+  /**
+   * Row bytes in both directions
+   */
+  readonly dataBytes: number
+  readonly quarantined: number
+  readonly refused: number
+  /**
+   * null while there is no progress
+   */
+  readonly etaSeconds: number | null
+}
+export interface RepairStatus {
+  readonly background: BackgroundRepair
+  readonly summary: {
+    /**
+     * null: some were never verified
+     */
+    readonly oldestEqualSeconds: number | null
+    readonly neverEqual: number
+    /**
+     * By state
+     */
+    readonly partitions: {
+      readonly [k: string]: number
+    }
+  }
+  readonly peers: readonly {
+    readonly peer: string
+    readonly up: boolean
+    readonly partitions: number
+    /**
+     * Partitions that are compared ahead of schedule
+     */
+    readonly priority: number
+    /**
+     * A human-readable explanation of the state
+     */
+    readonly reason: string | null
+  }[]
+  readonly sessions: readonly {
+    readonly peer: string
+    readonly run: string | null
+    readonly partitions: number
+    readonly startedAt: string
+    /**
+     * Keys that differed
+     */
+    readonly differences: number
+    readonly rowsSent: number
+    readonly rowsReceived: number
+    /**
+     * Row bytes
+     */
+    readonly bytesSent: number
+    /**
+     * Row bytes
+     */
+    readonly bytesReceived: number
+    readonly roundTrips: number
+    readonly keysCompared: number
+    /**
+     * Rows that one side lacks and that have not been sent yet
+     */
+    readonly rowsToShip: number
+    /**
+     * Bytes other than rows, in both directions
+     */
+    readonly indexBytes: number
+    /**
+     * Row bytes in both directions
+     */
+    readonly dataBytes: number
+    readonly quarantined: number
+    readonly refused: number
+  }[]
+  readonly runs: readonly {
+    readonly id: string
+    readonly mode: string
+    readonly state: 'running' | 'done' | 'failed' | 'cancelled'
+    readonly startedAt: string
+    readonly finishedAt: string | null
+  }[]
+  readonly partitions: readonly {
+    readonly partition: number
+    readonly peer: string
+    readonly state: 'equal' | 'differs' | 'running' | 'waiting' | 'never'
+    readonly lastRepaired: string | null
+    /**
+     * Keys that differed
+     */
+    readonly differences: number
+    readonly rowsSent: number
+    readonly rowsReceived: number
+    /**
+     * Row bytes
+     */
+    readonly bytesSent: number
+    /**
+     * Row bytes
+     */
+    readonly bytesReceived: number
+    readonly roundTrips: number
+    readonly sessions: number
+    /**
+     * A human-readable explanation of the state
+     */
+    readonly reason: string | null
+  }[]
+  readonly watermarks: {
+    /**
+     * Partitions that this node replicates
+     */
+    readonly partitions: number
+    /**
+     * Partitions in which a pair of replicas has no proof yet
+     */
+    readonly unproven: number
+    /**
+     * Partitions in which the proof of a pair does not cover all writes
+     */
+    readonly lagging: number
+    /**
+     * Partitions in which peers have a higher watermark than this node
+     */
+    readonly behind: number
+    /**
+     * An upper bound on how long a watermark has lagged
+     */
+    readonly oldestSeconds: number | null
+    /**
+     * The pairs of replicas that hold watermarks up, with their partition counts
+     */
+    readonly pairs: readonly {
+      /**
+       * @minItems 2
+       * @maxItems 2
+       */
+      readonly nodes: readonly string[]
+      readonly unproven: number
+      readonly lagging: number
+    }[]
+    /**
+     * Partitions whose watermark waits until the replicas have caught up on consistent keys
+     */
+    readonly awaitingBallots: number
+    /**
+     * Items: A member that has never sent a report
+     */
+    readonly membersUnreported: readonly string[]
+  }
+}
+export interface BackgroundRepair {
+  readonly state: 'running' | 'slowed' | 'paused'
+  /**
+   * A human-readable explanation of the state
+   */
+  readonly reason: string | null
+  readonly bytesPerSecond: number
+  readonly bytesPerSecondMax: number
+  readonly foregroundP99Ms: number | null
+  readonly eventLoopDelayMs: number
+  readonly intervalSeconds: number
+}
+export interface HintBacklog {
+  readonly target: string
+  readonly count: number
+  readonly bytes: number
+  readonly oldestSeconds: number | null
+}
+export interface TreeStatus {
+  readonly partition: number
+  readonly keys: number
+  /**
+   * Hexadecimal
+   */
+  readonly root: string
+  readonly verified?: boolean | undefined
+  /**
+   * Items: A leaf that differed from its rows
+   */
+  readonly leaves?: readonly number[] | undefined
+}
+export interface QuarantineEntry {
+  readonly id: string
+  readonly bucket: string
+  readonly key: string
+  /**
+   * The node that quarantined the version
+   */
+  readonly node: string
+  /**
+   * The node that still had the version
+   */
+  readonly from: string
+  readonly since: string
+  readonly reason: string
+  readonly etag: string
+  readonly tombstone: boolean
+  readonly bytes: number
+  readonly lastModified: string
+}
+export interface BackupAccess {
+  /**
+   * An absolute path on the node, or s3://bucket/prefix. Default: backup.target
+   */
+  readonly target?: string | undefined
+  /**
+   * The encryption key. Default: backup.key, or no encryption
+   */
+  readonly key?: string | undefined
+  /**
+   * Default: the node's AWS_* variables
+   */
+  readonly s3?:
+    | {
+        readonly accessKeyId: string
+        readonly secretAccessKey: string
+        readonly sessionToken?: string | undefined
+        readonly region?: string | undefined
+        readonly endpoint?: string | undefined
+        /**
+         * The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE
+         */
+        readonly caBundle?: string | undefined
+      }
+    | undefined
+  /**
+   * Read backups that were made without a key, although there is one
+   */
+  readonly unencrypted?: boolean | undefined
+}
+export interface BackupRequests {
+  readonly create: {
+    /**
+     * An absolute path on the node, or s3://bucket/prefix. Default: backup.target
+     */
+    readonly target?: string | undefined
+    /**
+     * The encryption key. Default: backup.key, or no encryption
+     */
+    readonly key?: string | undefined
+    /**
+     * Default: the node's AWS_* variables
+     */
+    readonly s3?:
+      | {
+          readonly accessKeyId: string
+          readonly secretAccessKey: string
+          readonly sessionToken?: string | undefined
+          readonly region?: string | undefined
+          readonly endpoint?: string | undefined
+          /**
+           * The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE
+           */
+          readonly caBundle?: string | undefined
+        }
+      | undefined
+    readonly maxBytesPerSecond?: number | undefined
+    /**
+     * The backups to keep: counts such as 7d,4w, with h for hours, d days, w weeks, m months, y years, or no unit for the latest backups. Default: all
+     */
+    readonly keep?: string | undefined
+    /**
+     * Use no pack of an earlier backup
+     */
+    readonly full?: boolean | undefined
+    /**
+     * Read the backup back before it counts and older ones are deleted
+     */
+    readonly verify?: boolean | undefined
+    /**
+     * If nodes that it needs cannot be read, save the rest as an incomplete backup. The job still fails
+     */
+    readonly allowIncomplete?: boolean | undefined
+    /**
+     * Accept a target from which the earlier backups have vanished
+     */
+    readonly startAfresh?: boolean | undefined
+  }
+  readonly verify: {
+    /**
+     * An absolute path on the node, or s3://bucket/prefix. Default: backup.target
+     */
+    readonly target?: string | undefined
+    /**
+     * The encryption key. Default: backup.key, or no encryption
+     */
+    readonly key?: string | undefined
+    /**
+     * Default: the node's AWS_* variables
+     */
+    readonly s3?:
+      | {
+          readonly accessKeyId: string
+          readonly secretAccessKey: string
+          readonly sessionToken?: string | undefined
+          readonly region?: string | undefined
+          readonly endpoint?: string | undefined
+          /**
+           * The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE
+           */
+          readonly caBundle?: string | undefined
+        }
+      | undefined
+    readonly maxBytesPerSecond?: number | undefined
+    /**
+     * Read backups that were made without a key, although there is one
+     */
+    readonly unencrypted?: boolean | undefined
+    /**
+     * An id or a number. Default: all
+     */
+    readonly backup?: string | undefined
+  }
+  readonly restore: {
+    /**
+     * An absolute path on the node, or s3://bucket/prefix. Default: backup.target
+     */
+    readonly target?: string | undefined
+    /**
+     * The encryption key. Default: backup.key, or no encryption
+     */
+    readonly key?: string | undefined
+    /**
+     * Default: the node's AWS_* variables
+     */
+    readonly s3?:
+      | {
+          readonly accessKeyId: string
+          readonly secretAccessKey: string
+          readonly sessionToken?: string | undefined
+          readonly region?: string | undefined
+          readonly endpoint?: string | undefined
+          /**
+           * The authorities to trust, as PEM text. Default: the node's AWS_CA_BUNDLE
+           */
+          readonly caBundle?: string | undefined
+        }
+      | undefined
+    readonly maxBytesPerSecond?: number | undefined
+    /**
+     * Read backups that were made without a key, although there is one
+     */
+    readonly unencrypted?: boolean | undefined
+    /**
+     * An id or a number. Default: the newest
+     */
+    readonly backup?: string | undefined
+    /**
+     * Restore only this bucket
+     */
+    readonly bucket?: string | undefined
+    /**
+     * Restore only the keys with this prefix
+     */
+    readonly prefix?: string | undefined
+    /**
+     * Write to this bucket instead. Needs bucket
+     */
+    readonly into?: string | undefined
+    /**
+     * Leave keys alone that have a value
+     */
+    readonly ifAbsent?: boolean | undefined
+    /**
+     * Check and count, but write nothing
+     */
+    readonly dryRun?: boolean | undefined
+    /**
+     * Restore the intact part of a damaged backup
+     */
+    readonly skipDamaged?: boolean | undefined
+    /**
+     * Restore a backup that may lack acknowledged writes
+     */
+    readonly allowIncomplete?: boolean | undefined
+    /**
+     * Give the saved properties also to buckets that are in use
+     */
+    readonly properties?: boolean | undefined
+    /**
+     * Also restore expired values, with this time to live; 0 for none
+     */
+    readonly reviveSeconds?: number | undefined
+  }
+}
+export interface BackupJob {
+  readonly id: string
+  readonly action: 'create' | 'verify' | 'restore'
+  readonly state: 'running' | 'done' | 'failed' | 'cancelled'
+  readonly phase: 'waiting' | 'copying' | 'cleaning' | 'checking' | 'restoring'
+  readonly target: string
+  /**
+   * The id of the backup
+   */
+  readonly backup: string | null
+  /**
+   * Why the job waits or has failed
+   */
+  readonly reason: string | null
+  readonly startedAt: string
+  readonly finishedAt: string | null
+  /**
+   * The completed fraction of the phase
+   */
+  readonly progress: number
+  /**
+   * The time left in the phase
+   */
+  readonly etaSeconds: number | null
+  /**
+   * Rows in the backup, including tombstones
+   */
+  readonly rows: number
+  /**
+   * create: rows that the target did not have
+   */
+  readonly rowsSent: number
+  /**
+   * Bytes written to the target, or read from it
+   */
+  readonly bytes: number
+  /**
+   * verify: keys with a value. restore: keys that match the request
+   */
+  readonly keys: number
+  /**
+   * restore: keys written, or that a dry run would write
+   */
+  readonly restored: number
+  /**
+   * restore: keys that had a value, or expired meanwhile
+   */
+  readonly skipped: number
+  /**
+   * restore: keys that exceed a limit of this cluster
+   */
+  readonly failed: number
+  /**
+   * restore: matching values that have expired. Only reviveSeconds restores them
+   */
+  readonly expired: number
+  /**
+   * Items: create: a backup that retention deleted
+   */
+  readonly removed: readonly string[]
+  /**
+   * Items: A damaged or missing file, or a refused key. At most 100
+   */
+  readonly problems: readonly string[]
+  /**
+   * Items: Something else that the operator should know. At most 100
+   */
+  readonly notes: readonly string[]
+}
+export interface BackupListing {
+  readonly target: string
+  readonly encrypted: boolean
+  /**
+   * Oldest first
+   */
+  readonly backups: readonly {
+    readonly id: string
+    readonly startedAt: string
+    readonly finishedAt: string
+    /**
+     * The name of the cluster
+     */
+    readonly cluster: string
+    readonly clusterId: string
+    readonly release: string
+    /**
+     * Includes tombstones
+     */
+    readonly rows: number
+    /**
+     * The size of all its packs
+     */
+    readonly bytes: number
+    /**
+     * The size of the packs that were written for it
+     */
+    readonly addedBytes: number
+    /**
+     * False if it may lack acknowledged writes
+     */
+    readonly complete: boolean
+    /**
+     * Items: A node that may hold such writes. At most 16
+     */
+    readonly missingNodes: readonly string[]
+    /**
+     * Items: A pack that is missing or known to be damaged. At most 20
+     */
+    readonly badPacks: readonly string[]
+  }[]
+  /**
+   * Items: A manifest that cannot be read
+   */
+  readonly problems: readonly string[]
+}
+export interface MembershipStatus {
+  /**
+   * The number of the newest layout; 0 until the first change
+   */
+  readonly layout: number
+  readonly state: 'settled' | 'filling' | 'joint'
+  /**
+   * Copies of each key in the newest layout, over all regions
+   */
+  readonly replicas: number
+  readonly members: readonly RingMember[]
+  readonly staged: readonly ChangeStep[]
+  /**
+   * The running change. In its handover phase, the state is settled already
+   */
+  readonly change: RunningChange | null
+  /**
+   * The latest changes, the oldest first
+   */
+  readonly history: readonly PastChange[]
+}
+export interface RingMember {
+  readonly id: string
+  /**
+   * The machine. It is the id of a node that runs alone
+   */
+  readonly host: string
+  readonly state: 'joining' | 'normal' | 'leaving'
+  /**
+   * The node is in no layout and waits for a join
+   */
+  readonly waiting: boolean
+  /**
+   * As this node sees it
+   */
+  readonly up: boolean
+  readonly zone: string
+  readonly region: string
+  readonly weight: number
+  /**
+   * Its fraction of all copies, from 0 to 1
+   */
+  readonly share: number
+}
+export interface PastChange {
+  readonly layout: number
+  readonly changes: readonly ChangeStep[]
+  readonly started: string
+  readonly finished: string | null
+  readonly rowsMoved: number
+  readonly bytesMoved: number
+  readonly outcome: 'running' | 'completed' | 'cancelled' | 'superseded'
+}
+export interface ChangeRequest {
+  /**
+   * Running nodes or hosts that wait to join
+   *
+   * @maxItems 1024
+   */
+  readonly join?: readonly string[] | undefined
+  /**
+   * Running members or hosts that hand over their rows
+   *
+   * @maxItems 1024
+   */
+  readonly leave?: readonly string[] | undefined
+  /**
+   * Dead nodes or hosts. Their ids can never be used again
+   *
+   * @maxItems 1024
+   */
+  readonly remove?: readonly string[] | undefined
+  /**
+   * Maps a member or host to the waiting node or host that takes its place
+   */
+  readonly replace?:
+    | {
+        readonly [k: string]: string
+      }
+    | undefined
+  readonly set?:
+    | {
+        readonly [k: string]: {
+          readonly zone?: string | undefined
+          readonly weight?: number | undefined
+          /**
+           * The new peer address of a node that has moved. It is not staged, but takes effect at once. For a host, it is the address of the first process, and the ports of the others keep their distance
+           */
+          readonly peer?: string | undefined
+        }
+      }
+    | undefined
+  /**
+   * With regions: in each region
+   */
+  readonly replicas?: number | undefined
+  /**
+   * With remove: the commit goes ahead despite warnings. With the new peer address of the answering node: it forms a separate cluster
+   */
+  readonly force?: boolean | undefined
+}
+export interface ChangePlan {
+  /**
+   * Identifies this plan in a commit
+   */
+  readonly digest: string
+  readonly changes: readonly ChangeStep[]
+  /**
+   * Items: A node that counts as dead: it hands nothing over, and its id can never return
+   */
+  readonly removed: readonly string[]
+  readonly moves: readonly {
+    /**
+     * null: no replica of these partitions is left
+     */
+    readonly from: string | null
+    readonly to: string
+    /**
+     * How many
+     */
+    readonly partitions: number
+    readonly rows: number
+    readonly bytes: number
+  }[]
+  readonly nodes: readonly {
+    readonly id: string
+    /**
+     * The machine. It is the id of a node that runs alone
+     */
+    readonly host: string
+    readonly zone: string
+    readonly partitionsBefore: number
+    readonly partitionsAfter: number
+    readonly rowsIn: number
+    readonly bytesIn: number
+    /**
+     * Rows that the node deletes afterwards
+     */
+    readonly rowsOut: number
+    readonly bytesOut: number
+    /**
+     * Free disk space now; null if unknown
+     */
+    readonly freeBytes: number | null
+  }[]
+  /**
+   * The partitions whose replicas change
+   */
+  readonly partitions: readonly {
+    readonly id: number
+    readonly before: readonly string[]
+    readonly after: readonly string[]
+  }[]
+  readonly etaSeconds: number
+  /**
+   * Items: A danger. A commit needs force if there is one
+   */
+  readonly warnings: readonly string[]
+}
+export interface Recovery {
+  /**
+   * The partitions that go on without a majority of intact disks
+   */
+  readonly partitions: readonly number[]
+  /**
+   * The partitions that stay blocked, because most of their replicas are down
+   */
+  readonly unreachable: readonly number[]
+  /**
+   * The replicas that are no longer waited for
+   */
+  readonly down: readonly string[]
+  /**
+   * The replicas that have lost data
+   */
+  readonly lost: readonly string[]
+  /**
+   * What may be lost
+   */
+  readonly warnings: readonly string[]
+}
+export interface Permissions {
+  /**
+   * Null on a node without authentication
+   */
+  readonly name: string | null
+  readonly role: Role
+  /**
+   * Patterns; `*` stands for any text
+   */
+  readonly buckets: readonly string[]
+  readonly expires: string | null
+}
+export interface TokenOptions {
+  /**
+   * Default: read
+   */
+  readonly role?: 'read' | 'write' | 'admin' | undefined
+  /**
+   * Patterns; `*` stands for any text. Default: all buckets
+   *
+   * @minItems 1
+   * @maxItems 32
+   */
+  readonly buckets?: readonly string[] | undefined
+  /**
+   * Default: never
+   */
+  readonly expiresInSeconds?: number | undefined
+}
+export interface TokenInfo {
+  /**
+   * The part of the token before the dot
+   */
+  readonly id: string
+  readonly name: string
+  readonly role: Role
+  /**
+   * Patterns; `*` stands for any text
+   */
+  readonly buckets: readonly string[]
+  readonly state: 'active' | 'expired' | 'revoked'
+  readonly created: string
+  /**
+   * The name of the token that created this one
+   */
+  readonly createdBy: string | null
+  readonly expires: string | null
+  readonly revoked: string | null
+}
+export interface CreatedToken {
+  /**
+   * ID.SECRET
+   */
+  readonly token: string
+  /**
+   * The part of the token before the dot
+   */
+  readonly id: string
+  readonly name: string
+  readonly role: Role
+  /**
+   * Patterns; `*` stands for any text
+   */
+  readonly buckets: readonly string[]
+  readonly state: 'active' | 'expired' | 'revoked'
+  readonly created: string
+  /**
+   * The name of the token that created this one
+   */
+  readonly createdBy: string | null
+  readonly expires: string | null
+  readonly revoked: string | null
+  /**
+   * The nodes that learn of the change once they are back
+   */
+  readonly unreached: readonly string[]
+}
+export interface Revocation {
+  readonly tokens: readonly TokenInfo[]
+  /**
+   * The nodes that learn of the change once they are back
+   */
+  readonly unreached: readonly string[]
+}
