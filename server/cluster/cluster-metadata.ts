@@ -54,11 +54,13 @@ export const metadataKind: RecordKind<ClusterMetadata> = {
  * decode, since this node could not restart with them.
  */
 export function mergeMetadata(a: ClusterMetadata, b: ClusterMetadata): ClusterMetadata {
-  let room = metadataMembersMax - a.members.size
-  const updates = [...b.members].filter(([id, record]) => {
+  const room = metadataMembersMax - a.members.size
+  const added = [...b.members].filter(([id]) => !a.members.has(id)).slice(0, room)
+  const changed = [...b.members].filter(([id, record]) => {
     const known = a.members.get(id)
-    return known === undefined ? room-- > 0 : compareMembers(record, known) > 0
+    return known !== undefined && compareMembers(record, known) > 0
   })
+  const updates = [...changed, ...added]
   const merged: ClusterMetadata = {
     members: updates.length === 0 ? a.members : new Map([...a.members, ...updates]),
     id: a.id,

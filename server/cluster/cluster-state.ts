@@ -26,7 +26,7 @@ import type { GossipedTable } from './table/gossiped-table.ts'
 import { type EncodedRecord, isMetadata, type Records } from './table/records.ts'
 import { TableStanding } from './table/table-standing.ts'
 
-interface ClusterStateOptions {
+export interface ClusterStateOptions {
   readonly self: Omit<Member, 'version' | 'state'>
   /** The settings of this node. The replication counts only until the cluster is founded. */
   readonly ring: RingOptions
@@ -254,8 +254,7 @@ export class ClusterState {
 
   /** Creates or updates this node's member record. */
   announceSelf(): void {
-    const record = this.#ownRecord.next()
-    if (record !== null) this.putMember(record)
+    this.#ownRecord.update()
   }
 
   /** Whether a recovery has gone on without this node, and no member has admitted it again. */

@@ -1,30 +1,16 @@
 import { membersMax } from '../../core/limits.ts'
-import type { Log } from '../../core/ports.ts'
-import { compareMembers, type Member } from '../../ring/member.ts'
-import { type Ring, type RingOptions, targetOf } from '../../ring/ring.ts'
+import { compareMembers } from '../../ring/member.ts'
+import { targetOf } from '../../ring/ring.ts'
 import { describeReplication } from '../config/replicas-setting.ts'
-import type { ClusterMetadata } from './cluster-metadata.ts'
-
-interface Settings {
-  readonly self: Omit<Member, 'version' | 'state'>
-  readonly ring: RingOptions
-  readonly log: Log
-}
-
-interface Cluster {
-  readonly metadata: ClusterMetadata
-  readonly ring: Ring
-  readonly self: Member | undefined
-  readonly isMisplaced: boolean
-}
+import type { ClusterState, ClusterStateOptions } from './cluster-state.ts'
 
 export const removedNotice =
   'this node was removed from the cluster, and its id cannot return: start it with a new id and an empty data directory'
 
 /** Keeps this node's member record in line with its settings, and warns of settings that the cluster overrules. */
 export class OwnRecord {
-  readonly #settings: Settings
-  readonly #cluster: Cluster
+  readonly #settings: ClusterStateOptions
+  readonly #cluster: ClusterState
   readonly #logged = new Set<string>()
   /** False for the first call, whose metadata comes from the disk and may be outdated. */
   #isCurrent = false
@@ -33,23 +19,23 @@ export class OwnRecord {
   /** Two empty nodes with one id would otherwise take the record from each other for ever. */
   #hasTakenRecord = false
 
-  constructor(settings: Settings, cluster: Cluster) {
+  constructor(settings: ClusterStateOptions, cluster: ClusterState) {
     this.#settings = settings
     this.#cluster = cluster
   }
 
-  /** Returns the record to store, or null if the stored one is right. */
-  next(): Member | null {
+  /** Creates this node's record, or updates it if it differs from the settings. */
+  update(): void {
     const { self } = this.#settings
     const { metadata, ring } = this.#cluster
     const known = metadata.members.get(self.id)
     this.#wasMember ||= this.#isCurrent && known?.state === 'normal'
     this.#isCurrent = true
-    if (known === undefined) return this.#first()
+    if (known === undefined) return this.#create()
     if (known.state === 'removed') return this.#logOnce('error', removedNotice)
-    if (this.#cluster.isMisplaced) return null
+    if (this.#cluster.isMisplaced) return
     if (metadata.id === null && known.peer !== self.peer) {
-      if (this.#hasTakenRecord) return null
+      if (this.#hasTakenRecord) return
       this.#hasTakenRecord = true
     }
     const isMember = ring.memberIds.includes(self.id)
@@ -59,11 +45,11 @@ export class OwnRecord {
     const state = isMember ? 'normal' : isBack ? 'joining' : known.state
     if (metadata.id !== null) this.#warnOfSettings(isMember)
     const wanted = { ...known, ...self, ...fixed, state }
-    return compareMembers(known, wanted) === 0 ? null : wanted
+    if (compareMembers(known, wanted) !== 0) this.#cluster.putMember(wanted)
   }
 
   /** A new node waits outside the ring until a layout names it. */
-  #first(): Member | null {
+  #create(): void {
     const { self, log } = this.#settings
     const { members, id } = this.#cluster.metadata
     if (members.size >= membersMax) {
@@ -73,7 +59,7 @@ export class OwnRecord {
       const advice = `run \`anneal node join ${self.id}\` and \`anneal node commit\`, or set cluster.autoJoin`
       log.info({ member: self.id }, `this node waits to join the cluster: ${advice}`)
     }
-    return { ...self, state: 'joining', version: 0 }
+    this.#cluster.putMember({ ...self, state: 'joining', version: 0 })
   }
 
   #warnOfSettings(isMember: boolean): void {
@@ -104,10 +90,9 @@ export class OwnRecord {
     }
   }
 
-  #logOnce(level: 'warn' | 'error', message: string): null {
+  #logOnce(level: 'warn' | 'error', message: string): void {
     const { self, log } = this.#settings
     if (!this.#logged.has(message)) log[level]({ member: self.id }, message)
     this.#logged.add(message)
-    return null
   }
 }

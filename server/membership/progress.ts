@@ -19,15 +19,18 @@ const fetchedIn = new WeakSet<Ring>()
 /** Describes how far this node is in the present ring epoch. Resolves once those facts are on disk. */
 export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): Promise<Progress> {
   const { cluster, membershipCatchUps, handover, trees, disk } = parts
-  const { phase, partitions } = cluster.ring
+  const { ring } = cluster
+  const { phase, partitions } = ring
   const { rows: rowsMoved, bytes: bytesMoved } = membershipCatchUps.moved
   const rows = Array.from({ length: partitions }, (_, i) => Math.max(0, trees.keysIn(i)))
+  // Until this node has fetched the table, the change waits for it in all its partitions.
+  const lacksTable = phase === 'joint' && !fetchedIn.has(ring)
+  if (lacksTable) void fetchTable(parts)
+  const tableHoldups = lacksTable
+    ? [...ring.owners.keys()].filter((one) => ring.holds(one, parts.selfId))
+    : []
   const waiting = [
-    ...new Set([
-      ...membershipCatchUps.waiting,
-      ...parts.ballotCatchUps.holdups,
-      ...tableHoldups(parts)
-    ])
+    ...new Set([...membershipCatchUps.waiting, ...parts.ballotCatchUps.holdups, ...tableHoldups])
   ]
   const facts = {
     waiting: phase === 'handover' ? handover.leftovers : waiting,
@@ -51,16 +54,13 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
 }
 
 /**
- * Returns all partitions of this node until it has fetched the gossiped table in a joint ring, and starts that fetch.
- * Otherwise the new members could miss a generation, or a fence, that only the old members have stored.
+ * Fetches the gossiped table in a joint ring. Otherwise the new members could miss a generation, or a fence, that only
+ * the old members have stored.
  */
-function tableHoldups(parts: MembershipParts): number[] {
+async function fetchTable(parts: MembershipParts): Promise<void> {
   const { ring } = parts.cluster
-  if (ring.phase !== 'joint' || fetchedIn.has(ring)) return []
-  void spread(parts, [], { until: isDecidingQuorum, timeoutMs }).then(({ isEnough }) => {
-    if (isEnough) fetchedIn.add(ring)
-  })
-  return [...ring.owners.keys()].filter((partition) => ring.holds(partition, parts.selfId))
+  const { isEnough } = await spread(parts, [], { until: isDecidingQuorum, timeoutMs })
+  if (isEnough) fetchedIn.add(ring)
 }
 
 /**
@@ -117,7 +117,10 @@ async function sampleRowBytes(
   return count === 0 ? 0 : bytes / count
 }
 
-/** Asks the nodes for their progress. A node of another ring epoch gives no answer. */
+/**
+ * Asks the nodes for their progress. A node of another ring epoch gives no answer, and neither does a node that cannot
+ * sync its disk.
+ */
 export async function askProgress(
   parts: MembershipParts,
   ids: readonly string[],

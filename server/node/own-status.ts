@@ -32,6 +32,7 @@ export class OwnStatus {
   status(load: NodeLoad): NodeStatus {
     const { repair, handoff, trees, disk, clock } = this.#node
     const { state, reason } = repair.governor.pace
+    this.#correctStartTime()
     const partitions = allPartitions(trees)
     // After a crash, the trees count too few rows until their leaves are recounted.
     const isCounted = partitions.every((partition) => trees.isTrusted(partition))
@@ -62,6 +63,13 @@ export class OwnStatus {
       figures,
       repairs
     }
+  }
+
+  /** Follows a correction of the cluster's time. It ignores jitter, so that equal facts need not be sent again. */
+  #correctStartTime(): void {
+    const { clock, lifecycle } = this.#node
+    const startedMs = Math.floor(clock.now() - lifecycle.uptimeMs)
+    if (Math.abs(startedMs - this.#startedMs) > 1000) this.#startedMs = startedMs
   }
 
   get meters(): Meters {
@@ -101,9 +109,6 @@ export class OwnStatus {
     const { watermarks } = replica
     const partitions = [...Array(node.partitions).keys()].filter(node.isReplica)
     const background = backgroundReport(repair.service, repair.governor)
-    // The time may have been corrected since the start. Otherwise the facts stay equal, and need not be sent again.
-    const startedMs = Math.floor(node.clock.now() - node.lifecycle.uptimeMs)
-    if (Math.abs(startedMs - this.#startedMs) > 1000) this.#startedMs = startedMs
     const votes = repair.ballots.catchUps.report
     return {
       release: node.release,

@@ -19,19 +19,21 @@ const databasePattern = /^db(\.|$)/
  * Errors: `internal` if the directory has another format, or cannot be read or created.
  */
 export async function claimDirectory(directory: string): Promise<void> {
-  const problem = await formatProblem(directory).catch((thrown: unknown) => {
+  const unusable = (thrown: unknown): never => {
     const message = `cannot use the data directory ${directory}: ${messageOf(thrown)}. Check that it is writable and that its disk has room`
     throw new AnnealError('internal', message, {}, thrown)
-  })
-  if (problem === null) return
+  }
+  await makeDirectory(directory).catch(unusable)
+  const problem = await formatProblem(directory).catch(unusable)
+  if (problem === null) return mendFormatFiles(directory).catch(unusable)
   throw new AnnealError(
     'internal',
     `the data directory ${directory} ${problem}, and this release reads only format ${directoryFormat}. Nothing in it was changed. Run the release that wrote it and move the data with \`anneal export\` and \`anneal import\`, or give this node an empty directory`
   )
 }
 
+/** Says why this release cannot read the directory; null if it can. */
 async function formatProblem(directory: string): Promise<string | null> {
-  await makeDirectory(directory)
   const names = await readdir(directory)
   const texts = await Promise.all(formatFiles.map((name) => readUnlessLost(join(directory, name))))
   const formats = texts.map(parseFormat)
@@ -41,10 +43,15 @@ async function formatProblem(directory: string): Promise<string | null> {
     if (names.includes('format')) return 'has an unreadable file "format"'
     if (names.some((name) => databasePattern.test(name))) return 'has the earlier format 1'
   }
-  for (const [i, name] of formatFiles.entries()) {
-    if (texts[i] !== formatText(directoryFormat)) await recordFormat(directory, name)
-  }
   return null
+}
+
+/** Writes the format files that are missing or damaged. */
+async function mendFormatFiles(directory: string): Promise<void> {
+  for (const name of formatFiles) {
+    const text = await readUnlessLost(join(directory, name))
+    if (text !== formatText(directoryFormat)) await recordFormat(directory, name)
+  }
 }
 
 function readUnlessLost(path: string): Promise<string> {

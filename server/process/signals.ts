@@ -6,9 +6,12 @@ export function stopOnSignals(log: Log): AbortController {
   const stopping = new AbortController()
   const { signal } = stopping
   signal.addEventListener('abort', () => log.info({ reason: signal.reason }, 'stopping'))
-  const stop = (reason: string) => stopping.abort(reason)
   // Only the main thread receives signals. `node-thread.ts` forwards them.
-  parentPort?.on('message', (reason) => reason === 'SIGHUP' || stop(reason)).unref()
+  parentPort
+    ?.on('message', (reason) => {
+      if (reason !== 'SIGHUP') stopping.abort(reason)
+    })
+    .unref()
   return stopping
 }
 

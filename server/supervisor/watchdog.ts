@@ -23,14 +23,15 @@ export class Watchdog {
   /** Counts one heartbeat interval, and returns whether the process hangs. */
   check(readActivity: () => ProcStat): boolean {
     // A healthy process never gets beyond the first check, which therefore does not ask the kernel.
-    this.#silentMs += this.#silentMs === 0 ? heartbeatMs : this.#countedMs(readActivity())
+    if (this.#silentMs === 0) this.#silentMs = heartbeatMs
+    else this.#countSilence(readActivity())
     return this.#silentMs >= missedHeartbeatsMax * heartbeatMs
   }
 
-  #countedMs({ isRunnable, cpuMs }: ProcStat): number {
+  #countSilence({ isRunnable, cpuMs }: ProcStat): void {
     const usedMs = cpuMs - (this.#cpuMs ?? cpuMs)
     this.#cpuMs = cpuMs
-    return isRunnable ? Math.min(Math.max(usedMs, checkMsMin), heartbeatMs) : heartbeatMs
+    this.#silentMs += isRunnable ? Math.min(Math.max(usedMs, checkMsMin), heartbeatMs) : heartbeatMs
   }
 }
 
