@@ -151,6 +151,7 @@ function readGroup(layer: Layer, prefix: string, map: Map<unknown, unknown>, sou
   }
 }
 
+/** Returns null after it has reported that the file cannot be read. */
 function tryRead(path: string, readFile: ReadFile, report: (why: string) => void): string | null {
   try {
     return readFile(path)
@@ -231,7 +232,10 @@ function truncate(text: string): string {
   return text.length <= 80 ? text : `${text.slice(0, 80)}…`
 }
 
-/** Suggests the known name for a mistyped one: the closest by edit distance, or else the only one with the same last part. */
+/**
+ * Suggests the known name for a mistyped one: the closest by edit distance, or else the only one with the same last part.
+ * Returns null if no name is similar.
+ */
 export function nearestName(unknown: string, known: readonly string[]): string | null {
   const wanted = unknown.slice(0, 128).toLowerCase()
   const lowered = known.map((name) => name.toLowerCase())

@@ -86,6 +86,7 @@ async function keysOf({ peers }: NodeCore, peer: string): Promise<readonly numbe
   return outcome.kind === 'progress' ? outcome.rows : []
 }
 
+/** Says why this node cannot compare Merkle trees with the peer; null if it can. */
 function incompatibility({ peers }: NodeCore, peer: string): string | null {
   if (!peers.hasOtherSecret(peer)) return null
   return `${peer} has another cluster.secret; finish the change of the secret to resume anti-entropy`

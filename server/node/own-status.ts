@@ -83,6 +83,7 @@ export class OwnStatus {
     }
   }
 
+  /** Null while the node starts or stops, because an alarm would then be false. */
   get vitals(): Vitals | null {
     const node = this.#node
     const { cluster, peers, replica } = node

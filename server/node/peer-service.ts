@@ -102,6 +102,7 @@ export class PeerService implements PeerHandler {
     })
   }
 
+  /** Resolves once a transition of the bucket has lifted the fence. Returns null if no such fence is up. */
   #passFence(bucket: Uint8Array, fence: Fence): Promise<void> | null {
     const { requests, config } = this.#node
     return requests.transitions.passFence(bucketNameOf(bucket), fence, config.http.defaultTimeoutMs)

@@ -56,7 +56,7 @@ export class Discovery {
     this.#options = options
   }
 
-  /** The id of the node that recently answered at the address. It may be this node. */
+  /** The id of the node that recently answered at the address. It may be this node. Undefined if none did. */
   nodeAt(address: string): string | undefined {
     const found = this.#found.get(address)
     // A node of another cluster may have the id of a member, and its address must not count as that member's.
@@ -212,7 +212,7 @@ export class Discovery {
     onLinked(peer.nodeId, remote)
   }
 
-  /** Returns the id under which the node was linked. */
+  /** Returns the id under which the node was linked, or undefined if it was not linked. */
   #unlink(remote: RemoteNode): string | undefined {
     const [id] = [...this.linked].find(([, linked]) => linked === remote) ?? []
     if (id !== undefined) this.linked.delete(id)

@@ -11,7 +11,10 @@ export function secretDigests(keys: ClusterKeys, nonce: Uint8Array): Uint8Array[
   return acceptedKeys(keys).map(({ greeting }) => greeting(nonce))
 }
 
-/** Returns the keys of the first secret that both greetings name, in the order of the dialer's. */
+/**
+ * Returns the keys of the first secret that both greetings name, in the order of the dialer's. Returns undefined if the
+ * nodes share no secret.
+ */
 export function sharedKeys(
   keys: ClusterKeys,
   dialer: Greeting,

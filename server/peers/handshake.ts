@@ -257,6 +257,7 @@ function refuse(code: RefusalCode, detail: string): Refusal {
   return { kind: 'refused', code, detail, send: encodeHandshake({ step: 'refused', code, detail }) }
 }
 
+/** Returns null for a malformed message. */
 function decode(message: Uint8Array): HandshakeStep | null {
   try {
     return decodeHandshake(message)

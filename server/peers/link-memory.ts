@@ -89,6 +89,7 @@ export class LinkMemory {
     for (const grant of this.#grants) this.#drop(grant)
   }
 
+  /** Removes the reservation for a request, and returns its hold. Returns null if the request has none. */
   #takeGrant(bytes: number, isForwarded: boolean): Hold | null {
     for (const grant of this.#grants) {
       const { request, isGranted } = grant

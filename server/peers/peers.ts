@@ -195,6 +195,7 @@ export class Peers {
     return kind !== 'value' && remote.pong.fullDisk?.acceptsDeletes === true
   }
 
+  /** The state of a peer's disk; null unless the peer's latest heartbeat has said that it is full. */
   fullDisk(id: string): FullDisk | null {
     return this.#linked.get(id)?.pong?.fullDisk ?? null
   }
@@ -301,7 +302,7 @@ export class Peers {
     return this.#mesh.refusals.foreign().map(({ detail }) => detail)
   }
 
-  /** Why the other nodes do not use this member although they may be running, or null. */
+  /** Why the other nodes do not use this member although they may be running; null if no reason is known. */
   get isolationReason(): string | null {
     const cluster = this.#cluster
     if (cluster.isMisplaced) return cluster.misplacedNotice

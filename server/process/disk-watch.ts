@@ -57,6 +57,7 @@ export class DiskWatch {
     this.#options = options
   }
 
+  /** Null before the first measurement. */
   get space(): DiskSpace | null {
     return this.#space
   }

@@ -198,6 +198,7 @@ export class FairShare {
     return this.#usage.add(party, change)
   }
 
+  /** Returns undefined if no hold may be evicted now. */
   #findStalled(hold: Hold, amount: number): Hold | undefined {
     const nowMs = this.clock.monotonic()
     this.#noteBlock(nowMs)

@@ -9,6 +9,7 @@ export function openFileLimit(): number | null {
   return Number.isInteger(limit) ? limit : null
 }
 
+/** Returns undefined on a system without /proc. */
 function fromProc(): string | undefined {
   try {
     return /^Max open files\s+(\S+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1]

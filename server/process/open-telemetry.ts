@@ -69,6 +69,7 @@ export class OpenTelemetry {
     await Promise.race([this.#provider.shutdown().catch(() => {}), timeout])
   }
 
+  /** Returns null if the request is not sampled. */
   #start(name: string, traceparent: string | undefined, attributes: SpanAttributes): Span | null {
     const parent = parseTraceparent(traceparent)
     const context =

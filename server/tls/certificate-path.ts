@@ -124,7 +124,7 @@ function usedPath(chain: Chain, trusted: readonly FiledCertificate[], nowMs: num
 
 /**
  * Returns the authority whose expiry breaks the path. An authority that has a renewed copy in the files does not break
- * it.
+ * it. Returns undefined if the path has no authority.
  */
 function lastingAuthority(
   path: readonly FiledCertificate[],

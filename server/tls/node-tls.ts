@@ -84,6 +84,7 @@ export function describeTls(tls: NodeTls) {
   })
 }
 
+/** Returns null for a listener without TLS. */
 function filesOf(config: Config, listener: TlsListener): TlsFiles | null {
   const { cert, key, ca } = tlsSettingsOf(config, listener)
   return cert === null || key === null ? null : { cert, key, ca }

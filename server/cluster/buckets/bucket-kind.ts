@@ -69,6 +69,7 @@ function decidedPartOf(message: schema.Bucket, bucket: string): BucketRecord {
   return record
 }
 
+/** Returns null for a property that has its default. */
 function settingFrom(setting: schema.BucketSetting | undefined): string | number | null {
   if (!setting?.value) return null
   return /^\d+$/.test(setting.value) ? Number(setting.value) : setting.value

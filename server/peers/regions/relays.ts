@@ -207,6 +207,7 @@ export class Relays {
   /**
    * Chooses the node of the other region whose place there matches this node's place in its own region. The relay need
    * not be a receiver. All objects of this node therefore share one link to each region, which makes the batches large.
+   * Returns undefined if the object must go to each receiver directly.
    */
   #chooseRelay(receivers: readonly Receiver[], candidates: readonly string[]): string | undefined {
     const { peers, clock } = this.#options

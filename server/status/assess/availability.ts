@@ -119,6 +119,7 @@ function servesConsistentKeys(
   )
 }
 
+/** Says which share of the keys is unavailable; null if all keys are available. */
 function describeLoss(
   unreadable: number,
   unwritable: number,

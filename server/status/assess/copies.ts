@@ -98,7 +98,7 @@ function keysIn(liveness: Liveness, node: string, partition: number): number {
 
 /**
  * Marks a restarted replica that has fewer keys than another. It has missed writes, even if no session has shown that
- * yet.
+ * yet. Returns null for any other replica.
  */
 function afterRestart(
   liveness: Liveness,

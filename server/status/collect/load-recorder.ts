@@ -107,6 +107,7 @@ function addTo(steps: Map<number, LoadSums>, sample: LoadStep, stepSeconds: numb
   sums.latencies = sums.latencies.map((count, i) => count + (sample.latencies[i] ?? 0))
 }
 
+/** Returns null if there were no requests. */
 function percentileMs(latencies: readonly number[], fraction: number): number | null {
   let rank = fraction * sum(latencies)
   for (const [i, count] of latencies.entries()) {

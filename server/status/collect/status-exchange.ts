@@ -52,6 +52,7 @@ export class StatusExchange {
     return new Map(answers.flatMap(([id, answer]) => (answer === null ? [] : [[id, answer]])))
   }
 
+  /** Resolves with null if the peer has not sent a complete status. */
   async #ask(peer: string): Promise<MemberStatus | null> {
     const { ask, clock } = this.#options
     const known = this.#known.get(peer)
