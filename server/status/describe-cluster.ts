@@ -136,7 +136,15 @@ function describeNode(
   const hintsSum = (field: 'count' | 'bytes') =>
     sum(figures?.hints.map((hints) => hints[field]) ?? [])
   return {
-    ...{ id, host, http, sharedHttp, peer, zone, region, membership: member.state, waiting },
+    id,
+    host,
+    http,
+    sharedHttp,
+    peer,
+    zone,
+    region,
+    membership: member.state,
+    waiting,
     state: facts?.state ?? (liveness.isUp(id) ? 'silent' : 'down'),
     downAsSeenBy: [...liveness.downAsSeenBy(id)],
     version: facts?.release ?? null,

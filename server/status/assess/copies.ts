@@ -163,19 +163,21 @@ function suspectsOf(pairs: readonly ReplicaPair[], partition: number, liveness: 
   const count = (id: string) => disputes.filter(({ a, b }) => a === id || b === id).length
   const isRunning = disputes.some(({ now }) => now === 'repairing' || now === 'copied')
   // Running sessions come last, because their information is the most recent.
-  for (const { a, b, now, differsMs, receiver, surplus = 0 } of disputes.toSorted(
-    (x, y) => (x.now ? 1 : 0) - (y.now ? 1 : 0)
-  )) {
+  const ordered = [...disputes.filter(({ now }) => !now), ...disputes.filter(({ now }) => now)]
+  for (const { a, b, now, differsMs, receiver, surplus = 0 } of ordered) {
     const isRepairing = liveness.member(a)?.answer?.repairs.some(({ kind }) => kind !== 'dry run')
     // A repair that has made `a` equal to a third replica compares this pair next.
     if (now === null && isRepairing && pairs.some((p) => p.a === a && p.equalMs > differsMs)) {
       suspects.set(a, 'copied')
       continue
     }
-    const received = Number(receiver === a) - Number(receiver === b)
-    // The first criterion that tells the two apart decides. A positive value points to `a`.
-    const lead = received || keysOn(b) - keysOn(a) || count(a) - count(b) || surplus
     const state = now ?? (isRunning || isRepairing ? 'repairing' : 'differs')
+    if (receiver === a || receiver === b) {
+      suspects.set(receiver, state)
+      continue
+    }
+    // The first criterion that tells the two apart decides. A positive value points to `a`.
+    const lead = keysOn(b) - keysOn(a) || count(a) - count(b) || surplus
     if (lead >= 0) suspects.set(a, state)
     if (lead <= 0) suspects.set(b, state)
   }

@@ -50,11 +50,10 @@ const historyKind: RecordKind<HistoryEntry> = {
     return entry
   },
   merge(a, b) {
-    const order =
-      a.finishedMs - b.finishedMs ||
-      Number(b.outcome === 'running') - Number(a.outcome === 'running') ||
-      compareBytes(entryBytes(a), entryBytes(b))
-    return order >= 0 ? a : b
+    if (a.finishedMs !== b.finishedMs) return a.finishedMs > b.finishedMs ? a : b
+    if (a.outcome === 'running' && b.outcome !== 'running') return b
+    if (b.outcome === 'running' && a.outcome !== 'running') return a
+    return compareBytes(entryBytes(a), entryBytes(b)) >= 0 ? a : b
   },
   displaced(entries) {
     const room = new Map(Object.entries(keptByKind))
