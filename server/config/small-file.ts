@@ -57,12 +57,10 @@ function withoutPath(thrown: unknown): Error {
 }
 
 function readAll(descriptor: number): string {
-  const pieces: Buffer[] = []
+  const content = Buffer.alloc(bytesMax + 1)
   for (let bytes = 0; bytes <= bytesMax; ) {
-    const piece = Buffer.allocUnsafeSlow(16 * 1024)
-    const length = readSync(descriptor, piece)
-    if (length === 0) return String(Buffer.concat(pieces))
-    pieces.push(Buffer.from(piece.subarray(0, length)))
+    const length = readSync(descriptor, content.subarray(bytes))
+    if (length === 0) return content.toString('utf8', 0, bytes)
     bytes += length
   }
   throw new Error(tooLarge)

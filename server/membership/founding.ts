@@ -1,4 +1,4 @@
-import { noBytes, toHex } from '../../core/bytes.ts'
+import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { pause } from '../../core/pause.ts'
 import type { TimerHandle } from '../../core/ports.ts'
@@ -6,7 +6,6 @@ import type { Member } from '../../ring/member.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
 import { objectsRange } from '../../storage/rows/keys.ts'
 import { hasOnlyOwnSeeds } from '../config/processes.ts'
-import type { Acknowledged } from '../peers/codec/frames.ts'
 import { backoffMsMax } from '../peers/peer-link.ts'
 import { type MembershipParts, missingSiblings } from './membership-parts.ts'
 
@@ -116,7 +115,7 @@ export class Founding {
   async answer(
     { nodes, byOperator }: { readonly nodes: readonly string[]; readonly byOperator: boolean },
     sender: string
-  ): Promise<Acknowledged> {
+  ): Promise<void> {
     const { selfId } = this.#parts
     const origin = byOperator ? 'operator' : 'automatic'
     const met = this.#checkedNodes(origin)
@@ -130,7 +129,6 @@ export class Founding {
       this.#agreedWith.add(sender)
       await this.#parts.cluster.standing.noteFounding(sender)
     }
-    return { kind: 'acknowledged', quarantined: noBytes }
   }
 
   /** Whether this process has taken part in founding the cluster. Ask when the node enters the cluster. */

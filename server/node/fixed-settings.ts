@@ -14,15 +14,16 @@ export async function checkFixedSettings(store: Store, { node, cluster }: Config
     { field: 'cluster', setting: 'cluster.name', value: cluster.name },
     { field: 'partitions', setting: 'cluster.partitions', value: cluster.partitions }
   ]
-  const row = store.readMeta(identityRow)?.toString() ?? '{}'
+  const row = store.readMeta(identityRow)?.toString()
+  if (row === undefined) {
+    const identity = Object.fromEntries(settings.map(({ field, value }) => [field, value]))
+    return store.writeMeta(identityRow, Buffer.from(JSON.stringify(identity)))
+  }
   const recorded: Record<string, unknown> = Object(JSON.parse(row))
   const problems = settings.flatMap(({ field, setting, value }) => {
-    if (!(field in recorded) || recorded[field] === value) return []
+    if (recorded[field] === value) return []
     const message = `was ${JSON.stringify(recorded[field])} when the data was written and is now ${JSON.stringify(value)}; restore the old value, or give this node a directory of its own`
     return { setting, source: `data directory ${node.data}`, message }
   })
   if (problems.length > 0) throw new ConfigError(problems)
-  if (settings.every(({ field }) => field in recorded)) return
-  const identity = Object.fromEntries(settings.map(({ field, value }) => [field, value]))
-  await store.writeMeta(identityRow, Buffer.from(JSON.stringify({ ...identity, ...recorded })))
 }

@@ -23,6 +23,8 @@ type Handler<Kind extends PeerRequestKind> = (
 
 export type PeerHandlers = { readonly [Kind in PeerRequestKind]: Handler<Kind> }
 
+const acknowledged = { kind: 'acknowledged', quarantined: noBytes } as const
+
 /** Maps each request of the request table to the part of the node that answers it. */
 export function peerHandlersOf(
   node: Node,
@@ -45,7 +47,7 @@ export function peerHandlersOf(
     gossip: (request, { nodeId }) => answerGossip(node.cluster, request, nodeId),
     askSchedule: () => ({ kind: 'scheduleState', ...node.backup.schedule.state }),
     async reserve(request, { linkMemory }) {
-      if (await linkMemory.grant(request)) return { kind: 'acknowledged', quarantined: noBytes }
+      if (await linkMemory.grant(request)) return acknowledged
       throw outOfMemory(request.bytes)
     },
     read(request, origin) {
@@ -74,7 +76,10 @@ export function peerHandlersOf(
       new Promise((respond) => node.repair.service.incoming.handle(request, origin, respond)),
     peerCheck: (request) => replica.vote(request),
     report: (request, { nodeId }) => node.repair.reports.answer(request, nodeId),
-    init: (request, { nodeId }) => node.founding.answer(request, nodeId),
+    async init(request, { nodeId }) {
+      await node.founding.answer(request, nodeId)
+      return acknowledged
+    },
     askProgress: ({ wantsSizes }) => node.repair.membership.progress(wantsSizes),
     async compareLeaves({ partition, digests }) {
       if (!node.isReplica(partition)) throw new DecodeError('not a replica of the partition')
@@ -95,7 +100,7 @@ function watchHandlersOf({ watches: { subscriptions } }: Node) {
     }),
     notify(request) {
       subscriptions.receive(request)
-      return { kind: 'acknowledged', quarantined: noBytes }
+      return acknowledged
     }
   } satisfies Partial<PeerHandlers>
 }
@@ -106,7 +111,7 @@ function operatorHandlersOf(node: Node) {
       if (node.cluster.isRemoved(nodeId)) throw removedError(nodeId)
       node.cluster.standing.trust()
       node.repair.ballots.catchUps.acceptLoss(partitions, absent)
-      return { kind: 'acknowledged', quarantined: noBytes }
+      return acknowledged
     },
     askStatus: (request) => node.overview.answer(request),
     askLoad: (request) => node.overview.answer(request),

@@ -1,3 +1,4 @@
+import { capitalized } from '../../../core/wording.ts'
 import { isMetBy, isVotingMajority } from '../../../ring/quorum.ts'
 import { Fallbacks } from '../../quorum/sloppy-quorum.ts'
 import type { ClusterView } from '../cluster-view.ts'
@@ -65,7 +66,7 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
   const effect =
     describeLoss(unreadable, unwritable, sparesConsistentKeys) ??
     describeCopies(copiesMissing, copies)
-  const text = causes.length === 0 ? effect : `${causes.join(', and ')}. ${capitalised(effect)}`
+  const text = causes.length === 0 ? effect : `${causes.join(', and ')}. ${capitalized(effect)}`
   const advice = adviceFor(liveness, unwritable > 0 ? full : [], unreadable > 0 ? lagging : [])
   return { unreadable, unwritable, copiesMissing, text, advice }
 }
@@ -142,8 +143,4 @@ function describeCopies(copiesMissing: number, copies: readonly CopyCount[]): st
   const bound = copies.every(({ running }) => running === worst.running) ? '' : 'at least '
   const word = (number: number) => numberWords[number] ?? number
   return `every key still has ${bound}${word(worst.running)} of its ${word(worst.total)} copies`
-}
-
-function capitalised(text: string): string {
-  return text.charAt(0).toUpperCase() + text.slice(1)
 }
