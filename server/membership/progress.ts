@@ -1,4 +1,4 @@
-import { type Ring, targetOf } from '../../ring/ring.ts'
+import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import { partitionRange } from '../../storage/rows/keys.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
@@ -20,9 +20,9 @@ const fetchedIn = new WeakSet<Ring>()
 export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): Promise<Progress> {
   const { cluster, membershipCatchUps, handover, trees, disk } = parts
   const { ring } = cluster
-  const { phase, partitions } = ring
+  const { phase } = ring
   const { rows: rowsMoved, bytes: bytesMoved } = membershipCatchUps.moved
-  const rows = Array.from({ length: partitions }, (_, i) => Math.max(0, trees.keysIn(i)))
+  const rows = allPartitions(ring).map((partition) => Math.max(0, trees.keysIn(partition)))
   // Until this node has fetched the table, the change waits for it in all its partitions.
   const lacksTable = phase === 'joint' && !fetchedIn.has(ring)
   if (lacksTable) void fetchTable(parts)

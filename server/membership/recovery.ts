@@ -1,6 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { amount, names } from '../../core/wording.ts'
 import { isMetBy, isVotingMajority, layoutMajority } from '../../ring/quorum.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import { spread } from '../peers/spread-records.ts'
 import { type MembershipParts, reachableNodes } from './membership-parts.ts'
 import type { ProgressAnswers } from './progress.ts'
@@ -15,7 +16,7 @@ export function withoutIntactMajority(
 ): number[] {
   if (ballotCatchUps.report === null) return []
   const unsound = new Map([...answers].map(([id, answer]) => [id, new Set(answer.unsound)]))
-  return [...Array(ring.partitions).keys()].filter((partition) => {
+  return allPartitions(ring).filter((partition) => {
     const isIntact = (id: string) => !dead.has(id) && unsound.get(id)?.has(partition) === false
     return !ring.inForce.every((layout) => isMetBy(layoutMajority(layout, partition), isIntact))
   })
@@ -28,7 +29,7 @@ function withoutWholeMajority(
 ): number[] {
   if (!ring.memberIds.some((id) => answers.get(id)?.lacksRecords)) return []
   const isWhole = (id: string) => answers.get(id)?.lacksRecords === false
-  return [...Array(ring.partitions).keys()].filter((one) => !isVotingMajority(ring, one, isWhole))
+  return allPartitions(ring).filter((one) => !isVotingMajority(ring, one, isWhole))
 }
 
 /** Describes what `anneal recover` would give up. `recoverySchema` explains the fields. */

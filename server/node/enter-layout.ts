@@ -1,7 +1,7 @@
 import type { FilledPartitions } from '../../repair/membership/filled-partitions.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
 import { type Layout, layoutsSince } from '../../ring/layout.ts'
-import type { Ring } from '../../ring/ring.ts'
+import { allPartitions, type Ring } from '../../ring/ring.ts'
 import type { Ballots } from '../paxos/ballots.ts'
 import type { NodeCore } from './open-core.ts'
 
@@ -34,8 +34,8 @@ export function enterLayout(
   for (let i = 0; i < ring.partitions; i++) if (!isKept(i)) ballots.markUnsound(i)
   filled.enter(isKept, metadata.id !== null)
   // A leftover row lacks the writes that this node has since coordinated as a fallback.
-  const regainsRows = Array.from({ length: ring.partitions }).some(
-    (_, i) => next.holds(i, selfId) && !ring.holds(i, selfId) && trees.keysIn(i) !== 0
+  const regainsRows = allPartitions(ring).some(
+    (i) => next.holds(i, selfId) && !ring.holds(i, selfId) && trees.keysIn(i) !== 0
   )
   // The members report the incarnations of a node that has left as ended.
   const leaves = !next.memberIds.includes(selfId)

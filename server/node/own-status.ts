@@ -108,7 +108,7 @@ export class OwnStatus {
     const node = this.#node
     const { cluster, peers, replica, repair } = node
     const { watermarks } = replica
-    const partitions = [...Array(node.partitions).keys()].filter(node.isReplica)
+    const partitions = allPartitions(node).filter(node.isReplica)
     const background = backgroundReport(repair.service, repair.governor)
     const votes = repair.ballots.catchUps.report
     return {

@@ -1,5 +1,6 @@
 import { capitalized } from '../../../core/wording.ts'
 import { isMetBy, isVotingMajority } from '../../../ring/quorum.ts'
+import { allPartitions } from '../../../ring/ring.ts'
 import { Fallbacks } from '../../quorum/sloppy-quorum.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { Liveness } from './liveness.ts'
@@ -115,7 +116,7 @@ function servesConsistentKeys(
   if (!liveness.answered.some(({ answer }) => answer.facts.votes)) return false
   const abstains = (id: string, partition: number) =>
     liveness.member(id)?.answer?.facts.votes?.abstentions.includes(partition)
-  return [...Array(ring.partitions).keys()].some((partition) =>
+  return allPartitions(ring).some((partition) =>
     isVotingMajority(ring, partition, (id) => canWrite(id) && !abstains(id, partition))
   )
 }

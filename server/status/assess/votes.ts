@@ -1,5 +1,6 @@
 import { amount, names } from '../../../core/wording.ts'
 import { isVotingMajority } from '../../../ring/quorum.ts'
+import { allPartitions } from '../../../ring/ring.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { Finding } from '../schemas.ts'
 import { finding } from './finding.ts'
@@ -33,7 +34,7 @@ export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding 
     )
     return [...new Set(ids)].sort()
   }
-  const all = [...Array(ring.partitions).keys()]
+  const all = allPartitions(ring)
   const blocked = all.filter(
     (one) => !isVotingMajority(ring, one, (id) => obstacleOf(id, one) === null)
   )

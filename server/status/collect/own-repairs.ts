@@ -3,7 +3,7 @@ import type { SessionCounters } from '../../../repair/anti-entropy/session-outco
 import { ProgressEstimate, workOf } from '../../../repair/schedule/progress-estimate.ts'
 import type { RunStatus } from '../../../repair/schedule/repair-run.ts'
 import type { RepairService } from '../../../repair/schedule/repair-service.ts'
-import type { Ring } from '../../../ring/ring.ts'
+import { allPartitions, type Ring } from '../../../ring/ring.ts'
 import type { PeerLedger, RunningRepair } from '../cluster-view.ts'
 
 type Session = RepairService['outgoing']['inFlight'][number]
@@ -39,7 +39,7 @@ export class OwnRepairs {
    * session runs with them yet.
    */
   ledger(ring: Ring): PeerLedger[] {
-    const held = [...Array(ring.partitions).keys()].filter((id) => ring.holds(id, this.#selfId))
+    const held = allPartitions(ring).filter((id) => ring.holds(id, this.#selfId))
     const entries = held.flatMap((partition) =>
       [...ring.replicas(partition), ...ring.pending(partition)]
         .filter((peer) => peer !== this.#selfId)
