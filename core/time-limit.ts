@@ -1,17 +1,20 @@
-import type { Tick } from './tick.ts'
+/** A source of timers that can be cancelled, such as `Tick`. */
+interface Deadlines {
+  deadline(callback: () => void, delayMs: number): { cancel(): void }
+}
 
 /** The result of a wait that has reached its time limit. */
 export const tooLate = Symbol('too late')
 
 /** Waits for `work`, but for at most `limitMs`, which may be infinite. The work goes on after the limit. */
 export async function withTimeLimit<T>(
-  tick: Tick,
+  deadlines: Deadlines,
   limitMs: number,
   work: Promise<T>
 ): Promise<T | typeof tooLate> {
   if (limitMs === Number.POSITIVE_INFINITY) return work
   const limit = Promise.withResolvers<typeof tooLate>()
-  const timer = tick.deadline(() => limit.resolve(tooLate), Math.max(0, limitMs))
+  const timer = deadlines.deadline(() => limit.resolve(tooLate), Math.max(0, limitMs))
   try {
     return await Promise.race([work, limit.promise])
   } finally {

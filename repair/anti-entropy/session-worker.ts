@@ -1,7 +1,8 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
-import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
+import type { Clock, Timers } from '../../core/ports.ts'
+import { tooLate, withTimeLimit } from '../../core/time-limit.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { ReceiveOutcome } from '../ingest/ingest.ts'
 import type { Budget } from '../pacing/budget.ts'
@@ -16,6 +17,10 @@ export interface SessionPorts {
   readonly clock: Clock
   readonly timers: Timers
   readonly budget: Budget
+}
+
+export interface SessionTimer {
+  cancel(): void
 }
 
 /** The number of partitions that are processed between two looks at the clock. */
@@ -36,7 +41,7 @@ const urgentListings = 16
 export class SessionWorker {
   readonly #ports: SessionPorts
   readonly #peer: string
-  readonly #timers = new Set<TimerHandle>()
+  readonly #timers = new Set<SessionTimer>()
   readonly #ingesting = new Mutex()
   readonly #listing = new Mutex()
   readonly #slicing = new Mutex()
@@ -54,7 +59,7 @@ export class SessionWorker {
 
   stop(): void {
     this.#stopped = true
-    for (const timer of this.#timers) this.clearTimer(timer)
+    for (const timer of this.#timers) timer.cancel()
   }
 
   /** Errors: `not_ready` after `stop`. */
@@ -92,36 +97,35 @@ export class SessionWorker {
     await this.resume()
   }
 
-  /** Sets a timer that `stop` clears. */
-  setTimer(callback: () => void, delayMs: number): TimerHandle {
-    const timer = this.#ports.timers.set(() => {
+  /** Sets a timer that `stop` cancels. */
+  deadline(callback: () => void, delayMs: number): SessionTimer {
+    const { timers } = this.#ports
+    const handle = timers.set(() => {
       this.#timers.delete(timer)
       callback()
     }, delayMs)
+    const timer: SessionTimer = {
+      cancel: () => {
+        timers.clear(handle)
+        this.#timers.delete(timer)
+      }
+    }
     this.#timers.add(timer)
     return timer
   }
 
-  clearTimer(timer: TimerHandle): void {
-    this.#ports.timers.clear(timer)
-    this.#timers.delete(timer)
-  }
-
   sleep(delayMs: number): Promise<void> {
-    return this.run(() => new Promise((resolve) => this.setTimer(resolve, delayMs)))
+    return this.run(() => new Promise((resolve) => this.deadline(resolve, delayMs)))
   }
 
   /** Takes `bytes` from the repair budget. Resolves with false if that takes longer than `timeoutMs`. */
-  reserve(bytes: number, timeoutMs?: number): Promise<boolean> {
+  reserve(bytes: number, timeoutMs = Number.POSITIVE_INFINITY): Promise<boolean> {
     return this.run(async () => {
-      const timeout = Promise.withResolvers<boolean>()
-      const timer = timeoutMs ? this.setTimer(() => timeout.resolve(false), timeoutMs) : null
       let isWaiting = true
       const granted = this.#ports.budget.take(bytes, this.#peer, () => isWaiting && !this.#stopped)
-      const isGranted = await Promise.race([granted.then(() => true), timeout.promise])
+      const result = await withTimeLimit(this, timeoutMs, granted)
       isWaiting = false
-      if (timer !== null) this.clearTimer(timer)
-      return isGranted
+      return result !== tooLate
     })
   }
 

@@ -1,10 +1,13 @@
 import type { TimerHandle, Timers } from '../../core/ports.ts'
+import type { Tick } from '../../core/tick.ts'
+import { withTimeLimit } from '../../core/time-limit.ts'
 import { type DeliveryTotals, HintPass, type HintPassOptions } from './hint-pass.ts'
 import { RegionHints, type RegionHintsOptions } from './region-hints.ts'
 import { TargetQueue } from './target-queue.ts'
 
 export interface HintDeliveryOptions extends HintPassOptions, RegionHintsOptions {
   readonly timers: Timers
+  readonly tick: Tick
   /** How often to check whether a target is back. */
   readonly pollMs: number
 }
@@ -74,7 +77,7 @@ export class HintDelivery {
 
   /** Starts a pass for every target, ignoring backoff. Resolves when all end, or after 10 s. */
   async flush(): Promise<void> {
-    const { hints, timers } = this.#options
+    const { hints, tick } = this.#options
     const passes = hints.targets.map((target) => {
       const queue = this.#queueOf(target)
       queue.window.resumeAtMs = 0
@@ -83,10 +86,7 @@ export class HintDelivery {
       this.#startPass(queue)
       return queue.pass
     })
-    const timeout = Promise.withResolvers<void>()
-    const timer = timers.set(timeout.resolve, flushMsMax)
-    await Promise.race([Promise.all(passes), timeout.promise])
-    timers.clear(timer)
+    await withTimeLimit(tick, flushMsMax, Promise.all(passes))
   }
 
   #queueOf(target: string): TargetQueue {

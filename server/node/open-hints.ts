@@ -48,6 +48,7 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     hints,
     budget,
     timers: peers.polls,
+    tick: peers.tick,
     maxAgeMs: settings.maxAgeMs,
     replicasOf: (key) => cluster.ring.replicas(parts.partitionOf(key)),
     isMajority: (key, ids) =>

@@ -1,11 +1,11 @@
 import { assert } from '../../core/assert.ts'
 import { messageOf } from '../../core/errors.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
+import { createSleeper, type Sleeper } from '../../core/sleeper.ts'
 import { sum } from '../../core/sum.ts'
 import type { Levels, Throttle } from '../rows/database.ts'
 import { type RowRange, spaceRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
-import { createSleeper, type Sleeper } from './sleeper.ts'
 import { areas, type SpaceCounters } from './space-counters.ts'
 
 export interface ReclaimOptions {

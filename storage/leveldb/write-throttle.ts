@@ -1,4 +1,5 @@
 import type { Clock, Timers } from '../../core/ports.ts'
+import { createSleeper, type Sleeper } from '../../core/sleeper.ts'
 import { sumOf } from '../../core/sum.ts'
 import {
   type Database,
@@ -8,7 +9,6 @@ import {
   type Throttle
 } from '../rows/database.ts'
 import { levelZeroTablesMax } from './level-options.ts'
-import { createSleeper, type Sleeper } from './sleeper.ts'
 
 const mebi = 1024 * 1024
 const sampleEveryMs = 100

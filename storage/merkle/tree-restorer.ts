@@ -1,5 +1,6 @@
 import { AnnealError, messageOf } from '../../core/errors.ts'
 import type { Log, Timers } from '../../core/ports.ts'
+import { createSleeper, type Sleeper } from '../../core/sleeper.ts'
 import { isTransient } from '../rows/damage.ts'
 import { type RecountContext, recountLeaves } from './leaf-recount.ts'
 
@@ -13,15 +14,16 @@ interface RestorerPorts {
 /** Recounts distrusted leaves in the background, one partition at a time. Partitions that a caller waits for go first. */
 export class TreeRestorer {
   readonly #context: RecountContext
-  readonly #ports: RestorerPorts
+  readonly #log: Log
+  readonly #sleeper: Sleeper
   readonly #queued = new Set<number>()
   readonly #waiting = new Map<number, PromiseWithResolvers<void>>()
   #running: Promise<void> | null = null
   #stopped: AnnealError | null = null
-  #endPause = () => {}
 
   constructor(context: RecountContext, ports: RestorerPorts) {
-    this.#ports = ports
+    this.#log = ports.log
+    this.#sleeper = createSleeper(ports.timers)
     this.#context = context
     context.trees.onDistrust = (partition) => this.#enqueue(partition)
   }
@@ -68,16 +70,8 @@ export class TreeRestorer {
   }
 
   async #failed(partition: number, error: unknown): Promise<void> {
-    if (isTransient(error)) {
-      return new Promise((resolve) => {
-        const timer = this.#ports.timers.set(resolve, retryMs)
-        this.#endPause = () => {
-          this.#ports.timers.clear(timer)
-          resolve()
-        }
-      })
-    }
-    this.#ports.log.warn({ partition, error }, 'cannot rebuild a Merkle tree')
+    if (isTransient(error)) return this.#sleeper.sleep(retryMs)
+    this.#log.warn({ partition, error }, 'cannot rebuild a Merkle tree')
     // A failed or closing store affects all partitions; an unreadable file may affect only this one.
     if (error instanceof AnnealError) return this.#end(error)
     const message = `rows of partition ${partition} cannot be read: ${messageOf(error)}. If this persists, move the data directory away and start again: the node fetches its data from the other replicas`
@@ -93,7 +87,7 @@ export class TreeRestorer {
 
   #end(reason: AnnealError): void {
     this.#stopped ??= reason
-    this.#endPause()
+    this.#sleeper.close()
     for (const partition of this.#waiting.keys()) this.#dequeue(partition)?.reject(reason)
   }
 }

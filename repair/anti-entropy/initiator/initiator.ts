@@ -129,7 +129,7 @@ class InitiatorSession {
   }
 
   #keepAlive(): void {
-    this.#context.worker.setTimer(() => {
+    this.#context.worker.deadline(() => {
       this.#keepAlive()
       // On the bulk channel, a large row could delay this message beyond the idle timeout.
       this.#notify('small', 'keepAlive')

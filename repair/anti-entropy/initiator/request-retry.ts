@@ -2,6 +2,7 @@ import { equalBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import type { Channel, RandomSource } from '../../../core/ports.ts'
+import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import type { Frame } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import {
   type FailureFrame,
@@ -57,16 +58,16 @@ export async function sendWithRetries(
   let failures = 0
   for (let factor = 1; ; factor = Math.min(2 * factor, timeoutFactorMax)) {
     const timeoutMs = requestTimeoutMs * factor + frame.payload.length / peerBytesPerMsMin
-    const outcome = await worker.run(() => {
+    const outcome = await worker.run(async () => {
       const failed = Promise.withResolvers<RequestOutcome>()
-      const timer = worker.setTimer(() => failed.resolve(timedOut), timeoutMs)
+      const first = Promise.race([answered.promise, failed.promise])
+      const inTime = withTimeLimit(worker, timeoutMs, first)
       request(peer, 'bulk', frame, isSlow ? slowResponseMs : timeoutMs, (reply) => {
         if (reply.kind !== 'antiEntropyReply') failed.resolve(reply)
         else if (!equalBytes(reply.payload, inTransitResponse.payload)) answered.resolve(reply)
       })
-      return Promise.race([answered.promise, failed.promise]).finally(() =>
-        worker.clearTimer(timer)
-      )
+      const result = await inTime
+      return result === tooLate ? timedOut : result
     })
     if (outcome.kind === 'antiEntropyReply') return outcome
     if (outcome.kind === 'failure' && outcome.code !== 'overloaded') {

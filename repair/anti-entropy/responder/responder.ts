@@ -1,5 +1,4 @@
 import { toHex } from '../../../core/bytes.ts'
-import type { TimerHandle } from '../../../core/ports.ts'
 import {
   type AntiEntropyRequest,
   decodeRequest,
@@ -8,7 +7,7 @@ import {
   type RequestFrame,
   type Respond
 } from '../messages.ts'
-import type { SessionPorts } from '../session-worker.ts'
+import type { SessionPorts, SessionTimer } from '../session-worker.ts'
 import { ResponderSession } from './responder-session.ts'
 import { ResponseCache, staleResponse } from './response-cache.ts'
 
@@ -30,7 +29,7 @@ interface Entry {
   readonly peer: string
   readonly session: ResponderSession
   readonly responses: ResponseCache
-  idleTimer: TimerHandle | null
+  idleTimer: SessionTimer | null
   /** Whether `onEnd` has been called. A finished session is reported at once, but stays to answer retries. */
   isReported: boolean
 }
@@ -69,9 +68,9 @@ export class Responder {
     const entry = this.#entryFor(nodeId, request)
     if (entry === null) return respond(staleResponse)
     const { session, responses } = entry
-    if (entry.idleTimer !== null) session.worker.clearTimer(entry.idleTimer)
+    entry.idleTimer?.cancel()
     // The initiator may reopen an idle session, so its id is not recorded as ended.
-    entry.idleTimer = session.worker.setTimer(() => this.#drop(entry), idleTimeoutMs)
+    entry.idleTimer = session.worker.deadline(() => this.#drop(entry), idleTimeoutMs)
     if (step.case === 'end') this.#end(entry)
     if (step.case === 'end' || step.case === 'keepAlive') return respond(encodeResponse({ step }))
     const attempt = { number, fetchesRows: fetchesRows(step), connection, respond }

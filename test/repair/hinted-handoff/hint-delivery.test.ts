@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Log } from '../../../core/ports.ts'
+import { Tick } from '../../../core/tick.ts'
 import {
   HintDelivery,
   type HintDeliveryOptions
@@ -71,6 +72,7 @@ class Bench {
       hints,
       clock: time.clock,
       timers: time.timers,
+      tick: new Tick(time.clock, time.timers),
       random: seededRandom(1),
       pollMs: 1000,
       log: silent,

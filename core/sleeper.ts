@@ -1,4 +1,4 @@
-import type { Timers } from '../../core/ports.ts'
+import type { Timers } from './ports.ts'
 
 export type Sleeper = ReturnType<typeof createSleeper>
 
