@@ -1,7 +1,7 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { typeOf } from '../../storage/rows/stored-bucket.ts'
 import { deadSinceMs, isLive, type Version } from '../../storage/versions/version.ts'
-import type { CollectionWait } from './due-backlog.ts'
+import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
 export interface CollectionRuleOptions {
@@ -20,30 +20,27 @@ interface Candidate {
   readonly nowMs: number
 }
 
-/**
- * Decides whether a version may be collected: it is dead, its grace period has passed, and the watermark covers it.
- * If a dead version has to stay, this adds the event that it waits for to `wait`.
- */
-export function mayCollect(
+/** Whether a version may be collected, or else why it stays. `dot` is the first one that the watermark does not cover. */
+export type CollectionVerdict =
+  | { readonly kind: 'collectable' | 'live' | 'awaitsHints' }
+  | { readonly kind: 'awaitsGrace'; readonly untilMs: number }
+  | { readonly kind: 'awaitsProof'; readonly dot: Dot | undefined }
+
+/** Decides whether a version may be collected: it is dead, its grace period has passed, and the watermark covers it. */
+export function collectionVerdict(
   { watermarks, graceMs, mayHaveHints }: CollectionRuleOptions,
-  { key, partition, version, nowMs }: Candidate,
-  wait: CollectionWait
-): boolean {
-  if (isLive(version, nowMs)) return false
-  const dueMs = deadSinceMs(version) + graceMs
-  if (nowMs < dueMs) {
-    wait.untilMs = Math.min(wait.untilMs, dueMs)
-    return false
-  }
+  { key, partition, version, nowMs }: Candidate
+): CollectionVerdict {
+  if (isLive(version, nowMs)) return { kind: 'live' }
+  const untilMs = deadSinceMs(version) + graceMs
+  if (nowMs < untilMs) return { kind: 'awaitsGrace', untilMs }
   if (!watermarks.collectable(partition, version, nowMs)) {
-    watermarks.reports.noteOrphans(version)
     const past = [...version.causalContext].map(([actor, counter]) => ({ actor, counter }))
-    const unproven = [version.dot, ...past].find((dot) => !watermarks.atOrBelow(partition, dot))
-    if (unproven !== undefined) wait.awaitDot(unproven)
-    return false
+    const dot = [version.dot, ...past].find((one) => !watermarks.atOrBelow(partition, one))
+    return { kind: 'awaitsProof', dot }
   }
   // In an `lww` bucket, a dead version also beats older writes that it does not name, so the watermark says nothing about
   // them. Such a write would count as new if its hint arrived after the collection.
-  wait.awaitsHints = typeOf(key) === 'lww' && mayHaveHints(partition)
-  return !wait.awaitsHints
+  if (typeOf(key) === 'lww' && mayHaveHints(partition)) return { kind: 'awaitsHints' }
+  return { kind: 'collectable' }
 }

@@ -1,5 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
+import type { CollectionVerdict } from './collection-rule.ts'
 
 /** The events that the entries of one partition in one span wait for. Any of these events causes another visit. */
 export class CollectionWait {
@@ -13,6 +14,13 @@ export class CollectionWait {
   untilMs = Number.POSITIVE_INFINITY
   /** For each incarnation, the least dot that the watermark has to cover. */
   readonly dots = new Map<Incarnation, Dot>()
+
+  /** Adds the event that a version with this verdict waits for. */
+  add(verdict: CollectionVerdict): void {
+    if (verdict.kind === 'awaitsHints') this.awaitsHints = true
+    if (verdict.kind === 'awaitsGrace') this.untilMs = Math.min(this.untilMs, verdict.untilMs)
+    if (verdict.kind === 'awaitsProof' && verdict.dot !== undefined) this.awaitDot(verdict.dot)
+  }
 
   awaitDot(dot: Dot): void {
     const incarnation = incarnationOf(dot.actor)

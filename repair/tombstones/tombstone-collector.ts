@@ -19,7 +19,7 @@ import {
   withoutCollectable,
   withoutExpiredValues
 } from '../../storage/versions/version.ts'
-import { type CollectionRuleOptions, mayCollect } from './collection-rule.ts'
+import { type CollectionRuleOptions, collectionVerdict } from './collection-rule.ts'
 import { CollectionWait, DueBacklog } from './due-backlog.ts'
 
 export interface TombstoneCollectorOptions extends CollectionRuleOptions {
@@ -272,14 +272,19 @@ export class TombstoneCollector {
     const partition = this.#partitionOf(entry)
     const held = row.versions
     this.#noteDocument(entry, row, nowMs, wait)
-    const staying = withoutCollectable(held, (version) =>
-      mayCollect(this.#options, { key, partition, version, nowMs }, wait)
-    )
+    const collectable = new Set<Version>()
+    for (const version of held) {
+      const verdict = collectionVerdict(this.#options, { key, partition, version, nowMs })
+      if (verdict.kind === 'collectable') collectable.add(version)
+      if (verdict.kind === 'awaitsProof') this.#options.watermarks.reports.noteOrphans(version)
+      wait.add(verdict)
+    }
+    const staying = withoutCollectable(held, (version) => collectable.has(version))
     const versions = withoutExpiredValues(staying, nowMs)
     if (versions === held) return null
     const values = (some: readonly Version[]) => some.filter(({ tombstone }) => !tombstone).length
     this.counters.expired += values(held) - values(versions)
-    for (const version of held.filter((one) => !staying.includes(one))) {
+    for (const version of collectable) {
       assert(!isLive(version, nowMs), 'only a dead version is collected')
       this.counters.collected++
       this.#options.onCollect(key, partition, version)

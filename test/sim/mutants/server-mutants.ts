@@ -167,8 +167,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'repair/tombstones/collection-rule.ts',
-        find: 'return !wait.awaitsHints',
-        replace: 'return true'
+        find: "typeOf(key) === 'lww' && mayHaveHints(partition)",
+        replace: 'false'
       }
     ]
   },
