@@ -47,7 +47,8 @@ export class HintDelivery {
     return this.#totals.doneByTarget
   }
 
-  start(): void {
+  /** Sets the timer for the next poll. The node calls this once, and then each poll does. */
+  schedulePoll(): void {
     const { hints, timers, random, pollMs } = this.#options
     if (this.#closed) return
     const poll = () => {
@@ -56,7 +57,7 @@ export class HintDelivery {
       for (const [target, { pass }] of this.#queues) {
         if (pass === null && !targets.includes(target)) this.#queues.delete(target)
       }
-      this.start()
+      this.schedulePoll()
     }
     this.#timer = timers.set(poll, pollMs * (0.75 + random.fraction() / 2))
   }

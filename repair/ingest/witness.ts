@@ -68,6 +68,7 @@ export class Witness {
     try {
       return (await this.#options.checkRows(key)) ? 'verified' : 'unconfirmed'
     } catch {
+      // Whatever the cause, the replica cannot vouch for the leaf. The store has reported any damage.
       return 'unreadable'
     }
   }

@@ -94,7 +94,7 @@ export class MembershipCatchUps implements CatchUpGoals {
     const ready = [...this.#current()].filter(
       ([partition]) => (hasRoom || filled.has(partition)) && this.#outgoing.isFree(partition)
     )
-    const byPeer = Map.groupBy(ready, ([partition, found]) => this.#nextPeer(partition, found))
+    const byPeer = Map.groupBy(ready, ([partition, found]) => this.#choosePeer(partition, found))
     const wanted: WantedCatchUp[] = []
     for (const [peer, group] of byPeer) {
       const partitions = group.map(([partition]) => partition)
@@ -181,7 +181,7 @@ export class MembershipCatchUps implements CatchUpGoals {
     return [...sources, ...ring.pending(partition).filter((id) => id !== selfId)]
   }
 
-  #nextPeer(partition: number, found: Findings): string | null {
+  #choosePeer(partition: number, found: Findings): string | null {
     const reachable = this.#candidates(partition, found).filter(this.#options.isUp)
     if (reachable.every((id) => found.failed.has(id))) found.failed.clear()
     return reachable.find((id) => !found.failed.has(id)) ?? null

@@ -80,7 +80,7 @@ function indexAndCountsTask(parts: MaintenanceParts): BackgroundTask {
   let isUrgent = false
   let steps: AsyncGenerator<void> | null = null
   async function* work(isRoutine: boolean): AsyncGenerator<void> {
-    if (isRoutine || indexCheck.isInDoubt) yield* indexCheck.pass()
+    if (isRoutine || indexCheck.reviewDoubts()) yield* indexCheck.pass()
     if (isRoutine) await counts.check()
     for (const partition of [...counts.doubted]) {
       const leaves = Math.ceil(
@@ -99,7 +99,7 @@ function indexAndCountsTask(parts: MaintenanceParts): BackgroundTask {
     }
   }
   return async () => {
-    isUrgent ||= indexCheck.isInDoubt || counts.doubted.size > 0
+    isUrgent ||= indexCheck.reviewDoubts() || counts.doubted.size > 0
     const isRoutine = checkedRounds < scrub.counters.rounds
     const isDue = steps !== null || isUrgent || isRoutine
     if (!isDue || governor.pace.state === 'paused' || !parts.acceptsWrites()) return pollMs

@@ -79,6 +79,7 @@ export class Scheduler {
   /** Returns the peer's entries for the queue, and why it has no session yet. `pauseReason` is empty unless repair is paused. */
   queued(peer: RepairPeer, pauseReason: string, nowMs: number) {
     const state = this.#observe(peer, nowMs)
+    noteHints(state, peer.up && pauseReason === '' ? peer.hints : 0, nowMs)
     const obstacle = this.#obstacle(peer, state, pauseReason, nowMs)
     const entries = obstacle === '' ? this.#entries(peer, state, nowMs) : []
     return { entries, waitReason: obstacle || describeWait(entries, state, nowMs) }
@@ -160,7 +161,6 @@ export class Scheduler {
   /** Why no background session with the peer may start, even if one is due; empty if one may. */
   #obstacle(peer: RepairPeer, state: PeerState, pauseReason: string, nowMs: number): string {
     const { id, up, partitions, hints, isRunning, incompatibility } = peer
-    const awaitsHints = this.#awaitsHints(state, up && pauseReason === '' ? hints : 0, nowMs)
     if (partitions.length === 0) return 'shares no partition with this node'
     if (!up) {
       const down = `${id} is down (for ${Math.round((nowMs - state.seen.lastUpMs) / 1000)} s)`
@@ -169,25 +169,18 @@ export class Scheduler {
     if (incompatibility !== null) return incompatibility
     if (isRunning) return 'running'
     if (pauseReason !== '') return pauseReason
-    return awaitsHints ? `${hints} hints are delivered first` : ''
+    return this.#awaitsHints(state, nowMs) ? `${hints} hints are delivered first` : ''
   }
 
   /**
    * A session waits while the hint backlog shrinks, because it would ship the same writes again. The wait is safe,
    * because a write is never proven while it is a hint.
    */
-  #awaitsHints(state: PeerState, hints: number, nowMs: number): boolean {
+  #awaitsHints({ hintBacklog }: PeerState, nowMs: number): boolean {
     const { intervalMs } = this.#options
-    if (hints === 0) {
-      state.hintBacklog = null
-      return false
-    }
-    const startedMs = state.hintBacklog?.startedMs ?? nowMs
-    if (state.hintBacklog === null || hints < state.hintBacklog.fewest) {
-      state.hintBacklog = { fewest: hints, startedMs, progressMs: nowMs }
-    }
-    const isStalled = nowMs - state.hintBacklog.progressMs >= Math.min(hintStallMsMax, intervalMs)
-    return !isStalled && nowMs - startedMs < hintWaitIntervalsMax * intervalMs
+    if (hintBacklog === null) return false
+    const isStalled = nowMs - hintBacklog.progressMs >= Math.min(hintStallMsMax, intervalMs)
+    return !isStalled && nowMs - hintBacklog.startedMs < hintWaitIntervalsMax * intervalMs
   }
 
   /** Returns one entry for each reason. Each entry has the partitions of all reasons, so one session serves them all. */
@@ -240,6 +233,15 @@ export class Scheduler {
     const limits = { minMs: Math.min(1000, intervalMs / 2), maxMs: Math.min(60_000, intervalMs) }
     const failures = state.backoff.failures + 1
     state.backoff = { failures, untilMs: nowMs + backoffMs(failures, limits, random), cause }
+  }
+}
+
+/** Records when the hint backlog began, and when it last shrank. */
+function noteHints(state: PeerState, hints: number, nowMs: number): void {
+  const before = state.hintBacklog
+  if (hints === 0) state.hintBacklog = null
+  else if (before === null || hints < before.fewest) {
+    state.hintBacklog = { fewest: hints, startedMs: before?.startedMs ?? nowMs, progressMs: nowMs }
   }
 }
 

@@ -66,7 +66,10 @@ export function applySteps(
   const applied: ChangeStep[] = []
   let { replication } = before
   // Attributes come last, so that they also apply to the nodes that join.
-  for (const named of steps.toSorted((a, b) => +(a.action === 'set') - +(b.action === 'set'))) {
+  const { attributes = [], others = [] } = Object.groupBy(steps, ({ action }) =>
+    action === 'set' ? 'attributes' : 'others'
+  )
+  for (const named of [...others, ...attributes]) {
     if (named.action === 'replicas') replication = withCopies(replication, named.replicas)
     for (const step of stepsByNode(named, context)) {
       applyStep(step, before, members, records)

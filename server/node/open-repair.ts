@@ -55,7 +55,7 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     trees: treesSourceOf(core.trees, core.keeper, core.isReplica),
     start(): void {
       reports.schedulePoll()
-      handoff.delivery.start()
+      handoff.delivery.schedulePoll()
       service.start()
       backgroundTasks.start()
     },

@@ -106,7 +106,7 @@ export class SpaceReclaim {
   async #run(): Promise<void> {
     await this.#attempt(() => this.#restore())
     while (!this.#isStopped) {
-      const round = this.#dueRound()
+      const round = this.#pollForRound()
       if (round !== null) await this.#attempt(() => this.#round(round))
       else if (this.#options.counters.indexDeletions.poll())
         await this.#attempt(() => this.#compactIndex())
@@ -141,7 +141,7 @@ export class SpaceReclaim {
     void store.changeSystemRows([{ type: 'put', key: spaceRange.from, content: counters.encode() }])
   }
 
-  #dueRound(): ReclaimRound | null {
+  #pollForRound(): ReclaimRound | null {
     const { deadBytes } = this.#options.counters
     const hasSettled = deadBytes - this.#polledDeadBytes < deadBytes * settledGrowth
     this.#polledDeadBytes = deadBytes

@@ -28,6 +28,8 @@ interface EntryCounts {
   cursor: Buffer
 }
 
+type Correction = 'added' | 'removed' | 'unneeded'
+
 const partitionsPerStep = 256
 
 /**
@@ -50,10 +52,10 @@ export class IndexCheck implements RowFollower {
   }
 
   /**
-   * Whether entries may have been lost since the last pass began. An empty partition lacks none, which matters because
-   * it has no checkpoint, and every start doubts it.
+   * Returns whether entries may have been lost since the last pass began. It drops the doubt about an empty partition,
+   * which lacks no entry. Such a partition has no checkpoint, so every start doubts it.
    */
-  get isInDoubt(): boolean {
+  reviewDoubts(): boolean {
     const { trees } = this.#options
     for (const partition of this.#doubted) {
       if (trees.keysIn(partition) > 0) return true
@@ -97,7 +99,7 @@ export class IndexCheck implements RowFollower {
         for (const key of keys) this.#count(counts, key, 1)
         counts.cursor = cursor
         for (const key of damaged)
-          if ((await this.#correct(key)) !== -1) this.#count(counts, key, 1)
+          if ((await this.#correct(key)) !== 'removed') this.#count(counts, key, 1)
         yield
       }
       for (let partition = 0; partition < trees.partitions; partition++) {
@@ -153,7 +155,7 @@ export class IndexCheck implements RowFollower {
       // The key of a damaged row may be wrong. The write that heals the row adds its entry.
       const intact = rows.filter(({ row }) => row !== null)
       const add = async ({ key }: (typeof rows)[number]) => {
-        if ((await this.#correct(key)) === 1) this.#count(counts, key, 1)
+        if ((await this.#correct(key)) === 'added') this.#count(counts, key, 1)
       }
       await Promise.all(intact.map(add))
       from = next
@@ -169,18 +171,18 @@ export class IndexCheck implements RowFollower {
     }
   }
 
-  /** Adds the entry of a key that has a row (1), removes that of a key without one (-1), or finds it right (0). */
-  #correct(key: ObjectKey): number | Promise<number> {
+  /** Adds the entry of a key that has a row, or removes the entry of a key that has none. */
+  #correct(key: ObjectKey): Correction | Promise<Correction> {
     const { store } = this.#options
     const rowKey = indexRowKey(key)
     const needs = { row: true, skipsCache: true, systemRows: () => [{ key: rowKey, bytes: 0 }] }
-    return store.withRows(key, needs, () => {
+    return store.withRows(key, needs, (): Correction => {
       const hasRow = unlessDamaged(() => store.read(key) !== null) ?? true
       const isIntact = store.readSystemRow(rowKey) !== null
-      if (hasRow && isIntact) return 0
+      if (hasRow && isIntact) return 'unneeded'
       if (hasRow || isIntact) this.corrected++
       void store.changeSystemRows([hasRow ? indexAddition(key) : indexRemoval(key)])
-      return hasRow ? 1 : -1
+      return hasRow ? 'added' : 'removed'
     })
   }
 

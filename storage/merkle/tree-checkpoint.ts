@@ -54,8 +54,8 @@ export class TreeCheckpoints {
       trees.of(partition).isInJournal = true
     }
     const nextMin = checkpoints.values().reduce((most, one) => Math.max(most, one.nextRecord), 0)
-    const emptying = await trees.journal.replay(store, nextMin, apply)
-    if (emptying !== null) {
+    const replay = await trees.journal.replay(store, nextMin, apply)
+    if (replay.kind === 'gap') {
       const reason = 'a batch of writes is missing, after a power cut or damage to the disk'
       log.warn({ partitions: checkpoints.size, reason }, 'rebuilding Merkle trees')
       unusable.push(...checkpoints.keys().map(checkpointRowKey))
@@ -65,7 +65,8 @@ export class TreeCheckpoints {
       this.#restore(partition, checkpoints.get(partition))
     }
     // The journal omits these partitions from now on, so a checkpoint would be stale if it became usable again.
-    const changes = [...deletionsOf(unusable), ...(emptying ?? [])]
+    const emptying = replay.kind === 'gap' ? replay.emptying : []
+    const changes = [...deletionsOf(unusable), ...emptying]
     if (changes.length > 0) void store.changeSystemRows(changes)
   }
 

@@ -16,6 +16,11 @@ export interface JournalEntry {
   readonly sums: Buffer
 }
 
+/** `gap` means that a record is missing or damaged. The caller then stages the changes that empty the journal. */
+type JournalReplay =
+  | { readonly kind: 'complete' }
+  | { readonly kind: 'gap'; readonly emptying: readonly SystemRowChange[] }
+
 export const recordNumberBytes = 6
 const entryBytes = 4 + leafBytes
 /** Reading a record at the start takes about as long as applying this many entries. */
@@ -78,15 +83,12 @@ export class TreeJournal {
     return { type: 'put', key: journalRowKey(this.#next++), content }
   }
 
-  /**
-   * Passes all entries to `apply`, oldest first. Resolves with null if no record is missing or damaged. Otherwise the
-   * entries are worthless, and it resolves with the changes that empty the journal.
-   */
+  /** Passes all entries to `apply`, oldest first. They are worthless if the journal turns out to have a gap. */
   async replay(
     store: Store,
     nextMin: number,
     apply: (entry: JournalEntry) => void
-  ): Promise<SystemRowChange[] | null> {
+  ): Promise<JournalReplay> {
     const [head] = (await store.scanSystemRows(journalRange, 1)).rows
     const stored = head?.key.equals(journalHeadKey) ? head.content : null
     const first = stored?.length === recordNumberBytes ? stored.readUIntBE(0, recordNumberBytes) : 0
@@ -107,11 +109,11 @@ export class TreeJournal {
     this.#first = first
     if (!isComplete || first + keys.length < nextMin) {
       this.#next = first
-      return [...deletionsOf(keys), headAt(first)]
+      return { kind: 'gap', emptying: [...deletionsOf(keys), headAt(first)] }
     }
     this.#next = first + keys.length
     this.#cost = cost
-    return null
+    return { kind: 'complete' }
   }
 
   /** Runs `checkpointAll`, and then deletes the records that preceded it. */

@@ -109,7 +109,7 @@ export class RowWriter {
 
   /** Returns the write of the identity row. `clean` records a clean stop. */
   identityOperation(clean: boolean): DatabaseOperation {
-    const identity = this.#state.dotGenerator.identity(clean)
+    const identity = this.#state.dotGenerator.recordIdentity(clean)
     const value = encodeSealed(identityKey, encodeIdentity(identity))
     return { type: 'put', key: identityKey, value }
   }

@@ -92,13 +92,13 @@ export class DotGenerator {
     return this.#ended
   }
 
-  /** False from an incarnation's first dot until the next call of `identity`. */
+  /** False from an incarnation's first dot until the next call of `recordIdentity`. */
   get isRecorded(): boolean {
     return this.#counter === 0 || this.#recorded === this.#incarnation
   }
 
-  /** Returns the identity for the caller to write. */
-  identity(clean: boolean): Identity {
+  /** Returns the identity and counts it as recorded. The caller must write it. */
+  recordIdentity(clean: boolean): Identity {
     if (this.#counter > 0) this.#recorded = this.#incarnation
     const writers = this.#counter > 0 ? [...this.#ended, this.#incarnation] : this.#ended
     return { incarnation: this.#incarnation, clean, writers: writers.slice(-writersMax) }

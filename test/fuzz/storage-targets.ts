@@ -153,7 +153,7 @@ export function identityTarget(seed: string): FuzzTarget {
       dotGenerator.generateDot(objectKey, newRow)
       dotGenerator.renew()
     }
-    return encodeIdentity(dotGenerator.identity(index % 2 === 0))
+    return encodeIdentity(dotGenerator.recordIdentity(index % 2 === 0))
   })
   const run = (input: Buffer): Verdict => {
     const identity = attempt(() => decodeIdentity(input), 'decode error')

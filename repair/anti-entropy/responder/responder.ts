@@ -65,7 +65,7 @@ export class Responder {
   handle(frame: RequestFrame, { nodeId, connection }: RequestOrigin, respond: Respond): void {
     const request = decodeRequest(frame)
     const { number, step } = request
-    const entry = this.#entryFor(nodeId, request)
+    const entry = this.#findOrOpen(nodeId, request)
     if (entry === null) return respond(staleResponse)
     const { session, responses } = entry
     entry.idleTimer?.cancel()
@@ -87,7 +87,7 @@ export class Responder {
     this.#options.locks.dropReservations()
   }
 
-  #entryFor(peer: string, request: AntiEntropyRequest): Entry | null {
+  #findOrOpen(peer: string, request: AntiEntropyRequest): Entry | null {
     const id = toHex(request.session)
     const current = this.#entries.get(peer)
     if (current?.id === id) return current

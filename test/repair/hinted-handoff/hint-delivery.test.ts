@@ -125,7 +125,7 @@ class Bench {
     const generateDot = (name: string) =>
       put(other.store, keyOf(name), writeOf(name)).result.versions
     const bench = new Bench(store, hints, generateDot, time)
-    bench.delivery.start()
+    bench.delivery.schedulePoll()
     return bench
   }
 

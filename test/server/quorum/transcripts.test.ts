@@ -234,7 +234,7 @@ function requestOptions({ r = '2', w = '2', sloppy }: CommandInput['options']): 
 for (const file of ['quorum-read.txt', 'hinted-write.txt', 'consistent-key.txt']) {
   test(file, (t) => {
     // Background delivery runs on a jittered timer. The stories say when hints are delivered.
-    t.mock.method(HintDelivery.prototype, 'start', () => {})
+    t.mock.method(HintDelivery.prototype, 'schedulePoll', () => {})
     let story: Story
     return runTranscript(new URL(`testdata/${file}`, import.meta.url), {
       cluster: (input) => {
