@@ -328,7 +328,10 @@ function ballotOf(key: ObjectKey, versions: Versions): number {
   )
 }
 
-/** Reuses the incoming bytes for the row if the merge yields exactly the incoming versions. */
+/**
+ * Reuses the incoming bytes for the row if the merge yields exactly the incoming versions. Otherwise it returns
+ * null.
+ */
 function bytesOf(versions: Versions, { versions: arriving, bytes }: Incoming): Buffer | null {
   if (bytes === null || versions.length !== arriving.length) return null
   const isSame = versions.every((version, i) => version === arriving[i] && !isLargeValue(version))

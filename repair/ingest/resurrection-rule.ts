@@ -103,6 +103,7 @@ export function decideIngest(
  *
  * The version is `gone` after the grace period, and a younger tombstone is `kept`. A recently expired value is neither:
  * it may have been deleted, and its holder would offer it until it is quarantined.
+ * The result is null for every version that needs the check.
  */
 function classifyDead(
   held: Versions,

@@ -181,6 +181,7 @@ export class MembershipCatchUps implements CatchUpGoals {
     return [...sources, ...ring.pending(partition).filter((id) => id !== selfId)]
   }
 
+  /** Chooses the nearest peer that has not failed, and starts over once all have. Null means that none is up. */
   #choosePeer(partition: number, found: Findings): string | null {
     const reachable = this.#candidates(partition, found).filter(this.#options.isUp)
     if (reachable.every((id) => found.failed.has(id))) found.failed.clear()

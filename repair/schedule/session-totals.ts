@@ -91,6 +91,7 @@ export class SessionTotals {
     this.#shipped.delete(peer)
   }
 
+  /** Returns the fraction of keys that differed, or null if the session did not run to its end. */
   #divergenceOf({ end, partitions, counters }: SessionOutcome): number | null {
     if (end !== 'done') return null
     let keys = 0

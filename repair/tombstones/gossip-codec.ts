@@ -24,7 +24,7 @@ export function encodeHintedDots(dots: HintedDots | null): Uint8Array {
   return writer.finish()
 }
 
-/** Errors: DecodeError. */
+/** Returns null if the peer did not tell which hints it holds. Errors: DecodeError. */
 export function decodeHintedDots(bytes: Uint8Array): HintedDots | null {
   if (bytes.length === 0) return null
   const reader = new ByteReader(bytes)

@@ -51,6 +51,7 @@ export class IncarnationArchives {
     return this.add(Buffer.concat([Buffer.of(level), encodeIds(ids.toSorted())]))
   }
 
+  /** Returns null unless the id names an archive that this node holds. */
   bytesOf(id: Incarnation): Buffer | null {
     return this.#byId.get(id)?.bytes ?? null
   }

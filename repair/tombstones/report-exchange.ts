@@ -65,7 +65,10 @@ export class ReportExchange {
     }
   }
 
-  /** Trades live reports, and asks about hints for the unsettled incarnations. Errors: DecodeError. */
+  /**
+   * Trades live reports, and asks about hints for the unsettled incarnations. Resolves with null if there is no answer.
+   * Errors: DecodeError.
+   */
   async askAboutHints(peer: string, isPartner: boolean): Promise<Reported | null> {
     this.#reporter.report()
     const ids = [...this.#reporter.unsettled().keys()].slice(0, aboutMax)
@@ -113,6 +116,7 @@ export class ReportExchange {
     return encodeIds(reports.missingArchives(table).slice(0, wantedMax))
   }
 
+  /** Resolves with null if there is no answer to act on, because the peer is silent or this node is stopping. */
   async #ask(peer: string, fields: Partial<Report>): Promise<Reported | null> {
     const { settledName } = encodeTable(this.#options.watermarks.reports.table)
     const body = { ...emptyFields, settledName, ...fields }

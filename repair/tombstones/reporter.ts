@@ -34,9 +34,9 @@ export class Reporter {
   }
 
   /**
-   * The unsettled incarnations that this node reports on, each with its member: its own, those of
-   * removed members, and orphans. The table supplies the node's own incarnations that a lost or old disk
-   * has forgotten.
+   * The unsettled incarnations that this node reports on, each with its member: its own, those of removed members, and
+   * orphans. The table supplies the node's own incarnations that a lost or old disk has forgotten. This also removes
+   * the orphans that have found an owner or a report.
    */
   unsettled(): Map<Incarnation, string> {
     const { selfId, dotGenerator, members, remoteHints } = this.#options

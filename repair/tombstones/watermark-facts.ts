@@ -128,6 +128,7 @@ export class WatermarkFacts {
     return content !== null
   }
 
+  /** Returns the content of a fact, or null if it is unknown. */
   fact(kind: FactKind, name: string): Uint8Array | null {
     if (kind === 'proofs') return this.#relayed.get(name) ?? null
     if (kind === 'regions') return this.#statements.get(name)?.content ?? null
@@ -231,6 +232,7 @@ export class WatermarkFacts {
     return [...equal]
   }
 
+  /** Returns null if this node has no statement that the peer may rely on. */
   #statementFor(peer: string, partition: number): RegionStatement | null {
     if (!this.#standings.may('vouch', partition)) return null
     return this.#watermarks.statementFor(peer, partition)

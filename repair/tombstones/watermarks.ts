@@ -121,6 +121,7 @@ export class Watermarks {
     return this.#vectors.get('watermark', partition)
   }
 
+  /** Returns null if this node does not know the vector, or no longer does. */
   vectorNamed(name: string): WatermarkVector | null {
     return this.#vectors.named(name)
   }

@@ -116,7 +116,7 @@ function makeValid(partition: Partition, holders: readonly Holder[], rule: Sprea
 
 /**
  * Returns the candidate furthest below its quota that may join `others`. A hash breaks ties, so that a member shares
- * partitions with many different peers.
+ * partitions with many different peers. The result is null if the rule admits no candidate.
  */
 function neediest(
   { index }: Partition,

@@ -221,7 +221,7 @@ export class BucketCounts implements RowFollower {
     return result
   }
 
-  /** Visits the stored cells of up to `limit` names, and then their changes. Returns the name at which to continue. */
+  /** Visits the stored cells of up to `limit` names, and then their changes. Returns the next name, or null at the end. */
   async #visit(
     names: NameRange,
     limit: number,

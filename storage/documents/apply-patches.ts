@@ -150,7 +150,10 @@ function isConfirmed(
   )
 }
 
-/** Finds the delta of this node's open writer. A proven delta is left as it is, because it may be a resurrected one. */
+/**
+ * Finds the delta of this node's open writer. A proven delta is left as it is, because it may be a resurrected one.
+ * Undefined means that the patch starts a new delta.
+ */
 function deltaToContinue(
   row: JoinedRow,
   writer: string | undefined,

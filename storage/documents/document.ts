@@ -197,6 +197,7 @@ export function findTag(
   return tags?.find((tag) => tag.timeMs === timeMs && tag.writer === writer)
 }
 
+/** Returns null if no increment is left, and the field therefore needs no counter. */
 function joinCounters(result: WriterTable, sides: readonly Side[]): Counter | null {
   const isListed = ({ writer }: Tag) => result.writers.has(writer)
   // The states of the latest round have the same base, unless one of them has dropped the counter as deleted.

@@ -158,7 +158,10 @@ export class Draft {
   }
 }
 
-/** The new version takes over the expiry of the document. A delta takes its rank only if it has named a TTL before. */
+/**
+ * The new version takes over the expiry of the document. A delta takes its rank only if it has named a TTL before.
+ * The result is null if the document does not exist.
+ */
 function inheritedExpiry(
   { live, expiring }: JoinedRow,
   { isFull, earlier, nowMs }: DraftTerms

@@ -223,7 +223,7 @@ export class HintStore {
     return this.#indexer.index.countFor(target)
   }
 
-  /** The age of the target's oldest indexed hint. */
+  /** The age of the target's oldest indexed hint. Null means that it has none. */
   oldestMs(target: string): number | null {
     return this.#indexer.index.oldestMs(target, this.#options.clock.now())
   }
@@ -307,6 +307,7 @@ export class HintStore {
     return content === null ? null : this.#decode(parseHintRowKey(key), key, content)
   }
 
+  /** Decodes a hint. If it is damaged, this drops it and returns null. */
   #decode({ target, key }: HintKey, row: Buffer, content: Buffer): Hint | null {
     try {
       const { storedMs, versions } = decodeHint(content)

@@ -102,6 +102,7 @@ function encodeLink({ number, synced, digest, isLossPending }: Link): DatabaseOp
   return { type: 'put', key, value: encodeSealed(key, content) }
 }
 
+/** Returns null if the link is damaged. */
 function decodeLink(key: Buffer, bytes: Buffer): Link | null {
   try {
     const content = new ByteReader(decodeSealed(key, bytes))

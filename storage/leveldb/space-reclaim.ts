@@ -141,6 +141,7 @@ export class SpaceReclaim {
     void store.changeSystemRows([{ type: 'put', key: spaceRange.from, content: counters.encode() }])
   }
 
+  /** Samples the dead bytes, and returns the round that is due, or null if none is. */
   #pollForRound(): ReclaimRound | null {
     const { deadBytes } = this.#options.counters
     const hasSettled = deadBytes - this.#polledDeadBytes < deadBytes * settledGrowth

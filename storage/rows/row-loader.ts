@@ -126,7 +126,10 @@ export class RowLoader {
     return this.#enqueue(key, needs, use)
   }
 
-  /** Returns a row that is in memory. The caller must look among the staged rows first. */
+  /**
+   * Returns a row that is in memory. The caller must look among the staged rows first. Undefined means that the row
+   * has to be fetched.
+   */
   find(rowKey: Buffer, id: string): LoadedRow | undefined {
     if (this.#pinned?.id === id) return this.#pinned
     const fetched = this.#fetches.get(id)?.loaded

@@ -58,7 +58,7 @@ export class RowReader {
       .filter((value) => loader.find(value.key, value.key.toString('latin1')) === undefined)
   }
 
-  /** Errors: DamagedRowError if the row or one of its large values is damaged. */
+  /** Returns null if the row is missing. Errors: DamagedRowError if the row or one of its large values is damaged. */
   read(key: ObjectKey): Row | null {
     if (this.#hasDamagedValue(key)) throw new DamagedRowError('a large value is damaged')
     return this.readStagedOrRow(key)
@@ -115,6 +115,7 @@ export class RowReader {
     return { rows, next: slice.next }
   }
 
+  /** Returns null if the row is damaged. */
   #decodeScanned(key: ObjectKey, bytes: Buffer): Row | null {
     return unlessDamaged(() => this.#verify(key, () => decodeRow(key.row, bytes)))
   }

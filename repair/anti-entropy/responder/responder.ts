@@ -87,6 +87,7 @@ export class Responder {
     this.#options.locks.dropReservations()
   }
 
+  /** Returns the session of a request, which a first step may open. Null means that the request is stale. */
   #findOrOpen(peer: string, request: AntiEntropyRequest): Entry | null {
     const id = toHex(request.session)
     const current = this.#entries.get(peer)
