@@ -184,11 +184,6 @@ export class ByteReader {
     throw new DecodeError('a number of more than 8 bytes')
   }
 
-  skipVarint(): void {
-    for (let i = 0; i < 10; i++) if (this.uint8() < 0x80) return
-    throw new DecodeError('a number of more than 10 bytes')
-  }
-
   /** Reads bytes. The result is a view of the input, not a copy. */
   bytes(length: number): Buffer {
     const at = this.#take(length)

@@ -15,3 +15,8 @@ export function compareByKey(
 export function compareById(a: { readonly id: string }, b: { readonly id: string }): number {
   return compareText(a.id, b.id)
 }
+
+/** Returns the entries of a map in the order of their keys. */
+export function sortedByKey<Key extends string | number, T>(map: ReadonlyMap<Key, T>): [Key, T][] {
+  return [...map].sort(([a], [b]) => (a < b ? -1 : 1))
+}

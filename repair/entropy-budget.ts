@@ -1,4 +1,5 @@
 import type { Clock } from '../core/ports.ts'
+import { sumOf } from '../core/sum.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
 import type { HintDelivery } from './hinted-handoff/hint-delivery.ts'
 import type { SessionTotals } from './schedule/session-totals.ts'
@@ -86,7 +87,7 @@ export class EntropyBudget {
     const { clock, regionOf } = this.#options
     const byRegion = new Map<string, Totals>()
     for (const [region, peers] of Map.groupBy(this.#byPeer(), ({ peer }) => regionOf(peer))) {
-      const sum = (field: 'backlog' | 'converged') => peers.reduce((n, peer) => n + peer[field], 0)
+      const sum = (field: 'backlog' | 'converged') => sumOf(peers, (peer) => peer[field])
       const last = this.#samples.at(-1)?.byRegion.get(region) ?? nothing
       // The backlog of a cancelled session and the totals of a removed peer disappear, but the counters must not fall.
       const converged = Math.max(last.converged, sum('converged'))

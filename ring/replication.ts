@@ -1,3 +1,4 @@
+import { sortedByKey } from '../core/order.ts'
 import { sum } from '../core/sum.ts'
 
 /** The number of replicas of each key, in total or per region. */
@@ -11,9 +12,7 @@ export function replicaCount(replication: Replication): number {
 /** Lists the replicas by region, sorted. The region is null if the count is for the whole cluster. */
 export function quotasOf(replication: Replication): { region: string | null; copies: number }[] {
   if ('n' in replication) return [{ region: null, copies: replication.n }]
-  return [...replication.regions]
-    .map(([region, copies]) => ({ region, copies }))
-    .sort((a, b) => (a.region < b.region ? -1 : 1))
+  return sortedByKey(replication.regions).map(([region, copies]) => ({ region, copies }))
 }
 
 export const quorumNames = ['one', 'quorum', 'all', 'local_quorum', 'each_quorum'] as const

@@ -1,6 +1,6 @@
 // Converts between lists and the columns of anti_entropy.proto. The decoders throw DecodeError.
 
-import { asBuffer } from '../../core/bytes.ts'
+import { asBuffer, latin1Of } from '../../core/bytes.ts'
 import { sum } from '../../core/sum.ts'
 import type { DotLists, Rows } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax, ringPositionOf } from '../../ring/ring-position.ts'
@@ -136,7 +136,7 @@ export function encodeDotLists(lists: readonly (readonly Dot[])[]) {
 /** Returns the lists without the trailing empty ones. */
 export function decodeDotLists(lists: DotLists | undefined): Dot[][] {
   if (lists === undefined) return []
-  const incarnations = lists.incarnations.map((bytes) => asBuffer(bytes).toString('latin1'))
+  const incarnations = lists.incarnations.map(latin1Of)
   const dots = lists.incarnationIndexes.map((index, i) => {
     const incarnation = incarnations[index]
     const epoch = Number(lists.epochs[i])

@@ -42,7 +42,3 @@ export function supersedingDots(ours: Versions, theirs: Headers, mode: ConflictM
     })
   return ours.filter(supersedes).map(({ dot }) => dot)
 }
-
-export function includesDot(dots: readonly Dot[], dot: Dot): boolean {
-  return dots.some((other) => sameDot(dot, other))
-}

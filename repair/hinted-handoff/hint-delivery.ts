@@ -1,4 +1,5 @@
 import type { TimerHandle, Timers } from '../../core/ports.ts'
+import { sumOf } from '../../core/sum.ts'
 import type { Tick } from '../../core/tick.ts'
 import { withTimeLimit } from '../../core/time-limit.ts'
 import { type DeliveryTotals, HintPass, type HintPassOptions } from './hint-pass.ts'
@@ -37,7 +38,7 @@ export class HintDelivery {
   }
 
   get counters() {
-    const overdue = [...this.#queues.values()].reduce((sum, queue) => sum + queue.overdue, 0)
+    const overdue = sumOf([...this.#queues.values()], (queue) => queue.overdue)
     const { delivered, expired, failures } = this.#totals
     return { delivered, expired, failures, overdue }
   }

@@ -14,8 +14,14 @@ import { bucketNameOf, modeOf, typeOf } from '../../storage/rows/stored-bucket.t
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import { merge } from '../../storage/versions/merge.ts'
 import { isLargeValue } from '../../storage/versions/object-codec.ts'
-import { hasDot, isLive, sameVersions, type Versions } from '../../storage/versions/version.ts'
-import { compareDots, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
+import {
+  hasDot,
+  isLive,
+  sameVersions,
+  type Version,
+  type Versions
+} from '../../storage/versions/version.ts'
+import { type Dot, formatDot, includesDot } from '../../storage/versions/version-vector.ts'
 import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-vector.ts'
 import type { PeerCheck } from './peer-check.ts'
 import {
@@ -127,8 +133,7 @@ export class Ingest {
   /** Moves versions that a peer found to be resurrected from the row to the quarantine. */
   quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
     const { selfId, store, quarantine } = this.#options
-    const isNamed = ({ dot }: { readonly dot: Dot }) =>
-      dots.some((other) => compareDots(dot, other) === 0)
+    const isNamed = ({ dot }: Version) => includesDot(dots, dot)
     const remove = (current: Row | null): Change<Versions> => {
       const isDropped = this.#options.generations.isDropped(key.bucket)
       const gone = isDropped ? [] : (current?.versions.filter(isNamed) ?? [])

@@ -2,11 +2,12 @@ import { isKnown } from '../../storage/versions/merge.ts'
 import {
   type ConflictMode,
   deadForMs,
+  hasDot,
   isLive,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
-import { compareDots, covers, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
+import { covers, type Dot, formatDot } from '../../storage/versions/version-vector.ts'
 import { coversVersion, isAtOrBelow, type WatermarkVector } from '../tombstones/watermark-vector.ts'
 
 /**
@@ -130,7 +131,7 @@ export function voteOn(
   mode: ConflictMode,
   isBelowLowBound = false
 ): PeerCheckVote {
-  if (held.some((version) => compareDots(version.dot, dot) === 0)) return 'has'
+  if (hasDot(held, dot)) return 'has'
   if (behind || !(isBelowLowBound || isAtOrBelow(watermark, dot))) return 'unknown'
   // In lww mode, a write also supersedes versions that it has not seen.
   const hasReplaced = ({ causalContext }: Version) => mode === 'lww' || covers(causalContext, dot)

@@ -187,8 +187,7 @@ export function encodeLedger(records: readonly LedgerRecord[]): Uint8Array {
 /** Throws `DecodeError` for malformed bytes. */
 export function decodeLedger(bytes: Uint8Array): readonly LedgerRecord[] {
   const reader = new ByteReader(bytes)
-  const found = reader.uint8()
-  if (found !== format) throw new DecodeError(`ledger format ${found}, where ${format} is known`)
+  reader.expectFormat('ledger', format)
   const count = reader.varint()
   const records: LedgerRecord[] = []
   for (let i = 0; i < count; i++) {

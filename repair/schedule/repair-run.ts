@@ -112,8 +112,8 @@ export class RepairRun {
     const { done, left } = workOf(this.#counters, this.#options.dryRun, this.#rowsQueued())
     const trees = this.#work.map((work) => work.recomputation)
     return {
-      done: trees.reduce((sum, each) => sum + each.done, done),
-      left: trees.reduce((sum, each) => sum + each.left, left)
+      done: done + sumOf(trees, (each) => each.done),
+      left: left + sumOf(trees, (each) => each.left)
     }
   }
 
@@ -133,7 +133,7 @@ export class RepairRun {
         if (!dryRun && !isFetching(partition)) lacking.set(partition, most - ours)
       }
     }
-    return lacking.values().reduce((sum, each) => sum + each, rows)
+    return rows + sum([...lacking.values()])
   }
 
   get #counters(): SessionCounters {

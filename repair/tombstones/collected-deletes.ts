@@ -1,6 +1,7 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
+import { sortedByKey } from '../../core/order.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import {
@@ -8,7 +9,7 @@ import {
   incarnationLength,
   incarnationOf
 } from '../../storage/versions/version-vector.ts'
-import { counterOf, sortedByKey, type WatermarkVector } from './watermark-vector.ts'
+import { counterOf, type WatermarkVector } from './watermark-vector.ts'
 
 /** An upper bound on the tombstones and expired values that any node has collected in some buckets. */
 export interface Collected {

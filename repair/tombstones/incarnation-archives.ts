@@ -1,4 +1,4 @@
-import { asBuffer, ownBytes } from '../../core/bytes.ts'
+import { asBuffer, latin1Of, ownBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
@@ -35,7 +35,7 @@ export class IncarnationArchives {
     if (level < 1 || level > archiveLevelMax || encoded.length % incarnationLength !== 1) {
       throw new DecodeError('malformed archive of incarnations')
     }
-    const id = asBuffer(hash64(encoded)).toString('latin1')
+    const id = latin1Of(hash64(encoded))
     if (this.#byId.has(id)) return id
     const archive = { id, level, bytes: ownBytes(encoded) }
     const shared = [archive]

@@ -1,6 +1,7 @@
 import { create, toBinary } from '@bufbuild/protobuf'
 import { ownBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { sortedByKey } from '../../core/order.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { RegionStatementSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { memoize } from './memoize.ts'
@@ -10,7 +11,6 @@ import {
   encodeWatermark,
   nameOfWatermark,
   noWatermark,
-  sortedByKey,
   type WatermarkVector
 } from './watermark-vector.ts'
 

@@ -2,6 +2,7 @@ import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { vectorEntriesMax } from '../../core/limits.ts'
+import { sortedByKey } from '../../core/order.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
 import { type Incarnation, incarnationLength } from '../../storage/versions/version-vector.ts'
 import { memoize } from './memoize.ts'
@@ -11,7 +12,7 @@ import {
   lowerNowhere,
   type ReportTable
 } from './report-table.ts'
-import { ended, nameOfContent, sortedByKey } from './watermark-vector.ts'
+import { ended, nameOfContent } from './watermark-vector.ts'
 
 /**
  * Encodes a table canonically, as described in peer.proto. The `settled` part rarely changes, so

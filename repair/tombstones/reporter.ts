@@ -1,4 +1,4 @@
-import { asBuffer } from '../../core/bytes.ts'
+import { latin1Of } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { DotGenerator } from '../../storage/versions/dot-generator.ts'
@@ -124,8 +124,7 @@ export class Reporter {
 
   /** The id of an entry that shows that the member reports, even if it never writes. */
   #placeholderOf(member: string): Incarnation {
-    const id =
-      this.#placeholders.get(member) ?? asBuffer(hash64(Buffer.from(member))).toString('latin1')
+    const id = this.#placeholders.get(member) ?? latin1Of(hash64(Buffer.from(member)))
     this.#placeholders.set(member, id)
     return id
   }

@@ -2,6 +2,7 @@ import { ByteReader, ByteWriter, ownBytes, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { vectorEntriesMax } from '../../core/limits.ts'
+import { sortedByKey } from '../../core/order.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import {
   type Dot,
@@ -89,10 +90,6 @@ export const meetWatermarks = memoizeLarge((a, b) => {
   }
   return makeWatermark(met, a.archives)
 })
-
-export function sortedByKey<Key extends string | number, T>(map: ReadonlyMap<Key, T>): [Key, T][] {
-  return [...map].sort(([a], [b]) => (a < b ? -1 : 1))
-}
 
 /** The canonical encoding, described in peer.proto. */
 export const encodeWatermark = memoize((watermark: WatermarkVector): Buffer => {

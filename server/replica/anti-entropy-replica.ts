@@ -33,7 +33,7 @@ import type { Store } from '../../storage/rows/store.ts'
 import type { Generations } from '../../storage/rows/stored-bucket.ts'
 import { encodeObject, isPlainObject } from '../../storage/versions/object-codec.ts'
 import { hasDot, type Version, type Versions } from '../../storage/versions/version.ts'
-import { compareDots, type Dot } from '../../storage/versions/version-vector.ts'
+import { type Dot, includesDot } from '../../storage/versions/version-vector.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { DiskWatch } from '../process/disk-watch.ts'
 import type { LocalReplica } from './local-replica.ts'
@@ -295,7 +295,7 @@ export class AntiEntropyReplica implements SessionReplica {
       // The versions of a hot key may be superseded each time between the listing and this read.
       const isOutdated = dots?.some((dot) => !hasDot(row.versions, dot))
       if (dots === null || isOutdated) return { key, object: store.wholeObject(key, row) }
-      const isWanted = ({ dot }: Version) => dots.some((other) => compareDots(dot, other) === 0)
+      const isWanted = ({ dot }: Version) => includesDot(dots, dot)
       return this.#ship(key, row.versions.filter(isWanted))
     })
   }

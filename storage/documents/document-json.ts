@@ -1,6 +1,7 @@
 /** The JSON of documents: the canonical text of values, the type of a field, and the document as a client sees it. */
 import { AnnealError } from '../../core/errors.ts'
 import { documentDepthMax } from '../../core/limits.ts'
+import { compareByKey, sortedByKey } from '../../core/order.ts'
 import { valueOfCounter } from './counter.ts'
 import { type Field, factCodes } from './document.ts'
 
@@ -21,7 +22,7 @@ export function canonicalJson(value: unknown, depth = 0): string {
   }
   if (Array.isArray(value)) return `[${value.map((one) => canonicalJson(one, depth + 1)).join()}]`
   const members = Object.entries(value)
-    .sort(([a], [b]) => compare(a, b))
+    .sort(compareByKey)
     .map(([name, one]) => `${JSON.stringify(name)}:${canonicalJson(one, depth + 1)}`)
   return `{${members.join()}}`
 }
@@ -60,7 +61,7 @@ export function registerOf(field: Field): string {
 /** Returns the JSON of an object, with sorted names. It builds text, so no name becomes a property. */
 export function objectJson({ children }: Field): string {
   const members: string[] = []
-  for (const [name, child] of [...children].sort(([a], [b]) => compare(a, b))) {
+  for (const [name, child] of sortedByKey(children)) {
     const type = typeOfField(child)
     if (type !== null) members.push(`${JSON.stringify(name)}:${jsonOf[type](child)}`)
   }

@@ -1,6 +1,6 @@
 /** Reads the versions of a row as one document, and copies a document for an import or a restore. */
 import { assert } from '../../core/assert.ts'
-import { asBuffer } from '../../core/bytes.ts'
+import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { documentBytesMax, documentFieldsMax } from '../../core/limits.ts'
@@ -116,7 +116,7 @@ export function importOf(
   expiresAtMs: number
 ): ImportedDocument {
   const id = hash64(...given, ...held.map(({ contentHash }) => contentHash))
-  const writer = makeActor(asBuffer(id).toString('latin1'), 0)
+  const writer = makeActor(latin1Of(id), 0)
   const state = emptyDocument()
   try {
     new DocumentEdit(state, { writer, counter: 0 }, 0, null).copy(decodeImport(given).root)

@@ -1,4 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
+import { sumOf } from '../../core/sum.ts'
 import { expiryOf, type Lifetime } from '../versions/lifetime.ts'
 import { nextTimestamp } from '../versions/timestamp.ts'
 import { latestTimeOf, type Payload } from '../versions/version.ts'
@@ -44,7 +45,7 @@ export class Draft {
   constructor(row: JoinedRow, terms: DraftTerms) {
     this.#row = row
     this.#terms = terms
-    const bytes = row.stored.reduce((sum, { version }) => sum + version.size, 0)
+    const bytes = sumOf(row.stored, ({ version }) => version.size)
     this.#size = new StateSize(row.state, bytes, terms)
     this.#before = terms.isFull ? null : copyField(row.state.root)
     this.#writers = new Set(terms.earlier?.state.writers.keys())

@@ -1,5 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import { documentBytesMax, documentFieldsMax, largestValuesPerObject } from '../../core/limits.ts'
+import { sumOf } from '../../core/sum.ts'
 import { type Document, type Field, withoutDeletedCounters } from './document.ts'
 import { encodeDocument } from './document-codec.ts'
 import { bytesOfPatch, isRemoval, type Patch } from './patch.ts'
@@ -41,7 +42,7 @@ export class StateSize {
    * exceeded the limits. Errors: `value_too_large`, `overloaded`; the caller then takes the patch back.
    */
   admit(patch: Patch): void {
-    const levels = patch.operations.reduce((sum, { path }) => sum + path.length + 1, 0)
+    const levels = sumOf(patch.operations, ({ path }) => path.length + 1)
     const bytes = this.#atMost.bytes + 3 * bytesOfPatch(patch) + levels * levelBytesMax
     const fields = this.#atMost.fields + levels
     const fits = bytes <= this.#bytesMax && fields <= documentFieldsMax

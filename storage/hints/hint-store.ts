@@ -11,6 +11,7 @@ import type { Store } from '../rows/store.ts'
 import { bucketNameOf, modeOf } from '../rows/stored-bucket.ts'
 import { deletionsOf, type SystemRow, type SystemRowChange } from '../rows/system-rows.ts'
 import { merge } from '../versions/merge.ts'
+import { valueBytesOf } from '../versions/object-codec.ts'
 import { hashObject, type Versions } from '../versions/version.ts'
 import type { Incarnation } from '../versions/version-vector.ts'
 import { type HintBacklog, HintIndex, type IndexedHint } from './hint-index.ts'
@@ -136,7 +137,7 @@ export class HintStore {
    */
   async beforePut<T>(target: string, key: ObjectKey, versions: Versions, use: () => T): Promise<T> {
     const { store, partitionOf } = this.#options
-    const bytes = versions.reduce((sum, { size }) => sum + size, 0)
+    const bytes = valueBytesOf(versions)
     const arriving = { target, partition: partitionOf(key), bytes, storedMs: 0, versions }
     const needs: Needs = {
       row: false,

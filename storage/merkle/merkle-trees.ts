@@ -2,6 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { equalBytes, noBytes } from '../../core/bytes.ts'
 import type { Hasher } from '../../core/hash.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
+import { sumOf } from '../../core/sum.ts'
 import {
   dirtyRowKey,
   leafRange,
@@ -103,7 +104,7 @@ export class MerkleTrees implements RowWatcher {
 
   /** Counts the changes of all partitions since the start. */
   get changes(): number {
-    return this.#trees.reduce((sum, { changes }) => sum + changes, 0)
+    return sumOf(this.#trees, ({ changes }) => changes)
   }
 
   keysIn(partition: number): number {

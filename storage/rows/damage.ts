@@ -1,5 +1,5 @@
 import { AnnealError, messageOf } from '../../core/errors.ts'
-import { type Dot, sameDot } from '../versions/version-vector.ts'
+import { type Dot, includesDot } from '../versions/version-vector.ts'
 
 /** The whole row, or the large values with these dots. */
 export type Damage = 'row' | readonly Dot[]
@@ -84,7 +84,7 @@ export class DamageList {
     const known = this.#keys.get(id)
     // If its values are being read, the row itself is readable again.
     const dots = known === undefined || known === 'row' ? [] : known
-    if (dots.some((other) => sameDot(other, dot))) return false
+    if (includesDot(dots, dot)) return false
     this.#set(id, [...dots, dot])
     return true
   }

@@ -1,4 +1,5 @@
 import { sliceRowsMax } from '../../core/limits.ts'
+import { sumOf } from '../../core/sum.ts'
 import { throwIfTransient } from './damage.ts'
 import { fenceRowKeys, type RowRange, rowAfter } from './keys.ts'
 
@@ -114,9 +115,7 @@ export async function* slicesOf(database: Database, range: RowRange) {
 }
 
 export function bytesOfRows(rows: readonly (readonly [Buffer, Buffer])[]): number {
-  let sum = 0
-  for (const [key, value] of rows) sum += key.length + value.length
-  return sum
+  return sumOf(rows, ([key, value]) => key.length + value.length)
 }
 
 /** The bytes of an operation's key and value. */

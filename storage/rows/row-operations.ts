@@ -1,14 +1,14 @@
 import { assert } from '../../core/assert.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { merge } from '../versions/merge.ts'
+import { isKnown, merge } from '../versions/merge.ts'
 import {
   encodeObject,
   hasLargeValue,
   isLargeValue,
   isPlainObject
 } from '../versions/object-codec.ts'
-import { hashObject, isOrderedByDot, type Version, type Versions } from '../versions/version.ts'
-import { type Actor, compareDots, covers } from '../versions/version-vector.ts'
+import { hashObject, isOrderedByDot, type Versions } from '../versions/version.ts'
+import type { Actor } from '../versions/version-vector.ts'
 import type { Damage } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
 import { type ObjectKey, valueRowKey } from './keys.ts'
@@ -35,11 +35,7 @@ export interface IntactVersions {
  * cover versions that only the lost one superseded, and delete them on other replicas.
  */
 export function withIntact(next: NewRow, { versions, lost }: IntactVersions): NewRow {
-  const isKnown = ({ dot }: Version) =>
-    next.versions.some(
-      (other) => compareDots(other.dot, dot) === 0 || covers(other.causalContext, dot)
-    )
-  if (!lost.every(isKnown)) return next
+  if (!lost.every((version) => isKnown(next.versions, version, 'siblings'))) return next
   return { versions: merge(next.versions, versions, 'siblings'), localActor: null }
 }
 

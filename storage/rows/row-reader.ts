@@ -1,7 +1,7 @@
 import { AnnealError, DecodeError, messageOf } from '../../core/errors.ts'
 import { hasLargeValue, isLargeValue, isPlainObject } from '../versions/object-codec.ts'
 import { lacksValue, type Version, type Versions } from '../versions/version.ts'
-import { sameDot } from '../versions/version-vector.ts'
+import { includesDot } from '../versions/version-vector.ts'
 import { DamagedRowError, type DamageList, throwIfTransient, unlessDamaged } from './damage.ts'
 import { type ObjectKey, parseObjectKey, valueRowKey } from './keys.ts'
 import { decodeRow, decodeSealed, type Row } from './row-codec.ts'
@@ -152,7 +152,7 @@ export class RowReader {
     const { damage, onReadable } = this.#options
     const known = damage.get(key.id)
     if (known === undefined || known === 'row') return []
-    const suspects = row.versions.filter(({ dot }) => known.some((one) => sameDot(one, dot)))
+    const suspects = row.versions.filter(({ dot }) => includesDot(known, dot))
     const damaged = suspects.filter((version) => !this.#canBeRead(key, version))
     if (damaged.length < known.length) {
       damage.healed(key.id)

@@ -1,5 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { sumOf } from '../../core/sum.ts'
 import { bytesOfPatch, type PatchGroup } from '../documents/patch.ts'
 import type { ObjectKey } from '../rows/keys.ts'
 import type { DotGenerator } from './dot-generator.ts'
@@ -359,6 +360,6 @@ export function bytesOfWrite({
   siblings = [],
   group
 }: Pick<Write, 'value' | 'siblings' | 'group'>): number {
-  if (group !== undefined) return group.patches.reduce((sum, one) => sum + bytesOfPatch(one), 0)
+  if (group !== undefined) return sumOf(group.patches, bytesOfPatch)
   return siblings.reduce((sum, sibling) => sum + sibling.value.length, value?.length ?? 0)
 }

@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { ByteReader, ByteWriter, toHex } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, latin1Of, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { ObjectKey } from '../rows/keys.ts'
@@ -235,7 +235,7 @@ export class DotGenerator {
 }
 
 function drawIncarnation(random: RandomSource): Incarnation {
-  return Buffer.from(random.bytes(incarnationLength)).toString('latin1')
+  return latin1Of(random.bytes(incarnationLength))
 }
 
 export function encodeIdentity(identity: Identity): Buffer {
@@ -248,8 +248,7 @@ export function encodeIdentity(identity: Identity): Buffer {
 
 export function decodeIdentity(bytes: Uint8Array): Identity {
   const reader = new ByteReader(bytes)
-  const found = reader.uint8()
-  if (found !== format) throw new DecodeError(`unknown identity format ${found}`)
+  reader.expectFormat('identity', format)
   const flags = reader.uint8()
   if (flags > 1) throw new DecodeError(`unknown identity flags ${flags}`)
   const incarnation = reader.latin1(incarnationLength)

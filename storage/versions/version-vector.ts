@@ -6,7 +6,7 @@
 
 import { type ByteReader, type ByteWriter, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
-import { compareByKey } from '../../core/order.ts'
+import { sortedByKey } from '../../core/order.ts'
 
 /**
  * An incarnation (8 bytes) and an actor epoch (6 bytes, big-endian) as a latin1 string. The string serves as a map key
@@ -72,6 +72,10 @@ export function sameDot(a: Dot, b: Dot): boolean {
   return a.counter === b.counter && a.actor === b.actor
 }
 
+export function includesDot(dots: readonly Dot[], dot: Dot): boolean {
+  return dots.some((other) => sameDot(dot, other))
+}
+
 /** Whether the vector includes the write with this dot. */
 export function covers(vector: VersionVector, { actor, counter }: Dot): boolean {
   const known = vector.get(actor)
@@ -129,17 +133,13 @@ export function condensed(vector: VersionVector): VersionVector {
   const intervals = new Map<Actor, number>()
   let first: Actor = ''
   let last = 0
-  for (const [actor, counter] of sortedEntries(vector)) {
+  for (const [actor, counter] of sortedByKey(vector)) {
     const isAdjacent = sameIncarnation(first, actor) && epochOf(actor) <= last + 1
     if (!isAdjacent) first = actor
     last = isAdjacent ? Math.max(last, counter) : counter
     intervals.set(first, last)
   }
   return intervals
-}
-
-function sortedEntries(vector: VersionVector): (readonly [Actor, number])[] {
-  return [...vector].sort(compareByKey)
 }
 
 /** Adds a dot, and with it the earlier dots of its actor. */
@@ -178,7 +178,7 @@ export function without(vector: VersionVector, dots: readonly Dot[]): VersionVec
 /** Encodes a vector canonically, with its entries in the order of their actors. */
 export function encodeVector(writer: ByteWriter, vector: VersionVector): void {
   writer.varint(vector.size)
-  for (const [actor, counter] of sortedEntries(vector)) writer.latin1(actor).varint(counter)
+  for (const [actor, counter] of sortedByKey(vector)) writer.latin1(actor).varint(counter)
 }
 
 /** Decodes a vector. Errors: DecodeError, also for entries that are out of order. */

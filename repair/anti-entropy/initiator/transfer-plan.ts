@@ -1,7 +1,7 @@
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
-import type { Dot } from '../../../storage/versions/version-vector.ts'
+import { type Dot, includesDot } from '../../../storage/versions/version-vector.ts'
 import { estimateBytes, keyDigestOf, replicationMs, youngMsOf } from '../leaf-content.ts'
-import { differenceOf, includesDot, supersedingDots } from '../row-difference.ts'
+import { differenceOf, supersedingDots } from '../row-difference.ts'
 import type { RowHeader } from '../row-headers.ts'
 import type { ComparedRow, RowToShip, SessionReplica } from '../session-replica.ts'
 

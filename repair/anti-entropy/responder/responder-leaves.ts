@@ -11,7 +11,7 @@ import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { lwwRankOf } from '../../../storage/versions/merge.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { Version } from '../../../storage/versions/version.ts'
-import type { Dot } from '../../../storage/versions/version-vector.ts'
+import { type Dot, includesDot } from '../../../storage/versions/version-vector.ts'
 import { decodeDeltas, decodeDigests, decodeDotLists, encodeDeltas } from '../column-codec.ts'
 import {
   contentOf,
@@ -24,7 +24,7 @@ import {
 } from '../leaf-content.ts'
 import { checkMessage } from '../messages.ts'
 import type { PeerFacts } from '../peer-facts.ts'
-import { includesDot, supersedingDots } from '../row-difference.ts'
+import { supersedingDots } from '../row-difference.ts'
 import { encodeHeaders, type RowHeader } from '../row-headers.ts'
 import type { ComparedLeaf, ComparedRow, RowToShip, ShippedRow } from '../session-replica.ts'
 import type { SessionPorts, SessionWorker } from '../session-worker.ts'

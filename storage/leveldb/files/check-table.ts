@@ -62,9 +62,9 @@ class TableReader {
     const handles: BlockHandle[] = []
     while (entries.remaining > 0) {
       // shared key length | own key length | value length | own key | value
-      entries.skipVarint()
+      entries.varint()
       const keyLength = entries.varint()
-      entries.skipVarint()
+      entries.varint()
       entries.skip(keyLength)
       handles.push(readHandle(entries))
     }
