@@ -4,6 +4,7 @@ import { indexRowKey, type ObjectNames } from '../rows/key-index.ts'
 import {
   hintEntryPrefix,
   hintPrefix,
+  kindRange,
   makeObjectKey,
   type ObjectKey,
   type RowRange
@@ -61,10 +62,7 @@ export function isHintRowKey(row: Uint8Array): boolean {
   return row[0] === hintPrefix
 }
 
-export const allHints: RowRange = {
-  from: Buffer.of(hintPrefix),
-  to: Buffer.of(hintPrefix + 1)
-}
+export const allHints: RowRange = kindRange(hintPrefix)
 
 export function hintsOf(target: string): RowRange {
   return { from: targetPrefix(target), to: afterTarget(target) }

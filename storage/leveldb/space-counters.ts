@@ -4,6 +4,7 @@ import {
   hintEntryPrefix,
   hintPrefix,
   indexPrefix,
+  kindRange,
   type ObjectKey,
   partitionRange,
   pieceOf,
@@ -24,7 +25,7 @@ const transientPrefixes = [...Buffer.from('ghijltx')]
 export const areas: readonly RowRange[] = [
   ...pieces,
   ...pieces.map(valuesOfRange),
-  ...transientPrefixes.map((prefix) => ({ from: Buffer.of(prefix), to: Buffer.of(prefix + 1) }))
+  ...transientPrefixes.map(kindRange)
 ].sort((a, b) => a.from.compare(b.from))
 
 const firstAreaOf = (prefix: number) => areas.findIndex(({ from }) => from[0] === prefix)

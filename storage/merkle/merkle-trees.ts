@@ -5,10 +5,10 @@ import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/sum.ts'
 import {
   dirtyRowKey,
-  leafRange,
   type ObjectKey,
   partitionsIn,
   pieceOf,
+  positionRange,
   type RowRange
 } from '../rows/keys.ts'
 import type { ScannedRow } from '../rows/row-reader.ts'
@@ -99,7 +99,8 @@ export class MerkleTrees implements RowWatcher {
 
   /** The row keys of the leaves [first, end). */
   rangeOf(partition: number, first: number, end: number): RowRange {
-    return leafRange({ partition, first, end }, this.partitions, leavesPerPartition)
+    const base = partition * leavesPerPartition
+    return positionRange(base + first, base + end, this.partitions * leavesPerPartition)
   }
 
   /** Counts the changes of all partitions since the start. */

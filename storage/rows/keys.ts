@@ -230,7 +230,7 @@ export interface RowRange {
 
 /** All objects of a partition. `partitionCount` is a power of two. */
 export function partitionRange(partition: number, partitionCount: number): RowRange {
-  return positionRange(objectPrefix, partition, partition + 1, partitionCount)
+  return positionRange(partition, partition + 1, partitionCount)
 }
 
 /** The partitions that overlap a range. */
@@ -239,17 +239,6 @@ export function partitionsIn({ from, to }: RowRange, partitionCount: number): nu
     const own = partitionRange(partition, partitionCount)
     return compareBytes(own.from, to) < 0 && compareBytes(from, own.to) < 0
   })
-}
-
-/** The objects in the leaves [first, end). Both counts are powers of two. */
-export function leafRange(
-  place: { readonly partition: number; readonly first: number; readonly end: number },
-  partitionCount: number,
-  leafCount: number
-): RowRange {
-  const base = place.partition * leafCount
-  const slots = partitionCount * leafCount
-  return positionRange(objectPrefix, base + place.first, base + place.end, slots)
 }
 
 /** The low 32 bits of the ring position in the row key that begins at `start`. */
@@ -277,10 +266,10 @@ export function pieceOf(objectRow: Buffer, bits: number): number {
   return bits === 32 ? first : (first >>> 1) >>> (31 - bits)
 }
 
-/** The pieces [first, end) of a ring of `count` equal pieces. */
-function positionRange(prefix: number, first: number, end: number, count: number): RowRange {
+/** The objects in the pieces [first, end) of a ring of `count` equal pieces. `count` is a power of two. */
+export function positionRange(first: number, end: number, count: number): RowRange {
   const width = 0x1_0000_0000 / count
-  return { from: boundary(prefix, first * width), to: boundary(prefix, end * width) }
+  return { from: boundary(first * width), to: boundary(end * width) }
 }
 
 function withPrefix(prefix: number, rowKey: Uint8Array): Buffer {
@@ -289,14 +278,15 @@ function withPrefix(prefix: number, rowKey: Uint8Array): Buffer {
   return copy
 }
 
-function kindRange(prefix: number): RowRange {
+/** All rows whose keys begin with this byte. */
+export function kindRange(prefix: number): RowRange {
   return { from: Buffer.of(prefix), to: Buffer.of(prefix + 1) }
 }
 
-function boundary(prefix: number, positionHigh: number): Buffer {
-  if (positionHigh >= 0x1_0000_0000) return Buffer.of(prefix + 1)
+function boundary(positionHigh: number): Buffer {
+  if (positionHigh >= 0x1_0000_0000) return Buffer.of(objectPrefix + 1)
   const row = Buffer.alloc(5)
-  row[0] = prefix
+  row[0] = objectPrefix
   row.writeUInt32BE(positionHigh, 1)
   return row
 }

@@ -4,7 +4,7 @@ import { hash128 } from '../../core/hash.ts'
 import { decodeObject, encodeObject } from '../versions/object-codec.ts'
 import type { Version } from '../versions/version.ts'
 import { type Dot, encodeDot } from '../versions/version-vector.ts'
-import { type ObjectKey, parseObjectKey, quarantinePrefix, rowAfter } from './keys.ts'
+import { kindRange, type ObjectKey, parseObjectKey, quarantinePrefix, rowAfter } from './keys.ts'
 import type { Store } from './store.ts'
 import type { SystemRowChange } from './system-rows.ts'
 
@@ -58,7 +58,7 @@ export class QuarantineStore {
 
   /** Reads the sizes of all entries. Nothing fits until then. */
   async load(): Promise<void> {
-    for await (const { key, content } of this.#store.systemRowsIn({ from: start, to: end })) {
+    for await (const { key, content } of this.#store.systemRowsIn(allEntries)) {
       const id = toHex(key.subarray(1))
       this.#count(id, content?.length ?? 0)
       if (content === null) this.#dropDamaged(id)
@@ -99,8 +99,8 @@ export class QuarantineStore {
     isWanted = (_entry: Quarantined) => true
   ): Promise<readonly Quarantined[]> {
     const listed: Quarantined[] = []
-    const from = idPattern.test(after) ? rowAfter(rowKeyOf(after)) : start
-    for await (const { key, content } of this.#store.systemRowsIn({ from, to: end }, limit)) {
+    const from = idPattern.test(after) ? rowAfter(rowKeyOf(after)) : allEntries.from
+    for await (const { key, content } of this.#store.systemRowsIn({ ...allEntries, from }, limit)) {
       const id = toHex(key.subarray(1))
       const entry = content && decodeEntry(id, content)
       if (entry === null) this.#dropDamaged(id)
@@ -132,8 +132,7 @@ export class QuarantineStore {
   }
 }
 
-const start = Buffer.of(quarantinePrefix)
-const end = Buffer.of(quarantinePrefix + 1)
+const allEntries = kindRange(quarantinePrefix)
 const idPattern = /^[0-9a-f]{32}$/
 
 function rowKeyOf(id: string): Buffer {

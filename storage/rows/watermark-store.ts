@@ -10,7 +10,6 @@ const tableKey = Buffer.from('kt')
 const nameBytes = 8
 const noName = '00'.repeat(nameBytes)
 const chunkPartitions = 256
-const scanLimit = 256
 
 /** Sets or clears the content of one partition in a list. A list's name has no zero byte. */
 export interface ListChange<Content = Buffer | null> {
@@ -120,14 +119,10 @@ export class WatermarkStore {
 
   /** Yields the readable rows, and deletes damaged ones so that the next start does not find them. */
   async *#rows(): AsyncGenerator<readonly [Buffer, Buffer]> {
-    let from: Buffer | null = watermarkRows.from
-    while (from !== null) {
-      const { rows, next } = await this.#store.scanSystemRows({ from, to: tableKey }, scanLimit)
-      for (const { key, content } of rows) {
-        if (content === null) this.#write([{ type: 'del', key }])
-        else yield [key, content]
-      }
-      from = next
+    const range = { from: watermarkRows.from, to: tableKey }
+    for await (const { key, content } of this.#store.systemRowsIn(range)) {
+      if (content === null) this.#write([{ type: 'del', key }])
+      else yield [key, content]
     }
   }
 }
