@@ -1,7 +1,6 @@
 import { EntropyBudget } from '../../repair/entropy-budget.ts'
 import { BackgroundTasks } from '../../repair/schedule/background-tasks.ts'
 import type { RepairService } from '../../repair/schedule/repair-service.ts'
-import { treesSourceOf } from '../../storage/merkle/trees-report.ts'
 import { openBallotCatchUps } from '../paxos/catch-up/open-ballot-catch-ups.ts'
 import { openAntiEntropy } from './open-anti-entropy.ts'
 import type { NodeCore } from './open-core.ts'
@@ -52,7 +51,6 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
     handover,
     membership,
     requestFailures,
-    trees: treesSourceOf(core.trees, core.keeper, core.isReplica),
     start(): void {
       reports.schedulePoll()
       handoff.delivery.schedulePoll()

@@ -1,14 +1,16 @@
 import { compareText } from '../../core/order.ts'
 import type { ReplicaPair } from '../../repair/tombstones/pair-proofs.ts'
+import { partitionsHeld } from '../../storage/merkle/trees-report.ts'
 import type { Node } from './node.ts'
 
-export type WatermarkSources = Pick<Node, 'repair' | 'replica' | 'cluster'>
+export type WatermarkSources = Pick<Node, 'repair' | 'replica' | 'cluster' | 'trees' | 'isReplica'>
 export type WatermarkReport = ReturnType<typeof watermarkReport>
 
 /** Summarizes what keeps the watermarks from rising. `watermarksSchema` describes the fields. */
-export function watermarkReport({ repair, replica, cluster }: WatermarkSources) {
+export function watermarkReport(node: WatermarkSources) {
+  const { repair, replica, cluster } = node
   const { watermarks, standings, watermarkAges } = replica
-  const { partitions } = repair.trees
+  const partitions = partitionsHeld(node)
   const pairs = new Map<string, { nodes: string[]; unproven: number; lagging: number }>()
   const entryOf = ({ a, b }: ReplicaPair) => {
     const name = JSON.stringify([a, b])

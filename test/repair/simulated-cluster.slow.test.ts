@@ -4,6 +4,7 @@ import { toHex } from '../../core/bytes.ts'
 import type { Node } from '../../server/node/node.ts'
 import { pairReports, summarizePairs } from '../../server/node/repair-report.ts'
 import { keyOf } from '../../server/replica/object-key.ts'
+import { partitionsHeld } from '../../storage/merkle/trees-report.ts'
 import { SimCluster } from '../sim/world/sim-cluster.ts'
 import { atOnce } from '../sim/world/sim-disk.ts'
 
@@ -37,8 +38,10 @@ function keepUsersWaiting(cluster: SimCluster, index: number): void {
 
 function rootsOf(cluster: SimCluster): string[] {
   return cluster.nodes.map(({ node }) => {
-    const { trees } = (node as Node).repair
-    return trees.partitions.map((partition) => toHex(trees.root(partition))).join()
+    const { trees, isReplica } = node as Node
+    return partitionsHeld({ trees, isReplica })
+      .map((partition) => toHex(trees.root(partition)))
+      .join()
   })
 }
 
@@ -144,11 +147,9 @@ describe('repair in a simulated cluster', () => {
     victim.replaceDisk(image)
     void victim.start()
     assert.equal(await cluster.untilReady(60_000), true)
-    const {
-      keeper,
-      repair: { trees }
-    } = victim.node as Node
-    for (const partition of trees.partitions) await cluster.settle(keeper.verify(partition))
+    const { keeper, trees, isReplica } = victim.node as Node
+    for (const partition of partitionsHeld({ trees, isReplica }))
+      await cluster.settle(keeper.verify(partition))
     assert.equal(await cluster.time.runUntil(() => isEqual(cluster), 60_000), true)
     await cluster.time.advance(60_000)
     const rows = cluster.nodes.map(({ disk }) => disk.rowsWritten('o').sort())
@@ -225,7 +226,7 @@ describe('repair in a simulated cluster', () => {
     const isHealed = () => rootsOf(cluster)[2] === before && isEqual(cluster)
     assert.equal(await cluster.time.runUntil(isHealed, 60_000), true)
     const { repair, keeper } = cluster.nodeAt(2)
-    for (const partition of repair.trees.partitions) {
+    for (const partition of partitionsHeld(cluster.nodeAt(2))) {
       assert.deepEqual(await cluster.settle(keeper.verify(partition)), [])
     }
     await cluster.time.advance(5000)

@@ -26,6 +26,6 @@ export function registerHintAndTreeRoutes(app: App, node: Node): void {
   })
 
   app.get('/admin/trees', { schema: trees }, (request) =>
-    treesReport(node.repair.trees, request.query.verify === true)
+    treesReport(node, request.query.verify === true)
   )
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { toHex } from '../../../core/bytes.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { partitionsHeld } from '../../../storage/merkle/trees-report.ts'
 import { quarantineKey } from '../../sim/checks/quarantine-check.ts'
 import { bucket } from '../../sim/workload/written-values.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
@@ -45,15 +46,17 @@ const allCollected = (cluster: SimCluster) =>
   cluster.nodes.every((node) => collectedBy(node) === keys.length)
 
 /** Whether a reported write is still unproven. */
-function isHeldUp({ repair, replica }: Node): boolean {
-  return repair.trees.partitions.some((partition) => {
-    const { pairsWithoutProof, laggingPairs } = replica.watermarks.lag.pairsIn(partition)
+function isHeldUp(node: Node): boolean {
+  return partitionsHeld(node).some((partition) => {
+    const { pairsWithoutProof, laggingPairs } = node.replica.watermarks.lag.pairsIn(partition)
     return pairsWithoutProof.length + laggingPairs.length > 0
   })
 }
 
 const rootsOf = ({ node }: { readonly node: Node | null }) =>
-  node?.repair.trees.partitions.map((partition) => toHex(node.repair.trees.root(partition)))
+  node === null
+    ? undefined
+    : partitionsHeld(node).map((partition) => toHex(node.trees.root(partition)))
 
 /** The distinct states that the nodes return for the keys. */
 async function statesOf(cluster: SimCluster): Promise<string[]> {
@@ -80,11 +83,11 @@ describe('tombstones in a simulated cluster', () => {
     void cluster.nodes[2]?.start()
     assert.equal(await cluster.untilReady(60_000), true)
     // The replica that returns receives only the tombstones that the others still keep.
-    const { trees } = cluster.nodeAt(2).repair
+    const { trees, isReplica } = cluster.nodeAt(2)
     const isDone = await cluster.time.runUntil(
       () =>
         cluster.nodes.slice(0, 2).every((node) => collectedBy(node) === keys.length) &&
-        trees.partitions.every((partition) => trees.keysIn(partition) === 0),
+        partitionsHeld({ trees, isReplica }).every((partition) => trees.keysIn(partition) === 0),
       waitLimitMs
     )
     assert.equal(isDone, true, 'all tombstones go')

@@ -99,7 +99,7 @@ describe('a disk that another program has filled completely', () => {
     void third.start()
     assert.ok(await cluster.untilReady(60_000))
     const rootsOf = ({ node }: SimNode) =>
-      Array.from({ length: cluster.partitions }, (_, i) => String(node?.repair.trees.root(i)))
+      Array.from({ length: cluster.partitions }, (_, i) => String(node?.trees.root(i)))
     const isLevel = () => rootsOf(second).join() === rootsOf(third).join()
     assert.ok(await cluster.time.runUntil(isLevel, 120_000))
   })

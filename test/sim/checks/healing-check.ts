@@ -1,6 +1,7 @@
 import { toHex } from '../../../core/bytes.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { partitionsHeld } from '../../../storage/merkle/trees-report.ts'
 import { isMalformed, parseDueRowKey, parseObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Version, Versions } from '../../../storage/versions/version.ts'
@@ -199,10 +200,10 @@ export class HealingCheck {
 }
 
 /** Returns the leaves that differ from the rows, by partition. Empty if the node stops meanwhile. */
-export async function treeErrors({ repair, keeper }: Node): Promise<string[]> {
+export async function treeErrors(node: Node): Promise<string[]> {
   const wrong: string[] = []
-  for (const partition of repair.trees.partitions) {
-    const leaves = await keeper.verify(partition)
+  for (const partition of partitionsHeld(node)) {
+    const leaves = await node.keeper.verify(partition)
     if (leaves.length > 0) wrong.push(`partition ${partition}, leaves ${leaves.join(', ')}`)
   }
   return wrong

@@ -238,8 +238,8 @@ async function repairKey({ requests }: Node, name: string): Promise<void> {
   await requests.inspectKey(key, false)
 }
 
-function verifyTrees({ repair }: Node): Promise<unknown> {
-  return treesReport(repair.trees, true)
+function verifyTrees(node: Node): Promise<unknown> {
+  return treesReport(node, true)
 }
 
 async function readReports(node: Node): Promise<void> {
