@@ -8,12 +8,12 @@ type HintsSource = Pick<HintStore, 'backlog'>
 export function hintsReport(source: HintsSource) {
   return source
     .backlog()
-    .filter(({ count }) => count > 0)
+
     .map(({ target, count, bytes, oldestMs }) => ({
       target,
       count,
       bytes,
-      oldestSeconds: oldestMs === null ? null : Math.round(oldestMs / 1000)
+      oldestSeconds: Math.round(oldestMs / 1000)
     }))
     .sort((a, b) => compareText(a.target, b.target))
 }
@@ -21,7 +21,7 @@ export function hintsReport(source: HintsSource) {
 /** Adds the totals over all targets. */
 export function summarizeHints(source: HintsSource) {
   const targets = hintsReport(source)
-  const ages = targets.flatMap(({ oldestSeconds }) => oldestSeconds ?? [])
+  const ages = targets.map(({ oldestSeconds }) => oldestSeconds)
   return {
     count: sumOf(targets, ({ count }) => count),
     bytes: sumOf(targets, ({ bytes }) => bytes),

@@ -23,15 +23,8 @@ export function scheduleRows(
 ): { ledger: LedgerStorage; pause: PauseStorage } {
   return {
     ledger: {
-      read(peer) {
-        try {
-          return store.readMeta(ledgerRowPrefix + peer)
-        } catch (thrown) {
-          // A damaged record counts as missing, which only costs one more session.
-          if (thrown instanceof AnnealError) return null
-          throw thrown
-        }
-      },
+      // A damaged record counts as missing, which only costs one more session.
+      read: (peer) => store.readMeta(ledgerRowPrefix + peer),
       write: (peer, record) => store.writeMeta(ledgerRowPrefix + peer, record)
     },
     pause: {

@@ -48,10 +48,7 @@ export class OwnStatus {
       entropy: repair.entropy.byRegion.filter(
         (each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0
       ),
-      hints: hintsReport(handoff.store).map((each) => ({
-        ...each,
-        oldestSeconds: each.oldestSeconds ?? 0
-      }))
+      hints: hintsReport(handoff.store)
     }
     const repairs = this.#repairs.running(
       state === 'paused' ? `the node is too busy (${reason})` : ''

@@ -4,7 +4,7 @@ import type { MetricTable } from './node-metrics.ts'
 
 export function hintMetrics({ handoff: { store, delivery } }: Node): MetricTable {
   const backlog = (field: 'count' | 'bytes' | 'oldestSeconds') => () =>
-    hintsReport(store).map((hints) => [hints.target, hints[field] ?? 0] as const)
+    hintsReport(store).map((hints) => [hints.target, hints[field]] as const)
   return {
     anneal_hints: ['Hints waiting on this node', backlog('count'), 'target'],
     anneal_hints_bytes: ['Size of the waiting hints', backlog('bytes'), 'target'],
