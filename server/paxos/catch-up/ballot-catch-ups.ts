@@ -66,8 +66,6 @@ export class BallotCatchUps implements CatchUpGoals {
   #ring: Ring | null = null
   /** The partitions that this node holds in that ring. */
   #partitions = new Map<number, PartitionCatchUp>()
-  /** The partitions that had a goal at the last step. */
-  #open: PartitionCatchUp[] = []
   #timer: TimerHandle | null = null
   #state: 'stopped' | 'waiting' | 'woken' = 'stopped'
 
@@ -81,7 +79,7 @@ export class BallotCatchUps implements CatchUpGoals {
 
   /** The partitions that this node holds and in which it does not vote. */
   get abstentions(): number[] {
-    return [...this.#current().keys()].filter(
+    return [...this.#followRing().keys()].filter(
       (partition) => !this.#options.ballots.votes(partition)
     )
   }
@@ -95,7 +93,7 @@ export class BallotCatchUps implements CatchUpGoals {
   get report() {
     const { ballots } = this.#options
     if (!ballots.isInUse) return null
-    const unsettled = [...this.#current().keys()].filter(
+    const unsettled = [...this.#followRing().keys()].filter(
       (one) => ballots.proofStampOf(one) === null
     )
     return { abstentions: this.abstentions, unsound: this.unsound, unsettled: unsettled.length }
@@ -103,7 +101,9 @@ export class BallotCatchUps implements CatchUpGoals {
 
   /** The partitions in which a membership change must wait for this node. */
   get holdups(): number[] {
-    return [...this.#current().values()].flatMap((one) => (one.holdsChangeUp ? one.partition : []))
+    return [...this.#followRing().values()].flatMap((one) =>
+      one.holdsChangeUp ? one.partition : []
+    )
   }
 
   /** Whether an intact disk would vote as soon as another replica fails. */
@@ -116,7 +116,7 @@ export class BallotCatchUps implements CatchUpGoals {
     const { ballots } = this.#options
     if (isInitialMember) {
       ballots.starts.hasStarted = true
-      for (const partition of this.#current().keys()) ballots.beginVoting(partition)
+      for (const partition of this.#followRing().keys()) ballots.beginVoting(partition)
     }
     this.#state = 'waiting'
     this.#wake()
@@ -136,12 +136,11 @@ export class BallotCatchUps implements CatchUpGoals {
   /** See `Ballots.acceptLoss`. It ignores the partitions that this node does not hold. */
   acceptLoss(partitions: readonly number[], absent: readonly string[]): void {
     for (const partition of partitions)
-      if (this.#current().has(partition)) this.#options.ballots.acceptLoss(partition, absent)
+      if (this.#followRing().has(partition)) this.#options.ballots.acceptLoss(partition, absent)
     this.reconsider()
   }
 
   wanted(): WantedCatchUp[] {
-    this.#current()
     // A missing vote is more urgent than a low bound.
     const { votes = [], others = [] } = Object.groupBy(this.#open, ({ attempt }) =>
       attempt?.goal === 'vote' ? 'votes' : 'others'
@@ -161,7 +160,7 @@ export class BallotCatchUps implements CatchUpGoals {
   begin(peer: string, free: readonly number[]): PlannedCatchUp {
     const begun: BegunCatchUp[] = []
     for (const partition of free) {
-      const attempt = this.#current().get(partition)?.attempt
+      const attempt = this.#followRing().get(partition)?.attempt
       const theirs = attempt?.heard.get(peer)
       if (attempt?.session !== null || theirs === undefined || !mayHaveRows(theirs)) continue
       attempt.session = { peer, theirs }
@@ -178,6 +177,11 @@ export class BallotCatchUps implements CatchUpGoals {
     }
   }
 
+  /** The partitions with an attempt in progress. */
+  get #open(): PartitionCatchUp[] {
+    return [...this.#followRing().values()].filter(({ attempt }) => attempt !== null)
+  }
+
   readonly #wake = (): void => {
     if (this.#state !== 'waiting') return
     this.#state = 'woken'
@@ -192,26 +196,26 @@ export class BallotCatchUps implements CatchUpGoals {
 
   #step(): void {
     const { selfId, ballots, isUp, pollMs, onQueued } = this.#options
-    const all = [...this.#current().values()]
     const { hasWaited } = this
-    for (const one of all) one.conclude(hasWaited)
-    this.#open = all.filter(({ attempt }) => attempt !== null)
+    for (const one of this.#followRing().values()) one.step(hasWaited)
+    const open = this.#open
     for (const peer of this.#options.ring().memberIds)
-      if (peer !== selfId && isUp(peer)) void this.#ask(peer)
-    if (this.#open.some(({ sources }) => sources.length > 0)) onQueued()
+      if (peer !== selfId && isUp(peer)) void this.#ask(peer, open)
+    if (open.some(({ sources }) => sources.length > 0)) onQueued()
     this.#state = 'waiting'
-    const hasGoals = this.#open.length > 0
+    const hasGoals = open.length > 0
     if (hasGoals && ballots.isInUse) this.#stepIn(urgentPollMs)
     else this.#stepIn(hasGoals || ballots.isInUse ? pollMs : null)
   }
 
   /** Asks at once about a new attempt, and repeats the question with backoff while the attempt lasts. */
-  async #ask(peer: string): Promise<void> {
+  async #ask(peer: string, open: readonly PartitionCatchUp[]): Promise<void> {
     const { ballots, exchange, clock, random } = this.#options
     const ring = this.#options.ring()
-    const pace = this.#paceOf(peer)
+    const pace = this.#paces.get(peer) ?? new ExchangePace()
+    this.#paces.set(peer, pace)
     if (pace.isAsking) return
-    const asked = this.#open.flatMap(({ partition, attempt }) =>
+    const asked = open.flatMap(({ partition, attempt }) =>
       attempt !== null && ring.replicas(partition).includes(peer) ? { partition, attempt } : []
     )
     if (asked.some(({ attempt }) => !pace.asked.has(attempt))) pace.repeats = 0
@@ -245,7 +249,7 @@ export class BallotCatchUps implements CatchUpGoals {
       if (attempt.session !== session) continue
       attempt.session = null
       const isSameSource = after?.[i]?.start === session.theirs.start
-      const isSameAttempt = this.#current().get(partition)?.attempt === attempt
+      const isSameAttempt = this.#followRing().get(partition)?.attempt === attempt
       if (!hasCaughtUp(outcome, partition) || !isSameSource || !isSameAttempt) continue
       attempt.caughtUp.set(peer, session.theirs)
       ballots.raiseLowBound(partition, session.theirs.lowBound)
@@ -253,23 +257,16 @@ export class BallotCatchUps implements CatchUpGoals {
     this.#wake()
   }
 
-  /** Only the answers and sessions of one ring epoch add up. */
-  #current(): Map<number, PartitionCatchUp> {
+  /** Returns this node's partitions. They start anew with each ring epoch, because only the answers and sessions of one add up. */
+  #followRing(): Map<number, PartitionCatchUp> {
     const ring = this.#options.ring()
     if (ring === this.#ring) return this.#partitions
     this.#ring = ring
-    this.#open = []
     this.#partitions = new Map()
     for (let partition = 0; partition < ring.partitions; partition++) {
       if (!ring.holds(partition, this.#options.selfId)) continue
       this.#partitions.set(partition, new PartitionCatchUp(this.#options, ring, partition))
     }
     return this.#partitions
-  }
-
-  #paceOf(peer: string): ExchangePace {
-    const pace = this.#paces.get(peer) ?? new ExchangePace()
-    this.#paces.set(peer, pace)
-    return pace
   }
 }

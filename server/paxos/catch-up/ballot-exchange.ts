@@ -1,4 +1,6 @@
 import { DecodeError } from '../../../core/errors.ts'
+import { logIfBug } from '../../../core/log-if-bug.ts'
+import type { Log } from '../../../core/ports.ts'
 import type { Plain } from '../../../core/protobuf.ts'
 import type * as schema from '../../../proto/gen/anneal/peer/v1/consistent_pb.ts'
 import type { Ring } from '../../../ring/ring.ts'
@@ -11,6 +13,7 @@ type BallotAnswer = Plain<schema.Ballots>
 
 interface BallotExchangeOptions {
   readonly selfId: string
+  readonly log: Log
   readonly ballots: Ballots
   readonly ring: () => Ring
   readonly proposes: (partition: number) => boolean
@@ -30,7 +33,10 @@ export class BallotExchange {
 
   /** Resolves with the peer's state in each partition, or with null if it gives no valid answer. Never rejects. */
   ask(peer: string, partitions: readonly number[]): Promise<PeerBallots[] | null> {
-    return this.#ask(peer, partitions).catch(() => null)
+    return this.#ask(peer, partitions).catch((thrown) => {
+      logIfBug(this.#options.log, thrown)
+      return null
+    })
   }
 
   /** Errors: DecodeError, or the store's failure. */

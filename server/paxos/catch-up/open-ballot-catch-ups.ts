@@ -7,18 +7,19 @@ const exchangeTimeoutMs = 3000
 
 /** Connects the catch-ups of consistent buckets to the peers and the proposer. `onQueued` wakes the session queue. */
 export function openBallotCatchUps(
-  core: Pick<PaxosContext, 'selfId' | 'cluster' | 'peers' | 'clock' | 'random' | 'eras'> & {
+  core: Pick<PaxosContext, 'selfId' | 'log' | 'cluster' | 'peers' | 'clock' | 'random' | 'eras'> & {
     readonly pollMs: number
   },
   replica: Pick<PaxosContext, 'ballots' | 'standings'>,
   proposer: Proposer,
   onQueued: () => void
 ) {
-  const { selfId, cluster, peers } = core
+  const { selfId, log, cluster, peers } = core
   const { ballots } = replica
   const ring = () => cluster.ring
   const exchange = new BallotExchange({
     selfId,
+    log,
     ballots,
     ring,
     proposes: (partition) => proposer.proposes(partition),
@@ -40,9 +41,7 @@ export function openBallotCatchUps(
     onQueued,
     terms: proposer,
     standings: replica.standings,
-
     timers: peers.polls,
-
     isUp: (id) => id === selfId || (peers.isUp(id) && !peers.isStopping(id)),
     declaredDead: () => new Set([...ring().dead, ...(cluster.newestLayout?.dead ?? [])]),
     onLoss: (promise) => core.eras.noteLoss(promise)

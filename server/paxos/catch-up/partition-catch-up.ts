@@ -74,19 +74,10 @@ export class PartitionCatchUp {
     return ballots.isInUse && ['unsound', 'copy'].includes(ballots.rowOf(this.partition).disk)
   }
 
-  /** The current attempt, or null if there is nothing to do. */
+  /** The attempt in progress, or null if there is none. An attempt is over as soon as its name no longer fits. */
   get attempt(): CatchUpAttempt | null {
-    const { ballots } = this.#options
-    const goal = this.#goal
-    if (goal === null) this.#attempt = null
-    else {
-      const ballot = goal === 'term' || goal === 'adopt' ? ballots.rowOf(this.partition).promise : 0
-      const name = `${goal} ${ballots.tenureIn(this.partition)} ${ballot}`
-      if (this.#attempt?.name !== name) {
-        this.#attempt = { goal, name, heard: new Map(), caughtUp: new Map(), session: null }
-      }
-    }
-    return this.#attempt
+    const attempt = this.#attempt
+    return attempt !== null && attempt.name === this.#nameOf(this.#goal) ? attempt : null
   }
 
   /** The peers with which a session would help now. */
@@ -95,7 +86,7 @@ export class PartitionCatchUp {
     // A new replica is filled first, by the membership change.
     if (attempt?.session !== null || !this.#options.standings.may('compare', this.partition))
       return []
-    return this.#openSources(attempt, this.#viewOf(attempt))
+    return openSources(attempt.goal, this.#viewOf(attempt))
   }
 
   /** Voids a session whose source has not judged this version, although it is below the low bound of the source (rule 9). */
@@ -105,16 +96,40 @@ export class PartitionCatchUp {
     if (ballot < attempt.session.theirs.lowBound) attempt.session = null
   }
 
-  /** Acts on what the answers and sessions so far have shown. `hasWaited` is the wait of rule 11. */
-  conclude(hasWaited: boolean): void {
-    const { ballots, terms, standings } = this.#options
-    const { attempt, partition } = this
-    if (attempt === null) return
-    const view = this.#viewOf(attempt)
-    for (const peer of this.#openSources(attempt, view)) {
+  /** Acts on what the answers and sessions so far have shown, and begins the next attempt. `hasWaited` is the wait of rule 11. */
+  step(hasWaited: boolean): void {
+    this.#renewAttempt()
+    if (this.#attempt === null) return
+    this.#skipEmptySources(this.#attempt)
+    this.#conclude(this.#attempt, hasWaited)
+    this.#renewAttempt()
+  }
+
+  #renewAttempt(): void {
+    if (this.attempt !== null) return
+    const goal = this.#goal
+    const name = this.#nameOf(goal)
+    this.#attempt = goal && { goal, name, heard: new Map(), caughtUp: new Map(), session: null }
+  }
+
+  #nameOf(goal: BallotGoal | null): string {
+    const { ballots } = this.#options
+    const ballot = goal === 'term' || goal === 'adopt' ? ballots.rowOf(this.partition).promise : 0
+    return `${goal} ${ballots.tenureIn(this.partition)} ${ballot}`
+  }
+
+  /** The answer of a source without rows counts as a session. */
+  #skipEmptySources(attempt: CatchUpAttempt): void {
+    for (const peer of openSources(attempt.goal, this.#viewOf(attempt))) {
       const theirs = attempt.heard.get(peer)
       if (theirs !== undefined && !mayHaveRows(theirs)) attempt.caughtUp.set(peer, theirs)
     }
+  }
+
+  #conclude(attempt: CatchUpAttempt, hasWaited: boolean): void {
+    const { ballots, terms, standings } = this.#options
+    const { partition } = this
+    const view = this.#viewOf(attempt)
     if (areAllRestored(view)) {
       this.#options.onLoss(view.row.promise)
       ballots.markRestored(partition)
@@ -157,6 +172,7 @@ export class PartitionCatchUp {
     return isDue && this.#completedInTenure !== this.#options.ballots.tenureIn(this.partition)
   }
 
+  /** Null if no catch-up would help now. */
   get #goal(): BallotGoal | null {
     const { ballots, terms, isUp } = this.#options
     const { partition } = this
@@ -171,22 +187,13 @@ export class PartitionCatchUp {
     return terms.proposes(partition) ? null : 'adopt'
   }
 
-  #openSources({ goal, heard, caughtUp }: CatchUpAttempt, view: ReplicaView): string[] {
-    return [...heard.keys()].filter((peer) => {
-      // A damaged or unsound source may have recovered since, and then counts for more.
-      const isDone = trustOf(caughtUp.get(peer)) >= trustOf(heard.get(peer))
-      return !isDone && view.isUp(peer) && isSourceFor(goal, view, peer)
-    })
-  }
-
-  /** Drops the answers from before a peer's latest start (rule 12), and returns what this replica knows now. */
-  #viewOf({ heard, caughtUp }: CatchUpAttempt): ReplicaView {
+  /** Returns what this replica knows now. The answers from before a peer's latest start do not count (rule 12). */
+  #viewOf(attempt: CatchUpAttempt): ReplicaView {
     const { selfId, ballots, isUp, declaredDead } = this.#options
     const { partition } = this
-    for (const answers of [heard, caughtUp]) {
-      for (const [peer, { start }] of answers)
-        if (start < ballots.starts.of(peer)) answers.delete(peer)
-    }
+    const ofLatestStart = (answers: ReplicaView['heard']) =>
+      new Map(answers.entries().filter(([peer, { start }]) => start >= ballots.starts.of(peer)))
+    const heard = ofLatestStart(attempt.heard)
     const isInUse = ballots.isInUse || heard.values().some((theirs) => theirs.isInUse)
     const row = ballots.rowOf(partition)
     return {
@@ -199,9 +206,19 @@ export class PartitionCatchUp {
       acceptedLoss: ballots.acceptedLossIn(partition),
       isUp,
       heard,
-      caughtUp
+      caughtUp: ofLatestStart(attempt.caughtUp)
     }
   }
+}
+
+/** The sources for the goal with which this replica has yet to catch up. */
+function openSources(goal: BallotGoal, view: ReplicaView): string[] {
+  const { heard, caughtUp, isUp } = view
+  return [...heard.keys()].filter((peer) => {
+    // A damaged or unsound source may have recovered since, and then counts for more.
+    const isDone = trustOf(caughtUp.get(peer)) >= trustOf(heard.get(peer))
+    return !isDone && isUp(peer) && isSourceFor(goal, view, peer)
+  })
 }
 
 /** Orders the answers of a peer by how far its disk can be trusted. */
