@@ -2,7 +2,7 @@ import { equalBytes, noBytes } from '../../core/bytes.ts'
 import { type AnnealError, DecodeError } from '../../core/errors.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
-import { DamagedRowError } from '../../storage/rows/damage.ts'
+import { unlessDamaged } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import type { Store } from '../../storage/rows/store.ts'
@@ -166,11 +166,8 @@ export class Acceptor {
  * because the replica votes again only after a catch-up has found no better copy.
  */
 export function readAccepted<T>(store: Store, key: ObjectKey, use: (row: Row) => T): T | null {
-  try {
+  return unlessDamaged(() => {
     const row = store.read(key)
-    return row === null ? null : use(row)
-  } catch (thrown) {
-    if (thrown instanceof DamagedRowError) return null
-    throw thrown
-  }
+    return row && use(row)
+  })
 }

@@ -80,8 +80,9 @@ export class Ballots {
   }
 
   /**
-   * A session may raise the watermark only if this is not null, and the same at its end as at its opening (rule 8). Both
-   * replicas then have the same promise, because a low bound is set only after all replicas have promised it.
+   * Names the state of a partition, or returns null while this replica does not vote or has not settled. A session may raise
+   * the watermark only if the stamp is not null, and the same at its end as at its opening (rule 8). Both replicas then
+   * have the same promise, because a low bound is set only after all replicas have promised it.
    */
   proofStampOf(partition: number): string | null {
     if (!this.isInUse) return ''

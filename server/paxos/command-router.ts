@@ -159,7 +159,7 @@ export class CommandRouter {
     return 'declined'
   }
 
-  /** Returns the first replica that is fit to propose. A replica that is stopping or has a full disk comes last. */
+  /** Returns the first replica that is fit to propose, or null if none is. A replica that is stopping or has a full disk comes last. */
   #choose({ partition, hops, sender }: RoutedCommand): string | null {
     const { selfId, cluster, peers, clock, accepts } = this.#context
     if (hops >= hopsMax) return selfId

@@ -31,7 +31,7 @@ const resend = { minMs: 20, maxMs: 200 }
 const prompt = { isAwaited: true }
 const lingering = { lingerMs: spareLingerMs }
 
-/** Sends a request, and resends it unchanged, until a majority has granted it. Resolves with null if none does in time. */
+/** Sends a request, and resends it unchanged, until a majority has granted it. Resolves with null if it ends without a majority. */
 export function gatherVotes(
   context: PaxosContext,
   request: VoteRequest

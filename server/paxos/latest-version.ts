@@ -8,7 +8,8 @@ import type { FoundVersions, Round, RoundRead } from './round-state.ts'
 
 /**
  * Returns the latest of the versions that a round has read, apart from resurrected ones, and stores it on this node. The result
- * is `undecided` if the replicas cannot tell whether that version was deleted, or if this node's own row was resurrected.
+ * is null if there is no such version. It is `undecided` if the replicas cannot tell whether that version was deleted, or if this
+ * node's own row was resurrected.
  */
 export async function latestVersion(
   context: CoordinatorContext,

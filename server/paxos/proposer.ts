@@ -66,6 +66,7 @@ export class Proposer implements Terms {
     return term !== undefined && term.state !== 'resigning' && term.lasts()
   }
 
+  /** The term that a majority has promised, or null if this node has none. */
   activeIn(partition: number): Term | null {
     const term = this.#leaderships.get(partition)?.term
     return term?.state === 'active' && term.lasts() ? term : null
@@ -73,7 +74,7 @@ export class Proposer implements Terms {
 
   /** Begins a term without a command, unless this node has one. */
   lead(partition: number): void {
-    this.#leadershipIn(partition)
+    this.#ensureLeadership(partition)
   }
 
   /** Resolves with the outcome of the command, by `deadlineMs` of the monotonic clock. */
@@ -84,7 +85,7 @@ export class Proposer implements Terms {
     trace?: Trace
   ): Promise<CommandOutcome> {
     const { clock, timers, partitionOf } = this.#context
-    const leadership = this.#leadershipIn(partitionOf(key))
+    const leadership = this.#ensureLeadership(partitionOf(key))
     if (leadership === null) return 'declined'
     const submission = new Submission(command, deadlineMs, trace)
     const timeOut = () => {
@@ -115,7 +116,7 @@ export class Proposer implements Terms {
   }
 
   /** Returns the leadership with a term that takes commands. Begins one if necessary, and returns null if it may not. */
-  #leadershipIn(partition: number): Leadership | null {
+  #ensureLeadership(partition: number): Leadership | null {
     const former = this.#leaderships.get(partition)
     if (former?.term.state === 'active' && former.term.isSpent) former.term.resign()
     if (former !== undefined && this.proposes(partition)) return former

@@ -5,7 +5,7 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { type Command, readVersion } from './command.ts'
-import type { Submission } from './submission.ts'
+import type { Round } from './round-state.ts'
 
 /** No encoded object starts with this byte. */
 const withheldMark = 0
@@ -29,9 +29,8 @@ export function lacksRoom(command: Command, bytes: number): boolean {
 
 /** Answers the reads that have no room for a value of this size with the size. That is only a hint, so it needs no votes. */
 export function withholdFrom(
-  commands: readonly Submission[],
-  bytes: number,
-  proposer: string
+  { context: { selfId: proposer }, commands }: Round,
+  bytes: number
 ): void {
   for (const command of commands.filter((one) => lacksRoom(one, bytes))) {
     const result = new ByteWriter().uint8(withheldMark).uint48(bytes).finish()

@@ -6,11 +6,26 @@ import { isLater } from '../../storage/versions/merge.ts'
 import { checkForeignContent } from '../../storage/versions/object-codec.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
 import type { Version } from '../../storage/versions/version.ts'
+import { isOfIncarnation } from '../../storage/versions/version-vector.ts'
 import { checkValueSize } from '../quorum/write/value-limits.ts'
 import type { AppliedCommands } from './apply-commands.ts'
 import type { Value } from './command.ts'
 import type { Round } from './round-state.ts'
-import type { Submission } from './submission.ts'
+import { type Submission, unanswered } from './submission.ts'
+
+/** Whether the term lasts, and a command still waits for its answer. */
+export function mayGoOn({ term, commands }: Round): boolean {
+  return term.lasts() && unanswered(commands).length > 0
+}
+
+/** After a recovery or the salvage of a sole replica, a row may be ahead of every promise. */
+export function endTermIfOvertaken({ context, term }: Round, own: Version | null): void {
+  if (own === null) return
+  const ballot = own.acceptance?.ballot ?? 0
+  if (ballot < term.ballot || isOfIncarnation(own.dot.actor, term.incarnation)) return
+  context.ballots.raisePromise(term.partition, ballot)
+  term.end()
+}
 
 export function declineLateCommands(round: Round): void {
   for (const command of round.commands) if (!isInTime(round, command)) command.answer('declined')

@@ -18,7 +18,13 @@ import { gatherVotes, type VoteRequest } from './gather-votes.ts'
 import { isChosen, latestVersion } from './latest-version.ts'
 import { withOwnVersion } from './own-version.ts'
 import { withholdFrom } from './reserved-read.ts'
-import { areResultsVoid, checkWrite, declineLateCommands } from './round-checks.ts'
+import {
+  areResultsVoid,
+  checkWrite,
+  declineLateCommands,
+  endTermIfOvertaken,
+  mayGoOn
+} from './round-checks.ts'
 import type { Round, RoundRead, VotedVersion } from './round-state.ts'
 import { unanswered } from './submission.ts'
 import type { VoteTally } from './vote-tally.ts'
@@ -41,8 +47,12 @@ export async function runRound(round: Round): Promise<void> {
 
 /** If a step fails, the commands stay unanswered. */
 async function decide(round: Round): Promise<void> {
-  // 1. Read.
-  const latest = await withOwnVersion(round, (own) => read(round, own))
+  // 1. Read. A command that has no room for this node's value gets only its size.
+  const latest = await withOwnVersion(round, (own) => {
+    withholdFrom(round, own?.size ?? 0)
+    endTermIfOvertaken(round, own)
+    return mayGoOn(round) ? read(round, own) : null
+  })
   // Null: the term has ended, no command waits, or the replicas could not tell the latest version.
   if (latest === null || !round.term.lasts()) return
 
@@ -51,13 +61,15 @@ async function decide(round: Round): Promise<void> {
 
   // 3. Accept. No other change of this node's row comes between the checks and the new version.
   const chosen = await withOwnVersion(round, (own) => {
-    if (areResultsVoid(round, latest.version, applied, own)) return null
+    withholdFrom(round, own?.size ?? 0)
+    endTermIfOvertaken(round, own)
+    if (!mayGoOn(round) || areResultsVoid(round, latest.version, applied, own)) return null
     // Rule 3: a round without a write skips the accept phase, unless a later round could still miss the version.
     if (applied.writes === 0 && isChosen(round, latest, own)) return latest
     return accept(round, applied)
   })
 
-  // 4. Answer, unless the results were void or no majority has accepted them.
+  // 4. Answer, unless the round has stopped, its results were void, or no majority has accepted them.
   if (chosen !== null) answer(round, applied, chosen)
 }
 
@@ -147,7 +159,7 @@ function answer(
     revision: state.revision,
     expiresAtMs: state.value?.expiresAtMs ?? 0
   }
-  withholdFrom(round.commands, state.value?.bytes.length ?? 0, proposer)
+  withholdFrom(round, state.value?.bytes.length ?? 0)
   for (const { command, ...own } of results) {
     const { result, revision, expiresAtMs } = command.change === readVersion.change ? ofRead : own
     if (result instanceof AnnealError) command.answer(result)
