@@ -129,7 +129,7 @@ export class BucketTransitions {
   }
 
   /**
-   * Stores a step on a quorum. Returns null unless all its nodes have granted it. A node that has promised more answers
+   * Stores a step on a quorum. Resolves with null unless a quorum has granted it. A node that has promised more answers
    * with its record, which this node merges.
    */
   async #store(
@@ -167,7 +167,10 @@ export class BucketTransitions {
   #watch(bucket: string, unchangedPolls: number): void {
     const { selfId, peers, timers, random } = this.#context
     const promise = this.#transitionOf(bucket)?.promise
-    if (promise === undefined || !this.#isRunning) return void this.#watched.delete(bucket)
+    if (promise === undefined || !this.#isRunning) {
+      this.#watched.delete(bucket)
+      return
+    }
     const { node, nonce, round } = promise
     const poll = async () => {
       if (!this.#leads(bucket, promise)) return this.#watch(bucket, 0)

@@ -84,7 +84,7 @@ class BucketCall {
   readonly #node: BucketCoordinator
   readonly #bucket: string
   readonly #startedMs: number
-  /** The call proposes nothing after this monotonic time, which has passed once the client has its answer. */
+  /** The call proposes nothing after this monotonic time. */
   #deadlineMs: number
 
   constructor(node: BucketCoordinator, bucket: string) {
@@ -103,7 +103,8 @@ class BucketCall {
     } catch (thrown) {
       throw withOutcome(thrown, this.mayHaveEffect)
     } finally {
-      this.#deadlineMs = Number.NEGATIVE_INFINITY
+      // A transition may outlast the call, and must propose nothing once the client has its answer.
+      this.#deadlineMs = this.#node.clock.monotonic()
     }
   }
 

@@ -25,6 +25,7 @@ import type {
   WriteRequest
 } from './data-request.ts'
 import {
+  checkApplied,
   deleteCommand,
   incrementCommand,
   isApplied,
@@ -38,7 +39,7 @@ const smallRead = reservedRead(0)
 /** A version that is only shown to the client needs no identity. */
 const noDot = { actor: makeActor('0'.repeat(incarnationLength), 1), counter: 1 }
 
-/** Serves the keys of consistent buckets. Each request is one command. Errors: those of `CommandRouter.run` and `textOfResult`. */
+/** Serves the keys of consistent buckets. Each request is one command. Errors: those of `CommandRouter.run` and `checkApplied`. */
 export class ConsistentKeys implements KeyService {
   readonly #context: CoordinatorContext
   readonly #commands: CommandRouter
@@ -65,16 +66,17 @@ export class ConsistentKeys implements KeyService {
       putCommand(value, this.#ttlMs(bucket, request), conditions),
       request
     )
-    const timeMs = Number(textOfResult(reply.result))
+    checkApplied(reply.result)
     if (!request.returnObject) return receiptOf(reply, null)
     const { revision, expiresAtMs } = reply
+    const timeMs = Number(textOfResult(reply.result))
     const written = versionOf({ value: { ...value, expiresAtMs }, revision, timeMs }, noDot, 1)
     return receiptOf(reply, viewOf(reply, [written]))
   }
 
   async delete(_bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt> {
     const reply = await this.#write(key, deleteCommand(request.conditions), request)
-    textOfResult(reply.result)
+    checkApplied(reply.result)
     return receiptOf(reply, null)
   }
 
@@ -85,7 +87,8 @@ export class ConsistentKeys implements KeyService {
   ): Promise<IncrementReceipt> {
     const command = incrementCommand(request.by, this.#ttlMs(bucket, request), request.conditions)
     const reply = await this.#write(key, command, request)
-    return Object.assign(receiptOf(reply, null), { value: BigInt(textOfResult(reply.result)) })
+    checkApplied(reply.result)
+    return { ...receiptOf(reply, null), value: BigInt(textOfResult(reply.result)) }
   }
 
   async touch(bucket: string, key: ObjectKey, request: TouchRequest): Promise<WriteReceipt> {
@@ -97,7 +100,7 @@ export class ConsistentKeys implements KeyService {
       throw new AnnealError('bad_parameter', message, { parameter: 'ttl', applied: false })
     }
     const reply = await this.#write(key, touchCommand(ttlMs, request.conditions), request)
-    textOfResult(reply.result)
+    checkApplied(reply.result)
     return receiptOf(reply, null)
   }
 

@@ -248,9 +248,10 @@ export class DataService {
       const key = this.checkKey(bucket, name)
       if (typeOf(key) === type) return run(key)
       // This node may not have heard of the bucket's type yet. A replica that has refuses the read, and the request starts again.
-      await Promise.allSettled([
-        this.#serviceOf(key).get(bucket, key, { ...request, context: undefined })
-      ])
+      // The read's own result does not matter, and neither does its failure.
+      await this.#serviceOf(key)
+        .get(bucket, key, { ...request, context: undefined })
+        .catch(() => {})
       const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, and only a ${type} bucket has ${specialties[type]}: write the key with PUT, or create a bucket with {"type":"${type}"}`
       throw new AnnealError('wrong_type', message)
     })

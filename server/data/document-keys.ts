@@ -81,13 +81,11 @@ export class DocumentKeys implements KeyService {
   /** Imports a document as a patch. Two documents cannot be siblings, so `add` keeps a present one. */
   async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
     const { clock, cluster } = this.#context
-    const { siblings, ifPresent, isKnownAbsent } = request
+    const { siblings, ifPresent } = request
     if (siblings.some(({ contentType }) => contentType !== stateContentType))
       throw notADocument(bucket)
     const startedMs = clock.monotonic()
-    const found = isKnownAbsent
-      ? []
-      : (await this.#quorum.readBeforeWrite(bucket, key, request)).versions
+    const found = await this.#quorum.readBeforeSet(bucket, key, request)
     const nowMs = clock.now()
     const isPresent = liveVersions(found, nowMs).length > 0
     if (isPresent && ifPresent !== 'replace') return { outcome: 'kept', written: 0 }
@@ -129,7 +127,7 @@ export class DocumentKeys implements KeyService {
       operations,
       ttlMs: ttlSeconds === undefined ? null : ttlSeconds * 1000,
       defaultTtlMs: (cluster.propertiesOf(bucket).ttlSeconds ?? 0) * 1000,
-      observed: (removes && observed) || null
+      observed: removes ? observed : null
     }
     const write = writeOfPatch(patch, found)
     const terms = { ...request, returnObject: true }

@@ -2,7 +2,7 @@
  * The change functions of put, delete, increment and touch. Each argument starts with the conditions. Each result is one
  * byte for its verdict and then a text, because a lost compare-and-set is too common to be thrown.
  */
-import { asBuffer, ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { asBuffer, ByteReader, ByteWriter, latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { ChangeFunction, Command, CurrentValue, Effect, Value } from '../paxos/command.ts'
 import { type Conditions, unmetCondition } from './conditions.ts'
@@ -101,12 +101,16 @@ export function isApplied(result: Uint8Array): boolean {
   return result[0] === verdicts.indexOf('applied')
 }
 
-/** Returns the text of a result. Errors: its verdict, if the command was not applied. */
-export function textOfResult(result: Uint8Array): string {
+/** Throws the verdict of a result, unless its command was applied. */
+export function checkApplied(result: Uint8Array): void {
   const verdict = verdicts[result[0] ?? -1] ?? 'internal'
-  const text = asBuffer(result).toString('latin1', 1)
-  if (verdict === 'applied') return text
-  throw new AnnealError(verdict, text, { applied: verdict === 'internal' ? 'unknown' : false })
+  if (verdict === 'applied') return
+  const applied = verdict === 'internal' ? 'unknown' : false
+  throw new AnnealError(verdict, textOfResult(result), { applied })
+}
+
+export function textOfResult(result: Uint8Array): string {
+  return latin1Of(result.subarray(1))
 }
 
 /** Parses a signed integer of 64 bits as Redis does: without a plus sign, leading zeros or spaces. Returns null for any other text. */
@@ -138,10 +142,8 @@ function conditional(
     isReadOnly: false,
     apply(current, argument, { nowMs, modifiedMs }) {
       const reader = new ByteReader(argument)
-      const conditions = readConditions(reader)
-      const unmet =
-        conditions &&
-        unmetCondition(conditions, current && { etag: String(current.revision), modifiedMs })
+      const found = current && { etag: String(current.revision), modifiedMs }
+      const unmet = unmetCondition(readConditions(reader), found)
       return unmet === null
         ? change(current, reader, nowMs)
         : { result: resultOf('precondition_failed', unmet) }
@@ -159,9 +161,8 @@ function argumentOf({ ifMatch, ifNoneMatch, unmodifiedSinceMs }: Conditions = {}
   return writer
 }
 
-function readConditions(reader: ByteReader): Conditions | null {
+function readConditions(reader: ByteReader): Conditions {
   const bits = reader.uint8()
-  if (bits === 0) return null
   return {
     ifMatch: bits & 1 ? reader.string() : undefined,
     ifNoneMatch: bits & 2 ? reader.string() : undefined,

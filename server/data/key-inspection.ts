@@ -1,5 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { leavesPerPartition } from '../../core/limits.ts'
 import { leafOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { decodeObject } from '../../storage/versions/object-codec.ts'
@@ -10,7 +11,6 @@ import type { Outcome } from '../peers/link-requests.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { etagOf } from './data-request.ts'
 
-const leavesPerPartition = 1024
 const timeoutMs = 2000
 
 /** Reports what each replica holds for a key, unmerged. */

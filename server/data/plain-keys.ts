@@ -4,7 +4,12 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
-import { latestTimeOf, liveVersions, type Versions } from '../../storage/versions/version.ts'
+import {
+  isLive,
+  latestTimeOf,
+  liveVersions,
+  type Versions
+} from '../../storage/versions/version.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
@@ -64,10 +69,32 @@ export class PlainKeys implements KeyService {
     return this.#write(bucket, key, write, request)
   }
 
-  set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
-    return this.#quorum.set(bucket, key, request, (versions, nowMs) =>
-      siblingsToWrite(request.siblings, liveVersions(versions, nowMs), request)
-    )
+  async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
+    const { cluster, clock } = this.#context
+    const startedMs = clock.monotonic()
+    const versions = await this.#quorum.readBeforeSet(bucket, key, request)
+    const nowMs = clock.now()
+    const held = liveVersions(versions, nowMs)
+    const { ttlSeconds } = cluster.propertiesOf(bucket)
+    const wanted = siblingsToWrite(request.siblings, held, request)
+    const [first, ...siblings] = wanted.map((sibling) => ({
+      ...sibling,
+      expiresAtMs: sibling.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
+    }))
+    if (first === undefined) return { outcome: 'kept', written: 0 }
+    const { expiresAtMs } = first
+    const ttlMs = expiresAtMs === 0 ? 0 : Math.max(1, expiresAtMs - nowMs)
+    const isReplacing = request.ifPresent === 'replace'
+    const seen = isReplacing || held.length === 0 ? this.#seenByClient(versions) : []
+    // An earlier attempt may have reached only the coordinator, where the read did not find it.
+    const write = {
+      ...writeOf(first, ttlMs, null),
+      expiresAtMs,
+      siblings,
+      coversAllHeld: isReplacing
+    }
+    await this.#quorum.coordinate(bucket, key, superseding(write, seen), request, startedMs)
+    return { outcome: 'written', written: 1 + siblings.length }
   }
 
   async #write(bucket: string, key: ObjectKey, given: Write, request: WriteRequest) {
@@ -93,7 +120,7 @@ export class PlainKeys implements KeyService {
     if (request.context !== undefined || (write.value !== null && !replaces)) return write
     // A delete that names a version must not remove versions that the check did not see.
     const coversAllHeld = write.coversAllHeld && !replaces
-    return { ...superseding(write, this.#quorum.seenByClient(found.versions)), coversAllHeld }
+    return { ...superseding(write, this.#seenByClient(found.versions)), coversAllHeld }
   }
 
   /**
@@ -121,6 +148,16 @@ export class PlainKeys implements KeyService {
     return typeof w === 'number' && (w < 1 || w > replicas) ? r : w
   }
 
+  /**
+   * Returns the versions that the client's next write may supersede. A value that has expired only
+   * by an unconfirmed time is excluded: the client never saw it, and the time may be wrong.
+   */
+  #seenByClient(versions: Versions): Versions {
+    const { clock } = this.#context
+    if (clock.isAgreed) return versions
+    return versions.filter((version) => version.tombstone || isLive(version, clock.now()))
+  }
+
   #receiptOf(key: ObjectKey, result: WriteResult): WriteReceipt {
     const { answered, asked, hinted, coordinator, versions, expiresAtMs } = result
     const { context, headsOnly, contextTimeMs: timeMs } = result
@@ -138,8 +175,7 @@ export class PlainKeys implements KeyService {
     const nowMs = clock.now()
     const siblings = liveVersions(versions, nowMs).map(asShownAt(nowMs))
     const state = siblings.length > 0 ? 'found' : versions.length > 0 ? 'deleted' : 'none'
-    const seen =
-      siblings.length === versions.length ? versions : this.#quorum.seenByClient(versions)
+    const seen = siblings.length === versions.length ? versions : this.#seenByClient(versions)
     const { context: vector, headsOnly } = contextOfShown(seen, contextEntriesMax)
     const shown = { context: vector, headsOnly, timeMs: latestTimeOf(versions) }
     const context = state === 'none' ? null : this.#encodeContext(key, shown)

@@ -7,9 +7,7 @@ import { bytesOfWrite, type Write } from '../../storage/versions/apply-write.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
 import {
   contextOf,
-  isLive,
   latestTimeOf,
-  liveVersions,
   type Version,
   type Versions
 } from '../../storage/versions/version.ts'
@@ -19,7 +17,6 @@ import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
 import { type ClientContext, decodeContext } from '../quorum/signed-context.ts'
-import type { GivenSibling, SetReceipt } from '../quorum/write/set-siblings.ts'
 import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
 import { isStartedTooLate, notStored, timedOutBeforeStart } from '../quorum/write/write-errors.ts'
 import { unmetCondition } from './conditions.ts'
@@ -54,6 +51,7 @@ export class QuorumAccess {
     })
   }
 
+  /** Returns null for a request without a context. */
   decodeContext(key: ObjectKey, { context }: RequestOptions): ClientContext | null {
     return context === undefined ? null : decodeContext(this.#context.keys, key, context)
   }
@@ -80,6 +78,11 @@ export class QuorumAccess {
     return this.read(bucket, key, request, null).catch((thrown: unknown) => {
       throw notStored(thrown)
     })
+  }
+
+  /** Returns the versions that a `set` finds. */
+  async readBeforeSet(bucket: string, key: ObjectKey, request: SetRequest): Promise<Versions> {
+    return request.isKnownAbsent ? [] : (await this.readBeforeWrite(bucket, key, request)).versions
   }
 
   async coordinate(
@@ -125,52 +128,6 @@ export class QuorumAccess {
   writeQuorum(bucket: string, { w }: RequestOptions): QuorumSpec {
     const { cluster, config } = this.#context
     return w ?? cluster.propertiesOf(bucket).w ?? config.replication.w
-  }
-
-  /**
-   * Returns the versions that the client's next write may supersede. A value that has expired only
-   * by an unconfirmed time is excluded: the client never saw it, and the time may be wrong.
-   */
-  seenByClient(versions: Versions): Versions {
-    const { clock } = this.#context
-    if (clock.isAgreed) return versions
-    return versions.filter((version) => version.tombstone || isLive(version, clock.now()))
-  }
-
-  /** Runs a `set`. `choose` gets the versions of the key, and returns the siblings to write. */
-  async set(
-    bucket: string,
-    key: ObjectKey,
-    request: SetRequest,
-    choose: (versions: Versions, nowMs: number) => readonly GivenSibling[]
-  ): Promise<SetReceipt> {
-    const { cluster, clock } = this.#context
-    const startedMs = clock.monotonic()
-    const versions = request.isKnownAbsent
-      ? []
-      : (await this.readBeforeWrite(bucket, key, request)).versions
-    const nowMs = clock.now()
-    const held = liveVersions(versions, nowMs)
-    const { ttlSeconds } = cluster.propertiesOf(bucket)
-    const wanted = choose(versions, nowMs)
-    const [first, ...siblings] = wanted.map((sibling) => ({
-      ...sibling,
-      expiresAtMs: sibling.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
-    }))
-    if (first === undefined) return { outcome: 'kept', written: 0 }
-    const { expiresAtMs } = first
-    const ttlMs = expiresAtMs === 0 ? 0 : Math.max(1, expiresAtMs - nowMs)
-    const isReplacing = request.ifPresent === 'replace'
-    const seen = isReplacing || held.length === 0 ? this.seenByClient(versions) : []
-    // An earlier attempt may have reached only the coordinator, where the read did not find it.
-    const write = {
-      ...writeOf(first, ttlMs, null),
-      expiresAtMs,
-      siblings,
-      coversAllHeld: isReplacing
-    }
-    await this.coordinate(bucket, key, superseding(write, seen), request, startedMs)
-    return { outcome: 'written', written: 1 + siblings.length }
   }
 }
 

@@ -27,7 +27,7 @@ export class RedisState {
     this.#context = context
   }
 
-  /** Looks only on this node. */
+  /** Looks only on this node. Returns null if it lacks the entry. */
   recall(table: Table, id: string): string | null {
     return this.#tables[table].get(id) ?? null
   }
@@ -36,7 +36,7 @@ export class RedisState {
     this.#tables[table].set(id, content)
   }
 
-  /** Looks on this node, and then on its peers. */
+  /** Looks on this node, and then on its peers. Resolves with null if no reachable node has the entry. */
   async find(table: Table, id: string): Promise<string | null> {
     if (this.recall(table, id) === null)
       await this.#askAll({ action: 'find', table, id, content: noBytes }, (content) =>
@@ -80,6 +80,7 @@ export class RedisState {
     }
   }
 
+  /** Null without `redis.listen`. */
   #ownAddress(): string | null {
     const { redis, node } = this.#context.config
     if (redis.listen === null) return null
