@@ -4,6 +4,7 @@ import { decodeWatermark, type WatermarkVector } from '../../repair/tombstones/w
 import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { Notifier } from './notifier.ts'
+import { SharedWork } from './shared-work.ts'
 import { inMessages, type Topic } from './topics.ts'
 
 export interface FeedOwner {
@@ -40,8 +41,7 @@ export class Feed {
   readonly #subscribed = new Set<Topic>()
   /** The topics that have gained their first watcher or lost their last one since the latest request. */
   #changed = new Set<Topic>()
-  #requests: Promise<unknown> = Promise.resolve()
-  #nextReport: Promise<FeedReport | null> | null = null
+  readonly #requests = new SharedWork(1)
   #state: 'new' | 'open' | 'lost' = 'new'
 
   constructor(context: CoordinatorContext, owner: FeedOwner, node: string) {
@@ -57,24 +57,16 @@ export class Feed {
 
   /** Subscribes to a topic or unsubscribes from it, depending on whether it is wanted when the request is sent. */
   update(topic: Topic): void {
-    if (this.#changed.size === 0) void this.#enqueue(() => this.#sendChanges())
     this.#changed.add(topic)
+    void this.#requests.run('changes', () => this.#sendChanges())
   }
 
   /** Renews the subscription. Resolves with a report that was made after this call, or with null if the feed is lost. */
   report(): Promise<FeedReport | null> {
-    this.#nextReport ??= this.#enqueue(async () => {
-      this.#nextReport = null
+    return this.#requests.run('report', async () => {
       const reply = await this.#ask([], [], true)
       return reply && this.#decode(reply)
     })
-    return this.#nextReport
-  }
-
-  #enqueue<T>(request: () => Promise<T>): Promise<T> {
-    const result = this.#requests.then(request)
-    this.#requests = result
-    return result
   }
 
   async #sendChanges(): Promise<void> {
@@ -82,9 +74,8 @@ export class Feed {
     this.#changed = new Set()
     for (const topics of inMessages(changed)) {
       const add = topics.filter((topic) => this.#owner.isWanted(topic) && !this.has(topic))
-      const remove = topics.filter(
-        (topic) => !this.#owner.isWanted(topic) && this.#subscribed.delete(topic)
-      )
+      const remove = topics.filter((topic) => !this.#owner.isWanted(topic) && this.has(topic))
+      for (const topic of remove) this.#subscribed.delete(topic)
       if (add.length + remove.length === 0) continue
       if ((await this.#ask(add, remove, false)) === null) return
       for (const topic of add) this.#subscribed.add(topic)
@@ -92,6 +83,7 @@ export class Feed {
     }
   }
 
+  /** Resolves with the node's reply, or with null if the feed is lost. */
   async #ask(add: readonly Topic[], remove: readonly Topic[], wantsCheckpoint: boolean) {
     if (this.#state === 'lost') return null
     const { selfId, peers } = this.#context
@@ -111,6 +103,7 @@ export class Feed {
     return outcome.kind === 'subscribed' && outcome.isKnown ? outcome : this.#lose()
   }
 
+  /** Returns null for a malformed report, which ends the feed. */
   #decode({ epoch, watermark, expiredBeforeMs }: Body<'subscribed'>): FeedReport | null {
     const { archives } = this.#context.watermarks.reports
     if (!(expiredBeforeMs >= 0)) return this.#lose()

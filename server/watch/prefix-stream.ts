@@ -4,14 +4,16 @@ import { keyText } from '../../core/key-text.ts'
 import { pause } from '../../core/pause.ts'
 import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
+import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { liveVersions } from '../../storage/versions/version.ts'
 import type { KeyView, StableView } from '../data/data-request.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { KeyPage } from '../quorum/list/listings.ts'
 import { keyOf } from '../replica/object-key.ts'
 import { cursorExpired, encodeWatchCursor, type WatchCursor } from './cursor.ts'
 import { advanceCursor, isAfterCursor, isOwed, stayBeforeExpiry } from './cursor-progress.ts'
 import { SentKeys } from './sent-keys.ts'
-import type { StreamPage, StreamReads } from './stream-reads.ts'
+import type { StreamReads } from './stream-reads.ts'
 import { type Checkpoint, type Subscriptions, stopping, type Watcher } from './subscriptions.ts'
 import { type Topic, topicOf } from './topics.ts'
 import { Alarm, isTemporary, type WatchClient } from './watch-client.ts'
@@ -206,7 +208,7 @@ export class PrefixStream implements Watcher {
     let after: Buffer | null = null
     do {
       const previous: Buffer | null = after
-      const page: StreamPage = await this.#persist(() => reads.page(this.#bucket, prefix, previous))
+      const page: KeyPage = await this.#persist(() => reads.page(this.#bucket, prefix, previous))
       const nowMs = context.clock.now()
       const wanted = page.entries.filter(({ key, versions }) => {
         const isPresent = isOwed(this.#cursor, key) && liveVersions(versions, nowMs).length > 0
@@ -260,12 +262,16 @@ export class PrefixStream implements Watcher {
 
   /** Sends the event for one read, if it needs one. Returns the size of the values that were read. */
   #handle(key: string, result: PromiseSettledResult<StableView> | undefined): number {
-    if (result?.status !== 'fulfilled') return this.#retry(key, result?.reason)
+    if (result?.status !== 'fulfilled') {
+      this.#retryFailed(key, result?.reason)
+      return 0
+    }
     const { view, versions, isSloppy } = result.value
     const nowMs = this.#parts.context.clock.now()
     const goesBack = this.#sent.goesBack(key, versions, nowMs)
-    if (isSloppy) this.#retry(key, null)
-    else if (goesBack) this.#retry(key, cursorExpired('the replicas no longer hold a sent change'))
+    if (isSloppy) this.#retry(key, this.#parts.context.clock.monotonic())
+    else if (goesBack)
+      this.#retryFailed(key, cursorExpired('the replicas no longer hold a sent change'))
     else this.#retries.delete(key)
     if (goesBack || (isSloppy && versions.length === 0)) return 0
     const sentEtag = this.#sent.etagOf(key)
@@ -277,16 +283,21 @@ export class PrefixStream implements Watcher {
     const [name, cursor] = [keyText(latin1Bytes(key)), this.#encodedCursor()]
     if (view.state === 'found') this.#send({ type: 'put', cursor, key: name, view })
     else if (!this.#isFirstScan || sentEtag) this.#send({ type: 'delete', cursor, key: name })
-    return view.siblings.reduce((sum, { size }) => sum + size, 0)
+    return valueBytesOf(view.siblings)
   }
 
-  /** Schedules another read of the key. Throws the failure if it has lasted too long. Null is a read that fallbacks answered. */
-  #retry(key: string, failure: unknown): 0 {
+  /** Schedules another read after a failure. Throws the failure if it is permanent, or has lasted too long. */
+  #retryFailed(key: string, failure: unknown): void {
     const nowMs = this.#parts.context.clock.monotonic()
-    const sinceMs = failure === null ? nowMs : (this.#retries.get(key) ?? nowMs)
-    const mayPass = isTemporary(failure) || isExpiry(failure) || failure === null
+    const sinceMs = this.#retries.get(key) ?? nowMs
+    const mayPass = isTemporary(failure) || isExpiry(failure)
     if (!mayPass || nowMs - sinceMs > failingMsMax) throw failure
-    if (this.#retries.set(key, sinceMs).size <= retriesMax) return 0
+    this.#retry(key, sinceMs)
+  }
+
+  #retry(key: string, failingSinceMs: number): void {
+    this.#retries.set(key, failingSinceMs)
+    if (this.#retries.size <= retriesMax) return
     const message = `more than ${retriesMax} changed keys have no quorum of replicas; resume the watch later`
     throw new AnnealError('quorum_unavailable', message)
   }

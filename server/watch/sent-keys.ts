@@ -41,6 +41,7 @@ export class SentKeys {
     return this.#isComplete
   }
 
+  /** Undefined if the stream remembers no event of the key. */
   etagOf(key: string): string | undefined {
     return this.#sent.get(key)?.etag
   }

@@ -5,10 +5,10 @@ import type { StableView } from '../data/data-request.ts'
 import type { Requests } from '../data/open-requests.ts'
 import { spread } from '../peers/spread-records.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { KeyPage } from '../quorum/list/listings.ts'
 import type { Bookmark } from './bookmarks.ts'
+import { SharedWork } from './shared-work.ts'
 import { type Subscriptions, watchQuorum } from './subscriptions.ts'
-
-export type StreamPage = Awaited<ReturnType<Requests['listings']['page']>>
 
 const pageKeys = 256
 const concurrentReads = 128
@@ -23,10 +23,10 @@ export class StreamReads {
   readonly #context: CoordinatorContext
   readonly #requests: Pick<Requests, 'data' | 'listings'>
   readonly #subscriptions: Subscriptions
-  readonly #reads
-  readonly #pages
-  readonly #fetches
-  readonly #bookmarks
+  readonly #reads = new SharedWork(concurrentReads)
+  readonly #pages = new SharedWork(concurrentPages)
+  readonly #fetches = new SharedWork(1)
+  readonly #bookmarks = new SharedWork(1)
 
   constructor(
     context: CoordinatorContext,
@@ -36,10 +36,6 @@ export class StreamReads {
     this.#context = context
     this.#requests = requests
     this.#subscriptions = subscriptions
-    this.#reads = new SharedWork<StableView>(concurrentReads)
-    this.#pages = new SharedWork<StreamPage>(concurrentPages)
-    this.#fetches = new SharedWork<void>(1)
-    this.#bookmarks = new SharedWork<Bookmark>(1)
   }
 
   /** Errors: as `DataService.getStable`. */
@@ -50,7 +46,7 @@ export class StreamReads {
   }
 
   /** Lists the keys that follow `after`, with the headers of all their versions. Errors: those of a listing. */
-  page(bucket: Buffer, prefix: Buffer, after: Buffer | null): Promise<StreamPage> {
+  page(bucket: Buffer, prefix: Buffer, after: Buffer | null): Promise<KeyPage> {
     const name = JSON.stringify([bucket, prefix, after].map((bytes) => bytes?.toString('latin1')))
     const all = keysWithPrefix(bucket, prefix)
     return this.#pages.run(name, () =>
@@ -95,41 +91,5 @@ export class StreamReads {
       const message = `cannot tell whether the cursor has expired: ${unreached.join(', ')} did not answer; retry later`
       throw new AnnealError('quorum_unavailable', message)
     })
-  }
-}
-
-/**
- * Runs a bounded number of tasks at once, in the order of their arrival. Callers share a task of the same name only until
- * it starts, so no caller gets a result from before its call.
- */
-class SharedWork<Result> {
-  readonly #waiting = new Map<string, { start: () => void; result: Promise<Result> }>()
-  #free: number
-
-  constructor(concurrency: number) {
-    this.#free = concurrency
-  }
-
-  run(name: string, task: () => Promise<Result>): Promise<Result> {
-    const waiting = this.#waiting.get(name)
-    if (waiting !== undefined) return waiting.result
-    const turn = Promise.withResolvers<void>()
-    const result = turn.promise.then(task).finally(() => {
-      this.#free++
-      this.#startNext()
-    })
-    this.#waiting.set(name, { start: turn.resolve, result })
-    // The other streams that the same notice has woken call before this runs.
-    queueMicrotask(() => this.#startNext())
-    return result
-  }
-
-  #startNext(): void {
-    for (const [name, { start }] of this.#waiting) {
-      if (this.#free === 0) return
-      this.#free--
-      this.#waiting.delete(name)
-      start()
-    }
   }
 }

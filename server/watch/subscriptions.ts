@@ -19,6 +19,7 @@ import { quorumOf } from '../quorum/quorum.ts'
 import { Bookmarks } from './bookmarks.ts'
 import { Feed, type FeedOwner, type FeedReport } from './feed.ts'
 import { Notifier } from './notifier.ts'
+import { SharedWork } from './shared-work.ts'
 import { keyIn, type Topic, TopicIndex } from './topics.ts'
 
 /** A bound on the changes of a bucket: the writes at or below a watermark, and the expiries up to a time. */
@@ -75,11 +76,10 @@ export class Subscriptions {
   readonly #feeds = new Map<string, Feed>()
   /** The results of `isQuorum` in the current ring. */
   readonly #quorums = new Map<string, boolean>()
+  readonly #rounds = new SharedWork(1)
   #ring: Ring
   /** The watermark of the latest round. */
   #watermark = noWatermark
-  #round: Promise<unknown> = Promise.resolve()
-  #nextRound: Promise<WatermarkVector> | null = null
   #timer: TimerHandle | null = null
   #cutOffRounds = 0
   #isStopping = false
@@ -151,12 +151,7 @@ export class Subscriptions {
 
   /** Runs a round that begins after this call. Resolves with writes that have reached all replicas in every partition. */
   round(): Promise<WatermarkVector> {
-    this.#nextRound ??= this.#round.then(() => {
-      this.#nextRound = null
-      return this.#runRound()
-    })
-    this.#round = this.#nextRound
-    return this.#nextRound
+    return this.#rounds.run('', () => this.#runRound())
   }
 
   /** Whether these nodes include the quorum of a watch in every partition. */

@@ -44,15 +44,15 @@ export class Alarm {
   }
 
   /** Resolves once the alarm is raised, and after `limitMs` at the latest. Errors: as `check`. */
-  async sleep(limitMs = Number.POSITIVE_INFINITY): Promise<void> {
+  async sleep(limitMs: number): Promise<void> {
     this.check()
     if (!this.#isRaised) {
       const { promise, resolve } = Promise.withResolvers<void>()
-      const timer = Number.isFinite(limitMs) ? this.#timers.set(resolve, limitMs) : null
+      const timer = this.#timers.set(resolve, limitMs)
       this.#wake = resolve
       await promise
       this.#wake = null
-      if (timer !== null) this.#timers.clear(timer)
+      this.#timers.clear(timer)
     }
     this.#isRaised = false
     this.check()
