@@ -24,7 +24,7 @@ import type { PartitionStanding, Standings } from '../../repair/standings.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
-import { DamagedRowError } from '../../storage/rows/damage.ts'
+import { unlessDamaged } from '../../storage/rows/damage.ts'
 import { type ObjectKey, rowAfter } from '../../storage/rows/keys.ts'
 import { lacksValues } from '../../storage/rows/row-codec.ts'
 import { rowUncached, wholeRowUncached } from '../../storage/rows/row-loader.ts'
@@ -61,7 +61,7 @@ const pendingBytesMax = 8 * 1024 * 1024
 /** Each wait lasts at most a second. A longer stall ends the session, so that the peer's partitions are unlocked. */
 const waitsForRoomMax = 30
 
-/** Gives an anti-entropy session access to this node's trees, rows and proofs. */
+/** Gives an anti-entropy session access to this node's trees, rows and proofs. A damaged row counts as missing, so that the peer's copy repairs it. */
 export class AntiEntropyReplica implements SessionReplica {
   readonly partitionCount: number
   readonly graceMs: number
@@ -104,7 +104,7 @@ export class AntiEntropyReplica implements SessionReplica {
   held(key: ObjectKey): Versions {
     const { store } = this.#options
     if (!store.isLoaded(key)) return []
-    return orNone(() => store.read(key)?.versions ?? null) ?? []
+    return unlessDamaged(() => store.read(key)?.versions) ?? []
   }
 
   async readRows(wanted: readonly RowToShip[]): Promise<readonly (ShippedRow | null)[]> {
@@ -281,15 +281,19 @@ export class AntiEntropyReplica implements SessionReplica {
       return this.#options.local.takeBytes(key, object, peer, isWanted)
     } catch (thrown) {
       // A refused row does not fail the other rows.
-      if (thrown instanceof DecodeError) return { kind: 'refused', reason: thrown.message }
-      if (!(thrown instanceof AnnealError) || thrown.code === 'internal') throw thrown
-      return { kind: 'refused', reason: thrown.message }
+      if (
+        thrown instanceof DecodeError ||
+        (thrown instanceof AnnealError && thrown.code !== 'internal')
+      )
+        return { kind: 'refused', reason: thrown.message }
+      throw thrown
     }
   }
 
+  /** Returns null if there is nothing to ship. */
   #readRow(key: ObjectKey, dots: readonly Dot[] | null): ShippedRow | null {
     const { store } = this.#options
-    return orNone(() => {
+    return unlessDamaged(() => {
       const row = store.read(key)
       if (row === null || this.isDropped(key)) return null
       // The versions of a hot key may be superseded each time between the listing and this read.
@@ -304,16 +308,17 @@ export class AntiEntropyReplica implements SessionReplica {
   async #loadPresent(partition: number, key: ObjectKey, rule: AbsenceRule) {
     const { store } = this.#options
     return store.withRows(key, wholeRowUncached, () =>
-      this.#present(partition, { key, row: orNone(() => store.read(key)) }, rule)
+      this.#present(partition, { key, row: unlessDamaged(() => store.read(key)) }, rule)
     )
   }
 
+  /** Returns the row without its collectable versions, or null if there is nothing to ship. */
   #present(partition: number, { key, row }: ScannedRow, rule: AbsenceRule): ShippedRow | null {
     const { store } = this.#options
     if (row === null) return null
     if (isPlainObject(row.objectBytes)) return { key, object: row.objectBytes }
     const versions = presentVersions(this, partition, row.versions, rule)
-    return orNone(() =>
+    return unlessDamaged(() =>
       versions === row.versions
         ? { key, object: store.wholeObject(key, row) }
         : this.#ship(key, versions)
@@ -323,15 +328,5 @@ export class AntiEntropyReplica implements SessionReplica {
   #ship(key: ObjectKey, versions: Versions): ShippedRow | null {
     if (versions.length === 0) return null
     return { key, object: encodeObject(this.#options.store.withValues(key, versions), 'whole') }
-  }
-}
-
-/** Treats a damaged row as missing, so that the peer's copy repairs it. */
-function orNone<T>(read: () => T | null): T | null {
-  try {
-    return read()
-  } catch (thrown) {
-    if (thrown instanceof DamagedRowError) return null
-    throw thrown
   }
 }

@@ -4,17 +4,14 @@ import type { Log } from '../../core/ports.ts'
 import type { HintPeriod } from '../../storage/hints/hint-places.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { Store } from '../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import { encodeObject } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
-import {
-  beforeIngest,
-  type CreateVersion,
-  type LocalStore,
-  type StagedWrite
-} from './local-replica.ts'
+import { beforeIngest, type CreateVersion, type StagedWrite } from './local-replica.ts'
 
-interface LocalHintsOptions extends LocalStore {
+interface LocalHintsOptions {
+  readonly store: Store
   readonly selfId: string
   readonly hints: HintStore
   readonly log: Log
@@ -41,8 +38,8 @@ export class LocalHints {
    * Errors: `overloaded` at the target's size limit; the store's failure; those of `check`.
    */
   store(target: string, key: ObjectKey, versions: Versions, check: () => void): Promise<void> {
-    const { hints } = this.#options
-    beforeIngest(this.#options, versions)
+    const { store, hints } = this.#options
+    beforeIngest(store, versions)
     const stored = hints.beforePut(target, key, versions, () => {
       check()
       const put = hints.put(target, key, versions)
@@ -104,7 +101,7 @@ export class LocalHints {
     await Promise.all(announcements)
   }
 
-  /** A write must not fail for lack of a hint. Anti-entropy brings it to the target instead. */
+  /** Returns null if the hint was not stored. The write must not fail for that, so anti-entropy brings it to the target instead. */
   #orMarkMissed<T>(target: string, key: ObjectKey, store: () => T): T | null {
     const { log, onRangeMissed, partitionOf } = this.#options
     try {

@@ -12,16 +12,13 @@ import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { SystemRowChange } from '../../storage/rows/system-rows.ts'
 import type { AppliedWrite, Held } from '../../storage/versions/apply-write.ts'
 import { decodeDots } from '../../storage/versions/dots-codec.ts'
-import { decodeForeignObject } from '../../storage/versions/object-codec.ts'
+import { decodeForeignObject, valueBytesOf } from '../../storage/versions/object-codec.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfIngest, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Inspected } from '../peers/codec/frames.ts'
 
-export interface LocalStore {
+interface LocalReplicaOptions {
   readonly store: Store
-}
-
-interface LocalReplicaOptions extends LocalStore {
   readonly ingest: Ingest
 }
 
@@ -79,8 +76,8 @@ export class LocalReplica {
    * Errors: throws or rejects with `overloaded` or the store's failure.
    */
   receive(key: ObjectKey, versions: Versions, sender: string | null, encoded?: Uint8Array) {
-    beforeIngest(this.#options, versions)
     const { store, ingest } = this.#options
+    beforeIngest(store, versions)
     return store.withRows(key, needsToReceive(versions), () =>
       ingest.receive(key, versions, sender, encoded)
     )
@@ -98,7 +95,7 @@ export class LocalReplica {
   /** As `receive`, but for a loaded row, and returns as soon as the object is staged. Errors: also DecodeError. */
   takeBytes(key: ObjectKey, object: Uint8Array, sender: string, isWanted: () => boolean) {
     const versions = decodeForeignObject(object)
-    beforeIngest(this.#options, versions)
+    beforeIngest(this.#options.store, versions)
     return this.#options.ingest.take(key, versions, sender, object, isWanted)
   }
 
@@ -137,7 +134,7 @@ export class LocalReplica {
 
 /** A merge reads the row, but none of its large values. */
 export function needsToReceive(versions: Versions): Needs {
-  return { row: true, heldBytes: versions.reduce((sum, { size }) => sum + size, 0) }
+  return { row: true, heldBytes: valueBytesOf(versions) }
 }
 
 /** Terminates because the store leaves out each damaged value once it has met it. */
@@ -152,7 +149,7 @@ function retryOnDamage<T>(mutate: () => T): T {
 }
 
 /** A node that has forgotten one of its own dots must not generate that dot again. */
-export function beforeIngest({ store }: LocalStore, versions: Versions): void {
+export function beforeIngest(store: Store, versions: Versions): void {
   if (store.dotGenerator.hasForgotten(versions)) {
     store.renewIncarnation('a peer holds a dot of this node that it does not remember')
   }

@@ -45,8 +45,8 @@ export const serverMutants: readonly Mutant[] = [
       },
       {
         file: 'server/replica/local-replica.ts',
-        find: 'import { decodeForeignObject }',
-        replace: 'import { decodeForeignObject, encodeObject }'
+        find: 'import { decodeForeignObject,',
+        replace: 'import { decodeForeignObject, encodeObject,'
       }
     ]
   },
