@@ -52,9 +52,9 @@ export async function sumBucketSizes(
   const ask = async ([id, partitions]: [string | undefined, number[]]) => {
     if (id === undefined) return
     const answer = await askNode(context, id, names, partitions)
-    if (answer === null) return void failed.add(id)
-    answers.push(answer)
-    for (const partition of answer.partitions) spares.delete(partition)
+    if (answer === null) failed.add(id)
+    else answers.push(answer)
+    for (const partition of answer?.partitions ?? []) spares.delete(partition)
   }
   while (spares.values().some((ids) => ids.length > 0)) {
     await Promise.all([...Map.groupBy([...spares.keys()], takeSpare)].map(ask))
@@ -88,7 +88,7 @@ export async function countBuckets(
   }
 }
 
-/** Returns null if the node fails or is late. */
+/** Resolves with null if the node gives no valid answer in time. */
 async function askNode(
   context: CoordinatorContext,
   id: string,

@@ -75,7 +75,7 @@ export function isInQuorum(quorum: Quorum, id: string): boolean {
   return quorum.some(({ replicas }) => replicas.includes(id))
 }
 
-/** A node's answer, if it includes the partition. */
+/** Returns a node's answer, or null if the node has not listed the partition. */
 export function listedBy(
   { answers }: ListingPoll,
   id: string,

@@ -6,13 +6,12 @@ import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { decodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
-import type { Versions } from '../../../storage/versions/version.ts'
-import { liveVersions } from '../../../storage/versions/version.ts'
+import { liveVersions, type Versions } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/frames.ts'
 import { keyOf } from '../../replica/object-key.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
-import { ListingRound, type ListingRoundRequest, type ListingRoundResult } from './listing-round.ts'
+import { ListingRound, type ListingRoundResult } from './listing-round.ts'
 import { headersOf, isInRange, listBytesMax, orderOf, scanLocal } from './local-scan.ts'
 
 export interface ListingOptions {
@@ -151,7 +150,7 @@ export class Listings {
     for (let retries = 0; retries <= epochRetriesMax; retries++) {
       const { ring } = cluster
       try {
-        const result = await this.#strictOrSloppy(paging, paging.sloppy)
+        const result = await this.#strictOrSloppy(paging)
         if (cluster.ring === ring) return result
       } catch (thrown) {
         if (cluster.ring === ring) throw thrown
@@ -160,10 +159,7 @@ export class Listings {
     throw new AnnealError('not_ready', 'the membership changed during the listing; retry')
   }
 
-  async #strictOrSloppy(
-    request: ListingRoundRequest,
-    sloppy: boolean
-  ): Promise<ListingRoundResult> {
+  async #strictOrSloppy(request: Paging): Promise<ListingRoundResult> {
     const context = this.#context
     const strict = new ListingRound(context, request, null)
     try {
@@ -171,7 +167,7 @@ export class Listings {
     } catch (thrown) {
       const isDown = (id: string) => !context.isUp(id) || strict.unreachable.has(id)
       const mayHelp =
-        sloppy && context.hints !== null && context.cluster.ring.memberIds.some(isDown)
+        request.sloppy && context.hints !== null && context.cluster.ring.memberIds.some(isDown)
       if (!mayHelp || AnnealError.from(thrown).code === 'timeout') throw thrown
       return new ListingRound(context, request, strict).run()
     }
