@@ -52,6 +52,14 @@ function encode(reply: Reply, protocol: Protocol): string {
   return protocol === 2 ? encodeResp2(reply) : encodeResp3(reply)
 }
 
+export type Resp3Reply = Extract<Reply, { kind: 'double' | 'set' | 'map' | 'pairs' }>
+
+/** Returns the string or the array that stands for a reply in RESP2. */
+export function flattened(reply: Resp3Reply): Reply {
+  if (reply.kind === 'double') return formatDouble(reply.value)
+  return reply.kind === 'set' ? reply.items : reply.entries.flat()
+}
+
 type TaggedReply = Extract<Reply, { kind: string }>
 
 function encodeResp2(reply: TaggedReply): string {
@@ -65,12 +73,8 @@ function encodeResp2(reply: TaggedReply): string {
     case 'verbatim':
     case 'bigNumber':
       return bulk(reply.text)
-    case 'double':
-      return bulk(formatDouble(reply.value))
-    case 'set':
-      return encode(reply.items, 2)
     default:
-      return encode(reply.entries.flat(), 2)
+      return encode(flattened(reply), 2)
   }
 }
 

@@ -112,6 +112,12 @@ export class Session implements Caller {
     return { protocol: 'redis', command: this.command, database: this.database }
   }
 
+  /** Discards the open transaction, and stops watching. */
+  endTransaction(): void {
+    this.transaction = null
+    this.watched = null
+  }
+
   useCredential(credential: Credential | null): void {
     this.credential = credential
     this.#access = this.ticket('other')

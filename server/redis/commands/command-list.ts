@@ -152,7 +152,7 @@ async function runScript(
     sender,
     mode: isReadOnlyCommand(words) ? 'read' : 'write',
     args: words.slice(1),
-    value: key.value(),
+    value: key.handOver(),
     nowMs: Number(key.nowMs),
     valueBytesMax: key.valueBytesMax,
     protocol

@@ -11,7 +11,7 @@ export interface KeyCommand {
   readonly isReadOnly: boolean
   readonly group: 'keys' | 'strings' | 'hashes' | 'sets' | 'sorted sets' | 'scripts'
   /** What differs from Valkey, as a sentence for the reference. */
-  readonly note?: string
+  readonly note: string | undefined
   /**
    * `args` are the words after the first two, and `words` are all of them. Both are byte strings.
    * Errors: ReplyError. The command has not changed the key then.
@@ -29,7 +29,7 @@ export function commandsOf(group: KeyCommand['group']) {
       isReadOnly,
       group,
       run,
-      ...(note && { note })
+      note
     })
   return { reads: define(true), writes: define(false) }
 }

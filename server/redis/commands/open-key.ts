@@ -50,11 +50,12 @@ export class OpenKey {
     return this.valueBytesMax + 16 * 2 ** 20
   }
 
+  /** Null if the key has no expiry. */
   get expiresAtMs(): bigint | null {
     return this.#expiresAtMs
   }
 
-  /** Errors: WRONGTYPE, as for all methods that take a type. */
+  /** Returns null for a missing key. Errors: WRONGTYPE, as for all methods that take a type. */
   string(): string | null {
     const content = this.#decoded()
     return content instanceof Collection ? failType() : content
@@ -132,8 +133,8 @@ export class OpenKey {
     )
   }
 
-  /** Returns the value with all changes so far, for a script. */
-  value(): Value | null {
+  /** Encodes the changes so far, and returns the value for a script. Null means that the key is missing. */
+  handOver(): Value | null {
     const next = this.close()
     if (next !== undefined) this.#stored = next
     this.#content = null

@@ -101,6 +101,7 @@ function positiveExpiry(command: string, key: OpenKey, scale: TimeScale, text = 
   return (time > 0n ? absoluteMs(time, scale, key.nowMs) : null) ?? failExpiry(command)
 }
 
+/** Returns null if the key will have no expiry. */
 function expiryOf(command: string, key: OpenKey, expiry: StringOptions['expiry']): bigint | null {
   if (expiry === undefined) return null
   const scale = scaleByName.get(expiry.name)

@@ -1,5 +1,6 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { sumOf } from '../../../core/sum.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
 import { notApplied } from '../../paxos/command.ts'
 import {
@@ -97,7 +98,7 @@ export class KeyQueues {
     const { hotKeys } = this.#session.server.node.overview
     hotKeys.observe(bucketOf(work.database), work.key, work.isReadOnly, storedKeyOf)
     const id = `${work.database} ${work.key}`
-    const bytes = work.commands.reduce((sum, words) => sum + bytesOfWords(words), 0)
+    const bytes = sumOf(work.commands, bytesOfWords)
     const queue = this.#queues.get(id) ?? { id, jobs: [] }
     if (queue.jobs.length === 0) {
       this.#queues.set(id, queue)
@@ -157,10 +158,7 @@ export class KeyQueues {
 
   async #runBatch(lists: readonly List[]): Promise<void> {
     const session = this.#session
-    const bytes = lists.reduce(
-      (sum, list) => sum + list.bytes + list.replyBytesMax - smallReplyBytes,
-      0
-    )
+    const bytes = sumOf(lists, (list) => list.bytes + list.replyBytesMax - smallReplyBytes)
     const isReadOnly = lists.every(({ jobs }) => jobs.every(({ work }) => work.isReadOnly))
     const ticket = session.ticket(isReadOnly ? 'redisRead' : 'redisWrite')
     const memory = session.memory.part()
@@ -175,10 +173,7 @@ export class KeyQueues {
         throw new AnnealError('not_ready', 'the client has disconnected')
       await ticket.start(bytes, lists.length)
       const { gateway, node } = session.server
-      if (
-        !memory.tryReserve(bytes) &&
-        !(await memory.reserve(bytes, node.config.http.requestTimeoutMs / 2))
-      )
+      if (!(await memory.reserve(bytes, node.config.http.requestTimeoutMs / 2)))
         throw overloaded(`requests hold ${gateway.memory.used} bytes`)
       if (!isReadOnly) await ticket.checkStillWanted()
       ticket.finish(Math.max(...(await Promise.all(lists.map((list) => this.#runList(list))))))

@@ -26,7 +26,7 @@ export function bytesOfWords(words: readonly string[]): number {
 
 /**
  * Splits a client's bytes into commands, which are arrays of bulk strings or inline lines. Requests are the same in
- * RESP2 and RESP3. An announced length allocates nothing.
+ * RESP2 and RESP3. An announced length allocates nothing. A method that returns null needs more bytes.
  */
 export class RequestParser {
   readonly #limits: ParserLimits

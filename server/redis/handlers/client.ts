@@ -151,8 +151,7 @@ function hello({ session }: CommandCall, [version, ...options]: readonly string[
 function reset({ session }: CommandCall): Reply {
   session.protocol = 2
   session.database = 0
-  session.transaction = null
-  session.watched = null
+  session.endTransaction()
   session.labels.name = ''
   for (const names of Object.values(session.subscriptions)) names.clear()
   session.useCredential(null)

@@ -2,11 +2,11 @@ import { messageOf } from '../../../core/errors.ts'
 import { noBucket } from '../../gateway/admission-ticket.ts'
 import { fail } from '../commands/key-command.ts'
 import type { ParsedCommand } from '../connection/request-parser.ts'
-import { bucketOf } from '../databases.ts'
 import { ReplyError } from '../reply.ts'
 import type { Session } from '../session.ts'
 import {
   type CommandCall,
+  checkAccess,
   checkKey,
   EncodedReply,
   type Handler,
@@ -63,9 +63,9 @@ function check(session: Session, words: ParsedCommand): { handler: Handler; args
       )
     }
     const handler = findFor(session, words)
-    const { name, role, keys } = handler
+    const { name, keys } = handler
     session.command = name
-    if (role !== 'none') session.authorize(role, keys ? bucketOf(session.database) : noBucket)
+    checkAccess(session, handler)
     if (keys) checkKeys(session, keys, words)
     if (session.protocol === 2 && session.subscriptionCount > 0 && !whileSubscribed.test(name))
       fail(
@@ -78,8 +78,7 @@ function check(session: Session, words: ParsedCommand): { handler: Handler; args
     else if (name === 'watch' && words.length > 1 && session.hasAuthenticated)
       session.watched = 'failed'
     if (name !== 'exec') throw thrown
-    session.transaction = null
-    session.watched = null
+    session.endTransaction()
     throw new ReplyError(
       `EXECABORT Transaction discarded because of: ${messageOf(thrown).replace(/^ERR /, '')}`
     )

@@ -1,8 +1,10 @@
 import { assert } from '../../../core/assert.ts'
 import type { Role } from '../../cluster/access/permissions.ts'
+import { noBucket } from '../../gateway/admission-ticket.ts'
 import { fail } from '../commands/key-command.ts'
 import { isReadOnlyCommand } from '../commands/table.ts'
 import type { KeyWork } from '../connection/key-queues.ts'
+import { bucketOf } from '../databases.ts'
 import { encodeReply, type Protocol, type Reply } from '../reply.ts'
 import type { Session } from '../session.ts'
 
@@ -95,6 +97,16 @@ export class CommandCall {
     assert(replies?.[0] !== undefined, 'a command has a reply')
     return replies[0]
   }
+
+  /** Like `onKey`, for a command whose reply goes to the client as it is. */
+  async forward(key: string, words: readonly string[]): Promise<EncodedReply> {
+    return new EncodedReply([await this.onKey(key, words)])
+  }
+}
+
+/** Checks that the access token allows the command in the selected database. Errors: ReplyError. */
+export function checkAccess(session: Session, { role, keys }: Handler): void {
+  if (role !== 'none') session.authorize(role, keys ? bucketOf(session.database) : noBucket)
 }
 
 /** Errors: ReplyError if the key is too long. */

@@ -6,14 +6,7 @@ import { refuseCommand } from '../error-replies.ts'
 import { error, isErrorReply, ok, ReplyError } from '../reply.ts'
 import { scriptRunner } from '../scripts/script-runner.ts'
 import type { Session } from '../session.ts'
-import {
-  type CommandCall,
-  checkKey,
-  EncodedReply,
-  type Handler,
-  type HandlerReply,
-  handlersOf
-} from './handler.ts'
+import { checkKey, EncodedReply, type Handler, handlersOf } from './handler.ts'
 
 const define = handlersOf('scripts')
 const shaLength = 40
@@ -73,12 +66,12 @@ function evalHandlers(suffix: string, role: 'read' | 'write'): Handler[] {
   const bySource: Handler['run'] = (call, [source = '', ...args]) => {
     const key = onlyKey(call.session, name, args)
     stateOf(call.session).remember('scripts', shaOf(source), source)
-    return evaluate(call, key, [name, source, ...args])
+    return call.forward(key, [name, source, ...args])
   }
   const bySha: Handler['run'] = (call, [sha = '', ...args]) => {
     if (sha.length !== shaLength) failMissing()
     const key = onlyKey(call.session, `evalsha${suffix}`, args)
-    return evaluate(call, key, [name, sourceOf(call.session, sha) ?? failMissing(), ...args])
+    return call.forward(key, [name, sourceOf(call.session, sha) ?? failMissing(), ...args])
   }
   const preparation: Handler['preparation'] = (session, [sha = '']) => fetchMissing(session, [sha])
   return [
@@ -87,28 +80,16 @@ function evalHandlers(suffix: string, role: 'read' | 'write'): Handler[] {
   ]
 }
 
-/** Returns the key of a script, or null if it names none. */
-function onlyKey(
-  session: Session,
-  name: string,
-  [countText, ...args]: readonly string[]
-): string | null {
+/** Returns the key of a script. A script without one goes to the proposer of the empty key, so the same limits hold. It cannot use that key. */
+function onlyKey(session: Session, name: string, [countText, ...args]: readonly string[]): string {
   const count = scriptKeyCountOf(countText, args)
-  const [key = null, ...others] = new Set(args.slice(0, count))
+  const [key = '', ...others] = new Set(args.slice(0, count))
   if (others.length > 0) refuseCommand(name, needsSeveralKeys)
-  checkKey(session, key ?? '')
+  checkKey(session, key)
   return key
 }
 
-/** A script without a key is sent to the proposer of the empty key, so the same limits hold. It cannot use that key. */
-async function evaluate(
-  call: CommandCall,
-  key: string | null,
-  words: readonly string[]
-): Promise<HandlerReply> {
-  return new EncodedReply([await call.onKey(key ?? '', words)])
-}
-
+/** Returns the work that fetches the scripts which this node lacks, or null if it lacks none. */
 function fetchMissing(session: Session, shas: readonly string[]) {
   const missing = shas.filter(
     (sha) => /^[\da-f]{40}$/i.test(sha) && sourceOf(session, sha) === null
@@ -150,6 +131,7 @@ function stateOf({ server }: Session) {
   return server.node.requests.redisState
 }
 
+/** Returns null if this node lacks the script. */
 function sourceOf(session: Session, sha = ''): string | null {
   return stateOf(session).recall('scripts', sha.toLowerCase())
 }

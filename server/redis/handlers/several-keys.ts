@@ -3,7 +3,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { decodeObject } from '../../../storage/versions/object-codec.ts'
 import { deleteCommand, putCommand } from '../../data/key-changes.ts'
 import { readVersion } from '../../paxos/command.ts'
-import { fail, failArity } from '../commands/key-command.ts'
+import { fail, failArity, inPairs } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
 import { partlyApplied, refuseCommand } from '../error-replies.ts'
 import { encodeReply, isErrorReply, ok } from '../reply.ts'
@@ -85,8 +85,7 @@ function valuesOf(
 ): [string, string][] {
   if (args.length % 2 === 1) failArity(name)
   const { maxValueBytes } = session.server.node.config.limits
-  const values = new Map<string, string>()
-  for (let i = 0; i < args.length; i += 2) values.set(args[i] ?? '', args[i + 1] ?? '')
+  const values = new Map(inPairs(args))
   if (values.values().some(({ length }) => length > maxValueBytes))
     fail(`a value has more than ${maxValueBytes} bytes: split it, or raise limits.maxValueBytes`)
   return [...values]
@@ -103,7 +102,7 @@ async function setAll(call: CommandCall, args: readonly string[]): Promise<Handl
 async function setIfAbsent(call: CommandCall, args: readonly string[]): Promise<HandlerReply> {
   const [pair, ...others] = valuesOf(call, 'msetnx', args)
   if (pair === undefined || others.length > 0) refuseCommand('msetnx', needsSeveralKeys)
-  return new EncodedReply([await call.onKey(pair[0], ['setnx', ...pair])])
+  return call.forward(pair[0], ['setnx', ...pair])
 }
 
 function rename(

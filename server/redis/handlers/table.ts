@@ -9,7 +9,7 @@ import { refusals } from '../commands/refused.ts'
 import { keyCommands } from '../commands/table.ts'
 import { refuseCommand } from '../error-replies.ts'
 import { clientHandlers } from './client.ts'
-import { EncodedReply, type Handler } from './handler.ts'
+import type { Handler } from './handler.ts'
 import { keyspaceHandlers } from './keyspace.ts'
 import { scriptHandlers } from './scripts.ts'
 import { sentinelHandlers } from './sentinel.ts'
@@ -36,8 +36,7 @@ const withSubcommands = new Set(handlers.keys().flatMap((name) => name.split('|'
 const quotedBytesMax = 128
 
 function sendToProposer({ name, arity, group, isReadOnly, note }: KeyCommand): Handler {
-  const run: Handler['run'] = async (call, args) =>
-    new EncodedReply([await call.onKey(args[0] ?? '', [name, ...args])])
+  const run: Handler['run'] = (call, args) => call.forward(args[0] ?? '', [name, ...args])
   return { name, arity, group, note, role: isReadOnly ? 'read' : 'write', keys: [1, 1, 1], run }
 }
 

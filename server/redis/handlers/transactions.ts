@@ -1,15 +1,14 @@
-import { noBucket } from '../../gateway/admission-ticket.ts'
 import { listCommand } from '../commands/command-list.ts'
 import { fail } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
 import type { KeyWork } from '../connection/key-queues.ts'
 import { bytesOfWords } from '../connection/request-parser.ts'
-import { bucketOf } from '../databases.ts'
 import { errorReplyOf, refuseCommand, replyTooLarge } from '../error-replies.ts'
 import { nullArray, ok, type Reply, ReplyError, status } from '../reply.ts'
 import type { Session, Transaction, WatchedKey } from '../session.ts'
 import {
   CommandCall,
+  checkAccess,
   EncodedReply,
   encodeHandlerReply,
   type Handler,
@@ -42,8 +41,7 @@ export function transactionHandlers(find: FindHandler): Handler[] {
     }),
     define('discard', 1, ({ session }) => {
       if (session.transaction === null) fail('DISCARD without MULTI')
-      session.transaction = null
-      session.watched = null
+      session.endTransaction()
       return ok
     }),
     define('watch', -2, watch, {
@@ -119,8 +117,7 @@ async function execute(call: CommandCall, find: FindHandler): Promise<HandlerRep
   const { session } = call
   const { transaction, watched, database, protocol } = session
   if (transaction === null) fail('EXEC without MULTI')
-  session.transaction = null
-  session.watched = null
+  session.endTransaction()
   if (transaction.isBroken || watched === 'failed')
     throw new ReplyError('EXECABORT Transaction discarded because of previous errors.')
   call.pipeline.keep(transaction.bytes)
@@ -162,10 +159,10 @@ function collect({ session, pipeline }: CommandCall, { commands }: Transaction, 
   const inner = new CommandCall(session, { ...pipeline, run })
   const answers = commands.map(async (words) => {
     try {
-      const { name, role, keys, run } = find(words)
+      const handler = find(words)
       // A SELECT in the transaction may have changed the database since the command was queued.
-      if (role !== 'none') session.authorize(role, keys ? bucketOf(session.database) : noBucket)
-      return await run(inner, words.slice(name.split('|').length))
+      checkAccess(session, handler)
+      return await handler.run(inner, words.slice(handler.name.split('|').length))
     } catch (thrown) {
       return errorReplyOf(session, thrown)
     }

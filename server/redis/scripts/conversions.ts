@@ -2,9 +2,17 @@
 
 import type { ReplyValue } from 'lua-redis-wasm'
 import { latin1Bytes, latin1Of } from '../../../core/bytes.ts'
-import { formatDouble } from '../commands/format-double.ts'
 import { beforeZeroByte, inPairs } from '../commands/key-command.ts'
-import { double, error, map, type Protocol, type Reply, set } from '../reply.ts'
+import {
+  double,
+  error,
+  flattened,
+  map,
+  type Protocol,
+  type Reply,
+  type Resp3Reply,
+  set
+} from '../reply.ts'
 
 /** Converts the reply of a command for the script that has called it. */
 export function toLua(reply: Reply, protocol: Protocol): ReplyValue {
@@ -18,13 +26,6 @@ export function toLua(reply: Reply, protocol: Protocol): ReplyValue {
       ? { err: latin1Bytes(reply.text) }
       : { ok: latin1Bytes(reply.text) }
   return protocol === 2 ? convert(flattened(reply)) : typed(reply)
-}
-
-type Resp3Reply = Extract<Reply, { kind: 'double' | 'set' | 'map' | 'pairs' }>
-
-function flattened(reply: Resp3Reply): Reply {
-  if (reply.kind === 'double') return formatDouble(reply.value)
-  return reply.kind === 'set' ? reply.items : reply.entries.flat()
 }
 
 function typed(reply: Resp3Reply): ReplyValue {
