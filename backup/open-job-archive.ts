@@ -27,9 +27,9 @@ export function openJobArchive(
     throw new AnnealError('bad_parameter', 'give a target, or set backup.target on the node')
   }
   // The request's credentials and the node's are never mixed, or a request could send the node's to its own endpoint.
-  const credentials = target.startsWith('s3:') ? (request.s3 ?? s3AccessOf(environment)) : null
+  const credentials = target.startsWith('s3:') ? (request.s3 ?? s3AccessOf(environment)) : undefined
   const s3 = credentials && withCaBundle(credentials, environment, readFile)
-  const plain = openArchive({ target, ...(s3 && { s3 }) }, signal)
+  const plain = openArchive({ target, s3 }, signal)
   // Only the operator or the cluster's own record may waive the key. An attacker can forge the files in the target.
   const isKnownPlain =
     request.key === undefined && knownTargets.get(plain.target.name)?.isEncrypted === false

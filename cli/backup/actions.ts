@@ -51,7 +51,7 @@ export async function runBackupRestore(
     ...jobRequest(call, target),
     ...pick(options, 'backup', 'bucket', 'prefix', 'into', 'ifAbsent', 'dryRun', 'skipDamaged'),
     ...pick(options, 'allowIncomplete', 'properties'),
-    ...(options.revive !== undefined && { reviveSeconds: options.revive })
+    reviveSeconds: options.revive
   }
   await followBackupJob(call, await startJobOnNode(call.client, 'restore', request))
 }
@@ -101,7 +101,7 @@ export async function runBackupCancel({ client, print }: Invocation): Promise<vo
  */
 async function onNodeOrHere<T>(
   { options, terminal }: Invocation<BackupFlags>,
-  { target, ...secrets }: BackupAccess,
+  { target, key }: BackupAccess,
   remote: () => Promise<T>,
   here: (access: ArchiveAccess) => Promise<T>
 ): Promise<T> {
@@ -114,19 +114,12 @@ async function onNodeOrHere<T>(
     }
   }
   if (target === undefined) throw usageExit('--local needs a target')
-  return here({
-    ...secrets,
-    target,
-    ...(target.startsWith('s3:') && { s3: s3AccessHere(terminal.env) })
-  })
+  const s3 = target.startsWith('s3:') ? s3AccessHere(terminal.env) : undefined
+  return here({ target, key, s3 })
 }
 
 function jobRequest(call: Invocation<BackupFlags>, target: string | undefined) {
-  const { rate } = call.options
-  return {
-    ...accessOf(call, target),
-    ...(rate !== undefined && { maxBytesPerSecond: rate })
-  }
+  return { ...accessOf(call, target), maxBytesPerSecond: call.options.rate }
 }
 
 function accessOf(
@@ -140,13 +133,12 @@ function accessOf(
   const isUrl = target !== undefined && /^\w+:\//.test(target)
   const s3 = isUrl ? s3AccessHere(terminal.env) : {}
   const { accessKeyId, secretAccessKey } = s3
-  let encryption: Pick<BackupAccess, 'key' | 'unencrypted'> = {}
-  if (options.unencrypted) encryption = { unencrypted: true }
-  else if (keyFile !== undefined) encryption = { key: readKey(keyFile) }
+  const { unencrypted } = options
   return {
-    ...(target !== undefined && { target: isUrl ? target : resolve(target) }),
-    ...encryption,
-    ...(accessKeyId && secretAccessKey && { s3: { ...s3, accessKeyId, secretAccessKey } })
+    target: target === undefined || isUrl ? target : resolve(target),
+    key: unencrypted || keyFile === undefined ? undefined : readKey(keyFile),
+    unencrypted,
+    s3: accessKeyId && secretAccessKey ? { ...s3, accessKeyId, secretAccessKey } : undefined
   }
 }
 

@@ -74,7 +74,7 @@ export function registerStaging(node: Command, terminal: Terminal): void {
   stages(add('leave').argument('<id...>', 'running members or hosts'), (leave) => ({ leave }))
   stages(add('remove').argument('<id...>', 'dead members or hosts'), (remove, { force }) => ({
     remove,
-    ...(force && { force })
+    force
   }))
   const replace = add('replace')
     .argument('<old>', 'a member or host, running or dead')
@@ -101,13 +101,13 @@ function setRequest([id = '']: readonly string[], options: StagingOptions): Chan
   const { zone, weight, peer, force } = options
   const isStaged = zone !== undefined || weight !== undefined
   if (peer !== undefined) {
-    if (!isStaged) return { set: { [id]: { peer } }, ...(force && { force }) }
+    if (!isStaged) return { set: { [id]: { peer } }, force }
     throw usageExit('--peer takes effect at once; set --zone and --weight separately')
   }
   if (!isStaged) {
     throw usageExit('there is nothing to set; add --zone, --weight or --peer')
   }
-  return { set: { [id]: { ...(zone !== undefined && { zone }), ...(weight && { weight }) } } }
+  return { set: { [id]: { zone, weight } } }
 }
 
 async function stage(invocation: Invocation<StagingOptions>, request: ChangeRequest) {

@@ -37,7 +37,7 @@ export function showWarnings(warnings: readonly string[], paint: Paint): string 
 export function showChangeProgress(change: RunningChange): string {
   const { phase, partitions, progress, etaSeconds, rowsMoved, bytesMoved } = change
   const parts = [
-    ...(progress === undefined ? [] : [`${Math.floor(progress * 100)} % overall`]),
+    `${Math.floor(progress * 100)} % overall`,
     ...(etaSeconds ? [`${showDuration(Math.ceil(etaSeconds))} left`] : []),
     `${showCount(rowsMoved, 'row')} moved (${showSize(bytesMoved)})`
   ]

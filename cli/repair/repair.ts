@@ -72,7 +72,7 @@ async function repairNode(entry: AnnealClient, { connection, options, terminal }
   const id = await entry.startRepair({
     mode: options.full ? 'full' : 'incremental',
     dryRun: options.dryRun === true,
-    ...(options.partition && { partitions: options.partition })
+    partitions: options.partition
   })
   // Only the node that runs the repair knows its id.
   const nodes = entry.nodes.slice(0, 1)
