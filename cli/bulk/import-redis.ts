@@ -59,10 +59,10 @@ async function copyDatabase(
 ): Promise<void> {
   const { into, ifAbsent = false } = options
   const bucket = into ?? bucketOf(database)
-  const kept = await setTypeIfUnused(client, bucket, 'consistent')
-  if (kept !== null)
+  const outcome = await setTypeIfUnused(client, bucket, 'consistent')
+  if (outcome.kind === 'kept')
     throw failedExit(
-      `the keys of Redis need a consistent bucket, but ${kept.problem}; choose another bucket with --into`
+      `the keys of Redis need a consistent bucket, but ${outcome.problem}; choose another bucket with --into`
     )
   if (into === undefined && database >= databaseCount) {
     terminal.err(

@@ -197,10 +197,10 @@ async function adoptType(
   bucket: string,
   type: BucketType
 ): Promise<void> {
-  const kept = await setTypeIfUnused(client, bucket, type)
-  if (kept === null) return
-  const problem = `the export has the type ${type}, but ${kept.problem}`
-  if (kept.held !== 'crdt' && type !== 'crdt') return terminal.err(`anneal: ${problem}\n`)
+  const outcome = await setTypeIfUnused(client, bucket, type)
+  if (outcome.kind === 'set') return
+  const problem = `the export has the type ${type}, but ${outcome.problem}`
+  if (outcome.held !== 'crdt' && type !== 'crdt') return terminal.err(`anneal: ${problem}\n`)
   throw failedExit(`${problem}; choose another bucket with --into`)
 }
 

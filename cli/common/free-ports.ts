@@ -15,7 +15,7 @@ export async function requireFree(
 ): Promise<void> {
   const failures = await Promise.all(
     addresses.map(async ({ purpose, ...address }) => {
-      const code = await tryToBind(address)
+      const code = await bindErrorOf(address)
       if (code === null) return []
       const reason = reasons.get(code) ?? `cannot be listened on (${code})`
       return [`${formatAddress(address)} ${reason}, needed for ${purpose}`]
@@ -37,10 +37,10 @@ const reasons: ReadonlyMap<string, string> = new Map([
 const probePort = 1
 
 /**
- * Returns null if the address is free, otherwise the error code. It binds without listening: a listener would briefly accept
- * clients of the starting node and reset their connections, perhaps in the middle of a write.
+ * Returns the code of the error from binding an address, or null if the address is free. It binds without listening: a
+ * listener would briefly accept clients of the starting node and reset their connections, perhaps in the middle of a write.
  */
-async function tryToBind({ host, port }: Address): Promise<string | null> {
+async function bindErrorOf({ host, port }: Address): Promise<string | null> {
   try {
     const { address } = await lookup(host)
     return await new Promise((resolve) => {

@@ -101,6 +101,7 @@ export class ClusterConnection {
     return found?.url ?? null
   }
 
+  /** Returns the first given address that answers, or null if none does. */
   async #firstOfGiven(): Promise<Reached | null> {
     for (const url of this.#given) {
       const [reached] = await this.#probeAll([url])

@@ -74,6 +74,7 @@ function withoutDeparted(request: ChangeRequest, membership: MembershipStatus): 
   return { leave: request.leave.filter((id) => !isCommitted({ leave: [id] }, membership)) }
 }
 
+/** Commits the staged steps. Returns false if there are none, because a concurrent command has taken them. */
 async function commitStaged(
   { client, options, terminal }: ChangeCommand,
   before: MembershipStatus

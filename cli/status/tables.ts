@@ -65,8 +65,9 @@ export function storageTable(members: readonly NodeOverview[]): string {
 
 /** Orders the processes of a host by their health. The healthiest has the lowest score. */
 function flawScoreOf(node: NodeOverview): number {
-  const flaws = [node.state === 'down', node.state !== 'ready', node.membership !== 'normal']
-  return flaws.reduce((score, isFlawed) => 2 * score + Number(isFlawed), 0)
+  const scoreOfRunning = node.state === 'ready' ? 0 : 2
+  const scoreOfState = node.state === 'down' ? 4 : scoreOfRunning
+  return scoreOfState + (node.membership === 'normal' ? 0 : 1)
 }
 
 function stateOf({ state, waiting, membership }: NodeOverview): string {
