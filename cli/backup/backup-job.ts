@@ -50,8 +50,9 @@ export async function followBackupJob(
   const cancel = () => void running.cancel().catch(() => {})
   const shownReasons = new Set<string>()
   process.once('SIGINT', cancel)
-  let job = await running.status()
+  let job: BackupJob
   try {
+    job = await running.status()
     for (let poll = 1; job.state === 'running'; poll++) {
       const isLineDue = poll % pollsPerSecond === 0
       if (isRedrawn)

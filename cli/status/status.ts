@@ -1,6 +1,6 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import type { Command } from 'commander'
 import { AnnealClientError } from '../../client/index.ts'
+import { sleep } from '../../client/sleep.ts'
 import { asSentence } from '../../core/wording.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, usageExit } from '../common/exit.ts'
@@ -54,27 +54,33 @@ export function registerStatus(program: Command, terminal: Terminal): void {
  */
 async function watch({ client, options, terminal }: Invocation<StatusOptions>): Promise<void> {
   if (options.json) throw usageExit('--watch and --json exclude each other')
-  let report: StatusReport | string = await fetchReport(client)
+  const screenOf = (report: StatusReport) => ({
+    text: formatStatus(report, painter(terminal), options),
+    pauseMs: Math.max(watchMs.min, report.members.length * watchMs.perNode)
+  })
+  const screenOfFailure = (thrown: unknown) => {
+    if (!(thrown instanceof AnnealClientError) || thrown.status === 401) throw thrown
+    return { text: `${printable(thrown.message)}; trying again\n`, pauseMs: watchMs.min }
+  }
+  let screen = screenOf(await fetchReport(client))
   const stopping = new AbortController()
+  const { signal } = stopping
   const release = onStopSignal(() => stopping.abort())
   let shown = ''
-  while (!stopping.signal.aborted) {
-    const text =
-      typeof report === 'string' ? report : formatStatus(report, painter(terminal), options)
-    const gist = text.replaceAll(/\d+[dhms]\b|[\d.]+\/s|\s/g, '')
-    if (isStyled(terminal)) await terminal.out(`\u001b[H\u001b[2J${text}`)
-    else if (gist !== shown) await terminal.out(`${new Date().toISOString()}\n${text}\n`)
-    if (terminal.isOutClosed()) break
-    shown = gist
-    const nodes = typeof report === 'string' ? 0 : report.members.length
-    const pauseMs = Math.max(watchMs.min, nodes * watchMs.perNode)
-    if (await sleep(pauseMs, false, { signal: stopping.signal }).catch(() => true)) break
-    report = await fetchReport(client).catch((thrown: unknown) => {
-      if (!(thrown instanceof AnnealClientError) || thrown.status === 401) throw thrown
-      return `${printable(thrown.message)}; trying again\n`
-    })
+  try {
+    while (!signal.aborted) {
+      const { text, pauseMs } = screen
+      const gist = text.replaceAll(/\d+[dhms]\b|[\d.]+\/s|\s/g, '')
+      if (isStyled(terminal)) await terminal.out(`\u001b[H\u001b[2J${text}`)
+      else if (gist !== shown) await terminal.out(`${new Date().toISOString()}\n${text}\n`)
+      if (terminal.isOutClosed()) return
+      shown = gist
+      await sleep(pauseMs, signal)
+      if (!signal.aborted) screen = await fetchReport(client).then(screenOf, screenOfFailure)
+    }
+  } finally {
+    release()
   }
-  release()
 }
 
 function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions): string {
