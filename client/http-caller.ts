@@ -86,7 +86,7 @@ export class HttpCaller {
     const tried = new Set<string>()
     const { key } = call
     let router = key === undefined ? null : this.#router
-    const replicas = key === undefined ? undefined : router?.replicasOf(key.bucket, key.name)
+    const replicas = key === undefined ? undefined : router?.chooseReplicas(key.bucket, key.name)
     const isNew = (node: string) => !tried.has(node)
     const untried = () =>
       (router && replicas?.find(isNew)) ?? this.nodes.find(isNew) ?? router?.members.find(isNew)

@@ -62,6 +62,7 @@ export async function takeLock(
     for (;;) {
       const read = await keys.get(bucket, key)
       if (read.kind !== 'value' || read.text() !== holder) return false
+      // A write without a result has found the key changed or gone, and the next read tells which.
       if ((await unlessOvertaken(write(read.etag))) !== null) return true
     }
   }

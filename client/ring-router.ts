@@ -77,7 +77,7 @@ export class RingRouter {
   }
 
   /** Returns the base URLs of the key's usable replicas, the best first. It starts the checks of the others that are due. */
-  replicasOf(bucket: string, key: string): readonly string[] {
+  chooseReplicas(bucket: string, key: string): readonly string[] {
     const count = this.#partitions.length
     const partition = count === 0 ? undefined : this.#partitionOf?.(bucket, key, count)
     const replicas = partition === undefined ? [] : (this.#partitions[partition] ?? [])
@@ -158,7 +158,8 @@ export class RingRouter {
 
   /**
    * Returns the base URL of an address, spelled as the user did. The scheme is the user's, so a ring cannot turn TLS off.
-   * Returns null for a loopback address of a remote cluster, which would name a process on the client's own machine.
+   * Returns null if calls must not use the address. It is then malformed, or it is a loopback address of a remote cluster,
+   * which would name a process on the client's own machine.
    */
   #urlOf(http: string): string | null {
     const scheme = this.#given.some((url) => url.startsWith('https:')) ? 'https' : 'http'

@@ -86,28 +86,25 @@ async function update(
   keys: Keys,
   { bucket, key, merge, options, deadlineMs }: Update
 ): Promise<UpdateResult> {
-  let write: Write | null = null
-  for (let attempt = 0; ; attempt++) {
-    let read: GetResult | null = null
-    try {
-      if (write === null) {
-        read = await keys.get(bucket, key, options)
-        write = writeOf(await merge(valuesOf(read)), { ...options, ...basisOf(read) })
-      }
-      const written = await keys.put(bucket, key, write.value, write)
-      return { ...written, kind: 'value', value: write.value }
-    } catch (thrown) {
-      const isFromMerge = read !== null && write === null
-      if (isFromMerge || !(thrown instanceof AnnealClientError)) throw thrown
-      const step = stepAfter(thrown)
-      if (step === 'fail' || performance.now() >= deadlineMs) throw thrown
-      if (step === 'read') write = null
-    }
+  let failures = 0
+  /** Pauses and returns the next step, or rethrows an error that ends the update. */
+  const pauseAfter = async (thrown: unknown): Promise<'read' | 'repeat'> => {
+    if (!(thrown instanceof AnnealClientError)) throw thrown
+    const step = stepAfter(thrown)
+    if (step === 'fail' || performance.now() >= deadlineMs) throw thrown
+    const pauseMsMax = Math.min(longestPauseMs, firstPauseMs * 2 ** failures++)
     // An abort ends the wait early, and the next call reports it.
-    await sleep(
-      Math.random() * Math.min(longestPauseMs, firstPauseMs * 2 ** attempt),
-      options.signal
-    )
+    await sleep(Math.random() * pauseMsMax, options.signal)
+    return step
+  }
+  for (;;) {
+    const read = await keys.get(bucket, key, options).catch(pauseAfter)
+    if (read === 'read' || read === 'repeat') continue
+    const write = writeOf(await merge(valuesOf(read)), { ...options, ...basisOf(read) })
+    const put = () => keys.put(bucket, key, write.value, write).catch(pauseAfter)
+    let written = await put()
+    while (written === 'repeat') written = await put()
+    if (written !== 'read') return { ...written, kind: 'value', value: write.value }
   }
 }
 

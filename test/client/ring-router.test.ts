@@ -34,8 +34,8 @@ async function routerFor(given: string, isForced: boolean, source: string, forei
 
 /** Waits until the router has checked an address other than the given one. All checks end in the same tick. */
 async function replicasOf(router: RingRouter, given: string): Promise<readonly string[]> {
-  while (router.replicasOf('b', 'k').every((url) => url === given)) await setImmediate()
-  return router.replicasOf('b', 'k')
+  while (router.chooseReplicas('b', 'k').every((url) => url === given)) await setImmediate()
+  return router.chooseReplicas('b', 'k')
 }
 
 test('a client stays in the region of its first node', async () => {
@@ -73,7 +73,7 @@ test('an address that has never answered is checked again soon, and then ever mo
   })
   router.learnFrom(answerOf('http://w2:8801', { 'x-ring-version': 'v1' }))
   while (seconds < 2000) {
-    router.replicasOf('b', 'k')
+    router.chooseReplicas('b', 'k')
     await setImmediate()
     if (checkedAt.length > 0) seconds++
   }

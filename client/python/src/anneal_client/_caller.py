@@ -50,6 +50,7 @@ class Answer(Response):
 
 
 def object_of(text: bytes) -> dict[str, Any] | None:
+    """Returns None unless the text is a JSON object."""
     try:
         parsed = json.loads(text)
     except ValueError:

@@ -99,6 +99,7 @@ class _Mirror:
     is_complete: bool = False
 
     def apply(self, event: Event) -> dict[str, Value | Siblings] | None:
+        """Applies an event. Returns a copy of the state, or None until the watch has caught up once."""
         if isinstance(event, SyncedEvent):
             self.is_complete = True
         elif isinstance(event, PutEvent) and event.read is not None:
