@@ -11,7 +11,7 @@ import {
   type WaitOptions,
   waitCall
 } from './data-calls.ts'
-import { HttpCaller } from './http-caller.ts'
+import { type AnnealClientOptions, HttpCaller } from './http-caller.ts'
 import { type Lock, type LockOptions, takeLock } from './lock.ts'
 import { checkOptions } from './requests.ts'
 import {
@@ -24,8 +24,6 @@ import {
   rangeResultOf,
   writeResultOf
 } from './results.ts'
-import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
-import { authorizer, type TokenOption, tokenFromEnvironment } from './token.ts'
 import type {
   BatchOperation,
   BatchOptions,
@@ -53,29 +51,6 @@ import type {
 import { type Merge, type UpdateOptions, type UpdateResult, Updates } from './update.ts'
 import { type WatchEvent, type WatchOptions, watch } from './watch.ts'
 
-export interface AnnealClientOptions {
-  /** Base URLs of one or more nodes of a cluster, such as `http://127.0.0.1:8801`. The first is preferred. */
-  readonly nodes: readonly string[]
-  /** The time limit of one call, including failover. Default: 10 seconds. A longer `timeoutMs` on a call extends it. */
-  readonly timeoutMs?: number
-  /** The access token. Default in Node.js: ANNEAL_TOKEN, or the file that ANNEAL_TOKEN_FILE names. */
-  readonly token?: TokenOption | undefined
-  /**
-   * Default in Node.js: the files that ANNEAL_CACERT, ANNEAL_CLIENT_CERT and ANNEAL_CLIENT_KEY name. With any of them, a
-   * node that is given as `host:port` means HTTPS.
-   */
-  readonly tls?: TlsOptions
-  /** Called when all nodes are unavailable. Returns further nodes of the same cluster, from service discovery for example. */
-  readonly moreNodes?: (() => Promise<readonly string[]>) | undefined
-  /**
-   * Whether a call on a key goes straight to one of its replicas, in the region of the first node. With `auto`, the default,
-   * it does if every one of `nodes` is an address that a member advertises, and so never behind a proxy or a load balancer.
-   */
-  readonly ringAware?: boolean | 'auto' | undefined
-  /** Whether the calls of one event-loop tick share requests. Each call keeps its own result. Default: true. */
-  readonly autoBatch?: boolean | undefined
-}
-
 const keysPerPage = 1000
 
 /** A client that only reads and writes keys. `AnnealClient` adds the calls for operators. */
@@ -85,18 +60,7 @@ export class DataClient {
 
   /** Throws TypeError if `nodes` is empty or contains an invalid URL, or the token or a certificate is unusable. */
   constructor(options: AnnealClientOptions) {
-    const { nodes, timeoutMs = 10_000, token = tokenFromEnvironment(), moreNodes } = options
-    const { tls = tlsFromEnvironment(), ringAware = 'auto', autoBatch = true } = options
-    const authorize = authorizer(token)
-    this.caller = new HttpCaller({
-      nodes,
-      timeoutMs,
-      authorize,
-      tls,
-      moreNodes,
-      ringAware,
-      autoBatch
-    })
+    this.caller = new HttpCaller(options)
   }
 
   /** The base URLs of the nodes, in the order in which the next call tries them. A call on a key may try its replicas first. */

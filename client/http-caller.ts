@@ -4,7 +4,8 @@ import { AnnealClientError } from './client-error.ts'
 import { isBrowser } from './node-modules.ts'
 import { RingRouter, ringVersionHeader } from './ring-router.ts'
 import { TickBatcher } from './tick-batcher.ts'
-import type { TlsOptions } from './tls.ts'
+import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
+import { credentialsFor, type TokenOption, tokenFromEnvironment } from './token.ts'
 import { type HeaderMap, type Transport, transportFor } from './transport.ts'
 
 /** How much longer than the server's timeout the client waits. */
@@ -15,18 +16,27 @@ const serverDefaultMs = 5000
 /** The time limit for checking an advertised address. */
 const identifyMs = 2000
 
-type Authorize = (headers: Map<string, string>) => void
-type MoreNodes = () => Promise<readonly string[]>
-
-/** As in `AnnealClientOptions`, with the defaults applied. */
-interface CallerOptions {
+export interface AnnealClientOptions {
+  /** Base URLs of one or more nodes of a cluster, such as `http://127.0.0.1:8801`. The first is preferred. */
   readonly nodes: readonly string[]
-  readonly timeoutMs: number
-  readonly authorize: Authorize
-  readonly tls: TlsOptions
-  readonly moreNodes: MoreNodes | undefined
-  readonly ringAware: boolean | 'auto'
-  readonly autoBatch: boolean
+  /** The time limit of one call, including failover. Default: 10 seconds. A longer `timeoutMs` on a call extends it. */
+  readonly timeoutMs?: number
+  /** The access token. Default in Node.js: ANNEAL_TOKEN, or the file that ANNEAL_TOKEN_FILE names. */
+  readonly token?: TokenOption | undefined
+  /**
+   * Default in Node.js: the files that ANNEAL_CACERT, ANNEAL_CLIENT_CERT and ANNEAL_CLIENT_KEY name. With any of them, a
+   * node that is given as `host:port` means HTTPS.
+   */
+  readonly tls?: TlsOptions
+  /** Called when all nodes are unavailable. Returns further nodes of the same cluster, from service discovery for example. */
+  readonly moreNodes?: (() => Promise<readonly string[]>) | undefined
+  /**
+   * Whether a call on a key goes straight to one of its replicas, in the region of the first node. With `auto`, the default,
+   * it does if every one of `nodes` is an address that a member advertises, and so never behind a proxy or a load balancer.
+   */
+  readonly ringAware?: boolean | 'auto' | undefined
+  /** Whether the calls of one event-loop tick share requests. Each call keeps its own result. Default: true. */
+  readonly autoBatch?: boolean | undefined
 }
 
 /** Sends a call to a replica of its key or to the preferred node, and fails over to the others. */
@@ -36,21 +46,16 @@ export class HttpCaller {
   readonly #send: Transport
   /** The URL scheme of a node that is given as `host:port`. */
   readonly #scheme: string
-  readonly #moreNodes: MoreNodes | undefined
-  readonly #authorize: Authorize
+  readonly #moreNodes: AnnealClientOptions['moreNodes']
+  readonly #credentials: () => Map<string, string>
   readonly #router: RingRouter | null
   readonly #batcher: TickBatcher | null
   #preferred = 0
 
-  constructor({
-    nodes,
-    timeoutMs,
-    authorize,
-    tls,
-    moreNodes,
-    ringAware,
-    autoBatch
-  }: CallerOptions) {
+  constructor(options: AnnealClientOptions) {
+    const { nodes, timeoutMs = 10_000, token = tokenFromEnvironment(), moreNodes } = options
+    const { tls = tlsFromEnvironment(), ringAware = 'auto', autoBatch = true } = options
+    this.#credentials = credentialsFor(token)
     if (!Array.isArray(nodes) || nodes.length === 0)
       throw new TypeError("pass at least one URL, as in { nodes: ['http://127.0.0.1:8801'] }")
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is ${timeoutMs}: it must be above 0`)
@@ -58,7 +63,6 @@ export class HttpCaller {
     this.#scheme = (tls.ca ?? tls.cert) === undefined ? 'http' : 'https'
     this.#nodes = nodes.map((node) => baseUrl(node, this.#scheme))
     this.#timeoutMs = timeoutMs
-    this.#authorize = authorize
     this.#moreNodes = moreNodes
     // A web page can reach only its own origin, because nodes send no CORS headers.
     const mayRoute = ringAware === 'auto' ? !isBrowser : ringAware
@@ -140,12 +144,6 @@ export class HttpCaller {
       fetchRing: (node) => get(node, '/ring', this.#credentials(), serverDefaultMs),
       identify: (node) => get(node, '/livez', new Map(), identifyMs)
     })
-  }
-
-  #credentials(): Map<string, string> {
-    const headers = new Map<string, string>()
-    this.#authorize(headers)
-    return headers
   }
 
   async #addNodes(): Promise<void> {

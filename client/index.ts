@@ -1,7 +1,7 @@
 export { AnnealClient } from './client.ts'
 export { AnnealClientError, type Problem } from './client-error.ts'
-export type { AnnealClientOptions } from './data-client.ts'
 export type * from './gen/admin-types.ts'
+export type { AnnealClientOptions } from './http-caller.ts'
 export type { Lock, LockOptions } from './lock.ts'
 export type { TlsOptions } from './tls.ts'
 export { type TokenOption, tokenFromEnvironment } from './token.ts'

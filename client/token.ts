@@ -27,13 +27,13 @@ export function tokenFromEnvironment(env = environment): TokenOption {
   }
 }
 
-/** Returns a function that adds the token to the headers of a request. Throws TypeError if it is malformed. */
-export function authorizer(option: TokenOption): (headers: Map<string, string>) => void {
-  if (option === null) return () => {}
+/** Returns a function that makes new headers with the current token. Throws TypeError if the token is malformed. */
+export function credentialsFor(option: TokenOption): () => Map<string, string> {
+  if (option === null) return () => new Map()
   if (typeof option === 'string') checked(option, 'the option token')
-  return (headers) => {
+  return () => {
     const token = typeof option === 'string' ? option : option()
-    headers.set('authorization', `Bearer ${checked(token, 'the option token')}`)
+    return new Map([['authorization', `Bearer ${checked(token, 'the option token')}`]])
   }
 }
 
