@@ -8,7 +8,7 @@ export type Action = 'create' | 'verify' | 'restore'
  * The phases of a job. In `waiting`, another run holds the target. In `cleaning`, the job deletes what retention does
  * not keep.
  */
-export const phases = ['waiting', 'copying', 'cleaning', 'checking', 'restoring'] as const
+type JobPhase = 'waiting' | 'copying' | 'cleaning' | 'checking' | 'restoring'
 
 const linesMax = 100
 /** How long a job runs before it estimates the time left. An earlier estimate would be based on too little work. */
@@ -45,7 +45,7 @@ export class Job {
   readonly #bytesPerSecondMax: number
   #paidUntilMs = 0
   #state: 'running' | 'done' | 'failed' | 'cancelled' = 'running'
-  #phase: (typeof phases)[number] = 'waiting'
+  #phase: JobPhase = 'waiting'
   #phaseStartedMs = 0
   #finishedMs: number | null = null
 
@@ -90,7 +90,7 @@ export class Job {
     this.#stopping.abort(reason)
   }
 
-  enter(phase: (typeof phases)[number]): void {
+  enter(phase: JobPhase): void {
     this.#phase = phase
     this.#phaseStartedMs = performance.now()
     this.fraction = 0

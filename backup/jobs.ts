@@ -1,7 +1,7 @@
 import { AnnealError } from '../core/errors.ts'
 import type { Log } from '../core/ports.ts'
 import type { ClusterSource } from './create/cluster-source.ts'
-import { createBackup } from './create/create-backup.ts'
+import { type BackupChoices, createBackup } from './create/create-backup.ts'
 import { checkKeepRule } from './create/retention-rule.ts'
 import type { Archive } from './format/pack.ts'
 import { type Action, Job } from './job.ts'
@@ -34,13 +34,7 @@ export interface ReadBackupRequest extends JobRequest {
   readonly unencrypted?: boolean
 }
 
-export interface CreateBackupRequest extends JobRequest {
-  readonly keep?: string
-  readonly full?: boolean
-  readonly verify?: boolean
-  readonly allowIncomplete?: boolean
-  readonly startAfresh?: boolean
-}
+export interface CreateBackupRequest extends JobRequest, BackupChoices {}
 
 const runningMax = 8
 const listingsMax = 4
@@ -79,28 +73,10 @@ export class Jobs {
 
   /** Starts a backup. Errors, also of `verify` and `restore`: `bad_parameter`, `overloaded`, `not_ready`. */
   create(request: CreateBackupRequest): Job {
-    const {
-      keep = null,
-      full = false,
-      verify = false,
-      allowIncomplete = false,
-      startAfresh = false
-    } = request
-    if (keep !== null) checkKeepRule(keep)
+    if (request.keep !== undefined) checkKeepRule(request.keep)
     const { source, courtesy, knownTargets } = this.#options
     return this.#start('create', request, (archive, job) =>
-      createBackup({
-        archive,
-        job,
-        courtesy,
-        source,
-        knownTargets,
-        keep,
-        full,
-        verify,
-        allowIncomplete,
-        startAfresh
-      })
+      createBackup({ ...request, archive, job, courtesy, source, knownTargets })
     )
   }
 

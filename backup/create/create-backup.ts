@@ -23,19 +23,23 @@ import { PackWriter } from './pack-writer.ts'
 import { PartitionCopy } from './partition-copy.ts'
 import { StoredLeaves } from './stored-leaves.ts'
 
-export interface CreateBackupOptions extends BackupJobContext {
+/** What the operator may choose for a backup. Each flag is off by default. */
+export interface BackupChoices {
+  /** The retention rule. Default: all backups are kept. */
+  readonly keep?: string
+  /** Uses no pack of an earlier backup. */
+  readonly full?: boolean
+  /** Reads the backup back before it counts, and before retention deletes an older one for it. */
+  readonly verify?: boolean
+  /** Writes a backup that is marked as incomplete if nodes that it needs cannot be read. The job still fails. */
+  readonly allowIncomplete?: boolean
+  /** Accepts a target that has lost its backups. */
+  readonly startAfresh?: boolean
+}
+
+interface CreateBackupOptions extends BackupJobContext, BackupChoices {
   readonly source: ClusterSource
   readonly knownTargets: KnownTargets
-  /** The retention rule. Null keeps all backups. */
-  readonly keep: string | null
-  /** Uses no pack of an earlier backup. */
-  readonly full: boolean
-  /** Reads the backup back before it counts, and before retention deletes an older one for it. */
-  readonly verify: boolean
-  /** Writes a backup that is marked as incomplete if nodes that it needs cannot be read. The job still fails. */
-  readonly allowIncomplete: boolean
-  /** Accepts a target that has lost its backups. */
-  readonly startAfresh: boolean
 }
 
 interface BackupRun extends CreateBackupOptions {
@@ -65,7 +69,7 @@ export async function createBackup(options: CreateBackupOptions): Promise<void> 
 }
 
 async function write(run: BackupRun): Promise<void> {
-  const { archive, source, job, lock, keep, knownTargets } = run
+  const { archive, source, job, lock, keep = null, knownTargets } = run
   const clusterId = source.describe().cluster.id
   const found = await readCatalog(archive)
   checkTarget(run, found)
@@ -127,7 +131,7 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
   await stored.load(archive, run.full ? null : await previousOf(run, catalog), backupNumber, job)
   const beforeWrite = () => lock.confirm()
   const packs = new PackWriter({ archive, job, stored, backupNumber, partitions, beforeWrite })
-  const { allowIncomplete } = run
+  const { allowIncomplete = false } = run
   const missing = new Set<string>()
   let done = 0
   try {
@@ -165,6 +169,7 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
   }
 }
 
+/** Returns this cluster's latest backup, or null if there is none to build on. */
 async function previousOf({ archive, source }: BackupRun, { backups }: Catalog) {
   const { cluster } = source.describe()
   const previous = backups.findLast((backup) => backup.cluster.id === cluster.id)
