@@ -4,6 +4,7 @@ import { leavesPerPartition, messageBytesMax, sliceRowsMax } from '../core/limit
 import type { Clock, Timers } from '../core/ports.ts'
 import type { Budget } from '../repair/pacing/budget.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
+import { leafRangesOf } from '../storage/merkle/leaf-ranges.ts'
 import { LeafSums } from '../storage/merkle/leaf-sums.ts'
 import type { MerkleTrees } from '../storage/merkle/merkle-trees.ts'
 import { unlessDamaged } from '../storage/rows/damage.ts'
@@ -94,7 +95,7 @@ export class LeafSource {
     const writer = new ByteWriter()
     const response = new ResponseBuilder(this.#options, leaves, writer)
     const gapMax = (rowsSkippedMax * leavesPerPartition) / (trees.keysIn(partition) + 1)
-    for (const { first, end } of rangesOf(leaves, gapMax)) {
+    for (const { first, end } of leafRangesOf(leaves, gapMax)) {
       const { from, to } = trees.rangeOf(partition, first, end)
       for (let next: Buffer | null = from; next !== null && !response.isFull; ) {
         let sinceMs = 0
@@ -117,17 +118,6 @@ export class LeafSource {
     void budget.take(writer.length, peer)
     return response.finish()
   }
-}
-
-/** Joins ascending leaves into ranges that are worth one scan each. */
-function rangesOf(leaves: readonly number[], gapMax: number) {
-  const ranges: { first: number; end: number }[] = []
-  for (const leaf of leaves) {
-    const last = ranges.at(-1)
-    if (last !== undefined && leaf - last.end <= gapMax) last.end = leaf + 1
-    else ranges.push({ first: leaf, end: leaf + 1 })
-  }
-  return ranges
 }
 
 /** Copies the bytes of scanned rows, and adds up their digests. Most objects are never decoded. */

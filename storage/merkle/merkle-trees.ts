@@ -16,6 +16,7 @@ import type { Slice } from '../rows/staged-rows.ts'
 import type { RowWatcher } from '../rows/store-options.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
 import { KeyFilters } from './key-filters.ts'
+import { leafRangesOf } from './leaf-ranges.ts'
 import { MerkleTree } from './merkle-tree.ts'
 import { TreeJournal } from './tree-journal.ts'
 import { TreeSnapshot } from './tree-snapshot.ts'
@@ -191,15 +192,9 @@ export class MerkleTrees implements RowWatcher {
   /** The leaves to recount. Nearby ones share a range, because one slice reads several leaves anyway. */
   distrustedRanges(partition: number): { first: number; end: number }[] {
     const { keys, distrusted } = this.of(partition)
-    const ranges: { first: number; end: number }[] = []
     const gapMax = Math.ceil((sliceRowsMax / 4) * (leavesPerPartition / (keys + 1024)))
-    for (let leaf = 0; leaf < leavesPerPartition; leaf++) {
-      if (!distrusted.has(leaf)) continue
-      const last = ranges.at(-1)
-      if (last !== undefined && leaf - last.end <= gapMax) last.end = leaf + 1
-      else ranges.push({ first: leaf, end: leaf + 1 })
-    }
-    return ranges
+    const leaves = [...Array(leavesPerPartition).keys()].filter((leaf) => distrusted.has(leaf))
+    return leafRangesOf(leaves, gapMax)
   }
 }
 
