@@ -150,10 +150,14 @@ class ResponseBuilder {
     const { store } = this.#options
     await store.withRows(key, wholeRow, () => {
       const found = unlessDamaged(() => ({ row: store.read(key) }))
-      if (found?.row !== null) this.add({ key, row: found?.row ?? null })
+      const isDamaged = found === null
+      if (isDamaged) this.add({ key, row: null })
+      // A row that was deleted since the scan is left out.
+      else if (found.row !== null) this.add({ key, row: found.row })
     })
   }
 
+  /** Adds a row. If `row` is null, the row is damaged, and its leaf is marked instead. */
   add({ key, row }: ScannedRow): void {
     const { store, trees, generations } = this.#options
     if (generations.isDropped(key.bucket)) return

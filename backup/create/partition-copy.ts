@@ -169,9 +169,12 @@ export class PartitionCopy {
         })
         merged[i] = await this.#merge(view, leaf, new Map(copies))
       })
-      const isStored = ({ leaf, sum }: Leaf) =>
-        stored.choose(this.#partition, leaf, LeafSums.fromBytes(sum), 0)
-      await this.#store(merged.filter((leaf) => !isStored(leaf)))
+      const changed: Leaf[] = []
+      for (const one of merged) {
+        const isReused = stored.choose(this.#partition, one.leaf, LeafSums.fromBytes(one.sum), 0)
+        if (!isReused) changed.push(one)
+      }
+      await this.#store(changed)
       for (const leaf of leaves) this.#open.delete(leaf)
     }
   }

@@ -102,11 +102,15 @@ export class PartitionView {
   async fetch(node: string, leaves: readonly number[]): Promise<FetchedBlock> {
     const request = { kind: 'readLeaves', partition: this.partition, leaves } as const
     const response = await this.#source.ask(node, request).catch((thrown: unknown) => {
-      if (AnnealError.from(thrown).code === 'overloaded') return null
+      if (AnnealError.from(thrown).code === 'overloaded') return 'overloaded' as const
       throw new AnnealError('not_ready', `${node}: ${messageOf(thrown)}`)
     })
-    this.#job.reason = response === null ? `node ${node} yields to client requests` : null
-    if (response === null) return this.#job.sleep(250).then(() => this.fetch(node, leaves))
+    if (response === 'overloaded') {
+      this.#job.reason = `node ${node} yields to client requests`
+      await this.#job.sleep(250)
+      return this.fetch(node, leaves)
+    }
+    this.#job.reason = null
     if (response.kind !== 'leavesRead') throw malformed(node)
     const { frame, sums, damaged } = response
     const count = sums.length / leafBytes

@@ -49,6 +49,7 @@ export class StoredLeaves {
   ): Promise<void> {
     const files = await archive.target.list('packs')
     const damaged = await archive.target.list('damaged')
+    /** Returns the index of a pack, or null if this backup cannot use the pack. */
     const read = async (pack: PackFile): Promise<PackIndex | null> => {
       job.signal.throwIfAborted()
       try {

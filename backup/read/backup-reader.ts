@@ -158,6 +158,7 @@ export class BackupReader {
     }
   }
 
+  /** Marks a leaf as read. Returns false if the backup takes it from another pack, or it was read before. */
   #take(number: number, partition: number, leaf: number): boolean {
     const at = partition * leavesPerPartition + leaf
     if (this.#unread[at] !== number) return false
@@ -187,6 +188,7 @@ export class BackupReader {
     return keys
   }
 
+  /** Returns null if the work finds damage, which it records as a problem of the pack. */
   async #unlessDamaged<T>({ name }: PackFile, work: Promise<T>): Promise<T | null> {
     try {
       return await work

@@ -159,6 +159,7 @@ function unlessPresent(thrown: unknown): void {
   if (codeOf(thrown) !== 'EEXIST') throw thrown
 }
 
+/** Resolves with null if the file does not exist. */
 function unlessMissing<T>(work: Promise<T>): Promise<T | null> {
   return work.catch((thrown: unknown) => {
     if (codeOf(thrown) === 'ENOENT') return null
