@@ -26,7 +26,7 @@ export class DashboardState {
   }
 
   /** Returns the latest events, and asks the cluster for new ones if they are due. */
-  read(): EventTexts {
+  poll(): EventTexts {
     const nowMs = this.#node.clock.monotonic()
     const ownState = this.#describeOwnState()
     if (ownState !== this.#ownState)

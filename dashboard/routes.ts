@@ -12,7 +12,7 @@ export const registerDashboard: ExtraRoutes = (app, http) => {
   const feed = new EventFeed({
     open: (publish) => {
       const state = new DashboardState(node, publish)
-      return () => state.read()
+      return () => state.poll()
     },
     isStopping: () => node.lifecycle.isStopping
   })

@@ -10,7 +10,7 @@ test('a large cluster is described rarely, but soon after a repair starts on ano
   const state = new DashboardState(cluster.node('n1'), () => refreshes++)
   const refreshesWithin = async (ms: number) => {
     const before = refreshes
-    for (const endMs = time.nowMs + ms; time.nowMs < endMs; await time.advance(50)) state.read()
+    for (const endMs = time.nowMs + ms; time.nowMs < endMs; await time.advance(50)) state.poll()
     return refreshes - before
   }
   assert.equal(await refreshesWithin(3300), 3)

@@ -26,7 +26,7 @@ export interface ShownKey {
 export interface KeyController {
   readonly shown: ShownKey | null
   open(name: KeyAddress): void
-  /** Reads the key again after a write, and resolves with the number of its values. */
+  /** Reads the key again after a write, and resolves with the number of the values that are shown now. A failed read shows none. */
   reread(): Promise<number>
   /** Changes what is shown, unless another read has started since this render. */
   update(change: Partial<ShownKey>): void

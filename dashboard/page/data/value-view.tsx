@@ -89,6 +89,7 @@ function formsOf(stored: StoredValueJson, bytes: Uint8Array): ValueForm[] {
   ].filter((form) => form !== null)
 }
 
+/** Returns null unless the value is a well-formed collection of Redis. */
 function collectionForm(contentType: string, bytes: Uint8Array): ValueForm | null {
   const collection = collections.get(contentType)
   const items = collection && parseJson(new TextDecoder().decode(bytes))
@@ -121,6 +122,7 @@ function collectionForm(contentType: string, bytes: Uint8Array): ValueForm | nul
   }
 }
 
+/** Returns null unless the value is an image. */
 function imageForm({ value, contentType }: StoredValueJson): ValueForm | null {
   const type =
     /^image\/[a-z0-9.+-]+/i.exec(contentType)?.[0] ??

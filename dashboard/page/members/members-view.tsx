@@ -14,7 +14,8 @@ export function MembersView({ snapshot }: { snapshot: ClusterSnapshot }) {
   const { nodes, history } = snapshot
   const isNotable = (group: NodeGroup) =>
     nodes.length <= shortListMax || group.nodes.some(isUnusualNode)
-  const hosts = groupByHost(nodes).sort((a, b) => Number(isNotable(b)) - Number(isNotable(a)))
+  const all = groupByHost(nodes)
+  const hosts = [...all.filter(isNotable), ...all.filter((host) => !isNotable(host))]
   return (
     <>
       <Card
