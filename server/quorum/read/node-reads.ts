@@ -21,7 +21,7 @@ const ownRowWaitMs = 3
 export class NodeReads {
   /** A replica that is asked only to find out whether it is stale. */
   spare: string | null = null
-  /** Resolves when this node's row has been read, but after a few milliseconds at most. Null before `readOwnRow`. */
+  /** Resolves when this node's row has been read, but after a few milliseconds at most. Null if no read waits for the disk. */
   ownRowWait: Promise<unknown> | null = null
   isClosed = false
   readonly #context: CoordinatorContext
@@ -47,11 +47,11 @@ export class NodeReads {
   /** Reads this node's row. Later reads send its hash to the peers. */
   readOwnRow(): Promise<ReadAnswer> {
     const { selfId, tick } = this.#context
-    const reading = this.readRow(selfId).then((answer) => {
-      if (answer.kind === 'versions') this.#ownRow = answer
-      return answer
-    })
-    this.ownRowWait = withTimeLimit(tick, ownRowWaitMs, Promise.allSettled([reading]))
+    const reading = this.readRow(selfId)
+    // After a hit in the cache, the peers are asked at once. The next read of this tick then sees which peer gets a
+    // message anyway, and prefers it.
+    if (this.#ownRow === null)
+      this.ownRowWait = withTimeLimit(tick, ownRowWaitMs, Promise.allSettled([reading]))
     return reading
   }
 
@@ -84,9 +84,12 @@ export class NodeReads {
     }
     this.#openReads++
     try {
-      const first = await this.#reader.read(request)
+      const reading = this.#reader.read(request)
+      const first = reading instanceof Promise ? await reading : reading
       const answer =
         first.kind === 'withheld' ? await this.#fetchLarge(request, first.bytes) : first
+      if (node === this.#context.selfId && !fallback && answer.kind === 'versions')
+        this.#ownRow = answer
       if (!this.isClosed) noteWait(read.trace, node)
       if (answer.kind !== 'epoch' && this.#context.cluster.ring === this.#ring) return answer
       if (isLast) return { kind: 'epoch' }

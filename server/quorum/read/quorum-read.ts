@@ -135,7 +135,7 @@ export class QuorumRead {
     if (startup !== null && (await withTimeLimit(tick, deadline.leftMs, startup)) === tooLate)
       throw deadline.missedInCheck(this.tally.shortfall)
     if (replica === selfId) return this.#nodes.readOwnRow()
-    await this.#nodes.ownRowWait
+    if (this.#nodes.ownRowWait !== null) await this.#nodes.ownRowWait
     const node = this.#plan.nodeFor(replica)
     return node === replica ? this.#nodes.readRow(node) : this.#nodes.readHints(node)
   }

@@ -60,8 +60,8 @@ export class ReplicaReader {
     return farMs + Math.min(speculationMaxMs, Math.max(speculationMinMs, this.#slowMs * 2))
   }
 
-  /** Reads from one node. Resolves by the deadline. */
-  read(read: NodeRead): Promise<NodeAnswer> {
+  /** Reads from one node. It answers at once from this node's cache, and otherwise by the deadline. */
+  read(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
     return read.node === this.#context.selfId ? this.#loadAndRead(read) : this.#readPeer(read)
   }
 
@@ -100,14 +100,18 @@ export class ReplicaReader {
     }
   }
 
-  async #loadAndRead(read: NodeRead): Promise<NodeAnswer> {
-    const { store, hintStore, tick, clock } = this.#context
+  #loadAndRead(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
+    const { store, hintStore } = this.#context
     const use = () => this.#readLocal(read)
     const values = (row: Row) => reservedVersions(row, read.reservedBytes)
     const answer = read.fallback
       ? hintStore.withHints(null, read.key, use)
       : store.withRows(read.key, { row: true, values }, use)
-    if (!(answer instanceof Promise)) return answer
+    return answer instanceof Promise ? this.#awaitDisk(read, answer) : answer
+  }
+
+  async #awaitDisk(read: NodeRead, answer: Promise<NodeAnswer>): Promise<NodeAnswer> {
+    const { tick, clock } = this.#context
     try {
       const leftMs = read.deadlineMs - clock.monotonic()
       const loaded = await withTimeLimit(tick, leftMs, traceDisk(read.trace, answer))
