@@ -42,6 +42,9 @@ export function guardRoutes(app: App, http: HttpContext): void {
     const access: RouteAccess = isOpen ? { ...needed, role: 'none' } : needed
     route.config = { ...route.config, access }
     route.schema = { ...route.schema, ...documented(access, route.schema?.response) }
+    // Probes bypass admission, because refusing one would get a busy node restarted.
+    if (access.role !== 'none' && !route.config.startsInHandler)
+      route.preHandler = [admit, route.preHandler ?? []].flat()
   })
   app.addHook('onRequest', async (request, reply) => {
     const { role, buckets, operation } = request.routeOptions.config.access ?? unknownRoute
@@ -54,10 +57,6 @@ export function guardRoutes(app: App, http: HttpContext): void {
     if (refusal !== null) throw refusal
     if (role !== 'none') request.grant = call.ticket.grant
   })
-  // Probes bypass admission, because refusing one would get a busy node restarted.
-  app.addHook('preHandler', async ({ call, grant, routeOptions }) => {
-    if (grant !== undefined && !routeOptions.config.startsInHandler) await call.start(0)
-  })
   // `onResponse` would not run if the client has disconnected.
   app.addHook('onSend', ({ call }, reply, payload, done) => {
     if (
@@ -68,7 +67,8 @@ export function guardRoutes(app: App, http: HttpContext): void {
       sendLargeBody(reply, [Buffer.isBuffer(payload) ? payload : Buffer.from(payload)])
       return
     }
-    reply.headers({ ...call.commonHeaders(), ...reply.getHeaders() })
+    for (const [name, value] of Object.entries(call.commonHeaders()))
+      if (!reply.hasHeader(name)) reply.header(name, value)
     call.finish(reply.statusCode)
     done(null, payload)
   })
@@ -82,6 +82,10 @@ export function refuseUnrouted(http: HttpContext, reply: FastifyReply, error: Er
   // The path may be that of a consistent key.
   const saysApplied = request.url.startsWith('/kv/')
   sendError(http, reply, strangerRefusal(http, request.call) ?? error, { saysApplied })
+}
+
+function admit({ call }: FastifyRequest): Promise<void> {
+  return call.start(0)
 }
 
 function scopeOf({ params }: FastifyRequest, buckets: RouteAccess['buckets']): Scope {
