@@ -44,6 +44,11 @@ function startSession(request: SessionRequest, time: VirtualTime, begun: Begun[]
   }
 }
 
+function ringWith(...ids: readonly string[]) {
+  const members = ids.map((id) => memberOf(id))
+  return foundedRing(members, { partitions, replication: { n: 3 } })
+}
+
 /** Node n1 of three. The test decides how its sessions end. */
 function setUp(options: { readonly answer?: Script } = {}) {
   const time = new VirtualTime()
@@ -51,17 +56,13 @@ function setUp(options: { readonly answer?: Script } = {}) {
   const down = new Set<string>()
   const records = new Map<string, Uint8Array>()
   const world = {
-    members: ['n1', 'n2', 'n3'],
+    ring: ringWith('n1', 'n2', 'n3'),
     pace: { state: 'running', bytesPerSecond: 1, reason: '' } satisfies Pace as Pace,
     paused: false,
     awaitsVotes: false,
     concurrency: 2
   }
-  const ring = () =>
-    foundedRing(
-      world.members.map((id) => memberOf(id)),
-      { partitions, replication: { n: 3 } }
-    )
+  const ring = () => world.ring
   const service = new RepairService({
     ballotCatchUps: { kind: 'ballots', wanted: () => [], begin: () => assert.fail() },
     awaitsVotes: () => world.awaitsVotes,
@@ -280,7 +281,7 @@ describe('the repair service', () => {
     const { time, service, begun, world } = setUp({ answer: () => null })
     service.start()
     await time.advance(2500)
-    world.members = ['n1', 'n2', 'n3', 'n4']
+    world.ring = ringWith('n1', 'n2', 'n3', 'n4')
     await time.advance(1100)
     assert.equal(begun[0]?.cancelled, 'the ring has changed')
     await time.advance(2 * intervalMs)
