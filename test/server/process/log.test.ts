@@ -5,6 +5,7 @@ import fc from 'fast-check'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
 import { createLog, type LogLevel, rateLimitedLog } from '../../../server/process/log.ts'
+import { anyText } from '../../core/any-text.ts'
 import { VirtualTime } from '../../sim/world/virtual-time.ts'
 
 class Lines extends Writable {
@@ -69,7 +70,7 @@ describe('log', () => {
     const kind = pretty ? 'pretty' : 'JSON'
     test(`whatever the fields hold, a ${kind} line is one line, of bounded length`, () => {
       fc.assert(
-        fc.property(fc.string({ unit: 'binary' }), fc.anything(), (text, value) => {
+        fc.property(anyText, fc.anything(), (text, value) => {
           const lines = new Lines()
           const log = logTo(lines, 'debug', pretty)
           const error = new Error(text)

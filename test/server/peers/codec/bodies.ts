@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { type ErrorCode, errorCodes } from '../../../../core/errors.ts'
 import type { Frame, Request, Response } from '../../../../server/peers/codec/frames.ts'
+import { anyText } from '../../../core/any-text.ts'
 
 const bytes = fc.oneof(
   fc.constant(new Uint8Array()),
@@ -9,7 +10,7 @@ const bytes = fc.oneof(
 )
 const text = fc.oneof(
   fc.constant(''),
-  fc.string({ unit: 'binary' }),
+  anyText,
   fc.string({ unit: 'grapheme', minLength: 100, maxLength: 200 })
 )
 const uint64 = fc.oneof(

@@ -13,23 +13,23 @@ import {
   type HandshakeStep
 } from '../../../../server/peers/codec/handshake-codec.ts'
 import { encodeBatch } from '../../../../server/peers/codec/link-codec.ts'
+import { anyText } from '../../../core/any-text.ts'
 import { lawRuns } from '../../../core/law-runs.ts'
 import { mutate, mutations } from '../../../storage/mutated-bytes.ts'
 import { comparable } from './bodies.ts'
 
 const plain = { noNullPrototype: true } as const
-const text = fc.string({ unit: 'binary' })
 const bytes = fc.uint8Array({ maxLength: 40 })
 
 const greetings: fc.Arbitrary<Greeting> = fc
   .record({
     protocolVersion: fc.nat({ max: 2 ** 32 - 1 }),
     latestProtocolVersion: fc.nat({ max: 2 ** 32 - 1 }),
-    clusterName: text,
+    clusterName: anyText,
     partitions: fc.nat({ max: 65536 }),
-    replicas: text,
-    nodeId: text,
-    release: text,
+    replicas: anyText,
+    nodeId: anyText,
+    release: anyText,
     nonce: bytes,
     process: bytes
   })
@@ -42,7 +42,7 @@ const steps: fc.Arbitrary<HandshakeStep> = fc.oneof(
   fc.record({ step: fc.constant('welcome' as const), greeting: greetings, proof: bytes }, plain),
   fc.record({ step: fc.constant('proof' as const), proof: bytes }, plain),
   fc.record({ step: fc.constant('accepted' as const), clockMs: clocks }, plain),
-  fc.record({ step: fc.constant('refused' as const), code: text, detail: text }, plain)
+  fc.record({ step: fc.constant('refused' as const), code: anyText, detail: anyText }, plain)
 )
 
 describe('a handshake', () => {
