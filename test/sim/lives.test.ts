@@ -6,7 +6,8 @@ const lives = 3
 /** Shortened for a smoke test. `npm run sim` runs full lives. */
 const shorter = { durationMs: 20_000 }
 
-const pool = new LifePool()
+// Other test files use the other cores, and a second thread would load and optimize the whole program again.
+const pool = new LifePool({ workers: 1 })
 after(() => pool.close())
 
 test(`nothing goes wrong in the first seconds of ${lives} clusters`, () =>

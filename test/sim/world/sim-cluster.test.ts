@@ -47,8 +47,9 @@ describe('a simulated cluster', () => {
   })
 
   it('repeats a run from its seed to the last message', async () => {
-    assert.deepEqual(await script(7), await script(7))
-    assert.notEqual((await script(7)).digest, (await script(8)).digest)
+    const first = await script(7)
+    assert.deepEqual(await script(7), first)
+    assert.notEqual(first.digest, (await script(8)).digest)
   })
 
   it('lets a paused node resume at once without marking its peers down', async () => {

@@ -11,7 +11,7 @@ let etag = ''
 const digits = '0123456789'
 
 before(async () => {
-  cluster = await ClusterProcess.start()
+  cluster = await ClusterProcess.start({ nodes: 1, set: ['replication.n=1'] })
   url = cluster.urls[0] ?? ''
   etag = await put('digits', digits)
 })
