@@ -12,7 +12,8 @@ import {
   powerCuts,
   restartsAndCrashes,
   rottingRows,
-  shortOutages
+  shortOutages,
+  slowHintsOfDeleted
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
@@ -178,6 +179,32 @@ export const repairMutants: readonly Mutant[] = [
         file: collection,
         find: 'watermarks.collectable(partition, version, nowMs)',
         replace: 'true'
+      }
+    ]
+  },
+  {
+    name: 'report-passes-hints',
+    rule: 'A report stays below the writes that wait in hints.',
+    caughtBy: ['watermarks'],
+    situation: slowHintsOfDeleted,
+    edits: [
+      {
+        file: 'repair/tombstones/reporter.ts',
+        find: 'lower.set(partition, least - 1)',
+        replace: '{}'
+      }
+    ]
+  },
+  {
+    name: 'proof-without-repair',
+    rule: 'A session proves a partition only after it has repaired the differences.',
+    caughtBy: ['watermarks'],
+    situation: shortOutages,
+    edits: [
+      {
+        file: 'repair/anti-entropy/initiator/passes.ts',
+        find: '.run([...leaves, ...backlog])',
+        replace: '.run([])'
       }
     ]
   },
