@@ -1,6 +1,6 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
-import type { Log, Timers } from '../../core/ports.ts'
+import type { Timers } from '../../core/ports.ts'
 import { DamagedRowError } from '../../storage/rows/damage.ts'
 import { makeObjectKey } from '../../storage/rows/keys.ts'
 import { ReadRounds } from '../../storage/rows/read-rounds.ts'
@@ -16,6 +16,7 @@ import {
 } from '../../storage/versions/version.ts'
 import { type Actor, isOfIncarnation } from '../../storage/versions/version-vector.ts'
 import { newRow, withoutTrees } from '../storage/open-store.ts'
+import { silentLog } from '../support/silent-log.ts'
 import { dotGeneratorUnder, type Rules } from './mutants.ts'
 import type { SeededRandom } from './seeded-random.ts'
 import { type DiskImage, SimulatedDisk } from './simulated-disk.ts'
@@ -44,7 +45,6 @@ const damagedValuesMax = 100
 /** The context size limit. It is low so that many contexts consist of heads. */
 export const entriesMax = 4
 const valueRows = Buffer.from('v')
-const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
 
 interface Process {
   readonly disk: SimulatedDisk
@@ -280,7 +280,7 @@ async function openSession(options: NodeOptions, image: DiskImage): Promise<Proc
     timers,
     readRounds: new ReadRounds({ ...timers, set: () => ({}) }),
     random: options.random,
-    log: silent,
+    log: silentLog,
     durability: options.durability,
     pendingBytesMax: Number.MAX_SAFE_INTEGER,
     readsInFlightMax: 1,

@@ -12,6 +12,7 @@ import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
 import { noDrops, openStore } from '../storage/open-store.ts'
+import { silentLog } from '../support/silent-log.ts'
 import { noBallots } from './no-ballots.ts'
 
 /** Each peer's vote on any version. A peer without an entry is down. */
@@ -42,8 +43,6 @@ export function standingsOf(watermarks: Watermarks, isConfirmed = () => true): S
 }
 
 export const noReports = () => new KnownReports(new IncarnationArchives(() => {}), () => {})
-
-const silent = { debug() {}, info() {}, warn() {}, error() {} }
 
 /** Creates the peer check of n1. It appends each peer that it asks to `asked`. */
 export function scriptedPeerCheck(
@@ -85,7 +84,7 @@ export async function openReplica(
     replicasOf: () => replicas,
     store: new WatermarkStore(store, 1),
     timers: { set: () => ({}), clear() {}, atEndOfTick: scheduleSave },
-    log: silent,
+    log: silentLog,
     regionOf: () => '',
     onInSync() {},
     onWatermark() {},
@@ -104,7 +103,7 @@ export async function openReplica(
     clock: { now: () => clock.nowMs, monotonic: () => clock.nowMs },
     agreedMs: () => clock.nowMs,
     graceMs: 0,
-    log: silent,
+    log: silentLog,
     partitions: 1,
     watermarks,
     standings: standingsOf(watermarks),

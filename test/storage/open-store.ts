@@ -2,7 +2,7 @@ import { setImmediate as nextTick } from 'node:timers/promises'
 import { MemoryLevel } from 'memory-level'
 import type { AnnealError } from '../../core/errors.ts'
 import { contextEntriesMax } from '../../core/limits.ts'
-import type { Log, Timers } from '../../core/ports.ts'
+import type { Timers } from '../../core/ports.ts'
 import { adaptLevel } from '../../storage/leveldb/level.ts'
 import type { Database } from '../../storage/rows/database.ts'
 import type { BatchReport } from '../../storage/rows/group-commit.ts'
@@ -18,6 +18,7 @@ import { merge } from '../../storage/versions/merge.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { seededRandom } from '../oracle/seeded-random.ts'
+import { silentLog } from '../support/silent-log.ts'
 
 /** The events that a store has emitted. */
 interface Told {
@@ -37,7 +38,6 @@ export interface OpenedStore {
   readonly settle: () => Promise<void>
 }
 
-const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
 let lastSeed = 0
 
 /** The options of a store that has no trees, and whose keys have arbitrary ring positions. */
@@ -69,7 +69,7 @@ export async function openStore(
     timers,
     readRounds: new ReadRounds(timers),
     random: seededRandom(++lastSeed),
-    log: silent,
+    log: silentLog,
     durability: 'fsync',
     pendingBytesMax: 64 * 1024 * 1024,
     readsInFlightMax: 3,

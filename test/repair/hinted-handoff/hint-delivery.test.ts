@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Log } from '../../../core/ports.ts'
 import { Tick } from '../../../core/tick.ts'
 import {
   HintDelivery,
@@ -23,9 +22,9 @@ import {
   put,
   writeOf
 } from '../../storage/open-store.ts'
+import { silentLog } from '../../support/silent-log.ts'
 import { timeBudget } from '../pacing/time-budget.ts'
 
-const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
 const acknowledged: DeliveryOutcome = { verdict: 'acknowledged', reason: 'acknowledged' }
 const maxAgeMs = 60_000
 
@@ -75,7 +74,7 @@ class Bench {
       tick: new Tick(time.clock, time.timers),
       random: seededRandom(1),
       pollMs: 1000,
-      log: silent,
+      log: silentLog,
       generations: noDrops,
       maxAgeMs,
       partitionOf: () => 7,
@@ -115,7 +114,7 @@ class Bench {
     const hints = await HintStore.open({
       store,
       clock: time.clock,
-      log: silent,
+      log: silentLog,
       bytesPerTargetMax: 1e9,
       partitionOf: () => 7,
       onUnreadable() {},

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { Governor } from '../../../repair/pacing/governor.ts'
 import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { silentLog } from '../../support/silent-log.ts'
 
 function setUp() {
   const time = new VirtualTime()
@@ -9,7 +10,7 @@ function setUp() {
   const governor = new Governor({
     clock: time.clock,
     timers: time.timers,
-    log: { debug() {}, info() {}, warn() {}, error() {} },
+    log: silentLog,
     bytesPerSecondMax: 1000,
     bytesPerSecondMaxAcrossRegions: 100,
     latencyTargetMs: 50,

@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Log } from '../../../core/ports.ts'
 import { noCounters, type SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import { FilledPartitions } from '../../../repair/membership/filled-partitions.ts'
 import type { Pace } from '../../../repair/pacing/rate-control.ts'
@@ -10,9 +9,9 @@ import { pairReports, summarizePairs } from '../../../server/node/repair-report.
 import { foundedRing, memberOf } from '../../ring/arbitraries.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
 import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { silentLog } from '../../support/silent-log.ts'
 import { doneOutcome, failedOutcome, partitionOutcome } from './outcomes.ts'
 
-const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }
 const partitions = 8
 const intervalMs = 10_000
 
@@ -74,7 +73,7 @@ function setUp(options: { readonly answer?: Script } = {}) {
     timers: time.timers,
     random: new SeededRandom(1),
     pollMs: 1000,
-    log: silent,
+    log: silentLog,
     ring,
     filled: new FilledPartitions(
       { selfId: 'n1', ring, store: { readMeta: () => null, writeMeta: async () => {} } },

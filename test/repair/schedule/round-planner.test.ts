@@ -1,13 +1,12 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import type { Log } from '../../../core/ports.ts'
 import { Ledger } from '../../../repair/schedule/ledger.ts'
 import { RoundPlanner } from '../../../repair/schedule/round-planner.ts'
 import { foundedRing, memberOf } from '../../ring/arbitraries.ts'
 import { VirtualTime } from '../../sim/world/virtual-time.ts'
+import { silentLog } from '../../support/silent-log.ts'
 import { doneOutcome } from './outcomes.ts'
 
-const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }
 const intervalMs = 10_000
 const partitions = [0, 1, 2, 3, 4, 5, 6, 7]
 
@@ -16,7 +15,7 @@ describe('the rounds between two regions', () => {
     const time = new VirtualTime()
     const members = ['eu1', 'eu2', 'us1', 'us2'].map((id) => memberOf(id))
     const ring = foundedRing(members, { partitions: partitions.length, replication: { n: 4 } })
-    const ledger = new Ledger({ read: () => null, write: async () => {} }, silent)
+    const ledger = new Ledger({ read: () => null, write: async () => {} }, silentLog)
     let hasProof = false
     const planner = new RoundPlanner(
       {

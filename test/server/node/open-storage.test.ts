@@ -10,6 +10,7 @@ import { filtersRange, isObjectRowKey } from '../../../storage/rows/keys.ts'
 import { seededRandom } from '../../oracle/seeded-random.ts'
 import { noBallots } from '../../repair/no-ballots.ts'
 import { keyOf, memoryDatabase, put, rowsUnder, writeOf } from '../../storage/open-store.ts'
+import { silentLog } from '../../support/silent-log.ts'
 
 async function open(
   database: Database,
@@ -26,7 +27,7 @@ async function open(
       random: seededRandom(1),
       database,
       isSalvaged,
-      log: { debug() {}, info() {}, warn() {}, error() {} },
+      log: silentLog,
       config: loadConfig({
         flags: { id: 'n1', set: ['cluster.partitions=8', 'cluster.secret=a secret'] },
         env: {},

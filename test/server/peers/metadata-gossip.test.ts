@@ -9,6 +9,7 @@ import type { Body } from '../../../server/peers/codec/frames.ts'
 import { answerGossip, pullRecords, pushRecords } from '../../../server/peers/metadata-gossip.ts'
 import { layoutOf, memberOf } from '../../ring/arbitraries.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
+import { silentLog } from '../../support/silent-log.ts'
 import { memoryTable } from '../cluster/table/memory-table.ts'
 
 const clusterId = 'a'.repeat(32)
@@ -21,7 +22,7 @@ function nodeOf(selfId: string, id: string | null): ClusterState {
   const options = {
     self: memberOf(selfId),
     ring: { partitions: 1, replication: { n: 3 } },
-    log: { debug() {}, info() {}, warn() {}, error() {} }
+    log: silentLog
   }
   const cluster = new ClusterState(options, memoryTable())
   if (id === null) return cluster

@@ -10,6 +10,7 @@ import {
 import { CredentialFiles } from '../../../server/tls/credential-files.ts'
 import type { PemTexts } from '../../../server/tls/credentials.ts'
 import { TlsEndpoint } from '../../../server/tls/endpoint.ts'
+import { silentLog } from '../../support/silent-log.ts'
 
 export const dayMs = 86_400_000
 
@@ -53,7 +54,7 @@ export async function peerEndpoint(given?: KeyPair): Promise<TlsEndpoint> {
   await writeTexts(paths, await nodeTexts(authority, { hosts: ['127.0.0.1', '::1', 'localhost'] }))
   const shared = {
     listener: 'peer',
-    log: { debug() {}, info() {}, warn() {}, error() {} }
+    log: silentLog
   } as const
   const options = {
     ...shared,

@@ -4,6 +4,7 @@ import type { Log } from '../../../core/ports.ts'
 import { loadConfig } from '../../../server/config/load-config.ts'
 import type { Config } from '../../../server/config/schema.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { silentLog } from '../../support/silent-log.ts'
 import { SeededRandom } from './seeded-random.ts'
 import { SimDisk } from './sim-disk.ts'
 import { SimNetwork } from './sim-network.ts'
@@ -44,8 +45,6 @@ export interface SimClusterOptions {
   readonly log?: Log
 }
 
-const silent: Log = { debug: () => {}, info: () => {}, warn: () => {}, error: () => {} }
-
 /** A whole cluster in this process, on virtual time, from one seed. */
 export class SimCluster {
   readonly time: VirtualTime
@@ -64,7 +63,7 @@ export class SimCluster {
     this.#needsInit = options.hosts !== undefined
     this.random = new SeededRandom(options.seed)
     this.partitions = options.partitions ?? partitionsUsually
-    const { latencyMs, diskMs = { min: 0.1, max: 3 }, log = silent, beside } = options
+    const { latencyMs, diskMs = { min: 0.1, max: 3 }, log = silentLog, beside } = options
     this.time = beside?.time ?? new VirtualTime()
     this.place = beside === undefined ? 0 : beside.place + 1
     const { time, random, partitions } = this

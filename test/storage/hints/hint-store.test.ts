@@ -1,7 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it, test } from 'node:test'
 import fc from 'fast-check'
-import type { Log } from '../../../core/ports.ts'
 import { includesPlace } from '../../../storage/hints/hint-places.ts'
 import { allHints, hintRowKey, isHintRowKey } from '../../../storage/hints/hint-row.ts'
 import { HintStore, type HintStoreOptions } from '../../../storage/hints/hint-store.ts'
@@ -12,12 +11,12 @@ import { merge } from '../../../storage/versions/merge.ts'
 import { hashObject, type Versions } from '../../../storage/versions/version.ts'
 import { covers, formatDot, incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { lawRuns } from '../../core/law-runs.ts'
+import { silentLog } from '../../support/silent-log.ts'
 import { HeldDatabase } from '../held-database.ts'
 import { keyOf, memoryDatabase, openStore, put, withFailingReads, writeOf } from '../open-store.ts'
 import { temporaryLevel } from '../temporary-level.ts'
 import { causalHistories, dotsOf } from '../versions/causal-history.ts'
 
-const silent: Log = { debug() {}, info() {}, warn() {}, error() {} }
 const targets = ['n1', 'n2', 'another']
 const keys = ['a', 'b', 'c', 'd'].map(keyOf)
 
@@ -54,7 +53,7 @@ async function open(
   const hints = await HintStore.open({
     store,
     clock: { now: () => state.nowMs, monotonic: () => 0 },
-    log: silent,
+    log: silentLog,
     bytesPerTargetMax: 1e9,
     partitionOf: (key) => key.key[0] ?? 0,
     onUnreadable() {},
@@ -145,7 +144,7 @@ test('every scan reports unreadable hint files', async () => {
         isDamaged ? Promise.reject(corrupt) : store.scanSystemRows(range, limit)
     },
     clock: { now: () => 1000, monotonic: () => 0 },
-    log: silent,
+    log: silentLog,
     bytesPerTargetMax: 1e9,
     partitionOf: () => 0,
     onUnreadable: (thrown) => unreadable.push(thrown),
@@ -248,7 +247,7 @@ describe('hints', () => {
       const hints = await HintStore.open({
         store,
         clock: { now: () => 0, monotonic: () => 0 },
-        log: silent,
+        log: silentLog,
         bytesPerTargetMax: 1e9,
         partitionOf: (key) => key.key[0] ?? 0,
         onUnreadable() {},
@@ -295,7 +294,7 @@ describe('hints', () => {
         }
       },
       clock: { now: () => 0, monotonic: () => 0 },
-      log: silent,
+      log: silentLog,
       bytesPerTargetMax: 1e9,
       partitionOf: (key) => key.key[0] ?? 0,
       onUnreadable() {},

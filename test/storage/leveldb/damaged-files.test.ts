@@ -11,9 +11,9 @@ import { openFiles } from '../../../storage/leveldb/level.ts'
 import { DatabaseDirectory } from '../../../storage/leveldb/salvage/salvage-database.ts'
 import { areFilesDamaged } from '../../../storage/rows/damage.ts'
 import type { Database } from '../../../storage/rows/database.ts'
+import { silentLog } from '../../support/silent-log.ts'
 import { levelOptions } from '../damaged-level.ts'
 
-const silent = { debug() {}, info() {}, warn() {}, error() {} }
 const ballot = 'a ballot'
 const put = (database: Database, key: string, bytes: number, sync = true) =>
   database.batch([{ type: 'put', key: Buffer.from(key), value: randomBytes(bytes) }], { sync })
@@ -33,7 +33,7 @@ const zero = (path: string, at: number) => edit(path, (bytes) => bytes.fill(0, a
 async function written(t: TestContext) {
   const data = await mkdtemp(join(tmpdir(), 'anneal-files-'))
   t.after(() => rm(data, { recursive: true }))
-  const files = new DatabaseDirectory(data, levelOptions, silent)
+  const files = new DatabaseDirectory(data, levelOptions, silentLog)
   const { directory } = files
   const { database } = await files.open()
   await put(database, ballot, 8)

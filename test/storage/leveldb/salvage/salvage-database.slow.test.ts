@@ -10,6 +10,7 @@ import { AnnealError } from '../../../../core/errors.ts'
 import { DatabaseDirectory } from '../../../../storage/leveldb/salvage/salvage-database.ts'
 import { areFilesDamaged } from '../../../../storage/rows/damage.ts'
 import { chainRange, fenceRowKeys } from '../../../../storage/rows/keys.ts'
+import { silentLog } from '../../../support/silent-log.ts'
 
 const options = {
   cacheBytes: 1024 * 1024,
@@ -23,7 +24,6 @@ const databaseProgram = new URL(
   '../../../../storage/leveldb/salvage/salvage-database.ts',
   import.meta.url
 ).href
-const silent = { debug() {}, info() {}, warn() {}, error() {} }
 const key = Buffer.from('m kept')
 const known = Buffer.from('k known')
 
@@ -31,7 +31,7 @@ const known = Buffer.from('k known')
 async function markedCorrupt(t: TestContext) {
   const data = await mkdtemp(join(tmpdir(), 'anneal-database-'))
   t.after(() => rm(data, { recursive: true }))
-  const database = new DatabaseDirectory(data, options, silent)
+  const database = new DatabaseDirectory(data, options, silentLog)
   const { database: level } = await database.open()
   const operations = [key, known].map((k) => ({ type: 'put', key: k, value: k }) as const)
   await level.batch([...operations], { sync: true })
@@ -56,7 +56,7 @@ async function findDamage(database: DatabaseDirectory): Promise<void> {
 describe('a database that is marked corrupt', () => {
   test('is salvaged once, by any process, and kept beside the new one', async (t) => {
     const { data, database } = await markedCorrupt(t)
-    const next = new DatabaseDirectory(data, options, silent)
+    const next = new DatabaseDirectory(data, options, silentLog)
     assert.equal(await next.recover(never), true)
     assert.deepEqual(await rowsIn(next), [String(key)])
     assert.deepEqual((await readdir(data)).sort(), ['db', 'db.before-salvage', 'synced'])
@@ -88,7 +88,7 @@ describe('a database that is marked corrupt', () => {
     const settled = database.recover(stopping.signal)
     stopping.abort()
     await assert.rejects(settled, (thrown) => thrown === stopping.signal.reason)
-    assert.equal(await new DatabaseDirectory(data, options, silent).recover(never), true)
+    assert.equal(await new DatabaseDirectory(data, options, silentLog).recover(never), true)
     assert.deepEqual(await rowsIn(database), [String(key)])
   })
 })
@@ -183,7 +183,7 @@ test('if nothing is readable, the files stay and the error gives advice', async 
 async function outOfOrder(t: TestContext, hasBrokenBlock = false) {
   const data = await mkdtemp(join(tmpdir(), 'anneal-database-'))
   t.after(() => rm(data, { recursive: true }))
-  const database = new DatabaseDirectory(data, options, silent)
+  const database = new DatabaseDirectory(data, options, silentLog)
   for (let table = 0; table < 4; table++) {
     const { database: level } = await database.open()
     const names = Array.from({ length: 50 }, (_, i) => `m ${100 + i} ${table}`)
