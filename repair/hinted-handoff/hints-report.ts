@@ -8,7 +8,6 @@ type HintsSource = Pick<HintStore, 'backlog'>
 export function hintsReport(source: HintsSource) {
   return source
     .backlog()
-
     .map(({ target, count, bytes, oldestMs }) => ({
       target,
       count,
