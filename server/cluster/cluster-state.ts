@@ -26,7 +26,7 @@ import type { GossipedTable } from './table/gossiped-table.ts'
 import { type EncodedRecord, isMetadata, type Records } from './table/records.ts'
 import { TableStanding } from './table/table-standing.ts'
 
-export interface ClusterStateOptions {
+interface ClusterStateOptions {
   readonly self: Omit<Member, 'version' | 'state'>
   /** The settings of this node. The replication counts only until the cluster is founded. */
   readonly ring: RingOptions

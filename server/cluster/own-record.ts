@@ -1,16 +1,31 @@
 import { membersMax } from '../../core/limits.ts'
-import { compareMembers } from '../../ring/member.ts'
-import { targetOf } from '../../ring/ring.ts'
+import type { Log } from '../../core/ports.ts'
+import { compareMembers, type Member } from '../../ring/member.ts'
+import { type Ring, type RingOptions, targetOf } from '../../ring/ring.ts'
 import { describeReplication } from '../config/replicas-setting.ts'
-import type { ClusterState, ClusterStateOptions } from './cluster-state.ts'
+import type { ClusterMetadata } from './cluster-metadata.ts'
+
+interface Settings {
+  readonly self: Omit<Member, 'version' | 'state'>
+  readonly ring: RingOptions
+  readonly log: Log
+}
+
+interface Cluster {
+  readonly metadata: ClusterMetadata
+  readonly ring: Ring
+  readonly self: Member | undefined
+  readonly isMisplaced: boolean
+  putMember(member: Member): void
+}
 
 export const removedNotice =
   'this node was removed from the cluster, and its id cannot return: start it with a new id and an empty data directory'
 
 /** Keeps this node's member record in line with its settings, and warns of settings that the cluster overrules. */
 export class OwnRecord {
-  readonly #settings: ClusterStateOptions
-  readonly #cluster: ClusterState
+  readonly #settings: Settings
+  readonly #cluster: Cluster
   readonly #logged = new Set<string>()
   /** False for the first call, whose metadata comes from the disk and may be outdated. */
   #isCurrent = false
@@ -19,7 +34,7 @@ export class OwnRecord {
   /** Two empty nodes with one id would otherwise take the record from each other for ever. */
   #hasTakenRecord = false
 
-  constructor(settings: ClusterStateOptions, cluster: ClusterState) {
+  constructor(settings: Settings, cluster: Cluster) {
     this.#settings = settings
     this.#cluster = cluster
   }

@@ -1,6 +1,9 @@
 import { absenteeNotice } from '../cluster/buckets/absentees.ts'
 import { removedNotice } from '../cluster/own-record.ts'
-import type { NodeParts } from './node.ts'
+import type { Founding } from '../membership/founding.ts'
+import type { NodeCore } from './open-core.ts'
+import type { NodeRepair } from './open-repair.ts'
+import type { RepairParts } from './repair-parts.ts'
 
 /** One condition of `/readyz`, and its present state in words. */
 interface ReadinessCheck {
@@ -9,10 +12,11 @@ interface ReadinessCheck {
   readonly detail: string
 }
 
-type Sources = Pick<
-  NodeParts,
-  'cluster' | 'peers' | 'clock' | 'failure' | 'founding' | 'replica' | 'repair'
->
+interface Sources extends Pick<NodeCore, 'cluster' | 'peers' | 'clock' | 'failure'> {
+  readonly founding: Founding
+  readonly replica: RepairParts['replica']
+  readonly repair: NodeRepair
+}
 
 /** A node that has only its own clock gives its peers this long to connect, even if its first attempts have failed. */
 const guessAfterMs = 2000

@@ -1,6 +1,16 @@
+import type { Layout } from '../../../ring/layout.ts'
+import type { Ring } from '../../../ring/ring.ts'
 import { isHostMajority } from '../../../ring/table-quorums.ts'
 import type { Store } from '../../../storage/rows/store.ts'
-import type { ClusterState } from '../cluster-state.ts'
+import type { GossipedTable } from './gossiped-table.ts'
+
+interface Cluster {
+  readonly id: string | null
+  readonly ring: Ring
+  readonly metadata: { readonly layouts: readonly Layout[] }
+  readonly table: GossipedTable
+  onChange(listener: () => void): void
+}
 
 /** `outdated`: the directory is a copy, or has lost writes. `emptied`: it was empty. The empty string means no loss. */
 type TableLoss = '' | 'outdated' | 'emptied'
@@ -17,7 +27,7 @@ const standingRow = 'table-standing'
  */
 export class TableStanding {
   readonly #selfId: string
-  readonly #cluster: ClusterState
+  readonly #cluster: Cluster
   /** The peers whose tables this process has fetched, each with its own loss. */
   readonly #sources = new Map<string, string>()
   #store: Store | null = null
@@ -28,7 +38,7 @@ export class TableStanding {
   /** This process has made up for a loss, which further evidence does not undo. */
   #isTrusted = false
 
-  constructor(selfId: string, cluster: ClusterState) {
+  constructor(selfId: string, cluster: Cluster) {
     this.#selfId = selfId
     this.#cluster = cluster
     cluster.onChange(() => this.#reconsider())

@@ -60,7 +60,6 @@ export type ReserveRequest = Body<'reserve'>
 export type RelayRequest = Body<'relay'>
 export type Relayed = Body<'relayed'>
 export type StoreHintRequest = Body<'storeHint'>
-export type Acknowledged = Body<'acknowledged'>
 export type CoordinateRequest = Body<'coordinate'>
 export type Coordinated = Body<'coordinated'>
 export type Inspected = Body<'inspected'>
