@@ -2,8 +2,8 @@ import type { AnnealClient, ClusterStatus } from '../../client/index.ts'
 import { failedExit } from '../common/exit.ts'
 
 export type StatusReport = ReturnType<typeof statusReportOf>
-export type Overview = NonNullable<ClusterStatus['overview']>
-export type NodeOverview = Overview['nodes'][number]
+export type ClusterOverview = NonNullable<ClusterStatus['overview']>
+export type NodeOverview = ClusterOverview['nodes'][number]
 
 export function isMember({ waiting, membership }: NodeOverview): boolean {
   return !waiting && membership !== 'left'

@@ -2,7 +2,7 @@ import { amount, asSentence, names, repairName } from '../../core/wording.ts'
 import { printable, showDuration, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 import { showChangeProgress, showSteps } from '../node/wording.ts'
-import type { Overview } from './report.ts'
+import type { ClusterOverview } from './report.ts'
 
 export const historyShown = 5
 
@@ -17,11 +17,11 @@ function ago(time: string): string {
   return `${showDuration(Math.max(0, Date.now() - Date.parse(time)) / 1000)} ago`
 }
 
-export function showReplicaHealth({ summary, verifiedAt }: Overview['replicas']): string {
+export function showReplicaHealth({ summary, verifiedAt }: ClusterOverview['replicas']): string {
   return verifiedAt === null ? summary : `${summary}; last verified ${ago(verifiedAt)}`
 }
 
-type Repair = Overview['repairs'][number]
+type Repair = ClusterOverview['repairs'][number]
 
 /** Returns one line for each repair. The background sessions that have found no difference share a line. */
 export function showRepairs(repairs: readonly Repair[]): string[] {
@@ -51,7 +51,7 @@ export function activityLines({
   change,
   waits,
   entropy
-}: Pick<Overview, 'repairs' | 'change' | 'waits' | 'entropy'>) {
+}: Pick<ClusterOverview, 'repairs' | 'change' | 'waits' | 'entropy'>) {
   return [
     ...(change ? [`running: ${showSteps(change.changes)}, ${showChangeProgress(change)}`] : []),
     ...showRepairs(repairs).map((text) => `running: ${text}`),
@@ -60,7 +60,7 @@ export function activityLines({
   ].map(printable)
 }
 
-export function historyTable(history: Overview['history'], paint: Paint): string {
+export function historyTable(history: ClusterOverview['history'], paint: Paint): string {
   const rows = history.map(({ kind, subject, outcome, detail, startedAt }) => [
     ago(startedAt),
     kind,
@@ -72,7 +72,7 @@ export function historyTable(history: Overview['history'], paint: Paint): string
 
 const keyCharactersMax = 80
 
-export function hotKeyTable(hotKeys: Overview['hotKeys']): string {
+export function hotKeyTable(hotKeys: ClusterOverview['hotKeys']): string {
   const rate = (perSecond: number) => `${perSecond.toFixed(perSecond < 10 ? 1 : 0)}/s`
   const rows = hotKeys.map(({ bucket, key, readsPerSecond, writesPerSecond }) => {
     const name = [...printable(`${bucket}/${key}`)]

@@ -8,7 +8,7 @@ const linesMax = 400
 
 const sources = globSync(
   '{backup,bin,cli,client,core,dashboard,deploy,repair,ring,server,storage}/**/*.{ts,tsx,js}',
-  { cwd: root, exclude: (path) => /(^|\/)(dist|node_modules)$/.test(path) }
+  { cwd: root, exclude: (path) => /(^|\/)(dist|gen|node_modules)$/.test(path) }
 ).map((file) => ({ file, text: readFileSync(join(root, file), 'utf8') }))
 
 interface Ban {

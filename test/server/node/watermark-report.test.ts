@@ -10,7 +10,9 @@ function laggingSources(clockMs: () => number, isHeldUp: () => boolean): Waterma
   const nothing = { pairsWithoutProof: [], laggingPairs: [] }
   const lagging = [makePair('n3', 'n1')]
   return {
-    repair: { trees: { partitions: [0, 1, 5] }, ballots: { catchUps: { report: null } } },
+    trees: { partitions: 8, keysIn: () => 0 },
+    isReplica: (partition: number) => [0, 1, 5].includes(partition),
+    repair: { ballots: { catchUps: { report: null } } },
     cluster: { ring: { memberIds: ['n1', 'n2', 'n3'] } },
     replica: {
       watermarkAges: new WatermarkAges(clock),
