@@ -1,0 +1,49 @@
+import assert from 'node:assert/strict'
+import { readFileSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { parseProcStat } from '../../../server/process/proc-stat.ts'
+import type { ServerProcess } from '../../support/server-process.ts'
+
+/** The most CPU time that a node may spend while a small read waits. Unlike elapsed time, it does not grow on a busy machine. */
+const stallCpuMsMax = 1000
+const probePauseMs = 10
+
+/**
+ * Runs `work` while another client reads a key again and again. It fails if the node ends, refuses one of those reads, or
+ * computes for too long before it answers one. Only Linux reports the CPU time.
+ */
+export async function whileOthersAreServed<T>(
+  node: ServerProcess,
+  work: () => Promise<T>
+): Promise<T> {
+  let isDone = false
+  const probing = async () => {
+    while (!isDone) {
+      await probe(node)
+      await sleep(probePauseMs)
+    }
+    await probe(node)
+  }
+  const working = work().finally(() => {
+    isDone = true
+  })
+  await Promise.allSettled([working, probing()]).then(([, probed]) => {
+    assert.ok(node.isRunning, `the node has ended; ${node.lastLines()}`)
+    if (probed.status === 'rejected') throw probed.reason
+  })
+  return working
+}
+
+async function probe(node: ServerProcess): Promise<void> {
+  const beforeMs = cpuMsOf(node)
+  const answer = await fetch(`${node.url}/kv/probe/missing`)
+  const stallMs = cpuMsOf(node) - beforeMs
+  const text = await answer.text()
+  assert.equal(answer.status, 404, `another client was refused: ${text}`)
+  assert.ok(stallMs <= stallCpuMsMax, `another client waited for ${stallMs} ms of CPU time`)
+}
+
+function cpuMsOf({ pid }: ServerProcess): number {
+  if (process.platform !== 'linux') return 0
+  return parseProcStat(readFileSync(`/proc/${pid}/stat`, 'utf8'))?.cpuMs ?? 0
+}
