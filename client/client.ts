@@ -183,7 +183,7 @@ export class AnnealClient extends DataClient {
   }
 
   async backupJob(id: string): Promise<BackupJob> {
-    const path = `/admin/backups/${encodeURIComponent(id)}`
+    const path = `/admin/backups/${segment('id', id)}`
     return this.caller.json(call('GET', path), 'id', 'state')
   }
 
@@ -194,7 +194,7 @@ export class AnnealClient extends DataClient {
 
   /** Asks a job to stop. Its `state` changes once it has stopped. */
   async cancelBackupJob(id: string): Promise<BackupJob> {
-    const path = `/admin/backups/${encodeURIComponent(id)}`
+    const path = `/admin/backups/${segment('id', id)}`
     return this.caller.json(call('DELETE', path), 'id', 'state')
   }
 
@@ -209,13 +209,13 @@ export class AnnealClient extends DataClient {
   }
 
   async repairRun(id: string): Promise<RepairRunStatus> {
-    const path = `/admin/repair/${encodeURIComponent(id)}`
+    const path = `/admin/repair/${segment('id', id)}`
     return this.caller.json(call('GET', path), 'id', 'state', 'partitions')
   }
 
   /** Cancels a repair. It writes nothing after this call. */
   async cancelRepair(id: string): Promise<RepairRunStatus> {
-    const path = `/admin/repair/${encodeURIComponent(id)}`
+    const path = `/admin/repair/${segment('id', id)}`
     return this.caller.json(call('DELETE', path), 'id', 'state', 'partitions')
   }
 
@@ -268,13 +268,13 @@ export class AnnealClient extends DataClient {
 
   /** Stores a quarantined version again, as a new write. */
   async restoreQuarantined(id: string): Promise<void> {
-    const path = `/admin/quarantine/${encodeURIComponent(id)}/restore`
+    const path = `/admin/quarantine/${segment('id', id)}/restore`
     await this.caller.call(call('POST', path))
   }
 
   /** Deletes a version from the node's quarantine. */
   async dropQuarantined(id: string): Promise<void> {
-    const path = `/admin/quarantine/${encodeURIComponent(id)}`
+    const path = `/admin/quarantine/${segment('id', id)}`
     await this.caller.call(call('DELETE', path))
   }
 

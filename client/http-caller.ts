@@ -2,6 +2,7 @@ import { Answer, clientCodes } from './answer.ts'
 import type { Call, CallAttempt } from './call.ts'
 import { AnnealClientError } from './client-error.ts'
 import { isBrowser } from './node-modules.ts'
+import { escapePath } from './requests.ts'
 import { RingRouter, ringVersionHeader } from './ring-router.ts'
 import { TickBatcher } from './tick-batcher.ts'
 import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
@@ -186,7 +187,7 @@ export class HttpCaller {
     limit.addEventListener('abort', giveUp)
     const timeout = attempt.signal
     try {
-      const response = await this.#send(`${node}${call.path}`, {
+      const response = await this.#send(`${node}${escapePath(call.path)}`, {
         method: call.method,
         headers: new Map([...(call.headers ?? []), ...headers]),
         body: call.body,

@@ -40,16 +40,28 @@ export function withQuery(path: string, query: Query): string {
   return parameters.size === 0 ? path : `${path}?${parameters}`
 }
 
-/**
- * Encodes a path segment. A URL loses the segments `.` and `..` however they are encoded, so the request would
- * address another resource. A lone surrogate cannot be encoded.
- */
-export function segment(what: 'bucket' | 'key' | 'token', text: string): string {
+/** Encodes a path segment. Errors: `bad_key` if it is empty, because the path would then name another resource, or has a lone surrogate. */
+export function segment(what: 'bucket' | 'key' | 'token' | 'id', text: string): string {
   if (typeof text !== 'string')
     throw AnnealClientError.badKey(`the ${what} must be a string, not ${kindOf(text)}`)
-  if (text === '.' || text === '..' || !text.isWellFormed())
+  if (text === '') throw AnnealClientError.badKey(`the ${what} is empty`)
+  if (!text.isWellFormed())
     throw AnnealClientError.badKey(
       `the ${what} "${text}" cannot be part of a URL; use another name or a batch request`
     )
-  return encodeURIComponent(text)
+  // A URL loses the segments `.` and `..`. Once a dot is encoded, `escapePath` protects them.
+  return encodeURIComponent(text).replace(/^\.(?=\.?$)/, '%2E')
+}
+
+/** The encoded control characters and `#%./;?\`. A proxy that decodes them may change or refuse the path. */
+const fragile = /%([01].|2[35EF]|3[BF]|5C)/
+
+/**
+ * Gives a path its escaped form if a proxy might change it: the prefix `/~`, and `~` in place of each `%`. Many proxies decode
+ * `%2F` and resolve `..`, which would turn a delete of the key `../../buckets/orders` into a drop of that bucket.
+ */
+export function escapePath(target: string): string {
+  return target.replace(/^[^?]*/, (path) =>
+    fragile.test(path) ? `/~${path.replaceAll('~', '%7E').replaceAll('%', '~')}` : path
+  )
 }

@@ -1,5 +1,6 @@
 import { createServer, type IncomingMessage, type RequestListener, type Server } from 'node:http'
 import Fastify from 'fastify'
+import { unescapePath } from '../../core/escaped-path.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import type { Gateway } from '../gateway/gateway.ts'
 import type { Node } from '../node/node.ts'
@@ -78,6 +79,7 @@ function createApp(http: HttpContext): App {
   }
   return Fastify({
     serverFactory: (route) => createNodeServer(http, route),
+    rewriteUrl: ({ url = '' }) => unescapePath(url),
     genReqId: requestIds(id),
     clientErrorHandler: onClientError,
     frameworkErrors: (error, _request, reply) => refuseUnrouted(http, reply, error),

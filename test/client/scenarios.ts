@@ -43,8 +43,7 @@ export const scenarios: Record<string, (stage: Stage) => Promise<void>> = {
     assert.deepEqual(await ask('keys', [bucket], { prefix: '+&' }), ['+&=?#'])
     for (const key of keys)
       has(await ask('get', [bucket, key]), { value, meta: { place: 'Zürich' } })
-    for (const key of ['.', '..', '\ud800'])
-      has(await ask('delete', [bucket, key]), refused('bad_key'))
+    for (const key of ['', '\ud800']) has(await ask('delete', [bucket, key]), refused('bad_key'))
     has(await ask('put', [bucket, 'k', ''], { meta: { a: 'x\r\nb: y' } }), refused('bad_parameter'))
     has(await ask('get_range', [bucket, '/', 97, 100]), { value: 'abc', start: 97, size: 256 })
   },

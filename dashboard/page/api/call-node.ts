@@ -20,8 +20,9 @@ export async function sendToNode<T>(path: string, request: ApiRequest): Promise<
   throw new Error(message, { cause: body?.code })
 }
 
-/** Encodes a bucket or a key for the path of a request. Throws if the browser would send another path. */
+/** Encodes a bucket or a key for the path of a request. Throws if it is not well-formed Unicode. */
 export function encodePathSegment(name: string): string {
-  if (name !== '.' && name !== '..' && name.isWellFormed()) return encodeURIComponent(name)
+  // A browser would resolve the segments `.` and `..`. Once their dots are encoded, the path is escaped.
+  if (name.isWellFormed()) return encodeURIComponent(name).replace(/^\.(?=\.?$)/, '%2E')
   throw new Error(`A URL cannot address "${printableName(name)}". Use a batch request instead.`)
 }

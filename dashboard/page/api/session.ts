@@ -3,6 +3,7 @@
  * header: a URL would leak it, and a cookie would let other sites use it.
  */
 
+import { escapePath } from '../../../core/escaped-path.ts'
 import type { OwnTokenJson } from '../../api-types.ts'
 import { pauseFor } from '../pause-for.ts'
 
@@ -58,7 +59,7 @@ export function signOut(reason: string): void {
 /** `fetch` with the token. Signs out if the node no longer accepts it. */
 export async function authorizedFetch(path: string, request: ApiRequest): Promise<Response> {
   const headers = { ...request.headers, ...headersFor(sessionStorage.getItem(secretKey)) }
-  const response = await fetch(path, { ...request, headers })
+  const response = await fetch(escapePath(path), { ...request, headers })
   if (response.status === 401) signOut((await response.clone().json()).detail)
   return response
 }

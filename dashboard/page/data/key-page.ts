@@ -1,4 +1,4 @@
-import { callNode } from '../api/call-node.ts'
+import { callNode, encodePathSegment } from '../api/call-node.ts'
 
 export const keysPerPage = 100
 
@@ -21,7 +21,7 @@ export async function fetchKeyPage(
   while (cursor !== null && keys.length <= keysPerPage && !signal.aborted) {
     const limit = String(keysPerPage + 1 - keys.length)
     const query = new URLSearchParams({ prefix, cursor, limit, ...(start && { start }) })
-    const path: string = `/kv/${encodeURIComponent(bucket)}?${query}`
+    const path: string = `/kv/${encodePathSegment(bucket)}?${query}`
     const listed = await callNode<{ keys: string[]; cursor: string | null }>('GET', path)
     keys.push(...listed.keys)
     cursor = listed.cursor

@@ -38,7 +38,7 @@ interface OperationResult extends StoredValueJson {
 }
 
 export function fetchBucketType(bucket: string): Promise<KnownBucketType> {
-  return callNode<{ type: KnownBucketType }>('GET', `/buckets/${encodeURIComponent(bucket)}`).then(
+  return callNode<{ type: KnownBucketType }>('GET', `/buckets/${encodePathSegment(bucket)}`).then(
     ({ type }) => type,
     () => null
   )

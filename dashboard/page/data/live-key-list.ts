@@ -1,4 +1,5 @@
 import { messageOf } from '../../../core/errors.ts'
+import { encodePathSegment } from '../api/call-node.ts'
 import { readEventStream } from '../api/read-event-stream.ts'
 import { pauseFor } from '../pause-for.ts'
 import { fetchKeyPage, keysPerPage, type ShownKeyPage, withKeyChange } from './key-page.ts'
@@ -108,7 +109,7 @@ export class LiveKeyList {
   async #watch(signal: AbortSignal): Promise<'busy' | 'reset' | 'lost'> {
     const { bucket, prefix } = this.#selection
     const query = new URLSearchParams({ prefix, initial: 'false' })
-    const path = `/watch/${encodeURIComponent(bucket)}?${query}`
+    const path = `/watch/${encodePathSegment(bucket)}?${query}`
     let period = { endMs: 0, events: 0 }
     for await (const { name, data } of readEventStream(path, silentMs, signal)) {
       if (name === 'error') return JSON.parse(data).code === 'cursor_expired' ? 'reset' : 'lost'

@@ -17,6 +17,8 @@ Ttl: TypeAlias = int | timedelta
 Data: TypeAlias = bytes | bytearray | memoryview | str
 
 JSON_HEADERS = {"content-type": b"application/json"}
+# The encoded control characters and `#%./;?\`. A proxy that decodes them may change or refuse the path.
+_FRAGILE = re.compile("%([01].|2[35EF]|3[BF]|5C)")
 
 
 def utf8(what: str, text: object, code: str = "bad_parameter") -> bytes:
@@ -32,17 +34,12 @@ def utf8(what: str, text: object, code: str = "bad_parameter") -> bytes:
 
 
 def segment(what: Literal["bucket", "key"], name: str) -> str:
-    """Encodes a path segment.
-
-    A proxy may remove the segments `.` and `..` however they are encoded, and an empty segment too. The
-    request would then address another resource.
-    """
+    """Encodes a path segment. An empty one is refused, because the path would then name another resource."""
     encoded = utf8(what, name, "bad_key")
     if not encoded:
         raise invalid(f"the {what} is empty", "bad_key")
-    if encoded in (b".", b".."):
-        raise invalid(f"the {what} {name!r} cannot be part of a URL; use another name or a batch", "bad_key")
-    return quote(encoded, safe="")
+    # A URL loses the segments `.` and `..`. Once their dots are encoded, `with_query` protects them.
+    return name.replace(".", "%2E") if name in (".", "..") else quote(encoded, safe="")
 
 
 def key_path(bucket: str, key: str) -> str:
@@ -50,7 +47,13 @@ def key_path(bucket: str, key: str) -> str:
 
 
 def with_query(path: str, server_timeout: float | None = None, **query: object) -> str:
-    """Appends the parameters that are not None."""
+    """Appends the parameters that are not None, and escapes the path if a proxy might change it.
+
+    Many proxies decode `%2F` and resolve `..`, which would turn a delete of the key `../../buckets/orders`
+    into a drop of that bucket.
+    """
+    if _FRAGILE.search(path):
+        path = "/~" + path.replace("~", "%7E").replace("%", "~")
     if server_timeout is not None:
         query["timeout"] = math.ceil(server_timeout * 1000)
     pairs = [f"{name}={_parameter(name, value)}" for name, value in query.items() if value is not None]
