@@ -158,7 +158,8 @@ export class HttpCaller {
     timeoutMs: number,
     batcher: TickBatcher | null
   ): Promise<Answer> {
-    const headers = this.#credentials()
+    // The node then refuses `ifNoneMatch` in a bucket where several claims could win, also within a batch.
+    const headers = this.#credentials().set('prefer', 'handling=strict')
     if (call.key !== undefined && this.#router !== null)
       headers.set(ringVersionHeader, this.#router.version)
     const attempt = { node, call, headers, deadlineMs: performance.now() + timeoutMs }

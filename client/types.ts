@@ -81,7 +81,7 @@ export interface ReadOptions extends CallOptions {
 export interface Conditions {
   /** The key must have this ETag, or with `*` any value at all. */
   readonly ifMatch?: string | undefined
-  /** The key must not have this ETag, or with `*` no value at all. */
+  /** The key must not have this ETag, or with `*` no value at all. Only a consistent bucket takes it: any other answers `wrong_type`. */
   readonly ifNoneMatch?: string | undefined
 }
 

@@ -24,7 +24,7 @@ export function registerPut(program: Command, terminal: Terminal): void {
   })
   addKeyArguments(command)
     .argument('[value]', 'the value; read from stdin if it is - or omitted')
-    .option('--if-absent', 'only if the key has no value; atomic only in a consistent bucket')
+    .option('--if-absent', 'only if the key has no value; needs a consistent bucket')
     .option('--content-type <type>', 'stored with the value', 'text/plain; charset=utf-8')
     .addOption(ttlOption())
   clusterAction(addWriteOptions(command), terminal, put)

@@ -28,6 +28,8 @@ export interface RequestOptions {
   readonly caller?: { readonly isConnected: boolean } | undefined
   /** A read returns a document as its state, which `set` accepts, and not as plain JSON. */
   readonly asState?: boolean | undefined
+  /** A write with `ifNoneMatch` is refused unless its bucket is consistent. */
+  readonly isStrict?: boolean | undefined
 }
 
 export interface WriteRequest extends RequestOptions {

@@ -81,13 +81,12 @@ export class DataService {
   }
 
   /**
-   * Writes a value. Errors: `bad_key`, `bad_context`, `value_too_large`, `precondition_failed`, and the errors of
-   * `WriteCoordinator.write` or `CommandRouter.run`.
+   * Writes a value. Errors: `bad_key`, `bad_context`, `value_too_large`, `precondition_failed`, `wrong_type`, and the
+   * errors of `WriteCoordinator.write` or `CommandRouter.run`.
    */
   put(bucket: string, name: string, request: PutRequest): Promise<WriteReceipt> {
-    return this.#acrossGenerations(bucket, 'write', request, () => {
+    return this.#write('any', bucket, name, request, (key) => {
       checkValueSize(request, this.#context.config.limits)
-      const key = this.checkKey(bucket, name)
       checkContentType(request.contentType)
       return this.#serviceOf(key).put(bucket, key, request)
     })
@@ -98,10 +97,9 @@ export class DataService {
    * `put` and `get`.
    */
   delete(bucket: string, name: string, request: WriteRequest): Promise<WriteReceipt> {
-    return this.#acrossGenerations(bucket, 'write', request, () => {
-      const key = this.checkKey(bucket, name)
-      return this.#serviceOf(key).delete(bucket, key, request)
-    })
+    return this.#write('any', bucket, name, request, (key) =>
+      this.#serviceOf(key).delete(bucket, key, request)
+    )
   }
 
   /**
@@ -111,21 +109,21 @@ export class DataService {
    * Errors: `wrong_type`, `bad_body`, and those of `put`.
    */
   patch(bucket: string, name: string, request: PatchRequest): Promise<WriteReceipt> {
-    return this.#onlyIn('crdt', bucket, name, request, (key) =>
+    return this.#write('crdt', bucket, name, request, (key) =>
       this.#services.crdt.patch(bucket, key, request)
     )
   }
 
   /** Adds to the number in a consistent key. Errors: `wrong_type`, `bad_parameter` for an overflow, and those of `put`. */
   increment(bucket: string, name: string, request: IncrementRequest): Promise<IncrementReceipt> {
-    return this.#onlyIn('consistent', bucket, name, request, (key) =>
+    return this.#write('consistent', bucket, name, request, (key) =>
       this.#services.consistent.increment(bucket, key, request)
     )
   }
 
   /** Sets the expiry of a consistent key, which gives it a new revision. Errors: `not_found`, `wrong_type`, and those of `put`. */
   touch(bucket: string, name: string, request: TouchRequest): Promise<WriteReceipt> {
-    return this.#onlyIn('consistent', bucket, name, request, (key) =>
+    return this.#write('consistent', bucket, name, request, (key) =>
       this.#services.consistent.touch(bucket, key, request)
     )
   }
@@ -236,24 +234,33 @@ export class DataService {
     return this.#services[typeOf(key)]
   }
 
-  /** Runs a request that only one type of bucket has. */
-  #onlyIn<T>(
-    type: keyof typeof specialties,
+  /** Runs a write, unless it needs another type of bucket. */
+  #write<T>(
+    type: keyof typeof specialties | 'any',
     bucket: string,
     name: string,
-    request: RequestOptions,
+    request: WriteRequest,
     run: (key: ObjectKey) => Promise<T>
   ): Promise<T> {
-    return this.#acrossGenerations(bucket, 'write', request, async () => {
+    return this.#acrossGenerations(bucket, 'write', request, () => {
       const key = this.checkKey(bucket, name)
-      if (typeOf(key) === type) return run(key)
-      // This node may not have heard of the bucket's type yet. A replica that has refuses the read, and the request starts again.
-      // The read's own result does not matter, and neither does its failure.
-      await this.#serviceOf(key)
-        .get(bucket, key, { ...request, context: undefined })
-        .catch(() => {})
-      const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, and only a ${type} bucket has ${specialties[type]}: write the key with PUT, or create a bucket with {"type":"${type}"}`
-      throw new AnnealError('wrong_type', message)
+      const refuse = async (reason: string) => {
+        // This node may not have heard of the bucket's type yet. A replica that has refuses the read, and the request starts again.
+        // The read's own result does not matter, and neither does its failure.
+        await this.#serviceOf(key)
+          .get(bucket, key, { ...request, context: undefined })
+          .catch(() => {})
+        const message = `bucket ${JSON.stringify(bucket)} has the type ${typeOf(key)}, ${reason}`
+        throw new AnnealError('wrong_type', message)
+      }
+      if (request.isStrict && request.conditions?.ifNoneMatch && typeOf(key) !== 'consistent')
+        return refuse(
+          'so several clients could claim this key at once: claim keys in a bucket of the type consistent'
+        )
+      if (type === 'any' || typeOf(key) === type) return run(key)
+      return refuse(
+        `and only a ${type} bucket has ${specialties[type]}: write the key with PUT, or create a bucket with {"type":"${type}"}`
+      )
     })
   }
 }

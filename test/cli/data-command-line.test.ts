@@ -149,3 +149,9 @@ test('commands report a degraded cluster while a node is down', async () => {
   assert.match(refused.stderr, /quorum_unavailable/)
   assert.match(refused.stderr, /n3/)
 })
+
+test('put --if-absent is refused in a bucket that is not consistent', async () => {
+  const { stderr } = await anneal(n1, 'put', 'cli', 'claimed', 'v', '--if-absent')
+  assert.match(stderr, /claim keys in a bucket of the type consistent/)
+  assert.match((await anneal(n1, 'get', 'cli', 'claimed')).stderr, /no such key/)
+})

@@ -72,7 +72,7 @@ export function typescriptAdapter(): { ask: Ask; stop(): void } {
               .sort()
               .join('')}${third}`
         ),
-      patch: () => client.patch(bucket, key, third.map(patchOperationOf)),
+      patch: () => client.patch(bucket, key, third.map(patchOperationOf), options),
       async batch() {
         const results = await client.batch(
           args.map(([op, bucket, key, value]) => ({ op, bucket, key, value }))

@@ -67,7 +67,7 @@ test('non-ASCII metadata round-trips, with one value and with siblings', async (
 })
 
 test('conditional increments on the ETag lose no update', async () => {
-  await clientOf(0).put('counters', 'visits', '0', { ifNoneMatch: '*' })
+  await clientOf(0).put('counters', 'visits', '0')
   const countUp = async (i: number): Promise<void> => {
     for (;;) {
       const read = await clientOf(i).get('counters', 'visits')
@@ -86,9 +86,26 @@ test('conditional increments on the ETag lose no update', async () => {
   const read = await clientOf(0).get('counters', 'visits')
   assert.ok(read.kind === 'value')
   assert.equal(Buffer.from(read.value).toString(), '9')
-  await assert.rejects(clientOf(1).put('counters', 'visits', '0', { ifNoneMatch: '*' }), {
+  await assert.rejects(clientOf(1).put('counters', 'visits', '0', { ifMatch: 'outdated' }), {
     code: 'precondition_failed'
   })
+})
+
+test('a claim needs a consistent bucket, also in a batch and among the calls of one tick', async () => {
+  const client = clientOf(0)
+  const claim = { ifNoneMatch: '*' }
+  const outcomesIn = async (bucket: string) => {
+    const calls = ['a', 'b'].map((key) => client.put(bucket, key, 'v', claim))
+    const codes = await Promise.all(calls.map((call) => call.then(() => {}).catch((e) => e.code)))
+    const [claimed, plain] = await client.batch([
+      { op: 'put', bucket, key: 'c', value: 'v', ...claim },
+      { op: 'put', bucket, key: 'd', value: 'v' }
+    ])
+    return [...codes, claimed?.code, plain?.code, (await client.list(bucket)).keys.join('')]
+  }
+  await client.setBucket('claims', { type: 'consistent' })
+  assert.deepEqual(await outcomesIn('claims'), [...Array(4).fill(undefined), 'abcd'])
+  assert.deepEqual(await outcomesIn('no-claims'), [...Array(3).fill('wrong_type'), undefined, 'd'])
 })
 
 test('a batch returns values and siblings', async () => {

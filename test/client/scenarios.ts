@@ -97,6 +97,17 @@ export const scenarios: Record<string, (stage: Stage) => Promise<void>> = {
     has(await ask('wait_for_change', [...at, etag], { wait: 30 }), { value: '7' })
   },
 
+  async 'a claim is refused in a bucket that is not consistent'({ ask, bucket }) {
+    const claim = { if_none_match: '*' }
+    for (const type of ['siblings', 'lww']) {
+      await ask('set_bucket', [bucket], { type })
+      has(await ask('put', [bucket, 'k', 'v'], claim), refused('wrong_type'))
+    }
+    await ask('set_bucket', [bucket], { type: 'crdt' })
+    has(await ask('patch', [bucket, 'k', [['set', ['a'], 1]]], claim), refused('wrong_type'))
+    assert.deepEqual(await ask('keys', [bucket]), [])
+  },
+
   async 'a lock excludes others, and its token grows'({ ask, bucket }) {
     const lock = () => ask('lock', [bucket, 'k'], { ttl: 3600 })
     has(await lock(), refused('wrong_type'))

@@ -31,6 +31,7 @@ export function optionsOf(call: HttpCall, query: DataQuery): RequestOptions {
     timeoutMs: timeout,
     sloppy,
     context,
+    isStrict: request.headers['prefer']?.includes('handling=strict'),
     memory: ticket.memory,
     trace: ticket,
     caller: call

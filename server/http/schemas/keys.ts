@@ -27,6 +27,7 @@ const writeConditions = {
   'If-None-Match': text(
     'Excludes no other writer, except in a consistent bucket. *: 412 if the key has a value'
   ),
+  Prefer: text('handling=strict: 409 for If-None-Match, unless the bucket is consistent'),
   'If-Unmodified-Since': text('412 if the value is newer, in whole seconds')
 }
 

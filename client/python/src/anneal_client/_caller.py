@@ -127,7 +127,8 @@ class Caller:
         raise ([error for error in errors if error.code != "unreachable"] or errors)[-1]
 
     def _ask(self, node: str, call: Call, seconds: float) -> Steps[Answer]:
-        headers = dict(call.headers)
+        # The node then refuses `if_none_match` in a bucket where several claims could win, also in a batch.
+        headers = {**call.headers, "prefer": b"handling=strict"}
         if (token := self._token()) is not None:
             headers["authorization"] = f"Bearer {token}".encode()
         response = yield Send(call.method, node + call.path, headers, call.body, seconds, call.is_stream)

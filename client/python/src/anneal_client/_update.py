@@ -6,7 +6,7 @@ from typing import Any, Literal, TypeAlias
 
 from ._caller import Caller
 from ._effects import Sleep, Steps, TakeTurn
-from ._errors import AnnealError, PreconditionFailedError, not_consistent
+from ._errors import AnnealError, PreconditionFailedError
 from ._reads import get
 from ._requests import Data, Quorum, Ttl, bytes_of, key_path
 from ._results import Missing, Read, Siblings, Version, Written
@@ -137,11 +137,6 @@ def create(
     Of concurrent callers exactly one succeeds. Any other type of bucket cannot promise that, so the call
     raises WrongTypeError there and writes nothing.
     """
-    read = yield from get(caller, bucket, key)
-    if isinstance(read, Siblings) or read.revision is None:
-        raise not_consistent(bucket, "`create`")
-    if read:
-        return None
     try:
         return (
             yield from put(

@@ -41,7 +41,8 @@ def put(
 
     In a bucket of the default type, the value replaces only the versions that `context` covers. Without a
     context it becomes a sibling of the present value. Conditions exclude other writers only in a
-    consistent bucket. Without `ttl`, the value gets the default of its bucket.
+    consistent bucket, and any other refuses `if_none_match` with WrongTypeError.
+    Without `ttl`, the value gets the default of its bucket.
     """
     path = with_query(key_path(bucket, key), server_timeout, w=w, sloppy=sloppy, ttl=seconds_of(ttl))
     described = {f"x-meta-{name}": text for name, text in (meta or {}).items()}
