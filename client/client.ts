@@ -27,7 +27,7 @@ import type {
   TokenOptions,
   TreeStatus
 } from './gen/admin-types.ts'
-import { call, callLimits, segment, withQuery } from './requests.ts'
+import { call, callLimits, checkOptions, segment, withQuery } from './requests.ts'
 import type {
   BucketProperties,
   BucketSize,
@@ -94,8 +94,9 @@ export class AnnealClient extends DataClient {
   }
 
   /** Describes the answering node and the cluster. With `local`, the node asks no other and omits the overview. */
-  async status({ local = false } = {}): Promise<ClusterStatus> {
-    const path = local ? '/admin/status?local=true' : '/admin/status'
+  async status(options: { local?: boolean } = {}): Promise<ClusterStatus> {
+    checkOptions(options, 'local')
+    const path = options.local ? '/admin/status?local=true' : '/admin/status'
     return this.caller.json(call('GET', path), 'node', 'cluster')
   }
 
@@ -119,6 +120,7 @@ export class AnnealClient extends DataClient {
   async tokens(
     options: { readonly all?: boolean | undefined } = {}
   ): Promise<readonly TokenInfo[]> {
+    checkOptions(options, 'all')
     const path = withQuery('/admin/tokens', { all: options.all })
     return this.caller.field(call('GET', path), 'tokens')
   }
@@ -164,6 +166,7 @@ export class AnnealClient extends DataClient {
    * digest is outdated, and with `plan_has_warnings` unless `force` accepts them.
    */
   async commitChange(digest: string, options: { force?: boolean } = {}): Promise<number> {
+    checkOptions(options, 'force')
     const body = { digest, force: options.force }
     return this.caller.field(call('POST', '/admin/topology/commit', body), 'layout')
   }
@@ -280,6 +283,7 @@ export class AnnealClient extends DataClient {
 
   /** Returns the versions of a key on every replica, or with `local` on this node only. */
   async key(bucket: string, key: string, options: { local?: boolean } = {}): Promise<KeyStatus> {
+    checkOptions(options, 'local')
     const segments = `/admin/keys/${segment('bucket', bucket)}/${segment('key', key)}`
     const path = withQuery(segments, { local: options.local })
     return this.caller.json(call('GET', path), 'partition', 'replicas')
@@ -289,6 +293,7 @@ export class AnnealClient extends DataClient {
   async trees(
     options: Omit<CallOptions, 'sloppy'> & { verify?: boolean } = {}
   ): Promise<readonly TreeStatus[]> {
+    checkOptions(options, 'verify', 'timeoutMs', 'signal')
     const path = withQuery('/admin/trees', { verify: options.verify })
     return this.caller.json({ ...call('GET', path), ...callLimits(options) }, 'length')
   }

@@ -25,15 +25,21 @@ export interface WaitOptions extends Pick<ReadOptions, 'r' | 'signal'> {
   readonly seconds?: number
 }
 
+export const callOptions = ['sloppy', 'timeoutMs', 'signal'] as const
+const writeOptions = ['w', 'context', 'ifMatch', 'ifNoneMatch'] as const
+const putOptions = [...writeOptions, 'contentType', 'meta', 'ttlSeconds'] as const
+export const rangeOptions = ['prefix', 'start', 'end', 'reverse', 'limit', 'r'] as const
+
 export function readCall(
   method: 'GET' | 'HEAD',
   bucket: string,
   key: string,
   options: RangeOptions
 ): Call {
+  const shared = callQuery(options, 'r', 'context', 'sibling', 'ifRange')
+  const query = { ...shared, r: options.r, sibling: options.sibling }
   const headers = dataHeaders(options)
   if (options.ifRange !== undefined) setHeader(headers, 'if-range', `"${options.ifRange}"`)
-  const query = { ...callQuery(options), r: options.r, sibling: options.sibling }
   const isAccepted = (answer: Answer): boolean =>
     answer.status === 300 || (answer.status === 404 && isMissing(method, answer))
   return { method, ...keyTarget(bucket, key, query), headers, isAccepted, ...callLimits(options) }
@@ -56,11 +62,11 @@ export function putCall(
   value: Uint8Array | string,
   options: PutOptions
 ): Call {
+  const query = { ...callQuery(options, ...putOptions), w: options.w, ttl: options.ttlSeconds }
   const headers = dataHeaders(options)
   setHeader(headers, 'content-type', options.contentType ?? 'application/octet-stream')
   for (const [name, text] of entriesOf(options.meta))
     setHeader(headers, `x-meta-${name}`, asHeader(text))
-  const query = { ...callQuery(options), w: options.w, ttl: options.ttlSeconds }
   const target = keyTarget(bucket, key, query)
   return { method: 'PUT', ...target, headers, body: bytesOf(value), ...callLimits(options) }
 }
@@ -71,29 +77,34 @@ export function patchCall(
   ops: readonly PatchOperation[],
   options: PatchOptions
 ): Call {
+  const shared = callQuery(options, ...writeOptions, 'ttlSeconds')
+  const query = { ...shared, w: options.w, ttl: options.ttlSeconds }
   const headers = dataHeaders(options).set('content-type', 'application/json')
-  const query = { ...callQuery(options), w: options.w, ttl: options.ttlSeconds }
   const target = keyTarget(bucket, key, query)
   const body = bytesOf(JSON.stringify({ ops }))
   return { method: 'PATCH', ...target, headers, body, ...callLimits(options) }
 }
 
 export function deleteCall(bucket: string, key: string, options: DeleteOptions): Call {
-  const headers = dataHeaders(options)
-  const target = keyTarget(bucket, key, { ...callQuery(options), w: options.w })
-  return { method: 'DELETE', ...target, headers, ...callLimits(options) }
+  const target = keyTarget(bucket, key, { ...callQuery(options, ...writeOptions), w: options.w })
+  return { method: 'DELETE', ...target, headers: dataHeaders(options), ...callLimits(options) }
 }
 
 export function batchCall(operations: readonly BatchOperation[], options: BatchOptions): Call {
   const ops = operations.map(operationAsJson)
   const isRead = operations.every((operation) => operation.op === 'get')
-  const path = withQuery('/kv/batch', { ...callQuery(options), r: options.r, w: options.w })
+  const path = withQuery('/kv/batch', {
+    ...callQuery(options, 'r', 'w'),
+    r: options.r,
+    w: options.w
+  })
   return { ...call('POST', path, { ops }), isRead, ...callLimits(options) }
 }
 
 export function listCall(bucket: string, options: ListOptions): Call {
+  const shared = callQuery(options, ...rangeOptions, 'cursor', 'values')
   const { prefix, start, end, reverse, limit, cursor, values, r } = options
-  const query = { prefix, start, end, reverse, limit, cursor, values, r, ...callQuery(options) }
+  const query = { prefix, start, end, reverse, limit, cursor, values, r, ...shared }
   const path = withQuery(`/kv/${segment('bucket', bucket)}`, query)
   return { method: 'GET', path, ...callLimits(options) }
 }
@@ -104,6 +115,7 @@ export function waitCall(
   etag: string | null,
   options: WaitOptions
 ): Call {
+  checkOptions(options, 'r', 'signal', 'seconds')
   const { r, signal, seconds = 30 } = options
   return {
     method: 'GET',
@@ -121,7 +133,9 @@ export function actionCall(
   key: string,
   options: IncrementOptions
 ): Call {
-  const query = { ...callQuery(options), by: options.by?.toString(), ttl: options.ttlSeconds }
+  const own = action === 'increment' ? (['by'] as const) : []
+  const shared = callQuery(options, 'ifMatch', 'ifNoneMatch', 'ttlSeconds', ...own)
+  const query = { ...shared, by: options.by?.toString(), ttl: options.ttlSeconds }
   const target = keyTarget(bucket, key, query, `/${action}`)
   return { method: 'POST', ...target, headers: dataHeaders(options), ...callLimits(options) }
 }
@@ -129,8 +143,10 @@ export function actionCall(
 function rangeHeader(range: ByteRange): string {
   const isCount = (count: number, least: number) => Number.isSafeInteger(count) && count >= least
   if ('last' in range) {
+    checkOptions(range, 'last')
     if (isCount(range.last, 1)) return `bytes=-${range.last}`
   } else if (isCount(range.start, 0)) {
+    checkOptions(range, 'start', 'end')
     if (range.end === undefined) return `bytes=${range.start}-`
     if (isCount(range.end, range.start + 1)) return `bytes=${range.start}-${range.end - 1}`
   }
@@ -167,8 +183,9 @@ function operationAsJson(operation: BatchOperation): object {
   return { ...operation, siblings }
 }
 
-function callQuery(options: CallOptions): Query {
-  checkOptions(options)
+/** Returns the parameters that all calls share. Throws AnnealClientError for an option that is neither shared nor in `own`. */
+function callQuery<T extends CallOptions>(options: T, ...own: readonly (keyof T)[]): Query {
+  checkOptions(options, ...own, ...callOptions)
   return { sloppy: options.sloppy, timeout: options.timeoutMs }
 }
 

@@ -2,11 +2,13 @@ import type { Answer } from './answer.ts'
 import {
   actionCall,
   batchCall,
+  callOptions,
   deleteCall,
   listCall,
   patchCall,
   putCall,
   rangeCall,
+  rangeOptions,
   readCall,
   type WaitOptions,
   waitCall
@@ -58,7 +60,10 @@ export class DataClient {
   protected readonly caller: HttpCaller
   readonly #updates = new Updates(this)
 
-  /** Throws TypeError if `nodes` is empty or contains an invalid URL, or the token or a certificate is unusable. */
+  /**
+   * Throws TypeError if `nodes` is empty or contains an invalid URL, or the token or a certificate is unusable.
+   * Throws AnnealClientError for an unknown option, as every method does.
+   */
   constructor(options: AnnealClientOptions) {
     this.caller = new HttpCaller(options)
   }
@@ -199,7 +204,7 @@ export class DataClient {
   }
 
   async *#pages(bucket: string, range: RangeOfKeys, values: true | undefined) {
-    checkOptions(range)
+    checkOptions(range, ...rangeOptions, ...callOptions)
     let left = range.limit ?? Number.POSITIVE_INFINITY
     for (let cursor: string | null | undefined; cursor !== null && left > 0; ) {
       const limit = Math.min(left, keysPerPage)

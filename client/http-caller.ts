@@ -2,7 +2,7 @@ import { Answer, clientCodes } from './answer.ts'
 import type { Call, CallAttempt } from './call.ts'
 import { AnnealClientError } from './client-error.ts'
 import { isBrowser } from './node-modules.ts'
-import { escapePath } from './requests.ts'
+import { checkOptions, escapePath } from './requests.ts'
 import { RingRouter, ringVersionHeader } from './ring-router.ts'
 import { TickBatcher } from './tick-batcher.ts'
 import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
@@ -59,6 +59,17 @@ export class HttpCaller {
     this.#credentials = credentialsFor(token)
     if (!Array.isArray(nodes) || nodes.length === 0)
       throw new TypeError("pass at least one URL, as in { nodes: ['http://127.0.0.1:8801'] }")
+    checkOptions(
+      options,
+      'nodes',
+      'timeoutMs',
+      'token',
+      'tls',
+      'moreNodes',
+      'ringAware',
+      'autoBatch'
+    )
+    checkOptions(tls, 'ca', 'cert', 'key')
     if (!(timeoutMs > 0)) throw new TypeError(`timeoutMs is ${timeoutMs}: it must be above 0`)
     this.#send = transportFor(tls)
     this.#scheme = (tls.ca ?? tls.cert) === undefined ? 'http' : 'https'

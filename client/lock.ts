@@ -52,7 +52,7 @@ export async function takeLock(
   key: string,
   options: LockOptions
 ): Promise<Lock | null> {
-  checkOptions(options)
+  checkOptions(options, 'ttlSeconds', 'waitSeconds', 'signal')
   const { ttlSeconds, waitSeconds = 0, signal } = options
   if (!(ttlSeconds >= 1)) throw AnnealClientError.misused('a lock needs a ttlSeconds of at least 1')
   const deadlineMs = performance.now() + waitSeconds * 1000

@@ -9,13 +9,15 @@ export type Query = Readonly<Record<string, string | number | boolean | undefine
 
 /**
  * Refuses options that a caller without type checks may pass, and that would be ignored. For example, `keys(bucket, 'ada/')`
- * would list the keys of all users.
+ * would list the keys of all users, and a put with `ttl` would never expire. An option that is undefined counts as absent.
  */
-export function checkOptions(options: object): void {
+export function checkOptions<T extends object>(options: T, ...known: readonly (keyof T)[]): void {
   if (typeof options !== 'object' || options === null)
     throw AnnealClientError.misused(`the options must be an object, not ${kindOf(options)}`)
-  if ('ttl' in options)
-    throw AnnealClientError.misused('this call has no option ttl: a write takes ttlSeconds')
+  for (const name in options) {
+    if (options[name] !== undefined && !known.includes(name))
+      throw AnnealClientError.misused(`unknown option ${name}: use one of ${known.join(', ')}`)
+  }
 }
 
 export function callLimits({

@@ -1,5 +1,7 @@
 /** Updates a key by reading, merging and writing, with retries. Decision 0038 explains the rules. */
 import { AnnealClientError } from './client-error.ts'
+import { callOptions } from './data-calls.ts'
+import { checkOptions } from './requests.ts'
 import { sleep } from './sleep.ts'
 import type { GetResult, PutOptions, ReadOptions, Sibling, WriteResult } from './types.ts'
 import { bytesOf } from './values.ts'
@@ -57,6 +59,8 @@ export class Updates {
     merge: Merge,
     options: UpdateOptions
   ): Promise<UpdateResult> {
+    const known = ['r', 'w', 'context', 'contentType', 'meta', 'ttlSeconds', 'retryForMs'] as const
+    checkOptions(options, ...known, ...callOptions)
     const deadlineMs = performance.now() + (options.retryForMs ?? retryForMsDefault)
     const id = JSON.stringify([bucket, key])
     const start = () => update(this.#keys, { bucket, key, merge, options, deadlineMs })
@@ -86,6 +90,7 @@ async function update(
   keys: Keys,
   { bucket, key, merge, options, deadlineMs }: Update
 ): Promise<UpdateResult> {
+  const { r, context, retryForMs: _, w, contentType, meta, ttlSeconds, ...shared } = options
   let failures = 0
   /** Pauses and returns the next step, or rethrows an error that ends the update. */
   const pauseAfter = async (thrown: unknown): Promise<'read' | 'repeat'> => {
@@ -98,13 +103,14 @@ async function update(
     return step
   }
   for (;;) {
-    const read = await keys.get(bucket, key, options).catch(pauseAfter)
+    const read = await keys.get(bucket, key, { ...shared, r, context }).catch(pauseAfter)
     if (read === 'read' || read === 'repeat') continue
-    const write = writeOf(await merge(valuesOf(read)), { ...options, ...basisOf(read) })
-    const put = () => keys.put(bucket, key, write.value, write).catch(pauseAfter)
+    const defaults = { ...shared, w, contentType, meta, ttlSeconds, ...basisOf(read) }
+    const { value, ...write } = writeOf(await merge(valuesOf(read)), defaults)
+    const put = () => keys.put(bucket, key, value, write).catch(pauseAfter)
     let written = await put()
     while (written === 'repeat') written = await put()
-    if (written !== 'read') return { ...written, kind: 'value', value: write.value }
+    if (written !== 'read') return { ...written, kind: 'value', value }
   }
 }
 

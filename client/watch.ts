@@ -55,7 +55,7 @@ export async function* watch(
   bucket: string,
   options: WatchOptions
 ): AsyncGenerator<WatchEvent, void> {
-  checkOptions(options)
+  checkOptions(options, 'prefix', 'values', 'initial', 'since', 'signal', 'onRetry')
   const { prefix, values, initial, signal, onRetry } = options
   const path = `/watch/${segment('bucket', bucket)}`
   let since = options.since

@@ -23,7 +23,7 @@ export function registerGet(program: Command, terminal: Terminal): void {
     .addOption(quorumOption('r'))
     .addOption(quorumOption('w', 'ignored by reads'))
   clusterAction<ReadOptions>(command, terminal, async ({ client, options }, bucket, key) => {
-    const result = await client.get(bucket, key, options)
+    const result = await client.get(bucket, key, { r: options.r, context: options.context })
     if (!options.json) return show(printable(`${bucket}/${key}`), result, terminal)
     await terminal.out(
       showJson({ bucket, key, ...resultDocument(result), context: result.context })

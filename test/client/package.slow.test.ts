@@ -49,8 +49,7 @@ export async function tour(url = '', bucket = '') {
   ].join()
 }
 `
-const expected =
-  'value,2,Zürich,merged,wrong_type,missing,{"n":4,"s":["ü0","ü1"]},0 values'
+const expected = 'value,2,Zürich,merged,wrong_type,missing,{"n":4,"s":["ü0","ü1"]},0 values'
 
 async function run(file: string, args: readonly string[], cwd = application): Promise<string> {
   return (await promisify(execFile)(file, args, { cwd })).stdout.trim()
