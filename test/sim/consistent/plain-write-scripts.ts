@@ -191,6 +191,22 @@ export const plainWriteScripts = {
     }
   },
 
+  'a write that exists only as hints outlasts the proofs of its replicas': {
+    ...fourNodes,
+    async play(stage) {
+      const key = await plainKey(stage)
+      await stage.cluster.cut([stage.id('D')], [...'ABC'].map(stage.id))
+      await key.put('D', 'hinted', { sloppy: true, w: 1 })
+      stage.only(everyNode, 'replicate')
+      stage.cluster.sim.network.healAll()
+      // If D's report covered the write, the replicas would prove it without having it, and take its hints for a resurrection.
+      await stage.repair(everyNode, 'replicate')
+      assert.deepEqual(['A', 'B', 'C'].flatMap(key.heldBy), [])
+      await stage.repair(everyNode)
+      await key.expect('hinted')
+    }
+  },
+
   'a hint arrives long after an lww delete': {
     ...fourNodes,
     async play(stage) {

@@ -12,8 +12,7 @@ import {
   powerCuts,
   restartsAndCrashes,
   rottingRows,
-  shortOutages,
-  slowHintsOfDeleted
+  shortOutages
 } from '../situations.ts'
 import type { Mutant } from './mutant.ts'
 
@@ -185,8 +184,8 @@ export const repairMutants: readonly Mutant[] = [
   {
     name: 'report-passes-hints',
     rule: 'A report stays below the writes that wait in hints.',
-    caughtBy: ['watermarks'],
-    situation: slowHintsOfDeleted,
+    caughtBy: ['script'],
+    script: 'a write that exists only as hints outlasts the proofs of its replicas',
     edits: [
       {
         file: 'repair/tombstones/reporter.ts',
