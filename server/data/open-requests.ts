@@ -8,7 +8,7 @@ import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { countBuckets, type IsLacking, sumBucketSizes } from '../quorum/list/bucket-sizes.ts'
 import { Listings } from '../quorum/list/listings.ts'
 import { quorumOf } from '../quorum/quorum.ts'
-import { memberShortage } from '../quorum/quorum-errors.ts'
+import { isCutOff, memberShortage } from '../quorum/quorum-errors.ts'
 import { hintHoldersOf } from '../quorum/read/hint-holders.ts'
 import { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
 import { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
@@ -51,6 +51,7 @@ export function openRequests(context: CoordinatorContext, ballots: Ballots) {
       return quorumOf(context, config.replication[name], partition, replicas, region)
     },
     hintHoldersOf: (partition: number) => hintHoldersOf(context, partition),
+    isCutOff: () => isCutOff(context),
     shortage: () => memberShortage(context)
   }
 }

@@ -1,12 +1,12 @@
 import { AnnealError, type ErrorDetails } from '../../core/errors.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { isMetBy, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
-import { targetOf } from '../../ring/ring.ts'
+import { allPartitions, targetOf } from '../../ring/ring.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { FullDisk } from '../process/disk-watch.ts'
 import { describeSpace, whatToDo } from '../process/disk-watch.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
-import { groupsOf, type QuorumNumbers, shortfall } from './quorum.ts'
+import { groupsOf, type QuorumNumbers, quorumOf, shortfall } from './quorum.ts'
 
 export function quorumTimeout(
   what: 'read' | 'listing',
@@ -108,6 +108,19 @@ function fullDisks(
 function spaceIn({ freeBytes, minFreeBytes }: ErrorDetails, kind: WriteKind): FullDisk | null {
   if (typeof freeBytes !== 'number' || typeof minFreeBytes !== 'number') return null
   return { freeBytes, minFreeBytes, acceptsDeletes: kind === 'value' }
+}
+
+/**
+ * Whether this node misses a majority of the replicas in most partitions. If it asked for all partitions, two dead nodes of a
+ * large cluster would make every node look cut off. Where writes need only the local region, the other regions do not count.
+ */
+export function isCutOff(context: CoordinatorContext): boolean {
+  const { ring } = context.cluster
+  const spec = context.config.replication.w === 'local_quorum' ? 'local_quorum' : 'quorum'
+  const served = allPartitions(ring).filter((partition) =>
+    isMetBy(quorumOf(context, spec, partition, ring.replicas(partition)), context.isUp)
+  )
+  return served.length < ring.partitions / 2
 }
 
 /** Explains that the cluster has too few members for the default quorums; null if it has enough. */

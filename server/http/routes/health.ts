@@ -1,6 +1,7 @@
 import { AggregatorRegistry } from 'prom-client'
 import { Type } from 'typebox'
 import { operation, text } from '../../../core/schema-parts.ts'
+import { isPresent } from '../../cluster/cluster-state.ts'
 import type { App, HttpContext } from '../http-context.ts'
 
 const plain = (description: string) => ({
@@ -11,7 +12,10 @@ const plain = (description: string) => ({
  * The query of the probes. It allows unknown parameters, because refusing a probe would get a healthy node restarted.
  */
 const querystring = Type.Object({
-  verbose: Type.Optional(Type.Unknown({ description: 'With any value: list the checks' }))
+  verbose: Type.Optional(Type.Unknown({ description: 'With any value: list the checks' })),
+  quorum: Type.Optional(
+    Type.Unknown({ description: 'With any value: a node that is cut off or has left is not ready' })
+  )
 })
 /** The headers that identify the node. They let a client check an address before it sends an access token or data. */
 const headers = {
@@ -46,6 +50,14 @@ export function registerHealthRoutes(app: App, { node, gateway, host }: HttpCont
       const detail = ok ? 'all have started' : `waiting for ${host.starting.join(', ')}`
       checks.push({ name: 'processes', ok, detail })
     }
+    // The plain probe omits this, because Kubernetes would remove the survivors of an outage too, and stall a rolling restart.
+    if (request.query.quorum !== undefined) {
+      const { self } = node.cluster
+      const ok = self !== undefined && isPresent(self) && !node.requests.isCutOff()
+      const detail = ok ? 'reachable' : 'this node is cut off from most replicas, or is no member'
+      checks.push({ name: 'quorum', ok, detail })
+    }
+    if (node.cluster.id !== null) reply.header('X-Cluster-Id', node.cluster.id)
     const ready = checks.every(({ ok }) => ok)
     reply.code(ready ? 200 : 503).type('text/plain')
     if (request.query.verbose === undefined && ready) return reply.send('ok\n')
