@@ -16,6 +16,8 @@ export interface Call {
   readonly isRead?: boolean
   /** Whether the answer has `chunks`. The time limit then ends with the headers. */
   readonly isStream?: boolean
+  /** For a call that waits: returns the call for the next node, which waits only for the time that is left. */
+  readonly remainder?: () => Call
   /** Accepts responses other than 2xx. */
   readonly isAccepted?: (answer: Answer) => boolean
 }

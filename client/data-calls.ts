@@ -117,11 +117,14 @@ export function waitCall(
 ): Call {
   checkOptions(options, 'r', 'signal', 'seconds')
   const { r, signal, seconds = 30 } = options
+  const endMs = performance.now() + seconds * 1000
+  const secondsLeft = () => Math.max(1, Math.ceil((endMs - performance.now()) / 1000))
   return {
     method: 'GET',
     ...keyTarget(bucket, key, { r, wait: seconds }),
     headers: dataHeaders({ ifNoneMatch: etag === null ? '*' : `"${etag}"` }),
     serverTimeoutMs: seconds * 1000,
+    remainder: () => waitCall(bucket, key, etag, { ...options, seconds: secondsLeft() }),
     signal,
     isAccepted: (answer) => [300, 304].includes(answer.status) || answer.code() === 'not_found'
   }

@@ -13,7 +13,7 @@ import {
   type WaitOptions,
   waitCall
 } from './data-calls.ts'
-import { type AnnealClientOptions, HttpCaller } from './http-caller.ts'
+import { type AnnealClientOptions, HttpCaller, isUnavailable } from './http-caller.ts'
 import { type Lock, type LockOptions, takeLock } from './lock.ts'
 import { checkOptions } from './requests.ts'
 import {
@@ -181,8 +181,16 @@ export class DataClient {
     options: BatchOptions = {}
   ): Promise<readonly BatchResult[]> {
     const request = batchCall(operations, options)
-    const results = await this.caller.field<readonly BatchResultJson[]>(request, 'results')
-    return results.map(batchResultOf)
+    const send = async () => {
+      const answer = await this.caller.call(request)
+      const { results } = answer.json<{ results: readonly BatchResultJson[] }>('results')
+      // A node that is cut off answers a batch with 200, and fails its operations.
+      if (results.some(isUnavailable)) this.caller.avoid(answer.node)
+      return results.map(batchResultOf)
+    }
+    const results = await send()
+    const isRefused = results[0]?.code === 'quorum_unavailable' && results.every(isUnavailable)
+    return request.isRead && isRefused ? send() : results
   }
 
   /** Returns one page of the keys of a bucket, in order. A page may be short, or empty, although it has a cursor. */

@@ -51,7 +51,6 @@ export class HttpCaller {
   readonly #credentials: () => Map<string, string>
   readonly #router: RingRouter | null
   readonly #batcher: TickBatcher | null
-  #preferred = 0
 
   constructor(options: AnnealClientOptions) {
     const { nodes, timeoutMs = 10_000, token = tokenFromEnvironment(), moreNodes } = options
@@ -82,9 +81,9 @@ export class HttpCaller {
     this.#batcher = autoBatch ? new TickBatcher((attempt) => this.#fetch(attempt)) : null
   }
 
-  /** The base URLs, from the preferred one on. */
+  /** The base URLs, in the order in which calls try them. A node that fails moves to the end. */
   get nodes(): readonly string[] {
-    return [...this.#nodes.slice(this.#preferred), ...this.#nodes.slice(0, this.#preferred)]
+    return this.#nodes
   }
 
   /** Resolves with the JSON body. Checks only that the named fields exist. */
@@ -104,9 +103,12 @@ export class HttpCaller {
     let router = key === undefined ? null : this.#router
     const replicas = key === undefined ? undefined : router?.chooseReplicas(key.bucket, key.name)
     const isNew = (node: string) => !tried.has(node)
-    const untried = () =>
-      (router && replicas?.find(isNew)) ?? this.nodes.find(isNew) ?? router?.members.find(isNew)
     let refusal: AnnealClientError | null = null
+    // The other members are asked only while no node has answered, so that a refusal is not multiplied by their number.
+    const untried = () =>
+      (router && replicas?.find(isNew)) ??
+      this.nodes.find(isNew) ??
+      (refusal === null ? router?.members.find(isNew) : undefined)
     for (let asked = untried() ?? ''; ; ) {
       tried.add(asked)
       const leftMs = deadlineMs - performance.now()
@@ -124,15 +126,16 @@ export class HttpCaller {
           router !== null && !tried.has(this.nodes[0] ?? '') && mayBeDueToNode(thrown)
         if (isDoubtful) router = null
         const triesNext = isUnavailable(thrown) || isDoubtful
+        if (thrown.code !== 'unreachable') refusal = thrown
         if (isUnavailable(thrown) && untried() === undefined) await this.#addNodes()
         // Later calls avoid this node, even if this call cannot be retried.
         if (triesNext || wasAborted(thrown)) this.avoid(asked)
         if (!triesNext || thrown.mayBeApplied) throw thrown
-        if (thrown.code !== 'unreachable') refusal = thrown
         const next = untried()
         // A refusal by a node is more informative than a connection error.
         if (next === undefined || performance.now() >= deadlineMs) throw refusal ?? thrown
         asked = next
+        call = call.remainder?.() ?? call
       }
     }
   }
@@ -140,8 +143,7 @@ export class HttpCaller {
   /** Makes later calls prefer another node. */
   avoid(node: string): void {
     this.#router?.avoid(node)
-    if (this.#nodes[this.#preferred] !== node) return
-    this.#preferred = (this.#preferred + 1) % this.#nodes.length
+    this.#nodes = [...this.#nodes].sort((a, b) => Number(a === node) - Number(b === node))
   }
 
   #createRouter(isForced: boolean): RingRouter {
@@ -154,7 +156,7 @@ export class HttpCaller {
       })
     return new RingRouter(this.#nodes, isForced, {
       fetchRing: (node) => get(node, '/ring', this.#credentials(), serverDefaultMs),
-      identify: (node) => get(node, '/livez', new Map(), identifyMs)
+      identify: (node) => get(node, '/readyz?quorum', new Map(), identifyMs)
     })
   }
 
@@ -231,9 +233,12 @@ function isRead({ method, isRead }: Call): boolean {
   return isRead ?? (method === 'GET' || method === 'HEAD')
 }
 
-function isUnavailable({ code, status }: AnnealClientError): boolean {
-  const codes = ['unreachable', 'not_ready', 'overloaded']
-  return codes.includes(code) || (code === 'unexplained' && status === 503)
+/**
+ * Whether another node may be able to serve the call. A node that is cut off cannot tell that from a failure of its peers,
+ * so a missed quorum counts. So does the error page of a proxy.
+ */
+export function isUnavailable({ code, status }: { code?: string; status: number }): boolean {
+  return code === 'unreachable' || ([502, 503, 504].includes(status) && code !== 'bucket_dropped')
 }
 
 /** Whether the node may be cut off from its peers, or may have left the cluster. */

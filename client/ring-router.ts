@@ -38,7 +38,7 @@ interface Address {
 /** The requests that the router makes in the background. Both reject if the node does not answer in time. */
 export interface RingRequests {
   fetchRing(node: string): Promise<Answer>
-  /** Asks for `/livez`. It must never send the access token. */
+  /** Asks for `/readyz?quorum`. It must never send the access token. */
   identify(node: string): Promise<Answer>
 }
 
@@ -171,7 +171,7 @@ export class RingRouter {
     return this.#given.find((given) => numeric(given) === numeric(origin)) ?? origin
   }
 
-  /** Makes an address usable if the expected member of the expected cluster answers there. */
+  /** Makes an address usable if the expected member of the expected cluster answers there, and is not cut off. */
   async #check(address: Address): Promise<void> {
     address.state = 'checking'
     const answer = await this.#requests.identify(address.url).catch(() => null)
@@ -179,7 +179,7 @@ export class RingRouter {
       answer?.headers.get('x-cluster-id') === this.#cluster &&
       address.ids.has(answer.headers.get('x-coordinator') ?? '')
     address.hasAnswered ||= isMember
-    if (isMember) address.state = 'usable'
+    if (isMember && answer?.status === 200) address.state = 'usable'
     else setAside(address)
   }
 }

@@ -30,6 +30,7 @@ export function typescriptAdapter(): { ask: Ask; stop(): void } {
   let client: AnnealClient
   let events: AsyncGenerator<WatchEvent, void>
   let lock: Lock
+  let cancel: () => Promise<unknown>
   const answer: Ask = async (method, args = [], given = {}) => {
     const [bucket, key, third, fourth] = args
     const { ttl: ttlSeconds, if_match: ifMatch, if_none_match: ifNoneMatch, ...same } = given
@@ -37,8 +38,19 @@ export function typescriptAdapter(): { ask: Ask; stop(): void } {
     const methods: Record<string, () => unknown> = {
       connect() {
         const tls = given.ca_file ? { ca: readFileSync(given.ca_file, 'utf8') } : {}
-        client = new AnnealClient({ nodes: args, timeoutMs: 60_000, token: given.token, tls })
+        const timeoutMs = (given.timeout ?? 60) * 1000
+        client = new AnnealClient({ nodes: args, timeoutMs, token: given.token, tls })
       },
+      start_get() {
+        const controller = new AbortController()
+        const ended = client.get(bucket, key, { signal: controller.signal }).catch(() => null)
+        cancel = () => {
+          controller.abort()
+          return ended
+        }
+        return true
+      },
+      cancel: () => cancel(),
       watch() {
         events = client.watch(bucket, { ...options, values: true, signal: stopped.signal })
       },

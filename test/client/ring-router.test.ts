@@ -60,6 +60,19 @@ test('a forced client avoids an address at which another cluster answers', async
   assert.deepEqual(await replicasOf(router, ''), ['http://w2:8801'])
 })
 
+test('a replica that is cut off gets no calls', async () => {
+  const router = new RingRouter(['http://proxy'], true, {
+    fetchRing: async (node) => answerOf(node, { 'x-coordinator': 'w1' }, ring),
+    async identify(node) {
+      const id = new URL(node).hostname
+      const answer = answerOf(node, { 'x-cluster-id': 'c', 'x-coordinator': id })
+      return new Answer(node, { ...answer, status: id === 'w1' ? 503 : 200 })
+    }
+  })
+  router.learnFrom(answerOf('http://proxy', { 'x-ring-version': 'v1' }))
+  assert.deepEqual(await replicasOf(router, ''), ['http://w2:8801'])
+})
+
 test('an address that has never answered is checked again soon, and then ever more rarely', async (t) => {
   let seconds = 0
   t.mock.method(performance, 'now', () => seconds * 1000)

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict'
 import { spawnSync } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync, readFileSync, writeFileSync } from 'node:fs'
-import { createServer, type RequestListener, type Server } from 'node:http'
+import { createServer, type Server } from 'node:http'
 import { createServer as createSecureServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
@@ -11,8 +11,10 @@ import { after, before, test } from 'node:test'
 import { codeBlocks } from '../docs/code-blocks.ts'
 import { newAuthority, nodeTexts } from '../server/tls/certificates.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
+import { send } from '../support/http-request.ts'
 import { rootToken as token } from '../support/root-token.ts'
 import { type Ask, pythonAdapter, typescriptAdapter } from './adapters.ts'
+import { fail, frozen } from './faulty-node.ts'
 import { has, type Stage, scenarios } from './scenarios.ts'
 
 const root = join(import.meta.dirname, '../..')
@@ -29,15 +31,6 @@ const servers: Server[] = []
 let cluster: ClusterProcess
 let shared: Omit<Stage, 'ask' | 'bucket'>
 
-const fail: RequestListener = (request, response) => {
-  const fault = request.url?.split('/')[1]
-  const problem = fault === 'unstored' ? { code: 'overloaded', stored: false } : { code: fault }
-  request.resume().on('end', () => {
-    if (fault === 'reset') request.socket.destroy()
-    else response.writeHead(503).end(fault === 'bare' ? '' : JSON.stringify(problem))
-  })
-}
-
 async function listen(scheme: string, server: Server): Promise<string> {
   servers.push(server)
   await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -50,7 +43,12 @@ before(async () => {
   const caFile = join(cluster.directory, 'ca.crt')
   writeFileSync(caFile, ca)
   const secure = { url: await listen('https', createSecureServer({ cert, key }, fail)), caFile }
-  shared = { url: cluster.node(1).url, faulty: await listen('http', createServer(fail)), secure }
+  shared = {
+    url: cluster.node(1).url,
+    faulty: await listen('http', createServer(fail)),
+    frozen,
+    secure
+  }
 })
 
 after(async () => {
@@ -88,6 +86,24 @@ function runPython(args: readonly string[], input = ''): string {
   return stdout
 }
 
+test('asyncio: cancelled calls leak nothing, and other loops and forks are refused', {
+  skip
+}, () => {
+  runPython([join(import.meta.dirname, 'python/event_loops.py'), cluster.node(1).url])
+})
+
+test('every client passes over a frozen node, and its watch outlasts the time limit', async () => {
+  const watches = clients.map(async ({ ask }, index) => {
+    const bucket = `frozen-${index}`
+    await ask('connect', [`${shared.faulty}/frozen`, `${shared.faulty}/slow_stream`], {
+      timeout: 3
+    })
+    await ask('watch', [bucket])
+    has(await ask('next'), { kind: 'synced' })
+  })
+  await Promise.all(watches)
+})
+
 test('every client continues its calls and its watch after its node is killed', async () => {
   const key = 'line\u2028\nbreak'
   const each = (step: (ask: Ask, bucket: string) => Promise<void>) =>
@@ -111,4 +127,15 @@ test('every client continues its calls and its watch after its node is killed', 
     while (event.kind === 'put' || event.kind === 'synced') event = await ask('next')
     has(event, { kind: 'delete', key })
   })
+})
+
+test('a node without a majority stays ready, but fails the probe for load balancers', async () => {
+  const n3 = cluster.node(3)
+  const probe = () => send(n3.url, 'GET', '/readyz?quorum')
+  assert.equal((await probe()).status, 200)
+  await cluster.node(2).end('SIGKILL')
+  await cluster.settled()
+  has(await probe(), { status: 503 })
+  assert.match((await probe()).text, /\[-\] quorum: this node is cut off/)
+  assert.equal(await n3.readiness(), 200)
 })

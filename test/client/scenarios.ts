@@ -1,5 +1,6 @@
 /** What every client must do. Each scenario gets a connected client and a bucket of its own. */
 import assert from 'node:assert/strict'
+import { type EventEmitter, once } from 'node:events'
 import { rootToken } from '../support/root-token.ts'
 import type { Ask } from './adapters.ts'
 
@@ -8,8 +9,10 @@ export interface Stage {
   readonly bucket: string
   /** A node of the cluster. */
   readonly url: string
-  /** A server that fails as its path says: `/reset`, `/bare`, `/not_ready`, `/overloaded` or `/unstored`. */
+  /** A server that fails as its path says, such as `/reset`. `faulty-node.ts` has the list. */
   readonly faulty: string
+  /** Emits `request` with the socket of each request that `/frozen` holds. */
+  readonly frozen: EventEmitter
   /** The same server behind TLS, and the file of its authority. */
   readonly secure: { readonly url: string; readonly caFile: string }
 }
@@ -140,6 +143,11 @@ export const scenarios: Record<string, (stage: Stage) => Promise<void>> = {
       reset: 'unreachable',
       bare: 'unexplained',
       overloaded: 'overloaded',
+      quorum_unavailable: 'quorum_unavailable',
+      timeout: 'timeout',
+      502: 'unexpected_answer',
+      504: 'unexpected_answer',
+      unapplied: null,
       not_ready: null,
       unstored: null
     }
@@ -147,9 +155,60 @@ export const scenarios: Record<string, (stage: Stage) => Promise<void>> = {
       await ask('connect', [`${faulty}/${fault}`, url], { token })
       const put = await ask('put', [bucket, fault, 'v'])
       if (error !== null) has(put, { error, mayBeApplied: true })
+      assert.equal((await ask('put', [bucket, `after ${fault}`, 'v'])).error, undefined)
       await ask('connect', [`${faulty}/${fault}`, url], { token })
       has(await ask('get', [bucket, fault]), { kind: error === null ? 'value' : 'missing' })
     }
+  },
+
+  async 'every kind of read turns away from a node that cannot serve'(stage) {
+    const { ask, bucket, url, faulty } = stage
+    await ask('set_bucket', [bucket], { type: 'consistent' })
+    await ask('put', [bucket, 'k', 'v'])
+    for (const fault of ['quorum_unavailable', 'timeout', 'not_ready', '502', '503', '504']) {
+      const first: Ask = async (...call) => {
+        await ask('connect', [`${faulty}/${fault}`, url], { token })
+        return ask(...call)
+      }
+      has(await first('get', [bucket, 'k']), { value: 'v' })
+      has(await first('head', [bucket, 'k']), { kind: 'value' })
+      assert.deepEqual(await first('keys', [bucket]), ['k'])
+      has(await first('batch', [['get', bucket, 'k']]), [{ value: 'v' }])
+      has(await first('wait_for_change', [bucket, 'k', null], { wait: 30 }), { value: 'v' })
+      has(await first('get_bucket', [bucket]), { type: 'consistent' })
+      assert.match(await first('lock', [bucket, 'lock'], { ttl: 3600 }), /^\d+$/)
+      assert.equal(await ask('release'), true)
+      await first('watch', [bucket], { prefix: 'k' })
+      has(await ask('next'), { kind: 'put', key: 'k' })
+    }
+  },
+
+  async 'a batch whose writes miss their quorum is not repeated, and the next goes elsewhere'(
+    stage
+  ) {
+    const { ask, bucket, url, faulty } = stage
+    await ask('connect', [`${faulty}/quorum_unavailable`, url], { token })
+    has(await ask('batch', [['put', bucket, 'k', 'v']]), [{ error: 'quorum_unavailable' }])
+    assert.equal((await ask('put', [bucket, 'other', 'v'])).error, undefined)
+    assert.deepEqual(await ask('keys', [bucket]), ['other'])
+  },
+
+  async 'a wait that has lost its node continues for the time that is left'(stage) {
+    const { ask, bucket, faulty } = stage
+    await ask('connect', [`${faulty}/late_reset`, `${faulty}/short_waits`], { token })
+    assert.equal(await ask('wait_for_change', [bucket, 'k', null], { wait: 30 }), null)
+  },
+
+  async 'a cancelled call closes its connection, and the next call goes elsewhere'(stage) {
+    const { ask, bucket, url, faulty, frozen } = stage
+    await ask('connect', [`${faulty}/frozen`, url], { token })
+    const arriving = once(frozen, 'request')
+    // A blocking call cannot be cancelled.
+    if (!(await ask('start_get', [bucket, 'k']))) return
+    const closing = once((await arriving)[0], 'close')
+    await ask('cancel')
+    await closing
+    assert.equal((await ask('put', [bucket, 'k', 'v'])).error, undefined)
   },
 
   async 'a wrong token and an untrusted certificate are refused'({ ask, bucket, url, secure }) {

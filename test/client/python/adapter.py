@@ -45,7 +45,16 @@ class Adapter:
     async def answer(self, method, args, options):
         match method:
             case "connect":
-                self.client = (anneal.AsyncClient if IS_ASYNC else anneal.Client)(args, timeout=60, **options)
+                self.client = (anneal.AsyncClient if IS_ASYNC else anneal.Client)(
+                    args, **{"timeout": 60, **options}
+                )
+                return None
+            case "start_get":
+                self.task = IS_ASYNC and asyncio.create_task(self.client.get(*args))
+                return IS_ASYNC
+            case "cancel":
+                self.task.cancel()
+                await asyncio.wait([self.task])
                 return None
             case "watch":
                 self.events = self.client.watch(*args, **options)

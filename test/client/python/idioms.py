@@ -33,14 +33,15 @@ assert isinstance(pickle.loads(pickle.dumps(error_of(both.one))), SiblingsError)
 assert "several values" in str(error_of(lambda: both.json()))
 assert isinstance(error_of(lambda: client.create("idioms", "new", "v")), WrongTypeError)
 
-# A forked child does not end the streams of its parent.
+# A forked child neither reads nor ends the streams of its parent.
 retries = []
 states = client.mirror("idioms", on_retry=retries.append)
 assert list(next(states)) == ["k"]
 if (child := os.fork()) == 0:
     is_missing = not client.get("idioms", "new")
+    is_refused = "before a fork" in str(error_of(lambda: next(states)))
     client.close()
-    os._exit(0 if is_missing else 1)
+    os._exit(0 if is_missing and is_refused else 1)
 assert os.waitpid(child, 0)[1] == 0
 client.put("idioms", "new", "v")
 assert any("new" in state for state in states) and retries == []

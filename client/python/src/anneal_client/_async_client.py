@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import os
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
@@ -46,7 +47,10 @@ def _iterator(
 class AsyncClient(BaseClient):
     """A client for one cluster and one event loop. It has the methods and the rules of `Client`.
 
-    Cancelling a task does not undo its write, so treat the outcome as unknown.
+    The first call ties the client to its event loop and its process. A call from another one raises
+    RuntimeError and sends nothing.
+
+    Cancelling a task closes its connection. It does not undo its write, so treat the outcome as unknown.
     """
 
     get = _method(_reads.get)
@@ -85,7 +89,8 @@ class AsyncClient(BaseClient):
     async def aclose(self) -> None:
         """Closes the connections, and ends the watches."""
         self._caller.is_closed = True
-        await self._transport.aclose()
+        while self._transports and self._is_at_home():
+            await self._transports.pop().aclose()
 
     async def __aenter__(self) -> "AsyncClient":
         return self
@@ -94,8 +99,16 @@ class AsyncClient(BaseClient):
         await self.aclose()
 
     def _reset(self) -> None:
-        self._transport = httpx.AsyncHTTPTransport(verify=self._tls, limits=_httpx.LIMITS)
+        self._home: tuple[int, asyncio.AbstractEventLoop] | None = None
+        self._transports: set[httpx.AsyncHTTPTransport] = set()
+        self._idle: list[httpx.AsyncHTTPTransport] = []
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
+
+    def _is_at_home(self) -> bool:
+        """Whether this is the process and the event loop of the first call, which own the connections."""
+        here = (os.getpid(), asyncio.get_running_loop())
+        self._home = self._home or here
+        return self._home == here
 
     async def _run(self, steps: Steps[T]) -> T:
         async with aclosing(_Driver(self)) as driver:
@@ -117,17 +130,25 @@ class AsyncLock:
 
 
 class _Driver:
-    """Performs the effects of one operation, and owns its open response and its turn."""
+    """Performs the effects of one operation, and owns its connection and its turn.
+
+    A pool of httpx loses track of a connection whose task is cancelled at the wrong moment. So each
+    transport serves one request at a time, and is closed unless its response was read to the end.
+    """
 
     _chunks: AsyncIterator[bytes]
 
     def __init__(self, client: AsyncClient) -> None:
         self._client = client
         self._turn = AsyncExitStack()
-        self._response = AsyncExitStack()
+        self._connection = AsyncExitStack()
 
     async def advance(self, steps: Generator[Effect | Emit[Any], Any, object]) -> Any:
         """Runs the operation up to its next `Emit` or its result, and returns that."""
+        if not self._client._is_at_home():
+            raise RuntimeError(
+                "this AsyncClient belongs to another event loop or process; create one in each of them"
+            )
         outcome = None
         while True:
             try:
@@ -140,15 +161,19 @@ class _Driver:
                 outcome = await self._perform(effect)
             except _httpx.FAILURES as error:
                 outcome = _httpx.no_response(error)
+            except asyncio.CancelledError:
+                steps.close()
+                raise
 
     async def aclose(self) -> None:
-        async with self._turn:
-            await self._response.aclose()
+        if self._client._is_at_home():
+            async with self._turn:
+                await self._connection.aclose()
 
     async def _perform(self, effect: Effect) -> object:
         if isinstance(effect, Receive):
             return await anext(self._chunks, None)
-        await self._response.aclose()
+        await self._connection.aclose()
         if isinstance(effect, Send):
             return await self._send(effect)
         if isinstance(effect, Sleep):
@@ -159,15 +184,36 @@ class _Driver:
 
     async def _send(self, send: Send) -> Response:
         deadline = time.monotonic() + send.timeout
-        response = await self._client._transport.handle_async_request(_httpx.request_of(send))
-        self._response.push_async_callback(response.aclose)
+        transport = self._take_transport()
+        request = _httpx.request_of(send)
+        request.extensions["trace"] = self._note_socket
+        response = await transport.handle_async_request(request)
         self._chunks = response.aiter_raw()
         if send.is_stream and response.status_code == 200:
-            return _httpx.response_of(response, b"")
+            return _httpx.stream_of(request, response)
         chunks = []
         async for chunk in self._chunks:
             # The timeouts of httpx limit each silence, and not the whole response.
             if time.monotonic() > deadline:
                 raise TimeoutError
             chunks.append(chunk)
+        if len(self._client._idle) < _httpx.IDLE_CONNECTIONS_MAX and not self._client._caller.is_closed:
+            self._connection.pop_all()
+            self._client._idle.append(transport)
         return _httpx.response_of(response, b"".join(chunks))
+
+    def _take_transport(self) -> httpx.AsyncHTTPTransport:
+        client = self._client
+        if client._idle:
+            transport = client._idle.pop()
+        else:
+            transport = httpx.AsyncHTTPTransport(verify=client._tls, limits=_httpx.ONE_CONNECTION)
+            client._transports.add(transport)
+        self._connection.callback(client._transports.discard, transport)
+        self._connection.push_async_callback(transport.aclose)
+        return transport
+
+    async def _note_socket(self, event: str, details: dict[str, Any]) -> None:
+        """Takes charge of a new socket, because httpx does not close one whose TLS handshake is cancelled."""
+        if event == "connection.connect_tcp.complete":
+            self._connection.push_async_callback(details["return_value"].aclose)

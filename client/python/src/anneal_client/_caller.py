@@ -14,8 +14,6 @@ _GRACE_SECONDS = 5
 _TRANSIT_SECONDS = 1
 # The default of the server's `http.defaultTimeoutMs`.
 _SERVER_DEFAULT_SECONDS = 5
-# A node sends something on a stream every 15 seconds. A connection that is silent for this long is dead.
-_SILENCE_SECONDS_MAX = 40
 
 
 @dataclass(frozen=True)
@@ -77,6 +75,8 @@ class Call:
     is_stream: bool = False
     accepts: Callable[[Answer], bool] | None = None
     """Accepts responses other than 2xx."""
+    remainder: Callable[[], "Call"] | None = None
+    """For a call that waits: returns the call for the next node, with the time that is left."""
 
     @property
     def is_write(self) -> bool:
@@ -88,16 +88,14 @@ class Caller:
 
     def __init__(self, nodes: Sequence[str], timeout: float, token: Callable[[], str | None]) -> None:
         self.nodes = tuple(nodes)
-        """The base URLs, from the preferred one on."""
+        """The base URLs, in the order in which calls try them. A node that fails moves to the end."""
         self.is_closed = False
         self._timeout = timeout
         self._token = token
 
     def avoid(self, node: str) -> None:
         """Makes later calls prefer another node."""
-        nodes = self.nodes
-        if nodes[0] == node:
-            self.nodes = (*nodes[1:], node)
+        self.nodes = tuple(sorted(self.nodes, key=lambda other: other == node))
 
     def call(self, call: Call) -> Steps[Answer]:
         """Returns an accepted answer, or raises AnnealError. It resends only what was not applied."""
@@ -113,7 +111,7 @@ class Caller:
             try:
                 return (yield from self._ask(node, call, _attempt_seconds(call, seconds, node == nodes[-1])))
             except AnnealError as error:
-                if not _is_node_unavailable(error):
+                if not is_node_unavailable(error):
                     raise
                 # Later calls avoid this node, even if this call cannot be sent again.
                 self.avoid(node)
@@ -123,6 +121,7 @@ class Caller:
             seconds = deadline - time.monotonic()
             if seconds <= 0:
                 break
+            call = call.remainder() if call.remainder else call
         # A refusal by a node says more than a connection error.
         raise ([error for error in errors if error.code != "unreachable"] or errors)[-1]
 
@@ -131,7 +130,12 @@ class Caller:
         headers = {**call.headers, "prefer": b"handling=strict"}
         if (token := self._token()) is not None:
             headers["authorization"] = f"Bearer {token}".encode()
-        response = yield Send(call.method, node + call.path, headers, call.body, seconds, call.is_stream)
+        try:
+            response = yield Send(call.method, node + call.path, headers, call.body, seconds, call.is_stream)
+        except BaseException:
+            # The call was cancelled. That counts against the node, because it is often a shorter timeout.
+            self.avoid(node)
+            raise
         if isinstance(response, NoResponseError):
             raise unreachable(node, response, is_write=call.is_write)
         answer = Answer(response.status, response.headers, response.body, node, call.is_write)
@@ -145,14 +149,16 @@ def _attempt_seconds(call: Call, left: float, is_last_node: bool) -> float:
 
     A read leaves time for another node, but lets the server use its whole timeout if that fits.
     """
-    if call.is_stream:
-        return _SILENCE_SECONDS_MAX
     if call.is_write or is_last_node:
         return left
     answered = (call.server_timeout or _SERVER_DEFAULT_SECONDS) + _TRANSIT_SECONDS
     return max(left / 2, answered) if answered < left else left / 2
 
 
-def _is_node_unavailable(error: AnnealError) -> bool:
-    is_bare_503 = error.code == "unexplained" and error.status == 503
-    return is_bare_503 or error.code in ("unreachable", "not_ready", "overloaded")
+def is_node_unavailable(error: AnnealError) -> bool:
+    """Whether another node may be able to serve the call.
+
+    A node that is cut off cannot tell that from a failure of its peers, so a missed quorum counts. So does
+    the error page of a proxy.
+    """
+    return error.code == "unreachable" or (error.status in (502, 503, 504) and error.code != "bucket_dropped")

@@ -140,12 +140,15 @@ class _Driver:
         if client._pid != os.getpid():
             client._reset()
         self._client = client
+        self._pid = os.getpid()
         self._turn = ExitStack()
         self._response = ExitStack()
         self._chunks: Iterator[bytes] = iter(())
 
     def advance(self, steps: Generator[Effect | Emit[Any], Any, object]) -> Any:
         """Runs the operation up to its next `Emit` or its result, and returns that."""
+        if self._pid != os.getpid():
+            raise RuntimeError("this iterator was started before a fork; start a new one in this process")
         outcome = None
         while True:
             try:
@@ -177,14 +180,15 @@ class _Driver:
 
     def _send(self, send: Send) -> Response:
         deadline = time.monotonic() + send.timeout
-        response = self._client._transport.handle_request(_httpx.request_of(send))
+        request = _httpx.request_of(send)
+        response = self._client._transport.handle_request(request)
         self._response.callback(response.close)
         self._chunks = response.iter_raw()
         if send.is_stream and response.status_code == 200:
             stream = response.extensions["network_stream"].get_extra_info("socket")
             self._client._streams.add(stream)
             self._response.callback(self._client._streams.discard, stream)
-            return _httpx.response_of(response, b"")
+            return _httpx.stream_of(request, response)
         chunks = []
         for chunk in self._chunks:
             # The timeouts of httpx limit each silence, and not the whole response.

@@ -21,7 +21,7 @@ class Send:
     body: bytes | None
     timeout: float
     is_stream: bool
-    """Whether the body of a 200 response is left for `Receive`. `timeout` then limits each silence."""
+    """Whether the body of a 200 response is left for `Receive`. `timeout` then ends with the headers."""
 
 
 @dataclass(frozen=True)

@@ -11,9 +11,15 @@ import httpx
 from ._effects import NoResponseError, Response, Send
 
 FAILURES = (httpx.TransportError, OSError)
+IDLE_CONNECTIONS_MAX = 64
 # Each watch keeps a connection, so a limit on connections would let watches block all other calls.
-LIMITS = httpx.Limits(max_connections=None, max_keepalive_connections=64, keepalive_expiry=30)
+LIMITS = httpx.Limits(
+    max_connections=None, max_keepalive_connections=IDLE_CONNECTIONS_MAX, keepalive_expiry=30
+)
+ONE_CONNECTION = httpx.Limits(max_connections=1, keepalive_expiry=LIMITS.keepalive_expiry)
 _CONNECT_SECONDS_MAX = 3.0
+# A node sends something on a stream every 15 seconds. A connection that is silent for this long is dead.
+_SILENCE_SECONDS_MAX = 40
 
 
 def request_of(send: Send) -> httpx.Request:
@@ -22,6 +28,12 @@ def request_of(send: Send) -> httpx.Request:
     headers = [(name.encode(), value) for name, value in send.headers.items()]
     extensions = {"timeout": timeout.as_dict()}
     return httpx.Request(send.method, send.url, headers=headers, content=send.body, extensions=extensions)
+
+
+def stream_of(request: httpx.Request, response: httpx.Response) -> Response:
+    """Returns the head of a stream, and gives its body the longer timeout."""
+    request.extensions["timeout"]["read"] = _SILENCE_SECONDS_MAX
+    return response_of(response, b"")
 
 
 def response_of(response: httpx.Response, body: bytes) -> Response:

@@ -2,6 +2,7 @@
 
 import math
 import re
+import time
 
 from ._caller import Answer, Call, Caller
 from ._effects import Steps
@@ -118,10 +119,16 @@ def wait_for_change(
     def accepts(answer: Answer) -> bool:
         return answer.status == 304 or _is_read(answer)
 
-    seconds = math.ceil(wait)
-    path = with_query(key_path(bucket, key), r=r, wait=seconds)
+    def call_for(seconds: int) -> Call:
+        path = with_query(key_path(bucket, key), r=r, wait=seconds)
+        return Call("GET", path, headers, None, seconds, accepts=accepts, remainder=remainder)
+
+    def remainder() -> Call:
+        return call_for(max(1, math.ceil(end - time.monotonic())))
+
+    end = time.monotonic() + wait
     headers = headers_of({"if-none-match": "*" if etag is None else f'"{etag}"'})
-    answer = yield from caller.call(Call("GET", path, headers, None, seconds, accepts=accepts))
+    answer = yield from caller.call(call_for(math.ceil(wait)))
     return None if answer.status == 304 else read_of_answer(key, answer)
 
 

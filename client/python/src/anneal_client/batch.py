@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any, Generic, TypeAlias, TypeVar
 
-from ._caller import Call, Caller
+from ._caller import Call, Caller, is_node_unavailable
 from ._effects import Steps
 from ._errors import AnnealError, BatchError, error_of
 from ._requests import JSON_HEADERS, Data, Quorum, Ttl, bytes_of, json_body, seconds_of, utf8, with_query
@@ -145,15 +145,25 @@ def run(
     writes = [operation._fields["op"] != "get" for operation in listed]
     path = with_query("/kv/batch", server_timeout, r=r, w=w, sloppy=sloppy)
     body = json_body({"ops": [operation._fields for operation in listed]})
-    answer = yield from caller.call(Call("POST", path, JSON_HEADERS, body, server_timeout, not any(writes)))
+    call = Call("POST", path, JSON_HEADERS, body, server_timeout, not any(writes))
+    answer = yield from caller.call(call)
+    outcomes = answer.json("results")["results"]
+    # A node that is cut off answers a batch with 200, and fails its operations.
+    if call.only_reads and all(outcome.get("code") == "quorum_unavailable" for outcome in outcomes):
+        caller.avoid(answer.node)
+        answer = yield from caller.call(call)
+        outcomes = answer.json("results")["results"]
     results: list[Any] = []
     has_written = False
-    for operation, is_write, result in zip(listed, writes, answer.json("results")["results"], strict=True):
+    for operation, is_write, result in zip(listed, writes, outcomes, strict=True):
         if result["status"] < 400 or result["code"] == "not_found":
             results.append(operation._decode(result))
             has_written |= is_write and result["status"] < 400
         else:
-            results.append(error_of(answer.node, result["status"], result, is_sent_write=is_write))
+            error = error_of(answer.node, result["status"], result, is_sent_write=is_write)
+            results.append(error)
+            if is_node_unavailable(error):
+                caller.avoid(answer.node)
     if any(isinstance(result, AnnealError) for result in results):
         raise BatchError._of(results, answer.node, has_written=has_written)
     return results
