@@ -14,7 +14,7 @@ import {
   waitCall
 } from './data-calls.ts'
 import { type AnnealClientOptions, HttpCaller, isUnavailable } from './http-caller.ts'
-import { type Lock, type LockOptions, takeLock } from './lock.ts'
+import { Lease, type Lock, type LockOptions } from './lock.ts'
 import { checkOptions } from './requests.ts'
 import {
   type BatchResultJson,
@@ -163,11 +163,12 @@ export class DataClient {
   }
 
   /**
-   * Takes a lock in a consistent bucket. Resolves with null if another client still holds it after `waitSeconds`. After an
-   * error with `mayBeApplied`, the lock may be blocked for one lease.
+   * Takes a lock in a consistent bucket. Resolves with null if another client still holds it after `waitSeconds`. It retries
+   * transient errors, and finds out whether a write with a lost answer has taken the lock. If it fails or is aborted, it
+   * releases what it may have taken. Only if that fails too can the lock stay blocked, for at most one lease or five seconds.
    */
-  lock(bucket: string, key: string, options: LockOptions): Promise<Lock | null> {
-    return takeLock(this, bucket, key, options)
+  async lock(bucket: string, key: string, options: LockOptions): Promise<Lock | null> {
+    return new Lease(this, bucket, key, options).take()
   }
 
   /** Deletes the versions that the context covers, or without a context all versions that a read finds. */

@@ -1,29 +1,41 @@
 /** A lock with a lease and a fencing token, in one key of a consistent bucket. */
 import { AnnealClientError } from './client-error.ts'
 import { checkOptions } from './requests.ts'
+import { sleep } from './sleep.ts'
 import type {
   CallOptions,
   DeleteOptions,
   GetResult,
   PutOptions,
   TouchOptions,
+  ValueInfo,
   WriteResult
 } from './types.ts'
 import { toBase64 } from './values.ts'
 
 export interface LockOptions {
-  /** The lock ends by itself after this many seconds, unless it is renewed. */
+  /** The lock ends by itself after this many seconds, unless it is renewed. At least 1, and at most a week. */
   readonly ttlSeconds: number
-  /** How many seconds to wait for a lock that is held. Default: 0. */
+  /** How many seconds to wait for a lock that is held, or for a cluster that is unavailable. It may be Infinity. Default: 0. */
   readonly waitSeconds?: number | undefined
-  /** Aborts the attempt to take the lock. */
+  /** The name of the holder. It is the value of the key, so any client can read or watch it. Default: a random text. */
+  readonly holder?: string | undefined
+  /** Whether the lock renews itself after each third of its lease. It then keeps the process running until it ends. */
+  readonly autoRenew?: boolean | undefined
+  /** Aborts the attempt to take the lock. It has no effect once the lock is taken. */
   readonly signal?: AbortSignal | undefined
 }
 
-/** Both methods may be called again after any error, and never affect a later holder. */
+/** Both methods retry transient errors twice. They may be called again after any error, and never affect a later holder. */
 export interface Lock {
   /** The fencing token. Each holder has a greater one than all earlier holders, and keeps it when it renews. */
   readonly token: bigint
+  readonly holder: string
+  /**
+   * Aborts when the lock is lost or released. A lock counts as lost once nine tenths of its lease have passed without a
+   * confirmed renewal, so the signal comes before another client can take the lock, even if no node answers.
+   */
+  readonly signal: AbortSignal
   /** Starts the lease again. Resolves with false if the lock has been lost. */
   renew(): Promise<boolean>
   /** Resolves with false if the lock had already been lost or released. */
@@ -43,47 +55,175 @@ interface Keys {
   ): Promise<unknown>
 }
 
+const ttlSecondsMax = 604_800
 const waitSecondsMax = 30
+const claimSeconds = 5
+const retryMs = 200
+/** The part of a lease that its holder relies on. The rest allows for late timers and for clocks that run at different rates. */
+const trustedPart = 0.9
 
-/** See `DataClient.lock`. */
-export async function takeLock(
-  keys: Keys,
-  bucket: string,
-  key: string,
-  options: LockOptions
-): Promise<Lock | null> {
-  checkOptions(options, 'ttlSeconds', 'waitSeconds', 'signal')
-  const { ttlSeconds, waitSeconds = 0, signal } = options
-  if (!(ttlSeconds >= 1)) throw AnnealClientError.misused('a lock needs a ttlSeconds of at least 1')
-  const deadlineMs = performance.now() + waitSeconds * 1000
-  const holder = toBase64(crypto.getRandomValues(new Uint8Array(18)))
-  // The ETag is read each time, because a renewal whose answer was lost has changed it.
-  const whileHeld = async (write: (ifMatch: string) => Promise<WriteResult | null>) => {
+/**
+ * Takes and holds a lock. The key has the name of the holder as its value, and a random id in its metadata. The id lets the
+ * lease recognise its own write after a lost answer, even if two holders have one name.
+ *
+ * Taking needs two writes: a claim that expires soon, and a renewal that gives it the whole lease. No condition can stop a
+ * delayed claim that arrives after the caller has given up, so it must not block the lock for long. A delayed renewal names
+ * an ETag, and any later write stops it.
+ */
+export class Lease implements Lock {
+  token = 0n
+  readonly holder: string
+  readonly #keys: Keys
+  readonly #at: readonly [bucket: string, key: string]
+  readonly #options: LockOptions
+  readonly #id = toBase64(crypto.getRandomValues(new Uint8Array(18)))
+  readonly #ended = new AbortController()
+  #hasClaimed = false
+  /** By `performance.now`. */
+  #endMs = 0
+  #timer: ReturnType<typeof setTimeout> | undefined
+
+  constructor(keys: Keys, bucket: string, key: string, options: LockOptions) {
+    checkOptions(options, 'ttlSeconds', 'waitSeconds', 'holder', 'autoRenew', 'signal')
+    if (!(options.ttlSeconds >= 1 && options.ttlSeconds <= ttlSecondsMax))
+      throw AnnealClientError.misused(`a lock needs a ttlSeconds from 1 to ${ttlSecondsMax}`)
+    this.#keys = keys
+    this.#at = [bucket, key]
+    this.#options = options
+    this.holder = options.holder ?? this.#id
+  }
+
+  get signal(): AbortSignal {
+    // The timer cannot fire while the application blocks the event loop.
+    if (performance.now() >= this.#endMs) this.#end()
+    return this.#ended.signal
+  }
+
+  /** See `DataClient.lock`. */
+  async take(): Promise<Lock | null> {
+    const deadlineMs = performance.now() + (this.#options.waitSeconds ?? 0) * 1000
+    try {
+      if (!(await retrying(() => this.#claim(deadlineMs), deadlineMs))) return null
+    } catch (thrown) {
+      // The release goes on in the background if it is slow, because an abort must not wait for a node that is silent.
+      if (this.#hasClaimed) await Promise.race([this.release().catch(() => {}), sleep(1000)])
+      throw thrown
+    }
+    if (this.#options.autoRenew) void this.#keepRenewing()
+    return this
+  }
+
+  renew(): Promise<boolean> {
+    return retrying(() => this.#renewOnce())
+  }
+
+  async release(): Promise<boolean> {
+    const wasHeld = !this.signal.aborted
+    this.#end()
+    // A delete whose answer was lost leaves no trace, so the result depends on the read before it.
+    let wasFound = false
+    await retrying(() =>
+      this.#whileOwn((ifMatch) => {
+        wasFound = true
+        return this.#keys.delete(...this.#at, { ifMatch })
+      })
+    )
+    return wasHeld && wasFound
+  }
+
+  async #claim(deadlineMs: number): Promise<boolean> {
+    const { signal } = this.#options
     for (;;) {
-      const read = await keys.get(bucket, key)
-      if (read.kind !== 'value' || read.text() !== holder) return false
-      // A write without a result has found the key changed or gone, and the next read tells which.
-      if ((await unlessOvertaken(write(read.etag))) !== null) return true
+      const read = await this.#keys.get(...this.#at, { signal })
+      // A bucket that is not consistent has no revisions, and refuses the claim.
+      const isFree = read.kind !== 'value' || read.revision === undefined
+      if (isFree || this.#isOwn(read)) {
+        this.#hasClaimed = true
+        const claim = isFree ? await unlessOvertaken(this.#putClaim()) : read
+        const taken = claim && (await unlessOvertaken(this.#extend(claim.etag, signal)))
+        if (taken?.revision === undefined) continue
+        this.token = taken.revision
+        return true
+      }
+      const seconds = Math.min(Math.ceil((deadlineMs - performance.now()) / 1000), waitSecondsMax)
+      if (!(seconds > 0)) return false
+      await this.#keys.waitForChange(...this.#at, read.etag, { seconds, signal })
     }
   }
-  for (;;) {
-    const read = await keys.get(bucket, key, { signal })
-    if (read.kind === 'siblings' || read.revision === undefined) throw notConsistent(bucket)
-    if (read.kind === 'value') {
-      const seconds = Math.min(Math.ceil((deadlineMs - performance.now()) / 1000), waitSecondsMax)
-      if (!(seconds > 0)) return null
-      await keys.waitForChange(bucket, key, read.etag, { seconds, signal })
-      continue
+
+  #putClaim(): Promise<WriteResult> {
+    return this.#keys.put(...this.#at, this.holder, {
+      ifNoneMatch: '*',
+      contentType: 'text/plain',
+      meta: { lease: this.#id },
+      ttlSeconds: claimSeconds,
+      signal: this.#options.signal
+    })
+  }
+
+  async #keepRenewing(): Promise<void> {
+    const ttlMs = this.#options.ttlSeconds * 1000
+    for (let pauseMs = ttlMs / 3; !this.signal.aborted; ) {
+      await sleep(pauseMs, this.signal)
+      // A silent node must not use up the lease. After an abort, the client prefers another node.
+      const limit = AbortSignal.timeout(Math.max(1000, Math.ceil(ttlMs / 5)))
+      pauseMs = (await this.#renewOnce(limit).catch(() => false)) ? ttlMs / 3 : retryMs
     }
-    const put = { ifNoneMatch: '*', contentType: 'text/plain', ttlSeconds, signal }
-    const taken = await unlessOvertaken(keys.put(bucket, key, holder, put))
-    if (taken === null) continue
-    if (taken.revision === undefined) throw notConsistent(bucket)
-    return {
-      token: taken.revision,
-      renew: () => whileHeld((ifMatch) => keys.touch(bucket, key, { ifMatch, ttlSeconds })),
-      release: () => whileHeld((ifMatch) => keys.delete(bucket, key, { ifMatch }))
+  }
+
+  async #renewOnce(signal?: AbortSignal): Promise<boolean> {
+    const extend = (etag: string) => this.#extend(etag, signal)
+    if (this.signal.aborted || !(await this.#whileOwn(extend, signal))) this.#end()
+    return !this.#ended.signal.aborted
+  }
+
+  /** The lease counts from before the request, because the node may have started it at any time since. */
+  async #extend(ifMatch: string, signal?: AbortSignal): Promise<WriteResult | null> {
+    const { ttlSeconds } = this.#options
+    const endMs = performance.now() + ttlSeconds * 1000 * trustedPart
+    const written = await this.#keys.touch(...this.#at, { ifMatch, ttlSeconds, signal })
+    if (written === null) return null
+    this.#endMs = endMs
+    clearTimeout(this.#timer)
+    this.#timer = setTimeout(() => this.#end(), endMs - performance.now())
+    // The timer must not keep Node.js running. In a browser it is a number.
+    Object(this.#timer).unref?.()
+    return written
+  }
+
+  /** Writes the key if it still belongs to this lease. The ETag is read each time, because a lost answer may hide a change. */
+  async #whileOwn(
+    write: (etag: string) => Promise<WriteResult | null>,
+    signal?: AbortSignal
+  ): Promise<boolean> {
+    for (;;) {
+      const read = await this.#keys.get(...this.#at, { signal })
+      if (read.kind !== 'value' || !this.#isOwn(read)) return false
+      // A write without a result has found the key changed or gone, and the next read tells which.
+      if (await unlessOvertaken(write(read.etag))) return true
     }
+  }
+
+  #isOwn({ meta }: ValueInfo): boolean {
+    return meta.get('lease') === this.#id
+  }
+
+  #end(): void {
+    clearTimeout(this.#timer)
+    this.#ended.abort(new Error(`the lock ${this.#at.join('/')} was lost or released`))
+  }
+}
+
+/** Repeats an action after transient errors until the deadline, and at least twice. */
+async function retrying<T>(action: () => Promise<T>, deadlineMs = 0): Promise<T> {
+  for (let retries = 0; ; retries++) {
+    try {
+      return await action()
+    } catch (thrown) {
+      const hasTime = retries < 2 || performance.now() < deadlineMs
+      if (!(thrown instanceof AnnealClientError && thrown.isTransient && hasTime)) throw thrown
+    }
+    await sleep(retryMs)
   }
 }
 
@@ -93,9 +233,4 @@ function unlessOvertaken<T>(writing: Promise<T>): Promise<T | null> {
     if (thrown instanceof AnnealClientError && thrown.code === 'precondition_failed') return null
     throw thrown
   })
-}
-
-function notConsistent(bucket: string): AnnealClientError {
-  const detail = `bucket ${JSON.stringify(bucket)} is not consistent, so a lock in it would exclude no other client: give it the type consistent`
-  return AnnealClientError.misused(detail, { code: 'wrong_type', title: 'Wrong type' })
 }

@@ -1,5 +1,5 @@
 /** Resolves after the delay, or as soon as the signal aborts. It never rejects. */
-export function sleep(delayMs: number, signal: AbortSignal | undefined): Promise<void> {
+export function sleep(delayMs: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {
     const wake = () => {
       clearTimeout(timer)

@@ -1,5 +1,6 @@
 /** Gives the clients of both languages one interface. It uses the names of the Python client. */
 import { spawn } from 'node:child_process'
+import { once } from 'node:events'
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { createInterface } from 'node:readline'
@@ -33,8 +34,9 @@ export function typescriptAdapter(): { ask: Ask; stop(): void } {
   let cancel: () => Promise<unknown>
   const answer: Ask = async (method, args = [], given = {}) => {
     const [bucket, key, third, fourth] = args
-    const { ttl: ttlSeconds, if_match: ifMatch, if_none_match: ifNoneMatch, ...same } = given
-    const options = { ...same, ttlSeconds, ifMatch, ifNoneMatch }
+    const { ttl, if_match, if_none_match, auto_renew, ...same } = given
+    const renamed = { ifMatch: if_match, ifNoneMatch: if_none_match, autoRenew: auto_renew }
+    const options = { ...same, ...renamed, ttlSeconds: ttl }
     const methods: Record<string, () => unknown> = {
       connect() {
         const tls = given.ca_file ? { ca: readFileSync(given.ca_file, 'utf8') } : {}
@@ -64,6 +66,17 @@ export function typescriptAdapter(): { ask: Ask; stop(): void } {
         lock = taken ?? lock
         return taken?.token
       },
+      start_lock() {
+        const controller = new AbortController()
+        const taking = client.lock(bucket, key, { ...options, signal: controller.signal })
+        cancel = () => {
+          controller.abort()
+          return taking
+        }
+        return true
+      },
+      is_held: () => !lock.signal.aborted,
+      wait_until_lost: () => lock.signal.aborted || once(lock.signal, 'abort').then(() => true),
       renew: () => lock.renew(),
       release: () => lock.release(),
       get: () => client.get(bucket, key, options),

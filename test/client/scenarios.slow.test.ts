@@ -8,6 +8,7 @@ import { createServer as createSecureServer } from 'node:https'
 import type { AddressInfo } from 'node:net'
 import { join } from 'node:path'
 import { after, before, test } from 'node:test'
+import { AnnealClient } from '../../client/index.ts'
 import { codeBlocks } from '../docs/code-blocks.ts'
 import { newAuthority, nodeTexts } from '../server/tls/certificates.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
@@ -15,6 +16,8 @@ import { send } from '../support/http-request.ts'
 import { rootToken as token } from '../support/root-token.ts'
 import { type Ask, pythonAdapter, typescriptAdapter } from './adapters.ts'
 import { fail, frozen } from './faulty-node.ts'
+import { lockScenarios } from './lock-scenarios.ts'
+import { LossyProxy } from './lossy-proxy.ts'
 import { has, type Stage, scenarios } from './scenarios.ts'
 
 const root = join(import.meta.dirname, '../..')
@@ -64,6 +67,22 @@ for (const [number, [title, scenario]] of Object.entries(scenarios).entries()) {
       await scenario({ ...shared, ask, bucket: `scenario-${number}-${index}` })
     })
   }
+}
+
+for (const [number, [title, scenario]] of Object.entries(lockScenarios).entries()) {
+  test(`every client: ${title}`, async (t) => {
+    const rival = new AnnealClient({ nodes: cluster.urls, token, timeoutMs: 60_000 })
+    await rival.setBucket('lossy', { type: 'consistent' })
+    const runs = clients.map(async ({ name, ask }) => {
+      const proxy = await LossyProxy.start(shared.url)
+      t.after(() => proxy.close())
+      await ask('connect', [proxy.url], { token })
+      await scenario({ ask, proxy, rival, at: ['lossy', `${number} ${name}`] }).catch((cause) => {
+        throw new Error(`${name} has failed`, { cause })
+      })
+    })
+    await Promise.all(runs)
+  })
 }
 
 test('the code of the Python README runs as written', { skip }, () => {

@@ -1,6 +1,7 @@
 /** What each example prints. */
 export const outputs: Readonly<Record<string, RegExp>> = {
   basics: /^Ada\nbooked,booked,booked,sold out\nwriting .* token \d+\n$/,
+  leader: /^begins, ends, begins, ends, begins, ends\n$/,
   sessions: /login: .*ada.*dark.*\n.*refreshes: null\n$/,
   'unique-name': /^1 of 20 users got the name\n$/,
   'rate-limit': /^10 of 30 requests were allowed\n$/,

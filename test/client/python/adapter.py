@@ -69,6 +69,13 @@ class Adapter:
                 except anneal.LockHeldError:
                     return None
                 return str(self.lock.token)
+            case "start_lock":
+                self.task = IS_ASYNC and asyncio.create_task(self.answer("lock", args, options))
+                return IS_ASYNC
+            case "is_held":
+                return self.lock.is_held
+            case "wait_until_lost":
+                return await settled(self.lock.wait_until_lost())
             case "renew" | "release":
                 try:
                     await settled(self.lock.renew() if method == "renew" else self.held.aclose())

@@ -2,6 +2,7 @@
 
 import asyncio
 import functools
+import math
 import os
 import time
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator
@@ -76,15 +77,31 @@ class AsyncClient(BaseClient):
     drop_bucket = _method(_buckets.drop_bucket)
 
     @asynccontextmanager
-    async def lock(self, bucket: str, key: str, *, ttl: Ttl, wait: float = 0) -> AsyncIterator["AsyncLock"]:
-        """Holds a lock during an `async with` block. See `Client.lock`."""
-        lease = await self._run(_lease.take(self._caller, bucket, key, ttl, wait))
+    async def lock(
+        self,
+        bucket: str,
+        key: str,
+        *,
+        ttl: Ttl,
+        wait: float = 0,
+        holder: str | None = None,
+        auto_renew: bool = False,
+    ) -> AsyncIterator["AsyncLock"]:
+        """Holds a lock during an `async with` block. See `Client.lock`. A task performs `auto_renew`."""
+        lock = AsyncLock(self._run, self._caller, bucket, key, ttl, holder)
         has_succeeded = False
+        renewing = None
         try:
-            yield AsyncLock(self, lease)
+            await self._run(lock._take(wait))
+            if auto_renew:
+                renewing = asyncio.create_task(self._run(lock._keep_renewing()))
+            yield lock
             has_succeeded = True
         finally:
-            await self._run(lease.release(reports_loss=has_succeeded))
+            if renewing:
+                renewing.cancel()
+            # The release goes on if the task is cancelled meanwhile.
+            await asyncio.shield(self._run(lock._release(reports_loss=has_succeeded)))
 
     async def aclose(self) -> None:
         """Closes the connections, and ends the watches."""
@@ -115,18 +132,16 @@ class AsyncClient(BaseClient):
             return cast(T, await driver.advance(steps))
 
 
-class AsyncLock:
-    """A lock that this client holds."""
-
-    def __init__(self, client: AsyncClient, lease: _lease.Lease) -> None:
-        self._client = client
-        self._lease = lease
-        self.token = lease.token
-        """The fencing token. It is greater than that of every earlier holder, and a renewal keeps it."""
+class AsyncLock(_lease.Lease):
+    """A lock that this client has taken."""
 
     async def renew(self) -> None:
         """Starts the lease again. Raises LockLostError if it had ended."""
-        await self._client._run(self._lease.renew())
+        await self._run(self._renew())
+
+    async def wait_until_lost(self, timeout: float = math.inf) -> bool:
+        """Returns True as soon as `is_held` is false, or False after `timeout` seconds."""
+        return bool(await self._run(self._wait_until_lost(timeout)))
 
 
 class _Driver:

@@ -93,6 +93,10 @@ class Caller:
         self._timeout = timeout
         self._token = token
 
+    def within(self, seconds: float) -> "Caller":
+        """Returns a caller for the same nodes whose calls take at most this long."""
+        return Caller(self.nodes, min(seconds, self._timeout), self._token)
+
     def avoid(self, node: str) -> None:
         """Makes later calls prefer another node."""
         self.nodes = tuple(sorted(self.nodes, key=lambda other: other == node))

@@ -1,6 +1,7 @@
 """The blocking client. It only performs the effects of the operations, which it shares with AsyncClient."""
 
 import functools
+import math
 import os
 import socket
 import threading
@@ -73,19 +74,35 @@ class Client(BaseClient):
     drop_bucket = _method(_buckets.drop_bucket)
 
     @contextmanager
-    def lock(self, bucket: str, key: str, *, ttl: Ttl, wait: float = 0) -> Iterator["Lock"]:
+    def lock(
+        self,
+        bucket: str,
+        key: str,
+        *,
+        ttl: Ttl,
+        wait: float = 0,
+        holder: str | None = None,
+        auto_renew: bool = False,
+    ) -> Iterator["Lock"]:
         """Holds a lock in a consistent bucket during a `with` block. Its lease ends after `ttl` seconds.
 
-        Entering raises LockHeldError if another holder still has the lock after `wait` seconds. Leaving
-        raises LockLostError if the lease had ended.
+        `holder` is the name that other clients see, by default a random text. With `auto_renew`, a thread
+        renews the lease after each third of it.
+
+        Entering waits up to `wait` seconds, which may be `math.inf`, for the lock and for an unavailable
+        cluster. It raises LockHeldError if another holder still has the lock. If it fails or is interrupted,
+        it releases what it may have taken. Leaving raises LockLostError if the lock was lost.
         """
-        lease = self._run(_lease.take(self._caller, bucket, key, ttl, wait))
+        lock = Lock(self._run, self._caller, bucket, key, ttl, holder)
         has_succeeded = False
         try:
-            yield Lock(self, lease)
+            self._run(lock._take(wait))
+            if auto_renew:
+                threading.Thread(target=self._run, args=[lock._keep_renewing()], daemon=True).start()
+            yield lock
             has_succeeded = True
         finally:
-            self._run(lease.release(reports_loss=has_succeeded))
+            self._run(lock._release(reports_loss=has_succeeded))
 
     def close(self) -> None:
         """Closes the connections, and ends the watches of all threads."""
@@ -118,18 +135,16 @@ class Client(BaseClient):
             return cast(T, driver.advance(steps))
 
 
-class Lock:
-    """A lock that this client holds."""
-
-    def __init__(self, client: Client, lease: _lease.Lease) -> None:
-        self._client = client
-        self._lease = lease
-        self.token = lease.token
-        """The fencing token. It is greater than that of every earlier holder, and a renewal keeps it."""
+class Lock(_lease.Lease):
+    """A lock that this client has taken."""
 
     def renew(self) -> None:
         """Starts the lease again. Raises LockLostError if it had ended."""
-        self._client._run(self._lease.renew())
+        self._run(self._renew())
+
+    def wait_until_lost(self, timeout: float = math.inf) -> bool:
+        """Returns True as soon as `is_held` is false, or False after `timeout` seconds."""
+        return bool(self._run(self._wait_until_lost(timeout)))
 
 
 class _Driver:

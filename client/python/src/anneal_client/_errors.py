@@ -113,7 +113,7 @@ class LockHeldError(AnnealError):
 class LockLostError(AnnealError):
     """The lease of a lock has ended, so another holder may have taken it."""
 
-    advice = "Stop the protected work. Call `renew` earlier, or pass a longer `ttl`."
+    advice = "Stop the protected work. Pass `auto_renew=True` or a longer `ttl`."
 
 
 class BatchError(AnnealError):
@@ -180,8 +180,3 @@ def _was_not_applied(code: str, status: int, problem: Mapping[str, Any]) -> bool
 
 def invalid(detail: str, code: str = "bad_parameter") -> InvalidRequestError:
     return InvalidRequestError(code, detail)
-
-
-def not_consistent(bucket: str, what: str) -> WrongTypeError:
-    detail = f"bucket {bucket!r} is not consistent, so {what} in it would exclude no other client"
-    return WrongTypeError("wrong_type", f'{detail}: call set_bucket({bucket!r}, type="consistent") first')

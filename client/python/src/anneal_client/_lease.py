@@ -1,94 +1,182 @@
-"""A lock with a lease and a fencing token, in one key of a consistent bucket."""
+"""A lock with a lease and a fencing token, in one key of a consistent bucket.
+
+The key has the name of the holder as its value, and a random id in its metadata. The id lets a lease
+recognise its own write after a lost answer, even if two holders have one name.
+
+Taking needs two writes: a claim that expires soon, and a renewal that gives it the whole lease. No condition
+can stop a delayed claim that arrives after the caller has given up, so it must not block the lock for long.
+A delayed renewal names an ETag, and any later write stops it.
+"""
 
 import logging
 import secrets
 import time
 from collections.abc import Callable
 from contextlib import suppress
-from dataclasses import dataclass
+from typing import Any
 
 from ._caller import Caller
-from ._effects import Steps
-from ._errors import (
-    AnnealError,
-    LockHeldError,
-    LockLostError,
-    PreconditionFailedError,
-    invalid,
-    not_consistent,
-)
+from ._effects import Sleep, Steps, T
+from ._errors import AnnealError, LockHeldError, LockLostError, PreconditionFailedError, invalid
 from ._reads import get, wait_for_change
 from ._requests import Ttl, seconds_of
-from ._results import Siblings, Value, Written
+from ._results import Value
 from ._writes import delete, put, touch
 
 _WAIT_SECONDS_MAX = 30
+_CLAIM_SECONDS = 5
+_RETRY_SECONDS = 0.2
+_POLL_SECONDS = 0.05
+# The part of a lease that its holder relies on. The rest allows for late threads and for clocks that run at
+# different rates.
+_TRUSTED_PART = 0.9
 _log = logging.getLogger("anneal_client")
 
 
-@dataclass(frozen=True)
 class Lease:
-    """A lock that was taken. Its operations may be repeated, and never affect a later holder."""
+    """The state and the operations of a lock. They may be repeated, and never affect a later holder."""
 
-    caller: Caller
-    bucket: str
-    key: str
-    ttl: int
-    holder: bytes
-    token: int
+    token = 0
+    """The fencing token. It is greater than that of every earlier holder, and a renewal keeps it."""
+    _end = 0.0
+    _has_claimed = _has_ended = False
 
-    def renew(self) -> Steps[None]:
-        yield from self._while_held(
-            lambda etag: touch(self.caller, self.bucket, self.key, ttl=self.ttl, if_match=etag)
-        )
+    def __init__(
+        self, run: Callable[..., Any], caller: Caller, bucket: str, key: str, ttl: Ttl, holder: str | None
+    ) -> None:
+        self._ttl = seconds_of(ttl) or 0
+        if self._ttl < 1:
+            raise invalid("a lock needs a ttl of at least 1 second")
+        self._run = run
+        self._caller = caller
+        self._at = (bucket, key)
+        self._id = secrets.token_urlsafe(18)
+        self.holder = holder or self._id
+        """The name of the holder. It is the value of the key, so any client can read or watch it."""
 
-    def release(self, *, reports_loss: bool) -> Steps[None]:
-        """Deletes the lock.
+    @property
+    def is_held(self) -> bool:
+        """False once the lock is lost or released.
+
+        A lock counts as lost when nine tenths of its lease have passed without a confirmed renewal. That is
+        before another client can take it, even if no node answers.
+        """
+        if time.monotonic() >= self._end or self._caller.is_closed:
+            self._has_ended = True
+        return not self._has_ended
+
+    def _take(self, wait: float) -> Steps[None]:
+        deadline = time.monotonic() + wait
+        return _retrying(lambda: self._claim(deadline), deadline)
+
+    def _claim(self, deadline: float) -> Steps[None]:
+        while not self.token:
+            read = yield from get(self._caller, *self._at)
+            with suppress(PreconditionFailedError):
+                # A bucket that is not consistent has no revisions, and refuses the claim.
+                if not isinstance(read, Value) or read.revision is None:
+                    self._has_claimed = True
+                    claim = yield from put(
+                        self._caller,
+                        *self._at,
+                        self.holder,
+                        if_none_match="*",
+                        ttl=_CLAIM_SECONDS,
+                        content_type="text/plain",
+                        meta={"lease": self._id},
+                    )
+                    yield from self._extend(self._caller, claim.etag)
+                elif read.meta.get("lease") == self._id:
+                    yield from self._extend(self._caller, read.etag)
+                elif (left := min(deadline - time.monotonic(), _WAIT_SECONDS_MAX)) > 0:
+                    yield from wait_for_change(self._caller, *self._at, read.etag, wait=left)
+                else:
+                    holder = read.value.decode(errors="replace")
+                    raise LockHeldError("lock_held", f"{holder!r} holds the lock {read.key!r}")
+
+    def _renew(self) -> Steps[None]:
+        yield from _retrying(lambda: self._renew_once(self._caller))
+        if self._has_ended:
+            raise self._lost()
+
+    def _keep_renewing(self) -> Steps[None]:
+        # A silent node must not use up the lease.
+        caller = self._caller.within(max(1, self._ttl / 5))
+        pause = self._ttl / 3
+        while not (yield from self._wait_until_lost(pause)):
+            pause = _RETRY_SECONDS
+            with suppress(AnnealError):
+                yield from self._renew_once(caller)
+                pause = self._ttl / 3
+
+    def _wait_until_lost(self, seconds: float) -> Steps[bool]:
+        deadline = time.monotonic() + seconds
+        while self.is_held and time.monotonic() < deadline:
+            yield Sleep(_POLL_SECONDS)
+        return self._has_ended
+
+    def _release(self, *, reports_loss: bool) -> Steps[None]:
+        """Deletes the lock, or the claim of an attempt that has failed.
 
         An error of the cluster is only logged, because the application would mistake it for a failure of its
         work.
         """
-        try:
-            yield from self._while_held(
-                lambda etag: delete(self.caller, self.bucket, self.key, if_match=etag)
-            )
-        except LockLostError:
-            if reports_loss:
-                raise
-        except AnnealError as error:
-            _log.warning("The lock %r may stay taken until its lease ends: %s", self.key, error.detail)
+        was_held = self.is_held
+        self._has_ended = True
+        # A cancelled attempt must not wait long for a node that is silent.
+        caller = self._caller if self.token else self._caller.within(1)
+        was_found = False
 
-    def _while_held(self, write: Callable[[str], Steps[Written | None]]) -> Steps[None]:
-        while True:
-            # The ETag is read each time, because a renewal whose answer was lost has changed it.
-            read = yield from get(self.caller, self.bucket, self.key)
-            if not isinstance(read, Value) or read.value != self.holder:
-                raise LockLostError("lock_lost", f"the lease of the lock {self.key!r} has ended")
-            with suppress(PreconditionFailedError):
-                if (yield from write(read.etag)):
+        def remove() -> Steps[None]:
+            # A delete whose answer was lost leaves no trace, so the result depends on the read before it.
+            nonlocal was_found
+            while self._has_claimed and (etag := (yield from self._own_etag(caller))):
+                was_found = True
+                with suppress(PreconditionFailedError):
+                    yield from delete(caller, *self._at, if_match=etag)
                     return
 
+        try:
+            yield from _retrying(remove)
+            was_held &= was_found
+        except AnnealError as error:
+            _log.warning("The lock %r may stay taken until its lease ends: %s", self._at[1], error.detail)
+        if reports_loss and not was_held:
+            raise self._lost()
 
-def take(caller: Caller, bucket: str, key: str, ttl: Ttl, wait: float) -> Steps[Lease]:
-    seconds = seconds_of(ttl)
-    if seconds is None or seconds < 1:
-        raise invalid("a lock needs a ttl of at least 1 second")
-    deadline = time.monotonic() + wait
-    holder = secrets.token_urlsafe(18).encode()
+    def _renew_once(self, caller: Caller) -> Steps[None]:
+        while self.is_held and (etag := (yield from self._own_etag(caller))):
+            with suppress(PreconditionFailedError):
+                if (yield from self._extend(caller, etag)):
+                    return
+        self._has_ended = True
+
+    def _extend(self, caller: Caller, etag: str) -> Steps[bool]:
+        # The lease counts from before the request, because the node may have started it at any time since.
+        end = time.monotonic() + self._ttl * _TRUSTED_PART
+        written = yield from touch(caller, *self._at, ttl=self._ttl, if_match=etag)
+        if written:
+            self._end = end
+            self.token = self.token or written.revision or 0
+        return bool(written)
+
+    def _own_etag(self, caller: Caller) -> Steps[str | None]:
+        """Reads the ETag, which a write with a lost answer may have changed. None: the lease is gone."""
+        read = yield from get(caller, *self._at)
+        return read.etag if isinstance(read, Value) and read.meta.get("lease") == self._id else None
+
+    def _lost(self) -> LockLostError:
+        return LockLostError("lock_lost", f"the lease of the lock {self._at[1]!r} has ended")
+
+
+def _retrying(attempt: Callable[[], Steps[T]], deadline: float = 0) -> Steps[T]:
+    """Repeats an operation after transient errors until the deadline, and at least twice."""
+    retries = 0
     while True:
-        read = yield from get(caller, bucket, key)
-        if isinstance(read, Siblings) or read.revision is None:
-            raise not_consistent(bucket, "a lock")
-        if isinstance(read, Value):
-            left = deadline - time.monotonic()
-            if left <= 0:
-                raise LockHeldError("lock_held", f"another holder has the lock {key!r}")
-            yield from wait_for_change(caller, bucket, key, read.etag, wait=min(left, _WAIT_SECONDS_MAX))
-            continue
-        with suppress(PreconditionFailedError):
-            taken = yield from put(
-                caller, bucket, key, holder, if_none_match="*", ttl=seconds, content_type="text/plain"
-            )
-            if taken.revision is None:
-                raise not_consistent(bucket, "a lock")
-            return Lease(caller, bucket, key, seconds, holder, taken.revision)
+        try:
+            return (yield from attempt())
+        except AnnealError as error:
+            if not error.is_transient or (retries >= 2 and time.monotonic() >= deadline):
+                raise
+        retries += 1
+        yield Sleep(_RETRY_SECONDS)

@@ -1,0 +1,25 @@
+/** Electing a leader among several processes. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Lock } from '../client/index.ts'
+import { connect } from './anneal.ts'
+
+const client = connect()
+await client.setBucket('locks', { type: 'consistent' })
+
+async function lead(holder: string, work: (lock: Lock) => Promise<void>): Promise<void> {
+  const options = { holder, ttlSeconds: 10, waitSeconds: Infinity, autoRenew: true }
+  const lock = await client.lock('locks', 'leader', options)
+  if (lock !== null) await work(lock).finally(() => lock.release())
+}
+
+const terms: string[] = []
+
+async function work({ holder, signal }: Lock): Promise<void> {
+  const leader = await client.get('locks', 'leader')
+  terms.push(leader.kind === 'value' && leader.text() === holder ? 'begins' : 'is not named')
+  await sleep(100, undefined, { signal })
+  terms.push('ends')
+}
+
+await Promise.all(['ada', 'bob', 'eve'].map((name) => lead(name, work)))
+console.log(terms.join(', '))
