@@ -9,7 +9,7 @@ export async function setUp(client: AnnealClient): Promise<void> {
 export function createTenant(client: AnnealClient): Promise<string> {
   return retry(async () => {
     const id = crypto.randomUUID()
-    await client.setBucket(`tenant-${id}`, { type: 'lww' })
+    await client.setBucket(`tenant-${id}`, { type: 'consistent' })
     await client.put('tenants', id, 'open')
     return id
   })
@@ -17,10 +17,13 @@ export function createTenant(client: AnnealClient): Promise<string> {
 
 /** Stores a value of a tenant. Throws if the tenant is closed. */
 export async function save(client: AnnealClient, id: string, key: string, value: string) {
-  await retry(async () => {
-    if ((await stateOf(client, id)) !== 'open') throw new Error('the tenant is closed')
-    await client.put(`tenant-${id}`, key, value)
-  })
+  // Unlike a plain put, a failed update that arrives late cannot overwrite a newer value.
+  await retry(() =>
+    client.update(`tenant-${id}`, key, async () => {
+      if ((await stateOf(client, id)) !== 'open') throw new Error('the tenant is closed')
+      return value
+    })
+  )
 }
 
 export async function dropTenant(client: AnnealClient, id: string): Promise<void> {

@@ -14,18 +14,23 @@ export async function setUp(client: AnnealClient): Promise<void> {
 
 // The encoding keeps the orders of the user `ada/b` out of the prefix of the user `ada`.
 const prefixOf = (user: string) => `${encodeURIComponent(user)}/`
+const keyOf = (user: string, order: Order) => `${prefixOf(user)}${order.placedAt}/${order.id}`
 
 export async function place(client: AnnealClient, user: string, order: Order): Promise<void> {
   // Every attempt writes the same value to the same key, so the order is stored once.
-  const key = `${prefixOf(user)}${order.placedAt}/${order.id}`
-  await retry(() => client.put('orders', key, JSON.stringify(order)))
+  await retry(() => client.put('orders', keyOf(user, order), JSON.stringify(order)))
 }
 
-/** Returns the latest orders, the newest first. */
-export function lastOrders(client: AnnealClient, user: string, limit: number): Promise<Order[]> {
+/** Returns the latest orders, the newest first. For the next page, pass the last one as `before`. */
+export function lastOrders(client: AnnealClient, user: string, limit: number, before?: Order) {
   return retry(async () => {
     const orders: Order[] = []
-    const range = { prefix: prefixOf(user), reverse: true, limit }
+    const range = {
+      prefix: prefixOf(user),
+      end: before && keyOf(user, before),
+      reverse: true,
+      limit
+    }
     for await (const { siblings } of client.items('orders', range)) orders.push(siblings[0].json())
     return orders
   })

@@ -6,12 +6,14 @@ import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { promisify } from 'node:util'
 import { AnnealClient, retry } from '../../examples/anneal.ts'
+import * as booking from '../../examples/booking.ts'
 import * as cart from '../../examples/cart.ts'
 import * as tenants from '../../examples/drop-tenant.ts'
 import * as flags from '../../examples/feature-flags.ts'
 import * as orders from '../../examples/last-orders.ts'
 import * as limits from '../../examples/rate-limit.ts'
 import * as sessions from '../../examples/sessions.ts'
+import * as accounts from '../../examples/sign-up.ts'
 import * as names from '../../examples/unique-name.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
 import { outputs } from './outputs.ts'
@@ -80,6 +82,50 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
     })
   },
 
+  async 'an address has one account, and its owner knows it'({ checker, round, ...application }) {
+    await times(3, async (index) => {
+      const prefix = `${round}-${index}/`
+      const applicants = await times(4, async (user) => {
+        const email = `${user < 2 ? 'ada' : 'Ada'}-${round}-${index}@example.com`
+        const account = { id: `${prefix}${user}`, email, name: `user ${user}` }
+        return { account, hasWon: await accounts.signUp(application.either(user), account) }
+      })
+      await application.deliverLateWrites()
+      const owner = await accounts.findByEmail(checker, `ada-${round}-${index}@example.com`)
+      const winners = applicants.flatMap(({ account, hasWon }) => (hasWon ? [account] : []))
+      assert.deepEqual(winners, [owner])
+      assert.deepEqual((await retry(() => checker.list('accounts', { prefix }))).keys, [owner?.id])
+    })
+  },
+
+  async 'a sign-up that has stopped halfway is finished by its readers'({
+    either,
+    checker,
+    round
+  }) {
+    const account = { id: `halfway-${round}`, email: `halfway-${round}@example.com`, name: 'Ada' }
+    await retry(() => checker.put('emails', account.email, JSON.stringify(account)))
+    const found = await times(4, (index) => accounts.findByEmail(either(index), account.email))
+    assert.deepEqual(found, [account, account, account, account])
+    assert.equal((await retry(() => checker.get('accounts', account.id))).kind, 'value')
+  },
+
+  async 'each seat is booked once, and its owner knows it'({ either, checker, ...application }) {
+    const event = `event-${application.round}`
+    await times(4, (index) => booking.announce(either(index), event, 4))
+    const booked = await times(6, (index) =>
+      booking.book(either(index), event, `${index}`).then(
+        () => [`${index}`],
+        (error) => (error.message === 'sold out' ? [] : Promise.reject(error))
+      )
+    )
+    await application.deliverLateWrites()
+    const read = await retry(() => checker.get('events', event))
+    assert.ok(read.kind === 'value')
+    assert.equal(booked.flat().length, 4)
+    assert.deepEqual(read.json<{ bookings: string[] }>().bookings.toSorted(), booked.flat())
+  },
+
   async 'a limit is never exceeded'({ either, round }) {
     const allowed = await times(20, (index) => limits.allow(either(index), `${round}`, 10, 3600))
     assert.ok(allowed.filter(Boolean).length <= 10)
@@ -106,6 +152,11 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
     await application.deliverLateWrites()
     const last = await orders.lastOrders(application.checker, user, 5)
     assert.deepEqual(last, placed.toReversed().slice(0, 5))
+    // A new order does not shift the next page.
+    const newest = { id: 'newest', placedAt: new Date(60_000).toISOString(), item: 'tea' }
+    await orders.place(either(0), user, newest)
+    const next = await orders.lastOrders(application.checker, user, 10, last.at(-1))
+    assert.deepEqual(next, placed.toReversed().slice(5))
   },
 
   async 'a late write does not switch a flag back'({ a, checker, deliverLateWrites }) {
@@ -113,6 +164,14 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
     await deliverLateWrites()
     const read = await retry(() => checker.get('flags', 'switched'))
     assert.equal(read.kind === 'value' && read.json(), true)
+  },
+
+  async "a late write does not replace a tenant's newer value"({ a, checker, deliverLateWrites }) {
+    const id = await tenants.createTenant(a)
+    for (const text of ['old', 'old', 'old', 'new']) await tenants.save(a, id, 'note', text)
+    await deliverLateWrites()
+    const read = await retry(() => checker.get(`tenant-${id}`, 'note'))
+    assert.equal(read.kind === 'value' && read.text(), 'new')
   },
 
   async 'a dropped tenant leaves nothing, and its neighbour loses nothing'(application) {
@@ -157,7 +216,7 @@ test('the example of the README prints what it says', async () => {
 
 test('the jobs hold with unknown outcomes, before, while and after a node is killed', async (t) => {
   const { checker } = application(0)
-  for (const job of [sessions, names, limits, cart, orders, flags, tenants]) {
+  for (const job of [sessions, names, accounts, booking, limits, cart, orders, flags, tenants]) {
     await job.setUp(checker)
   }
   const follower = follow(new AnnealClient({ nodes: cluster.urls }), t.signal)

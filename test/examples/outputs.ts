@@ -1,9 +1,11 @@
 /** What each example prints. */
 export const outputs: Readonly<Record<string, RegExp>> = {
-  basics: /^Ada\nbooked,booked,booked,sold out\nwriting .* token \d+\n$/,
   leader: /^begins, ends, begins, ends, begins, ends\n$/,
+  basics: /^Ada\nwriting .* token \d+\n$/,
+  booking: /^booked,booked,booked,sold out\n$/,
   sessions: /login: .*ada.*dark.*\n.*refreshes: null\n$/,
   'unique-name': /^1 of 20 users got the name\n$/,
+  'sign-up': /^1 of 20 sign-ups got the address\nit belongs to Ada\n$/,
   'rate-limit': /^10 of 30 requests were allowed\n$/,
   cart: /^the cart has \{ tea: 3 \}\n$/,
   'last-orders': /^the last three orders: jam, bread, tea\n$/,
