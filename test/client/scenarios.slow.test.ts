@@ -85,12 +85,15 @@ for (const [number, [title, scenario]] of Object.entries(lockScenarios).entries(
   })
 }
 
-test('the code of the Python README runs as written', { skip }, () => {
+test('the code of the Python README runs as written, and in races', { skip }, () => {
   const input = codeBlocks(readFileSync(join(root, 'client/python/README.md'), 'utf8'))
     .flatMap(({ lines }) => lines)
     .join('\n')
     .replaceAll(/http:\/\/127\.0\.0\.1:880(\d)/g, (_, number) => cluster.node(Number(number)).url)
-  assert.match(runPython(['-'], input), /fencing token \d+/)
+  assert.match(
+    runPython([join(import.meta.dirname, 'python/recipes.py')], input),
+    /fencing token \d+/
+  )
 })
 
 test('the idioms of the Python client hold: siblings, forks, mirrors and repeats', { skip }, () => {

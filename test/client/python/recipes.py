@@ -1,0 +1,86 @@
+"""Runs the code of the README, which comes on stdin, and then races its recipes with unlucky writes."""
+
+import itertools
+import sys
+import types
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
+from datetime import datetime, timezone
+
+from anneal_client import AnnealError, Client, OutcomeUnknownError
+
+readme = types.ModuleType("readme")
+exec(sys.stdin.read(), vars(readme))
+checker = Client(readme.client.nodes)
+
+
+class UnluckyClient:
+    """Of every five writes, one is applied but loses its answer, and one fails and is applied later."""
+
+    def __init__(self):
+        self._turns = itertools.count()
+        self._late = []
+
+    def __getattr__(self, name):
+        method = getattr(checker, name)
+        if name not in ("put", "create", "update", "patch", "increment", "touch", "delete", "drop_bucket"):
+            return method
+
+        def write(*args, **kwargs):
+            turn = next(self._turns) % 5
+            if turn == 0:
+                method(*args, **kwargs)
+            # A late update would read again, which a late request does not.
+            elif turn == 2 and name != "update":
+                self._late.append(lambda: method(*args, **kwargs))
+            else:
+                return method(*args, **kwargs)
+            raise OutcomeUnknownError("unreachable", "the answer was lost")
+
+        return write
+
+    def deliver_late_writes(self):
+        while self._late:
+            with suppress(AnnealError):
+                self._late.pop()()
+
+
+readme.client = UnluckyClient()
+
+
+def race(*actions):
+    """Runs the actions at once, and then their late writes. An action that raises LookupError gives None."""
+
+    def run(action):
+        with suppress(LookupError):
+            return action[0](*action[1:])
+
+    with ThreadPoolExecutor(len(actions)) as pool:
+        results = list(pool.map(run, actions))
+    readme.client.deliver_late_writes()
+    return results
+
+
+for session in race(*[(readme.log_in, "ada")] * 5):
+    race((readme.set_theme, session, "dark"), (readme.refresh, session), (readme.log_out, session))
+    assert readme.refresh(session) is None
+
+won = race(*[(readme.claim, "raced", str(user)) for user in range(6)])
+assert [str(user) for user in range(6) if won[user]] == [checker.get("names", "raced").text()]
+
+assert sum(race(*[(readme.allow, "raced", 5)] * 10)) <= 5
+
+race(*[(readme.add, "raced", "milk", 1)] * 5)
+race((readme.remove, "raced", "milk"), *[(readme.add, "raced", "tea", 2)] * 5)
+assert readme.quantities("raced") == {"tea": 10}
+
+race(*[(readme.place, "raced", "o", datetime(2030, 1, day, tzinfo=timezone.utc), day) for day in range(1, 7)])
+assert readme.last_orders("raced", 9) == [{"item": day} for day in range(6, 0, -1)]
+
+gone, kept = race((readme.create_tenant,), (readme.create_tenant,))
+race(*[(readme.save, tenant, str(key), "x") for tenant in (gone, kept) for key in range(3)])
+race((readme.drop_tenant, gone), *[(readme.save, gone, f"racing-{key}", "x") for key in range(5)])
+# The list of buckets comes from counters, which may lag behind a write.
+while list(checker.keys(f"tenant-{gone}")):
+    readme.sweep()
+assert list(checker.keys(f"tenant-{kept}")) == ["0", "1", "2"]
