@@ -68,6 +68,6 @@ function effectOfType(bucket: string, type: BucketType, saved: BucketType): stri
   if (type !== 'crdt' && saved !== 'crdt')
     return type !== 'siblings' ? ', so a key gets only its latest sibling' : ''
   throw backupFailed(
-    `${bucket} has the type ${type} and cannot take keys of the type ${saved}; no key was restored. Drop the bucket first, or choose another one with --into`
+    `${bucket} has the type ${type} and cannot take keys of the type ${saved}; no key was restored. Choose another bucket with --into, or drop this one first, which deletes its keys`
   )
 }

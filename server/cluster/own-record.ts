@@ -100,7 +100,7 @@ export class OwnRecord {
       overruled(
         `node.${name} ${value}`,
         `${name} ${fact} for this node`,
-        `change the setting, or run \`anneal node ${command}\``
+        `change the setting, or run \`anneal node ${command}\`${isSettable ? '' : ' and let the node join again'}`
       )
     }
   }

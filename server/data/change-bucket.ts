@@ -116,7 +116,7 @@ class BucketCall {
     const isNew = !hasType()
     const checkEmpty = async (unfenced: readonly string[]) => {
       if (hasType() || !(await this.#hasKeys(unfenced))) return
-      const message = `bucket ${JSON.stringify(this.#bucket)} has keys of the type ${this.#record.properties.type}, so it cannot become ${type}: drop the bucket first, or use another one`
+      const message = `bucket ${JSON.stringify(this.#bucket)} has keys of the type ${this.#record.properties.type}, so it cannot become ${type}: use another bucket, or drop this one first, which deletes its keys`
       throw new AnnealError('bucket_not_empty', message)
     }
     // A bucket in use is refused before its writes are fenced.

@@ -259,7 +259,7 @@ export class DataService {
         )
       if (type === 'any' || typeOf(key) === type) return run(key)
       return refuse(
-        `and only a ${type} bucket has ${specialties[type]}: write the key with PUT, or create a bucket with {"type":"${type}"}`
+        `and only a ${type} bucket has ${specialties[type]}: use a bucket of that type, or give a bucket without keys {"type":"${type}"}`
       )
     })
   }

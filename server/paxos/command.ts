@@ -88,6 +88,6 @@ export function notApplied(thrown: unknown): AnnealError {
 }
 
 export function outcomeUnknown(code: 'timeout' | 'quorum_unavailable', why: string): AnnealError {
-  const message = `${why}, so the outcome is unknown: the change may still take effect; read the key, and retry only with a condition`
+  const message = `${why}, so the outcome is unknown: the change may still take effect; repeat it only if applying it twice does no harm`
   return new AnnealError(code, message, { applied: 'unknown' })
 }

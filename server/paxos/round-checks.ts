@@ -40,7 +40,7 @@ export function checkWrite({ context, term, key }: Round, next: Value | null): v
   const hasRoom = (id: string) =>
     id === selfId || peers.fullDisk(id) === null || peers.accepts(id, kind)
   if (!accepts(kind) || !isVotingMajority(cluster.ring, term.partition, hasRoom)) {
-    const message = "the disks of the key's replicas are full: delete keys, or add space"
+    const message = "the disks of the key's replicas are full: free or add disk space"
     throw new AnnealError('disk_full', message)
   }
   if (next === null) return

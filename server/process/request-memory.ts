@@ -54,6 +54,6 @@ export function transferMs(bytes: number): number {
 
 /** The error of a request that has waited for memory in vain. */
 export function outOfMemory(bytes: number): AnnealError {
-  const message = `a node is overloaded: it had no room for ${bytes} bytes in time; try again in a second, or raise storage.memory`
+  const message = `a node is overloaded: it had no room for ${bytes} bytes in time; try again in a second, or raise limits.maxInFlightBytes, which is a share of storage.memory unless it is set`
   return new AnnealError('overloaded', message, { stored: false })
 }

@@ -191,6 +191,6 @@ export class Databases {
 }
 
 function wrongType(bucket: string, type: string): AnnealError {
-  const message = `this database is the bucket ${bucket}, which has the type ${type} and not consistent: select another database, or drop the bucket`
+  const message = `this database is the bucket ${bucket}, which has the type ${type} and not consistent: select another database, or drop the bucket, which deletes its keys`
   return new AnnealError('wrong_type', message, { applied: false })
 }

@@ -22,10 +22,11 @@ export function replyTooLarge(bytesMax: number): AnnealError {
 
 /** The error of a command that has failed after some of its steps may have taken effect. */
 export function partlyApplied(thrown: unknown): AnnealError {
-  const { code, message } = AnnealError.from(thrown)
+  // The step's own message may say that nothing was changed, and advise a retry.
+  const { code } = AnnealError.from(thrown)
   return new AnnealError(
     code,
-    `the outcome is unknown: the command may have taken effect in part, and one step has failed (${message})`,
+    `the outcome is unknown: the command may have taken effect in part, and one step has failed (${code}); repeat it only if applying it twice does no harm`,
     { applied: 'unknown' }
   )
 }

@@ -87,7 +87,7 @@ export function generationBytesOf(bucket: Uint8Array): Uint8Array {
 
 /** The error of a request that names an earlier generation. */
 export function bucketDropped(name: string): AnnealError {
-  const message = `bucket ${JSON.stringify(name)} was dropped or given another type during the request; retry`
+  const message = `bucket ${JSON.stringify(name)} was dropped or given another type during the request; check its type before you retry`
   return new AnnealError('bucket_dropped', message)
 }
 

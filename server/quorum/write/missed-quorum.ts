@@ -25,7 +25,7 @@ export function missedWriteQuorum(
   }
   const busy = replicas.filter((id) => failureReasonOf(failures.get(id)) === 'overloaded')
   if (busy.length > 0) {
-    const message = `the write needs ${numbers.needed} replicas (overloaded: ${busy.join(', ')}): it is not confirmed, but may still take effect; retry in a second`
+    const message = `the write needs ${numbers.needed} replicas (overloaded: ${busy.join(', ')}): ${unknownOutcome}`
     return new AnnealError('overloaded', message, { ...numbers })
   }
   const diskRefusalOf = (id: string) => {

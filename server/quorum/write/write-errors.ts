@@ -36,4 +36,4 @@ export function isStartedTooLate(thrown: unknown): boolean {
 }
 
 export const unknownOutcome =
-  'the write may or may not be stored; read the key before you write it again'
+  'the write may or may not take effect; repeat it only if applying it twice does no harm'

@@ -143,7 +143,7 @@ function unrepaired(view: ClusterView, liveness: Liveness, states: readonly Part
   const reasons = answered.flatMap(({ answer }) => answer.ledger.peers.map(({ reason }) => reason))
   const reason = reasons.find((each) => each !== '' && each !== foundByDryRun)
   const text = `${liveness.namesThat(nodes, 'differs', 'differ')} from the other replicas in ${amount(partitions, 'partition')} that no repair is working on${reason ? ` (${reason})` : ''}`
-  return [...found, finding('problem', 'differences', text, `run \`anneal repair\` on ${nodes[0]}`)]
+  return [...found, finding('problem', 'differences', text, 'run `anneal repair --all`')]
 }
 
 function overdueMsOf({ answered }: Liveness): number {
@@ -175,7 +175,7 @@ function overdue(
       ? `${amount(unverified, 'partition')} ${unverified === 1 ? 'was' : 'were'} never verified`
       : `a partition was last verified ${roughDuration(ageMs / 1000)} ago`
   const advice =
-    'run `anneal repair` to compare the replicas now. `anneal repair status` shows why background repair has not compared them'
+    'run `anneal repair --all` to compare the replicas now. `anneal repair status` shows why background repair has not compared them'
   return [finding('warning', 'verification', text, advice)]
 }
 
@@ -187,7 +187,7 @@ function pausedRepair(liveness: Liveness): Finding[] {
       const advice = group.some(({ answer }) => answer.facts.isPausedByOperator)
         ? 'run `anneal repair resume --all`'
         : reason.includes('repair.enabled')
-          ? 'set `repair.enabled` to true, or run `anneal repair` regularly'
+          ? 'set `repair.enabled` to true, or run `anneal repair --all` regularly'
           : 'repair pauses while the requests of clients are slow. Find out why they are slow'
       return finding(
         'warning',
@@ -203,7 +203,7 @@ function pausedRepair(liveness: Liveness): Finding[] {
 function overdueHints(liveness: Liveness): Finding[] {
   const limitSeconds = overdueMsOf(liveness) / 1000
   const advice =
-    'call `POST /admin/hints/flush` to send the hints again now. The log of the receiving node shows why it refuses them'
+    'call `POST /admin/hints/flush` on the node that keeps the hints, to send them again now. The log of the receiving node shows why it refuses them'
   const { answered, hosts, isUp } = liveness
   const old = answered.flatMap(({ id, answer: { figures, facts } }) =>
     figures.hints
