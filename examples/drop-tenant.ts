@@ -1,5 +1,5 @@
 /** Keeps each tenant in a bucket of its own, and deletes all its data with one call. */
-import { type AnnealClient, connect, retry } from './anneal.ts'
+import { type AnnealClient, connect, hasCode, retry } from './anneal.ts'
 
 export async function setUp(client: AnnealClient): Promise<void> {
   await retry(() => client.setBucket('tenants', { type: 'consistent' }))
@@ -17,13 +17,18 @@ export function createTenant(client: AnnealClient): Promise<string> {
 
 /** Stores a value of a tenant. Throws if the tenant is closed. */
 export async function save(client: AnnealClient, id: string, key: string, value: string) {
-  // Unlike a plain put, a failed update that arrives late cannot overwrite a newer value.
-  await retry(() =>
-    client.update(`tenant-${id}`, key, async () => {
-      if ((await stateOf(client, id)) !== 'open') throw new Error('the tenant is closed')
-      return value
-    })
-  )
+  const closed = new Error('the tenant is closed')
+  const ifOpen = async () => {
+    if ((await stateOf(client, id)) !== 'open') throw closed
+    return value
+  }
+  try {
+    // Unlike a plain put, a failed update that arrives late cannot overwrite a newer value.
+    await retry(() => client.update(`tenant-${id}`, key, ifOpen))
+  } catch (error) {
+    // The bucket loses its type if it is dropped between the read and the write.
+    throw hasCode(error, 'wrong_type') ? closed : error
+  }
 }
 
 export async function dropTenant(client: AnnealClient, id: string): Promise<void> {
