@@ -16,8 +16,11 @@ export interface WatchOptions {
   readonly since?: string | undefined
   /** Ends the iteration, without an error. */
   readonly signal?: AbortSignal | undefined
-  /** Called when the connection has failed, before the watch tries again. It may throw to end the watch. */
-  readonly onRetry?: ((error: AnnealClientError) => void) | undefined
+  /**
+   * Called when the connection has failed, before the watch tries again. It may throw to end the watch. `hasConnected`
+   * says whether any node has accepted this watch so far.
+   */
+  readonly onRetry?: ((error: AnnealClientError, hasConnected: boolean) => void) | undefined
 }
 
 export interface WatchPut {
@@ -59,12 +62,14 @@ export async function* watch(
   const { prefix, values, initial, signal, onRetry } = options
   const path = `/watch/${segment('bucket', bucket)}`
   let since = options.since
+  let hasConnected = false
   for (let retryMs = 0; !signal?.aborted; ) {
     try {
       const query = withQuery(path, { prefix, values, initial, since })
       for await (const { node, fields } of blocksOf(caller, query, signal)) {
+        hasConnected = true
         const event = eventOf(node, fields)
-        if (event?.type === 'synced') retryMs = 0
+        if (fields.has('id')) retryMs = 0
         since = fields.get('id') ?? since
         if (event !== null) yield event
         if (signal?.aborted) return
@@ -73,7 +78,7 @@ export async function* watch(
       if (signal?.aborted) return
       if (!(thrown instanceof AnnealClientError) || !mayResume(thrown)) throw thrown
       caller.avoid(thrown.node)
-      onRetry?.(thrown)
+      onRetry?.(thrown, hasConnected)
     }
     // The jitter keeps the watchers of a failed node from arriving at the next one together.
     retryMs = Math.min(Math.max(2 * retryMs, retryMsMin), retryMsMax)
@@ -85,7 +90,7 @@ function mayResume({ code, status }: AnnealClientError): boolean {
   return code === 'unreachable' || status === 502 || status === 503 || status === 504
 }
 
-/** Opens one stream and yields its server-sent events. It always ends with an error, because a watch has no end. */
+/** Opens one stream and yields an empty event, then its server-sent events. It always ends with an error, because a watch has no end. */
 async function* blocksOf(caller: HttpCaller, path: string, given: AbortSignal | undefined) {
   const connection = new AbortController()
   const signal = AbortSignal.any([connection.signal, ...(given ? [given] : [])])
@@ -97,6 +102,7 @@ async function* blocksOf(caller: HttpCaller, path: string, given: AbortSignal | 
     if (chunks === undefined || !headers.get('content-type')?.startsWith('text/event-stream')) {
       throw AnnealClientError.unexpected(node, answer.status, 'the response is not an event stream')
     }
+    yield { node, fields: new Map<string, string>() }
     const parser = new EventParser()
     for await (const chunk of chunks) {
       clearTimeout(timer)

@@ -21,14 +21,12 @@ export function registerWatch(program: Command, terminal: Terminal): void {
 
 async function follow({ client, options, terminal }: Invocation<WatchOptions>, bucket: string) {
   const { prefix, values, initial, since } = options
-  let hasConnected = false
-  const onRetry = (error: Error) => {
+  const onRetry = (error: Error, hasConnected: boolean) => {
     // A wrong address must fail like any other command.
     if (!hasConnected) throw error
     terminal.err(`anneal: ${printable(error.message)}; reconnecting\n`)
   }
   for await (const event of client.watch(bucket, { prefix, values, initial, since, onRetry })) {
-    hasConnected = true
     await terminal.out(`${options.json ? JSON.stringify(documentOf(event)) : lineOf(event)}\n`)
     if (terminal.isOutClosed()) break
   }

@@ -1,13 +1,15 @@
 /** What the client of a cursor already has, and how the cursor moves. */
 
+import { assert } from '../../core/assert.ts'
+import { hash64 } from '../../core/hash.ts'
 import { isAtOrBelow, joinWatermarks } from '../../repair/tombstones/watermark-vector.ts'
 import { liveVersions, type Versions } from '../../storage/versions/version.ts'
 import type { WatchCursor } from './cursor.ts'
 import type { Checkpoint } from './subscriptions.ts'
 
 /** Whether the key is among the present keys that the client still lacks. */
-export function isOwed({ presentAfter }: WatchCursor, key: Buffer): boolean {
-  return presentAfter !== null && key.compare(presentAfter) > 0
+export function isOwed({ scan }: WatchCursor, key: Buffer): boolean {
+  return scan?.isFirst === true && key.compare(scan.after) > 0
 }
 
 /**
@@ -15,7 +17,7 @@ export function isOwed({ presentAfter }: WatchCursor, key: Buffer): boolean {
  * decides whether the client knows of the expiry.
  */
 export function isAfterCursor(
-  { watermark, timeMs }: WatchCursor,
+  { watermark, timeMs }: Checkpoint,
   versions: Versions,
   nowMs: number
 ): boolean {
@@ -26,13 +28,30 @@ export function isAfterCursor(
   )
 }
 
-export function advanceCursor(
-  cursor: WatchCursor,
-  reached: Checkpoint,
-  presentAfter: Buffer | null
-): WatchCursor {
+/** Moves the cursor to a checkpoint that holds for all keys, which ends its scan. */
+export function advanceCursor(cursor: WatchCursor, reached: Checkpoint): WatchCursor {
   const watermark = joinWatermarks(cursor.watermark, reached.watermark)
-  return { ...cursor, watermark, timeMs: Math.max(cursor.timeMs, reached.timeMs), presentAfter }
+  return { ...cursor, watermark, timeMs: Math.max(cursor.timeMs, reached.timeMs), scan: null }
+}
+
+/** Moves the cursor's scan past a key. `versions` are those that the stream has read for the client, if any. */
+export function passKey(cursor: WatchCursor, key: Buffer, versions: Versions): WatchCursor {
+  const { scan } = cursor
+  assert(scan !== null, 'only a scan passes keys')
+  const digest = addToDigest(scan.digest, scan.target, { key, versions }, scan.target.timeMs)
+  return { ...cursor, scan: { ...scan, after: key, digest } }
+}
+
+/** Adds the values that a key has at `atMs` to a digest of 48 bits, if the key has changed after the checkpoint. */
+export function addToDigest(
+  digest: number,
+  checkpoint: Checkpoint,
+  { key, versions }: { readonly key: Buffer; readonly versions: Versions },
+  atMs: number
+): number {
+  if (!isAfterCursor(checkpoint, versions, atMs)) return digest
+  const dots = liveVersions(versions, atMs).map(({ dot }) => [dot.actor, dot.counter])
+  return Buffer.from(hash64(Buffer.from(JSON.stringify([digest, dots])), key)).readUIntBE(0, 6)
 }
 
 /**

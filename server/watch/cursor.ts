@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, noBytes } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { hash64 } from '../../core/hash.ts'
 import { acceptedKeys, equalDigests, type SecretKeys } from '../../core/secrets.ts'
@@ -17,8 +17,18 @@ export interface WatchCursor extends Checkpoint {
   readonly generation: Generation
   readonly era: number
   readonly bookmark: Bookmark
-  /** The client still lacks the present keys after this one. Null once the first scan is complete. */
-  readonly presentAfter: Buffer | null
+  readonly scan: Scan | null
+}
+
+/** A scan that is under way. Any stream can finish it. */
+export interface Scan {
+  /** The client has the changes within this checkpoint for all keys up to `after`, which is empty at first. */
+  readonly target: Checkpoint
+  readonly after: Buffer
+  /** The digest of what the client has of those keys beyond the target. */
+  readonly digest: number
+  /** Whether the client lacks the present keys after `after`, even if they have not changed. */
+  readonly isFirst: boolean
 }
 
 /** The stream that a cursor belongs to. In any other, it would skip changes. */
@@ -31,9 +41,8 @@ type CursorContext = Pick<CoordinatorContext, 'keys' | 'cluster' | 'watermarks'>
 
 const checksumBytes = 8
 const tagBytes = 12
-/** These two limits keep a cursor under 4 KiB. A cursor that is cut to them repeats more events, but skips none. */
+/** Keeps a cursor with a key of 1 KiB under 8 KiB. A watermark that is cut to it repeats more events, but skips none. */
 const entriesMax = 160
-const keyBytesMax = 128
 
 /** Encodes a cursor as base64url: a checksum, a keyed tag and its fields. The checksum tells a foreign cursor from a mistaken one. */
 export function encodeWatchCursor(
@@ -41,23 +50,19 @@ export function encodeWatchCursor(
   scope: Scope,
   cursor: WatchCursor
 ): string {
-  const { generation, era, bookmark, timeMs, presentAfter, watermark } = cursor
-  const position = presentAfter?.subarray(0, keyBytesMax) ?? noBytes
-  const kept =
-    watermark.size <= entriesMax
-      ? watermark
-      : makeWatermark([...watermark].slice(-entriesMax), watermark.archives)
-  const plain = new ByteWriter()
+  const { generation, era, bookmark, scan } = cursor
+  const writer = new ByteWriter()
     .varint(generation.number)
     .uint8(bucketTypes.indexOf(generation.type))
     .varint(era)
     .varint(bookmark.run)
     .varint(bookmark.count)
-    .varint(Math.floor(timeMs))
-    .varint(presentAfter === null ? 0 : position.length + 1)
-    .bytes(position)
-    .bytes(encodeWatermark(kept))
-    .finish()
+  writeCheckpoint(writer, cursor)
+  if (scan !== null) {
+    writeCheckpoint(writer, scan.target)
+    writer.varint(scan.digest).uint8(Number(scan.isFirst)).bytes(scan.after)
+  }
+  const plain = writer.finish()
   const signed = Buffer.concat([tagOf(context, context.keys, scope, plain), plain])
   return Buffer.concat([checksumOf(scope, signed), signed]).toString('base64url')
 }
@@ -79,15 +84,35 @@ export function decodeWatchCursor(context: CursorContext, scope: Scope, text: st
     const [number, type] = [reader.varint(), bucketTypes[reader.uint8()]]
     const era = reader.varint()
     const bookmark = { run: reader.varint(), count: reader.varint() }
-    const [timeMs, length] = [reader.varint(), reader.varint()]
     if (type === undefined) throw badCursor()
-    const presentAfter = length === 0 ? null : Buffer.from(reader.bytes(length - 1))
-    const { archives } = context.watermarks.reports
-    const watermark = decodeWatermark(reader.bytes(reader.remaining), archives)
-    return { generation: { number, type }, era, bookmark, timeMs, presentAfter, watermark }
+    const checkpoint = readCheckpoint(context, reader)
+    const scan =
+      reader.remaining === 0
+        ? null
+        : {
+            target: readCheckpoint(context, reader),
+            digest: reader.varint(),
+            isFirst: reader.uint8() === 1,
+            after: Buffer.from(reader.bytes(reader.remaining))
+          }
+    return { generation: { number, type }, era, bookmark, ...checkpoint, scan }
   } catch (thrown) {
     throw thrown instanceof DecodeError ? badCursor() : thrown
   }
+}
+
+function writeCheckpoint(writer: ByteWriter, { watermark, timeMs }: Checkpoint): void {
+  const kept =
+    watermark.size <= entriesMax
+      ? watermark
+      : makeWatermark([...watermark].slice(-entriesMax), watermark.archives)
+  writer.varint(Math.floor(timeMs)).lengthPrefixed(encodeWatermark(kept))
+}
+
+function readCheckpoint({ watermarks }: CursorContext, reader: ByteReader): Checkpoint {
+  const timeMs = reader.varint()
+  const watermark = decodeWatermark(reader.lengthPrefixed(), watermarks.reports.archives)
+  return { watermark, timeMs }
 }
 
 function tagOf({ cluster }: CursorContext, keys: SecretKeys, scope: Scope, plain: Uint8Array) {
@@ -108,4 +133,8 @@ function badCursor(): AnnealError {
 export function cursorExpired(why: string): AnnealError {
   const message = `the watch cannot continue, because ${why}: discard its state and start again without a cursor`
   return new AnnealError('cursor_expired', message)
+}
+
+export function isExpiry(failure: unknown): boolean {
+  return failure instanceof AnnealError && failure.code === 'cursor_expired'
 }

@@ -6,48 +6,29 @@ import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { liveVersions } from '../../storage/versions/version.ts'
-import type { KeyView, StableView } from '../data/data-request.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import type { StableView } from '../data/data-request.ts'
 import type { KeyPage } from '../quorum/list/listings.ts'
 import { keyOf } from '../replica/object-key.ts'
-import { cursorExpired, encodeWatchCursor, type WatchCursor } from './cursor.ts'
-import { advanceCursor, isAfterCursor, isOwed, stayBeforeExpiry } from './cursor-progress.ts'
+import {
+  cursorExpired,
+  encodeWatchCursor,
+  isExpiry,
+  type Scan,
+  type WatchCursor
+} from './cursor.ts'
+import {
+  addToDigest,
+  advanceCursor,
+  isAfterCursor,
+  isOwed,
+  passKey,
+  stayBeforeExpiry
+} from './cursor-progress.ts'
 import { SentKeys } from './sent-keys.ts'
-import type { StreamReads } from './stream-reads.ts'
-import { type Checkpoint, type Subscriptions, stopping, type Watcher } from './subscriptions.ts'
+import type { StreamParts, StreamRequest, WatchEvent } from './stream-request.ts'
+import { type Checkpoint, stopping, type Watcher } from './subscriptions.ts'
 import { type Topic, topicOf } from './topics.ts'
-import { Alarm, isTemporary, type WatchClient } from './watch-client.ts'
-
-/** `progress` carries only a newer cursor, and shows that the stream is alive. */
-export type WatchEvent =
-  | { readonly type: 'put'; readonly cursor: string; readonly key: string; readonly view: KeyView }
-  | { readonly type: 'delete'; readonly cursor: string; readonly key: string }
-  | { readonly type: 'synced' | 'progress'; readonly cursor: string }
-
-export interface StreamClient extends WatchClient {
-  /** Called once, when the stream is subscribed and its cursor is accepted. */
-  begin(): void
-  /** Queues an event. It may throw to end the stream. */
-  send(event: WatchEvent): void
-  /** Resolves when the client can take more events. Rejects if it is too slow. */
-  drained(): Promise<void>
-}
-
-export interface StreamRequest {
-  readonly bucket: string
-  readonly prefix: string
-  /** The cursor of an earlier event, or how to start without one. */
-  readonly from: { readonly cursor: string } | 'present' | 'now'
-  readonly client: StreamClient
-}
-
-export interface StreamParts {
-  readonly context: CoordinatorContext
-  readonly subscriptions: Subscriptions
-  readonly reads: StreamReads
-  /** How many sent keys a stream may remember now. */
-  readonly sentKeysMax: () => number
-}
+import { Alarm, isTemporary } from './watch-client.ts'
 
 /** A stream with more changed keys waiting drops them, and scans instead. */
 const pendingBytesMax = 1024 * 1024
@@ -113,9 +94,7 @@ export class PrefixStream implements Watcher {
       if (typeof from === 'object') await this.#checkResume()
       const start = await this.#beginRead()
       await this.#renewBookmark()
-      if (typeof from === 'string') {
-        this.#advance(start, from === 'present' ? Buffer.from(noBytes) : null)
-      }
+      if (typeof from === 'string') this.#advance(start)
       this.#check()
       this.#hasBegun = true
       client.begin()
@@ -169,7 +148,7 @@ export class PrefixStream implements Watcher {
   #adopt(checkpoint: Checkpoint): void {
     const isIdle = this.#alarm.isAsleep && this.#retries.size === 0
     if (isIdle && descendsWatermark(this.#cursor.watermark, checkpoint.watermark))
-      return this.#advance(checkpoint, null)
+      return this.#advance(checkpoint)
     this.#checkpoint = checkpoint
     this.#alarm.raise()
   }
@@ -184,12 +163,9 @@ export class PrefixStream implements Watcher {
     const keys = this.#takePending()
     if (clock.monotonic() >= this.#retryAtMs) for (const key of this.#retries.keys()) keys.add(key)
     await this.#deliver([...keys])
-    if (checkpoint !== null && this.#retries.size === 0) this.#advance(checkpoint, null)
+    if (checkpoint !== null && this.#retries.size === 0) this.#advance(checkpoint)
     const isQuiet = clock.monotonic() - this.#sentAtMs >= progressMs
-    if (isQuiet || this.#cursor.watermark !== watermark) {
-      this.#send({ type: 'progress', cursor: this.#encodedCursor() })
-      await this.#request.client.drained()
-    }
+    if (isQuiet || this.#cursor.watermark !== watermark) await this.#sendProgress()
   }
 
   /** Returns the checkpoint that a complete scan from now on will reach. */
@@ -201,32 +177,69 @@ export class PrefixStream implements Watcher {
     return { watermark, timeMs: context.clock.now() }
   }
 
-  /** Sends the keys that have changed since the cursor, and the present keys that the client still lacks. */
+  /** Brings the cursor to `start`. It first finishes a scan that was cut, which is enough if no key has changed behind it. */
   async #scan(start: Checkpoint): Promise<void> {
-    const { reads, context } = this.#parts
-    const prefix = Buffer.from(this.#request.prefix)
-    let after: Buffer | null = null
-    do {
-      const previous: Buffer | null = after
-      const page: KeyPage = await this.#persist(() => reads.page(this.#bucket, prefix, previous))
-      const nowMs = context.clock.now()
-      const wanted = page.entries.filter(({ key, versions }) => {
+    const cut = this.#cursor.scan
+    if (cut !== null) {
+      // The scan may have begun on a node with a faster clock.
+      const target = { ...cut.target, timeMs: Math.min(cut.target.timeMs, start.timeMs) }
+      const digest = await this.#finishScan({ ...cut, target })
+      await this.#sendProgress()
+      if (digest === (await this.#digestAfter(target))) return this.#endScan(start)
+    }
+    const after = Buffer.from(noBytes)
+    await this.#finishScan({ target: start, after, digest: 0, isFirst: this.#isFirstScan })
+  }
+
+  /** Sends the keys after the scan's position that have changed since the cursor, or that the client lacks. Returns its digest. */
+  async #finishScan(scan: Scan): Promise<number> {
+    this.#cursor = { ...this.#cursor, scan }
+    for await (const { entries, last } of this.#pages(scan.after.length > 0 ? scan.after : null)) {
+      const nowMs = this.#parts.context.clock.now()
+      const wanted = entries.filter(({ key, versions }) => {
         const isPresent = isOwed(this.#cursor, key) && liveVersions(versions, nowMs).length > 0
-        return isPresent || (!this.#isFirstScan && isAfterCursor(this.#cursor, versions, nowMs))
+        return isPresent || isAfterCursor(this.#cursor, versions, nowMs)
       })
       await this.#deliverAll(wanted.map(({ key }) => key.toString('latin1')))
-      after = page.last
-      if (after !== null && isOwed(this.#cursor, after)) this.#advance(this.#cursor, after)
-    } while (after !== null)
+      if (last !== null) this.#cursor = passKey(this.#cursor, last, [])
+    }
+    const { digest } = this.#cursor.scan ?? scan
+    await this.#endScan(scan.target)
+    return digest
+  }
+
+  async #endScan(target: Checkpoint): Promise<void> {
     // A tombstone that was collected during the scan has left no entry.
     if (!this.#isFirstScan) await this.#persist(() => this.#checkCursor())
     this.#isFirstScan = false
-    this.#advance(start, null)
+    this.#advance(target)
   }
 
-  /** Like `deliver`, but returns only when no key waits for another read. */
+  /** Lists the whole prefix, and returns the digest of its changes after the checkpoint. */
+  async #digestAfter(checkpoint: Checkpoint): Promise<number> {
+    let digest = 0
+    for await (const { entries } of this.#pages(null)) {
+      const nowMs = this.#parts.context.clock.now()
+      for (const entry of entries) digest = addToDigest(digest, checkpoint, entry, nowMs)
+    }
+    return digest
+  }
+
+  /** Sends the cursor between two pages, because many pages in a row may have no event. */
+  async *#pages(after: Buffer | null): AsyncGenerator<KeyPage> {
+    const prefix = Buffer.from(this.#request.prefix)
+    for (;;) {
+      const page = await this.#persist(() => this.#parts.reads.page(this.#bucket, prefix, after))
+      yield page
+      if (page.last === null) return
+      after = page.last
+      await this.#sendProgress()
+    }
+  }
+
+  /** Delivers the next keys of a scan, and returns only when no key waits for another read. */
   async #deliverAll(keys: readonly string[]): Promise<void> {
-    await this.#deliver(keys)
+    await this.#deliver(keys, true)
     while (this.#retries.size > 0) {
       await pause(this.#parts.context.timers, this.#retryMs)
       await this.#deliver([...this.#retries.keys()])
@@ -234,7 +247,7 @@ export class PrefixStream implements Watcher {
   }
 
   /** Reads the keys and sends their events. A key whose state is not certain yet joins the retries. */
-  async #deliver(keys: readonly string[]): Promise<void> {
+  async #deliver(keys: readonly string[], movesScan = false): Promise<void> {
     const { reads, context, sentKeysMax } = this.#parts
     for (let at = 0; at < keys.length; ) {
       const wave = keys.slice(at, at + this.#waveKeys)
@@ -245,7 +258,7 @@ export class PrefixStream implements Watcher {
       const results = await Promise.allSettled(wave.map(read))
       await this.#renewBookmark()
       this.#check()
-      const bytes = wave.reduce((sum, key, i) => sum + this.#handle(key, results[i]), 0)
+      const bytes = wave.reduce((sum, key, i) => sum + this.#handle(key, results[i], movesScan), 0)
       // The values must not stay in memory while the stream waits for a slow client.
       results.length = 0
       this.#waveKeys = bytes > waveBytes ? 1 : Math.min(2 * wave.length, waveKeysMax)
@@ -261,7 +274,11 @@ export class PrefixStream implements Watcher {
   }
 
   /** Sends the event for one read, if it needs one. Returns the size of the values that were read. */
-  #handle(key: string, result: PromiseSettledResult<StableView> | undefined): number {
+  #handle(
+    key: string,
+    result: PromiseSettledResult<StableView> | undefined,
+    movesScan: boolean
+  ): number {
     if (result?.status !== 'fulfilled') {
       this.#retryFailed(key, result?.reason)
       return 0
@@ -276,7 +293,10 @@ export class PrefixStream implements Watcher {
     if (goesBack || (isSloppy && versions.length === 0)) return 0
     const sentEtag = this.#sent.etagOf(key)
     const isOld = versions.length > 0 && !isAfterCursor(this.#cursor, versions, nowMs)
-    if (sentEtag === undefined && isOld && !isOwed(this.#cursor, latin1Bytes(key))) return 0
+    const isKnown = sentEtag === undefined && isOld && !isOwed(this.#cursor, latin1Bytes(key))
+    if (movesScan && this.#retries.size === 0)
+      this.#cursor = passKey(this.#cursor, latin1Bytes(key), versions)
+    if (isKnown) return 0
     this.#sent.note(key, result.value, this.#cursor.watermark, nowMs)
     if (sentEtag === view.etag) return 0
     this.#cursor = stayBeforeExpiry(this.#cursor, versions, nowMs)
@@ -352,8 +372,8 @@ export class PrefixStream implements Watcher {
     throw cursorExpired('the bucket was dropped or has a new type')
   }
 
-  #advance(reached: Checkpoint, presentAfter: Buffer | null): void {
-    this.#cursor = advanceCursor(this.#cursor, reached, presentAfter)
+  #advance(reached: Checkpoint): void {
+    this.#cursor = advanceCursor(this.#cursor, reached)
   }
 
   #encodedCursor(): string {
@@ -367,12 +387,13 @@ export class PrefixStream implements Watcher {
     return keys
   }
 
+  #sendProgress(): Promise<void> {
+    this.#send({ type: 'progress', cursor: this.#encodedCursor() })
+    return this.#request.client.drained()
+  }
+
   #send(event: WatchEvent): void {
     this.#sentAtMs = this.#parts.context.clock.monotonic()
     this.#request.client.send(event)
   }
-}
-
-function isExpiry(failure: unknown): boolean {
-  return failure instanceof AnnealError && failure.code === 'cursor_expired'
 }

@@ -4,8 +4,9 @@ import type { Requests } from '../data/open-requests.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { decodeWatchCursor } from './cursor.ts'
 import { KeyWait, type WaitRequest, type WaitResult } from './key-wait.ts'
-import { PrefixStream, type StreamParts, type StreamRequest } from './prefix-stream.ts'
+import { PrefixStream } from './prefix-stream.ts'
 import { StreamReads } from './stream-reads.ts'
+import type { StreamParts, StreamRequest } from './stream-request.ts'
 import { Subscriptions } from './subscriptions.ts'
 
 /** The streams of a node remember this many sent keys together, but each at least `sentKeysMin`. */
@@ -63,7 +64,7 @@ export class Watches {
               bookmark: { run: 0, count: 0 },
               watermark: noWatermark,
               timeMs: 0,
-              presentAfter: null
+              scan: null
             }
       return new PrefixStream(this.#streamParts, request, start).run()
     })

@@ -211,6 +211,82 @@ describe('a stream', () => {
   })
 })
 
+describe('a watch that is cut again and again', () => {
+  /** The keys differ only after their first 200 bytes. */
+  const keys = Array.from({ length: 12 }, (_, i) => `${'k'.repeat(200)}${10 + i}`)
+
+  /** Connects to the first two nodes in turn, for `eventsMax` events each, until `synced`. Returns the number of events. */
+  async function follow(
+    { cluster, until }: Awaited<ReturnType<typeof start>>,
+    watcher: Watcher,
+    eventsMax: number,
+    afterCut: (cuts: number) => unknown = () => {}
+  ): Promise<number> {
+    watcher.onEvent = ({ type }) => {
+      if (type !== 'synced' && watcher.events.length === eventsMax) watcher.disconnect()
+    }
+    for (let cuts = 0; cuts < 40; await afterCut(++cuts)) {
+      watcher.connect(cluster.nodeAt(cuts % 2))
+      await until(() => watcher.isSynced || watcher.node === null)
+      if (watcher.isSynced) return cuts * eventsMax + watcher.events.length - 1
+    }
+    assert.fail(`the watcher has ${watcher.state.size} keys, and has not caught up`)
+  }
+
+  for (const type of ['siblings', 'consistent'] as const) {
+    it(`gets each ${type} key once, even while the watermark stands still`, async () => {
+      const stage = await start(3)
+      stage.cluster.nodeAt(0).cluster.setBucket('b', { type })
+      await stage.cluster.time.advance(5000)
+      const resumed = await stage.connect(new Watcher('b'), 0)
+      resumed.disconnect()
+      stage.cluster.nodes[2]?.crash()
+      await stage.cluster.time.advance(10_000)
+      for (const key of keys) await stage.put(key)
+      for (const watcher of [resumed, new Watcher('b')]) {
+        assert.equal(await follow(stage, watcher, 1), keys.length)
+        assert.deepEqual([...watcher.state.keys()], keys)
+      }
+    })
+  }
+
+  for (const change of ['write', 'delete', 'expiry'] as const) {
+    it(`gets the ${change} of a key that it has passed, before \`synced\``, async () => {
+      const stage = await start(3)
+      const [first = '', ...others] = keys
+      let etag: string | undefined = await stage.put(first, change === 'expiry' ? 20 : 0)
+      for (const key of others) await stage.put(key)
+      const watcher = new Watcher('b')
+      await follow(stage, watcher, 5, async (cuts) => {
+        if (cuts > 1) return
+        assert.equal(watcher.state.get(first), etag)
+        etag = change === 'write' ? await stage.put(first) : undefined
+        if (change === 'delete') await stage.remove(first)
+        if (change === 'expiry') await stage.cluster.time.advance(21_000)
+      })
+      assert.equal(watcher.state.get(first), etag)
+      assert.ok(others.every((key) => watcher.state.has(key)))
+    })
+  }
+
+  it('gets past pages without a change', async () => {
+    const { cluster, until, put, connect } = await start(3, ['repair.intervalMs=1000'])
+    for (let i = 0; i < 300; i++) await put(`k${i}`)
+    await cluster.time.advance(20_000)
+    const watcher = await connect(new Watcher('b'), 0)
+    watcher.disconnect()
+    await put('last')
+    for (let connections = 0; connections < 2; connections++) {
+      const { cursor } = watcher
+      assert.equal(watcher.state.has('last'), false)
+      watcher.connect(cluster.nodeAt(1))
+      await until(() => watcher.cursor !== cursor)
+      watcher.disconnect()
+    }
+    assert.equal(watcher.state.has('last'), true)
+  })
+})
+
 describe('a waiting get', () => {
   const waitOn = (cluster: SimCluster, isAwaited: (view: KeyView) => boolean) => {
     const client = { checkAccess() {}, onGone() {} }

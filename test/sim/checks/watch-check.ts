@@ -1,5 +1,5 @@
 import type { Node } from '../../../server/node/node.ts'
-import type { WatchEvent } from '../../../server/watch/prefix-stream.ts'
+import type { WatchEvent } from '../../../server/watch/stream-request.ts'
 import { covers } from '../../../storage/versions/version-vector.ts'
 import { Watcher } from '../workload/watcher.ts'
 import { bucket } from '../workload/written-values.ts'

@@ -1,6 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
 import type { Node } from '../../../server/node/node.ts'
-import type { WatchEvent } from '../../../server/watch/prefix-stream.ts'
+import type { WatchEvent } from '../../../server/watch/stream-request.ts'
 
 /** A client that keeps a copy of the keys under a prefix, and can resume its watch on any node. */
 export class Watcher {

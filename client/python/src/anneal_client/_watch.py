@@ -149,9 +149,8 @@ class _Watch:
                 raise unreachable(answer.node, failure, is_write=False)
             for fields in parser.read(chunk):
                 event = _event_of(answer.node, fields)
-                if isinstance(event, SyncedEvent):
-                    self.pause = 0
-                self.since = fields.get("id", self.since)
+                if "id" in fields:
+                    self.since, self.pause = fields["id"], 0
                 if event is not None and (item := convert(event)) is not None:
                     yield Emit(item)
 
