@@ -170,6 +170,22 @@ export class Subscriptions {
     return isQuorum
   }
 
+  /**
+   * Null unless this node is cut off. It then gets no notices, so no read fails, and its watchers would look healthy for
+   * ever. A majority of its region is enough if replicas are counted by region, because no other node there would serve
+   * them better. A host that is alone in its region is always such a majority, so it must reach one of the whole cluster.
+   */
+  cutOffError(): AnnealError | null {
+    const { cluster, selfId, isUp } = this.#context
+    const { ring } = cluster
+    const near = ring.memberIds.filter((id) => ring.regionOf(id) === ring.regionOf(selfId))
+    const region = countHosts(ring, near, isUp)
+    const { hosts, passing } = region.hosts > 1 ? region : countHosts(ring, ring.memberIds, isUp)
+    if (hosts === 0 || passing >= majority(hosts)) return null
+    const message = `node ${selfId} reaches only ${passing} of ${hosts} hosts and may miss changes; continue on another node`
+    return new AnnealError('quorum_unavailable', message)
+  }
+
   /** Ends all watchers, and refuses new ones. */
   stop(): void {
     this.#isStopping = true
@@ -212,19 +228,10 @@ export class Subscriptions {
     this.#timer ??= this.#context.timers.set(() => void this.round().then(scheduleNext), roundMs)
   }
 
-  /**
-   * A node that is cut off gets no notices, so no read fails, and its watchers would look healthy for ever. A node that
-   * reaches a majority of its region keeps its watchers, because no other node there would serve them better.
-   */
   #detectCutOff(): void {
-    const { cluster, selfId, isUp } = this.#context
-    const near = cluster.ring.memberIds.filter((id) => !cluster.isFar(id))
-    const { hosts, passing: reached } = countHosts(cluster.ring, near, isUp)
-    const isCutOff = this.#watchers.size > 0 && hosts > 0 && reached < majority(hosts)
-    this.#cutOffRounds = isCutOff ? this.#cutOffRounds + 1 : 0
-    if (this.#cutOffRounds < cutOffRoundsMax) return
-    const message = `node ${selfId} reaches only ${reached} of ${hosts} hosts and may miss changes; continue on another node`
-    const error = new AnnealError('quorum_unavailable', message)
+    const error = this.#watchers.size > 0 ? this.cutOffError() : null
+    this.#cutOffRounds = error === null ? 0 : this.#cutOffRounds + 1
+    if (error === null || this.#cutOffRounds < cutOffRoundsMax) return
     for (const watcher of this.#watchers.keys()) watcher.onCutOff(error)
   }
 

@@ -66,6 +66,8 @@ export class Watches {
               timeMs: 0,
               scan: null
             }
+      const cutOff = this.subscriptions.cutOffError()
+      if (cutOff !== null) throw cutOff
       return new PrefixStream(this.#streamParts, request, start).run()
     })
   }

@@ -6,8 +6,8 @@ import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 const eagerRepair = ['repair.intervalMs=1000', 'tombstones.graceMs=0']
 
-async function start(nodes: number, settings: readonly string[] = []) {
-  const cluster = new SimCluster({ seed: 1, nodes, settings })
+async function start(nodes: number, settings: readonly string[] = [], regions: string[] = []) {
+  const cluster = new SimCluster({ seed: 1, nodes, settings, regions })
   assert.ok(await cluster.start())
   const running = () => cluster.nodes.flatMap(({ node }) => node ?? [])
   const data = () => (running().at(-1) ?? cluster.nodeAt(0)).data
@@ -29,6 +29,12 @@ async function start(nodes: number, settings: readonly string[] = []) {
     await until(() => running().every(({ repair }) => repair.tombstoneCollector.counts.held === 0))
   }
   return { cluster, until, put, remove, connect, untilCollected }
+}
+
+const waitOn = (cluster: SimCluster, isAwaited: (view: KeyView) => boolean) => {
+  const client = { checkAccess() {}, onGone() {} }
+  const request = { bucket: 'b', key: 'k', options: {}, waitMs: 30_000, isAwaited, client }
+  return cluster.nodeAt(0).watches.waitForKey(request)
 }
 
 const namesOf = ({ events }: Watcher) =>
@@ -287,13 +293,25 @@ describe('a watch that is cut again and again', () => {
   })
 })
 
-describe('a waiting get', () => {
-  const waitOn = (cluster: SimCluster, isAwaited: (view: KeyView) => boolean) => {
-    const client = { checkAccess() {}, onGone() {} }
-    const request = { bucket: 'b', key: 'k', options: {}, waitMs: 30_000, isAwaited, client }
-    return cluster.nodeAt(0).watches.waitForKey(request)
+describe('a node with a region of its own', () => {
+  for (const replication of ['replication.n=3', 'replication.regions=a=1,b=1,c=1']) {
+    it(`serves no watcher while it is cut off, with ${replication}`, async () => {
+      const { cluster, until, connect } = await start(3, [replication], ['a', 'b', 'c'])
+      const cutOff = await connect(new Watcher('b'), 0)
+      const other = await connect(new Watcher('b'), 1)
+      const waiting = waitOn(cluster, () => false)
+      await cluster.time.advance(1000)
+      for (const id of ['n2', 'n3']) cluster.network.cut('n1', id)
+      await assert.rejects(cluster.settle(waiting, 25_000), { code: 'quorum_unavailable' })
+      await until(() => cutOff.ending?.code === 'quorum_unavailable', 1000)
+      const late = await connect(new Watcher('b'), 0, 'now')
+      assert.deepEqual([late.ending?.code, late.events], ['quorum_unavailable', []])
+      assert.equal(other.ending, null)
+    })
   }
+})
 
+describe('a waiting get', () => {
   it('returns as soon as the key is written, and when it expires', async () => {
     const { cluster, put } = await start(5)
     const written = waitOn(cluster, ({ state }) => state === 'found')
