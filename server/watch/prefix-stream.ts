@@ -248,7 +248,7 @@ export class PrefixStream implements Watcher {
 
   /** Reads the keys and sends their events. A key whose state is not certain yet joins the retries. */
   async #deliver(keys: readonly string[], movesScan = false): Promise<void> {
-    const { reads, context, sentKeysMax } = this.#parts
+    const { reads, context, subscriptions, sentKeysMax } = this.#parts
     for (let at = 0; at < keys.length; ) {
       const wave = keys.slice(at, at + this.#waveKeys)
       at += wave.length
@@ -257,6 +257,7 @@ export class PrefixStream implements Watcher {
       const read = (key: string) => reads.read(keyOf(this.#bucket, latin1Bytes(key)), sloppy)
       const results = await Promise.allSettled(wave.map(read))
       await this.#renewBookmark()
+      await Promise.all(wave.map(() => subscriptions.turn()))
       this.#check()
       const bytes = wave.reduce((sum, key, i) => sum + this.#handle(key, results[i], movesScan), 0)
       // The values must not stay in memory while the stream waits for a slow client.

@@ -3,7 +3,7 @@
  * it starts, so no caller gets a result from before its call.
  */
 export class SharedWork {
-  readonly #waiting = new Map<string, { start: () => void; result: Promise<unknown> }>()
+  readonly #waiting = new Map<unknown, { start: () => void; result: Promise<unknown> }>()
   #free: number
 
   constructor(concurrency: number) {
@@ -11,7 +11,7 @@ export class SharedWork {
   }
 
   /** All tasks of one name must have the same type of result. */
-  run<Result>(name: string, task: () => Promise<Result>): Promise<Result> {
+  run<Result>(name: unknown, task: () => Promise<Result>): Promise<Result> {
     const waiting = this.#waiting.get(name)
     if (waiting !== undefined) return waiting.result as Promise<Result>
     const turn = Promise.withResolvers<void>()

@@ -17,7 +17,8 @@ const recordsTimeoutMs = 2000
 
 /**
  * The requests that streams make of the replicas. Streams hold no admission slot, so this class limits their work, and
- * streams that need the same thing at the same time share one request.
+ * streams that need the same thing at the same time share one request. A request waits for a turn, so that the streams
+ * that are ahead of it with their events can still join it.
  */
 export class StreamReads {
   readonly #context: CoordinatorContext
@@ -39,16 +40,17 @@ export class StreamReads {
   }
 
   /** Errors: as `DataService.getStable`. */
-  read(key: ObjectKey, sloppy: boolean): Promise<StableView> {
-    return this.#reads.run(`${sloppy} ${key.id}`, () =>
-      this.#requests.data.getStable(key, watchQuorum, sloppy)
-    )
+  async read(key: ObjectKey, sloppy: boolean): Promise<StableView> {
+    const name = `${sloppy} ${key.id}`
+    await this.#subscriptions.turn(name)
+    return this.#reads.run(name, () => this.#requests.data.getStable(key, watchQuorum, sloppy))
   }
 
   /** Lists the keys that follow `after`, with the headers of all their versions. Errors: those of a listing. */
-  page(bucket: Buffer, prefix: Buffer, after: Buffer | null): Promise<KeyPage> {
+  async page(bucket: Buffer, prefix: Buffer, after: Buffer | null): Promise<KeyPage> {
     const name = JSON.stringify([bucket, prefix, after].map((bytes) => bytes?.toString('latin1')))
     const all = keysWithPrefix(bucket, prefix)
+    await this.#subscriptions.turn(name)
     return this.#pages.run(name, () =>
       this.#requests.listings.page({
         range: after === null ? all : keysAfter(all, after),

@@ -61,6 +61,7 @@ const roundPatienceMs = 1000
 /** The watchers are told after the node has been cut off for this many rounds in a row. */
 const cutOffRoundsMax = 10
 const knownNodeSetsMax = 256
+const turnsPerTick = 32
 
 /**
  * The watching node's side of a watch. It subscribes to the topics of its watchers on every node, passes the notices on,
@@ -77,6 +78,7 @@ export class Subscriptions {
   /** The results of `isQuorum` in the current ring. */
   readonly #quorums = new Map<string, boolean>()
   readonly #rounds = new SharedWork(1)
+  readonly #turns = new SharedWork(turnsPerTick)
   #ring: Ring
   /** The watermark of the latest round. */
   #watermark = noWatermark
@@ -152,6 +154,15 @@ export class Subscriptions {
   /** Runs a round that begins after this call. Resolves with writes that have reached all replicas in every partition. */
   round(): Promise<WatermarkVector> {
     return this.#rounds.run('', () => this.#runRound())
+  }
+
+  /**
+   * Resolves when a watcher may do one read or send one event. Each tick of the event loop has only a few turns, so that other
+   * requests get in between. Callers that give the same name while it waits share one turn.
+   */
+  turn(name: unknown = Symbol()): Promise<void> {
+    const { timers } = this.#context
+    return this.#turns.run(name, () => new Promise<void>((resolve) => timers.atEndOfTick(resolve)))
   }
 
   /** Whether these nodes include the quorum of a watch in every partition. */

@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict'
-import { describe, it } from 'node:test'
+import { describe, it, mock } from 'node:test'
 import type { KeyView } from '../../../server/data/data-request.ts'
 import { Watcher } from '../../sim/workload/watcher.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
@@ -337,5 +337,34 @@ describe('a waiting get', () => {
     const etag = await put('k')
     const { view, hasTimedOut } = await cluster.settle(waitOn(cluster, () => false))
     assert.deepEqual([view.etag, hasTimedOut], [etag, true])
+  })
+})
+
+describe('a thousand watchers of one key', () => {
+  it('are served a few in each tick, so that other requests get in between', async () => {
+    const { cluster, until, put } = await start(3)
+    const watchers = Array.from({ length: 1000 }, () => new Watcher('b'))
+    const inTick = { stream: 0, wait: 0 }
+    const most = { ...inTick }
+    const count = (kind: keyof typeof inTick) => {
+      if (inTick[kind] === 0) cluster.time.atEndOfTick(() => Object.assign(inTick, { [kind]: 0 }))
+      most[kind] = Math.max(most[kind], ++inTick[kind])
+    }
+    for (const watcher of watchers) watcher.connect(cluster.nodeAt(0), 'now')
+    const waits = watchers.map(() => waitOn(cluster, ({ state }) => state === 'found'))
+    await cluster.time.advance(3000)
+    for (const watcher of watchers) watcher.onEvent = () => count('stream')
+    const { data } = cluster.nodeAt(0)
+    const get = data.get.bind(data)
+    mock.method(data, 'get', (...args: Parameters<typeof get>) => {
+      count('wait')
+      return get(...args)
+    })
+    const stableReads = mock.method(data, 'getStable')
+    const etag = await put('k')
+    await cluster.settle(Promise.all(waits))
+    await until(() => watchers.every(({ state }) => state.get('k') === etag))
+    assert.ok(most.stream <= 100 && most.wait <= 100, JSON.stringify(most))
+    assert.ok(stableReads.mock.callCount() <= 10, 'the streams share their reads')
   })
 })
