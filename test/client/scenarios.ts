@@ -1,6 +1,7 @@
 /** What every client must do. Each scenario gets a connected client and a bucket of its own. */
 import assert from 'node:assert/strict'
 import { type EventEmitter, once } from 'node:events'
+import { startCuttingProxy } from '../support/cutting-proxy.ts'
 import { rootToken } from '../support/root-token.ts'
 import type { Ask } from './adapters.ts'
 
@@ -121,6 +122,16 @@ export const scenarios: Record<string, (stage: Stage) => Promise<void>> = {
     await ask('put', [bucket, 'k', 'a later holder'])
     assert.deepEqual([await ask('renew'), await ask('release')], [false, false])
     has(await ask('get', [bucket, 'k']), { value: 'a later holder' })
+  },
+
+  async 'a watch catches up although each connection carries one event'({ ask, bucket, url }) {
+    const keys = [...'abcdefgh']
+    for (const key of keys) await ask('put', [bucket, key, key], { w: 'all' })
+    using proxy = await startCuttingProxy(url)
+    await ask('connect', [proxy.url], { token })
+    await ask('watch', [bucket])
+    for (const key of keys) has(await ask('next'), { kind: 'put', key })
+    has(await ask('next'), { kind: 'synced' })
   },
 
   async 'a drop removes keys and properties, and expires cursors'({ ask, bucket }) {

@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
 import { connect } from 'node:net'
+import { createInterface } from 'node:readline'
 import { after, before, describe, it } from 'node:test'
 import { AnnealClient, type WatchEvent } from '../../../client/index.ts'
 import { ClusterProcess } from '../../support/cluster-process.ts'
+import { startCuttingProxy } from '../../support/cutting-proxy.ts'
 import { bearer, rootToken } from '../../support/root-token.ts'
+import { spawnAnneal } from '../../support/run-anneal.ts'
 
 let cluster: ClusterProcess
 let client: AnnealClient
@@ -94,6 +97,18 @@ describe('a stream', () => {
     for (let i = 0; i < 24; i++) await client.put('slow', `k${i}`, new Uint8Array(512 * 1024))
     await untilWatchers('prefix', 0)
     await once(socket.resume(), 'close')
+  })
+
+  it('is followed by `anneal watch` through cuts, even one before the first event', async (t) => {
+    for (const key of ['a', 'b']) await client.put('cut', key, 'x', { w: 'all' })
+    using proxy = await startCuttingProxy(cluster.node(1).url)
+    const child = spawnAnneal(['watch', 'cut', '--node', proxy.url], { ANNEAL_TOKEN: rootToken })
+    t.after(() => child.kill('SIGKILL'))
+    const lines: string[] = []
+    for await (const line of createInterface({ input: child.stdout })) {
+      if (lines.push(line) === 3) break
+    }
+    assert.deepEqual(lines, ['put\ta', 'put\tb', 'synced'])
   })
 
   it('continues on another node after its node is killed', async () => {
