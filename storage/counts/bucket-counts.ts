@@ -19,7 +19,7 @@ import { nameBytesOf } from '../rows/stored-bucket.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
 import { valueBytesOf } from '../versions/object-codec.ts'
 import { liveVersions } from '../versions/version.ts'
-import { type Count, CountTable } from './count-table.ts'
+import { addCount, type Count, CountTable, isZeroCount, noCount } from './count-table.ts'
 
 /** The counts of some buckets, summed over some partitions. */
 export interface CountSlice {
@@ -45,7 +45,6 @@ interface Recount {
 const pendingMax = { buckets: 2048, cells: 65_536, records: 8192 }
 const numberBytes = 6
 const partitionBytes = 5
-const noCount: Readonly<Count> = { keys: 0, bytes: 0 }
 
 /**
  * Counts the live keys of each bucket and their bytes, by partition (decision 0067). A write must not read a counter,
@@ -129,17 +128,14 @@ export class BucketCounts implements RowFollower {
 
   /** Counts the replacement of a row, in the tick that stages it. A missing or damaged row is null. */
   noteRow(key: ObjectKey, before: Row | null, after: Row | null): void {
-    const removed = countOf(before)
-    const added = countOf(after)
-    const keys = added.keys - removed.keys
-    const bytes = added.bytes - removed.bytes
-    if (keys === 0 && bytes === 0) return
+    const difference = addCount({ ...countOf(after) }, countOf(before), -1)
+    if (isZeroCount(difference)) return
     const { partition } = this.#trees.leafOf(key)
     const bucket = latin1Of(key.bucket)
-    const change = { stamp: this.#stamps[partition] ?? 0, keys, bytes }
+    const change = { stamp: this.#stamps[partition] ?? 0, ...difference }
     this.#open.add(bucket, partition, change)
     const scanned = this.#scanned.get(partition)
-    if (scanned !== undefined) addTo(scanned, change)
+    if (scanned !== undefined) addCount(scanned, change)
     const recount = this.#recounts.get(partition)
     if (recount !== undefined && compareBytes(key.row, recount.cursor) < 0)
       addToBucket(recount.buckets, bucket, change)
@@ -156,8 +152,8 @@ export class BucketCounts implements RowFollower {
     recount.cursor = cursor
     if (!cursor.equals(whole.to)) return
     this.#recounts.delete(partition)
-    const total = { keys: 0, bytes: 0 }
-    for (const count of recount.buckets.values()) addTo(total, count)
+    const total = { ...noCount }
+    for (const count of recount.buckets.values()) addCount(total, count)
     this.#scanned.set(partition, total)
     if (this.#doubted.delete(partition)) this.#replace(partition, recount.buckets)
   }
@@ -188,7 +184,7 @@ export class BucketCounts implements RowFollower {
       })
       const counts = [...sums]
         .filter(([, { keys }]) => keys !== 0)
-        .map(([id, { keys, bytes }]) => ({ bucket: Buffer.from(id, 'latin1'), keys, bytes }))
+        .map(([id, count]) => ({ bucket: Buffer.from(id, 'latin1'), ...count }))
         .sort((a, b) => compareBytes(nameBytesOf(a.bucket), nameBytesOf(b.bucket)))
       return { counts, next }
     })
@@ -197,14 +193,13 @@ export class BucketCounts implements RowFollower {
   /** Compares the stored counts of each partition with its last scan, and doubts it if they differ. */
   check(): Promise<void> {
     return this.#inTurn(async () => {
-      const totals = Array.from(this.#stamps, () => ({ keys: 0, bytes: 0 }))
+      const totals = Array.from(this.#stamps, () => ({ ...noCount }))
       const stamps = this.#stamps.slice()
       await this.#visit({ from: noBytes, to: null }, Infinity, (_, partition, count) =>
-        addTo(totals[partition] ?? { keys: 0, bytes: 0 }, count)
+        addCount(totals[partition] ?? { ...noCount }, count)
       )
-      for (const [partition, { keys, bytes }] of this.#scanned) {
-        const stored = totals[partition]
-        const isEqual = stored?.keys === keys && stored.bytes === bytes
+      for (const [partition, scanned] of this.#scanned) {
+        const isEqual = isZeroCount(addCount({ ...scanned }, totals[partition] ?? noCount, -1))
         if (!isEqual && stamps[partition] === this.#stamps[partition]) this.doubt(partition)
       }
     })
@@ -265,8 +260,7 @@ export class BucketCounts implements RowFollower {
     const stamp = Buffer.from(checksum64(seed)).readUInt32BE()
     this.#stamps[partition] = stamp
     this.#isHeadChanged = true
-    for (const [bucket, { keys, bytes }] of buckets)
-      this.#open.add(bucket, partition, { stamp, keys, bytes })
+    for (const [bucket, count] of buckets) this.#open.add(bucket, partition, { stamp, ...count })
     // Without a batch, the counts of many buckets would pile up in memory.
     if (this.#open.buckets.size > pendingMax.buckets) void this.#store.changeSystemRows([])
   }
@@ -347,20 +341,14 @@ export class BucketCounts implements RowFollower {
 function countOf(row: Row | null): Readonly<Count> {
   if (row === null) return noCount
   const live = liveVersions(row.versions, 0)
-  return live.length === 0 ? noCount : { keys: 1, bytes: valueBytesOf(live) }
+  const expiring = Number(live.every(({ expiresAtMs }) => expiresAtMs > 0))
+  return live.length === 0 ? noCount : { keys: 1, expiring, bytes: valueBytesOf(live) }
 }
 
 function nameOf(bucket: string): string {
   return latin1Of(nameBytesOf(Buffer.from(bucket, 'latin1')))
 }
 
-function addTo(sum: Count, { keys, bytes }: Count): void {
-  sum.keys += keys
-  sum.bytes += bytes
-}
-
-function addToBucket(sums: Map<string, Count>, bucket: string, { keys, bytes }: Count): void {
-  const sum = sums.get(bucket)
-  if (sum === undefined) sums.set(bucket, { keys, bytes })
-  else addTo(sum, { keys, bytes })
+function addToBucket(sums: Map<string, Count>, bucket: string, count: Count): void {
+  sums.set(bucket, addCount(sums.get(bucket) ?? { ...noCount }, count))
 }

@@ -3,7 +3,22 @@ import { ByteReader, ByteWriter, latin1Of } from '../../core/bytes.ts'
 /** Live keys and the bytes of their values, or a change of both. */
 export interface Count {
   keys: number
+  /** How many of the keys have an expiry. */
+  expiring: number
   bytes: number
+}
+
+export const noCount: Readonly<Count> = { keys: 0, expiring: 0, bytes: 0 }
+
+export function addCount(sum: Count, { keys, expiring, bytes }: Count, sign = 1): Count {
+  sum.keys += sign * keys
+  sum.expiring += sign * expiring
+  sum.bytes += sign * bytes
+  return sum
+}
+
+export function isZeroCount({ keys, expiring, bytes }: Count): boolean {
+  return keys === 0 && expiring === 0 && bytes === 0
 }
 
 /** The count of one stored bucket in one partition. It is void unless `stamp` is the partition's current one. */
@@ -14,7 +29,7 @@ export interface Cell extends Count {
 /**
  * Counts by stored bucket and partition. It is the content of a bucket's row, and of a record of changes:
  *
- *   (bucket | number of cells | (partition | stamp 4 | keys | bytes)*)*        keys and bytes are zigzag varints
+ *   (bucket | number of cells | (partition | stamp 4 | keys | expiring | bytes)*)*        the last three are zigzag varints
  */
 export class CountTable {
   /** By the stored bucket as Latin-1, then by partition. */
@@ -31,10 +46,7 @@ export class CountTable {
     const cell = cells.get(partition)
     if (cell === undefined) this.cellCount++
     if (cell?.stamp !== change.stamp) cells.set(partition, { ...change })
-    else {
-      cell.keys += change.keys
-      cell.bytes += change.bytes
-    }
+    else addCount(cell, change)
   }
 
   /** Adds the cells that are not void. `stamps` has the current stamp of each partition. */
@@ -53,11 +65,12 @@ export class CountTable {
   encode(): Buffer {
     const writer = new ByteWriter(64 + 12 * this.cellCount)
     for (const [bucket, all] of this.buckets) {
-      const cells = [...all].filter(([, { keys, bytes }]) => keys !== 0 || bytes !== 0)
+      const cells = [...all].filter(([, cell]) => !isZeroCount(cell))
       if (cells.length === 0) continue
       writer.varint(bucket.length).latin1(bucket).varint(cells.length)
-      for (const [partition, { stamp, keys, bytes }] of cells) {
-        writer.varint(partition).uint32(stamp).varint(zigzag(keys)).varint(zigzag(bytes))
+      for (const [partition, { stamp, keys, expiring, bytes }] of cells) {
+        writer.varint(partition).uint32(stamp)
+        for (const figure of [keys, expiring, bytes]) writer.varint(zigzag(figure))
       }
     }
     return writer.finish()
@@ -66,12 +79,13 @@ export class CountTable {
   /** Errors: DecodeError. */
   static decode(content: Uint8Array): CountTable {
     const table = new CountTable()
-    for (const reader = new ByteReader(content); reader.remaining > 0; ) {
+    const reader = new ByteReader(content)
+    const figure = () => unzigzag(reader.varint())
+    while (reader.remaining > 0) {
       const bucket = latin1Of(reader.bytes(reader.varint()))
       for (let left = reader.varint(); left > 0; left--) {
         const [partition, stamp] = [reader.varint(), reader.uint32()]
-        const [keys, bytes] = [unzigzag(reader.varint()), unzigzag(reader.varint())]
-        table.add(bucket, partition, { stamp, keys, bytes })
+        table.add(bucket, partition, { stamp, keys: figure(), expiring: figure(), bytes: figure() })
       }
     }
     return table

@@ -1,6 +1,6 @@
 import { compareBytes, noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import type { Count } from '../../../storage/counts/count-table.ts'
+import { type Count, noCount } from '../../../storage/counts/count-table.ts'
 import { rowAfter } from '../../../storage/rows/keys.ts'
 import { type Grant, hasBucket } from '../../cluster/access/permissions.ts'
 import type { Node } from '../../node/node.ts'
@@ -23,14 +23,13 @@ export interface BucketQuery {
 
 /** A page ends once its names have this many bytes. */
 const nameBytesMax = 4 * 1024 * 1024
-const noKeys: Count = { keys: 0, bytes: 0 }
 
 /** Returns the live keys of one bucket and their bytes. */
 export async function sizeOfBucket(node: Node, name: string): Promise<Count> {
   const from = Buffer.from(name)
   const isLacking = lackingIn((await node.overview.collect()).map)
   const { sizes } = await node.requests.bucketSizes({ from, to: rowAfter(from) }, isLacking)
-  return sizes.get(name) ?? noKeys
+  return sizes.get(name) ?? noCount
 }
 
 /**
@@ -67,7 +66,7 @@ export async function listBuckets(
         const cursor = Buffer.from(buckets.at(-1)?.[0] ?? '').toString('base64url')
         return { buckets, cursor, isEstimate }
       }
-      buckets.push([String(name), sizes.get(String(name)) ?? noKeys])
+      buckets.push([String(name), sizes.get(String(name)) ?? noCount])
       nameBytes += name.length
     }
     from = next

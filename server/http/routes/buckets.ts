@@ -87,9 +87,10 @@ export function registerBucketRoutes(app: App, node: Node): void {
     )
     const found = await listBuckets(node, grant, { configured, limit, cursor })
     return {
-      buckets: found.buckets.map(([name, size]) => ({
+      buckets: found.buckets.map(([name, { keys, bytes }]) => ({
         ...describe(name, cluster.propertiesOf(name)),
-        ...size
+        keys,
+        bytes
       })),
       ...(found.cursor !== null && { cursor: found.cursor }),
       ...(found.isEstimate && { isEstimate: true })
@@ -100,8 +101,8 @@ export function registerBucketRoutes(app: App, node: Node): void {
     const { bucket } = request.params
     node.data.checkName('bucket', bucket)
     await catchUp()
-    const size = await sizeOfBucket(node, bucket)
-    return { ...describe(bucket, cluster.propertiesOf(bucket)), ...size }
+    const { keys, bytes } = await sizeOfBucket(node, bucket)
+    return { ...describe(bucket, cluster.propertiesOf(bucket)), keys, bytes }
   })
 
   const change = async (request: FastifyRequest, bucket: string, given: GivenProperties) => {

@@ -2,7 +2,7 @@ import { asBuffer, compareBytes, equalBytes, noBytes } from '../../../core/bytes
 import { listLimitMax } from '../../../core/limits.ts'
 import { logIfBug } from '../../../core/log-if-bug.ts'
 import type { NameRange } from '../../../storage/counts/bucket-counts.ts'
-import type { Count } from '../../../storage/counts/count-table.ts'
+import { addCount, type Count, noCount } from '../../../storage/counts/count-table.ts'
 import { bucketNameOf, nameBytesOf } from '../../../storage/rows/stored-bucket.ts'
 import type { BucketsCounted, CountBucketsRequest } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -119,13 +119,13 @@ function addUp({ cluster }: CoordinatorContext, answers: readonly BucketsCounted
   const ends = answers.map(({ next }) => asBuffer(next)).filter((end) => end.length > 0)
   const [next = null] = ends.sort(compareBytes)
   const sizes = new Map<string, Count>()
-  for (const { bucket, keys, bytes } of answers.flatMap(({ buckets }) => buckets)) {
+  for (const { bucket, keys, expiring, bytes } of answers.flatMap(({ buckets }) => buckets)) {
     const name = bucketNameOf(bucket)
     if (next !== null && compareBytes(nameBytesOf(bucket), next) >= 0) continue
     // A count that is in doubt can be negative.
     if (!(keys > 0 && equalBytes(bucket, cluster.storedBucketOf(name)))) continue
-    const sum = sizes.get(name) ?? { keys: 0, bytes: 0 }
-    sizes.set(name, { keys: sum.keys + keys, bytes: sum.bytes + Math.max(0, bytes) })
+    const count = { keys, expiring: Math.max(0, expiring), bytes: Math.max(0, bytes) }
+    sizes.set(name, addCount(count, sizes.get(name) ?? noCount))
   }
   return { sizes, next }
 }
