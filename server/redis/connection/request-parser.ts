@@ -16,6 +16,12 @@ const bulkBytesMax = 512 * 1024 * 1024
 const strangerWordsMax = 10
 const strangerBulkBytesMax = 16 * 1024
 
+/**
+ * A web page can make a browser send lines of the page's choice, but only after the start of another protocol. HTTP and
+ * WebSocket start with a request line. TLS, STUN and TURN have control characters in their first bytes.
+ */
+const otherProtocol = /[^\t\r -\xff]| HTTP\/\d\.\d\r?$|^(post|host:)\s/i
+
 const wordOverheadBytes = 64
 const [star, dollar, carriageReturn, lineFeed] = [0x2a, 0x24, 0x0d, 0x0a]
 
@@ -61,7 +67,7 @@ export class RequestParser {
 
   /**
    * Returns the next command, or null if it is not complete. An empty line is a command without words.
-   * Errors: DecodeError with the text of Valkey, after which the parser is unusable.
+   * Errors: DecodeError, with the text of Valkey if it has one, after which the parser is unusable.
    */
   next(isAuthenticated: boolean): ParsedCommand | null {
     const command = this.#read(isAuthenticated)
@@ -146,6 +152,10 @@ export class RequestParser {
     const end = this.#find(lineFeed, 'too big inline request')
     if (end === null) return null
     const line = this.#buffer.toString('latin1', this.#at, end)
+    if (otherProtocol.test(line))
+      throw new DecodeError(
+        'this port serves Redis clients, and the request looks like HTTP or TLS'
+      )
     this.#at = end + 1
     return splitInline(line)
   }

@@ -18,8 +18,6 @@ import { enqueue } from './transactions.ts'
 const noReply = new EncodedReply([])
 const neverQueued = new Set(['multi', 'exec', 'discard', 'watch', 'quit', 'reset'])
 const whileSubscribed = /^(p?(un)?subscribe|ping|quit|reset)$/
-/** A web page can make a browser send a request whose body has commands. Its first line or its headers give it away. */
-const httpWord = /^(post|host:)$/i
 
 /** Checks a command, and runs it or adds it to the open transaction. Errors: ReplyError, AnnealError. */
 export function dispatch(
@@ -28,15 +26,6 @@ export function dispatch(
 ): HandlerReply | Promise<HandlerReply> {
   const { session } = call
   if (words.length === 0) return noReply
-  if (httpWord.test(words[0] ?? '')) {
-    session.server.node.log.warn(
-      { address: session.address },
-      'closed a connection that sent HTTP to the Redis port'
-    )
-    session.isClosing = true
-    session.socket.destroy()
-    return noReply
-  }
   session.server.counters.commands++
   const { handler, args } = check(session, words)
   const { transaction } = session

@@ -30,11 +30,25 @@ async function raw(t: TestContext): Promise<RawConnection> {
   return connection
 }
 
-test('an HTTP request is dropped before its body runs', async (t) => {
-  for (const method of ['POST', 'PUT'])
-    await (await raw(t)).send(`${method} / HTTP/1.1\r\nHost: a\r\n\r\nSET forged 1\r\n`).closed()
-  assert.deepEqual(await (await redisClient(t, node))('GET forged'), ['$-1'])
-})
+/** How a browser starts each protocol. A page chooses the paths, and the text that follows. */
+const browserGreetings = {
+  'a POST': 'POST / HTTP/1.1\r\nHost: a\r\n\r\n',
+  'an HTTP request whose first line is a command': 'SET /forged HTTP/1.1\r\nHost: a\r\n\r\n',
+  'a WebSocket handshake': 'GET / HTTP/1.1\r\nUpgrade: websocket\r\n\r\n',
+  'a TLS greeting': `\x16\x03\x01\x00\x4f\x01\x00\x00\x4b\x03\x03${'r'.repeat(32)} `,
+  'a TLS greeting with a line feed in its length': '\x16\x03\x01\x02\n',
+  'a TURN request': '\x00\x03\x00\x24!\x12\xa4Btransaction.\x00\x06\x00\x20',
+  'a STUN request after its length': '\n\n\x00\x01\x09\xf6!\x12\xa4Btransaction.'
+}
+
+for (const [name, greeting] of Object.entries(browserGreetings)) {
+  test(`${name} closes the connection before any command runs`, async (t) => {
+    const connection = await raw(t)
+    connection.send(Buffer.from(`${greeting}\r\nSET /forged 1\r\nQUIT\r\n`, 'latin1'))
+    assert.match(await connection.closed(), /^-ERR Protocol error: .* HTTP or TLS\r\n$/)
+    assert.deepEqual(await (await redisClient(t, node))('GET /forged'), ['$-1'])
+  })
+}
 
 test('a client that has closed its side still gets its replies', async (t) => {
   const connection = await raw(t)
