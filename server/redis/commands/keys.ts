@@ -1,7 +1,7 @@
 /** The commands that apply to a key of any type. */
 
 import { isInt64 } from '../../data/key-changes.ts'
-import { status } from '../reply.ts'
+import { ok, status } from '../reply.ts'
 import {
   beforeZeroByte,
   commandsOf,
@@ -32,6 +32,7 @@ export const genericCommands: readonly KeyCommand[] = [
   writes('unlink', -2, (key) => Number(key.delete())),
   reads('exists', -2, (key, more) => (key.exists ? 1 + more.length : 0)),
   reads('touch', -2, (key, more) => (key.exists ? 1 + more.length : 0)),
+  writes('rename', 3, (key) => (key.exists ? ok : fail('no such key'))),
   reads('type', 2, (key) => status(key.type)),
   expire('expire', timeScales.ex),
   expire('pexpire', timeScales.px),

@@ -26,11 +26,10 @@ export const stringCommands: readonly KeyCommand[] = [
     key.replace(args.at(-1) ?? '', null)
     return ok
   }),
-  writes('setnx', 3, (key, [value = '']) => {
-    if (key.exists) return 0
-    key.replace(value, null)
-    return 1
-  }),
+  writes('msetnx', -3, (key, args) =>
+    args.length % 2 === 0 ? failArity('msetnx') : setIfAbsent(key, args)
+  ),
+  writes('setnx', 3, setIfAbsent),
   setExpiring('setex', timeScales.ex),
   setExpiring('psetex', timeScales.px),
   writes('getset', 3, (key, [value = '']) => setWithOptions(key, [value, 'get'])),
@@ -120,6 +119,12 @@ function setWithOptions(key: OpenKey, [value = '', ...words]: readonly string[])
   }
   key.replace(value, expiresAtMs)
   return get ? before : ok
+}
+
+function setIfAbsent(key: OpenKey, args: readonly string[]): Reply {
+  if (key.exists) return 0
+  key.replace(args.at(-1) ?? '', null)
+  return 1
 }
 
 function setExpiring(name: string, scale: TimeScale): KeyCommand {

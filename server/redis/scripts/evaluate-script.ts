@@ -51,7 +51,7 @@ const keylessCommands = new Map(
 )
 
 /** These commands work outside scripts. */
-const beyondOneKey = /^(rename|msetnx|keys|scan|dbsize|flushdb|flushall|select)$/
+const beyondOneKey = /^(keys|scan|dbsize|flushdb|flushall|select)$/
 
 function runCommand({ key, keyName, mayWrite }: ScriptScope, words: readonly string[]): Reply {
   const name = words[0]?.toLowerCase()
@@ -75,8 +75,8 @@ function runCommand({ key, keyName, mayWrite }: ScriptScope, words: readonly str
 
 function keysOf(name: string, words: readonly string[]): readonly string[] {
   if (keylessCommands.has(name)) return []
-  if (name === 'mset') return words.filter((_, i) => i % 2 === 1)
-  return /^(del|unlink|exists|touch|mget)$/.test(name) ? words.slice(1) : words.slice(1, 2)
+  if (name.startsWith('mset')) return words.filter((_, i) => i % 2 === 1)
+  return /^(del|unlink|exists|touch|mget|rename)$/.test(name) ? words.slice(1) : words.slice(1, 2)
 }
 
 const knownFlags = ['no-writes', 'allow-oom', 'allow-stale', 'no-cluster', 'allow-cross-slot-keys']

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { handlers } from '../../../../server/redis/handlers/table.ts'
 import { scriptRunner } from '../../../../server/redis/scripts/script-runner.ts'
 import { LocalKey } from './local-key.ts'
 
@@ -23,6 +24,8 @@ const runaways = {
   'a result that contains itself twice': 'local t = {} t[1] = t t[2] = t return t',
   'a refused command': "redis.pcall('publish', 'channel', 'a')",
   'a command on the whole database': "redis.pcall('keys', '*')",
+  'a rename to another key': "redis.pcall('rename', KEYS[1], 'other')",
+  'an MSETNX with another key': "redis.pcall('msetnx', KEYS[1], 'a', 'other', 'b')",
   'a key that is not declared': "pcall(redis.call, 'del', KEYS[1], 'other')"
 }
 
@@ -41,6 +44,18 @@ for (const [name, source] of Object.entries(runaways)) {
     assert.deepEqual([before, after], [':1\r\n', '*1\r\n$6\r\nbefore\r\n'])
   })
 }
+
+test('a script may call every command that works on one key', async () => {
+  for (const { name, arity, keys, group } of handlers.values()) {
+    if (keys?.[0] !== 1 || group === 'transactions') continue
+    const words = [name, ...Array(Math.abs(arity) - 1).fill('k')]
+    assert.equal(
+      await new LocalKey().script('return redis.pcall(unpack(ARGV))', ...words),
+      await new LocalKey().run(...words),
+      name
+    )
+  }
+})
 
 test('memory has a limit of its own', async () => {
   const source = `local s = ('x'):rep(1e6) return s${' .. s'.repeat(80)}`

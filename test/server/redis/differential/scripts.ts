@@ -35,6 +35,8 @@ redis.setresp(3) redis.call('hset', KEYS[1], 'a', 1) return {true, false, redis.
 redis.setresp(3) redis.call('zadd', KEYS[1], 1.5, 'a') return {redis.call('zrange', KEYS[1], 0, -1, 'withscores'), redis.call('zmscore', KEYS[1], 'a', 'b')}
 redis.setresp(3) redis.call('sadd', KEYS[1], 'a') return redis.call('smembers', KEYS[1])
 redis.setresp(4)
+return {redis.call('msetnx', KEYS[1], 1, KEYS[1], 2), redis.call('msetnx', KEYS[1], 3), redis.call('get', KEYS[1])}
+return {redis.pcall('rename', KEYS[1], KEYS[1]), redis.call('incr', KEYS[1]), redis.call('rename', KEYS[1], KEYS[1])}
 redis.call('set', KEYS[1], 'kept') error('after a write')
 x = 1
 return x

@@ -69,7 +69,7 @@ const generic = `del; unlink; exists; touch; type; persist; ttl|pttl|expiretime|
   expire|pexpire SPAN nx|xx|gt|lt*; expireat|pexpireat TIME nx|xx|gt|lt*`
 const expiry = 'ex,SPAN|px,SPAN|exat,TIME|pxat,TIME|keepttl|persist'
 const families = {
-  strings: `get; mget; mset VALUE; set VALUE; set VALUE nx|xx|get|ifeq,VALUE|${expiry}*; set VALUE ${expiry} nx|xx|get?; setnx|getset|append|delifeq VALUE;
+  strings: `get; mget; mset|msetnx VALUE; set VALUE; set VALUE nx|xx|get|ifeq,VALUE|${expiry}*; set VALUE ${expiry} nx|xx|get?; setnx|getset|append|delifeq VALUE;
     setex|psetex SPAN VALUE; getdel; getex ${expiry}|nx*; strlen; getrange|substr INT INT; setrange OFFSET VALUE; incr|decr; incrby|decrby INT; incrbyfloat FLOAT|REAL`,
   floats: 'incrbyfloat FLOAT|REAL|REAL; incrbyfloat REAL; set REAL',
   hashes: `hset|hmset MEMBER,VALUE MEMBER,VALUE*; hsetnx MEMBER VALUE; hget|hexists|hstrlen MEMBER; hmget|hdel MEMBER MEMBER*; hgetall|hkeys|hvals|hlen;
@@ -92,7 +92,8 @@ const scripts = [
 export const unordered = /^(smembers|sscan|spop|srandmember|hrandfield|zrandmember)$/i
 export const timed = /^p?(ttl|expiretime)$/i
 /** A further word would be a second key, and a missing one would make the reply random. */
-const fixedLength = /^(del|unlink|exists|touch|mget|mset|spop|srandmember|hrandfield|zrandmember)$/
+const fixedLength =
+  /^(del|unlink|exists|touch|mget|mset|msetnx|spop|srandmember|hrandfield|zrandmember)$/
 
 export class Sequence {
   readonly key: string

@@ -39,6 +39,11 @@ for (const protocol of [2, 3] as const) {
       const sequence = new Sequence(2 * seed + protocol)
       cases.push(Array.from({ length: 40 }, () => sequence.next()))
     }
+    cases.push([
+      ['RENAME', 'same', 'same'],
+      ['SET', 'same', 'a'],
+      ['RENAME', 'same', 'same']
+    ])
     const doubles = Array.from({ length: 10 * sequences }, (_, i) =>
       String(i % 2 ? Math.sin(i) * 10 ** ((i % 630) - 322) : i / 1000)
     )
