@@ -1,14 +1,15 @@
 import { LRUCache } from 'lru-cache'
 import { latin1Of, noBytes } from '../../core/bytes.ts'
-import { DecodeError } from '../../core/errors.ts'
 import { formatAddress, parseAddress } from '../config/address.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 
-type Table = 'scripts' | 'cursors'
 type Request = Omit<Body<'redisState'>, 'kind'>
 
-const tableBytesMax = 8 * 1024 * 1024
+export const tableBytesMax = 4 * 1024 * 1024
+const allTablesBytesMax = 8 * tableBytesMax
+/** This limit removes the tables of tokens that are no longer used. */
+const tablesMax = 4096
 const entryOverheadBytes = 128
 /** How long a peer may take, beside its round trip. */
 const patienceMs = 1000
@@ -16,11 +17,12 @@ const patienceMs = 1000
 /**
  * What a Redis client expects every node to know beside its keys: loaded scripts, the positions of scans, and the
  * addresses of the other nodes. It is kept in memory, because a client recovers from the loss of any entry. The id of an
- * entry is a hash of its content, so nodes never disagree. Contents are byte strings.
+ * entry is a hash of its content, so nodes never disagree. Contents are byte strings. A table holds one kind of entries
+ * for one access token, so a token can neither find nor displace the entries of another. `Session.table` names it.
  */
 export class RedisState {
   readonly #context: CoordinatorContext
-  readonly #tables = { scripts: newTable(), cursors: newTable() }
+  readonly #tables = new LRUCache<string, LRUCache<string, string>>({ max: tablesMax })
   readonly #addresses = new Map<string, string>()
 
   constructor(context: CoordinatorContext) {
@@ -28,16 +30,21 @@ export class RedisState {
   }
 
   /** Looks only on this node. Returns null if it lacks the entry. */
-  recall(table: Table, id: string): string | null {
-    return this.#tables[table].get(id) ?? null
+  recall(table: string, id: string): string | null {
+    return this.#tables.get(table)?.get(id) ?? null
   }
 
-  remember(table: Table, id: string, content: string): void {
-    this.#tables[table].set(id, content)
+  /** A full table drops its least recently used entries. If all tables together are too large, the largest one is emptied. */
+  remember(table: string, id: string, content: string): void {
+    if (this.recall(table, id) !== null) return
+    this.#tables.set(table, (this.#tables.get(table) ?? newTable()).set(id, content))
+    const all = [...this.#tables.values()]
+    if (all.reduce((sum, one) => sum + one.calculatedSize, 0) > allTablesBytesMax)
+      all.sort((a, b) => b.calculatedSize - a.calculatedSize)[0]?.clear()
   }
 
   /** Looks on this node, and then on its peers. Resolves with null if no reachable node has the entry. */
-  async find(table: Table, id: string): Promise<string | null> {
+  async find(table: string, id: string): Promise<string | null> {
     if (this.recall(table, id) === null)
       await this.#askAll({ action: 'find', table, id, content: noBytes }, (content) =>
         this.remember(table, id, content)
@@ -46,13 +53,13 @@ export class RedisState {
   }
 
   /** Gives an entry to all reachable nodes, so that it outlives this one. */
-  share(table: Table, id: string, content: string): Promise<void> {
+  share(table: string, id: string, content: string): Promise<void> {
     this.remember(table, id, content)
     return this.#askAll({ action: 'remember', table, id, content: Buffer.from(content, 'latin1') })
   }
 
-  forgetAll(table: Table): Promise<void> {
-    this.#tables[table].clear()
+  forgetAll(table: string): Promise<void> {
+    this.#tables.delete(table)
     return this.#askAll({ action: 'forgetAll', table, id: '', content: noBytes })
   }
 
@@ -64,14 +71,12 @@ export class RedisState {
     return [...this.#addresses].filter(([id]) => members.has(id))
   }
 
-  /** Answers a peer. Errors: DecodeError. */
+  /** Answers a peer. */
   answer({ action, table, id, content }: Request): Body<'redisStateReply'> {
     let found: string | null = null
     if (action === 'address') found = this.#ownAddress()
-    else if (table !== 'scripts' && table !== 'cursors')
-      throw new DecodeError('a request names an unknown table of Redis state')
     else if (action === 'remember') this.remember(table, id, latin1Of(content))
-    else if (action === 'forgetAll') this.#tables[table].clear()
+    else if (action === 'forgetAll') this.#tables.delete(table)
     else found = this.recall(table, id)
     return {
       kind: 'redisStateReply',

@@ -104,8 +104,14 @@ export class Session implements Caller {
   }
 
   get scriptSender(): ScriptSender {
-    const token = this.credential?.hash.toString('base64', 0, 16) ?? ''
+    // A node without authentication accepts any password, so its clients all count as one token.
+    const token = (this.needsToken && this.credential?.hash.toString('base64', 0, 16)) || ''
     return { token, connection: `${this.server.node.id} ${this.id}` }
+  }
+
+  /** Returns the name of the access token's own table in `RedisState`. */
+  table(kind: 'scripts' | 'cursors'): string {
+    return `${kind} ${this.scriptSender.token}`
   }
 
   describe() {

@@ -1,5 +1,6 @@
 import { hash } from 'node:crypto'
 import { asBuffer } from '../../../core/bytes.ts'
+import { tableBytesMax } from '../../data/redis-state.ts'
 import { fail, optionOf, scriptKeyCountOf } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
 import { refuseCommand } from '../error-replies.ts'
@@ -28,7 +29,7 @@ export const scriptHandlers: readonly Handler[] = [
         (session, [source = '']) =>
         () =>
           share(session, source),
-      note: 'The script then works on every node. The nodes forget the least recently used scripts, and all of them if they restart together.'
+      note: 'The script then works on every node, for the same access token. The nodes can [forget it](#scripts-and-cursors).'
     }
   ),
   define(
@@ -46,10 +47,10 @@ export const scriptHandlers: readonly Handler[] = [
     async ({ session }, [mode = 'sync', ...more]) => {
       if (more.length > 0 || !/^a?sync$/.test(optionOf(mode)))
         fail('SCRIPT FLUSH only support SYNC|ASYNC option')
-      await session.admit('other', () => stateOf(session).forgetAll('scripts'))
+      await session.admit('other', () => stateOf(session).forgetAll(session.table('scripts')))
       return ok
     },
-    { role: 'write', runsAlone: true }
+    { role: 'write', runsAlone: true, note: 'It removes only the scripts of its access token.' }
   ),
   define('script|kill', 2, () => error('NOTBUSY No scripts in execution right now.'), {
     note: 'It finds no script, because a script that runs too long is stopped anyway.'
@@ -65,7 +66,7 @@ function evalHandlers(suffix: string, role: 'read' | 'write'): Handler[] {
   } as const
   const bySource: Handler['run'] = (call, [source = '', ...args]) => {
     const key = onlyKey(call.session, name, args)
-    stateOf(call.session).remember('scripts', shaOf(source), source)
+    stateOf(call.session).remember(call.session.table('scripts'), shaOf(source), source)
     return call.forward(key, [name, source, ...args])
   }
   const bySha: Handler['run'] = (call, [sha = '', ...args]) => {
@@ -98,14 +99,20 @@ function fetchMissing(session: Session, shas: readonly string[]) {
   return async () => {
     for (const sha of missing) {
       if (session.isConnected)
-        await session.admit('other', () => stateOf(session).find('scripts', sha.toLowerCase()))
+        await session.admit('other', () =>
+          stateOf(session).find(session.table('scripts'), sha.toLowerCase())
+        )
     }
   }
 }
 
 async function share(session: Session, source: string): Promise<void> {
+  if (source.length > tableBytesMax / 2)
+    fail(`the script has more than ${tableBytesMax / 2} bytes: shorten it, or send it with EVAL`)
   if ((await compileError(session, source)) !== null) return
-  await session.admit('other', () => stateOf(session).share('scripts', shaOf(source), source))
+  await session.admit('other', () =>
+    stateOf(session).share(session.table('scripts'), shaOf(source), source)
+  )
 }
 
 /** Returns null if the script compiles. A few kilobytes can take seconds to compile, so the worker does it. */
@@ -133,7 +140,7 @@ function stateOf({ server }: Session) {
 
 /** Returns null if this node lacks the script. */
 function sourceOf(session: Session, sha = ''): string | null {
-  return stateOf(session).recall('scripts', sha.toLowerCase())
+  return stateOf(session).recall(session.table('scripts'), sha.toLowerCase())
 }
 
 function shaOf(source: string): string {

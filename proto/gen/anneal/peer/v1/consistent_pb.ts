@@ -456,7 +456,7 @@ export type RedisState = Message<"anneal.peer.v1.RedisState"> & {
   action: string;
 
   /**
-   * "scripts" or "cursors".
+   * "scripts" or "cursors", a space, and what identifies the access token.
    *
    * @generated from field: string table = 2;
    */
