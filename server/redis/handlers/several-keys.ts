@@ -1,12 +1,13 @@
 /** The commands that may name several keys. They are atomic for each key, and not across keys. */
 import { AnnealError } from '../../../core/errors.ts'
 import { decodeObject } from '../../../storage/versions/object-codec.ts'
-import { deleteCommand, putCommand } from '../../data/key-changes.ts'
-import { readVersion } from '../../paxos/command.ts'
+import { checkApplied, deleteCommand, isApplied, putCommand } from '../../data/key-changes.ts'
+import { type Command, type CommandReply, readVersion } from '../../paxos/command.ts'
 import { fail, failArity, inPairs } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
 import { partlyApplied, refuseCommand } from '../error-replies.ts'
-import { encodeReply, isErrorReply, ok } from '../reply.ts'
+import { encodeReply, isErrorReply, ok, ReplyError } from '../reply.ts'
+import type { Session } from '../session.ts'
 import {
   type CommandCall,
   EncodedReply,
@@ -16,6 +17,7 @@ import {
 } from './handler.ts'
 
 const note = 'It is atomic for each key, and not across keys.'
+const renameAttemptsMax = 3
 const onKeys = handlersOf('keys', { keys: [1, -1, 1], note })
 const onStrings = handlersOf('strings', { keys: [1, -1, 2], role: 'write', note })
 
@@ -31,7 +33,7 @@ export const severalKeysHandlers: readonly Handler[] = [
     keys: [1, 2, 1],
     role: 'write',
     runsAlone: true,
-    note: 'It writes the new key, and then deletes the old one unless that has changed meanwhile. Other clients may see both keys, and two concurrent renames of one key may both succeed.'
+    note: 'It takes [several steps](#atomicity), and fails if other clients keep changing its keys.'
   })
 ]
 
@@ -105,30 +107,48 @@ async function setIfAbsent(call: CommandCall, args: readonly string[]): Promise<
   return call.forward(pair[0], ['setnx', ...pair])
 }
 
-function rename(
-  { session }: CommandCall,
-  [from = '', to = '']: readonly string[]
-): Promise<HandlerReply> {
-  const { database, server } = session
+function rename(call: CommandCall, [from = '', to = '']: readonly string[]): Promise<HandlerReply> {
+  if (from === to) return call.forward(from, ['rename', from, to])
   // Batches take turns, which bounds the values that renames hold.
-  return session.admit('batch', async (ticket) => {
-    const { result, revision } = await server.databases.run(session, database, from, readVersion)
-    const [found] = result.length === 0 ? [] : decodeObject(result)
-    if (!found?.value) fail('no such key')
-    if (from === to) return ok
-    const { value: bytes, contentType, meta, expiresAtMs } = found
-    await ticket.checkStillWanted()
-    await server.databases.run(
-      session,
-      database,
-      to,
-      putCommand({ bytes, contentType, meta, expiresAtMs }, 0)
+  return call.session.admit('batch', async (ticket) => {
+    for (let attempt = 0; attempt < renameAttemptsMax; attempt++) {
+      await ticket.checkStillWanted()
+      if (await tryRename(call.session, from, to)) return ok
+    }
+    throw new ReplyError(
+      'NOTAPPLIED other clients keep changing the keys of this RENAME: send it again, or take the value in one step with GETDEL or a script'
     )
-    await server.databases
-      .run(session, database, from, deleteCommand({ ifMatch: String(revision) }))
-      .catch((thrown: unknown) => {
-        throw partlyApplied(thrown)
-      })
-    return ok
   })
+}
+
+/**
+ * Copies the value, and then deletes the old key if that is unchanged. The opposite order would lose the value in a crash.
+ * Resolves with false if another client has changed a key. The new key then has its former value again.
+ */
+async function tryRename(session: Session, from: string, to: string): Promise<boolean> {
+  const run = (key: string, command: Command) =>
+    session.server.databases.run(session, session.database, key, command)
+  // The new key is read first. Otherwise a rival could finish the same rename in between, and this one would overwrite later changes.
+  const target = stateOf(await run(to, readVersion))
+  const source = stateOf(await run(from, readVersion))
+  if (source.value === null) fail('no such key')
+  const copy = await run(to, putCommand(source.value, 0, target.unchanged))
+  if (!isApplied(copy.result)) return false
+  try {
+    if (isApplied((await run(from, deleteCommand(source.unchanged))).result)) return true
+    const isCopy = { ifMatch: String(copy.revision) }
+    const undo = target.value ? putCommand(target.value, 0, isCopy) : deleteCommand(isCopy)
+    checkApplied((await run(to, undo)).result)
+    return false
+  } catch (thrown) {
+    throw partlyApplied(thrown)
+  }
+}
+
+/** Returns the value that `readVersion` has found, and the condition that the key still has it. */
+function stateOf({ result, revision }: CommandReply) {
+  const [found] = result.length === 0 ? [] : decodeObject(result)
+  return found?.value
+    ? { value: { ...found, bytes: found.value }, unchanged: { ifMatch: String(revision) } }
+    : { value: null, unchanged: { ifNoneMatch: '*' } }
 }
