@@ -1,6 +1,7 @@
 import { latin1Of, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { pause } from '../../core/pause.ts'
+import type { Count } from '../../storage/counts/count-table.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import { bucketDropped } from '../../storage/rows/stored-bucket.ts'
 import { changeBucket, emptyBuckets } from '../data/change-bucket.ts'
@@ -8,11 +9,14 @@ import type { Node } from '../node/node.ts'
 import { type Command, type CommandReply, notApplied } from '../paxos/command.ts'
 import { transferMs } from '../process/request-memory.ts'
 import { keyOf } from '../replica/object-key.ts'
+import { lackingIn } from '../status/assess/replicas.ts'
 
 export const databaseCount = 16
 export const databaseBuckets = Array.from({ length: databaseCount }, (_, database) =>
   bucketOf(database)
 )
+/** A range of names that includes all those buckets. A colon follows the digits in ASCII. */
+const databaseNames = { from: Buffer.from('redis-0'), to: Buffer.from('redis-:') }
 
 export function bucketOf(database: number): string {
   return `redis-${database}`
@@ -97,6 +101,17 @@ export class Databases {
       }
     )
     return { keys: entries.map(({ key }) => keyOfStored(key)), last }
+  }
+
+  /**
+   * Returns the counts of the databases that have keys, by their buckets. It needs no majority. To avoid the replicas that
+   * lack writes, it must collect the status of all members, which takes seconds while one of them is frozen.
+   */
+  async sizes(avoidsLacking: boolean): Promise<ReadonlyMap<string, Count>> {
+    const { overview, requests } = this.#node
+    const isLacking = avoidsLacking ? lackingIn((await overview.collect()).map) : () => false
+    const { sizes } = await requests.bucketSizes(databaseNames, isLacking)
+    return new Map(sizes.entries().filter(([bucket]) => this.#exists(bucket)))
   }
 
   /** Deletes all keys of one database, or of all that exist. Errors: `wrong_type`, and those of `emptyBuckets`. */

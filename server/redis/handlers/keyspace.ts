@@ -2,9 +2,7 @@
 import { setImmediate } from 'node:timers/promises'
 import { asBuffer } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import { rowAfter } from '../../../storage/rows/keys.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
-import { lackingIn } from '../../status/assess/replicas.ts'
 import { matchesGlob } from '../commands/glob.ts'
 import { fail, failSyntax, integerOf, optionOf } from '../commands/key-command.ts'
 import { bytesOfWords } from '../connection/request-parser.ts'
@@ -22,7 +20,7 @@ const matchSliceMs = 5
 
 export const keyspaceHandlers: readonly Handler[] = [
   define('scan', -2, scan, {
-    note: `Keys come in the order of their bytes, so a pattern with a fixed start reads only the keys that have it. \`COUNT\` is ${pageKeysDefault} by default and at most ${pageKeysMax}. A cursor works on any node. If all nodes have forgotten it, the scan starts again.`
+    note: `Keys come in the order of their bytes, so a pattern with a fixed start reads only the keys that have it. \`COUNT\` is ${pageKeysDefault} by default and at most ${pageKeysMax}. A cursor works on any node, for the same access token. If all nodes have forgotten it, the scan starts again.`
   }),
   define('keys', 2, allKeys, { note: 'It reads page by page, so it is not a snapshot.' }),
   define('dbsize', 1, size, {
@@ -87,7 +85,9 @@ async function scan(call: CommandCall, [given = '', ...args]: readonly string[])
   const idOf = (cursor: bigint) => `${session.database} ${cursor}`
   const { keys, cursor } = await session.admit('list', async () => {
     const after =
-      BigInt(given) === 0n ? null : await requests.redisState.find('cursors', idOf(BigInt(given)))
+      BigInt(given) === 0n
+        ? null
+        : await requests.redisState.find(session.table('cursors'), idOf(BigInt(given)))
     const { keys, last } = await matchingPage(
       session,
       pattern,
@@ -97,7 +97,7 @@ async function scan(call: CommandCall, [given = '', ...args]: readonly string[])
     if (last === null) return { keys, cursor: 0n }
     const cursor =
       asBuffer(secrets.cursor(Buffer.from('redis'), last)).readBigUInt64BE() >> 11n || 1n
-    await requests.redisState.share('cursors', idOf(cursor), last.toString('latin1'))
+    await requests.redisState.share(session.table('cursors'), idOf(cursor), last.toString('latin1'))
     return { keys, cursor }
   })
   if (type === '') return [String(cursor), keys]
@@ -131,17 +131,11 @@ async function allKeys(
 }
 
 function size({ session }: CommandCall): Promise<number> {
-  const { overview, requests } = session.server.node
   const bucket = bucketOf(session.database)
   return session.admit('list', async () => {
     const { keys, last } = await matchingPage(session, '*', null, pageKeysMax)
     if (last === null) return keys.length
-    const from = Buffer.from(bucket)
-    const { sizes } = await requests.bucketSizes(
-      { from, to: rowAfter(from) },
-      lackingIn((await overview.collect()).map)
-    )
-    return sizes.get(bucket)?.keys ?? 0
+    return (await session.server.databases.sizes(true)).get(bucket)?.keys ?? 0
   })
 }
 

@@ -1,9 +1,10 @@
 /** The commands that describe the server. */
 import { hash } from 'node:crypto'
+import { hasBucket } from '../../cluster/access/permissions.ts'
 import { matchesGlob } from '../commands/glob.ts'
 import { optionOf } from '../commands/key-command.ts'
 import { referencePage } from '../commands/refused.ts'
-import { databaseCount } from '../databases.ts'
+import { databaseBuckets, databaseCount } from '../databases.ts'
 import { refuseCommand } from '../error-replies.ts'
 import { map, type Reply, set, status, verbatim } from '../reply.ts'
 import type { Session } from '../session.ts'
@@ -17,7 +18,9 @@ const namesMax = 1000
 
 export const serverHandlers: readonly Handler[] = [
   define('info', -1, info, {
-    note: 'It describes this node, with the fields that clients rely on. The section `keyspace` is empty: use DBSIZE.'
+    // It waits for the earlier commands, whose keys it counts. Unlike `runsAlone`, this leaves it usable in a transaction.
+    preparation: () => async () => {},
+    note: 'It describes this node, with the fields that clients rely on. The section `keyspace` [counts the keys of the cluster](#monitoring).'
   }),
   define('time', 1, ({ session }) => {
     const nowMs = session.server.node.clock.now()
@@ -63,17 +66,33 @@ function sectionsOf({ server, socket }: Session) {
       evicted_keys: 0
     },
     Replication: { role: 'master', connected_slaves: 0 },
-    Cluster: { cluster_enabled: 0 },
-    Keyspace: {}
+    Cluster: { cluster_enabled: 0 }
   }
 }
 
-function info({ session }: CommandCall, args: readonly string[]): Reply {
-  const wanted = args.map(optionOf)
-  const wantsAll =
-    wanted.length === 0 || wanted.some((name) => /^(default|all|everything)$/.test(name))
-  const sections = Object.entries(sectionsOf(session))
-    .filter(([title]) => wantsAll || wanted.includes(title.toLowerCase()))
+function wantsSection(args: readonly string[], title: string): boolean {
+  const names = ['default', 'all', 'everything', title.toLowerCase()]
+  return args.length === 0 || args.some((name) => names.includes(optionOf(name)))
+}
+
+/** Returns the line of each database that has keys and that the access token matches. */
+async function keyspaceOf(session: Session, args: readonly string[]) {
+  const { server, grant } = session
+  if (!server.node.lifecycle.servesData) return {}
+  // Clients send a plain INFO when they connect, so it must be quick during a failover.
+  const sizes = await session.admit('redisRead', () => server.databases.sizes(args.length > 0))
+  return Object.fromEntries(
+    databaseBuckets.flatMap((bucket, database) => {
+      const size = hasBucket(grant, bucket) && sizes.get(bucket)
+      return size ? [[`db${database}`, `keys=${size.keys},expires=${size.expiring},avg_ttl=0`]] : []
+    })
+  )
+}
+
+async function info({ session }: CommandCall, args: readonly string[]): Promise<Reply> {
+  const keyspace = wantsSection(args, 'Keyspace') ? await keyspaceOf(session, args) : {}
+  const sections = Object.entries({ ...sectionsOf(session), Keyspace: keyspace })
+    .filter(([title]) => wantsSection(args, title))
     .map(([title, fields]) =>
       [`# ${title}`, ...Object.entries(fields).map((field) => field.join(':')), ''].join('\r\n')
     )

@@ -4,6 +4,7 @@ import { ClusterProcess } from '../../support/cluster-process.ts'
 import { RawConnection } from '../../support/raw-connection.ts'
 import { bearer, rootToken } from '../../support/root-token.ts'
 import { redisClient, type Send } from './redis-client.ts'
+import { lacksExporter, scrapeExporter } from './redis-exporter.ts'
 
 const cluster = await ClusterProcess.start({ servesRedis: true, needsTokens: true })
 after(() => cluster.stop())
@@ -157,6 +158,89 @@ test('WATCH loses no update, and a transaction that it cannot guard does not run
   )
   assert.match((await send('WATCH m', 'MULTI', 'DEL n', 'EXEC')).join(), /EXEC is not supported/)
   assert.equal(await reply(send, 'GET n'), '15')
+})
+
+test('a token cannot find, flush or displace the scripts and cursors of another', async (t) => {
+  const ownToken = await newToken('owner', 'write', 'redis-9')
+  const owner = await client(t, 1, 9, ownToken)
+  const other = await client(t, 1, 9, await newToken('rival', 'write', 'redis-9'))
+  const [, sha, page = ''] = await owner(
+    'MSET a 1 b 2',
+    ['SCRIPT', 'LOAD', 'return 7'],
+    'SCAN 0 COUNT 1'
+  )
+  const nextPage = `SCAN ${page.split(' ')[1]}`
+  assert.deepEqual(
+    await other(`SCRIPT EXISTS ${sha}`, `SCRIPT SHOW ${sha}`, `EVALSHA ${sha} 0`, nextPage),
+    ['*1 :0', '-NOSCRIPT No matching script.', '-NOSCRIPT No matching script.', '*2 0 *2 a b']
+  )
+  const [first] = await other(
+    ...range(10).map((i) => ['SCRIPT', 'LOAD', `--${String(i).repeat(1e6)}`])
+  )
+  assert.deepEqual(await other(`SCRIPT EXISTS ${first}`, 'SCRIPT FLUSH'), ['*1 :0', '+OK'])
+  for (const send of [owner, await client(t, 2, 9, ownToken)])
+    assert.deepEqual(await send(`EVALSHA ${sha} 0`, nextPage), [':7', '*2 0 *1 b'])
+})
+
+test('one of two renames of a key wins, and the other leaves its new key as it was', async (t) => {
+  const [a, b] = [await client(t, 1, 10), await client(t, 2, 10)]
+  for (const _ of range(10)) {
+    await a('MSET ticket won b old', 'DEL a')
+    const replies = await Promise.all([reply(a, 'RENAME ticket a'), reply(b, 'RENAME ticket b')])
+    assert.deepEqual(replies.toSorted(), ['+OK', '-ERR no such key'])
+    assert.equal(
+      await reply(a, 'MGET ticket a b'),
+      replies[0] === '+OK' ? '*3 $-1 won old' : '*3 $-1 $-1 won'
+    )
+  }
+})
+
+test('a counter that is drained with RENAME has each increment once', async (t) => {
+  const [counter, drain] = [await client(t, 1, 10), await client(t, 2, 10)]
+  let isDone = false
+  const count = async () => {
+    for (const _ of range(50)) await counter('INCR hits')
+    isDone = true
+  }
+  const counting = count()
+  let sum = 0
+  for (let isLast = false; !isLast; ) {
+    isLast = isDone
+    const [renamed = '', taken] = await drain('RENAME hits drained', 'GETDEL drained')
+    if (renamed === '+OK') sum += Number(taken)
+    else assert.match(`${taken} ${renamed}`, /^\$-1 -(ERR no such key|NOTAPPLIED .*GETDEL)/)
+  }
+  await counting
+  assert.equal(sum, 50)
+})
+
+test('INFO counts the keys and expiries of the databases that a token matches', async (t) => {
+  const token = await newToken('monitor', 'read', 'redis-11')
+  const [send, monitor] = [await client(t, 1, 11), await client(t, 2, 0, token)]
+  const counts = (line: string) =>
+    cluster
+      .node(2)
+      .until(
+        `reports ${line}`,
+        async () => (await reply(monitor, 'INFO keyspace')) === `# Keyspace ${line}`
+      )
+  await send('MSET a 1 b 2 c 3', 'SET d 4 EX 600', 'SET gone 5 PX 1', 'SELECT 12', 'SET hidden 1')
+  await counts('db11:keys=4,expires=1,avg_ttl=0 ')
+  await send('SELECT 11', 'EXPIRE a 600', 'EXPIRE b 600', 'PERSIST d', 'DEL c')
+  await counts('db11:keys=3,expires=2,avg_ttl=0 ')
+  assert.match((await monitor('MULTI', 'INFO', 'EXEC')).join(), /redis_version.*db11:keys=3/)
+  assert.doesNotMatch(await http('GET', '/buckets/redis-11'), /expiring/)
+
+  await t.test('redis_exporter shows them', { skip: lacksExporter }, async (own) => {
+    const metrics = await scrapeExporter(own, cluster.node(2), token)
+    assert.deepEqual(metrics.match(/^redis_(up|db_keys\S*db11"}) .*/gm), [
+      'redis_db_keys{db="db11"} 3',
+      'redis_db_keys_expiring{db="db11"} 2',
+      'redis_up 1'
+    ])
+  })
+  await send('FLUSHDB')
+  await counts('')
 })
 
 test('a database stays usable while several clients flush it', async (t) => {
