@@ -109,6 +109,9 @@ export function listCall(bucket: string, options: ListOptions): Call {
   return { method: 'GET', path, ...callLimits(options) }
 }
 
+/** The longest wait of one request. A frozen node looks like a node that waits, so a longer wait takes several requests. */
+export const waitSecondsMax = 30
+
 export function waitCall(
   bucket: string,
   key: string,
@@ -116,7 +119,7 @@ export function waitCall(
   options: WaitOptions
 ): Call {
   checkOptions(options, 'r', 'signal', 'seconds')
-  const { r, signal, seconds = 30 } = options
+  const { r, signal, seconds = waitSecondsMax } = options
   const endMs = performance.now() + seconds * 1000
   const secondsLeft = () => Math.max(1, Math.ceil((endMs - performance.now()) / 1000))
   return {

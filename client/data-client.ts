@@ -11,7 +11,8 @@ import {
   rangeOptions,
   readCall,
   type WaitOptions,
-  waitCall
+  waitCall,
+  waitSecondsMax
 } from './data-calls.ts'
 import { type AnnealClientOptions, HttpCaller, isUnavailable } from './http-caller.ts'
 import { Lease, type Lock, type LockOptions } from './lock.ts'
@@ -245,7 +246,11 @@ export class DataClient {
     etag: string | null,
     options: WaitOptions = {}
   ): Promise<GetResult | null> {
-    const answer = await this.caller.call(waitCall(bucket, key, etag, options))
-    return answer.status === 304 ? null : getResultOf(answer)
+    for (let left = options.seconds ?? waitSecondsMax; ; left -= waitSecondsMax) {
+      const seconds = Math.min(left, waitSecondsMax)
+      const answer = await this.caller.call(waitCall(bucket, key, etag, { ...options, seconds }))
+      if (answer.status !== 304) return getResultOf(answer)
+      if (left <= waitSecondsMax) return null
+    }
   }
 }

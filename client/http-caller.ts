@@ -96,7 +96,15 @@ export class HttpCaller {
     return (await this.json<Record<string, T>>(call, name))[name] as T
   }
 
+  /** Resolves with an accepted answer. The records of a node that is cut off may be outdated, so the next node is asked too. */
   async call(call: Call): Promise<Answer> {
+    const answer = await this.#failOver(call)
+    if (!answer.headers.has('x-cut-off')) return answer
+    this.avoid(answer.node)
+    return this.#failOver(call)
+  }
+
+  async #failOver(call: Call): Promise<Answer> {
     const deadlineMs = performance.now() + this.#totalTimeoutMs(call)
     const tried = new Set<string>()
     const { key } = call

@@ -29,6 +29,9 @@ declare module 'fastify' {
 /** The access that an unknown route needs. Without an access token, a client does not even learn which routes exist. */
 const unknownRoute: RouteAccess = { role: 'read', buckets: 'any', operation: 'other' }
 
+/** The routes that show this node's copy of the cluster's records. It needs no quorum, and so may be outdated. */
+const recordRoutes = /^\/(buckets|admin\/(tokens|topology|ring))\b/
+
 /**
  * Passes the requests of every route registered later through the gateway, and shows the route's role in the OpenAPI
  * document.
@@ -56,6 +59,9 @@ export function guardRoutes(app: App, http: HttpContext): void {
     const refusal = refusalOf(http, call, role, scope)
     if (refusal !== null) throw refusal
     if (role !== 'none') request.grant = call.ticket.grant
+    const showsRecords =
+      request.method === 'GET' && recordRoutes.test(request.routeOptions.url ?? '')
+    if (showsRecords && node.requests.isCutOff()) reply.header('X-Cut-Off', 'true')
   })
   // `onResponse` would not run if the client has disconnected.
   app.addHook('onSend', ({ call }, reply, payload, done) => {

@@ -11,6 +11,16 @@ const problems: Record<string, object> = {
   timeout: { code: 'timeout', status: 504 }
 }
 
+const outdatedBucket = {
+  name: 'b',
+  type: 'siblings',
+  ttl: null,
+  r: null,
+  w: null,
+  keys: 0,
+  bytes: 0
+}
+
 /** A number is the status of a proxy's error page. A name without a case of its own is the code of a 503. */
 export const fail: RequestListener = (request, response) => {
   const { pathname, searchParams } = new URL(request.url ?? '', 'http://any')
@@ -34,8 +44,12 @@ export const fail: RequestListener = (request, response) => {
         return later(1100, () => request.socket.destroy())
       case 'bare':
         return response.writeHead(503).end()
+      case 'outdated':
+        return response.writeHead(200, { 'x-cut-off': 'true' }).end(JSON.stringify(outdatedBucket))
       case 'short_waits':
         return response.writeHead(Number(searchParams.get('wait')) < 30 ? 304 : 400).end()
+      case 'no_long_waits':
+        return response.writeHead(Number(searchParams.get('wait')) <= 30 ? 304 : 400).end()
       case 'slow_stream':
         response.writeHead(200, { 'content-type': 'text/event-stream' }).flushHeaders()
         return later(3500, () => response.write('event: synced\nid: 1\ndata: {}\n\n'))

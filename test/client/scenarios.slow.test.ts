@@ -13,7 +13,7 @@ import { codeBlocks } from '../docs/code-blocks.ts'
 import { newAuthority, nodeTexts } from '../server/tls/certificates.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
 import { send } from '../support/http-request.ts'
-import { rootToken as token } from '../support/root-token.ts'
+import { bearer, rootToken as token } from '../support/root-token.ts'
 import { type Ask, pythonAdapter, typescriptAdapter } from './adapters.ts'
 import { fail, frozen } from './faulty-node.ts'
 import { lockScenarios } from './lock-scenarios.ts'
@@ -153,6 +153,7 @@ test('every client continues its calls and its watch after its node is killed', 
 
 test('a node without a majority stays ready, but fails the probe for load balancers', async () => {
   const n3 = cluster.node(3)
+  await cluster.node(1).end('SIGKILL')
   const probe = () => send(n3.url, 'GET', '/readyz?quorum')
   assert.equal((await probe()).status, 200)
   await cluster.node(2).end('SIGKILL')
@@ -160,4 +161,6 @@ test('a node without a majority stays ready, but fails the probe for load balanc
   has(await probe(), { status: 503 })
   assert.match((await probe()).text, /\[-\] quorum: this node is cut off/)
   assert.equal(await n3.readiness(), 200)
+  const bucket = await send(n3.url, 'GET', '/buckets/b', { headers: bearer(token) })
+  has(bucket, { status: 200, headers: { 'x-cut-off': 'true' } })
 })

@@ -204,6 +204,21 @@ export const scenarios: Record<string, (stage: Stage) => Promise<void>> = {
     assert.deepEqual(await ask('keys', [bucket]), ['other'])
   },
 
+  async 'the bucket of a node that is cut off counts only if no other node answers'(stage) {
+    const { ask, bucket, url, faulty } = stage
+    await ask('set_bucket', [bucket], { type: 'lww' })
+    await ask('connect', [`${faulty}/outdated`, url], { token })
+    has(await ask('get_bucket', [bucket]), { type: 'lww' })
+    await ask('connect', [`${faulty}/outdated`, `${faulty}/reset`], { token })
+    has(await ask('get_bucket', [bucket]), { type: 'siblings' })
+  },
+
+  async 'a long wait takes several requests, so that it notices a frozen node'(stage) {
+    const { ask, bucket, faulty } = stage
+    await ask('connect', [`${faulty}/no_long_waits`], { token })
+    assert.equal(await ask('wait_for_change', [bucket, 'k', null], { wait: 100 }), null)
+  },
+
   async 'a wait that has lost its node continues for the time that is left'(stage) {
     const { ask, bucket, faulty } = stage
     await ask('connect', [`${faulty}/late_reset`, `${faulty}/short_waits`], { token })

@@ -103,6 +103,14 @@ class Caller:
 
     def call(self, call: Call) -> Steps[Answer]:
         """Returns an accepted answer, or raises AnnealError. It resends only what was not applied."""
+        answer = yield from self._fail_over(call)
+        if "x-cut-off" not in answer.headers:
+            return answer
+        # The records of a node that is cut off may be outdated, so the next node is asked too.
+        self.avoid(answer.node)
+        return (yield from self._fail_over(call))
+
+    def _fail_over(self, call: Call) -> Steps[Answer]:
         if self.is_closed:
             raise RuntimeError("the client is closed; create a new one")
         seconds = self._timeout

@@ -21,6 +21,9 @@ from ._results import (
     read_of_answer,
 )
 
+# A frozen node looks like a node that waits, so a longer wait takes several requests.
+_WAIT_SECONDS_MAX = 30
+
 
 def get(
     caller: Caller,
@@ -113,7 +116,7 @@ def wait_for_change(
     """Waits until a key has another ETag or no value, and returns it like `get`.
 
     If `etag` is None, it waits until the key has a value. It returns None if that has not happened after
-    `wait` seconds, which are at most 3600.
+    `wait` seconds.
     """
 
     def accepts(answer: Answer) -> bool:
@@ -126,10 +129,16 @@ def wait_for_change(
     def remainder() -> Call:
         return call_for(max(1, math.ceil(end - time.monotonic())))
 
-    end = time.monotonic() + wait
     headers = headers_of({"if-none-match": "*" if etag is None else f'"{etag}"'})
-    answer = yield from caller.call(call_for(math.ceil(wait)))
-    return None if answer.status == 304 else read_of_answer(key, answer)
+    while True:
+        seconds = math.ceil(min(wait, _WAIT_SECONDS_MAX))
+        end = time.monotonic() + seconds
+        answer = yield from caller.call(call_for(seconds))
+        if answer.status != 304:
+            return read_of_answer(key, answer)
+        wait -= _WAIT_SECONDS_MAX
+        if wait <= 0:
+            return None
 
 
 def _is_read(answer: Answer) -> bool:
