@@ -78,8 +78,12 @@ export class AnnealClient extends DataClient {
   }
 
   /** Deletes all keys and properties of a bucket, in a time that does not depend on its size. Needs the role `admin`. */
-  async dropBucket(bucket: string): Promise<void> {
-    await this.caller.call(call('DELETE', `/buckets/${segment('bucket', bucket)}`))
+  async dropBucket(bucket: string, options: Pick<CallOptions, 'signal'> = {}): Promise<void> {
+    checkOptions(options, 'signal')
+    await this.caller.call({
+      ...call('DELETE', `/buckets/${segment('bucket', bucket)}`),
+      signal: options.signal
+    })
   }
 
   /** Returns the ids of the node and its cluster, which may be missing from the response of another server. */

@@ -151,7 +151,8 @@ export class HttpCaller {
   /** Makes later calls prefer another node. */
   avoid(node: string): void {
     this.#router?.avoid(node)
-    this.#nodes = [...this.#nodes].sort((a, b) => Number(a === node) - Number(b === node))
+    if (this.#nodes.includes(node))
+      this.#nodes = [...this.#nodes.filter((one) => one !== node), node]
   }
 
   #createRouter(isForced: boolean): RingRouter {

@@ -33,6 +33,7 @@ test('an unknown option is refused by name', async () => {
     () => client.waitForChange('b', 'k', null, unknown),
     () => client.batch([], unknown),
     () => client.list('b', unknown),
+    () => client.dropBucket('b', unknown),
     () => client.commitChange('digest', unknown),
     ...(['get', 'head', 'delete', 'increment', 'touch', 'lock', 'key'] as const).map(
       (method) => () => client[method]('b', 'k', unknown)
