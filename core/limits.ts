@@ -108,8 +108,11 @@ export const documentDepthMax = 32
 /** The most bytes of a document's state, unless `limits.maxValueBytes` is lower. Every patch decodes the whole state. */
 export const documentBytesMax = mebi
 
-/** The fields of a document at all levels. A field may take four bytes in a state, and takes a hundred times that in memory. */
-export const documentFieldsMax = 50_000
+/**
+ * The fields of a document at all levels. A field may take four bytes in a state, and takes a hundred times that in memory.
+ * An import that replaces a document has five copies of its fields in the heap.
+ */
+export const documentFieldsMax = 20_000
 
 /** The most bytes that a document adds to a `Causal-Context`. It has no `X-Meta-*` headers, and uses their room. */
 export const observedBytesMax = (metaBytesMax * 3) / 4 - 16

@@ -39,7 +39,7 @@ test('a patch cannot copy the same deleted counters again and again', () => {
 })
 
 test('a document has a limited number of fields, however short their names are', () => {
-  const deep = '/'.repeat(25)
+  const deep = '/'.repeat(10)
   assert.deepEqual(outcomesOf(counters('/a', deep), counters('/b', deep)), [
     'ok',
     'value_too_large'
