@@ -1,4 +1,5 @@
 import { isUtf8 } from 'node:buffer'
+import { setImmediate } from 'node:timers/promises'
 import { ByteReader } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
@@ -78,6 +79,8 @@ export async function openBackup(archive: Archive, id: string): Promise<BackupMa
 
 /** Decoded rows take far more memory than their bytes, so a block is decoded in batches. A batch ends after this many varints. */
 const batchNumbersMax = 2 ** 14
+/** A restore also decodes the states of documents, so this many bytes of a row count as a varint. */
+const bytesPerNumber = 16
 /** Enough for the most siblings, each with a context of hundreds of entries. */
 const rowNumbersMax = 2 ** 20
 const problemsMax = 1000
@@ -182,9 +185,11 @@ export class BackupReader {
         key: nameOf(row.key, generation.type === 'consistent'),
         versions: decodeForeignObject(reader)
       })
-      numbers += reader.numbers
+      numbers += reader.numbers + row.object.length / bytesPerNumber
     }
     await courtesy.giveWay(sinceMs)
+    // The visitor of the previous batch may have worked for longer than this decoding.
+    await setImmediate()
     return keys
   }
 
