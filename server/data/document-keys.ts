@@ -1,4 +1,4 @@
-import { noBytes } from '../../core/bytes.ts'
+import { noBytes, totalLength } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { contextEntriesMax } from '../../core/limits.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
@@ -8,6 +8,7 @@ import { asExported, importOf, showDocument } from '../../storage/documents/docu
 import { deleteKey, isRemoval, type Patch } from '../../storage/documents/patch.ts'
 import { observationOf } from '../../storage/documents/sight.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { latestTimeOf, liveVersions, type Versions } from '../../storage/versions/version.ts'
 import { covers, incarnationOf, makeActor } from '../../storage/versions/version-vector.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
@@ -49,7 +50,7 @@ export class DocumentKeys implements KeyService {
    * Up to 256 patches share one version, and each gets the merged object, from this node or from a peer. Without this
    * memory, each of them would join the whole document again.
    */
-  #lastShown: { readonly id: string; readonly shown: ShownKey } | null = null
+  #lastShown: { readonly id: string; readonly shown: Promise<ShownKey> } | null = null
 
   constructor(context: CoordinatorContext, quorum: QuorumAccess) {
     this.#context = context
@@ -58,16 +59,13 @@ export class DocumentKeys implements KeyService {
 
   async get(bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyView> {
     const atLeast = this.#quorum.decodeContext(key, request)
-    return this.#viewOf(
-      key,
-      await this.#quorum.read(bucket, key, request, atLeast),
-      request.asState
-    )
+    return this.#viewOf(key, await this.#quorum.read(bucket, key, request, atLeast), request)
   }
 
   async getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView> {
     const result = await this.#quorum.readStable(key, r, sloppy)
-    return { view: this.#viewOf(key, result), versions: result.versions, isSloppy: result.isSloppy }
+    const view = await this.#viewOf(key, result, {})
+    return { view, versions: result.versions, isSloppy: result.isSloppy }
   }
 
   put(bucket: string): Promise<WriteReceipt> {
@@ -91,17 +89,14 @@ export class DocumentKeys implements KeyService {
     if (isPresent && ifPresent !== 'replace') return { outcome: 'kept', written: 0 }
     const { ttlSeconds } = cluster.propertiesOf(bucket)
     const expiresAtMs = siblings[0]?.expiresAtMs ?? (ttlSeconds ? nowMs + ttlSeconds * 1000 : 0)
-    const patch = {
+    const given = siblings.map(({ value }) => value)
+    const patch = await this.#inTurn(totalLength(given) + valueBytesOf(found), request, () => ({
       operations: isPresent ? [deleteKey] : [],
       ttlMs: null,
       defaultTtlMs: 0,
       observed: isPresent ? wholeObservationOf(found, nowMs) : null,
-      imported: importOf(
-        siblings.map(({ value }) => value),
-        found,
-        expiresAtMs
-      )
-    }
+      imported: importOf(given, found, expiresAtMs)
+    }))
     const terms = { ...request, returnObject: true }
     await this.#quorum.coordinate(bucket, key, writeOfPatch(patch, found), terms, startedMs)
     return { outcome: 'written', written: 1 }
@@ -121,7 +116,9 @@ export class DocumentKeys implements KeyService {
         : found.length > 0 && sameHeads(seen, found)
     const observed =
       removes && isUnchanged
-        ? wholeObservationOf(found, clock.now())
+        ? await this.#inTurn(valueBytesOf(found), request, () =>
+            wholeObservationOf(found, clock.now())
+          )
         : seen && (seen.observed ?? nothingObserved)
     const patch = {
       operations,
@@ -133,7 +130,7 @@ export class DocumentKeys implements KeyService {
     const terms = { ...request, returnObject: true }
     const result = await this.#quorum.coordinate(bucket, key, write, terms, startedMs)
     const { answered, asked, hinted, coordinator, expiresAtMs } = result
-    const view = this.#viewOf(key, { versions: result.versions ?? [], answered, asked, hinted })
+    const view = await this.#viewOf(key, { ...result, versions: result.versions ?? [] }, request)
     return {
       context: view.context ?? '',
       etag: view.etag || etagOf(result),
@@ -166,44 +163,52 @@ export class DocumentKeys implements KeyService {
         if (!isShort || request.r !== undefined || conditions !== undefined) throw thrown
         return read(this.#quorum.writeQuorum(bucket, request))
       })
-      if (conditions !== undefined) checkConditions(request, this.#viewOf(key, found))
+      if (conditions !== undefined)
+        checkConditions(request, await this.#viewOf(key, found, request))
       return found.versions
     } catch (thrown) {
       throw AnnealError.from(thrown).code === 'precondition_failed' ? thrown : notStored(thrown)
     }
   }
 
-  #viewOf(
+  async #viewOf(
     key: ObjectKey,
     { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy'>,
-    asState = false
-  ): KeyView {
-    return { ...this.#show(key, versions, asState), answered, asked, hinted }
+    request: RequestOptions
+  ): Promise<KeyView> {
+    const { asState = false } = request
+    const atMs = this.#context.clock.now()
+    const id = `${asState} ${versions.map(etagOf)} ${liveVersions(versions, atMs).length} ${key.id}`
+    if (this.#lastShown?.id !== id) {
+      const show = () => this.#show(key, versions, atMs, asState)
+      this.#lastShown = { id, shown: this.#inTurn(valueBytesOf(versions), request, show) }
+    }
+    return { ...(await this.#lastShown.shown), answered, asked, hinted }
+  }
+
+  /** Runs work on states of `bytes` in its turn. They count as memory of the request meanwhile, so further reads wait. */
+  async #inTurn<T>(bytes: number, request: RequestOptions, work: () => T): Promise<T> {
+    const { memory, documentTurns } = this.#context
+    const waiting = memory.partOf(request.memory)
+    waiting.resize(bytes)
+    return documentTurns.run(bytes, () => {
+      waiting.release()
+      return work()
+    })
   }
 
   /** Shows the versions of a document as one value. */
-  #show(key: ObjectKey, versions: Versions, asState: boolean): ShownKey {
+  #show(key: ObjectKey, versions: Versions, atMs: number, asState: boolean): ShownKey {
     if (versions.length === 0) return noDocument
-    const { clock, keys } = this.#context
-    const atMs = clock.now()
-    const id = `${asState} ${versions.map(etagOf)} ${liveVersions(versions, atMs).length} ${key.id}`
-    if (this.#lastShown?.id === id) return this.#lastShown.shown
     const { version, state } = showDocument(versions, atMs)
     const siblings = (version === null ? [] : [version])
       .map(asShownAt(atMs))
       .map((one) => (asState ? asExported(one, state) : one))
-    const context = encodeContext(keys, key, {
+    const context = encodeContext(this.#context.keys, key, {
       ...headsOf(versions),
       observed: observationOf(state)
     })
-    const shown: ShownKey = {
-      state: version ? 'found' : 'deleted',
-      siblings,
-      context,
-      etag: etagOfAll(siblings)
-    }
-    this.#lastShown = { id, shown }
-    return shown
+    return { state: version ? 'found' : 'deleted', siblings, context, etag: etagOfAll(siblings) }
   }
 }
 

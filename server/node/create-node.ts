@@ -5,6 +5,7 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { openRequests } from '../data/open-requests.ts'
 import { Founding } from '../membership/founding.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
+import { DocumentTurns } from '../quorum/document-turns.ts'
 import { SlowPeers } from '../quorum/slow-peers.ts'
 import { SpareReplicas } from '../quorum/spare-replicas.ts'
 import { Watches } from '../watch/watches.ts'
@@ -126,6 +127,7 @@ function coordinatorContext(
     tick: peers.tick,
     slowPeers: new SlowPeers(core.clock),
     spares: new SpareReplicas(peers, cluster),
+    documentTurns: new DocumentTurns(core.clock, core.timers),
     partitionOf: partitionOfKey,
     replicasOf: (key) => cluster.ring.replicas(partitionOfKey(key)),
     regionOf: cluster.regionOf,

@@ -22,6 +22,7 @@ import type { FullDisk } from '../process/disk-watch.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
 import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
+import type { DocumentTurns } from './document-turns.ts'
 import type { SlowPeers } from './slow-peers.ts'
 import type { SpareReplicas } from './spare-replicas.ts'
 
@@ -65,6 +66,7 @@ export interface CoordinatorContext {
   readonly region: string
   readonly slowPeers: SlowPeers
   readonly spares: SpareReplicas
+  readonly documentTurns: DocumentTurns
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]
   readonly regionOf: (node: string) => string

@@ -53,10 +53,14 @@ export function isRemoval({ op }: PatchOperation): boolean {
   return op === 'remove' || op === 'delete'
 }
 
-/** Roughly the bytes of a patch in a message. */
+/** Each level of a path may create a field, which takes about this much beside its name. */
+const fieldBytes = 16
+
+/** Roughly the bytes that a patch adds to a state. It has fewer in a message. */
 export function bytesOfPatch({ operations, imported }: Patch): number {
   return operations.reduce(
-    (sum, { path, argument }) => sum + path.join().length + argument.length,
+    (sum, { path, argument }) =>
+      sum + path.join().length + path.length * fieldBytes + argument.length,
     imported?.state.length ?? 0
   )
 }

@@ -69,12 +69,8 @@ export function siblingsAsJson(
 export function jsonWithList(fields: object, name: string, values: readonly Buffer[][]): Buffer[] {
   assert(Object.keys(fields).length > 0, 'a field precedes the list')
   const head = `${JSON.stringify(fields).slice(0, -1)},"${name}":[`
-  return [Buffer.from(head), ...joinJson(values), Buffer.from(']}')]
-}
-
-/** Puts commas between JSON values that come in parts. */
-export function joinJson(values: readonly Buffer[][]): Buffer[] {
-  return values.flatMap((parts, i) => (i === 0 ? parts : [comma, ...parts]))
+  const joined = values.flatMap((parts, i) => (i === 0 ? parts : [comma, ...parts]))
+  return [Buffer.from(head), ...joined, Buffer.from(']}')]
 }
 
 export function siblingsAsMultipart(siblings: readonly Version[], boundary: string): Buffer[] {

@@ -9,7 +9,7 @@ import type { App, HttpContext } from '../http-context.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { readResult } from '../kv/read-result.ts'
 import { amountOf, optionsOf } from '../kv/request-options.ts'
-import { defaultContentType, expiryAsJson, joinJson } from '../kv/value-formats.ts'
+import { defaultContentType, expiryAsJson, jsonWithList } from '../kv/value-formats.ts'
 import { problemOf, withApplied } from '../problem.ts'
 import { type BatchOperation, batchSchema } from '../schemas/batch.ts'
 
@@ -39,13 +39,14 @@ export function registerBatchRoute(app: App, { node, gateway }: HttpContext): vo
       isAudited = true
       return resultOf(problemOf(withApplied(refusal)))
     }
-    const results = await runAll(call, body.ops, async (operation) => {
+    const results = await runAll(node, call, body.ops, async (operation) => {
       const { status, code, json } = await runIfAllowed(operation)
       if (ticket.hasParts && operation.op !== 'set') ticket.finishPart(operation.op, status)
       if (ticket.hasParts && code !== undefined) node.metrics.countProblem(code)
       return json
     })
-    return reply.type('application/json; charset=utf-8').send(joinResults(results))
+    const parts = jsonWithList({ atomic: false }, 'results', results)
+    return reply.type('application/json; charset=utf-8').send(Buffer.concat(parts))
   })
 }
 
@@ -80,9 +81,10 @@ function resultHolder(call: HttpCall): (bytes: number) => void {
 
 /**
  * Starts a few operations per tick, so that other requests get in between. Operations on the same key run in order.
- * Reads are awaited before more operations start, because their values take memory.
+ * Reads are awaited before more operations start, because their values take memory. Every operation on a document reads it.
  */
 async function runAll(
+  node: Node,
   { ticket }: HttpCall,
   operations: readonly BatchOperation[],
   run: (operation: BatchOperation) => Promise<Buffer[]>
@@ -96,7 +98,8 @@ async function runAll(
       const result = lastByKey.get(key)?.then(() => run(operation)) ?? run(operation)
       lastByKey.set(key, result)
       results.push(result)
-      if (operation.op === 'get') reads.push(result)
+      const isDocument = node.cluster.generationOf(operation.bucket).type === 'crdt'
+      if (operation.op === 'get' || isDocument) reads.push(result)
     }
     if (from + requestsPerTick >= operations.length) break
     await Promise.all([joinBatch(ticket.party, 1), ...reads])
@@ -240,9 +243,4 @@ function resultOfView(view: KeyView): OperationResult {
 
 function resultOf<T extends Omit<OperationResult, 'json'>>(fields: T): OperationResult {
   return { status: fields.status, code: fields.code, json: [Buffer.from(JSON.stringify(fields))] }
-}
-
-function joinResults(results: readonly Buffer[][]): Buffer {
-  const head = Buffer.from('{"atomic":false,"results":[')
-  return Buffer.concat([head, ...joinJson(results), Buffer.from(']}')])
 }

@@ -6,6 +6,7 @@ import { keyText } from '../../../core/key-text.ts'
 import { answerHeadBytesMax } from '../../../core/limits.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import type { RequestOptions } from '../../data/data-request.ts'
+import { joinBatch } from '../../gateway/tick-batching.ts'
 import { decodeListingCursor, encodeListingCursor } from '../../quorum/list/cursor.ts'
 import type { KeyPage } from '../../quorum/list/listings.ts'
 import { isInRange } from '../../quorum/list/local-scan.ts'
@@ -133,7 +134,11 @@ async function readValues(
   let done = 0
   const upToDone = () => ({ keys, items, last: entries[done - 1]?.key ?? null })
   while (done < entries.length) {
-    if (done > 0 && node.clock.monotonic() > endMs) return upToDone()
+    if (done > 0) {
+      // Reads from the row cache complete without a poll for other requests.
+      await joinBatch(call.ticket.party, 1)
+      if (node.clock.monotonic() > endMs) return upToDone()
+    }
     const some = entries.slice(done, done + readsAtOnce).map(({ key }) => read(keyText(key)))
     for (const result of await Promise.allSettled(some)) {
       if (result.status === 'rejected') {

@@ -1,3 +1,4 @@
+import { patchOperationsMax } from '../../../core/limits.ts'
 import { withTimeLimit } from '../../../core/time-limit.ts'
 import type { PatchGroup } from '../../../storage/documents/patch.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -49,14 +50,13 @@ export class PatchGroups {
   async #serve(id: string, queue: Waiting[]): Promise<void> {
     this.#waiting.set(id, queue)
     while (queue[0] !== undefined) {
-      const writing = this.#run(queue[0], queue.splice(0, patchesMax))
+      const writing = this.#run(queue[0], takeGroup(queue))
       await withTimeLimit(this.#context.tick, waitMsMax, writing)
     }
     this.#waiting.delete(id)
   }
 
   async #run({ write: first, role }: Waiting, members: readonly Waiting[]): Promise<void> {
-    const patchOf = ({ write }: Waiting) => write.change.group?.patches ?? []
     const group: PatchGroup = { patches: members.flatMap(patchOf), refusals: new Map() }
     const least = (of: (member: Waiting) => number) => Math.min(...members.map(of))
     const timeoutMs = Math.ceil(least((one) => one.deadlineMs) - this.#context.clock.monotonic())
@@ -77,6 +77,20 @@ export class PatchGroups {
       else member.result.reject(refusal)
     }
   }
+}
+
+function patchOf({ write }: Waiting) {
+  return write.change.group?.patches ?? []
+}
+
+/** Removes the members of the next group from the queue. A group is applied in one step, so it has no more operations than one patch. */
+function takeGroup(queue: Waiting[]): Waiting[] {
+  let operations = 0
+  const end = queue.findIndex((member, i) => {
+    operations += patchOf(member)[0]?.operations.length ?? 0
+    return i === patchesMax || operations > patchOperationsMax
+  })
+  return queue.splice(0, end < 0 ? queue.length : end)
 }
 
 /** A group has the shortest timeout of its members, so only similar timeouts share one. */

@@ -53,15 +53,17 @@ export class WritePreparation {
 
   /** Calls `start` while the rows of the write are in memory. After an error, nothing is stored and nothing will be. */
   async whenReady<T>(start: StartWrite<T>): Promise<T> {
-    const { store } = this.#context
+    const { store, documentTurns } = this.#context
+    const isPatch = this.#write.change.group !== undefined
+    const attempt = () => {
+      const loading = store.withRows(this.#write.key, this.#needs(), () => this.#tryToStart(start))
+      return loading instanceof Promise ? this.#waitForRows(loading) : loading
+    }
     try {
-      if (this.#write.change.group !== undefined && this.#role === 'replica')
-        await this.#confirmPatch()
+      if (isPatch && this.#role === 'replica') await this.#confirmPatch()
       for (;;) {
-        const loading = store.withRows(this.#write.key, this.#needs(), () =>
-          this.#tryToStart(start)
-        )
-        const progress = loading instanceof Promise ? await this.#waitForRows(loading) : loading
+        const running = documentTurns.run(isPatch ? this.#room.objectBytes : 0, attempt)
+        const progress = running instanceof Promise ? await running : running
         if (typeof progress !== 'string') return progress.started
         this.#hasWaited = true
         if (progress === 'lacks room') await this.#room.wait(this.#withTimeLeft().timeoutMs)

@@ -30,6 +30,11 @@ export class WriteRoom {
     this.#objectBytes = this.#writeBytes
   }
 
+  /** The bytes of the write and, after the first attempt, of the row. A row with large values always takes a second attempt. */
+  get objectBytes(): number {
+    return this.#objectBytes
+  }
+
   /** Notes the versions that this node holds for the key, and returns those whose values may be loaded now. */
   noteHeld(held: Versions): Versions {
     this.#objectBytes = valueBytesOf(held) + this.#writeBytes
