@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict'
 import { after, test } from 'node:test'
 import { ClusterProcess } from '../support/cluster-process.ts'
+import { sendLargestHttpRequests } from './largest-requests/http.ts'
 import { whileOthersAreServed } from './largest-requests/probe.ts'
 import { redisClient } from './redis/redis-client.ts'
 
@@ -14,3 +15,5 @@ test('Redis: PING', async (t) => {
   const send = await redisClient(t, node)
   assert.deepEqual(await whileOthersAreServed(node, () => send('PING')), ['+PONG'])
 })
+
+test('HTTP', (t) => sendLargestHttpRequests(t, set))

@@ -2,10 +2,11 @@ import assert from 'node:assert/strict'
 import { readFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { parseProcStat } from '../../../server/process/proc-stat.ts'
+import { bearer, rootToken } from '../../support/root-token.ts'
 import type { ServerProcess } from '../../support/server-process.ts'
 
 /** The most CPU time that a node may spend while a small read waits. Unlike elapsed time, it does not grow on a busy machine. */
-const stallCpuMsMax = 1000
+const usualStallCpuMsMax = 1000
 const probePauseMs = 10
 
 /**
@@ -14,15 +15,16 @@ const probePauseMs = 10
  */
 export async function whileOthersAreServed<T>(
   node: ServerProcess,
-  work: () => Promise<T>
+  work: () => Promise<T>,
+  stallCpuMsMax = usualStallCpuMsMax
 ): Promise<T> {
   let isDone = false
   const probing = async () => {
     while (!isDone) {
-      await probe(node)
+      await probe(node, stallCpuMsMax)
       await sleep(probePauseMs)
     }
-    await probe(node)
+    await probe(node, stallCpuMsMax)
   }
   const working = work().finally(() => {
     isDone = true
@@ -34,9 +36,9 @@ export async function whileOthersAreServed<T>(
   return working
 }
 
-async function probe(node: ServerProcess): Promise<void> {
+async function probe(node: ServerProcess, stallCpuMsMax: number): Promise<void> {
   const beforeMs = cpuMsOf(node)
-  const answer = await fetch(`${node.url}/kv/probe/missing`)
+  const answer = await fetch(`${node.url}/kv/probe/missing`, { headers: bearer(rootToken) })
   const stallMs = cpuMsOf(node) - beforeMs
   const text = await answer.text()
   assert.equal(answer.status, 404, `another client was refused: ${text}`)
