@@ -138,6 +138,7 @@ export class CommandRouter {
   async #route(routed: RoutedCommand): Promise<CommandOutcome> {
     const { selfId, clock, timers, cluster, isUp } = this.#context
     const { key, partition, command, deadlineMs, sender } = routed
+    const lostPeers = new Set<string>()
     for (let forwards = 0; clock.monotonic() < deadlineMs; ) {
       if (cluster.generations.isDropped(key.bucket))
         return notApplied(bucketDropped(bucketNameOf(key.bucket)))
@@ -150,6 +151,7 @@ export class CommandRouter {
           : forwardCommand(this.#context, routed, {
               peer: chosen,
               attempt: forwards++,
+              lostPeers,
               passOver: () => this.#passOver(partition, chosen)
             }))
         if (outcome !== 'declined') return outcome

@@ -38,8 +38,13 @@ export interface Effect {
  */
 export interface ChangeFunction {
   readonly name: string
-  /** The function never returns `next`, so its command may be sent again after any failure. */
+  /** The function never returns `next`, so its command has had no effect after any failure. */
   readonly isReadOnly: boolean
+  /**
+   * The client chooses the work of this read, as with a script. If its proposer dies or falls silent, the command may be the
+   * cause. So it goes to no other replica, as a write never does (decision 0042).
+   */
+  readonly isDemanding?: boolean
   /**
    * `current` is null for a key that is missing, deleted or expired. The argument may come from a peer. The function may be
    * called several times for one command, so it must have no side effect. If it throws, its command alone fails and changes

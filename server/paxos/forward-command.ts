@@ -27,6 +27,8 @@ interface ForwardTarget {
   readonly peer: string
   /** How often this node has forwarded the command before. */
   readonly attempt: number
+  /** The peers whose connection was lost while they had the command. `forwardCommand` adds to it. */
+  readonly lostPeers: Set<string>
   /** Called if the peer is unreachable or does not propose, so that the next commands avoid it for a while. */
   readonly passOver: () => void
 }
@@ -44,9 +46,10 @@ export async function forwardCommand(
   routed: RoutedCommand,
   target: ForwardTarget
 ): Promise<CommandOutcome> {
-  const { peer, attempt, passOver } = target
+  const { peer, attempt, lostPeers, passOver } = target
   const { peers, clock } = context
   const { change, argument: object } = routed.command
+  const isSimpleRead = change.isReadOnly && !change.isDemanding
   const { bucket, key } = routed.key
   const leftMs = routed.deadlineMs - clock.monotonic()
   const notAfterMs = peers.clockOf(peer) + leftMs
@@ -61,7 +64,7 @@ export async function forwardCommand(
   } as const
   const bytes = reservedBytesOf(routed.command) ?? object.length
   const channel = bytes > smallMessageBytesMax ? 'bulk' : 'small'
-  const timeoutMs = change.isReadOnly
+  const timeoutMs = isSimpleRead
     ? Math.min(leftMs, readPatienceMs * 2 ** attempt + transferMs(bytes))
     : leftMs + lateAnswerMs
   noteWait(routed.trace, peer)
@@ -86,7 +89,13 @@ export async function forwardCommand(
       : outcomeUnknown(reason, `the proposer ${peer} has not answered in time`)
   }
   passOver()
-  if (reason === 'unreachable' || change.isReadOnly) return 'declined'
+  if (reason === 'lost') lostPeers.add(peer)
+  // Even a simple read stops at the second proposer that it loses (decision 0042).
+  if (reason === 'unreachable' || (isSimpleRead && lostPeers.size < 2)) return 'declined'
+  if (change.isReadOnly) {
+    const message = `the connection to the proposer ${peer} was lost, and this read was not passed on because it may be the cause: retry once, and read the log of ${peer} if that fails too`
+    return notApplied(new AnnealError('quorum_unavailable', message))
+  }
   return outcomeUnknown('quorum_unavailable', `the connection to the proposer ${peer} was lost`)
 }
 

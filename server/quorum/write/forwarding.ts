@@ -23,6 +23,9 @@ import {
 /** The errors after which another coordinator may succeed. The first one may still have stored the write. */
 const localErrors: ReadonlySet<string> = new Set(['overloaded', 'quorum_unavailable', 'timeout'])
 
+/** A write that has lost this many coordinators may be the cause, so it goes to no further one. */
+const lostCoordinatorsMax = 2
+
 interface ForwardingTerms {
   /** Carries out the write if this node is the best coordinator. */
   readonly coordinateHere: Coordinate
@@ -57,6 +60,8 @@ export class Forwarding {
   readonly #cancellation = new Cancellation()
   /** A coordinator has failed, and may have stored the write. */
   #hasUnknownOutcome = false
+  /** How many coordinators have disconnected while they had the write. */
+  #lostCoordinators = 0
   /** What the client is told if no further coordinator succeeds. */
   #error: AnnealError | null = null
 
@@ -86,6 +91,7 @@ export class Forwarding {
     const { peers, selfId } = this.#context
     const write = this.#write
     if (this.#error?.code === 'bucket_dropped') return false
+    if (this.#lostCoordinators >= lostCoordinatorsMax) return false
     if (this.#mayBeStored && !isRepeatable(write)) return false
     if (this.#leftMs <= 0) this.#error ??= timedOutBeforeStart(write.timeoutMs)
     else if (peers.wasPausedSince(write.wantedMs)) this.#error = startedTooLate(selfId)
@@ -165,6 +171,7 @@ export class Forwarding {
   #noteFailure(target: string, failure: Outcome): boolean {
     const reason = failureReasonOf(failure)
     this.#awaited.delete(target)
+    if (reason === 'lost') this.#lostCoordinators++
     if (reason === 'epoch') return false
     if (reason === 'unreachable' || reason === 'not_ready') {
       this.#choice.exclude(target)

@@ -145,7 +145,7 @@ export const consistentMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/paxos/forward-command.ts',
-        find: "reason === 'unreachable' || change.isReadOnly",
+        find: "reason === 'unreachable' || (isSimpleRead && lostPeers.size < 2)",
         replace: 'true'
       }
     ]
