@@ -26,6 +26,8 @@ const concurrentBatches = 16
 /** The uncounted memory of an upload that waits: the buffers of its socket and its stream. */
 const pausedUploadBytes = 128 * 1024
 const pausedUploadsMin = 64
+/** The uncounted memory of a key that a Redis command waits for: its job, its promises and its reply. */
+const pipelinedKeyBytes = 2048
 const never = Number.POSITIVE_INFINITY
 
 /**
@@ -47,6 +49,8 @@ export class Gateway {
   readonly memory: FairShare
   /** The uploads that wait for memory. */
   readonly pausedUploads: FairShare
+  /** The keys that Redis commands have named and not finished. Their work waits for `memory`, so they need a pool of their own. */
+  readonly pipelinedKeys: FairShare
   readonly connections: FairShare
   readonly streams: FairShare
   readonly scans: FairShare
@@ -72,6 +76,7 @@ export class Gateway {
     this.pausedUploads = running(
       Math.max(pausedUploadsMin, Math.floor(this.memory.rules.limit / pausedUploadBytes))
     )
+    this.pipelinedKeys = running(this.memory.rules.limit / pipelinedKeyBytes)
     this.connections = share(connectionsMax, Math.ceil(connectionsMax / 20), 0, 0)
     this.streams = share(streamsMax, 0, 0, never)
     // A `FairShare` lets one waiting request exceed its limit.

@@ -28,6 +28,8 @@ export interface RedisServer {
 export interface Transaction {
   readonly commands: (readonly string[])[]
   bytes: number
+  /** The number of keys that the commands name, including repetitions. */
+  keys: number
   /** The number of commands that use no key. */
   keyless: number
   /** A command was refused, so EXEC will fail. */

@@ -6,6 +6,7 @@
 import { isUtf8 } from 'node:buffer'
 import { assert } from '../../../core/assert.ts'
 import { asBuffer } from '../../../core/bytes.ts'
+import { collectionMembersMax } from '../../../core/limits.ts'
 import { compareText } from '../../../core/order.ts'
 
 /** What a member maps to, by the name that TYPE replies. */
@@ -75,7 +76,8 @@ export class Collection<T extends CollectionType = CollectionType> {
     if (type === undefined) return null
     try {
       const items: unknown = JSON.parse(asBuffer(bytes).toString())
-      if (!Array.isArray(items) || items.length === 0) return null
+      if (!Array.isArray(items) || items.length === 0 || items.length > collectionMembersMax)
+        return null
       const collection = new Collection(type)
       collection.put(items.map((item) => formats[type].fromJson(item)))
       return collection
@@ -109,16 +111,19 @@ export class Collection<T extends CollectionType = CollectionType> {
     return this.#inOrder().map((item) => item.entry)
   }
 
-  /** Adds or replaces entries. If `checkSize` throws at the new encoded size, nothing changes. */
-  put(entries: Iterable<Entry<T>>, checkSize?: (bytes: number) => void): void {
+  /** Adds or replaces entries. If `checkSize` throws at the new encoded size and number of members, nothing changes. */
+  put(entries: Iterable<Entry<T>>, checkSize?: (bytes: number, members: number) => void): void {
     const added = new Map<string, Item<T>>()
     let bytes = this.#bytes
+    let members = this.size
     for (const entry of entries) {
       const item = { entry, json: JSON.stringify(formats[this.type].toJson(entry)) }
-      bytes += sizeOf(item) - sizeOf(added.get(entry[0]) ?? this.#items.get(entry[0]))
+      const replaced = added.get(entry[0]) ?? this.#items.get(entry[0])
+      bytes += sizeOf(item) - sizeOf(replaced)
+      if (replaced === undefined) members++
       added.set(entry[0], item)
     }
-    checkSize?.(bytes)
+    checkSize?.(bytes, members)
     if (this.size === 0) this.#items = added
     else for (const [member, item] of added) this.#items.set(member, item)
     this.#bytes = bytes

@@ -1,7 +1,8 @@
 /** The change functions that run a list of Redis commands on one key, in order and within one round. */
+import { setImmediate } from 'node:timers/promises'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
-import { valueBytesCeiling } from '../../../core/limits.ts'
+import { inlineValueBytesMax, redisWordsMax, valueBytesCeiling } from '../../../core/limits.ts'
 import type { ChangeFunction, Command } from '../../paxos/command.ts'
 import { encodeReply, type Protocol } from '../reply.ts'
 import type { ScriptSender } from '../scripts/script-job.ts'
@@ -26,7 +27,7 @@ export interface CommandListOptions {
   readonly isTransaction: boolean
   /** The list runs only if the key has this revision. WATCH gets it from the `CommandReply` of an empty list. */
   readonly watchedRevision?: bigint | undefined
-  /** Only scripts need it. */
+  /** The lists of one connection share a limit of work in each tick. A list without a sender never waits for the event loop. */
   readonly sender?: ScriptSender | null
 }
 
@@ -42,9 +43,21 @@ const transactionCostMax = { steps: 50_000_000, scriptMs: 5000 }
 /** The first byte of a result. The result is empty if the watched key has changed. */
 const resultKind = { replies: 1, repliesOfSlowScripts: 2, repliesTooLarge: 3 }
 
+/** What it costs to decode and encode one byte of a collection. */
+const valueByteSteps = 30
+/** Cheaper lists are not counted, because a connection runs only some dozen lists at once. */
+const countedStepsMin = 50_000
+
+/**
+ * The steps that each connection has used in this tick. A command with many keys starts dozens of rounds together, and
+ * each of them may have a large collection to decode.
+ */
+const stepsInTick = new Map<string, number>()
+
 const readList = listFunction('redis-read', true)
+const demandingReadList = { ...readList, name: 'redis-demanding-read', isDemanding: true }
 const writeList = listFunction('redis-write', false)
-export const redisChanges: readonly ChangeFunction[] = [readList, writeList]
+export const redisChanges: readonly ChangeFunction[] = [readList, demandingReadList, writeList]
 
 /** Packs commands that all name the same key. Their words are byte strings. `repliesOf` unpacks the result. */
 export function listCommand(
@@ -63,8 +76,10 @@ export function listCommand(
     writer.varint(words.length)
     for (const word of words) writer.varint(word.length).latin1(word)
   }
-  const change = commands.every(isReadOnlyCommand) ? readList : writeList
-  return { change, argument: writer.finish() }
+  const argument = writer.finish()
+  if (!commands.every(isReadOnlyCommand)) return { change: writeList, argument }
+  const isDemanding = argument.length > inlineValueBytesMax || commands.some(isScript)
+  return { change: isDemanding ? demandingReadList : readList, argument }
 }
 
 /** Returns the size of replies that were over `replyBytesMax`, or null if they were not. */
@@ -92,6 +107,8 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
     const { protocol, valueBytesMax, replyBytesMax, isTransaction, watched, sender } =
       readOptions(reader)
     if (watched !== '' && watched !== String(revision)) return {}
+    while ((stepsInTick.get(sender.connection) ?? 0) > pipelineCostMax.steps) await setImmediate()
+    countSteps(sender, (current?.bytes.length ?? 0) * valueByteSteps)
     const key = new OpenKey(current, nowMs, valueBytesMax)
     const replies = new ByteWriter().uint8(resultKind.replies)
     let scriptMs = 0
@@ -105,8 +122,14 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
         scriptMs += performance.now() - startMs
       } else replies.lengthPrefixed(runCommand(key, words, protocol))
       const cost = { replyBytes: replies.length, steps: key.steps, scriptMs }
-      if (reader.remaining > 0 && !mayContinue(key, cost, isTransaction)) break
+      if (!mayContinue(key, cost, isTransaction)) break
     }
+    countSteps(sender, key.steps)
+    if (isTransaction && reader.remaining > 0)
+      throw new AnnealError(
+        'value_too_large',
+        'the transaction does too much work, or its replies are too large: split it'
+      )
     if (replies.length > replyBytesMax)
       return {
         result: new ByteWriter().uint8(resultKind.repliesTooLarge).varint(replies.length).finish()
@@ -116,6 +139,12 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
     return next === undefined ? { result } : { next, result }
   }
   return { name, isReadOnly, apply }
+}
+
+function countSteps({ connection }: ScriptSender, steps: number): void {
+  if (steps < countedStepsMin || connection === '') return
+  if (stepsInTick.size === 0) void setImmediate().then(() => stepsInTick.clear())
+  stepsInTick.set(connection, (stepsInTick.get(connection) ?? 0) + steps)
 }
 
 function readOptions(reader: ByteReader) {
@@ -130,8 +159,10 @@ function readOptions(reader: ByteReader) {
 }
 
 function readWords(reader: ByteReader): string[] {
+  const count = reader.varint()
+  if (count > redisWordsMax) throw new DecodeError(`a list has a command of ${count} words`)
   const words: string[] = []
-  for (let left = reader.varint(); left > 0; left--) words.push(reader.latin1(reader.varint()))
+  while (words.length < count) words.push(reader.latin1(reader.varint()))
   return words
 }
 
@@ -161,14 +192,11 @@ async function runScript(
   return reply
 }
 
-/** Errors: `value_too_large` for a transaction that cannot continue. */
 function mayContinue(key: OpenKey, cost: ListCost, isTransaction: boolean): boolean {
-  const isWithin = (max: ListCost) =>
+  const max = isTransaction
+    ? { ...transactionCostMax, replyBytes: key.replyBytesMax }
+    : pipelineCostMax
+  return (
     cost.replyBytes <= max.replyBytes && cost.steps <= max.steps && cost.scriptMs <= max.scriptMs
-  if (!isTransaction) return isWithin(pipelineCostMax)
-  if (isWithin({ ...transactionCostMax, replyBytes: key.replyBytesMax })) return true
-  throw new AnnealError(
-    'value_too_large',
-    'the transaction does too much work, or its replies are too large: split it'
   )
 }

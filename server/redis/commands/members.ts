@@ -18,7 +18,7 @@ import type { OpenKey } from './open-key.ts'
 export const scanNote = 'It returns all matches at once, as Valkey does for a small collection.'
 const int64Max = 2n ** 63n - 1n
 const matchStepsMax = 25_000_000
-const repeatsMax = 100_000
+const repeatsMax = 10_000
 export const randomNote = `A negative count asks for at most ${repeatsMax} members.`
 
 export function membersOf(entries: readonly Entry<CollectionType>[]): string[] {

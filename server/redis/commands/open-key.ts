@@ -1,4 +1,5 @@
 import { asBuffer, latin1Of } from '../../../core/bytes.ts'
+import { collectionMembersMax } from '../../../core/limits.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import type { Value } from '../../paxos/command.ts'
 import { ReplyError } from '../reply.ts'
@@ -79,7 +80,7 @@ export class OpenKey {
     if (entries.length === 0) return 0
     const collection = this.collection(type)
     const before = collection.size
-    collection.put(entries, (bytes) => this.checkSize(bytes))
+    collection.put(entries, (bytes, members) => this.checkSize(bytes, members))
     this.#content = collection
     this.#isChanged = true
     return collection.size - before
@@ -126,7 +127,11 @@ export class OpenKey {
     return true
   }
 
-  checkSize(bytes: number): void {
+  checkSize(bytes: number, members = 0): void {
+    if (members > collectionMembersMax)
+      throw new ReplyError(
+        `ERR a collection may have ${collectionMembersMax} members: spread it over several keys`
+      )
     if (bytes <= this.valueBytesMax) return
     throw new ReplyError(
       `ERR the value would have ${bytes} bytes, and limits.maxValueBytes is ${this.valueBytesMax}: spread it over several keys, or raise the limit`

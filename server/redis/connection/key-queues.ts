@@ -58,8 +58,9 @@ interface List {
 /** A list with larger replies has no effect, and runs again once memory is reserved for them. */
 const smallReplyBytes = 32 * 1024
 const batchBytesMax = 256 * 1024
-const batchListsMax = 64
-const runningListsMax = 256
+const batchListsMax = 32
+/** The round of each list holds the value of its key, whose size this node cannot know beforehand. */
+const runningListsMax = 64
 const scriptWindowMax = 64
 const listJobsMax = 512
 
@@ -204,7 +205,7 @@ export class KeyQueues {
           protocol,
           valueBytesMax: node.config.limits.maxValueBytes,
           replyBytesMax: list.replyBytesMax,
-          sender: list.sender,
+          sender: list.sender ?? this.#session.scriptSender,
           isTransaction: work.transaction !== null,
           watchedRevision: work.transaction?.watchedRevision
         }

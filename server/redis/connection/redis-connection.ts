@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net'
 import { messageOf } from '../../../core/errors.ts'
+import { overloaded } from '../../gateway/admission-ticket.ts'
 import type { ConnectionSlot } from '../../gateway/connection-slot.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import { errorReplyOf } from '../error-replies.ts'
@@ -14,8 +15,9 @@ import { bytesOfWords, type ParsedCommand, RequestParser } from './request-parse
 /** How far a connection reads ahead of its replies. This also bounds its work in one tick. */
 const windowCommands = 512
 const windowBytes = 1024 * 1024
-/** The connection limit bounds this much input. */
+/** The connection limit bounds this much input, and this many unfinished keys. */
 const uncountedBytes = 8 * 1024
+const uncountedKeys = 16
 /** How long a closed connection discards input. Unread input would reset it, and the client could lose its last replies. */
 const lingerMs = 500
 
@@ -113,7 +115,16 @@ export class RedisConnection {
 
   #start(command: ParsedCommand): void {
     const slot = this.#replies.add(command === 'tooLarge' ? 0 : bytesOfWords(command))
+    const { gateway, node } = this.session.server
+    const keys = gateway.pipelinedKeys.hold(this.#input.party)
     const call = new CommandCall(this.session, {
+      reserveKeys: (count) => {
+        if (this.#keys.length + count <= uncountedKeys || keys.tryGrow(count)) return null
+        return async () => {
+          if (!(await keys.reserve(count, node.config.http.requestTimeoutMs / 2)))
+            throw overloaded('too many keys of Redis commands are in progress')
+        }
+      },
       run: (work) => this.#keys.run(work, slot),
       keep: (bytes) => this.#replies.keep(slot, bytes),
       alone: () =>
@@ -122,11 +133,15 @@ export class RedisConnection {
           this.#advanceAlone()
         })
     })
-    const fail = (thrown: unknown) => this.#answer(slot, errorReplyOf(this.session, thrown))
+    const finish = (reply: HandlerReply) => {
+      keys.release()
+      this.#answer(slot, reply)
+    }
+    const fail = (thrown: unknown) => finish(errorReplyOf(this.session, thrown))
     try {
       const answer = dispatch(call, command)
-      if (answer instanceof Promise) answer.then((reply) => this.#answer(slot, reply), fail)
-      else this.#answer(slot, answer)
+      if (answer instanceof Promise) answer.then(finish, fail)
+      else finish(answer)
     } catch (thrown) {
       fail(thrown)
     }

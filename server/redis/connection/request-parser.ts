@@ -1,5 +1,6 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
+import { redisWordsMax } from '../../../core/limits.ts'
 
 export interface ParserLimits {
   readonly wordBytesMax: number
@@ -90,6 +91,7 @@ export class RequestParser {
       if (!(count < 2 ** 31)) throw new DecodeError('invalid multibulk length')
       if (!isAuthenticated && count > strangerWordsMax)
         throw new DecodeError('unauthenticated multibulk length')
+      if (count > redisWordsMax) this.#command = 'tooLarge'
       this.#wordsLeft = Math.max(0, count)
     }
     for (; this.#wordsLeft > 0; this.#wordsLeft--) {

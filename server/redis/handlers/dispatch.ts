@@ -1,4 +1,5 @@
 import { messageOf } from '../../../core/errors.ts'
+import { redisKeysMax, redisWordsMax } from '../../../core/limits.ts'
 import { noBucket } from '../../gateway/admission-ticket.ts'
 import { fail } from '../commands/key-command.ts'
 import type { ParsedCommand } from '../connection/request-parser.ts'
@@ -27,40 +28,45 @@ export function dispatch(
   const { session } = call
   if (words.length === 0) return noReply
   session.server.counters.commands++
-  const { handler, args } = check(session, words)
+  const { handler, args, keyCount } = check(session, words)
   const { transaction } = session
   const isQueued = transaction !== null && !neverQueued.has(handler.name)
   const run = () =>
-    isQueued ? enqueue(session, transaction, handler, args) : handler.run(call, args)
-  const preparation = handler.preparation?.(session, args)
+    isQueued ? enqueue(session, transaction, handler, args, keyCount) : handler.run(call, args)
+  const isExec = handler.name === 'exec'
+  const startedKeys = isExec ? transaction?.keys : !isQueued && !handler.runsAlone && keyCount
+  const preparation =
+    handler.preparation?.(session, args) ??
+    (startedKeys ? call.pipeline.reserveKeys(startedKeys) : null)
   if (!preparation && (isQueued || !handler.runsAlone)) return run()
   return call.pipeline
     .alone()
     .then(preparation)
     .then(run, (thrown: unknown) => {
       if (isQueued) transaction.isBroken = true
+      if (isExec) session.endTransaction()
       throw thrown
     })
 }
 
-function check(session: Session, words: ParsedCommand): { handler: Handler; args: string[] } {
+function check(session: Session, words: ParsedCommand) {
   try {
     if (words === 'tooLarge') {
       const { node, limits } = session.server
       fail(
-        `the command is too large: a value may have ${node.config.limits.maxValueBytes} bytes (limits.maxValueBytes), and a command ${limits.commandBytesMax} (limits.maxInFlightBytes)`
+        `the command is too large: a value may have ${node.config.limits.maxValueBytes} bytes (limits.maxValueBytes), and a command ${limits.commandBytesMax} (limits.maxInFlightBytes) in at most ${redisWordsMax} words; split it`
       )
     }
     const handler = findFor(session, words)
     const { name, keys } = handler
     session.command = name
     checkAccess(session, handler)
-    if (keys) checkKeys(session, keys, words)
+    const keyCount = keys ? checkKeys(session, keys, words) : 0
     if (session.protocol === 2 && session.subscriptionCount > 0 && !whileSubscribed.test(name))
       fail(
         `Can't execute '${name}': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context`
       )
-    return { handler, args: words.slice(name.includes('|') ? 2 : 1) }
+    return { handler, args: words.slice(name.includes('|') ? 2 : 1), keyCount }
   } catch (thrown) {
     const name = words[0]?.toLowerCase()
     if (session.transaction !== null) session.transaction.isBroken = true
@@ -85,11 +91,17 @@ function findFor(session: Session, words: readonly string[]): Handler {
   }
 }
 
+/** Returns the number of keys. A script has no fixed positions for them, and counts as one. Errors: ReplyError. */
 function checkKeys(
   session: Session,
   [first, last, step]: NonNullable<Handler['keys']>,
   words: readonly string[]
-): void {
+): number {
+  if (step === 0) return 1
   const end = last < 0 ? words.length : last + 1
-  for (let i = first; step > 0 && i < end; i += step) checkKey(session, words[i] ?? '')
+  const count = Math.ceil((end - first) / step)
+  if (count > redisKeysMax)
+    fail(`the command names ${count} keys, and the limit is ${redisKeysMax}: split it`)
+  for (let i = first; i < end; i += step) checkKey(session, words[i] ?? '')
+  return count
 }

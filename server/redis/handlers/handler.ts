@@ -69,6 +69,11 @@ interface Pipeline {
   run(work: KeyWork): Promise<Buffer[] | null>
   /** Holds back the later commands until this one has its reply, and resolves when the earlier ones have theirs. */
   alone(): Promise<void>
+  /**
+   * Counts the keys of this command against the node's limit, until it has its reply. Returns null if there is room, and
+   * otherwise the work that waits for room. Errors of that work: `overloaded`.
+   */
+  reserveKeys(count: number): (() => Promise<void>) | null
   /** Counts more memory for this command, until it has its reply. */
   keep(bytes: number): void
 }

@@ -11,6 +11,8 @@ import { checkKey, EncodedReply, type Handler, handlersOf } from './handler.ts'
 
 const define = handlersOf('scripts')
 const shaLength = 40
+/** Each missing script costs a request to every peer. */
+const shasMax = 1000
 /** The script that each session compiled last. `SCRIPT LOAD` needs the verdict twice: to share the script, and to reply. */
 const lastCompiled = new WeakMap<
   Session,
@@ -35,11 +37,15 @@ export const scriptHandlers: readonly Handler[] = [
   define(
     'script|exists',
     -3,
-    ({ session }, shas) => shas.map((sha) => Number(sourceOf(session, sha) !== null)),
+    ({ session }, shas) =>
+      shas.length > shasMax
+        ? fail(`SCRIPT EXISTS takes up to ${shasMax} hashes: split it`)
+        : shas.map((sha) => Number(sourceOf(session, sha) !== null)),
     { preparation: fetchMissing }
   ),
   define('script|show', 3, ({ session }, [sha]) => sourceOf(session, sha) ?? failMissing(), {
-    preparation: fetchMissing
+    preparation: fetchMissing,
+    runsAlone: true
   }),
   define(
     'script|flush',
@@ -95,7 +101,7 @@ function fetchMissing(session: Session, shas: readonly string[]) {
   const missing = shas.filter(
     (sha) => /^[\da-f]{40}$/i.test(sha) && sourceOf(session, sha) === null
   )
-  if (missing.length === 0) return null
+  if (missing.length === 0 || shas.length > shasMax) return null
   return async () => {
     for (const sha of missing) {
       if (session.isConnected)

@@ -2,7 +2,7 @@
 import { hash } from 'node:crypto'
 import { hasBucket } from '../../cluster/access/permissions.ts'
 import { matchesGlob } from '../commands/glob.ts'
-import { optionOf } from '../commands/key-command.ts'
+import { fail, optionOf } from '../commands/key-command.ts'
 import { referencePage } from '../commands/refused.ts'
 import { databaseBuckets, databaseCount } from '../databases.ts'
 import { refuseCommand } from '../error-replies.ts'
@@ -15,6 +15,8 @@ export const redisVersion = '7.2.4'
 
 const define = handlersOf('server')
 const namesMax = 1000
+/** Each byte of a pattern may be compared with each byte of all names. */
+const patternBytesMax = 512
 
 export const serverHandlers: readonly Handler[] = [
   define('info', -1, info, {
@@ -115,7 +117,9 @@ function configuration({ session }: CommandCall, args: readonly string[]): Reply
     save: '',
     timeout: '0'
   }
-  const patterns = fewNames('config|get', args)
+  if (args.join(' ').length > patternBytesMax)
+    fail(`the patterns may have ${patternBytesMax} bytes together: ask for fewer parameters`)
+  const patterns = args.map(optionOf)
   return map(
     Object.entries(parameters).filter(([name]) =>
       patterns.some((pattern) => matchesGlob(pattern, name))
@@ -123,11 +127,11 @@ function configuration({ session }: CommandCall, args: readonly string[]): Reply
   )
 }
 
-function fewNames(command: string, args: readonly string[]): string[] {
+function fewNames(args: readonly string[]): string[] {
   const isFew = args.length <= namesMax && args.every(({ length }) => length <= 128)
   return isFew
     ? args.map(optionOf)
-    : refuseCommand(command, `it takes up to ${namesMax} short names`)
+    : refuseCommand('command', `it takes up to ${namesMax} short names`)
 }
 
 type Table = ReadonlyMap<string, Handler>
@@ -141,7 +145,7 @@ export function commandHandlers(table: () => Table): Handler[] {
         .map((name) => name.replace(/\|.*/, ''))
     )
   ]
-  const named = (args: readonly string[]) => (args.length > 0 ? fewNames('command', args) : all())
+  const named = (args: readonly string[]) => (args.length > 0 ? fewNames(args) : all())
   const describeAll: Handler['run'] = (_, args) =>
     named(args).map((name) => describe(table(), name))
   const document: Handler['run'] = (_, args) => {

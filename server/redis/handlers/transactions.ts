@@ -1,3 +1,4 @@
+import { redisKeysMax } from '../../../core/limits.ts'
 import { listCommand } from '../commands/command-list.ts'
 import { fail } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
@@ -33,7 +34,7 @@ export function transactionHandlers(find: FindHandler): Handler[] {
   return [
     define('multi', 1, ({ session }) => {
       refuseInTransaction(session, 'multi')
-      session.transaction = { commands: [], bytes: 0, keyless: 0, isBroken: false }
+      session.transaction = { commands: [], bytes: 0, keys: 0, keyless: 0, isBroken: false }
       return ok
     }),
     define('exec', 1, (call) => execute(call, find), {
@@ -67,7 +68,8 @@ export function enqueue(
   session: Session,
   transaction: Transaction,
   { name, runsAlone, keys }: Handler,
-  args: readonly string[]
+  args: readonly string[],
+  keyCount: number
 ): Reply {
   const words = [...name.split('|'), ...args]
   const bytes = transaction.bytes + bytesOfWords(words) + commandOverheadBytes
@@ -76,6 +78,9 @@ export function enqueue(
     if (runsAlone)
       refuseCommand(name, 'it cannot be part of a transaction, so send it outside MULTI')
     if (bytes > commandBytesMax) throw replyTooLarge(commandBytesMax)
+    transaction.keys += keyCount
+    if (transaction.keys > redisKeysMax)
+      fail(`the commands of a transaction may name ${redisKeysMax} keys in all: split it`)
     if (!keys && ++transaction.keyless > keylessCommandsMax)
       refuseCommand(name, `a transaction may have ${keylessCommandsMax} commands without a key`)
   } catch (thrown) {

@@ -1,5 +1,8 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { DecodeError } from '../../../../core/errors.ts'
+import { collectionMembersMax, redisWordsMax } from '../../../../core/limits.ts'
+import { listCommand } from '../../../../server/redis/commands/command-list.ts'
 import { storedExpiryMsMax } from '../../../../server/redis/commands/open-key.ts'
 import { LocalKey } from './local-key.ts'
 
@@ -48,7 +51,8 @@ test('a forged collection is a string, or is put in order', async () => {
     '[["a"]]',
     '[["a",null]]',
     '[["a",{"base64":"!"}]]',
-    '['.repeat(1e5)
+    '['.repeat(1e5),
+    JSON.stringify(Array(collectionMembersMax + 1).fill(['a', '']))
   ]) {
     assert.deepEqual(
       await holding(hashType, text).list([
@@ -98,6 +102,24 @@ test('offsets, counts and repeated fields cannot allocate without bound', async 
   const reads = Array(9999).fill(['HVALS', 'k'])
   assert.equal((await key.list(reads))?.length, 1)
   await assert.rejects(key.list(reads, { isTransaction: true }), { code: 'value_too_large' })
+})
+
+test('a proposer refuses a command with more words than a client may send', async () => {
+  const words = ['EVAL_RO', 'return 1', '0', ...Array(redisWordsMax).fill('a')]
+  await assert.rejects(new LocalKey().list([words]), DecodeError)
+})
+
+test('a script and a long command count as demanding, and a simple read does not', () => {
+  const options = { protocol: 2, valueBytesMax: 1, isTransaction: false } as const
+  const commands = [
+    ['EVAL_RO', 'return 1', '0'],
+    ['HMGET', 'k', ...Array(5000).fill('a')],
+    ['GET', 'k']
+  ]
+  assert.deepEqual(
+    commands.map((words) => listCommand([words], options).change.isDemanding === true),
+    [true, true, false]
+  )
 })
 
 test('random members are members, and repeat only for a negative count', async () => {
