@@ -168,7 +168,8 @@ const jobs: Record<string, (application: Application) => Promise<void>> = {
 
   async "a late write does not replace a tenant's newer value"({ a, checker, deliverLateWrites }) {
     const id = await tenants.createTenant(a)
-    for (const text of ['old', 'old', 'old', 'new']) await tenants.save(a, id, 'note', text)
+    // The first attempt to save the old text is the write that arrives late.
+    for (const text of ['old', 'new']) await tenants.save(a, id, 'note', text)
     await deliverLateWrites()
     const read = await retry(() => checker.get(`tenant-${id}`, 'note'))
     assert.equal(read.kind === 'value' && read.text(), 'new')
