@@ -50,7 +50,8 @@ export function guardRoutes(app: App, http: HttpContext): void {
       route.preHandler = [admit, route.preHandler ?? []].flat()
   })
   app.addHook('onRequest', async (request, reply) => {
-    const { role, buckets, operation } = request.routeOptions.config.access ?? unknownRoute
+    const { config, url = '' } = request.routeOptions
+    const { role, buckets, operation } = config.access ?? unknownRoute
     const call = new HttpCall(http, request.id, reply.raw, operation)
     request.call = call
     const isAction = role === 'admin' && request.method !== 'GET' && request.method !== 'HEAD'
@@ -59,8 +60,7 @@ export function guardRoutes(app: App, http: HttpContext): void {
     const refusal = refusalOf(http, call, role, scope)
     if (refusal !== null) throw refusal
     if (role !== 'none') request.grant = call.ticket.grant
-    const showsRecords =
-      request.method === 'GET' && recordRoutes.test(request.routeOptions.url ?? '')
+    const showsRecords = request.method === 'GET' && recordRoutes.test(url)
     if (showsRecords && node.requests.isCutOff()) reply.header('X-Cut-Off', 'true')
   })
   // `onResponse` would not run if the client has disconnected.
