@@ -1,13 +1,17 @@
 import { CommanderError } from 'commander'
 import { AnnealClientError } from '../client/index.ts'
 import { redact } from '../core/redaction.ts'
+import { descriptors, openOutput } from '../server/process/output.ts'
 import { type CliExit, type ExitCode, exitCodes, exitFor, usageExit } from './common/exit.ts'
 import { processTerminal, showJson, type Terminal } from './common/terminal.ts'
 import { createProgram } from './program.ts'
 
 /** Runs a command line and sets the exit code of the process. */
 export async function main(args: readonly string[]): Promise<void> {
-  const exitCode = await runCommand(args, processTerminal())
+  const terminal = processTerminal()
+  // A server must be able to exit although its output is not read.
+  const err = args[0] === 'start' ? openOutput(descriptors.errors) : terminal.err
+  const exitCode = await runCommand(args, { ...terminal, err })
   if (exitCode !== exitCodes.ok) process.exitCode = exitCode
 }
 

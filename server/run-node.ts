@@ -28,6 +28,7 @@ import { reserveBytesMin } from './process/disk-watch.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
 import { linkOfThread } from './process/node-thread.ts'
 import { connectionsWithin } from './process/open-file-limit.ts'
+import { descriptors } from './process/output.ts'
 import { packageVersion } from './process/package-root.ts'
 import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
 import { readAheadOf } from './process/read-ahead.ts'
@@ -78,7 +79,9 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
   // the first link that fails, in the middle of a failover.
   void new Error().stack
   const { id, data } = config.node
-  const lines = createLog({ ...config.log, node: id })
+  const supervisor = linkOfThread()
+  const descriptor = supervisor ? descriptors.supervisedLog : descriptors.log
+  const lines = createLog({ ...config.log, node: id, descriptor })
   const log = rateLimitedLog(lines, systemClock, eventLinesPerMinute)
   const stopping = stopOnSignals(log)
   const tls = await openTls(config, advertisedHosts(config), log)
@@ -89,7 +92,7 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
   try {
     const parts: ProcessParts = {
       stopping,
-      supervisor: linkOfThread(),
+      supervisor,
       processMetrics: createProcessMetrics(),
       extraRoutes,
       log,

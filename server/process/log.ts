@@ -3,6 +3,7 @@ import { type DestinationStream, pino, stdTimeFunctions } from 'pino'
 import { prettyFactory } from 'pino-pretty'
 import type { Clock, Log } from '../../core/ports.ts'
 import { logFields, logText } from './log-fields.ts'
+import { descriptors, openOutput } from './output.ts'
 
 export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'silent'
 
@@ -13,14 +14,19 @@ export interface LogOptions {
   /** The node id, added to every line. */
   readonly node: string
   /** Default: standard output. */
+  readonly descriptor?: number
+  /** Takes the lines in place of the descriptor. */
   readonly destination?: DestinationStream
 }
 
-const standardOutput = 1
-
-/** Logs one JSON line per event. Writes are synchronous, so a crash loses no lines. */
+/** Logs one JSON line per event. It never waits for its reader: see `openOutput`. */
 export function createLog(options: LogOptions): Log {
-  const destination = options.destination ?? pino.destination({ dest: standardOutput, sync: true })
+  const { descriptor = descriptors.log } = options
+  const destination: DestinationStream = options.destination ?? {
+    write: openOutput(descriptor, (leftOut) =>
+      logger.error({ leftOut }, 'dropped log lines, because the output was not read or was full')
+    )
+  }
   const logger = pino(
     {
       level: options.level,
@@ -30,16 +36,16 @@ export function createLog(options: LogOptions): Log {
       // `logFields` has already serialised errors.
       serializers: { err: (error: unknown) => error }
     },
-    options.pretty ? prettyStream(destination) : destination
+    options.pretty ? prettyStream(destination, descriptor) : destination
   )
   return logTo((level, fields, message) => {
     if (logger.isLevelEnabled(level)) logger[level](logFields(fields), logText(message))
   })
 }
 
-function prettyStream(destination: DestinationStream): DestinationStream {
+function prettyStream(destination: DestinationStream, descriptor: number): DestinationStream {
   const prettify = prettyFactory({
-    colorize: isatty(standardOutput) && (process.env['NO_COLOR'] ?? '') === '',
+    colorize: isatty(descriptor) && (process.env['NO_COLOR'] ?? '') === '',
     translateTime: 'SYS:HH:MM:ss.l',
     singleLine: true,
     // Keep errors on one line.

@@ -3,6 +3,7 @@ import { join } from 'node:path'
 import { MessageChannel, type MessagePort, Worker, workerData } from 'node:worker_threads'
 import { memoryBudget } from '../config/memory-budget.ts'
 import type { Config } from '../config/schema.ts'
+import { descriptors, openOutput } from './output.ts'
 import { packageRoot } from './package-root.ts'
 import {
   type Assignment,
@@ -33,11 +34,14 @@ export async function runNodeThread(
     argv: ['start'],
     workerData: { config, assignment, port },
     transferList: [port],
+    stderr: true,
     resourceLimits: {
       maxYoungGenerationSizeMb: Math.floor(youngHeapBytes / mebi),
       maxOldGenerationSizeMb: Math.floor(oldHeapBytes / mebi)
     }
   })
+  // A write to `process.stderr` may block this thread, which would then forward no signal.
+  worker.stderr.setEncoding('utf8').on('data', openOutput(descriptors.errors))
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP'] as const) {
     process.on(signal, () => worker.postMessage(signal))
   }

@@ -1,6 +1,7 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { join } from 'node:path'
 import { supervisedVariable } from '../process/node-thread.ts'
+import { descriptors } from '../process/output.ts'
 import { packageRoot } from '../process/package-root.ts'
 import {
   type Assignment,
@@ -17,6 +18,7 @@ import { activityOf, Watchdog } from './watchdog.ts'
 export type Ending = number | NodeJS.Signals
 
 export interface ChildEvents {
+  readonly onErrorOutput: (text: string) => void
   onStart(child: Child): void
   onReport(child: Child): void
   onCall(child: Child, call: SiblingCall): void
@@ -25,7 +27,7 @@ export interface ChildEvents {
   onExit(child: Child, ending: Ending): void
 }
 
-const backoffMs = { first: 100, max: 30_000 }
+const backoffMs = { first: 100, max: 10_000 }
 /** A process that has run for this long starts again with the first backoff. */
 const stableMs = 60_000
 /** The time limit of a call. It is longer than the watchdog needs to kill a frozen process. */
@@ -47,6 +49,7 @@ export class Child {
   #restart: NodeJS.Timeout | undefined
   #checks: NodeJS.Timeout | undefined
   #isStopping = false
+  #hasExited = false
   #startedMs: number | null = null
   #backoffMs = 0
   #lastCallId = 0
@@ -62,6 +65,11 @@ export class Child {
     return this.#process?.pid
   }
 
+  /** Whether a process of this member has exited, and none has ever served. */
+  get cannotStart(): boolean {
+    return this.#hasExited && !this.hasServed
+  }
+
   get isRunning(): boolean {
     return this.#process !== null
   }
@@ -75,9 +83,12 @@ export class Child {
     // The id only labels the process in `ps`. The settings travel over the channel.
     const child = fork(join(packageRoot, 'bin', 'anneal.js'), ['start', '--id', this.id], {
       env: { ...process.env, [supervisedVariable]: '1', ANNEAL_PARENT_PIPE: '' },
-      stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
+      // A process that inherits a socket as its descriptor 1 or 2 makes it block, for its siblings too, when it starts and
+      // when it exits. The log therefore becomes `descriptors.supervisedLog`, and errors pass through the supervisor.
+      stdio: ['ignore', 'ignore', 'pipe', 'ipc', descriptors.log],
       serialization: 'advanced'
     })
+    child.stderr?.setEncoding('utf8').on('data', this.#events.onErrorOutput)
     this.#process = child
     this.#watchdog.reset()
     this.#checks = setInterval(() => this.#checkHeartbeat(), heartbeatMs)
@@ -156,6 +167,7 @@ export class Child {
 
   #onExit(ending: Ending): void {
     clearInterval(this.#checks)
+    this.#hasExited = true
     this.#process = null
     this.report = null
     for (const finish of this.#calls.values()) finish([])

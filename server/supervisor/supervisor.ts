@@ -4,14 +4,12 @@ import { messageOf } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import { createLog } from '../process/log.ts'
 import { onParentPipeEnd } from '../process/node-thread.ts'
+import { descriptors, openOutput } from '../process/output.ts'
 import type { Assignment, SiblingCall } from '../process/supervisor-link.ts'
 import { Child, type ChildEvents, type Ending } from './child.ts'
 import { chooseListeners } from './choose-listeners.ts'
 import { leftMark } from './host-plan.ts'
 import { claimSharedPort } from './port-claim.ts'
-
-/** The exit code of a process whose settings are wrong. */
-const usageExitCode = 2
 
 /**
  * Runs the processes of a host until SIGTERM or SIGINT, and resolves with the exit code (decision 0080).
@@ -39,6 +37,7 @@ export async function supervise(assignments: readonly Assignment[]): Promise<num
 
 /** Starts and restarts the processes, and decides which of them take clients. It handles no client request itself. */
 class Supervisor implements ChildEvents {
+  readonly onErrorOutput = openOutput(descriptors.errors)
   readonly #children: Set<Child>
   readonly #surplus: readonly string[]
   readonly #log: Log
@@ -104,8 +103,10 @@ class Supervisor implements ChildEvents {
       if (ending !== 0 && ending !== 'SIGTERM' && ending !== 'SIGINT') this.#exitCode ||= 1
       return this.#endIfStopped()
     }
-    if (typeof ending === 'number' && cannotStart(child, ending)) {
-      this.#log.error(fields, 'a process cannot start: stopping the others')
+    // While any process serves or may yet serve, the others are tried again and again, because their fault may be mended.
+    const isHopeless = [...this.#children].every((one) => one.cannotStart || !one.wasStarted)
+    if (typeof ending === 'number' && ending !== 0 && isHopeless) {
+      this.#log.error(fields, 'no process can start: stopping the host')
       this.#exitCode = ending
       return this.stop()
     }
@@ -157,12 +158,4 @@ class Supervisor implements ChildEvents {
   #endIfStopped(): void {
     if (![...this.#children].some(({ isRunning }) => isRunning)) this.#ended.resolve(this.#exitCode)
   }
-}
-
-/**
- * Whether another attempt is pointless. A process that has served before is tried again and again, because its
- * siblings should not stop for a fault that may pass.
- */
-function cannotStart({ hasServed }: Child, exitCode: number): boolean {
-  return exitCode === usageExitCode || (exitCode !== 0 && !hasServed)
 }

@@ -161,6 +161,12 @@ export class ServerProcess {
     return find() ?? { msg: '' }
   }
 
+  /** Leaves the output unread until the process has exited, as a stalled log collector does. */
+  stopReading(): void {
+    this.#child?.stdout?.pause()
+    this.#child?.stderr?.pause()
+  }
+
   signal(signal: NodeJS.Signals): void {
     if (this.isRunning) this.#child?.kill(signal)
   }
