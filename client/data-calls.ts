@@ -102,9 +102,9 @@ export function batchCall(operations: readonly BatchOperation[], options: BatchO
 }
 
 export function listCall(bucket: string, options: ListOptions): Call {
-  const shared = callQuery(options, ...rangeOptions, 'cursor', 'values')
-  const { prefix, start, end, reverse, limit, cursor, values, r } = options
-  const query = { prefix, start, end, reverse, limit, cursor, values, r, ...shared }
+  const shared = callQuery(options, ...rangeOptions, 'cursor', 'values', 'state')
+  const { prefix, start, end, reverse, limit, cursor, values, state, r } = options
+  const query = { prefix, start, end, reverse, limit, cursor, values, state, r, ...shared }
   const path = withQuery(`/kv/${segment('bucket', bucket)}`, query)
   return { method: 'GET', path, ...callLimits(options) }
 }

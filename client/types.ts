@@ -190,6 +190,8 @@ export interface SetOperation {
   readonly ifPresent?: 'replace' | 'keep' | 'add' | undefined
   /** With `add`, the sibling is added unless the key already has its value this many times. Default: 1. */
   readonly copies?: number | undefined
+  /** The operation fails with `precondition_failed` if the bucket has another type, as after a drop. */
+  readonly type?: BucketProperties['type'] | undefined
 }
 
 /** One value of a `set` operation. A `Sibling` from a read can be passed unchanged. */
@@ -213,6 +215,8 @@ export interface BatchResult extends Partial<Sibling> {
   readonly outcome?: 'written' | 'kept' | 'expired'
   /** The number of versions that a set wrote. */
   readonly written?: number
+  /** The generation of the bucket that a set has used. A drop or a new type changes it. */
+  readonly generation?: number
   readonly code?: string
   readonly detail?: string
   readonly [field: string]: unknown
@@ -263,6 +267,8 @@ export interface ListOptions extends RangeOfKeys {
   readonly cursor?: string | undefined
   /** Fills in `items`. */
   readonly values?: boolean | undefined
+  /** With `values`, returns a document as its state, which a `set` operation accepts. */
+  readonly state?: boolean | undefined
 }
 
 /** A listed key with its values. It has more than one after concurrent writes. */

@@ -59,11 +59,7 @@ async function copyDatabase(
 ): Promise<void> {
   const { into, ifAbsent = false } = options
   const bucket = into ?? bucketOf(database)
-  const outcome = await setTypeIfUnused(client, bucket, 'consistent')
-  if (outcome.kind === 'kept')
-    throw failedExit(
-      `the keys of Redis need a consistent bucket, but ${outcome.problem}; choose another bucket with --into`
-    )
+  const type = await setTypeIfUnused({ client, terminal }, bucket, 'consistent')
   if (into === undefined && database >= databaseCount) {
     terminal.err(
       `anneal: Redis clients can select only the databases 0 to ${databaseCount - 1}, so only HTTP serves ${bucket}\n`
@@ -78,6 +74,7 @@ async function copyDatabase(
     const place = {
       number: ++report.counts.keys,
       bucket,
+      type,
       key: keyText(storedKeyOf(latin1Of(found.key)))
     }
     if ('skipped' in found) report.noteSkipped(place, found.skipped)

@@ -163,7 +163,8 @@ async function importLines(
     w,
     onResult: (line, result) => report.noteResult(line, result)
   })
-  const typed = new Set<string>()
+  /** For each type in the input and each bucket, the type that the bucket has. */
+  const heldTypes = new Map<string, BucketType>()
   for await (const bytes of splitLines(chunks, lineMebibytesMax * 1024 * 1024)) {
     const number = ++report.counts.lines
     try {
@@ -171,16 +172,15 @@ async function importLines(
       const line = parseLine(bytes)
       if (line !== null) report.noteLine(line.bucket, line.more)
       const bucket = into ?? line?.bucket
-      if (line?.type !== undefined && bucket !== undefined && !typed.has(bucket)) {
-        typed.add(bucket)
-        await adoptType({ client, terminal }, bucket, line.type)
-      }
+      const typed = `${line?.type} ${bucket}`
+      if (line?.type !== undefined && bucket !== undefined && !heldTypes.has(typed))
+        heldTypes.set(typed, await setTypeIfUnused({ client, terminal }, bucket, line.type))
       if (line === null || line.entry === null) continue
       if (bucket === undefined) throw new BadLine('it names no bucket; add one, or use --into')
       const { key, siblings: given } = line.entry
       const siblings = revive === undefined ? given : given.map((one) => revived(one, revive))
       report.counts.revived += siblings.filter((one, i) => one !== given[i]).length
-      await writer.add({ number, bucket, key, siblings })
+      await writer.add({ number, bucket, type: heldTypes.get(typed), key, siblings })
     } catch (thrown) {
       if (!(thrown instanceof BadLine)) throw thrown
       report.noteBadLine(number, thrown.message)
@@ -189,19 +189,6 @@ async function importLines(
       await terminal.out(`${clearLine}${report.counts.written} keys imported\r`)
   }
   await writer.finish()
-}
-
-/** Gives a bucket the type of an export. If it keeps another type, that is an error only for documents. */
-async function adoptType(
-  { client, terminal }: Pick<ImportCommand, 'client' | 'terminal'>,
-  bucket: string,
-  type: BucketType
-): Promise<void> {
-  const outcome = await setTypeIfUnused(client, bucket, type)
-  if (outcome.kind === 'set') return
-  const problem = `the export has the type ${type}, but ${outcome.problem}`
-  if (outcome.held !== 'crdt' && type !== 'crdt') return terminal.err(`anneal: ${problem}\n`)
-  throw failedExit(`${problem}; choose another bucket with --into`)
 }
 
 /** Gives an expired sibling a new time to live. Returns any other sibling unchanged. */

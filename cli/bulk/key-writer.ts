@@ -6,6 +6,9 @@ import {
   type SetOperation
 } from '../../client/index.ts'
 import { equalBytes } from '../../core/bytes.ts'
+import type { BucketType } from '../../storage/rows/stored-bucket.ts'
+import { failedExit } from '../common/exit.ts'
+import { printable } from '../common/format.ts'
 import type { LineSibling } from './line-format.ts'
 import { batchErrorOf, withRetries } from './retry.ts'
 
@@ -13,6 +16,8 @@ export interface KeyLine {
   /** The number of the line, from 1. */
   readonly number: number
   readonly bucket: string
+  /** The type that the bucket must still have. */
+  readonly type: BucketType | undefined
   readonly key: string
   readonly siblings: readonly LineSibling[]
 }
@@ -41,6 +46,8 @@ export class KeyWriter {
   readonly #inFlight: Promise<void>[] = []
   /** The keys of `#batch` and `#inFlight`. */
   readonly #unfinished = new Set<string>()
+  /** The generation of each bucket at its first write. */
+  readonly #generations = new Map<string, number>()
   #failure: unknown = null
 
   constructor(client: AnnealClient, options: KeyWriterOptions) {
@@ -61,7 +68,7 @@ export class KeyWriter {
     if (bytes > batchBytesMax) await this.finish()
   }
 
-  /** Waits for all lines so far. Errors: AnnealClientError if the cluster cannot take them. */
+  /** Waits for all lines so far. Errors: AnnealClientError if the cluster cannot take them; CliExit if a bucket was dropped. */
   finish(): Promise<void> {
     return this.#flush(0)
   }
@@ -89,9 +96,10 @@ export class KeyWriter {
     const results = isTooLarge
       ? [await this.#setInParts(first)]
       : await this.#set(
-          lines.map(({ bucket, key, siblings }) => ({
+          lines.map(({ bucket, type, key, siblings }) => ({
             op: 'set',
             bucket,
+            type,
             key,
             siblings,
             ifPresent
@@ -101,6 +109,14 @@ export class KeyWriter {
       this.#unfinished.delete(idOf(line))
       this.#options.onResult(line, results[index] ?? { status: 0 })
     }
+  }
+
+  /** A drop has taken the keys that were written before it, so the import must not succeed. */
+  #checkNotDropped({ bucket }: SetOperation, { generation }: BatchResult): void {
+    if (generation === undefined) return
+    if (generation !== (this.#generations.get(bucket) ?? generation))
+      throw failedExit(`bucket ${printable(bucket)} was dropped during the import`)
+    this.#generations.set(bucket, generation)
   }
 
   /** Writes each sibling of a large key in a request of its own. The latest goes last, so that it wins in an `lww` bucket. */
@@ -119,7 +135,7 @@ export class KeyWriter {
       const ifPresent = whole.outcome === 'expired' && !this.#options.ifAbsent ? 'replace' : 'add'
       const copies = 1 + sent.filter((value) => equalBytes(value, sibling.value)).length
       const [part = { status: 0 }] = await this.#set([
-        { op: 'set', bucket, key, siblings: [sibling], ifPresent, copies }
+        { op: 'set', bucket, type: line.type, key, siblings: [sibling], ifPresent, copies }
       ])
       if (part.outcome === undefined) return part
       if (part.outcome === 'expired') continue
@@ -159,6 +175,7 @@ export class KeyWriter {
       let failure: BatchResult | null = null
       for (const [index, operation] of open.entries()) {
         const answer = answers[index] ?? { status: 0 }
+        this.#checkNotDropped(operation, answer)
         if (answer.status === 200 || lineStatuses.includes(answer.status))
           results.set(operation, answer)
         // While some keys are refused as overloaded, the timeouts of others are no reason to give up.

@@ -35,7 +35,7 @@ async function list({ client, options, terminal }: Invocation<ListOptions>, buck
   const pages: (readonly string[])[] = []
   let found = 0
   // One key beyond the limit shows whether there are more.
-  for await (const page of pagesOfKeys(client, bucket, {
+  for await (const { keys: page } of pagesOfKeys(client, bucket, {
     prefix,
     start,
     end,

@@ -3,7 +3,8 @@ import {
   type AnnealClient,
   AnnealClientError,
   type BatchResult,
-  type ListOptions
+  type ListOptions,
+  type ListResult
 } from '../../client/index.ts'
 
 /** How long a call is retried. This is long enough for a failover or the restart of a node. */
@@ -39,15 +40,15 @@ export function batchErrorOf(result: BatchResult, client: AnnealClient): AnnealC
   return AnnealClientError.fromAnswer(client.nodes[0] ?? '', result.status, JSON.stringify(result))
 }
 
-/** Yields the keys of a bucket, a page at a time. */
+/** Yields the keys of a bucket, a page at a time. Errors: `cursor_expired` if the bucket is dropped meanwhile. */
 export async function* pagesOfKeys(
   client: AnnealClient,
   bucket: string,
   options: ListOptions
-): AsyncGenerator<readonly string[]> {
+): AsyncGenerator<ListResult> {
   let page = await firstCall(() => client.list(bucket, options))
   for (;;) {
-    yield page.keys
+    yield page
     const { cursor } = page
     if (cursor === null) return
     page = await withRetries(() => client.list(bucket, { ...options, cursor }))

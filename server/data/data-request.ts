@@ -5,6 +5,7 @@ import type { Trace } from '../../core/trace.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
 import type { PatchOperation } from '../../storage/documents/patch.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import type { Meta, Version, Versions } from '../../storage/versions/version.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
@@ -78,6 +79,8 @@ export interface SetRequest
   readonly siblings: readonly GivenSibling[]
   readonly ifPresent: IfPresent
   readonly copies?: number | undefined
+  /** The type that the bucket must have. Without it, a copy that outlives a drop would fill a `siblings` bucket. */
+  readonly type?: BucketType | undefined
   /** Skips the read. The caller has seen that no replica holds the key, and has not tried to write it since. */
   readonly isKnownAbsent?: boolean | undefined
 }

@@ -132,16 +132,28 @@ export class DataService {
    * Gives a key these siblings as new versions, in one write: a replica stores all of them or none. A deleted or
    * expired key counts as absent. The call may be repeated after any error without creating siblings.
    *
-   * Errors: those of `get`, `put` and `checkSiblings`.
+   * Errors: those of `get`, `put` and `checkSiblings`; `precondition_failed` if the bucket does not have the given type.
    */
-  set(bucket: string, name: string, request: SetRequest): Promise<SetReceipt> {
+  set(
+    bucket: string,
+    name: string,
+    request: SetRequest
+  ): Promise<SetReceipt & { generation: number }> {
     return this.#acrossGenerations(bucket, 'write', request, async () => {
-      const { config, clock } = this.#context
+      const { cluster, config, clock } = this.#context
+      const { number: generation, type } = cluster.generationOf(bucket)
+      if (type !== (request.type ?? type)) {
+        const message = `bucket ${JSON.stringify(bucket)} has the type ${type} and not ${request.type}: it may have been dropped`
+        throw new AnnealError('precondition_failed', message)
+      }
       const key = this.checkKey(bucket, name)
       const siblings = survivorsOf(request.siblings, modeOf(key), clock.now())
-      if (siblings.length === 0) return { outcome: 'expired', written: 0 }
+      if (siblings.length === 0) return { outcome: 'expired', written: 0, generation }
       checkSiblings(siblings, config.limits)
-      return await this.#serviceOf(key).set(bucket, key, { ...request, siblings })
+      return {
+        ...(await this.#serviceOf(key).set(bucket, key, { ...request, siblings })),
+        generation
+      }
     })
   }
 

@@ -17,6 +17,14 @@ export const bucketTypes = ['siblings', 'lww', 'crdt', 'consistent'] as const
 
 export type BucketType = (typeof bucketTypes)[number]
 
+/**
+ * Whether a bucket of the type `held` can take keys that were saved from the type `saved`. Documents fit no other type, and
+ * in any other type the conditions on a consistent key would no longer exclude a second writer.
+ */
+export function canHold(held: BucketType, saved: BucketType): boolean {
+  return held === saved || (held !== 'crdt' && (saved === 'siblings' || saved === 'lww'))
+}
+
 /** One life of a bucket. A drop, or a change of the type, starts the next one. */
 export interface Generation {
   readonly number: number

@@ -74,7 +74,10 @@ export function cursorTarget(seed: string): FuzzTarget {
     const text = input.toString()
     const cursor = attempt(() => decodeListingCursor(keys, text, listing), 'bad_parameter')
     if (!cursor.ok) return 'refused'
-    mustHold(encodeListingCursor(keys, cursor.value, listing) === text, 'a cursor has one encoding')
+    mustHold(
+      encodeListingCursor(keys, cursor.value.last, listing) === text,
+      'a cursor has one encoding'
+    )
     return 'accepted'
   }
   return { name: 'cursor', corpus, donors: corpus, mutate: mutateBase64, run }

@@ -152,8 +152,13 @@ async function runOne(
 
 async function write(node: Node, operation: BatchOperation, options: WriteRequest) {
   const { op, bucket, key, value, contentType = defaultContentType, ttl } = operation
-  if ((operation.siblings ?? operation.ifPresent ?? operation.copies) !== undefined) {
-    throw new AnnealError('bad_body', `a ${op} takes no siblings, ifPresent or copies: use a set`)
+  if (
+    (operation.siblings ?? operation.ifPresent ?? operation.copies ?? operation.type) !== undefined
+  ) {
+    throw new AnnealError(
+      'bad_body',
+      `a ${op} takes no siblings, ifPresent, copies or type: use a set`
+    )
   }
   if (operation.ops !== undefined)
     throw new AnnealError('bad_body', `a ${op} takes no ops: use a patch`)
@@ -223,14 +228,23 @@ async function patch(
 }
 
 async function set(node: Node, operation: BatchOperation, options: WriteRequest) {
-  const { op: _, bucket, key, siblings = [], ifPresent = 'replace', copies, ...others } = operation
+  const {
+    op: _,
+    bucket,
+    key,
+    siblings = [],
+    ifPresent = 'replace',
+    copies,
+    type,
+    ...others
+  } = operation
   if (siblings.length === 0 || Object.keys(others).length > 0) {
     throw new AnnealError(
       'bad_body',
-      'a set needs at least one sibling, and takes no field but bucket, key, siblings, ifPresent and copies'
+      'a set needs at least one sibling, and takes no field but bucket, key, siblings, ifPresent, copies and type'
     )
   }
-  const request = { ...options, siblings: siblings.map(siblingOfJson), ifPresent, copies }
+  const request = { ...options, siblings: siblings.map(siblingOfJson), ifPresent, copies, type }
   return { status: 200, ...(await node.data.set(bucket, key, request)) }
 }
 

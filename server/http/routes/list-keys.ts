@@ -59,24 +59,34 @@ async function listKeys(
 ) {
   const { node } = context
   const { raw, call } = reply.request
-  const options = optionsOf(call, query)
+  const options = { ...optionsOf(call, query), asState: query.state }
   const prefix = Buffer.from(query.prefix ?? '')
-  const listing = { bucket: Buffer.from(bucket), prefix, reverse: query.reverse === true }
-  const after = query.cursor ? decodeListingCursor(node.keys, query.cursor, listing) : null
-  const page = await node.data.listInCurrentGeneration(bucket, () => {
-    const whole = rangeOf(keysWithPrefix(node.data.checkBucket(bucket), prefix), query)
-    return node.requests.listings.page({
-      range: after === null ? whole : restOf(whole, after),
+  const { listing, after, shown } = await node.data.listInCurrentGeneration(bucket, async () => {
+    const listing = {
+      bucket: node.data.checkBucket(bucket),
+      prefix,
+      reverse: query.reverse === true
+    }
+    const after = query.cursor ? decodeListingCursor(node.keys, query.cursor, listing) : null
+    const whole = rangeOf(keysWithPrefix(listing.bucket, prefix), query)
+    const page = await node.requests.listings.page({
+      range: after === null ? whole : restOf(whole, after.last),
       limit: query.limit ?? listLimitDefault,
       withDead: false,
       r: node.data.readQuorum(bucket, options),
       sloppy: options.sloppy ?? node.config.replication.sloppy,
       timeoutMs: options.timeoutMs ?? node.config.http.defaultTimeoutMs
     })
+    const shown = query.values
+      ? await readValues(context, call, bucket, page, options)
+      : { keys: page.entries.map(({ key }) => keyText(key)), items: null, last: page.last }
+    return { listing, after, shown }
   })
-  const shown = query.values
-    ? await readValues(context, call, bucket, page, options)
-    : { keys: page.entries.map(({ key }) => keyText(key)), items: null, last: page.last }
+  // This check comes last, because the node may learn of the generation only from the replicas.
+  if (after?.isCurrent === false) {
+    const message = `bucket ${JSON.stringify(bucket)} was dropped or given another type during the listing: start again without a cursor`
+    throw new AnnealError('cursor_expired', message)
+  }
   if (shown.items === null) call.holdResponse(shown.keys.reduce((sum, key) => sum + key.length, 0))
   const cursor = shown.last === null ? null : encodeListingCursor(node.keys, shown.last, listing)
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)

@@ -8,6 +8,7 @@ import {
   optionalFields,
   text
 } from '../../../core/schema-parts.ts'
+import { bucketTypes } from '../../../storage/rows/stored-bucket.ts'
 import { dataErrors, dataQuery, int64Amount, smallAmount, ttlSchema } from './data.ts'
 
 const givenSibling = Type.Object(
@@ -54,6 +55,7 @@ const batchOperation = Type.Object(
       })
     ),
     ifPresent: Type.Optional(Type.Enum(['replace', 'keep', 'add'])),
+    type: Type.Optional(Type.Enum(bucketTypes)),
     copies: Type.Optional(Type.Integer({ minimum: 1, maximum: siblingsCeiling }))
   },
   { additionalProperties: false }
@@ -65,7 +67,7 @@ const batchResult = Type.Object(
   { status: count('The status that the operation would have as a single request') },
   {
     description:
-      'A get or a patch adds the fields of a sibling, or `siblings`; a put adds context, etag and expires; a write in a consistent bucket adds revision; an increment adds the new number as value; a set adds outcome and written; an error adds the fields of a problem'
+      'A get or a patch adds the fields of a sibling, or `siblings`; a put adds context, etag and expires; a write in a consistent bucket adds revision; an increment adds the new number as value; a set adds outcome, written and generation; an error adds the fields of a problem'
   }
 )
 

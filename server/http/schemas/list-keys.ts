@@ -31,7 +31,13 @@ const page = {
 }
 
 export const listKeysSchema = {
-  ...operation('data', 'List the keys of a bucket in order', { 200: page }, ...quorumErrors),
+  ...operation(
+    'data',
+    'List the keys of a bucket in order',
+    { 200: page },
+    ...quorumErrors,
+    'cursor_expired'
+  ),
   querystring: optionalFields({
     ...dataQuery,
     prefix: text('Only keys with this prefix'),
@@ -39,6 +45,9 @@ export const listKeysSchema = {
     end: text('Only keys before this one, in either direction'),
     reverse: Type.Boolean({ description: 'true: the greatest key comes first' }),
     values: Type.Boolean({ description: 'true: adds the values, as `items`' }),
+    state: Type.Boolean({
+      description: 'true: a document comes as its state, which a set accepts'
+    }),
     limit: Type.Integer({
       minimum: 1,
       maximum: listLimitMax,

@@ -173,6 +173,61 @@ test('an import gives an empty bucket the exported type, and drops no bucket for
   assert.equal((await anneal('ls occupied')).stdout, 'k\nown\n')
 })
 
+test('an import writes no consistent key to a bucket of another type', async () => {
+  await client.put('taken', 'own', 'stays')
+  const line = '{"bucket":"taken","type":"consistent","key":"k","text":"v"}'
+  const { exitCode, stderr } = await anneal('import', line)
+  assert.match(stderr, /keeps the type siblings because it has keys/)
+  assert.equal(exitCode, 1)
+  assert.equal((await anneal('ls taken')).stdout, 'own\n')
+})
+
+test('an export of documents is imported with the types of its fields', async () => {
+  await client.setBucket('documents', { type: 'crdt' })
+  const operations = [{ op: 'increment', path: '/n', by: 2 }] as const
+  await client.patch('documents', 'k', operations)
+  const { stdout: exported } = await anneal('export documents')
+  assert.equal((await anneal('import --into documents-copy', exported)).exitCode, 0)
+  await client.patch('documents-copy', 'k', operations)
+  assert.deepEqual(JSON.parse((await anneal('get documents-copy k')).stdout), { n: 4 })
+})
+
+for (const type of ['siblings', 'consistent']) {
+  test(`an import fails if its ${type} bucket is dropped meanwhile`, async () => {
+    const bucket = `dropped-${type}`
+    const line = (key: string) => `${JSON.stringify({ bucket, type, key, text: 'v' })}\n`
+    const child = spawnAnneal(['import'], env)
+    const closed = once(child, 'close')
+    // A key that is repeated makes the import send the earlier lines, and wait for them.
+    child.stdin.write(line('a') + line('a') + line('b') + line('b'))
+    await cluster
+      .node(2)
+      .until('has a key', async () => (await client.get(bucket, 'b')).kind !== 'missing')
+    await client.dropBucket(bucket)
+    child.stdin.end()
+    assert.deepEqual(await closed, [1, null])
+    if (type === 'consistent') assert.deepEqual((await client.list(bucket)).keys, [])
+  })
+}
+
+test('an export and a listing fail if their bucket is dropped meanwhile', async () => {
+  const text = 'x'.repeat(1000)
+  const lines = Array.from({ length: 1100 }, (_, i) => JSON.stringify({ key: `k${i}`, text }))
+  await anneal('import --into going', lines.join('\n'))
+  const { cursor } = await client.list('going', { limit: 1 })
+  const child = spawnAnneal(['export', 'going'], env)
+  const closed = once(child, 'close')
+  let exported = ''
+  // The first page exceeds the pipe, so the export waits for the drop.
+  for await (const chunk of child.stdout) {
+    if (exported === '') await client.dropBucket('going')
+    exported += chunk
+  }
+  assert.deepEqual(await closed, [1, null])
+  assert.doesNotMatch(exported, /"more":false/)
+  await assert.rejects(client.list('going', { cursor: cursor ?? '' }), { code: 'cursor_expired' })
+})
+
 // This test comes last, because it leaves a node dead.
 test('an import goes on when its node is killed', async () => {
   const lines = numbered('killed', 3000)

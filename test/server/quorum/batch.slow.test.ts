@@ -43,7 +43,7 @@ test('a set stores the siblings of a read under another key, and refuses what no
   ])
   const copy = { op: 'set', ...at('2'), siblings: first?.['siblings'] }
   const [written, , second] = await batch(n2, [copy, copy, { op: 'get', ...at('2') }])
-  assert.deepEqual(written, { status: 200, outcome: 'written', written: 2 })
+  assert.deepEqual(written, { status: 200, outcome: 'written', written: 2, generation: 0 })
   const siblings = second?.['siblings'] as Result[]
   assert.deepEqual(
     siblings.map(({ etag, lastModified, ...content }) => content),

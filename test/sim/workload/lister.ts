@@ -145,6 +145,7 @@ export class Lister {
       return {
         ...page,
         last: decodeListingCursor(node.keys, encodeListingCursor(node.keys, last, listing), listing)
+          .last
       }
     } catch (thrown) {
       const { code, message } = AnnealError.from(thrown)

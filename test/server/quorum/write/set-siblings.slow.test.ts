@@ -39,7 +39,11 @@ test('a set gives a key exactly its siblings, however often and through whicheve
     sibling('c', { meta: [['by', 'bob']], expiresAtMs: nowMs() + 7_200_003 })
   ]
   for (const node of nodes) {
-    assert.deepEqual(await set('b/k', given, 'replace', node), { outcome: 'written', written: 3 })
+    assert.deepEqual(await set('b/k', given, 'replace', node), {
+      outcome: 'written',
+      written: 3,
+      generation: 0
+    })
     assert.deepEqual(await read('b/k'), given)
   }
 })
