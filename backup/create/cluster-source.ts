@@ -26,6 +26,8 @@ export interface ClusterSource {
   readonly selfId: string
   readonly entryDigest: Hasher
   ring(): Ring
+  /** Learns the drops and properties that a majority knows, as far as the other nodes answer. */
+  catchUp(): Promise<unknown>
   describe(): Pick<Summary, 'release' | 'cluster' | 'buckets'>
   /** Whether the node is in another region. */
   isFar(node: string): boolean

@@ -134,6 +134,8 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
   const { allowIncomplete = false } = run
   const missing = new Set<string>()
   let done = 0
+  await source.catchUp()
+  const generations = new Map(source.describe().buckets.map((one) => [one.name, one.generation]))
   try {
     await forEachAtOnce(Array(partitions).keys(), partitionsAtOnce, async (partition) => {
       await new PartitionCopy(
@@ -149,6 +151,15 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
     throw thrown
   }
   await packs.flush()
+  // The buckets are described last. Otherwise the backup would keep a part of a bucket that was dropped meanwhile.
+  await source.catchUp()
+  const description = source.describe()
+  for (const { name, generation } of description.buckets) {
+    if (generation === (generations.get(name) ?? 0)) continue
+    job.note(
+      `bucket ${JSON.stringify(name)} was dropped or given another type during the backup, which therefore has none of its earlier keys`
+    )
+  }
   const content = stored.toManifest()
   const addedBytes = bytesOfPacks(
     content.packs.filter(({ name }) => numberOf(name) === backupNumber)
@@ -159,8 +170,7 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
   return {
     format: backupFormat,
     id,
-    // The buckets are described last. Otherwise the backup would keep a part of a bucket that was dropped meanwhile.
-    ...source.describe(),
+    ...description,
     ...times,
     missingNodes,
     partitions,

@@ -1,4 +1,5 @@
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
+import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import type { SavedProperties } from '../format/manifest.ts'
 import type { Job } from '../job.ts'
 import type { BackedUpKey } from './backup-reader.ts'
@@ -9,21 +10,32 @@ export interface Destination {
   replicaCount(): number
   /** Decides which values have expired. */
   nowMs(): number
-  /** Null for the defaults. */
-  propertiesOf(bucket: string): SavedProperties | null
-  /** Whether the bucket has a key, or properties of its own. */
-  isInUse(bucket: string, signal: AbortSignal): Promise<boolean>
-  /** Errors: `bucket_not_empty` for another type if the bucket has a key; DecodeError for properties that no bucket can have. */
-  setProperties(bucket: string, properties: SavedProperties | null): Promise<void>
+  /** Errors: `not_ready` and `disk_full`, if no restore can begin on this node now. */
+  checkReady(): void
+  /** A drop or a new type raises this number. */
+  generationOf(bucket: string): number
+  propertiesOf(bucket: string): SavedProperties
+  /** Whether a property was set since the bucket was last dropped, even if to its default. */
+  isConfigured(bucket: string): boolean
+  hasKeys(bucket: string): Promise<boolean>
+  /**
+   * Checks a change of properties, and returns a function that makes it.
+   *
+   * Errors: `bad_parameter` for too many buckets; DecodeError for properties that no bucket can have.
+   */
+  prepareChange(bucket: string, change: Partial<SavedProperties>): () => Promise<unknown>
   /** Expires the cursors of one bucket or of all, and makes later revisions exceed those of the backup's highest ballot. */
   beginEra(ballot: number, bucket: string | undefined): Promise<void>
-  has(key: BackedUpKey): Promise<boolean>
+  /** Meets the errors that `set` would meet in a bucket with these properties, and returns whether the key has a value. It writes nothing. */
+  rehearse(key: BackedUpKey, properties: SavedProperties): Promise<boolean>
   /** Writes all siblings at once, and returns whether it wrote. May be repeated after any error. */
   set(key: BackedUpKey, options: SetOptions): Promise<boolean>
 }
 
 export interface SetOptions {
   readonly ifAbsent: boolean
+  /** The type that the bucket must have. */
+  readonly type: BucketType
   /** The replicas that are asked for the key's versions before the write. A repeated call must not use `none`. */
   readonly read: 'none' | 'quorum' | 'all'
 }

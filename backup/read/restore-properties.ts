@@ -1,6 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
-import { AnnealError } from '../../core/errors.ts'
-import type { BucketType } from '../../storage/rows/stored-bucket.ts'
+import { canHold } from '../../storage/rows/stored-bucket.ts'
 import type { SavedProperties } from '../format/manifest.ts'
 import type { Job } from '../job.ts'
 import { backupFailed } from '../target/target.ts'
@@ -10,9 +9,8 @@ import { type Destination, retryTransient } from './destination.ts'
 interface PropertiesOptions {
   readonly job: Job
   readonly destination: Destination
-  readonly into?: string
+  readonly prefix?: string
   readonly properties?: boolean
-  readonly dryRun?: boolean
 }
 
 export const defaultSavedProperties: SavedProperties = {
@@ -22,52 +20,50 @@ export const defaultSavedProperties: SavedProperties = {
   w: null
 }
 
-/**
- * Gives a bucket its saved properties if it is new to the cluster, or on request. A time to live also ends the later
- * values of keys that the restore does not write. A bucket with keys always keeps its type.
- */
-export async function restoreProperties(
-  options: PropertiesOptions,
-  name: string,
-  saved: SavedProperties | null
-): Promise<void> {
-  const { job, destination, into = name, properties: isAskedFor, dryRun } = options
-  const capped = <Quorum>(quorum: Quorum) =>
-    typeof quorum === 'number' && quorum > destination.replicaCount() ? 'all' : quorum
-  const wanted = saved && { ...saved, r: capped(saved.r), w: capped(saved.w) }
-  const held = destination.propertiesOf(into)
-  const bucket = `bucket ${JSON.stringify(into)}`
-  if (isDeepStrictEqual({ ...(held ?? defaultSavedProperties) }, wanted ?? defaultSavedProperties))
-    return
-  const shown = wanted === null ? 'the default properties' : JSON.stringify(wanted)
-  const { type } = held ?? defaultSavedProperties
-  const savedType = (saved ?? defaultSavedProperties).type
-  if (!isAskedFor && (await retryTransient(job, () => destination.isInUse(into, job.signal)))) {
-    return job.note(
-      `${bucket} keeps its properties${effectOfType(bucket, type, savedType)}; --properties gives it those of the backup: ${shown}`
-    )
-  }
-  if (dryRun) return job.note(`${bucket} would get ${shown}`)
-  try {
-    await retryTransient(job, () => destination.setProperties(into, wanted))
-    job.note(`${bucket} gets ${shown}`)
-  } catch (thrown) {
-    if (AnnealError.from(thrown).code !== 'bucket_not_empty') throw thrown
-    job.note(
-      `${bucket} has keys and keeps the type ${type}${effectOfType(bucket, type, savedType)}`
-    )
-    const others = { ...(wanted ?? defaultSavedProperties), type }
-    await retryTransient(job, () => destination.setProperties(into, others))
-    job.note(`${bucket} gets ${JSON.stringify(others)}`)
-  }
+export interface BucketPlan {
+  /** The properties that the bucket has when its keys are written. */
+  readonly properties: SavedProperties
+  /** Gives the bucket these properties. Null if it has them already. */
+  readonly apply: (() => Promise<unknown>) | null
 }
 
-/** Says what the keys lose in a bucket of another type. Errors: `backup_failed` if they do not fit it at all. */
-function effectOfType(bucket: string, type: BucketType, saved: BucketType): string {
-  if (type === saved) return ''
-  if (type !== 'crdt' && saved !== 'crdt')
-    return type !== 'siblings' ? ', so a key gets only its latest sibling' : ''
-  throw backupFailed(
-    `${bucket} has the type ${type} and cannot take keys of the type ${saved}; no key was restored. Choose another bucket with --into, or drop this one first, which deletes its keys`
-  )
+/**
+ * Decides which saved properties a bucket gets, and changes nothing. It gets all on request, or if it is new to the cluster.
+ * A time to live also ends the later values of other keys, so a restore of a prefix gives a new bucket only its type.
+ *
+ * Errors: `backup_failed` if the bucket keeps a type that cannot hold the keys, or that the request has asked to change.
+ */
+export async function planProperties(
+  { job, destination, prefix, properties: isAskedFor }: PropertiesOptions,
+  name: string,
+  saved: SavedProperties
+): Promise<BucketPlan> {
+  const capped = <Quorum>(quorum: Quorum) =>
+    typeof quorum === 'number' && quorum > destination.replicaCount() ? 'all' : quorum
+  const wanted = { ...saved, r: capped(saved.r), w: capped(saved.w) }
+  const held = { ...destination.propertiesOf(name) }
+  if (isDeepStrictEqual(held, wanted)) return { properties: held, apply: null }
+  const bucket = `bucket ${JSON.stringify(name)}`
+  const hasKeys = await retryTransient(job, () => destination.hasKeys(name))
+  const isNew = !hasKeys && !destination.isConfigured(name)
+  const mayChange = isAskedFor ? !hasKeys || held.type === wanted.type : isNew
+  if (!mayChange && (isAskedFor || !canHold(held.type, wanted.type))) {
+    const remedy = hasKeys
+      ? 'stop the writers of this one and drop it, which deletes its keys'
+      : 'give this one that type with --properties'
+    throw backupFailed(
+      `${bucket} has the type ${held.type}, and the backup has ${wanted.type}; nothing was restored. Choose another bucket with --into, or ${remedy}`
+    )
+  }
+  const getsAll = isAskedFor || (isNew && !prefix)
+  const change = getsAll ? wanted : { type: mayChange ? wanted.type : held.type }
+  const properties = { ...held, ...change }
+  if (!isDeepStrictEqual(properties, wanted)) {
+    const losesSiblings = wanted.type === 'siblings' && properties.type !== 'siblings'
+    job.note(
+      `${bucket} keeps its properties${losesSiblings ? ', so a key gets only its latest sibling' : ''}; --properties gives it those of the backup: ${JSON.stringify(wanted)}`
+    )
+  }
+  const apply = isDeepStrictEqual(properties, held) ? null : destination.prepareChange(name, change)
+  return { properties, apply }
 }

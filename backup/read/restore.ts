@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { assert } from '../../core/assert.ts'
 import { AnnealError, type ErrorCode } from '../../core/errors.ts'
 import { joinForRestore } from '../../storage/documents/document-versions.ts'
 import { ballotAt } from '../../storage/versions/acceptance.ts'
@@ -18,7 +19,7 @@ import {
 } from './backup-reader.ts'
 import { type Destination, retryTransient, type SetOptions } from './destination.ts'
 import { EmptyLeaves } from './empty-leaves.ts'
-import { defaultSavedProperties, restoreProperties } from './restore-properties.ts'
+import { type BucketPlan, defaultSavedProperties, planProperties } from './restore-properties.ts'
 import { WriteWindow } from './write-window.ts'
 
 export interface RestoreRequest {
@@ -29,6 +30,7 @@ export interface RestoreRequest {
   /** Needs `bucket`. */
   readonly into?: string
   readonly ifAbsent?: boolean
+  /** Makes the checks and the reads of a restore, and writes nothing. */
   readonly dryRun?: boolean
   /** Restores the intact part of a damaged backup. */
   readonly skipDamaged?: boolean
@@ -44,6 +46,11 @@ export interface RestoreRequest {
 type Selector = (rows: readonly BackedUpKey[]) => {
   readonly keys: BackedUpKey[]
   readonly expired: number
+}
+
+/** A bucket that the restore writes to. Its generation must last until the restore has ended. */
+interface RestoredBucket extends BucketPlan {
+  generation: number
 }
 
 /** Comparing the trees of a partition costs about as much as reading this many keys. */
@@ -62,6 +69,7 @@ export class Restore {
   readonly #destination: Destination
   readonly #source: ClusterSource
   readonly #request: RestoreRequest
+  readonly #buckets = new Map<string, RestoredBucket>()
   /** Whether an earlier restore into this cluster is unfinished. */
   #isRepeat = false
   /** Values that have expired by this time are left out or revived. Both passes over the backup use it. */
@@ -80,17 +88,17 @@ export class Restore {
     this.#startedMs = destination.nowMs()
   }
 
-  /** Reads the whole backup first, so that damage is found before anything is written. Errors: `backup_failed`. */
+  /** Reads the whole backup first, and plans every bucket, so that damage and unfit buckets are found before anything is written. Errors: `backup_failed`. */
   async run(): Promise<void> {
     const { archive, job } = this.#options
-    const { dryRun = false, ifAbsent = false, bucket, into = bucket } = this.#request
+    const { dryRun = false, bucket, into = bucket } = this.#request
     job.enter('checking')
     const manifest = await this.#choose()
     job.backup = manifest.id
     await this.#checkComplete(manifest)
     const select = this.#selector()
-    const { buckets, checked, ballot } = await this.#survey(manifest, select)
-    let reader = checked
+    const { buckets, ballot } = await this.#survey(manifest, select)
+    await this.#plan(buckets)
     const pin = { backup: manifest.id, clusterId: this.#destination.clusterId() }
     if (!dryRun) {
       this.#isRepeat = (await readPins(archive.target, this.#destination.nowMs())).some((other) =>
@@ -101,14 +109,10 @@ export class Restore {
       job.enter('restoring')
       await retryTransient(job, () => this.#destination.beginEra(ballot, into))
     }
-    for (const [name, saved] of buckets)
-      await restoreProperties(
-        { ...this.#request, job, destination: this.#destination },
-        name,
-        saved
-      )
-    if (dryRun && !ifAbsent) job.counts.restored = job.counts.keys
-    else reader = await this.#restoreKeys(manifest, select)
+    await this.#restoreProperties()
+    const reader = await this.#restoreKeys(manifest, select)
+    await this.#source.catchUp()
+    for (const name of this.#buckets.keys()) this.#checkNotDropped(name)
     this.#checkIntact(manifest, reader)
     if (job.counts.failed > 0) throw backupFailed(`this cluster refused ${job.counts.failed} keys`)
     const isOver = (other: Pin) => other.backup === pin.backup && this.#isOwn(other)
@@ -116,10 +120,45 @@ export class Restore {
     if (!dryRun) await removePins(archive.target, this.#destination.nowMs(), isOver).catch(() => {})
   }
 
+  async #plan(buckets: ReadonlyMap<string, SavedProperties>): Promise<void> {
+    const { job } = this.#options
+    const destination = this.#destination
+    await retryTransient(job, async () => destination.checkReady())
+    await this.#source.catchUp()
+    for (const [original, saved] of buckets) {
+      const name = this.#request.into ?? original
+      const generation = destination.generationOf(name)
+      const plan = await planProperties({ ...this.#request, job, destination }, name, saved)
+      this.#buckets.set(name, { ...plan, generation })
+    }
+  }
+
+  async #restoreProperties(): Promise<void> {
+    const { job } = this.#options
+    const { dryRun } = this.#request
+    for (const [name, bucket] of this.#buckets) {
+      if (bucket.apply === null) continue
+      if (!dryRun) await retryTransient(job, bucket.apply)
+      bucket.generation = this.#destination.generationOf(name)
+      const verb = dryRun ? 'would get' : 'gets'
+      job.note(`bucket ${JSON.stringify(name)} ${verb} ${JSON.stringify(bucket.properties)}`)
+    }
+  }
+
+  /** Returns the planned properties of a bucket. Errors: `backup_failed` after a drop, which has taken the keys so far. */
+  #checkNotDropped(name: string): SavedProperties {
+    const bucket = this.#buckets.get(name)
+    assert(bucket !== undefined, 'a restore writes only to buckets that it has planned')
+    if (this.#destination.generationOf(name) === bucket.generation) return bucket.properties
+    throw backupFailed(
+      `bucket ${JSON.stringify(name)} was dropped or given another type during the restore`
+    )
+  }
+
   /** Reads the backup and counts its keys. Returns the saved properties of the buckets that the request concerns, and the highest ballot. */
   async #survey(manifest: BackupManifest, select: Selector) {
     const { job } = this.#options
-    const { bucket, prefix, into, skipDamaged, reviveSeconds, dryRun } = this.#request
+    const { bucket, prefix, skipDamaged, reviveSeconds, dryRun } = this.#request
     const saved = new Map(
       manifest.buckets.flatMap(({ name, properties }) =>
         isDeepStrictEqual({ ...properties }, defaultSavedProperties)
@@ -128,7 +167,7 @@ export class Restore {
       )
     )
     // Without a prefix, a request also concerns the buckets that have properties and no keys.
-    const buckets = new Map<string, SavedProperties | null>(
+    const buckets = new Map<string, SavedProperties>(
       prefix ? [] : [...saved].filter(([name]) => (bucket ?? name) === name)
     )
     let hasBucket = bucket === undefined || saved.has(bucket)
@@ -142,9 +181,7 @@ export class Restore {
       job.counts.expired += expired
       for (const key of keys) {
         const name = bucket ?? key.bucket
-        const hasProperties =
-          saved.has(name) || this.#destination.propertiesOf(into ?? name) !== null
-        if (hasProperties) buckets.set(name, saved.get(name) ?? null)
+        buckets.set(name, saved.get(name) ?? defaultSavedProperties)
       }
     })
     job.counts.rows = checked.rows
@@ -162,7 +199,7 @@ export class Restore {
       job.note(`${values} expired and ${dryRun ? 'would be' : 'will be'} revived`)
     else if (keys === 0)
       job.note('no key matches; if they were deleted, choose an earlier --backup')
-    return { buckets, checked, ballot }
+    return { buckets, ballot }
   }
 
   async #checkComplete(manifest: BackupManifest): Promise<void> {
@@ -234,7 +271,8 @@ export class Restore {
     const { job } = this.#options
     const { partitions } = this.#source.ring()
     // With `ifAbsent`, each key is read, because a client may write it after the comparison.
-    const compares = !this.#request.ifAbsent && job.counts.keys >= keysPerComparison * partitions
+    const { ifAbsent, dryRun } = this.#request
+    const compares = !ifAbsent && !dryRun && job.counts.keys >= keysPerComparison * partitions
     const emptyLeaves = compares ? new EmptyLeaves(this.#source, job) : null
     const window = new WriteWindow(this.#options, (key) => this.#restoreKey(key, emptyLeaves))
     return await new BackupReader(this.#options, manifest)
@@ -260,11 +298,13 @@ export class Restore {
    * Writes one key, and returns whether it was written. When a restore is repeated, it reads from all replicas: a node
    * that was killed may be the only one with a version from the earlier run, which would otherwise become a sibling.
    */
-  #attempt(key: BackedUpKey, isKnownAbsent: boolean): Promise<boolean> {
+  async #attempt(key: BackedUpKey, isKnownAbsent: boolean): Promise<boolean> {
     const { dryRun = false, ifAbsent = false } = this.#request
-    if (dryRun) return this.#destination.has(key).then((has) => !has)
+    const properties = this.#checkNotDropped(key.bucket)
+    const revived = this.#revived(key)
+    if (dryRun) return !((await this.#destination.rehearse(revived, properties)) && ifAbsent)
     const set = (read: SetOptions['read']) =>
-      this.#destination.set(this.#revived(key), { ifAbsent, read })
+      this.#destination.set(revived, { ifAbsent, read, type: properties.type })
     if (isKnownAbsent) return set('none')
     return this.#isRepeat ? set('all').catch(() => set('quorum')) : set('quorum')
   }

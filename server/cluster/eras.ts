@@ -63,16 +63,20 @@ export class Eras {
    * Errors: `not_ready` while this node does not know the cluster's time.
    */
   async begin(restoredBallot: number, bucket?: string): Promise<void> {
-    if (!this.#clock.isAgreed) {
-      const message =
-        "this node does not know the cluster's time, which new revisions need: check the clocks, and retry"
-      throw new AnnealError('not_ready', message)
-    }
+    this.checkTime()
     const isAhead = this.#isAhead(restoredBallot)
     const least = Math.max(this.leastBallot(), restoredBallot + (isAhead ? lostBallots : 0))
     const era = Math.min(Math.max(least, ...this.#records.values()) + 1, ballotMax)
     const key = bucket === undefined || isAhead ? wholeCluster : slotOf(bucket)
     await this.#spread(this.#records.put(key, era))
+  }
+
+  /** Errors: `not_ready` while this node does not know the cluster's time. */
+  checkTime(): void {
+    if (this.#clock.isAgreed) return
+    const message =
+      "this node does not know the cluster's time, which new revisions need: check the clocks, and retry"
+    throw new AnnealError('not_ready', message)
   }
 
   /** Begins an era because this node has started on a lost or restored disk. The nodes and partitions of one restore share it. */

@@ -11,18 +11,22 @@ import type { NodeBackup } from '../../backup/node-backup.ts'
 import type { Destination } from '../../backup/read/destination.ts'
 import { type BackupTimes, Schedule } from '../../backup/schedule.ts'
 import { noBytes } from '../../core/bytes.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { replicaCount } from '../../ring/replication.ts'
+import { AnnealError } from '../../core/errors.ts'
+import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
+import { modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
+import type { Versions } from '../../storage/versions/version.ts'
 import { backupTimeKind } from '../cluster/backup-time.ts'
+import { checkBucketLimits } from '../cluster/buckets/bucket-limits.ts'
 import {
-  defaultProperties,
-  isDefault,
-  isQuorumSpec,
+  type BucketProperties,
+  changedRecord,
   validateBucketRecord
 } from '../cluster/buckets/bucket-record.ts'
 import { readSmallFile } from '../config/small-file.ts'
 import { changeBucket } from '../data/change-bucket.ts'
 import { spread } from '../peers/spread-records.ts'
+import { survivorsOf } from '../quorum/write/set-siblings.ts'
+import { checkSiblings } from '../quorum/write/value-limits.ts'
 import { behindError } from '../replica/local-replica.ts'
 import type { NodeParts } from './node.ts'
 
@@ -159,6 +163,7 @@ function sourceOf(node: NodeParts, leaves: LeafSource): ClusterSource {
     entryDigest: (...parts) => node.trees.entryDigest(...parts),
     ring: () => cluster.ring,
     isFar: (id) => id !== selfId && cluster.isFar(id),
+    catchUp: () => spread(node, [], { until: 'majority', timeoutMs: exchangeTimeoutMs }),
     describe: () => ({
       release,
       cluster: clusterOf(node),
@@ -216,46 +221,64 @@ async function ask(
 }
 
 function destinationOf(node: NodeParts): Destination {
-  const { cluster } = node
+  const { cluster, config } = node
   const { data } = node.requests
   return {
     clusterId: () => clusterOf(node).id,
     nowMs: () => node.clock.now(),
     replicaCount: () => replicaCount(cluster.ring.replication),
-    propertiesOf: (bucket) =>
-      isDefault(cluster.propertiesOf(bucket)) ? null : cluster.propertiesOf(bucket),
-    async isInUse(bucket, signal) {
-      if (!isDefault(cluster.propertiesOf(bucket))) return true
-      signal.throwIfAborted()
-      const options = { r: data.readQuorum(bucket, {}), sloppy: false, timeoutMs: readTimeoutMs }
-      return data.listInCurrentGeneration(bucket, () =>
-        node.requests.listings.hasLiveKey(data.checkBucket(bucket), options)
-      )
+    checkReady() {
+      node.eras.checkTime()
+      node.disk.checkRoom()
     },
-    async setProperties(bucket, saved) {
-      const quorumOf = (value: unknown) => {
-        if (value === null || isQuorumSpec(value)) return value
-        throw new DecodeError(`the backup gives bucket ${JSON.stringify(bucket)} an invalid quorum`)
-      }
-      const properties = saved
-        ? { ...saved, r: quorumOf(saved.r), w: quorumOf(saved.w) }
-        : defaultProperties
-      validateBucketRecord(bucket, { generation: 0, properties, stamps: {} })
-      data.checkName('bucket', bucket)
-      await changeBucket(node, bucket, properties)
+    generationOf: (bucket) => cluster.generationOf(bucket).number,
+    propertiesOf: (bucket) => cluster.propertiesOf(bucket),
+    isConfigured(bucket) {
+      const { properties, stamps } = cluster.bucketRecord(bucket)
+      return properties.type !== 'siblings' || Object.keys(stamps).length > 0
+    },
+    hasKeys(bucket) {
+      const options = { sloppy: false, timeoutMs: exchangeTimeoutMs }
+      const ask = (r: QuorumSpec) =>
+        data.listInCurrentGeneration(bucket, () =>
+          node.requests.listings.hasLiveKey(data.checkBucket(bucket), { ...options, r })
+        )
+      // A change of the type looks as far, so it finds no key that this call has missed.
+      return ask('all').catch(() => ask('quorum'))
+    },
+    prepareChange(bucket, saved) {
+      // The validation below refuses what this cast lets through.
+      const change = saved as Partial<BucketProperties>
+      const record = changedRecord(cluster.bucketRecord(bucket), change, node.selfId)
+      validateBucketRecord(bucket, record)
+      checkBucketLimits(cluster.buckets, bucket, record)
+      return () => changeBucket(node, bucket, change)
     },
     beginEra: (ballot, bucket) => node.eras.begin(ballot, bucket),
-    has: async ({ bucket, key }) => (await data.get(bucket, key, {})).state === 'found',
-    async set({ bucket, key, versions }, { ifAbsent, read }) {
-      const siblings = versions.map(({ value, contentType, meta, expiresAtMs, timeMs }) => {
-        return { value: value ?? noBytes, contentType, meta, expiresAtMs, timeMs }
-      })
+    async rehearse({ bucket, key, versions }, { type, w }) {
+      const mode = modeOf({ bucket: storedBucket(bucket, { number: 0, type }) })
+      data.checkName('key', key, type === 'consistent')
+      checkSiblings(survivorsOf(siblingsOf(versions), mode, node.clock.now()), config.limits)
+      // Only a bucket without keys gets another type.
+      if (type !== cluster.propertiesOf(bucket).type) return false
+      // A read from as many replicas as the write needs fails where the write would.
+      await data.get(bucket, key, { r: (w ?? config.replication.w) as QuorumSpec })
+      return (await data.get(bucket, key, {})).state === 'found'
+    },
+    async set({ bucket, key, versions }, { ifAbsent, read, type }) {
+      const siblings = siblingsOf(versions)
       const ifPresent = ifAbsent ? 'keep' : 'replace'
       const r = read === 'all' ? read : undefined
-      const request = { siblings, ifPresent, r, isKnownAbsent: read === 'none' } as const
+      const request = { siblings, ifPresent, type, r, isKnownAbsent: read === 'none' } as const
       return (await data.set(bucket, key, request)).outcome === 'written'
     }
   }
+}
+
+function siblingsOf(versions: Versions) {
+  return versions.map(({ value, contentType, meta, expiresAtMs, timeMs }) => {
+    return { value: value ?? noBytes, contentType, meta, expiresAtMs, timeMs }
+  })
 }
 
 function clusterOf({ config, cluster }: NodeParts) {

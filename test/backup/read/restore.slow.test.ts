@@ -127,9 +127,11 @@ test('a value that has expired since the backup stays away', async () => {
 
 test('keys beyond the limits of the cluster are named, and the others restored', async () => {
   const cluster = await empty(['limits.maxValueBytes=1024'])
-  const { state, restored, problems } = await finish(cluster, restore(cluster))
-  assert.deepEqual({ state, restored }, { state: 'failed', restored: 65 })
-  assert.match(problems.join(), /^"b" "large": the value has 100000 bytes/)
+  for (const dryRun of [true, false]) {
+    const { state, restored, problems } = await finish(cluster, restore(cluster, { dryRun }))
+    assert.deepEqual({ state, restored }, { state: 'failed', restored: 65 })
+    assert.match(problems.join(), /^"b" "large": the value has 100000 bytes/)
+  }
 })
 
 test('any damage is named before a key is written, and the next backup is intact', async (t) => {
@@ -230,22 +232,33 @@ test('a bucket that is in use gets the saved properties only on request', async 
   const state = cluster.node('n1').cluster
   for (const path of ['timed/other', 'used/other'])
     for (const text of ['a', 'b']) await put(cluster, path, text)
-  for (const request of [
-    {},
-    { prefix: 'own', ifAbsent: true },
-    { into: 'used' },
-    { properties: true, dryRun: true }
-  ]) {
+  for (const request of [{}, { prefix: 'own', ifAbsent: true }, { into: 'used' }]) {
     await succeed(cluster, restore(cluster, { bucket: 'timed', ...request }))
     for (const bucket of ['timed', 'used']) {
       assert.equal(state.propertiesOf(bucket).ttlSeconds, null)
       assert.deepEqual(await textsOf(cluster, `${bucket}/other`), ['a', 'b'])
     }
   }
-  const { notes } = await succeed(cluster, restore(cluster, { bucket: 'timed', properties: true }))
-  assert.doesNotMatch(notes.join(), /gets \{"type":"lww"/)
-  assert.deepEqual(state.propertiesOf('timed'), { ...lww, type: 'siblings', w: 'all' })
+  for (const dryRun of [true, false]) {
+    const job = restore(cluster, { bucket: 'timed', properties: true, dryRun })
+    assert.match(
+      (await finish(cluster, job)).reason ?? '',
+      /has the type siblings, and the backup has lww/
+    )
+    assert.equal(state.propertiesOf('timed').ttlSeconds, null)
+  }
   assert.deepEqual(await textsOf(cluster, 'timed/other'), ['a', 'b'])
+  await cluster.sim.settle(changeBucket(cluster.node('n1'), 'fit', { type: 'lww' }))
+  await put(cluster, 'fit/other', 'a')
+  for (const dryRun of [true, false]) {
+    assert.equal(state.propertiesOf('fit').ttlSeconds, null)
+    await succeed(
+      cluster,
+      restore(cluster, { bucket: 'timed', into: 'fit', properties: true, dryRun })
+    )
+  }
+  assert.deepEqual(state.propertiesOf('fit'), { ...lww, w: 'all' })
+  assert.deepEqual(await textsOf(cluster, 'fit/other'), ['a'])
 })
 
 test('a backup has no keys of a dropped bucket, and an earlier one restores them with their type', async (t) => {
@@ -294,4 +307,49 @@ test('a node with a key restores a plain backup only if it or the operator knows
     )
     await succeed(cluster, restore(cluster, { target: other, unencrypted: true, dryRun: true }))
   }
+})
+
+test('an empty bucket gets no time to live from a prefix, or against its own setting', async () => {
+  const cluster = await empty()
+  const node = cluster.node('n1')
+  await succeed(cluster, restore(cluster, { bucket: 'timed', prefix: 'own' }))
+  assert.deepEqual(node.cluster.propertiesOf('timed'), { ...lww, ttlSeconds: null, w: null })
+  await cluster.sim.settle(changeBucket(node, 'lasting', { ttlSeconds: null }))
+  await succeed(cluster, restore(cluster, { bucket: 'timed', into: 'lasting' }))
+  assert.equal(node.cluster.propertiesOf('lasting').ttlSeconds, null)
+})
+
+test('a restore and its dry run refuse to put consistent keys into another type, and change nothing', async (t) => {
+  const [cluster, own] = [await empty(), temporaryTarget(t)]
+  const node = cluster.node('n1')
+  await cluster.sim.settle(changeBucket(node, 'first', lww))
+  await cluster.sim.settle(changeBucket(node, 'names', { type: 'consistent' }))
+  await put(cluster, 'names/ada', 'v')
+  await create(cluster, { target: own })
+  for (const bucket of ['first', 'names']) await cluster.sim.settle(dropBucket(node, bucket))
+  await put(cluster, 'names/late', 'v')
+  for (const request of [{ dryRun: true }, {}, { properties: true }, { prefix: 'ada' }]) {
+    const { reason } = await finish(cluster, restore(cluster, { target: own, ...request }))
+    assert.match(reason ?? '', /the backup has consistent; nothing was restored/)
+  }
+  assert.deepEqual(await textsOf(cluster, 'names/ada'), [])
+  assert.equal(node.cluster.propertiesOf('first').type, 'siblings')
+})
+
+test('a restore fails if its bucket is dropped meanwhile', async () => {
+  const cluster = await empty()
+  const job = restore(cluster, { bucket: 'b', maxBytesPerSecond: 100_000 })
+  await runUntil(cluster, () => job.counts.restored > 0)
+  await cluster.sim.settle(dropBucket(cluster.node('n1'), 'b'))
+  assert.match((await finish(cluster, job)).reason ?? '', /"b" was dropped .* during the restore/)
+})
+
+test('a backup says that a bucket was dropped meanwhile, and has none of its keys', async (t) => {
+  const [cluster, own] = [await empty(), temporaryTarget(t)]
+  for (let i = 0; i < 30; i++) await put(cluster, `b/${i}`, 'v')
+  const job = cluster.node('n1').backup.jobs.create({ target: own, maxBytesPerSecond: 2048 })
+  await runUntil(cluster, () => job.fraction > 0)
+  await cluster.sim.settle(dropBucket(cluster.node('n2'), 'b'))
+  assert.match((await succeed(cluster, job)).notes.join(), /"b" was dropped .* during the backup/)
+  assert.equal((await succeed(cluster, restore(cluster, { target: own }))).keys, 0)
 })
