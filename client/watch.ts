@@ -1,4 +1,5 @@
 import { AnnealClientError } from './client-error.ts'
+import { readEventStream } from './event-stream.ts'
 import type { HttpCaller } from './http-caller.ts'
 import { checkOptions, segment, withQuery } from './requests.ts'
 import { sleep } from './sleep.ts'
@@ -66,7 +67,7 @@ export async function* watch(
   for (let retryMs = 0; !signal?.aborted; ) {
     try {
       const query = withQuery(path, { prefix, values, initial, since })
-      for await (const { node, fields } of blocksOf(caller, query, signal)) {
+      for await (const { node, fields } of readEventStream(caller, query, silenceMsMax, signal)) {
         hasConnected = true
         const event = eventOf(node, fields)
         if (fields.has('id')) retryMs = 0
@@ -88,55 +89,6 @@ export async function* watch(
 
 function mayResume({ code, status }: AnnealClientError): boolean {
   return code === 'unreachable' || status === 502 || status === 503 || status === 504
-}
-
-/** Opens one stream and yields an empty event, then its server-sent events. It always ends with an error, because a watch has no end. */
-async function* blocksOf(caller: HttpCaller, path: string, given: AbortSignal | undefined) {
-  const connection = new AbortController()
-  const signal = AbortSignal.any([connection.signal, ...(given ? [given] : [])])
-  const answer = await caller.call({ method: 'GET', path, signal, isStream: true })
-  const { node, chunks, headers } = answer
-  const watchSilence = () => setTimeout(() => connection.abort(), silenceMsMax)
-  let timer = watchSilence()
-  try {
-    if (chunks === undefined || !headers.get('content-type')?.startsWith('text/event-stream')) {
-      throw AnnealClientError.unexpected(node, answer.status, 'the response is not an event stream')
-    }
-    yield { node, fields: new Map<string, string>() }
-    const parser = new EventParser()
-    for await (const chunk of chunks) {
-      clearTimeout(timer)
-      for (const fields of parser.read(chunk)) yield { node, fields }
-      timer = watchSilence()
-    }
-    throw new Error('the stream has ended')
-  } catch (thrown) {
-    throw thrown instanceof AnnealClientError ? thrown : AnnealClientError.unreachable(node, thrown)
-  } finally {
-    clearTimeout(timer)
-    connection.abort()
-  }
-}
-
-/** Splits a stream into events, each a map of its fields. A node sends each field on one line. */
-class EventParser {
-  readonly #decoder = new TextDecoder()
-  #line = ''
-  #fields = new Map<string, string>();
-
-  *read(chunk: Uint8Array): Generator<ReadonlyMap<string, string>> {
-    const [first = '', ...others] = this.#decoder.decode(chunk, { stream: true }).split('\n')
-    this.#line += first
-    for (const next of others) {
-      const colon = this.#line.indexOf(': ')
-      if (colon > 0) this.#fields.set(this.#line.slice(0, colon), this.#line.slice(colon + 2))
-      if (this.#line === '') {
-        yield this.#fields
-        this.#fields = new Map()
-      }
-      this.#line = next
-    }
-  }
 }
 
 /** Returns null for an event that only moves the cursor. Throws the problem of an `error` event. */

@@ -4,7 +4,6 @@ import type { Static } from 'typebox'
 import type { inspectionSchema } from '../server/http/schemas/admin.ts'
 import type { jobSchema, listSchema } from '../server/http/schemas/backup.ts'
 import type { bucketPageSchema } from '../server/http/schemas/buckets.ts'
-import type { siblingSchema } from '../server/http/schemas/keys.ts'
 import type { quarantinedSchema } from '../server/http/schemas/repair.ts'
 import type { ownTokenSchema } from '../server/http/schemas/tokens.ts'
 import type { planSchema, stagedSchema } from '../server/membership/schemas.ts'
@@ -25,4 +24,3 @@ export type OwnTokenJson = Static<typeof ownTokenSchema>
 export type PlanJson = Static<typeof planSchema>
 export type QuarantinedJson = Static<typeof quarantinedSchema>
 export type StagedJson = Static<typeof stagedSchema>
-export type StoredValueJson = Static<typeof siblingSchema>

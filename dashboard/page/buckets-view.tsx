@@ -1,6 +1,6 @@
 import { amount } from '../../core/wording.ts'
 import type { BucketPageJson } from '../api-types.ts'
-import { callNode, encodePathSegment } from './api/call-node.ts'
+import { callNode, nodeClient } from './api/call-node.ts'
 import { Card } from './components/card.tsx'
 import { ConfirmButton } from './components/confirm-button.tsx'
 import type { ActionToConfirm } from './components/dialogs.tsx'
@@ -78,7 +78,7 @@ function dropBucket(bucket: string): ActionToConfirm {
     acknowledgement: 'I understand that this cannot be undone',
     action: 'Drop',
     async run() {
-      await callNode('DELETE', `/buckets/${encodePathSegment(bucket)}`)
+      await nodeClient().dropBucket(bucket)
       return 'The bucket is dropped.'
     }
   }

@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { posix } from 'node:path'
 import { test } from 'node:test'
 import fc from 'fast-check'
-import { escapePath as escapeInClient, segment } from '../../client/requests.ts'
-import { escapePath, unescapePath } from '../../core/escaped-path.ts'
+import { escapePath, segment } from '../../client/requests.ts'
+import { unescapePath } from '../../core/escaped-path.ts'
 
 const name = fc.string({ unit: fc.constantFrom(...'./\\~%2FE?#; \0\naü'), minLength: 1 })
 const targetOf = (bucket: string, key: string) =>
@@ -12,7 +12,7 @@ const targetOf = (bucket: string, key: string) =>
 test('a node finds the names of a client, however often a proxy has normalized the path', () => {
   fc.assert(
     fc.property(name, name, fc.nat(2), (bucket, key, proxies) => {
-      let [path = '', query] = escapeInClient(targetOf(bucket, key)).split('?')
+      let [path = '', query] = escapePath(targetOf(bucket, key)).split('?')
       for (let i = 0; i < proxies; i++)
         path = posix.normalize(
           decodeURIComponent(path)
@@ -24,14 +24,6 @@ test('a node finds the names of a client, however often a proxy has normalized t
       assert.equal(receivedQuery, 'prefix=~%2F')
     }),
     { numRuns: 2000 }
-  )
-})
-
-test('the dashboard escapes a path as the client does', () => {
-  fc.assert(
-    fc.property(name, name, (bucket, key) => {
-      assert.equal(escapePath(targetOf(bucket, key)), escapeInClient(targetOf(bucket, key)))
-    })
   )
 })
 

@@ -97,6 +97,6 @@ test("the dashboard's page imports only types from the server, so no server code
         join(dirname(file), specifier)
       )
     )
-    .filter((target) => !/^(dashboard\/page|core)\//.test(target))
+    .filter((target) => !/^(dashboard\/page|client|core)\//.test(target))
   assert.deepEqual(outside, [])
 })

@@ -1,3 +1,4 @@
+import type { Call } from '../../../client/call.ts'
 import { commaList, nodesText } from '../format.ts'
 import { callNode } from './call-node.ts'
 
@@ -20,7 +21,7 @@ const reasonsShown = 3
  * Rejects if all of them fail. An error with the `harmlessCode` does not count as a failure.
  */
 export async function callMembers<T>(
-  method: string,
+  method: Call['method'],
   path: string,
   harmlessCode?: string
 ): Promise<MemberAnswers<T>> {

@@ -1,28 +1,15 @@
-import { printableName } from '../format.ts'
-import { type ApiRequest, authorizedFetch } from './session.ts'
+import type { Call } from '../../../client/call.ts'
+import { AnnealClient } from '../../../client/client.ts'
+import { HttpCaller } from '../../../client/http-caller.ts'
+import { call } from '../../../client/requests.ts'
+import { clientOptions } from './session.ts'
 
-/** Calls the node's API with JSON. Rejects with the `detail` of an error response, and its `code` as the cause. */
-export function callNode<T>(method: string, path: string, body?: unknown): Promise<T> {
-  if (body === undefined) return sendToNode(path, { method })
-  const headers = { 'content-type': 'application/json' }
-  return sendToNode(path, { method, headers, body: JSON.stringify(body) })
+/** Returns a client for the node that has served the page. */
+export function nodeClient(): AnnealClient {
+  return new AnnealClient(clientOptions())
 }
 
-/** Like `callNode`, with any headers and body. */
-export async function sendToNode<T>(path: string, request: ApiRequest): Promise<T> {
-  const response = await authorizedFetch(path, request).catch(() => {
-    throw new Error('The node did not answer. Check that it is running, then try again.')
-  })
-  const text = await response.text()
-  const body = text === '' ? null : JSON.parse(text)
-  if (response.ok) return body
-  const message = body?.detail ?? `the node answered with ${response.status}`
-  throw new Error(message, { cause: body?.code })
-}
-
-/** Encodes a bucket or a key for the path of a request. Throws if it is not well-formed Unicode. */
-export function encodePathSegment(name: string): string {
-  // A browser would resolve the segments `.` and `..`. Once their dots are encoded, the path is escaped.
-  if (name.isWellFormed()) return encodeURIComponent(name).replace(/^\.(?=\.?$)/, '%2E')
-  throw new Error(`A URL cannot address "${printableName(name)}". Use a batch request instead.`)
+/** Calls a JSON route for which the client has no method, or whose result the page types by the server's schema. */
+export function callNode<T>(method: Call['method'], path: string, body?: object): Promise<T> {
+  return new HttpCaller(clientOptions()).json(call(method, path, body))
 }

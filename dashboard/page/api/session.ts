@@ -3,19 +3,26 @@
  * header: a URL would leak it, and a cookie would let other sites use it.
  */
 
-import { escapePath } from '../../../core/escaped-path.ts'
+import { AnnealClientError } from '../../../client/client-error.ts'
+import { type AnnealClientOptions, HttpCaller } from '../../../client/http-caller.ts'
+import { call } from '../../../client/requests.ts'
+import { sleep } from '../../../client/sleep.ts'
+import { messageOf } from '../../../core/errors.ts'
 import type { OwnTokenJson } from '../../api-types.ts'
-import { pauseFor } from '../pause-for.ts'
 
 const secretKey = 'anneal-token'
 const reasonKey = 'anneal-signed-out'
 const retryMs = 1500
+/** Uploading a value or listing the backups may take minutes. */
+const timeoutMs = 300_000
 
 /** What the token allows, or the reason for which the node refused it. */
 export type SignInResult = { token: OwnTokenJson } | { reason: string }
 
-export interface ApiRequest extends RequestInit {
-  headers?: Record<string, string>
+/** The options of a client that calls the page's own node with the token of this tab. */
+export function clientOptions(): AnnealClientOptions {
+  const token = sessionStorage.getItem(secretKey)
+  return { nodes: [location.origin], token, timeoutMs, autoBatch: false }
 }
 
 /** Signs in with the stored token, or with none. Without one, a refusal has the reason of the last sign-out. */
@@ -32,20 +39,20 @@ export async function signIn(
   secret: string | null,
   onRetry: (problem: string) => void
 ): Promise<SignInResult> {
+  const caller = new HttpCaller({ ...clientOptions(), token: secret })
   for (;;) {
-    const response = await fetch('/admin/whoami', { headers: headersFor(secret) }).catch(() => null)
-    const body = await response?.json().catch(() => null)
-    if (response?.ok && body) {
-      const token: OwnTokenJson = body
+    try {
+      const token = await caller.json<OwnTokenJson>(call('GET', '/admin/whoami'))
       if (secret !== null && token.name !== null) sessionStorage.setItem(secretKey, secret)
       return { token }
+    } catch (thrown) {
+      if (isTokenRefusal(thrown)) {
+        sessionStorage.removeItem(secretKey)
+        return { reason: messageOf(thrown) }
+      }
+      onRetry(`${messageOf(thrown)}. Trying again…`)
     }
-    if (response?.status === 401) {
-      sessionStorage.removeItem(secretKey)
-      return { reason: body?.detail ?? '' }
-    }
-    onRetry(body?.detail ?? 'The node did not answer. Trying again…')
-    await pauseFor(retryMs)
+    await sleep(retryMs)
   }
 }
 
@@ -56,16 +63,8 @@ export function signOut(reason: string): void {
   location.reload()
 }
 
-/** `fetch` with the token. Signs out if the node no longer accepts it. */
-export async function authorizedFetch(path: string, request: ApiRequest): Promise<Response> {
-  const headers = { ...request.headers, ...headersFor(sessionStorage.getItem(secretKey)) }
-  const response = await fetch(escapePath(path), { ...request, headers })
-  if (response.status === 401) signOut((await response.clone().json()).detail)
-  return response
-}
-
-function headersFor(secret: string | null): Record<string, string> {
-  return secret === null ? {} : { authorization: `Bearer ${secret}` }
+export function isTokenRefusal(thrown: unknown): boolean {
+  return thrown instanceof AnnealClientError && thrown.status === 401
 }
 
 export function isLimitedToBuckets(token: OwnTokenJson): boolean {

@@ -1,5 +1,5 @@
 import { useLayoutEffect, useRef } from 'preact/hooks'
-import type { StoredValueJson } from '../../api-types.ts'
+import type { Sibling } from '../../../client/types.ts'
 import { ConfirmButton } from '../components/confirm-button.tsx'
 import { type ActionToConfirm, useDialogs } from '../components/dialogs.tsx'
 import { Mark } from '../components/mark.tsx'
@@ -15,7 +15,6 @@ import {
   requestKeyRepair
 } from './key-requests.ts'
 import type { KeyController, ShownKey } from './use-open-key.ts'
-import { bytesOfValue } from './value-bytes.ts'
 import { ValueEditor } from './value-editor.tsx'
 import { ValueView } from './value-view.tsx'
 
@@ -167,16 +166,12 @@ function KeyValues({ openKey: { update, reread }, shown, content, focusTitle }: 
     focusTitle()
   }
 
-  const keep = (sibling: StoredValueJson): ActionToConfirm => ({
+  const keep = (sibling: Sibling): ActionToConfirm => ({
     title: 'Keep this sibling?',
     text: 'It replaces all the siblings that are shown. The others are lost.',
     action: 'Keep it',
     async run() {
-      const value = {
-        body: bytesOfValue(sibling),
-        contentType: sibling.contentType,
-        basedOn: sibling
-      }
+      const value = { body: sibling.value, contentType: sibling.contentType, basedOn: sibling }
       await replaceSeenValues(name, content, value)
       await reread()
       return 'The siblings are settled.'

@@ -1,4 +1,4 @@
-import { callNode, encodePathSegment } from '../api/call-node.ts'
+import { nodeClient } from '../api/call-node.ts'
 
 export const keysPerPage = 100
 
@@ -16,16 +16,8 @@ export async function fetchKeyPage(
   signal: AbortSignal
 ): Promise<ShownKeyPage> {
   const keys: string[] = []
-  let cursor: string | null = ''
-  // A response may end early, for example among many deleted keys.
-  while (cursor !== null && keys.length <= keysPerPage && !signal.aborted) {
-    const limit = String(keysPerPage + 1 - keys.length)
-    const query = new URLSearchParams({ prefix, cursor, limit, ...(start && { start }) })
-    const path: string = `/kv/${encodePathSegment(bucket)}?${query}`
-    const listed = await callNode<{ keys: string[]; cursor: string | null }>('GET', path)
-    keys.push(...listed.keys)
-    cursor = listed.cursor
-  }
+  const range = { prefix, start: start || undefined, limit: keysPerPage + 1, signal }
+  for await (const key of nodeClient().keys(bucket, range)) keys.push(key)
   return { start, keys: keys.slice(0, keysPerPage), next: keys[keysPerPage] ?? null }
 }
 

@@ -3,8 +3,15 @@
  * so it never replaces a value that the user has not seen.
  */
 
-import type { BucketPageJson, InspectionJson, StoredValueJson } from '../../api-types.ts'
-import { callNode, encodePathSegment, sendToNode } from '../api/call-node.ts'
+import { segment } from '../../../client/requests.ts'
+import type {
+  BatchOperation,
+  BatchResult,
+  BucketProperties,
+  Sibling
+} from '../../../client/types.ts'
+import type { InspectionJson } from '../../api-types.ts'
+import { callNode, nodeClient } from '../api/call-node.ts'
 
 export interface KeyAddress {
   readonly bucket: string
@@ -14,34 +21,28 @@ export interface KeyAddress {
 /** The result of a read. */
 export interface KeyContent {
   /** The siblings, the latest first. Empty if the key has no value. */
-  readonly values: readonly StoredValueJson[]
+  readonly values: readonly Sibling[]
   readonly context: string
   readonly isConsistent: boolean
 }
 
 export interface NewValue {
-  readonly body: BodyInit
+  readonly body: Uint8Array | string
   readonly contentType: string
   /** The value whose metadata and expiry are kept. */
-  readonly basedOn: StoredValueJson | null
+  readonly basedOn: Sibling | null
 }
 
 /** Null if the node did not tell the type. */
-export type KnownBucketType = BucketPageJson['buckets'][number]['type'] | null
-
-interface OperationResult extends StoredValueJson {
-  status: number
-  detail: string
-  context?: string
-  applied?: false
-  siblings?: StoredValueJson[]
-}
+export type KnownBucketType = BucketProperties['type'] | null
 
 export function fetchBucketType(bucket: string): Promise<KnownBucketType> {
-  return callNode<{ type: KnownBucketType }>('GET', `/buckets/${encodePathSegment(bucket)}`).then(
-    ({ type }) => type,
-    () => null
-  )
+  return nodeClient()
+    .bucket(bucket)
+    .then(
+      ({ type }) => type,
+      () => null
+    )
 }
 
 export async function fetchInspection(name: KeyAddress): Promise<InspectionJson> {
@@ -54,34 +55,28 @@ export async function requestKeyRepair(name: KeyAddress): Promise<InspectionJson
 
 export async function fetchKeyContent({ bucket, key }: KeyAddress): Promise<KeyContent> {
   const result = await runInBatch({ op: 'get', bucket, key })
-  const values = result.status === 404 ? [] : (result.siblings ?? [result])
+  const values = result.siblings ?? (hasValue(result) ? [result] : [])
   return {
     values: values.toSorted((a, b) => b.lastModified.localeCompare(a.lastModified)),
     context: result.context ?? '',
     // In a consistent bucket, a value has a revision, and an error says that nothing was applied.
-    isConsistent: (result.revision ?? result.applied) !== undefined
+    isConsistent: (result.revision ?? result['applied']) !== undefined
   }
 }
 
 export async function replaceSeenValues(
-  name: KeyAddress,
+  { bucket, key }: KeyAddress,
   seen: KeyContent,
-  value: NewValue
+  { body, contentType, basedOn }: NewValue
 ): Promise<void> {
-  const { body, contentType, basedOn } = value
-  const headers: Record<string, string> = { 'content-type': contentType }
-  for (const [field, text] of Object.entries(basedOn?.meta ?? {})) {
-    // A browser sends each character of a header as one byte.
-    headers[`x-meta-${field}`] = String.fromCharCode(...new TextEncoder().encode(text))
-  }
-  if (seen.context !== '') headers['causal-context'] = seen.context
-  if (seen.isConsistent) {
-    const [current] = seen.values
-    if (current) headers['if-match'] = current.etag
-    else headers['if-none-match'] = '*'
-  }
-  const query = basedOn === null ? '' : `?ttl=${remainingTtl(basedOn)}`
-  await sendToNode(`/kv/${pathOf(name)}${query}`, { method: 'PUT', headers, body })
+  const [current] = seen.values
+  const condition = current ? { ifMatch: current.etag } : { ifNoneMatch: '*' }
+  await nodeClient().put(bucket, key, body, {
+    contentType,
+    context: seen.context || null,
+    ...(seen.isConsistent && condition),
+    ...(basedOn && { meta: basedOn.meta, ttlSeconds: remainingTtl(basedOn) })
+  })
 }
 
 export async function deleteSeenValues(
@@ -93,20 +88,22 @@ export async function deleteSeenValues(
 }
 
 /** Returns the seconds until a value expires, or 0 if it never does. */
-function remainingTtl({ expires }: StoredValueJson): number {
+function remainingTtl({ expires }: Sibling): number {
   return expires ? Math.max(1, Math.ceil((Date.parse(expires) - Date.now()) / 1000)) : 0
 }
 
 /** A batch can address every key, also one that a URL cannot. An absent key and a failed condition are no errors. */
-async function runInBatch(operation: object): Promise<OperationResult> {
-  const { results } = await callNode<{ results: [OperationResult] }>('POST', '/kv/batch', {
-    ops: [operation]
-  })
-  const [result] = results
+async function runInBatch(operation: BatchOperation): Promise<BatchResult> {
+  const [result] = await nodeClient().batch([operation])
+  if (result === undefined) throw new Error('The node has returned no result.')
   if (result.status >= 400 && ![404, 412].includes(result.status)) throw new Error(result.detail)
   return result
 }
 
+function hasValue(result: BatchResult): result is BatchResult & Sibling {
+  return result.value !== undefined
+}
+
 function pathOf({ bucket, key }: KeyAddress): string {
-  return `${encodePathSegment(bucket)}/${encodePathSegment(key)}`
+  return `${segment('bucket', bucket)}/${segment('key', key)}`
 }

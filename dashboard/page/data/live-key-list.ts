@@ -1,7 +1,8 @@
+import { AnnealClient } from '../../../client/client.ts'
+import { AnnealClientError } from '../../../client/client-error.ts'
+import { sleep } from '../../../client/sleep.ts'
 import { messageOf } from '../../../core/errors.ts'
-import { encodePathSegment } from '../api/call-node.ts'
-import { readEventStream } from '../api/read-event-stream.ts'
-import { pauseFor } from '../pause-for.ts'
+import { clientOptions } from '../api/session.ts'
 import { fetchKeyPage, keysPerPage, type ShownKeyPage, withKeyChange } from './key-page.ts'
 
 export interface KeySelection {
@@ -25,8 +26,7 @@ interface KeyListListener {
 
 const retryMsMin = 1000
 const retryMsMax = 15_000
-/** A quiet watch sends its cursor every 15 seconds. */
-const silentMs = 35_000
+const connectMs = 35_000
 /** Each event costs the cluster a read. After this many in one period, the watch pauses for a period. */
 const eventsPerPeriodMax = 1000
 const periodMs = 5000
@@ -58,7 +58,7 @@ export class LiveKeyList {
     this.#update({ watch: 'starting' })
     void this.list()
     for (let retryMs = retryMsMin; !signal.aborted; retryMs = Math.min(2 * retryMs, retryMsMax)) {
-      const end = await this.#watch(signal)
+      const end = await this.#watch(signal).catch(endOf)
       if (signal.aborted) return
       const wasLive = this.#state.watch === 'live'
       if (wasLive) retryMs = retryMsMin
@@ -69,7 +69,7 @@ export class LiveKeyList {
       }
       // A listing may succeed while a watch lacks its quorum.
       if (end === 'reset' || !wasLive) void this.list()
-      await pauseFor(end === 'busy' ? periodMs : retryMs)
+      await sleep(end === 'busy' ? periodMs : retryMs)
     }
   }
 
@@ -105,19 +105,19 @@ export class LiveKeyList {
     void this.list()
   }
 
-  /** Runs one watch, and resolves with the reason for its end. */
-  async #watch(signal: AbortSignal): Promise<'busy' | 'reset' | 'lost'> {
+  /** Runs one watch until it is too busy. Rejects if its connection fails, because a listing is cheaper than catching up. */
+  async #watch(signal: AbortSignal): Promise<'busy' | 'lost'> {
     const { bucket, prefix } = this.#selection
-    const query = new URLSearchParams({ prefix, initial: 'false' })
-    const path = `/watch/${encodePathSegment(bucket)}?${query}`
+    const client = new AnnealClient({ ...clientOptions(), timeoutMs: connectMs })
+    const onRetry = (error: Error) => {
+      throw error
+    }
     let period = { endMs: 0, events: 0 }
-    for await (const { name, data } of readEventStream(path, silentMs, signal)) {
-      if (name === 'error') return JSON.parse(data).code === 'cursor_expired' ? 'reset' : 'lost'
-      if (name === 'put' || name === 'delete') this.#onChange(JSON.parse(data).key, name === 'put')
-      if (name === 'synced') {
+    for await (const event of client.watch(bucket, { prefix, initial: false, signal, onRetry })) {
+      if (event.type === 'synced') {
         this.#update({ watch: 'live' })
         void this.list()
-      }
+      } else this.#onChange(event.key, event.type === 'put')
       const nowMs = performance.now()
       if (nowMs > period.endMs) period = { endMs: nowMs + periodMs, events: 0 }
       if (++period.events > eventsPerPeriodMax) return 'busy'
@@ -143,4 +143,8 @@ export class LiveKeyList {
     this.#state = { ...this.#state, ...change }
     this.#listener.onState(this.#state)
   }
+}
+
+function endOf(thrown: unknown): 'reset' | 'lost' {
+  return thrown instanceof AnnealClientError && thrown.code === 'cursor_expired' ? 'reset' : 'lost'
 }

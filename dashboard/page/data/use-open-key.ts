@@ -1,6 +1,7 @@
 import { useState } from 'preact/hooks'
+import type { Sibling } from '../../../client/types.ts'
 import { messageOf } from '../../../core/errors.ts'
-import type { InspectionJson, StoredValueJson } from '../../api-types.ts'
+import type { InspectionJson } from '../../api-types.ts'
 import {
   fetchBucketType,
   fetchInspection,
@@ -20,7 +21,7 @@ export interface ShownKey {
   readonly content?: KeyContent
   readonly contentError?: string
   /** Present while the editor is open. A new key has no value to start from. */
-  readonly draft?: { readonly basedOn: StoredValueJson | null } | undefined
+  readonly draft?: { readonly basedOn: Sibling | null } | undefined
 }
 
 export interface KeyController {

@@ -1,12 +1,12 @@
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
+import type { Sibling } from '../../../client/types.ts'
 import { messageOf } from '../../../core/errors.ts'
-import type { StoredValueJson } from '../../api-types.ts'
 import type { NewValue } from './key-requests.ts'
-import { bytesOfValue, textOfBytes } from './value-bytes.ts'
+import { textOfBytes } from './text-of-bytes.ts'
 
 interface ValueEditorProps {
   /** The value to start from, or null for a new key. */
-  basedOn: StoredValueJson | null
+  basedOn: Sibling | null
   hasSiblings: boolean
   onSave: (value: NewValue) => Promise<void>
   onDiscard: () => void
@@ -34,8 +34,13 @@ export function ValueEditor({ basedOn, hasSiblings, onSave, onDiscard }: ValueEd
     event.preventDefault()
     // A second click would write a sibling.
     setSaving(true)
-    const body = file ?? (text === original.text ? original.bytes : text)
-    await onSave({ body, contentType, basedOn }).catch((thrown) => setError(messageOf(thrown)))
+    try {
+      const typed = text === original.text ? original.bytes : text
+      const body = file ? new Uint8Array(await file.arrayBuffer()) : typed
+      await onSave({ body, contentType, basedOn })
+    } catch (thrown) {
+      setError(messageOf(thrown))
+    }
     setSaving(false)
   }
 
@@ -68,8 +73,8 @@ export function ValueEditor({ basedOn, hasSiblings, onSave, onDiscard }: ValueEd
 }
 
 /** A text area drops carriage returns, so the editor keeps the bytes, and writes those if the text is untouched. */
-function originalOf(stored: StoredValueJson | null) {
-  const bytes = stored === null ? new Uint8Array() : bytesOfValue(stored)
+function originalOf(stored: Sibling | null) {
+  const bytes = stored?.value ?? new Uint8Array()
   const text = textOfBytes(bytes)
   return { bytes, text: text?.replaceAll(/\r\n?/g, '\n') ?? '', isBinary: text === null }
 }

@@ -5,11 +5,12 @@
 
 import type { ComponentChildren } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
-import type { StoredValueJson } from '../../api-types.ts'
+import type { Sibling } from '../../../client/types.ts'
+import { toBase64 } from '../../../client/values.ts'
 import { DataTable, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
 import { commaList, shortEtag, sizeText, timeText } from '../format.ts'
-import { bytesOfValue, textOfBytes } from './value-bytes.ts'
+import { textOfBytes } from './text-of-bytes.ts'
 
 interface ValueForm {
   readonly label: string
@@ -34,13 +35,12 @@ const collections = new Map([
 const imageSignatures = { iVBORw0KGg: 'image/png', '/9j/': 'image/jpeg', R0lGOD: 'image/gif' }
 
 /** Shows a value in one of the forms that fit it, with a switch between them, and its metadata. */
-export function ValueView({ stored }: { stored: StoredValueJson }) {
-  const bytes = useMemo(() => bytesOfValue(stored), [stored])
-  const forms = useMemo(() => formsOf(stored, bytes), [stored, bytes])
+export function ValueView({ stored }: { stored: Sibling }) {
+  const forms = useMemo(() => formsOf(stored), [stored])
   const [chosen, choose] = useState(0)
   const facts = commaList(
     stored.contentType,
-    sizeText(bytes.length),
+    sizeText(stored.value.length),
     `version ${shortEtag(stored.etag)}`,
     `written ${timeText(stored.lastModified)}`,
     stored.expires !== null && `expires ${timeText(stored.expires)}`
@@ -55,13 +55,13 @@ export function ValueView({ stored }: { stored: StoredValueJson }) {
             </button>
           ))}
         </div>
-        <button type="button" onClick={() => download(bytes)}>
+        <button type="button" onClick={() => download(stored.value)}>
           Download
         </button>
       </div>
       <div key={chosen}>{forms[chosen]?.content}</div>
       <Note>{facts}</Note>
-      {Object.entries(stored.meta).map(([name, text]) => (
+      {[...stored.meta].map(([name, text]) => (
         <Note>
           {name}: {text}
         </Note>
@@ -71,7 +71,7 @@ export function ValueView({ stored }: { stored: StoredValueJson }) {
 }
 
 /** Returns the forms that fit a value, the most telling one first. */
-function formsOf(stored: StoredValueJson, bytes: Uint8Array): ValueForm[] {
+function formsOf({ value: bytes, contentType }: Sibling): ValueForm[] {
   const text = textOfBytes(bytes)
   const json = text === null ? null : indentJson(text)
   const hex = (
@@ -81,8 +81,8 @@ function formsOf(stored: StoredValueJson, bytes: Uint8Array): ValueForm[] {
     />
   )
   return [
-    collectionForm(stored.contentType, bytes),
-    imageForm(stored),
+    collectionForm(contentType, bytes),
+    imageForm(contentType, bytes),
     json === null ? null : textForm('JSON', json),
     text === null ? null : textForm('Text', text),
     { label: 'Hex', content: hex }
@@ -123,15 +123,16 @@ function collectionForm(contentType: string, bytes: Uint8Array): ValueForm | nul
 }
 
 /** Returns null unless the value is an image. */
-function imageForm({ value, contentType }: StoredValueJson): ValueForm | null {
+function imageForm(contentType: string, bytes: Uint8Array): ValueForm | null {
+  const base64 = toBase64(bytes)
   const type =
     /^image\/[a-z0-9.+-]+/i.exec(contentType)?.[0] ??
-    Object.entries(imageSignatures).find(([start]) => value.startsWith(start))?.[1]
+    Object.entries(imageSignatures).find(([start]) => base64.startsWith(start))?.[1]
   if (type === undefined) return null
   // Unlike a blob URL, a data URL does not share the origin of this page.
   return {
     label: 'Image',
-    content: <img src={`data:${type};base64,${value}`} alt="The stored value" />
+    content: <img src={`data:${type};base64,${base64}`} alt="The stored value" />
   }
 }
 
@@ -186,9 +187,9 @@ function hexDump(bytes: Uint8Array): string {
   return lines.join('\n')
 }
 
-function download(bytes: Uint8Array<ArrayBuffer>): void {
+function download(bytes: Uint8Array): void {
   const link = document.createElement('a')
-  link.href = URL.createObjectURL(new Blob([bytes], { type: 'application/octet-stream' }))
+  link.href = URL.createObjectURL(new Blob([bytes.slice()], { type: 'application/octet-stream' }))
   link.download = 'value'
   link.click()
   URL.revokeObjectURL(link.href)

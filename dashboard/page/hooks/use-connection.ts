@@ -1,7 +1,10 @@
 import { useEffect, useState } from 'preact/hooks'
+import { readEventStream } from '../../../client/event-stream.ts'
+import { HttpCaller } from '../../../client/http-caller.ts'
+import { sleep } from '../../../client/sleep.ts'
+import { messageOf } from '../../../core/errors.ts'
 import type { ClusterSnapshot } from '../../api-types.ts'
-import { readEventStream } from '../api/read-event-stream.ts'
-import { pauseFor } from '../pause-for.ts'
+import { clientOptions, isTokenRefusal, signOut } from '../api/session.ts'
 
 export type ConnectionStatus = 'connecting' | 'live' | 'lost'
 
@@ -17,23 +20,34 @@ const eventNames: readonly (keyof ClusterSnapshot)[] = [
   'state'
 ]
 
-/** Follows the node's events, and reconnects when the stream ends. The last snapshot stays while the connection is lost. */
+/**
+ * Follows the node's events, and reconnects when the stream ends. The last snapshot stays while the connection is lost.
+ * The node ends the stream of a token that is no longer valid, and the page then signs out.
+ */
 export function useConnection(): { status: ConnectionStatus; snapshot: ClusterSnapshot | null } {
   const [status, setStatus] = useState<ConnectionStatus>('connecting')
   const [snapshot, setSnapshot] = useState<ClusterSnapshot | null>(null)
 
+  async function readSnapshots(signal: AbortSignal): Promise<void> {
+    const caller = new HttpCaller({ ...clientOptions(), timeoutMs: silentMs })
+    const latest: Record<string, unknown> = {}
+    for await (const { fields } of readEventStream(caller, '/admin/events', silentMs, signal)) {
+      const name = fields.get('event')
+      if (name !== undefined) latest[name] = JSON.parse(fields.get('data') ?? '')
+      // Every update ends with the event `state`.
+      if (name !== 'state' || !eventNames.every((each) => each in latest)) continue
+      setSnapshot({ ...latest } as ClusterSnapshot)
+      setStatus('live')
+    }
+  }
+
   async function follow(signal: AbortSignal): Promise<void> {
     while (!signal.aborted) {
-      const latest: Record<string, unknown> = {}
-      for await (const { name, data } of readEventStream('/admin/events', silentMs, signal)) {
-        latest[name] = JSON.parse(data)
-        // Every update ends with the event `state`.
-        if (name !== 'state' || !eventNames.every((each) => each in latest)) continue
-        setSnapshot({ ...latest } as ClusterSnapshot)
-        setStatus('live')
-      }
+      await readSnapshots(signal).catch((thrown) => {
+        if (isTokenRefusal(thrown)) signOut(messageOf(thrown))
+      })
       setStatus('lost')
-      await pauseFor(retryMs)
+      await sleep(retryMs)
     }
   }
 

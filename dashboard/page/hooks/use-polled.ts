@@ -1,7 +1,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks'
+import { sleep } from '../../../client/sleep.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { useDialogs } from '../components/dialogs.tsx'
-import { pauseFor } from '../pause-for.ts'
 import { useTabVisible } from './use-tab-visible.ts'
 
 export interface Polling {
@@ -39,7 +39,7 @@ export function usePolled<T>(
       } catch (thrown) {
         if (!signal.aborted) setError(messageOf(thrown))
       }
-      await pauseFor(latest.current.intervalMs)
+      await sleep(latest.current.intervalMs)
     }
   }
 

@@ -1,7 +1,8 @@
+import { AnnealClientError } from '../../../client/client-error.ts'
 import { sumOf } from '../../../core/sum.ts'
 import { amount } from '../../../core/wording.ts'
 import type { ClusterSnapshot, PlanJson } from '../../api-types.ts'
-import { callNode } from '../api/call-node.ts'
+import { callNode, nodeClient } from '../api/call-node.ts'
 import type { ActionToConfirm } from '../components/dialogs.tsx'
 import { commaList, durationText, sizeText } from '../format.ts'
 import { PlanDetails } from './plan-details.tsx'
@@ -50,10 +51,10 @@ async function commit({ digest, warnings }: PlanJson): Promise<boolean> {
     if (!present.every((danger) => accepted.includes(danger))) return false
   }
   try {
-    await callNode('POST', '/admin/topology/commit', { digest, force })
+    await nodeClient().commitChange(digest, { force })
     return true
   } catch (thrown) {
-    const code = thrown instanceof Error ? thrown.cause : null
+    const code = thrown instanceof AnnealClientError ? thrown.code : null
     if (code === 'plan_changed' || code === 'plan_has_warnings') return false
     throw thrown
   }

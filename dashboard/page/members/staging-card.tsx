@@ -28,7 +28,7 @@ export function StagingCard({ snapshot }: { snapshot: ClusterSnapshot }) {
     work.catch((thrown) => setError(messageOf(thrown)))
   }
 
-  async function stage(method: 'POST' | 'DELETE', body?: unknown): Promise<void> {
+  async function stage(method: 'POST' | 'DELETE', body?: object): Promise<void> {
     const json = await callNode<StagedJson>(method, '/admin/topology/stage', body)
     setResponse({ ...json, atMs: performance.now() })
   }

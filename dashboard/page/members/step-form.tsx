@@ -57,7 +57,7 @@ const stepKinds = {
 type StepName = keyof typeof stepKinds
 
 /** The form for one step of a membership change. The style sheet hides its disabled fields. */
-export function StepForm(props: { membership: MembershipJson; onStage: (body: unknown) => void }) {
+export function StepForm(props: { membership: MembershipJson; onStage: (body: object) => void }) {
   const { members, replicas } = props.membership
   const [action, setAction] = useState<StepName>('join')
   const [node, setNode] = useState('')

@@ -1,6 +1,6 @@
 import { amount, asSentence, capitalized, repairName } from '../../../core/wording.ts'
 import type { SummaryJson } from '../../api-types.ts'
-import { callNode } from '../api/call-node.ts'
+import { nodeClient } from '../api/call-node.ts'
 import { Card } from '../components/card.tsx'
 import { ConfirmButton } from '../components/confirm-button.tsx'
 import type { ActionToConfirm } from '../components/dialogs.tsx'
@@ -21,7 +21,7 @@ const cancelChange: ActionToConfirm = {
   text: 'The cluster returns to the members that it had before. Rows that have moved go back. A dead node whose removal has passed the filling phase stays removed.',
   action: 'Cancel the change',
   async run() {
-    const { layout } = await callNode<{ layout: number | null }>('POST', '/admin/topology/cancel')
+    const layout = await nodeClient().cancelChange()
     return layout === null ? 'There was no change to cancel.' : 'The change is cancelled.'
   }
 }

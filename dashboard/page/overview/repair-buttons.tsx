@@ -84,7 +84,11 @@ function ModeChoice() {
   )
 }
 
-async function runOnMembers(method: string, path: string, success: string): Promise<string> {
+async function runOnMembers(
+  method: 'POST' | 'DELETE',
+  path: string,
+  success: string
+): Promise<string> {
   const { answers, failure } = await callMembers(method, path)
   return `${success} on ${amount(answers.length, 'member')}. ${failure}`
 }

@@ -54,7 +54,7 @@ const oneValue = {
   },
   content: { '*/*': { schema: bytes } }
 }
-export const siblingSchema = Type.Object({
+const siblingSchema = Type.Object({
   value: text('base64'),
   contentType: Type.String(),
   lastModified: dateTime,

@@ -1,9 +1,3 @@
-import type { StoredValueJson } from '../../api-types.ts'
-
-export function bytesOfValue({ value }: StoredValueJson): Uint8Array<ArrayBuffer> {
-  return Uint8Array.from(atob(value), (character) => character.charCodeAt(0))
-}
-
 /** Returns the bytes as text, or null if they are binary. */
 export function textOfBytes(bytes: Uint8Array): string | null {
   try {
