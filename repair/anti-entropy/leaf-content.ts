@@ -7,7 +7,13 @@ import {
   type Versions,
   withoutCollectable
 } from '../../storage/versions/version.ts'
-import type { AbsenceRule, ComparedLeaf, ComparedRow, SessionReplica } from './session-replica.ts'
+import type {
+  AbsenceRule,
+  ComparedLeaf,
+  ComparedRow,
+  SessionFacts,
+  SessionReplica
+} from './session-replica.ts'
 
 export const keyDigestBytes = 5
 export const keyPrefixBytes = 3
@@ -25,13 +31,13 @@ export interface LeafContent {
 
 /** Returns the versions that are not collectable, as the same array if that is all of them. */
 export function presentVersions(
-  replica: Pick<SessionReplica, 'collectable'>,
+  facts: SessionFacts,
   partition: number,
   versions: Versions,
   rule: AbsenceRule
 ): Versions {
   const isAbsent = (version: Version) =>
-    (version.tombstone || version.expiresAtMs > 0) && replica.collectable(partition, version, rule)
+    (version.tombstone || version.expiresAtMs > 0) && facts.collectable(partition, version, rule)
   return withoutCollectable(versions, isAbsent)
 }
 
@@ -45,7 +51,7 @@ export function contentOf(
   for (const row of listing.entries) {
     const { key } = row
     if (replica.isDropped(key)) continue
-    const versions = presentVersions(replica, listing.partition, row.versions, rule)
+    const versions = presentVersions(replica.facts, listing.partition, row.versions, rule)
     if (versions === row.versions) {
       rows.push(row)
       continue

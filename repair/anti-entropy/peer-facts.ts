@@ -22,7 +22,6 @@ const requestedMax = 3 * partitionsMax
 /** Tracks the report tables, watermarks and proofs that the peer of one session offers and requests. */
 export class PeerFacts {
   readonly #replica: SessionReplica
-  readonly #peer: string
   #offers: readonly FactOffer[] = []
   #age = { nowMs: 0, graceMs: 0 }
   readonly #watermarkOf = new Map<number, FactName>()
@@ -30,9 +29,8 @@ export class PeerFacts {
   readonly #requestedByPeer = new Map<string, FactId>()
   readonly #attempts = new Map<string, number>()
 
-  constructor(replica: SessionReplica, peer: string) {
+  constructor(replica: SessionReplica) {
     this.#replica = replica
-    this.#peer = peer
   }
 
   get watermarks(): readonly FactOffer[] {
@@ -67,13 +65,13 @@ export class PeerFacts {
   /** Whether the dot may be at or below the peer's watermark, or the one that it had before it found damage. */
   mayHaveDeleted(partition: number, dot: Dot): boolean {
     const name = this.#doubtOf.get(partition) ?? this.#watermarkOf.get(partition)
-    return name !== undefined && this.#replica.isAtOrBelow(name, dot)
+    return name !== undefined && this.#replica.facts.isAtOrBelow(name, dot)
   }
 
   /** Whether the peer has offered a watermark for the partition whose content has yet to arrive. */
   awaitsWatermark(partition: number): boolean {
     const name = this.#watermarkOf.get(partition)
-    return name !== undefined && this.#replica.fact('watermark', name) === null
+    return name !== undefined && this.#replica.facts.fact('watermark', name) === null
   }
 
   /** Learns each fact once, for all partitions of its offers. Ignores facts without an offer. Errors: DecodeError. */
@@ -84,8 +82,7 @@ export class PeerFacts {
       const id = decodeId(fact)
       const partitions = offered.get(keyOf(id))?.flatMap((offer) => offer.partitions)
       offered.delete(keyOf(id))
-      if (partitions !== undefined)
-        this.#replica.learn({ ...id, partitions }, fact.content, this.#peer)
+      if (partitions !== undefined) this.#replica.facts.learn({ ...id, partitions }, fact.content)
     }
   }
 
@@ -95,7 +92,7 @@ export class PeerFacts {
     for (const offer of this.#offers) {
       const key = keyOf(offer)
       const attempts = this.#attempts.get(key) ?? 0
-      if (wanted.has(key) || attempts >= attemptsMax || this.#replica.knows(offer)) continue
+      if (wanted.has(key) || attempts >= attemptsMax || this.#replica.facts.knows(offer)) continue
       if (this.#attempts.size < requestedMax) this.#attempts.set(key, attempts + 1)
       wanted.set(key, offer)
     }
@@ -117,7 +114,7 @@ export class PeerFacts {
     for (const [key, id] of this.#requestedByPeer) {
       if (bytes >= factBytesMax) break
       this.#requestedByPeer.delete(key)
-      const content = this.#replica.fact(id.kind, id.name)
+      const content = this.#replica.facts.fact(id.kind, id.name)
       if (content === null) continue
       bytes += content.length
       facts.push({ ...encodeId(id), content })

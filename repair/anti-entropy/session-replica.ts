@@ -102,11 +102,36 @@ export interface ProofNote extends PreparedProof {
   readonly watermarks: readonly FactOffer[]
 }
 
+/** The facts that a session exchanges and consults, and the proofs that it records. */
+export interface SessionFacts {
+  /** Whether a version is dead and, with its causal context, at or below the join of both watermarks. */
+  collectable(partition: number, version: Version, rule: AbsenceRule): boolean
+  /** Whether the report table covers the dot. An unknown table covers every dot. */
+  isReported(table: FactName, partition: number, dot: Dot): boolean
+  /** Whether the watermark covers the dot. An unknown watermark covers every dot. */
+  isAtOrBelow(watermark: FactName, dot: Dot): boolean
+
+  /** Whether the content is known. If so, it is applied to the offer's partitions. */
+  knows(offer: FactOffer): boolean
+  /** Returns the content of a fact, or null if it is unknown. */
+  fact(kind: FactKind, name: FactName): Uint8Array | null
+  /** Errors: DecodeError if the content is malformed or does not match its name. */
+  learn(offer: FactOffer, content: Uint8Array): void
+  /**
+   * Stages the intent to prove, because the peer may record and spread the proof before this node does. Returns the
+   * partitions in which no corruption was found since `SessionReplica.offers`.
+   */
+  prepareProof(prepared: PreparedProof): readonly number[]
+  /** Records the proof, and returns its partitions. Leaves out a partition that was voided meanwhile. */
+  noteProof(note: ProofNote): readonly number[]
+}
+
 /** The local replica, as the initiator and the responder of a session use it. A rejected promise ends the session. */
 export interface SessionReplica {
   readonly partitionCount: number
   /** The minimum time for which tombstones are kept. */
   readonly graceMs: number
+  readonly facts: SessionFacts
 
   /** Copies the trees. An entry is null if the tree is not loaded or the node does not replicate the partition. */
   snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]>
@@ -141,48 +166,27 @@ export interface SessionReplica {
   /** Resolves when all staged writes are on disk, even with `durability: os`. */
   sync(): Promise<void>
 
-  /** Whether a version is dead and, with its causal context, at or below the join of both watermarks. */
-  collectable(partition: number, version: Version, rule: AbsenceRule): boolean
-  /** Whether the report table covers the dot. An unknown table covers every dot. */
-  isReported(table: FactName, partition: number, dot: Dot): boolean
-  /** Whether the watermark covers the dot. An unknown watermark covers every dot. */
-  isAtOrBelow(watermark: FactName, dot: Dot): boolean
-
   /**
    * Returns this node's facts about the partitions. Call it before taking their snapshots: corruption that is found
    * after this call prevents the proof.
    */
   offers(partitions: readonly number[], peer: string): readonly FactOffer[]
-  /** Whether the content is known. If so, it is applied to the offer's partitions. */
-  knows(offer: FactOffer): boolean
-  /** Returns the content of a fact, or null if it is unknown. */
-  fact(kind: FactKind, name: FactName): Uint8Array | null
-  /** Errors: DecodeError if the content is malformed or does not match its name. */
-  learn(offer: FactOffer, content: Uint8Array, peer: string): void
-  /**
-   * Stages the intent to prove, because the peer may record and spread the proof before this node does. Resolves with
-   * the partitions in which no corruption was found since `offers`.
-   */
-  prepareProof(prepared: PreparedProof): Promise<readonly number[]>
   /** Returns the partitions whose ballots have not been settled all the time since `offers`. They must not be proven. */
   unsettled(partitions: readonly number[]): readonly number[]
-  /** Records the proof, and resolves with its partitions. Leaves out a partition that was voided meanwhile. */
-  noteProof(note: ProofNote): Promise<readonly number[]>
 }
 
 /** Prepares or records a proof, except that its unsettled partitions count as in a catch-up. Resolves with the recorded ones. */
 export async function exceptUnsettled<Proof extends PreparedProof>(
   proof: Proof,
   unsettled: ReadonlySet<number>,
-  record: (proof: Proof) => Promise<readonly number[]>
+  record: (proof: Proof) => readonly number[]
 ): Promise<readonly number[]> {
   if (unsettled.size === 0) return record(proof)
   const groups = Map.groupBy(
     proof.partitions,
     (partition) => proof.isOneWay || unsettled.has(partition)
   )
-  const recorded = await Promise.all(
-    [...groups].map(([isOneWay, partitions]) => record({ ...proof, partitions, isOneWay }))
-  )
-  return recorded.flat().sort((a, b) => a - b)
+  return [...groups]
+    .flatMap(([isOneWay, partitions]) => record({ ...proof, partitions, isOneWay }))
+    .sort((a, b) => a - b)
 }

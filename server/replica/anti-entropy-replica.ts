@@ -7,12 +7,8 @@ import { presentVersions } from '../../repair/anti-entropy/leaf-content.ts'
 import type {
   AbsenceRule,
   ComparedLeaf,
-  FactKind,
-  FactName,
   FactOffer,
   PartitionSnapshot,
-  PreparedProof,
-  ProofNote,
   RowSlice,
   RowToShip,
   SessionReplica,
@@ -65,6 +61,7 @@ const waitsForRoomMax = 30
 export class AntiEntropyReplica implements SessionReplica {
   readonly partitionCount: number
   readonly graceMs: number
+  readonly facts: WatermarkFacts
   readonly #options: AntiEntropyReplicaOptions
   /** The result of `Ballots.proofStampOf` when each partition was last opened. Its lock admits one session at a time. */
   readonly #proofStamps = new Map<number, string | null>()
@@ -73,6 +70,7 @@ export class AntiEntropyReplica implements SessionReplica {
     this.#options = options
     this.partitionCount = options.trees.partitions
     this.graceMs = options.graceMs
+    this.facts = options.facts
   }
 
   async snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]> {
@@ -209,18 +207,6 @@ export class AntiEntropyReplica implements SessionReplica {
     return this.#options.disk?.unlessFull(written) ?? written
   }
 
-  collectable(partition: number, version: Version, rule: AbsenceRule): boolean {
-    return this.#options.facts.collectable(partition, version, rule)
-  }
-
-  isReported(table: FactName, partition: number, dot: Dot): boolean {
-    return this.#options.facts.isReported(table, partition, dot)
-  }
-
-  isAtOrBelow(watermark: FactName, dot: Dot): boolean {
-    return this.#options.facts.isAtOrBelow(watermark, dot)
-  }
-
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
     const { ballots, facts } = this.#options
     for (const partition of partitions)
@@ -233,26 +219,6 @@ export class AntiEntropyReplica implements SessionReplica {
       const stamp = this.#options.ballots.proofStampOf(partition)
       return stamp === null || stamp !== this.#proofStamps.get(partition)
     })
-  }
-
-  knows(offer: FactOffer): boolean {
-    return this.#options.facts.knows(offer)
-  }
-
-  fact(kind: FactKind, name: FactName): Uint8Array | null {
-    return this.#options.facts.fact(kind, name)
-  }
-
-  learn(offer: FactOffer, content: Uint8Array): void {
-    this.#options.facts.learn(offer, content)
-  }
-
-  async prepareProof(prepared: PreparedProof): Promise<readonly number[]> {
-    return this.#options.facts.prepareProof(prepared)
-  }
-
-  async noteProof(note: ProofNote): Promise<readonly number[]> {
-    return this.#options.facts.noteProof(note)
   }
 
   /** Whether the row is a delete, which a nearly full disk accepts. Malformed rows pass, and `#take` refuses them. */
@@ -317,7 +283,7 @@ export class AntiEntropyReplica implements SessionReplica {
     const { store } = this.#options
     if (row === null) return null
     if (isPlainObject(row.objectBytes)) return { key, object: row.objectBytes }
-    const versions = presentVersions(this, partition, row.versions, rule)
+    const versions = presentVersions(this.facts, partition, row.versions, rule)
     return unlessDamaged(() =>
       versions === row.versions
         ? { key, object: store.wholeObject(key, row) }

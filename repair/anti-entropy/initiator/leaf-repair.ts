@@ -112,7 +112,9 @@ export class LeafRepair {
     for (const { youngMs, dots } of transfers) {
       if (youngMs === 0) continue
       // A version above the report table may differ, because the proof does not cover it.
-      const isReported = dots.some((dot) => replica.isReported(table, progress.partition, dot))
+      const isReported = dots.some((dot) =>
+        replica.facts.isReported(table, progress.partition, dot)
+      )
       this.#young.add(leaf)
       this.#youngMs = Math.max(this.#youngMs, youngMs)
       if (round === 'last' && isReported) {
@@ -145,7 +147,7 @@ export class LeafRepair {
       // The reported writes are a fixed set, so the passes that confirm them come to an end.
       if (
         isSuspect ||
-        transfer.fetch.some((dot) => replica.isReported(spec.table, partition, dot))
+        transfer.fetch.some((dot) => replica.facts.isReported(spec.table, partition, dot))
       ) {
         progress.hasOnlyNewWrites = false
       }

@@ -101,7 +101,7 @@ async function closePartitions(context: SessionContext): Promise<void> {
   const unsettled = new Set(replica.unsettled(candidates))
   const proof = { peer, partitions: candidates, table, isOneWay }
   const equal = await worker.run(() =>
-    exceptUnsettled(proof, unsettled, (one) => replica.prepareProof(one))
+    exceptUnsettled(proof, unsettled, (one) => replica.facts.prepareProof(one))
   )
   for (const partition of new Set(candidates).difference(new Set(equal))) {
     context.progressOf(partition).end('later', voided)
@@ -124,7 +124,7 @@ async function closePartitions(context: SessionContext): Promise<void> {
   const partitions = equal.filter((partition) => proven.has(partition))
   const note = { peer, partitions, table, isOneWay, watermarks: context.facts.watermarks }
   for (const partition of decodeRanges(response.value.unsettledRanges)) unsettled.add(partition)
-  const record = () => exceptUnsettled(note, unsettled, (one) => replica.noteProof(one))
+  const record = () => exceptUnsettled(note, unsettled, (one) => replica.facts.noteProof(one))
   const recorded = new Set(partitions.length === 0 ? [] : await worker.run(record))
   for (const partition of equal) {
     const progress = context.progressOf(partition)

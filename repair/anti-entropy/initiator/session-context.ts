@@ -96,7 +96,7 @@ export class SessionContext {
     this.replica = options.replica
     this.clock = options.clock
     this.worker = new SessionWorker(options, spec.peer)
-    this.facts = new PeerFacts(options.replica, spec.peer)
+    this.facts = new PeerFacts(options.replica)
     for (const partition of locked.toSorted((a, b) => a - b)) {
       this.partitions.set(partition, new PartitionProgress(partition, this.counters))
     }

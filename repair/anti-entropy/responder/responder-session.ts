@@ -60,7 +60,7 @@ export class ResponderSession {
     this.report = { peer, proven, rowsSent: 0, rowsReceived: 0, bytesSent: 0, bytesReceived: 0 }
     this.worker = new SessionWorker(ports, peer)
     this.#ports = ports
-    this.#facts = new PeerFacts(ports.replica, peer)
+    this.#facts = new PeerFacts(ports.replica)
     this.#leaves = new ResponderLeaves({ ...ports, id, worker: this.worker, facts: this.#facts })
   }
 
@@ -259,20 +259,21 @@ export class ResponderSession {
     )
     await worker.quarantine(keys, quarantined)
     const table = toHex(request.table)
-    const isKnown = replica.knows({ kind: 'table', name: table, partitions: [] })
+    const isKnown = replica.facts.knows({ kind: 'table', name: table, partitions: [] })
     const equal = decodeRanges(request.equalRanges).filter(
       (p) => isKnown && this.#partitions.has(p)
     )
     const proof = { peer: report.peer, partitions: equal, table, isOneWay: this.#isOneWay }
     const unsettledHere = replica.unsettled(equal)
     const unsettled = new Set([...decodeRanges(request.unsettledRanges), ...unsettledHere])
-    const prepare = () => exceptUnsettled(proof, unsettled, (one) => replica.prepareProof(one))
+    const prepare = () =>
+      exceptUnsettled(proof, unsettled, (one) => replica.facts.prepareProof(one))
     const prepared = equal.length === 0 ? [] : await worker.run(prepare)
     await worker.run(() => replica.sync())
     // In a catch-up, this node has not received the initiator's rows, so it must not adopt its watermarks.
     const watermarks = this.#isOneWay ? [] : this.#facts.watermarks
     const note = { ...proof, partitions: prepared, watermarks }
-    const record = () => exceptUnsettled(note, unsettled, (one) => replica.noteProof(one))
+    const record = () => exceptUnsettled(note, unsettled, (one) => replica.facts.noteProof(one))
     const proven = prepared.length === 0 ? [] : await worker.run(record)
     if (!this.#isOneWay) report.proven = report.proven.concat(proven)
     this.#release([...proven, ...finished])

@@ -6,6 +6,7 @@ import type {
   PreparedProof,
   RowSlice,
   RowToShip,
+  SessionFacts,
   SessionReplica,
   ShippedRow,
   SliceRequest
@@ -117,9 +118,10 @@ function generationOf(object: Uint8Array): number {
 }
 
 /** A replica that stores only each row's generation (2 means absent), so that a million rows are cheap. */
-export class BulkReplica implements SessionReplica {
+export class BulkReplica implements SessionReplica, SessionFacts {
   readonly partitionCount: number
   readonly graceMs = 0
+  readonly facts: SessionFacts = this
   readonly population: Population
   readonly generations: Uint8Array
 
@@ -262,10 +264,10 @@ export class BulkReplica implements SessionReplica {
     return []
   }
 
-  async prepareProof({ partitions }: PreparedProof): Promise<readonly number[]> {
+  prepareProof({ partitions }: PreparedProof): readonly number[] {
     return partitions
   }
-  async noteProof({ partitions }: PreparedProof): Promise<readonly number[]> {
+  noteProof({ partitions }: PreparedProof): readonly number[] {
     return partitions
   }
 }

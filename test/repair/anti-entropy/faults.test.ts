@@ -270,11 +270,11 @@ test('a partition that changes during its repair is compared again', async () =>
 describe('proofs', () => {
   test('are recorded after both sides have synced, for the initial report table', async () => {
     const { ours, theirs, pair } = diverged(300)
-    theirs.facts.clear()
+    theirs.contents.clear()
     const { end, partitions: outcomes } = await pair.run({ partitions })
     assert.equal(end, 'done')
     for (const { verdict } of outcomes.values()) assert.equal(verdict, 'equal')
-    assert.ok(theirs.facts.has(`table ${tableName}`), 'the table was handed over')
+    assert.ok(theirs.contents.has(`table ${tableName}`), 'the table was handed over')
     for (const side of [ours, theirs]) {
       const proven = side.proofs.flatMap((note) => note.partitions).sort((a, b) => a - b)
       assert.deepEqual(proven, partitions)
@@ -367,7 +367,7 @@ describe('proofs', () => {
 
   test('are not recorded by the initiator if the responder cannot record them', async () => {
     const { ours, theirs, pair } = diverged(0)
-    theirs.facts.clear()
+    theirs.contents.clear()
     theirs.learn = () => {}
     const { partitions: outcomes } = await pair.run({ partitions })
     assert.ok([...outcomes.values()].every(({ verdict }) => verdict === 'later'))

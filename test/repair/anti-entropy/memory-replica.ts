@@ -13,6 +13,7 @@ import type {
   ProofNote,
   RowSlice,
   RowToShip,
+  SessionFacts,
   SessionReplica,
   ShippedRow,
   SliceRequest
@@ -79,9 +80,10 @@ interface HeldRow {
 }
 
 /** An in-memory replica with real hash trees. A test may change its rows during a session. */
-export class MemoryReplica implements SessionReplica {
+export class MemoryReplica implements SessionReplica, SessionFacts {
   readonly partitionCount: number
   readonly graceMs = 0
+  readonly facts: SessionFacts = this
   readonly trees: MerkleTrees
   readonly #leaves = new Map<number, Map<string, HeldRow>>()
   readonly proofs: ProofNote[] = []
@@ -92,7 +94,7 @@ export class MemoryReplica implements SessionReplica {
   durablyPrepared: readonly PreparedProof[] = []
   readonly syncedRows: { rows: number } = { rows: -1 }
   readonly learned: FactOffer[] = []
-  readonly facts = new Map<string, Uint8Array>([[`table ${tableName}`, tableContent]])
+  readonly contents = new Map<string, Uint8Array>([[`table ${tableName}`, tableContent]])
   readonly quarantined: { key: ObjectKey; dots: readonly Dot[] }[] = []
   /** Partitions whose trees were recomputed, in order. */
   readonly verified: number[] = []
@@ -261,31 +263,31 @@ export class MemoryReplica implements SessionReplica {
   }
 
   knows({ kind, name }: FactOffer): boolean {
-    return this.facts.has(`${kind} ${name}`)
+    return this.contents.has(`${kind} ${name}`)
   }
 
   fact(kind: FactKind, name: FactName): Uint8Array | null {
-    return this.facts.get(`${kind} ${name}`) ?? null
+    return this.contents.get(`${kind} ${name}`) ?? null
   }
 
   learn(offer: FactOffer, content: Uint8Array): void {
     if (content.length === 0) throw new DecodeError('an empty fact')
     this.learned.push(offer)
-    this.facts.set(`${offer.kind} ${offer.name}`, Buffer.from(content))
+    this.contents.set(`${offer.kind} ${offer.name}`, Buffer.from(content))
   }
 
   unsettled(): readonly number[] {
     return []
   }
 
-  async prepareProof(prepared: PreparedProof): Promise<readonly number[]> {
+  prepareProof(prepared: PreparedProof): readonly number[] {
     this.onCall('prepareProof')
     const partitions = prepared.partitions.filter((partition) => !this.damaged.has(partition))
     this.prepared.push({ ...prepared, partitions })
     return partitions
   }
 
-  async noteProof(note: ProofNote): Promise<readonly number[]> {
+  noteProof(note: ProofNote): readonly number[] {
     this.onCall('noteProof')
     if (this.syncedRows.rows < this.received) {
       throw new AnnealError('internal', 'a proof is noted before the rows are on disk')

@@ -65,7 +65,7 @@ for (const keptHere of [true, false]) {
     const theirs = new MemoryReplica(1)
     for (const side of [ours, theirs]) {
       side.watermark = 'bb'.repeat(8)
-      side.facts.set(`watermark ${side.watermark}`, Buffer.from('w'))
+      side.contents.set(`watermark ${side.watermark}`, Buffer.from('w'))
       side.covered = () => true
     }
     const holder = keptHere ? ours : theirs

@@ -21,7 +21,7 @@ const fact = (n: number, kind: FactKind = FactKind.WATERMARK) =>
 describe('a fact that the peer offers', () => {
   test('is learned once, for all partitions that it was offered for', () => {
     const side = new MemoryReplica()
-    const facts = new PeerFacts(side, 'n2')
+    const facts = new PeerFacts(side)
     const offer = (n: number, partitions: readonly number[]): FactOffer => ({
       kind: 'watermark',
       name: name(n),
@@ -37,7 +37,7 @@ describe('a fact that the peer offers', () => {
   })
 
   test('remains valid for the partitions that no newer offer names', () => {
-    const facts = new PeerFacts(new MemoryReplica(), 'n2')
+    const facts = new PeerFacts(new MemoryReplica())
     facts.opened(openWith([{ kind: 'watermark', name: name(1), partitions: [0, 1, 2] }]), 0)
     facts.opened(openWith([{ kind: 'watermark', name: name(2), partitions: [1] }]), 0)
     assert.deepEqual(
@@ -47,7 +47,7 @@ describe('a fact that the peer offers', () => {
   })
 
   test('is withdrawn if the peer opens the partition again without it', () => {
-    const facts = new PeerFacts(new MemoryReplica(), 'n2')
+    const facts = new PeerFacts(new MemoryReplica())
     const offer = (kind: FactOffer['kind'], partitions: number[]) => ({
       kind,
       name: name(1),
@@ -62,7 +62,7 @@ describe('a fact that the peer offers', () => {
 
   test('is rejected if the offers name more partitions than any cluster has', () => {
     const offers = [1, 2, 3].map((n) => ({ ...fact(n), partitionRanges: [0, 65_536] }))
-    const facts = new PeerFacts(new MemoryReplica(), 'n2')
+    const facts = new PeerFacts(new MemoryReplica())
     assert.throws(
       () => facts.opened(create(OpenRequestSchema, { offers }), 0),
       /too many partitions/
@@ -72,7 +72,7 @@ describe('a fact that the peer offers', () => {
   test('is also learned once by the initiator', async () => {
     const ours = new MemoryReplica()
     const theirs = new MemoryReplica()
-    theirs.facts.set(`watermark ${name(1)}`, content)
+    theirs.contents.set(`watermark ${name(1)}`, content)
     theirs.offers = (partitions) =>
       partitions.map((partition) => ({
         kind: 'watermark',

@@ -166,7 +166,7 @@ describe('tombstones that both sides may have collected', () => {
     const tombstone = version('n1', [], { tombstone: true })
     for (const side of [sides.ours, sides.theirs]) {
       side.watermark = 'bb'.repeat(8)
-      side.facts.set(`watermark ${side.watermark}`, Buffer.from('w'))
+      side.contents.set(`watermark ${side.watermark}`, Buffer.from('w'))
       side.covered = () => true
     }
     return { ...sides, key, tombstone }
