@@ -141,7 +141,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     assert.match((await page.locator('#key').textContent()) ?? '', /shop\/never.*No replica holds/s)
     await page.unroute(url)
     await inspect('..')
-    await untilText(page, '#inspected', /shop\/\.\..*No replica holds/s)
+    await untilText(page, '#key', /shop\/\.\..*No replica holds/s)
   })
 
   test('shows a killed node, its missing writes, and their repair', async () => {
