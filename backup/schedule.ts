@@ -77,7 +77,7 @@ export class Schedule {
 
   close(): void {
     this.#isClosed = true
-    if (this.#timer !== null) this.#options.timers.clear(this.#timer)
+    this.#options.timers.clear(this.#timer)
   }
 
   /** Records a complete backup that took this long, and tells all peers. */

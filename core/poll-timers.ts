@@ -35,14 +35,14 @@ export class PollTimers implements Timers {
     return poll
   }
 
-  clear(timer: TimerHandle): void {
+  clear(timer: TimerHandle | null): void {
     if (!(timer instanceof HeldPoll)) this.#timers.clear(timer)
     else if (this.#held.delete(timer) && this.#held.size === 0) this.release()
   }
 
   /** Runs the waiting polls now. */
   release(): void {
-    if (this.#timer !== null) this.#timers.clear(this.#timer)
+    this.#timers.clear(this.#timer)
     this.#timer = null
     for (const poll of [...this.#held]) if (this.#held.delete(poll)) poll.callback()
   }

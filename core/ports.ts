@@ -19,8 +19,8 @@ export type TimerHandle = object
 export interface Timers {
   /** Calls `callback` once after at least `delayMs`. A timer alone does not keep the process alive. */
   set(callback: () => void, delayMs: number): TimerHandle
-  /** Cancels; a timer that has fired or was cancelled is ignored. */
-  clear(timer: TimerHandle): void
+  /** Cancels a timer. Null, and a timer that has fired or was cancelled, are ignored. */
+  clear(timer: TimerHandle | null): void
   /** Calls `callback` at the end of the current event-loop tick. */
   atEndOfTick(callback: () => void): void
 }

@@ -73,7 +73,7 @@ export class HintDelivery {
 
   close(): void {
     this.#closed = true
-    if (this.#timer !== null) this.#options.timers.clear(this.#timer)
+    this.#options.timers.clear(this.#timer)
     for (const queue of this.#queues.values()) queue.wake()
   }
 

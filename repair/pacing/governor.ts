@@ -52,7 +52,7 @@ export class Governor {
 
   close(): void {
     this.#isClosed = true
-    if (this.#timer !== null) this.#options.timers.clear(this.#timer)
+    this.#options.timers.clear(this.#timer)
     this.budget.close()
   }
 

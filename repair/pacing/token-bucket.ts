@@ -61,7 +61,7 @@ export class TokenBucket {
   }
 
   #serve(): void {
-    if (this.#timer !== null) this.#timers.clear(this.#timer)
+    this.#timers.clear(this.#timer)
     this.#timer = null
     this.#refill()
     for (const waiter of this.#waiters.splice(0)) {

@@ -150,7 +150,7 @@ export class RepairService {
   }
 
   stop(): void {
-    if (this.#timer !== null) this.#options.timers.clear(this.#timer)
+    this.#options.timers.clear(this.#timer)
     this.#timer = null
     this.#cancelAll('this node is stopping')
   }
@@ -219,7 +219,7 @@ export class RepairService {
 
   #stepIn(delayMs: number): void {
     const { timers } = this.#options
-    if (this.#timer !== null) timers.clear(this.#timer)
+    timers.clear(this.#timer)
     this.#timer = timers.set(() => this.#step(), delayMs)
   }
 

@@ -61,7 +61,7 @@ export class ReportGossip {
 
   close(): void {
     this.#closed = true
-    if (this.#timer !== null) this.#options.timers.clear(this.#timer)
+    this.#options.timers.clear(this.#timer)
   }
 
   /**

@@ -93,7 +93,7 @@ export class Founding {
 
   stop(): void {
     this.#isStopped = true
-    if (this.#timer !== null) this.#parts.timers.clear(this.#timer)
+    this.#parts.timers.clear(this.#timer)
   }
 
   /** Resolves once the cluster is durable on one node. Errors: `cluster_exists`, `not_ready`, `disk_full`. */

@@ -190,7 +190,7 @@ class VoteGathering {
   }
 
   #end(votes: VoteTally | null): void {
-    if (this.#timer !== null) this.#context.timers.clear(this.#timer)
+    this.#context.timers.clear(this.#timer)
     this.#resolve?.(votes)
     this.#resolve = null
   }

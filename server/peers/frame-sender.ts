@@ -98,7 +98,7 @@ export class FrameSender {
 
   #flush(): void {
     this.#isDue = false
-    if (this.#lingerTimer !== null) this.#timers.clear(this.#lingerTimer)
+    this.#timers.clear(this.#lingerTimer)
     this.#lingerTimer = null
     while (!this.#isConnectionFull) {
       const [first] = this.#frames

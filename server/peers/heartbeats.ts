@@ -116,8 +116,8 @@ export class Heartbeats {
   }
 
   stop(): void {
-    if (this.#alertTimer !== null) this.#options.timers.clear(this.#alertTimer)
-    if (this.#timer !== null) this.#options.timers.clear(this.#timer)
+    this.#options.timers.clear(this.#alertTimer)
+    this.#options.timers.clear(this.#timer)
   }
 
   #beat(nowMs: number): void {

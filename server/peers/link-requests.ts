@@ -184,7 +184,7 @@ export class LinkRequests {
   }
 
   #clearSweepTimer(): void {
-    if (this.#sweepTimer !== null) this.#options.timers.clear(this.#sweepTimer)
+    this.#options.timers.clear(this.#sweepTimer)
     this.#sweepTimer = null
     this.#sweepAtMs = Number.POSITIVE_INFINITY
   }

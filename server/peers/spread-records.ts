@@ -75,7 +75,7 @@ export function spread(
   const { promise, resolve } = Promise.withResolvers<Reach>()
   let timer: TimerHandle | null = null
   const end = () => {
-    if (timer !== null) timers.clear(timer)
+    timers.clear(timer)
     const [isEnough, mayBeEnough] = [isEnoughWithout(unreached), isEnoughWithout(failed)]
     const answered = countWithout(unreached)
     resolve({ asked, needed, answered, isEnough, mayBeEnough, unreached: [...unreached] })

@@ -127,7 +127,7 @@ export class DiskWatch {
   close(): void {
     this.#isClosed = true
     this.#holdOrReleaseWrites()
-    if (this.#timer !== null) this.#options.timers.clear(this.#timer)
+    this.#options.timers.clear(this.#timer)
   }
 
   /** Measures the free space that a compaction may use. */

@@ -1,6 +1,6 @@
 import { randomFillSync, randomInt } from 'node:crypto'
 import { readFileSync } from 'node:fs'
-import type { Boot, Clock, RandomSource, TimerHandle, Timers } from '../../core/ports.ts'
+import type { Boot, Clock, RandomSource, Timers } from '../../core/ports.ts'
 
 export const systemClock: Clock = {
   now: () => Date.now(),
@@ -77,7 +77,7 @@ function endTick(): void {
 /** Timers that allow any delay and do not keep the process alive. */
 export const systemTimers: Timers = {
   set: (callback, delayMs) => new SystemTimer(callback, delayMs),
-  clear: (timer: TimerHandle) => {
+  clear: (timer) => {
     if (timer instanceof SystemTimer) timer.cancel()
   },
   atEndOfTick: (callback) => {

@@ -107,7 +107,7 @@ export class OverviewService {
   }
 
   stop(): void {
-    if (this.#timer !== null) this.#sources.timers.clear(this.#timer)
+    this.#sources.timers.clear(this.#timer)
   }
 
   #tick(): void {

@@ -86,7 +86,7 @@ export class Notifier {
     if (request.isFirst) this.#open(node, request.feed)
     const subscriber = this.#subscribers.get(node)
     if (subscriber?.feed !== request.feed) return unknownFeed
-    if (subscriber.lease !== null) timers.clear(subscriber.lease)
+    timers.clear(subscriber.lease)
     subscriber.lease = timers.set(() => this.#end(subscriber), leaseMs)
     this.#change(subscriber, added, removed)
     if (!request.wantsCheckpoint) return { ...unknownFeed, isKnown: true }
@@ -115,7 +115,7 @@ export class Notifier {
   #end(subscriber: Subscriber): void {
     if (this.#subscribers.get(subscriber.node) !== subscriber) return
     this.#subscribers.delete(subscriber.node)
-    if (subscriber.lease !== null) this.#context.timers.clear(subscriber.lease)
+    this.#context.timers.clear(subscriber.lease)
     subscriber.queue.clear()
     this.#change(subscriber, [], [...subscriber.topics])
   }

@@ -84,7 +84,7 @@ export class ReadRounds {
     const { openReads, timer, waiting } = round
     if (waiting === null) return
     round.waiting = null
-    if (timer !== null) this.#timers.clear(timer)
+    this.#timers.clear(timer)
     this.#keysPerCall =
       openReads === 0
         ? Math.min(keysPerCallMax, this.#keysPerCall + 1)

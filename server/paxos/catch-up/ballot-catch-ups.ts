@@ -190,7 +190,7 @@ export class BallotCatchUps implements CatchUpGoals {
 
   #stepIn(delayMs: number | null): void {
     const { timers } = this.#options
-    if (this.#timer !== null) timers.clear(this.#timer)
+    timers.clear(this.#timer)
     this.#timer = delayMs === null ? null : timers.set(() => this.#step(), delayMs)
   }
 

@@ -41,7 +41,7 @@ export function actAsRelay(
   const cancellation = new Cancellation()
   const stragglers = origin.memory.part()
   const answer = () => {
-    if (timer !== null) timers.clear(timer)
+    timers.clear(timer)
     stragglers.resize(tally.answered < receivers.length ? object.length : 0)
     stragglers.waitForClient(() => cancellation.cancel())
     resolve({ kind: 'relayed', stored: tally.stored })

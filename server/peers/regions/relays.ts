@@ -159,7 +159,7 @@ export class Relays {
       lingerMs: Math.floor(crossing.batchMs * relayShare)
     } as const
     this.#request(crossing, relay, body, (outcome) => {
-      if (timer !== null) timers.clear(timer)
+      timers.clear(timer)
       if (outcome.kind !== 'relayed') {
         const own = receivers.find(({ node }) => node === relay)
         if (own !== undefined) report(crossing, own, outcome)

@@ -102,7 +102,7 @@ export class ListingRound {
       return await this.#result.promise
     } finally {
       this.#isDone = true
-      if (this.#timer !== null) this.#context.timers.clear(this.#timer)
+      this.#context.timers.clear(this.#timer)
     }
   }
 
@@ -146,7 +146,7 @@ export class ListingRound {
   #afterPatience(holders: readonly string[], onLate: () => void): void {
     const context = this.#context
     const patienceMs = Math.max(...holders.map((id) => patienceMsFor(context, id, this.#leftMs())))
-    if (this.#timer !== null) context.timers.clear(this.#timer)
+    context.timers.clear(this.#timer)
     this.#timer = context.timers.set(onLate, patienceMs)
   }
 

@@ -51,7 +51,7 @@ export class StillTime implements Clock, Timers {
     return timer
   }
 
-  clear(timer: TimerHandle): void {
+  clear(timer: TimerHandle | null): void {
     for (const known of this.#timers) if (known === timer) this.#timers.delete(known)
   }
 

@@ -36,6 +36,7 @@ export class NodeTime {
   readonly timers: Timers = {
     set: (callback, delayMs) => this.#set(callback, delayMs),
     clear: (timer) => {
+      if (timer === null) return
       this.#time.cancel(timer)
       this.#held.delete(timer)
     },

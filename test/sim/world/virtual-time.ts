@@ -54,8 +54,8 @@ export class VirtualTime {
     return this.#events.add(this.#nowMs + ticks / ticksPerMs, callback)
   }
 
-  cancel(timer: TimerHandle): void {
-    if (isScheduledEvent(timer)) this.#events.cancel(timer)
+  cancel(timer: TimerHandle | null): void {
+    if (timer !== null && isScheduledEvent(timer)) this.#events.cancel(timer)
   }
 
   atEndOfTick(callback: () => void): void {
