@@ -6,6 +6,7 @@ import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { hasTooManyValues } from '../../core/json.ts'
 import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
+import { sumOf } from '../../core/sum.ts'
 import { bucketTypes } from '../../storage/rows/stored-bucket.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
 import { compress, decompress } from './compression.ts'
@@ -153,7 +154,7 @@ async function withPause<T>(work: () => T): Promise<T> {
 }
 
 export function bytesOfPacks(packs: readonly { readonly bytes: number }[]): number {
-  return packs.reduce((sum, { bytes }) => sum + bytes, 0)
+  return sumOf(packs, ({ bytes }) => bytes)
 }
 
 function decodeManifest(content: Buffer): Omit<BackupManifest, 'id'> {

@@ -1,5 +1,6 @@
 /** Groups nodes by host, under the names that the command line uses. */
 
+import { sum } from '../../core/sum.ts'
 import type { NodeJson } from '../api-types.ts'
 
 interface Hosted {
@@ -44,5 +45,5 @@ export function sumOfKnown<T>(
   figureOf: (node: T) => number | null | undefined
 ): number | null {
   const known = nodes.flatMap((node) => figureOf(node) ?? [])
-  return known.length === 0 ? null : known.reduce((sum, value) => sum + value)
+  return known.length === 0 ? null : sum(known)
 }

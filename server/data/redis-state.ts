@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { latin1Of, noBytes } from '../../core/bytes.ts'
+import { sumOf } from '../../core/sum.ts'
 import { formatAddress, parseAddress } from '../config/address.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
@@ -39,7 +40,7 @@ export class RedisState {
     if (this.recall(table, id) !== null) return
     this.#tables.set(table, (this.#tables.get(table) ?? newTable()).set(id, content))
     const all = [...this.#tables.values()]
-    if (all.reduce((sum, one) => sum + one.calculatedSize, 0) > allTablesBytesMax)
+    if (sumOf(all, (one) => one.calculatedSize) > allTablesBytesMax)
       all.sort((a, b) => b.calculatedSize - a.calculatedSize)[0]?.clear()
   }
 

@@ -1,5 +1,6 @@
 import type { AnnealError } from '../../core/errors.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
+import { sumOf } from '../../core/sum.ts'
 
 export interface AuditedCaller {
   readonly address: string
@@ -85,7 +86,7 @@ export class AuditLog {
     for (const [source, atMs] of this.#fullAtMs) if (atMs <= nowMs) this.#fullAtMs.delete(source)
     if (this.#leftOut.size === 0) return
     const sources = [...this.#leftOut].map(([source, count]) => ({ source, count }))
-    const leftOut = sources.reduce((sum, { count }) => sum + count, 0)
+    const leftOut = sumOf(sources, ({ count }) => count)
     this.#log.warn({ audit: 'summary', leftOut, sources }, 'too many refusals to log each')
     this.#leftOut.clear()
   }

@@ -1,5 +1,6 @@
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import type { Socket } from 'node:net'
+import { totalLength } from '../../../core/bytes.ts'
 import type { FairShare, Hold } from '../../process/fair-share.ts'
 import { connectionOf } from './http-connection.ts'
 
@@ -42,7 +43,7 @@ export function afterEarlierRequests(
     previous.bodyBytes = previous.request.readableLength
     queue.bodyBytes += previous.bodyBytes
   }
-  const headerBytes = rawHeaders.reduce((sum, text) => sum + text.length, url.length)
+  const headerBytes = url.length + totalLength(rawHeaders)
   queue.headerBytes += headerBytes
   const count = queue.entries.push({ request, bodyBytes: 0 })
   const isTooLong =

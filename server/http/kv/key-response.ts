@@ -1,5 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import { AnnealError } from '../../../core/errors.ts'
+import { sumOf } from '../../../core/sum.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import { listsEtag } from '../../data/conditions.ts'
 import {
@@ -154,7 +155,7 @@ function siblingsResponse(
   headers: ResponseHeaders
 ): HttpResponse {
   const isMultipart = prefersOverJson(call.request.headers.accept, 'multipart/mixed')
-  const bytes = siblings.reduce((sum, { size }) => sum + size, 0)
+  const bytes = sumOf(siblings, ({ size }) => size)
   // Reserve the memory before the body is built. Base64 adds a third.
   call.holdResponse(isMultipart ? bytes : Math.ceil((bytes * 4) / 3))
   headers['last-modified'] = httpDate(Math.max(...siblings.map(({ timeMs }) => timeMs)))

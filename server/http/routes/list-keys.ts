@@ -87,7 +87,7 @@ async function listKeys(
     const message = `bucket ${JSON.stringify(bucket)} was dropped or given another type during the listing: start again without a cursor`
     throw new AnnealError('cursor_expired', message)
   }
-  if (shown.items === null) call.holdResponse(shown.keys.reduce((sum, key) => sum + key.length, 0))
+  if (shown.items === null) call.holdResponse(totalLength(shown.keys))
   const cursor = shown.last === null ? null : encodeListingCursor(node.keys, shown.last, listing)
   if (cursor !== null && cursor.length <= cursorHeaderMax) reply.header('X-Cursor', cursor)
   if (prefersOverJson(raw.headers.accept, ndjson))

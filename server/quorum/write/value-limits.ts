@@ -1,5 +1,6 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { contentTypeBytesMax, metaEntriesMax } from '../../../core/limits.ts'
+import { sumOf } from '../../../core/sum.ts'
 import type { Sibling } from '../../../storage/versions/apply-write.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import { objectBytesOf } from '../../config/object-bytes.ts'
@@ -31,7 +32,7 @@ export function checkSiblings(
     const message = `${siblings.length} siblings are given, and a key may have ${siblingsMax}: merge them, or raise limits.maxSiblings`
     throw new AnnealError('too_many_siblings', message, { siblings: siblings.length, siblingsMax })
   }
-  const objectBytes = siblings.reduce((sum, { value }) => sum + value.length, 0)
+  const objectBytes = sumOf(siblings, ({ value }) => value.length)
   const objectBytesMax = objectBytesOf(limits)
   if (objectBytes > objectBytesMax) {
     const message = `the given siblings have ${objectBytes} bytes together, and they may have ${objectBytesMax}: merge them`

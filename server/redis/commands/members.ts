@@ -1,5 +1,7 @@
 /** What hashes, sets and sorted sets have in common: scanning, and choosing members at random. */
+
 import { randomInt } from 'node:crypto'
+import { sumOf } from '../../../core/sum.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import { double, pairs, type Reply } from '../reply.ts'
 import type { CollectionType, Entry } from './collection.ts'
@@ -92,7 +94,7 @@ export function scan(type: CollectionType): KeyCommand['run'] {
 }
 
 function matching(key: OpenKey, entries: readonly Entry<CollectionType>[], pattern: string) {
-  const steps = entries.reduce((sum, [member]) => sum + (member.length + 1) * pattern.length, 0)
+  const steps = sumOf(entries, ([member]) => (member.length + 1) * pattern.length)
   if (steps > matchStepsMax)
     fail('the pattern is too long for a collection of this size: use a shorter one')
   key.steps += steps

@@ -1,6 +1,7 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { redisWordsMax } from '../../../core/limits.ts'
+import { sumOf } from '../../../core/sum.ts'
 
 export interface ParserLimits {
   readonly wordBytesMax: number
@@ -28,7 +29,7 @@ const [star, dollar, carriageReturn, lineFeed] = [0x2a, 0x24, 0x0d, 0x0a]
 
 /** The memory that a parsed command takes. */
 export function bytesOfWords(words: readonly string[]): number {
-  return words.reduce((sum, word) => sum + word.length + wordOverheadBytes, 0)
+  return sumOf(words, (word) => word.length + wordOverheadBytes)
 }
 
 /**

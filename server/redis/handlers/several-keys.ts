@@ -1,5 +1,7 @@
 /** The commands that may name several keys. They are atomic for each key, and not across keys. */
+
 import { AnnealError } from '../../../core/errors.ts'
+import { sumOf } from '../../../core/sum.ts'
 import { decodeObject } from '../../../storage/versions/object-codec.ts'
 import { checkApplied, deleteCommand, isApplied, putCommand } from '../../data/key-changes.ts'
 import { type Command, type CommandReply, readVersion } from '../../paxos/command.ts'
@@ -65,7 +67,7 @@ function counting(name: string, role: 'read' | 'write'): Handler {
     const failed = replies.find(isErrorReply)
     return failed
       ? new EncodedReply([failed])
-      : replies.reduce((sum, reply) => sum + Number(reply.toString('latin1', 1)), 0)
+      : sumOf(replies, (reply) => Number(reply.toString('latin1', 1)))
   }
   return onKeys(name, -2, run, { role })
 }
