@@ -76,6 +76,11 @@ export function messageOf(thrown: unknown): string {
   return thrown instanceof Error ? thrown.message : String(thrown)
 }
 
+/** Returns the code of an error, such as `ENOENT`. It is empty if the error has none. */
+export function codeOf(thrown: unknown): string {
+  return thrown instanceof Error && 'code' in thrown ? String(thrown.code) : ''
+}
+
 const decodeErrorCharactersMax = 500
 
 /**

@@ -1,7 +1,7 @@
 import { constants } from 'node:fs'
 import { lstat, mkdir, open, opendir, rename, rm, stat, writeFile } from 'node:fs/promises'
 import { dirname, join } from 'node:path'
-import { AnnealError, DecodeError, messageOf } from '../../core/errors.ts'
+import { AnnealError, codeOf, DecodeError, messageOf } from '../../core/errors.ts'
 import {
   backupFailed,
   checkFileCount,
@@ -165,8 +165,4 @@ function unlessMissing<T>(work: Promise<T>): Promise<T | null> {
     if (codeOf(thrown) === 'ENOENT') return null
     throw thrown
   })
-}
-
-function codeOf(thrown: unknown): string {
-  return thrown instanceof Error && 'code' in thrown ? String(thrown.code) : ''
 }

@@ -2,7 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { Client } from 'undici'
 import type { TlsOptions, TokenOption } from '../../client/index.ts'
-import { messageOf } from '../../core/errors.ts'
+import { codeOf, messageOf } from '../../core/errors.ts'
 import { failedExit } from '../common/exit.ts'
 import { keyName } from './keys.ts'
 
@@ -72,7 +72,7 @@ export class LoadConnection {
       return operation === 'get' ? null : await this.#put(path, read.causalContext)
     } catch (thrown) {
       await sleep(reconnectMs)
-      return thrown instanceof Error && 'code' in thrown ? String(thrown.code) : messageOf(thrown)
+      return codeOf(thrown) || messageOf(thrown)
     }
   }
 

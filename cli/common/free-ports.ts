@@ -1,5 +1,6 @@
 import { lookup } from 'node:dns/promises'
 import { createConnection } from 'node:net'
+import { codeOf } from '../../core/errors.ts'
 import { type Address, formatAddress } from '../../server/config/address.ts'
 import { failedExit } from './exit.ts'
 
@@ -55,6 +56,6 @@ async function bindErrorOf({ host, port }: Address): Promise<string | null> {
       socket.once('close', () => resolve(code))
     })
   } catch (thrown) {
-    return thrown instanceof Error && 'code' in thrown ? String(thrown.code) : String(thrown)
+    return codeOf(thrown) || String(thrown)
   }
 }

@@ -1,6 +1,6 @@
 import { closeSync, constants, fstatSync, openSync, readSync } from 'node:fs'
 import { readFile, stat } from 'node:fs/promises'
-import { messageOf } from '../../core/errors.ts'
+import { codeOf, messageOf } from '../../core/errors.ts'
 
 /**
  * The largest file that is read. Any configuration, secret or certificate file fits, even the CA bundle of an operating
@@ -52,8 +52,8 @@ export async function pollSmallFile(path: string): Promise<string> {
 }
 
 function withoutPath(thrown: unknown): Error {
-  const code = thrown instanceof Error && 'code' in thrown ? String(thrown.code) : null
-  return new Error(code === null ? messageOf(thrown) : (reasons.get(code) ?? code))
+  const code = codeOf(thrown)
+  return new Error(code === '' ? messageOf(thrown) : (reasons.get(code) ?? code))
 }
 
 function readAll(descriptor: number): string {
