@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../core/errors.ts'
+import { isoTime, optionalIsoTime } from '../core/iso-time.ts'
 
 export type Action = 'create' | 'verify' | 'restore'
 
@@ -132,8 +133,8 @@ export class Job {
       target,
       backup,
       reason,
-      startedAt: new Date(this.startedMs).toISOString(),
-      finishedAt: this.#finishedMs === null ? null : new Date(this.#finishedMs).toISOString(),
+      startedAt: isoTime(this.startedMs),
+      finishedAt: optionalIsoTime(this.#finishedMs),
       progress: Math.floor(fraction * 1000) / 1000,
       etaSeconds: hasEstimate ? Math.ceil((phaseMs / 1000) * (1 / fraction - 1)) : null,
       ...this.counts,

@@ -4,6 +4,7 @@ import { type Static, Type } from 'typebox'
 import { Compile } from 'typebox/schema'
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { isoTime } from '../../core/iso-time.ts'
 import { hasTooManyValues } from '../../core/json.ts'
 import { keyBytesCeiling, leavesPerPartition } from '../../core/limits.ts'
 import { sumOf } from '../../core/sum.ts'
@@ -98,7 +99,7 @@ const idPattern = /^\d{6,12}-\d{8}T\d{6}Z$/
 
 /** Builds the id of a backup. Its number orders the backups of a target, whatever the clocks say. */
 export function backupId(number: number, startedMs: number): string {
-  return `${showNumber(number)}-${new Date(startedMs).toISOString().replaceAll(/[-:]|\.\d+/g, '')}`
+  return `${showNumber(number)}-${isoTime(startedMs).replaceAll(/[-:]|\.\d+/g, '')}`
 }
 
 /** Writes a manifest, and returns the size of the file. */

@@ -1,3 +1,4 @@
+import { isoTime } from '../../core/iso-time.ts'
 import { readCatalog } from '../format/catalog.ts'
 import type { Archive } from '../format/pack.ts'
 
@@ -10,8 +11,8 @@ export async function listBackups(archive: Archive) {
     backups: backups.map(
       ({ cluster, startedMs, finishedMs, missingNodes, badPacks, ...figures }) => ({
         ...figures,
-        startedAt: new Date(startedMs).toISOString(),
-        finishedAt: new Date(finishedMs).toISOString(),
+        startedAt: isoTime(startedMs),
+        finishedAt: isoTime(finishedMs),
         cluster: cluster.name,
         clusterId: cluster.id,
         complete: missingNodes.length === 0,

@@ -2,6 +2,7 @@ import { createReadStream } from 'node:fs'
 import type { Command } from 'commander'
 import type { BatchResult, Quorum } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
+import { isoTime } from '../../core/iso-time.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, exitFor, failedExit, usageExit } from '../common/exit.ts'
@@ -195,7 +196,7 @@ async function importLines(
 function revived(sibling: LineSibling, ttlSeconds: number): LineSibling {
   const nowMs = Date.now()
   if (!(Date.parse(sibling.expires ?? '') <= nowMs)) return sibling
-  const expires = ttlSeconds === 0 ? null : new Date(nowMs + 1000 * ttlSeconds).toISOString()
+  const expires = ttlSeconds === 0 ? null : isoTime(nowMs + 1000 * ttlSeconds)
   return { ...sibling, expires }
 }
 

@@ -1,6 +1,7 @@
 import { createClient, ErrorReply, RESP_TYPES } from '@redis/client'
 import { latin1Of } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
+import { isoTime } from '../../core/iso-time.ts'
 import { valueBytesCeiling } from '../../core/limits.ts'
 import { Collection } from '../../server/redis/commands/collection.ts'
 import { parseAnyDouble } from '../../server/redis/commands/floats.ts'
@@ -115,8 +116,7 @@ export class RedisSource {
     ) {
       return { key, skipped: 'hash with expiring fields' }
     }
-    const expires =
-      leftMs < 0 ? null : new Date(Math.min(askedMs + leftMs, storedExpiryMsMax)).toISOString()
+    const expires = leftMs < 0 ? null : isoTime(Math.min(askedMs + leftMs, storedExpiryMsMax))
     return { key, sibling: { ...storedValue(type, content), meta: new Map(), expires } }
   }
 

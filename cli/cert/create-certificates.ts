@@ -4,6 +4,7 @@ import { mkdir, rename, writeFile } from 'node:fs/promises'
 import { isIP } from 'node:net'
 import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
+import { isoTime } from '../../core/iso-time.ts'
 import { readSmallFile } from '../../server/config/small-file.ts'
 import { failedExit, usageExit } from '../common/exit.ts'
 import { certificateOf, createAuthority, issueCertificate, type KeyPair } from './authority.ts'
@@ -51,7 +52,7 @@ async function create(names: readonly string[], options: CertificateOptions) {
       paths,
       await issueCertificate(pair, { ...subject, fromMs: nowMs - backdateMs, untilMs })
     )
-    certificates.push({ ...subject, ...paths, expires: new Date(untilMs).toISOString() })
+    certificates.push({ ...subject, ...paths, expires: isoTime(untilMs) })
   }
   return { ca, certificates }
 }

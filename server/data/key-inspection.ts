@@ -1,5 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { isoTime, optionalIsoTime } from '../../core/iso-time.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { leafOf } from '../../ring/ring-position.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -57,8 +58,8 @@ function describeVersion(version: Version, nowMs: number) {
     etag: etagOf(version),
     dot: formatDot(dot),
     tombstone,
-    lastModified: new Date(lastModifiedMs(timeMs, nowMs)).toISOString(),
-    expires: expiresAtMs === 0 ? null : new Date(expiresAtMs).toISOString(),
+    lastModified: isoTime(lastModifiedMs(timeMs, nowMs)),
+    expires: optionalIsoTime(expiresAtMs),
     bytes: size,
     ...(acceptance && { ballot: acceptance.ballot, revision: String(acceptance.revision) })
   }

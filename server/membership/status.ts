@@ -1,3 +1,4 @@
+import { isoTime, optionalIsoTime } from '../../core/iso-time.ts'
 import { hasReached, type Layout } from '../../ring/layout.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
 import { replicaCount } from '../../ring/replication.ts'
@@ -39,8 +40,8 @@ export function describeMembership(parts: MembershipParts, survey: Survey | null
     history: pastChangesOf(metadata.layouts).map(({ layout, outcome, finishedMs }) => ({
       layout: layout.number,
       changes: layout.steps,
-      started: new Date(layout.startedMs).toISOString(),
-      finished: finishedMs === null ? null : new Date(finishedMs).toISOString(),
+      started: isoTime(layout.startedMs),
+      finished: optionalIsoTime(finishedMs),
       rowsMoved: layout.rowsMoved,
       bytesMoved: layout.bytesMoved,
       outcome
@@ -63,7 +64,7 @@ function describeChange(parts: MembershipParts, layout: Layout, survey: Survey) 
   const progress = { phase, total, waiting: waiting.size, rowsMoved, rowsToFill: toFill }
   return {
     changes: layout.steps,
-    started: new Date(layout.startedMs).toISOString(),
+    started: isoTime(layout.startedMs),
     phase,
     partitions: { done: total - waiting.size, total, waiting: [...waiting].sort((a, b) => a - b) },
     rowsMoved,

@@ -1,5 +1,6 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { isoTime } from '../../core/iso-time.ts'
 import { keyText } from '../../core/key-text.ts'
 import { joinForRestore } from '../../storage/documents/document-versions.ts'
 import type { Quarantined } from '../../storage/rows/quarantine-store.ts'
@@ -196,11 +197,11 @@ function describe(
     key: keyText(key.key),
     node,
     from,
-    since: new Date(sinceMs).toISOString(),
+    since: isoTime(sinceMs),
     reason,
     etag: etagOf(version),
     tombstone: version.tombstone,
     bytes: version.size,
-    lastModified: new Date(lastModifiedMs(version.timeMs, nowMs)).toISOString()
+    lastModified: isoTime(lastModifiedMs(version.timeMs, nowMs))
   }
 }

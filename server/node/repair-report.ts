@@ -1,3 +1,4 @@
+import { optionalIsoTime } from '../../core/iso-time.ts'
 import type { SessionCounters } from '../../repair/anti-entropy/session-outcome.ts'
 import type { Governor } from '../../repair/pacing/governor.ts'
 import type { Pace } from '../../repair/pacing/rate-control.ts'
@@ -27,15 +28,15 @@ export function repairReport(service: RepairService, governor: Governor, nowMs: 
       peer,
       run: run === 'ballots' ? null : run,
       partitions: unfinished.size,
-      startedAt: timeOf(startedAtMs),
+      startedAt: optionalIsoTime(startedAtMs),
       ...countersReport(counters)
     })),
     runs: service.runs.list().map(({ id, state, mode, startedAtMs, finishedAtMs }) => ({
       id,
       state,
       mode,
-      startedAt: timeOf(startedAtMs),
-      finishedAt: timeOf(finishedAtMs)
+      startedAt: optionalIsoTime(startedAtMs),
+      finishedAt: optionalIsoTime(finishedAtMs)
     })),
     partitions: pairReports(service, nowMs)
   }
@@ -77,8 +78,8 @@ export function runReport(status: RunStatus, pace: Pace) {
     reason: isPaused ? `paused: ${pace.reason}` : run.reason || null,
     progress: Number(run.progress.toFixed(3)),
     ...countersReport(counters),
-    startedAt: timeOf(startedAtMs),
-    finishedAt: timeOf(finishedAtMs),
+    startedAt: optionalIsoTime(startedAtMs),
+    finishedAt: optionalIsoTime(finishedAtMs),
     etaSeconds: etaSeconds === null ? null : Number(etaSeconds.toFixed(1))
   }
 }
@@ -91,7 +92,7 @@ export function pairReports(service: RepairService, nowMs: number) {
     return {
       peer,
       state,
-      lastRepaired: timeOf(lastEqualMs),
+      lastRepaired: optionalIsoTime(lastEqualMs),
       ...counts,
       reason: reasons.filter(Boolean).join('; ') || null
     }
@@ -148,8 +149,4 @@ function countersReport(counters: SessionCounters) {
     quarantined: counters.quarantined,
     refused: counters.refused
   }
-}
-
-function timeOf(ms: number | null): string | null {
-  return ms === null ? null : new Date(ms).toISOString()
 }

@@ -1,6 +1,7 @@
 import { duplexPair } from 'node:stream'
 import { checkServerIdentity, connect, createServer } from 'node:tls'
 import { isDeepStrictEqual } from 'node:util'
+import { isoTime } from '../../core/iso-time.ts'
 import type { Log } from '../../core/ports.ts'
 import type { TlsFiles } from '../config/tls-settings.ts'
 import { judgePath, nameIn, type PathReport } from './certificate-path.ts'
@@ -90,7 +91,7 @@ export class CredentialFiles {
       }
       if (isNew || isAskedFor || this.failure !== null) {
         const { leaf, path } = this.#current
-        const expires = new Date(path.expiry.endMs).toISOString()
+        const expires = isoTime(path.expiry.endMs)
         log.info({ listener, serial: leaf.serialNumber, expires }, 'TLS files reloaded')
       }
       this.failure = null

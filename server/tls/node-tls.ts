@@ -1,4 +1,5 @@
 import { isDeepStrictEqual } from 'node:util'
+import { isoTime } from '../../core/iso-time.ts'
 import type { Log } from '../../core/ports.ts'
 import { ConfigError } from '../config/config-error.ts'
 import type { Config } from '../config/schema.ts'
@@ -76,8 +77,8 @@ export function describeTls(tls: NodeTls) {
     return {
       listener,
       serial: files.current.leaf.serialNumber,
-      expires: new Date(expiry.endMs).toISOString(),
-      caExpires: caExpiry === null ? null : new Date(caExpiry.endMs).toISOString(),
+      expires: isoTime(expiry.endMs),
+      caExpires: caExpiry === null ? null : isoTime(caExpiry.endMs),
       allowPlain,
       reloadFailure: files.failure
     }

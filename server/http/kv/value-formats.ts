@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { assert } from '../../../core/assert.ts'
+import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import { etagOf } from '../../data/data-request.ts'
 
@@ -35,7 +36,7 @@ export function valueAsJson(version: Version, fields: object = {}): Buffer[] {
 function attributesAsJson(version: Version) {
   return {
     contentType: version.contentType,
-    lastModified: new Date(version.timeMs).toISOString(),
+    lastModified: isoTime(version.timeMs),
     expires: expiryAsJson(version.expiresAtMs),
     meta: Object.fromEntries(version.meta.map(([name, text]) => [name, decodeHeader(text)])),
     etag: etagOf(version),
@@ -44,7 +45,7 @@ function attributesAsJson(version: Version) {
 }
 
 export function expiryAsJson(expiresAtMs: number): string | null {
-  return expiresAtMs === 0 ? null : new Date(expiresAtMs).toISOString()
+  return optionalIsoTime(expiresAtMs)
 }
 
 /** Decodes a header as UTF-8. Node.js decodes headers as Latin-1, but clients usually mean UTF-8. */

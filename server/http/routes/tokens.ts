@@ -1,5 +1,6 @@
 import { asBuffer, toHex } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
 import { allBuckets } from '../../cluster/access/permissions.ts'
 import {
   areBucketPatterns,
@@ -29,7 +30,7 @@ export function registerTokenRoutes(app: App, node: Node): void {
 
   app.get('/admin/whoami', { schema: whoamiSchema }, ({ grant }) => {
     const { name, role, buckets, expiresAtMs } = grant
-    return { name, role, buckets, expires: dateOf(expiresAtMs) }
+    return { name, role, buckets, expires: optionalIsoTime(expiresAtMs) }
   })
 
   app.get('/admin/tokens', { schema: listTokensSchema }, ({ query }) => ({
@@ -56,7 +57,7 @@ export function registerTokenRoutes(app: App, node: Node): void {
     const expiresAtMs = earlierExpiry(wantedMs, request.grant.expiresAtMs)
     const origin = { createdBy: request.grant.name ?? '', createdAtMs, revokedAtMs: 0 }
     const record = { id, name, role, buckets, expiresAtMs, hash: hashOfToken(token), ...origin }
-    const subject = { id, name, role, buckets, expires: dateOf(expiresAtMs) }
+    const subject = { id, name, role, buckets, expires: optionalIsoTime(expiresAtMs) }
     Object.assign(request.audited, { subject })
     const unreached = await addToken(node, record)
     // The majority that has stored the token may have told this node that its creator was revoked.
@@ -107,13 +108,9 @@ function describeToken(token: TokenRecord, nowMs: number) {
     role,
     buckets,
     state: tokenStateOf(token, nowMs),
-    created: new Date(createdAtMs).toISOString(),
+    created: isoTime(createdAtMs),
     createdBy: createdBy || null,
-    expires: dateOf(expiresAtMs),
-    revoked: dateOf(revokedAtMs)
+    expires: optionalIsoTime(expiresAtMs),
+    revoked: optionalIsoTime(revokedAtMs)
   }
-}
-
-function dateOf(ms: number): string | null {
-  return ms === 0 ? null : new Date(ms).toISOString()
 }

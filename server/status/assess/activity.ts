@@ -1,3 +1,4 @@
+import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
 import { showSize } from '../../../core/show-size.ts'
 import { amount, names, repairName } from '../../../core/wording.ts'
 import { formatChangeSteps } from '../../../ring/layout.ts'
@@ -5,8 +6,6 @@ import type { ClusterView } from '../cluster-view.ts'
 import type { Overview } from '../schemas.ts'
 import type { Liveness } from './liveness.ts'
 import { hintsByTarget } from './replicas.ts'
-
-const timeOf = (ms: number) => new Date(ms).toISOString()
 
 /**
  * Lists the repairs that run on any node. It omits the sessions of a membership change, which are shown as part of that
@@ -21,7 +20,7 @@ export function runningRepairs({ answered }: Liveness): Overview['repairs'] {
         node,
         kind: repair.kind,
         peers: [...repair.peers],
-        startedAt: timeOf(repair.startedMs),
+        startedAt: isoTime(repair.startedMs),
         partitions: { done: repair.partitionsDone, total: repair.partitionsTotal },
         progress: Math.min(1, Number(repair.progress.toFixed(3))),
         etaSeconds: repair.etaSeconds === 0 ? null : Number(repair.etaSeconds.toFixed(1)),
@@ -88,8 +87,8 @@ export function clusterHistory(view: ClusterView, { isUp }: Liveness): Overview[
       finishedMs === null
         ? ''
         : `${amount(layout.rowsMoved, 'row')} moved (${showSize(layout.bytesMoved)})`,
-    startedAt: timeOf(layout.startedMs),
-    finishedAt: finishedMs === null ? null : timeOf(finishedMs)
+    startedAt: isoTime(layout.startedMs),
+    finishedAt: optionalIsoTime(finishedMs)
   }))
   // The entry of a backup target repeats its latest backup.
   const events = view.history.filter(({ kind }) => kind !== 'backupTarget')
@@ -101,8 +100,8 @@ export function clusterHistory(view: ClusterView, { isUp }: Liveness): Overview[
         subject,
         outcome: outcome === 'running' && !isUp(node) ? 'interrupted' : outcome,
         detail,
-        startedAt: timeOf(times.startedMs),
-        finishedAt: times.finishedMs === 0 ? null : timeOf(times.finishedMs)
+        startedAt: isoTime(times.startedMs),
+        finishedAt: optionalIsoTime(times.finishedMs)
       }) as const
   )
   return [...changes, ...others].sort((a, b) => Date.parse(b.startedAt) - Date.parse(a.startedAt))

@@ -1,3 +1,4 @@
+import { isoTime } from '../../../core/iso-time.ts'
 import { compareByKey } from '../../../core/order.ts'
 import { sum, sumOf } from '../../../core/sum.ts'
 import { amount, names, roughDuration } from '../../../core/wording.ts'
@@ -59,7 +60,7 @@ export function assessReplicas(
     partitions: states.length,
     differing: differences.partitions,
     unverified,
-    verifiedAt: isVerified ? new Date(oldestMs).toISOString() : null,
+    verifiedAt: isVerified ? isoTime(oldestMs) : null,
     keys: sum(states.map((_, partition) => keysIn(partition)))
   }
   const findings = [
