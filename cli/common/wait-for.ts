@@ -22,17 +22,16 @@ export async function waitFor(
   }
 }
 
-/** Waits until each of the nodes considers all of them up and the `down` nodes down. */
+/** Waits until each of the nodes considers all of them up. */
 export async function waitForMembers(
   nodes: readonly { readonly id: string; readonly client: AnnealClient }[],
-  signal: AbortSignal,
-  down: readonly string[] = []
+  signal: AbortSignal
 ): Promise<void> {
   for (const { id, client } of nodes) {
     await waitFor(`${id} to see ${nodes.length} nodes up`, signal, async () => {
       const { members } = (await client.status()).cluster
       const up = members.filter((member) => member.up).map((member) => member.id)
-      return nodes.every((node) => up.includes(node.id)) && !down.some((id) => up.includes(id))
+      return nodes.every((node) => up.includes(node.id))
     })
   }
 }
