@@ -166,7 +166,7 @@ export class Lease implements Lock {
     for (let pauseMs = ttlMs / 3; !this.signal.aborted; ) {
       await sleep(pauseMs, this.signal)
       // A silent node must not use up the lease. After an abort, the client prefers another node.
-      const limit = AbortSignal.timeout(Math.max(1000, Math.ceil(ttlMs / 5)))
+      const limit = AbortSignal.timeout(Math.max(1000, Math.ceil(ttlMs * 0.3)))
       pauseMs = (await this.#renewOnce(limit).catch(() => false)) ? ttlMs / 3 : retryMs
     }
   }
@@ -183,6 +183,14 @@ export class Lease implements Lock {
     const endMs = performance.now() + ttlSeconds * 1000 * trustedPart
     const written = await this.#keys.touch(...this.#at, { ifMatch, ttlSeconds, signal })
     if (written === null) return null
+    if (performance.now() >= endMs) {
+      const detail = 'the lease had ended when the node answered; use a longer ttlSeconds'
+      throw new AnnealClientError(
+        '',
+        { code: 'timeout', title: 'Timeout', detail, status: 504 },
+        true
+      )
+    }
     this.#endMs = endMs
     clearTimeout(this.#timer)
     this.#timer = setTimeout(() => this.#end(), endMs - performance.now())

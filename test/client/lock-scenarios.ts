@@ -51,6 +51,15 @@ export const lockScenarios: Record<string, (stage: LockStage) => Promise<void>> 
     assert.ok(await rival.lock(...at, patiently))
   },
 
+  async 'a lease that has ended before its answer arrives is not handed out'(stage) {
+    const { ask, proxy, at } = stage
+    let leases = 0
+    proxy.on('POST', () => leases++)
+    proxy.next = { POST: 'late' }
+    await ask('lock', at, { ttl: 1 })
+    assert.ok(leases > 1)
+  },
+
   async 'a cancelled attempt releases the lock that it has taken'({ ask, proxy, at, rival }) {
     proxy.next = { POST: 'withhold' }
     const taken = once(proxy, 'POST')

@@ -2,15 +2,17 @@ import { EventEmitter, once } from 'node:events'
 import { createServer, type IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { buffer } from 'node:stream/consumers'
+import { setTimeout } from 'node:timers/promises'
 import { send } from '../support/http-request.ts'
 
 /**
  * - `lose`: the node gets the request, and the client's connection is cut.
  * - `withhold`: the node gets the request, and the client gets no answer.
+ * - `late`: the node gets the request, and the client gets the answer after a second.
  * - `delay`: the client's connection is cut, and the node gets the request at `deliverDelayed`.
  * - `ignore`: nothing happens.
  */
-type Fault = 'lose' | 'withhold' | 'delay' | 'ignore'
+type Fault = 'lose' | 'withhold' | 'late' | 'delay' | 'ignore'
 
 /** A proxy for one node that mistreats chosen requests. It emits the method of each request that the node has answered. */
 export class LossyProxy extends EventEmitter {
@@ -38,7 +40,9 @@ export class LossyProxy extends EventEmitter {
       }
       const answer = await forward()
       if (fault === 'lose') response.destroy()
-      if (fault === undefined) response.writeHead(answer.status, answer.headers).end(answer.text)
+      if (fault === 'late') await setTimeout(1000)
+      if (fault === undefined || fault === 'late')
+        response.writeHead(answer.status, answer.headers).end(answer.text)
       proxy.emit(method)
     })
     await once(proxy.#server.listen(0, '127.0.0.1'), 'listening')

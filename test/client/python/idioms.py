@@ -46,6 +46,17 @@ assert os.waitpid(child, 0)[1] == 0
 client.put("idioms", "new", "v")
 assert any("new" in state for state in states) and retries == []
 
+# A forked child neither holds nor releases the lock of its parent.
+client.set_bucket("forked-locks", type="consistent")
+try:
+    with client.lock("forked-locks", "k", ttl=3600) as lock:
+        if (child := os.fork()) == 0:
+            sys.exit(int(lock.is_held))
+        assert os.waitpid(child, 0)[1] == 0
+        assert client.get("forked-locks", "k")
+except SystemExit as ending:
+    os._exit(ending.code)
+
 # A mirror starts again after a drop, and ends when another thread closes the client.
 client.drop_bucket("idioms")
 assert {} in states

@@ -9,6 +9,7 @@ A delayed renewal names an ETag, and any later write stops it.
 """
 
 import logging
+import os
 import secrets
 import time
 from collections.abc import Callable
@@ -39,7 +40,9 @@ class Lease:
     token = 0
     """The fencing token. It is greater than that of every earlier holder, and a renewal keeps it."""
     _end = 0.0
-    _has_claimed = _has_ended = False
+    _has_ended = False
+    # The id of the process that has claimed the lock. A forked child does not inherit the lock.
+    _claimant = 0
 
     def __init__(
         self, run: Callable[..., Any], caller: Caller, bucket: str, key: str, ttl: Ttl, holder: str | None
@@ -61,7 +64,7 @@ class Lease:
         A lock counts as lost when nine tenths of its lease have passed without a confirmed renewal. That is
         before another client can take it, even if no node answers.
         """
-        if time.monotonic() >= self._end or self._caller.is_closed:
+        if time.monotonic() >= self._end or self._caller.is_closed or self._claimant != os.getpid():
             self._has_ended = True
         return not self._has_ended
 
@@ -75,7 +78,7 @@ class Lease:
             with suppress(PreconditionFailedError):
                 # A bucket that is not consistent has no revisions, and refuses the claim.
                 if not isinstance(read, Value) or read.revision is None:
-                    self._has_claimed = True
+                    self._claimant = os.getpid()
                     claim = yield from put(
                         self._caller,
                         *self._at,
@@ -101,7 +104,7 @@ class Lease:
 
     def _keep_renewing(self) -> Steps[None]:
         # A silent node must not use up the lease.
-        caller = self._caller.within(max(1, self._ttl / 5))
+        caller = self._caller.within(max(1, self._ttl * 0.3))
         pause = self._ttl / 3
         while not (yield from self._wait_until_lost(pause)):
             pause = _RETRY_SECONDS
@@ -130,7 +133,7 @@ class Lease:
         def remove() -> Steps[None]:
             # A delete whose answer was lost leaves no trace, so the result depends on the read before it.
             nonlocal was_found
-            while self._has_claimed and (etag := (yield from self._own_etag(caller))):
+            while self._claimant == os.getpid() and (etag := (yield from self._own_etag(caller))):
                 was_found = True
                 with suppress(PreconditionFailedError):
                     yield from delete(caller, *self._at, if_match=etag)
@@ -155,6 +158,8 @@ class Lease:
         # The lease counts from before the request, because the node may have started it at any time since.
         end = time.monotonic() + self._ttl * _TRUSTED_PART
         written = yield from touch(caller, *self._at, ttl=self._ttl, if_match=etag)
+        if time.monotonic() >= end:
+            raise AnnealError("timeout", "the lease had ended when the node answered; use a longer ttl", 504)
         if written:
             self._end = end
             self.token = self.token or written.revision or 0
