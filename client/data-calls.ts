@@ -163,8 +163,8 @@ function dataHeaders(options: ReadOptions & Conditions): Map<string, string> {
   const headers = new Map<string, string>()
   const { context, ifMatch, ifNoneMatch } = options
   // The text "true" matches no ETag, so `ifNoneMatch: true` would overwrite any value.
-  if (typeof ifMatch === 'boolean' || typeof ifNoneMatch === 'boolean')
-    throw AnnealClientError.misused("a condition is an ETag or '*', not a boolean")
+  if ([ifMatch ?? '*', ifNoneMatch ?? '*'].some((etag) => typeof etag !== 'string' || etag === ''))
+    throw AnnealClientError.misused("a condition must be an ETag or '*'")
   const given = { 'causal-context': context, 'if-match': ifMatch, 'if-none-match': ifNoneMatch }
   for (const [name, text] of Object.entries(given)) {
     if (text !== undefined && text !== null) setHeader(headers, name, text)

@@ -139,5 +139,8 @@ function writeOf(merged: Merged, options: PutOptions): Write {
   const isBare = typeof merged !== 'object' || merged === null || merged instanceof Uint8Array
   if (isBare) return { ...options, value: bytesOf(merged) }
   const { contentType = options.contentType, meta = options.meta } = merged
-  return { ...options, contentType, meta, value: bytesOf(merged.value) }
+  const value = bytesOf(merged.value)
+  // A merge may also return one of the siblings that it was given.
+  if (!('etag' in merged)) checkOptions(merged, 'value', 'contentType', 'meta')
+  return { ...options, contentType, meta, value }
 }

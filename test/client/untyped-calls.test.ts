@@ -11,6 +11,8 @@ test('an argument that would be ignored is refused', async () => {
     [() => client.put('b', 'k', 'v', { ttl: 60 } as never), /ttlSeconds/],
     [() => client.update('b', 'k', () => 'v', { ttl: 60 } as never), /ttlSeconds/],
     [() => client.put('b', 'k', 'v', { ifNoneMatch: true } as never), /ETag or '\*'/],
+    [() => client.put('b', 'k', 'v', { ifNoneMatch: 1 } as never), /ETag or '\*'/],
+    [() => client.put('b', 'k', 'v', { ifNoneMatch: '' }), /ETag or '\*'/],
     [() => client.increment('b', 'k', 5 as never), /an object, not number/],
     [() => client.keys('b', 'ada/' as never).next(), /an object, not string/],
     [() => client.watch('b', 'ada/' as never).next(), /an object, not string/],

@@ -45,6 +45,14 @@ test('after a refusal, update repeats the same write', async (t) => {
   assert.deepEqual(writes(), ['11 c1', '11 c1'])
 })
 
+test('a merge may return a sibling, but no field that would be ignored', async (t) => {
+  const { client, writes } = await startNode(t, [])
+  const expiring = client.update('b', 'k', () => ({ value: 'v', ttlSeconds: 1 }))
+  await assert.rejects(expiring, /unknown option ttlSeconds/)
+  await client.update('b', 'k', ([first]) => first ?? '')
+  assert.deepEqual(writes(), ['20 c2'])
+})
+
 test('update reads again if the key had too many siblings', async (t) => {
   const { client, writes } = await startNode(t, ['too_many_siblings'])
   await client.update('b', 'k', plusOne)
