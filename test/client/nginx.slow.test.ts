@@ -34,11 +34,12 @@ describe('behind nginx', { skip }, () => {
 
   before(async () => {
     cluster = await ClusterProcess.start({ nodes: 1, set: ['replication.n=1'] })
-    const [documentedPort, usualPort] = await freePorts(2)
+    const [documentedPort, usualPort, deadPort] = await freePorts(3)
     const { url } = cluster.node(1)
     const { host } = new URL(url)
     const documented = readFileSync(join(root, 'deploy/nginx/anneal.conf'), 'utf8')
-      .replaceAll(/127\.0\.0\.1:880\d/g, host)
+      .replaceAll(':8802', `:${deadPort}`)
+      .replaceAll(/127\.0\.0\.1:880\d\b/g, host)
       .replace(':8080', `:${documentedPort}`)
     const usual = `server { listen 127.0.0.1:${usualPort}; location /anneal/ { proxy_pass ${url}/; proxy_buffering off; } }`
     const paths = ['client_body', 'proxy', 'fastcgi', 'uwsgi', 'scgi']
@@ -68,7 +69,7 @@ describe('behind nginx', { skip }, () => {
     for (const setUp of ['documented', 'usual'] as const) {
       test(`${client} reaches any key and no other, with the ${setUp} set-up`, async () => {
         const bucket = `${client} ${setUp}`
-        await ask('connect', [urls[setUp]])
+        await ask('connect', [setUp === 'usual' ? urls.usual : `${urls.documented}/n1`])
         await ask('set_bucket', ['victim'], { type: 'lww' })
         await ask('put', ['victim', 'k', 'secret'])
         await ask('set_bucket', [bucket], { type: 'consistent' })
@@ -88,6 +89,12 @@ describe('behind nginx', { skip }, () => {
         has(await ask('get', ['victim', 'k']), { value: 'secret' })
       })
     }
+
+    test(`${client} turns away from a dead node, with the documented set-up`, async () => {
+      await ask('connect', [`${urls.documented}/n2`, `${urls.documented}/n3`])
+      for (let i = 0; i < 4; i++) has(await ask('get', ['empty', 'k']), { kind: 'missing' })
+      assert.equal((await fetch(`${urls.documented}/n2/livez`)).status, 502)
+    })
 
     test(`${client} writes the largest value and watches, with the documented set-up`, async () => {
       const bucket = `${client}/watched`
