@@ -18,7 +18,7 @@ test('get writes the bytes of the value and nothing else', async (t) => {
     'c0'
   ])
   assert.deepEqual(outcome, { exitCode: 0, stdout: '\u0000\u00c3\u00bf\n', stderr: '' })
-  assert.equal(node.requests[0]?.url, '/kv/b%2F1/k%20k?r=all')
+  assert.equal(node.requests[0]?.url, '/~/kv/b~2F1/k~20k?r=all')
   assert.equal(node.requests[0]?.headers['causal-context'], 'c0')
 })
 

@@ -7,7 +7,7 @@ import { etagOf } from '../../data/data-request.ts'
 export const defaultContentType = 'application/octet-stream'
 
 const siblingsAdvice =
-  'These writes had not seen each other, so none replaced another. To resolve the conflict, write the value to keep with the Causal-Context of this response. To avoid siblings, use a new bucket and give it another type before its first write.'
+  'These writes had not seen each other, so none replaced another. To resolve the conflict, write the value to keep with the Causal-Context of this response. To avoid siblings, use a new bucket and give it the type lww or consistent before its first write.'
 
 /** A multiple of 3, so that only the last part of a value has padding. */
 const base64PartBytes = 3 * 32 * 1024

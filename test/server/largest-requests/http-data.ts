@@ -19,7 +19,7 @@ export const documentKeys = times(32, (i) => `d${i}`)
 /** Each of those documents has 8,000 fields. One takes far less time than the probe allows, and all of them take more. */
 export const documentLevels = 8
 export const meta = Object.fromEntries(times(metaEntriesMax, (i) => [`m${i}`, 'x'.repeat(48)]))
-export const mostSiblings = times(siblingsMax, (i) => ({ value: btoa(String(i)) }))
+const mostSiblings = times(siblingsMax, (i) => ({ value: btoa(String(i)) }))
 
 export interface BatchResult {
   readonly status: number
