@@ -1,5 +1,6 @@
 import { asBuffer, noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError, messageOf } from '../../core/errors.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { leafOf } from '../../ring/ring-position.ts'
@@ -139,9 +140,7 @@ export class PartitionView {
       if (response.kind !== 'hintsListed') throw malformed(holder)
       for (const key of response.keys.map(parseObjectKey)) {
         const leaf = leafOf(key.ringPosition, this.#ring.partitions, leavesPerPartition)
-        const keys = this.hinted.get(leaf) ?? []
-        keys.push(key)
-        this.hinted.set(leaf, keys)
+        getOrCreate(this.hinted, leaf, () => []).push(key)
       }
       this.#job.signal.throwIfAborted()
       from = response.next

@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../core/get-or-create.ts'
 import type { Clock } from '../../core/ports.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import type { Ring } from '../../ring/ring.ts'
@@ -71,8 +72,10 @@ export class RoundPlanner {
   }
 
   foundEqual(peer: string, partition: number): void {
-    const equalAt = this.#equalAt.get(peer) ?? new Map<number, number>()
-    this.#equalAt.set(peer, equalAt.set(partition, this.#options.changesIn(partition)))
+    getOrCreate(this.#equalAt, peer, () => new Map<number, number>()).set(
+      partition,
+      this.#options.changesIn(partition)
+    )
   }
 
   /** Records that a session has shipped rows to or from this node. */

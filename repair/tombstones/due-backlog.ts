@@ -1,4 +1,5 @@
 import { assert } from '../../core/assert.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 import type { CollectionVerdict } from './collection-rule.ts'
 
@@ -65,9 +66,7 @@ export class DueBacklog {
   /** Returns the wait that covers an entry. The caller adds to it before it calls another method. */
   waitOf(timeMs: number, partition: number): CollectionWait {
     const { waits } = this.#spanOf(timeMs)
-    const wait = waits.get(partition) ?? new CollectionWait()
-    waits.set(partition, wait)
-    return wait
+    return getOrCreate(waits, partition, () => new CollectionWait())
   }
 
   count(isCounted: (partition: number) => boolean): number {

@@ -1,4 +1,5 @@
 import { DecodeError } from '../../core/errors.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import type { Log, Timers } from '../../core/ports.ts'
 import type {
   ListChange,
@@ -66,12 +67,11 @@ function restore(watermarks: Watermarks, stored: StoredWatermarks, log: Log): vo
   for (const { list, partition, content } of stored.entries) {
     if (vectorLists.some((name) => name === list)) {
       const vector = vectorOf(content)
-      if (vector !== null)
-        vectors.set(list, (vectors.get(list) ?? new Map()).set(partition, vector))
+      if (vector !== null) getOrCreate(vectors, list, () => new Map()).set(partition, vector)
     } else {
       const table = tableOf(content)
       if (table === null || table.size === 0) continue
-      tables.set(list, (tables.get(list) ?? new Map()).set(partition, table))
+      getOrCreate(tables, list, () => new Map()).set(partition, table)
       reports.add(table)
     }
   }

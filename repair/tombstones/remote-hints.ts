@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../core/get-or-create.ts'
 import type { Deadline } from '../../core/tick.ts'
 import { type Dot, type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
 
@@ -100,9 +101,7 @@ export class RemoteHints {
   }
 
   #holder(member: string): Holder {
-    const holder = this.#holders.get(member) ?? new Holder()
-    this.#holders.set(member, holder)
-    return holder
+    return getOrCreate(this.#holders, member, () => new Holder())
   }
 }
 

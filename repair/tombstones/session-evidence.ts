@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../core/get-or-create.ts'
 /** Records, in memory, what the sessions since the start have shown about each partition. */
 export class SessionEvidence {
   /** The peers that each partition has been equal with. */
@@ -5,8 +6,7 @@ export class SessionEvidence {
   readonly #voidCount = new Map<number, number>()
 
   noteEqual(peer: string, partition: number): void {
-    const peers = this.#equalWith.get(partition) ?? new Set()
-    this.#equalWith.set(partition, peers.add(peer))
+    getOrCreate(this.#equalWith, partition, () => new Set()).add(peer)
   }
 
   /** Forgets the finished sessions, because the rows that they compared may be gone. */

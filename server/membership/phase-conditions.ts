@@ -1,4 +1,5 @@
 import { mark } from '../../core/coverage-marks.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { copiesOn, hasReached, includesMember, layoutsSince } from '../../ring/layout.ts'
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
 import { allPartitions, isMoving, type Ring, targetOf } from '../../ring/ring.ts'
@@ -31,9 +32,7 @@ export function holdupsOf(facts: ChangeFacts): Holdups {
   for (let partition = 0; partition < ring.partitions; partition++) {
     const isDone = (id: string) => waiting.get(id)?.has(partition) === false && !ring.dead.has(id)
     for (const id of nodesAwaited(facts, partition, isDone, excused)) {
-      const partitions = holdups.get(id) ?? []
-      holdups.set(id, partitions)
-      partitions.push(partition)
+      getOrCreate(holdups, id, () => []).push(partition)
     }
   }
   return holdups

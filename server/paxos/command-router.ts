@@ -1,5 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { pause } from '../../core/pause.ts'
 import type { Trace } from '../../core/trace.ts'
 import { isVotingMajority, majority } from '../../ring/quorum.ts'
@@ -184,8 +185,10 @@ export class CommandRouter {
   }
 
   #passOver(partition: number, peer: string): void {
-    const declined = this.#declined.get(partition) ?? new Map<string, number>()
-    this.#declined.set(partition, declined.set(peer, this.#context.clock.monotonic() + declinedMs))
+    getOrCreate(this.#declined, partition, () => new Map<string, number>()).set(
+      peer,
+      this.#context.clock.monotonic() + declinedMs
+    )
   }
 }
 

@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../core/get-or-create.ts'
 import type { Cause } from './codec/request-table.ts'
 import { RoundTrip } from './round-trip.ts'
 
@@ -40,8 +41,6 @@ export class Traffic {
   readonly byPeer = new Map<string, PeerTraffic>()
 
   with(id: string): PeerTraffic {
-    const traffic = this.byPeer.get(id) ?? new PeerTraffic()
-    this.byPeer.set(id, traffic)
-    return traffic
+    return getOrCreate(this.byPeer, id, () => new PeerTraffic())
   }
 }

@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../core/get-or-create.ts'
 import type { Versions } from '../versions/version.ts'
 import { type Incarnation, incarnationOf } from '../versions/version-vector.ts'
 import { groupOf } from './hint-places.ts'
@@ -35,20 +36,16 @@ export class HintIndex {
   readonly #dots = new Map<number, DotsOfPartition>()
 
   add(hint: IndexedHint): void {
-    const totals = this.#targets.get(hint.target) ?? new Totals()
-    this.#targets.set(hint.target, totals)
+    const totals = getOrCreate(this.#targets, hint.target, () => new Totals())
     totals.count++
     totals.bytes += hint.bytes
     totals.stored.add(hint.storedMs)
     const group = groupOf(hint.partition)
     totals.groups.set(group, (totals.groups.get(group) ?? 0) + 1)
-    const dots: DotsOfPartition = this.#dots.get(hint.partition) ?? new Map()
-    this.#dots.set(hint.partition, dots)
+    const dots = getOrCreate(this.#dots, hint.partition, () => new Map())
     for (const { dot } of hint.versions) {
       const incarnation = incarnationOf(dot.actor)
-      const counters = dots.get(incarnation) ?? new MinimumTracker()
-      dots.set(incarnation, counters)
-      counters.add(dot.counter)
+      getOrCreate(dots, incarnation, () => new MinimumTracker()).add(dot.counter)
     }
   }
 

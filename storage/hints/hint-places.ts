@@ -1,3 +1,5 @@
+import { getOrCreate } from '../../core/get-or-create.ts'
+
 /** The number of partition groups. It is fixed, which keeps the announcement to peers short. */
 const groupCount = 256
 
@@ -26,8 +28,7 @@ export class HintPlaces {
   }
 
   add(target: string, partition: number): void {
-    const periods = this.#periods.get(target) ?? new Map<number, HintPeriod>()
-    this.#periods.set(target, periods)
+    const periods = getOrCreate(this.#periods, target, () => new Map<number, HintPeriod>())
     const group = groupOf(partition)
     if (!periods.has(group)) periods.set(group, new HintPeriod())
   }

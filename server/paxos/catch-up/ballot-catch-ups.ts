@@ -1,4 +1,5 @@
 import { backoffMs } from '../../../core/backoff.ts'
+import { getOrCreate } from '../../../core/get-or-create.ts'
 import type { Clock, RandomSource, TimerHandle, Timers } from '../../../core/ports.ts'
 import type { SessionOutcome } from '../../../repair/anti-entropy/session-outcome.ts'
 import {
@@ -212,8 +213,7 @@ export class BallotCatchUps implements CatchUpGoals {
   async #ask(peer: string, open: readonly PartitionCatchUp[]): Promise<void> {
     const { ballots, exchange, clock, random } = this.#options
     const ring = this.#options.ring()
-    const pace = this.#paces.get(peer) ?? new ExchangePace()
-    this.#paces.set(peer, pace)
+    const pace = getOrCreate(this.#paces, peer, () => new ExchangePace())
     if (pace.isAsking) return
     const asked = open.flatMap(({ partition, attempt }) =>
       attempt !== null && ring.replicas(partition).includes(peer) ? { partition, attempt } : []

@@ -1,5 +1,6 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { getOrCreate } from '../../../core/get-or-create.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { isMetBy } from '../../../ring/quorum.ts'
@@ -135,7 +136,7 @@ export class ListingRound {
   #targetsByHolder(): Map<string, Set<string>> {
     const targets = new Map<string, Set<string>>()
     const add = (holder: string, replica: string) =>
-      targets.set(holder, (targets.get(holder) ?? new Set<string>()).add(replica))
+      getOrCreate(targets, holder, () => new Set<string>()).add(replica)
     for (const { holders, fallbacks, replicas } of this.#parts) {
       for (const [replica, ids] of holders) for (const id of ids) add(id, replica)
       for (const id of fallbacks.values()) for (const replica of replicas) add(id, replica)

@@ -1,4 +1,5 @@
 import { mark } from '../../../core/coverage-marks.ts'
+import { getOrCreate } from '../../../core/get-or-create.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { maySkipHolder, patienceMsFor } from './hint-holders.ts'
@@ -45,7 +46,9 @@ export class HintReads {
     // The answer of the replica's fallback contains all its hints anyway.
     const node = this.#plan.nodeFor(replica)
     const holders = this.#plan.hintHolders.get(replica)?.filter((id) => id !== node) ?? []
-    const waits = holders.map((id) => once(this.#waits, id, () => this.#awaitHolder(id, replica)))
+    const waits = holders.map((id) =>
+      getOrCreate(this.#waits, id, () => this.#awaitHolder(id, replica))
+    )
     return (await Promise.all(waits)).find(Boolean) ?? null
   }
 
@@ -69,7 +72,7 @@ export class HintReads {
   }
 
   #readHolder(holder: string, replica: string): Promise<HintFailure> {
-    return once(this.#reads, holder, async (): Promise<HintFailure> => {
+    return getOrCreate(this.#reads, holder, async (): Promise<HintFailure> => {
       const answer = await this.#nodes.readHints(holder)
       if (answer.kind === 'versions') this.#tally.addHints(replica, answer)
       if (answer.kind === 'versions' || maySkipHolder(answer.kind)) return null
@@ -91,10 +94,4 @@ export class HintReads {
     )
     return (await Promise.all([...rows, ...hints])).every(Boolean)
   }
-}
-
-function once<T>(started: Map<string, T>, holder: string, start: () => T): T {
-  const value = started.get(holder) ?? start()
-  started.set(holder, value)
-  return value
 }

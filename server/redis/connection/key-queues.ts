@@ -1,5 +1,6 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { getOrCreate } from '../../../core/get-or-create.ts'
 import { sumOf } from '../../../core/sum.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
 import { notApplied } from '../../paxos/command.ts'
@@ -233,9 +234,7 @@ export class KeyQueues {
       void this.#runBatch([list])
       return
     }
-    const waiting = this.#large.get(first.slot) ?? []
-    this.#large.set(first.slot, waiting)
-    waiting.push(list)
+    getOrCreate(this.#large, first.slot, () => []).push(list)
   }
 
   #answer({ queue, first }: List, replies: Buffer[] | null): void {
