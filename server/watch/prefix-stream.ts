@@ -7,6 +7,7 @@ import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/sto
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { liveVersions } from '../../storage/versions/version.ts'
 import type { StableView } from '../data/data-request.ts'
+import type { Hold } from '../process/fair-share.ts'
 import type { KeyPage } from '../quorum/list/listings.ts'
 import { keyOf } from '../replica/object-key.ts'
 import {
@@ -54,6 +55,8 @@ export class PrefixStream implements Watcher {
   readonly #bucket: Buffer
   readonly #alarm: Alarm
   readonly #sent: SentKeys
+  /** The values that have been read and not sent yet. */
+  readonly #unsent: Hold
   /** The keys that must be read again, each with the monotonic time since which its reads have failed. */
   readonly #retries = new Map<string, number>()
   #pending = new Set<string>()
@@ -79,6 +82,7 @@ export class PrefixStream implements Watcher {
     this.topic = topicOf('prefix', this.#bucket, Buffer.from(request.prefix))
     this.#alarm = new Alarm(parts.context.timers, request.client)
     this.#sent = new SentKeys(modeOf({ bucket: this.#bucket }))
+    this.#unsent = parts.context.memory.partOf(request.client.memory)
     this.#isFirstScan = request.from === 'present'
   }
 
@@ -106,6 +110,7 @@ export class PrefixStream implements Watcher {
         await this.#catchUp()
       }
     } finally {
+      this.#unsent.release()
       subscriptions.delete(this)
     }
   }
@@ -200,7 +205,9 @@ export class PrefixStream implements Watcher {
         const isPresent = isOwed(this.#cursor, key) && liveVersions(versions, nowMs).length > 0
         return isPresent || isAfterCursor(this.#cursor, versions, nowMs)
       })
-      await this.#deliverAll(wanted.map(({ key }) => key.toString('latin1')))
+      const keys = wanted.map(({ key }) => key.toString('latin1'))
+      const hasLarge = wanted.some(({ versions }) => valueBytesOf(versions) > waveBytes)
+      for (const part of hasLarge ? keys.map((key) => [key]) : [keys]) await this.#deliverAll(part)
       if (last !== null) this.#cursor = passKey(this.#cursor, last, [])
     }
     const { digest } = this.#cursor.scan ?? scan
@@ -254,7 +261,8 @@ export class PrefixStream implements Watcher {
       at += wave.length
       // Fallbacks lack the older writes, so only a stream that remembers all its events can use their answers.
       const sloppy = context.config.replication.sloppy && this.#sent.isComplete
-      const read = (key: string) => reads.read(keyOf(this.#bucket, latin1Bytes(key)), sloppy)
+      const read = (key: string) =>
+        reads.read(keyOf(this.#bucket, latin1Bytes(key)), sloppy, this.#unsent)
       const results = await Promise.allSettled(wave.map(read))
       await this.#renewBookmark()
       await Promise.all(wave.map(() => subscriptions.turn()))
@@ -262,6 +270,7 @@ export class PrefixStream implements Watcher {
       const bytes = wave.reduce((sum, key, i) => sum + this.#handle(key, results[i], movesScan), 0)
       // The values must not stay in memory while the stream waits for a slow client.
       results.length = 0
+      this.#unsent.release()
       this.#waveKeys = bytes > waveBytes ? 1 : Math.min(2 * wave.length, waveKeysMax)
       this.#sent.trim(sentKeysMax(), this.#retries)
       await this.#request.client.drained()

@@ -1,9 +1,13 @@
 import { AnnealError } from '../../core/errors.ts'
+import { inlineValueBytesMax } from '../../core/limits.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import type { StableView } from '../data/data-request.ts'
 import type { Requests } from '../data/open-requests.ts'
 import { spread } from '../peers/spread-records.ts'
+import type { Hold } from '../process/fair-share.ts'
+import { outOfMemory } from '../process/request-memory.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyPage } from '../quorum/list/listings.ts'
 import type { Bookmark } from './bookmarks.ts'
@@ -28,6 +32,7 @@ export class StreamReads {
   readonly #pages = new SharedWork(concurrentPages)
   readonly #fetches = new SharedWork(1)
   readonly #bookmarks = new SharedWork(1)
+  readonly #counted = new WeakSet<StableView>()
 
   constructor(
     context: CoordinatorContext,
@@ -39,11 +44,17 @@ export class StreamReads {
     this.#subscriptions = subscriptions
   }
 
-  /** Errors: as `DataService.getStable`. */
-  async read(key: ObjectKey, sloppy: boolean): Promise<StableView> {
+  /** Adds large values to the `hold` of one of the streams that share them. Errors: `overloaded`, and as `DataService.getStable`. */
+  async read(key: ObjectKey, sloppy: boolean, hold: Hold): Promise<StableView> {
     const name = `${sloppy} ${key.id}`
     await this.#subscriptions.turn(name)
-    return this.#reads.run(name, () => this.#requests.data.getStable(key, watchQuorum, sloppy))
+    const { data } = this.#requests
+    const result = await this.#reads.run(name, () => data.getStable(key, watchQuorum, sloppy))
+    const bytes = valueBytesOf(result.versions)
+    if (bytes <= inlineValueBytesMax || this.#counted.has(result)) return result
+    if (!hold.tryKeep(bytes)) throw outOfMemory(bytes)
+    this.#counted.add(result)
+    return result
   }
 
   /** Lists the keys that follow `after`, with the headers of all their versions. Errors: those of a listing. */

@@ -1,4 +1,5 @@
 import type { KeyView } from '../data/data-request.ts'
+import type { Hold } from '../process/fair-share.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { StreamReads } from './stream-reads.ts'
 import type { Subscriptions } from './subscriptions.ts'
@@ -11,6 +12,8 @@ export type WatchEvent =
   | { readonly type: 'synced' | 'progress'; readonly cursor: string }
 
 export interface StreamClient extends WatchClient {
+  /** The memory of the client's request. Without it, values count as this node's own work. */
+  readonly memory?: Hold
   /** Called once, when the stream is subscribed and its cursor is accepted. */
   begin(): void
   /** Queues an event. It may throw to end the stream. */

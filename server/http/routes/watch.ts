@@ -1,6 +1,7 @@
 import { type Static, Type } from 'typebox'
 import { AnnealError } from '../../../core/errors.ts'
 import { operation, optionalFields, text } from '../../../core/schema-parts.ts'
+import type { KeyView } from '../../data/data-request.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
 import { SlicedWriter } from '../../gateway/sliced-writer.ts'
 import type { Hold } from '../../process/fair-share.ts'
@@ -45,6 +46,8 @@ const stalledMsMax = 10_000
 const readerCheckMs = 200
 /** A stream does not wait for its client until this many bytes are pending. */
 const pendingBytesMax = 64 * 1024
+/** Streams that have shared a read share its encoding too. */
+const encodedViews = new WeakMap<KeyView, Buffer[]>()
 
 /** `GET /watch/{bucket}`: the changes under a prefix, as server-sent events. */
 export function registerWatchRoute(app: App, http: HttpContext): void {
@@ -70,6 +73,7 @@ function startOf(call: HttpCall, query: Static<typeof schema.querystring>): Stre
 
 /** Writes the events of one stream, and counts the bytes that its client has not taken yet. */
 class EventStream implements StreamClient {
+  readonly memory: Hold
   readonly #http: HttpContext
   readonly #call: HttpCall
   readonly #hasValues: boolean
@@ -83,7 +87,8 @@ class EventStream implements StreamClient {
     this.#call = call
     this.#hasValues = hasValues
     this.#takeOver = takeOver
-    this.#unread = call.ticket.memory.part()
+    this.memory = call.ticket.memory
+    this.#unread = this.memory.part()
     this.#writer = new SlicedWriter(call.response, (bytes) => {
       this.#stalledMs = 0
       this.#unread.noteProgress(bytes)
@@ -158,7 +163,11 @@ class EventStream implements StreamClient {
   }
 
   #dataOf(event: WatchEvent): Buffer[] {
-    if (event.type === 'put' && this.#hasValues) return readResult(event.view, { key: event.key })
+    if (event.type === 'put' && this.#hasValues) {
+      const parts = encodedViews.get(event.view) ?? readResult(event.view, { key: event.key })
+      encodedViews.set(event.view, parts)
+      return parts
+    }
     const etag = event.type === 'put' ? event.view.etag : null
     return [Buffer.from(JSON.stringify('key' in event ? { key: event.key, etag } : {}))]
   }
