@@ -117,6 +117,9 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
       if (isReadOnly && !isReadOnlyCommand(words))
         throw new DecodeError('a list of reads has a Redis command that writes')
       if (isScript(words)) {
+        // Replies that nobody has reserved memory for must not wait for the worker. The margin saves further attempts.
+        if (replies.length > replyBytesMax)
+          return tooLarge(Math.min(2 * replies.length, key.replyBytesMax))
         const startMs = performance.now()
         replies.lengthPrefixed(await runScript(key, words, protocol, sender))
         scriptMs += performance.now() - startMs
@@ -130,15 +133,16 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
         'value_too_large',
         'the transaction does too much work, or its replies are too large: split it'
       )
-    if (replies.length > replyBytesMax)
-      return {
-        result: new ByteWriter().uint8(resultKind.repliesTooLarge).varint(replies.length).finish()
-      }
+    if (replies.length > replyBytesMax) return tooLarge(replies.length)
     const [next, result] = [key.close(), replies.finish()]
     if (scriptMs > pipelineCostMax.scriptMs) result[0] = resultKind.repliesOfSlowScripts
     return next === undefined ? { result } : { next, result }
   }
   return { name, isReadOnly, apply }
+}
+
+function tooLarge(replyBytes: number) {
+  return { result: new ByteWriter().uint8(resultKind.repliesTooLarge).varint(replyBytes).finish() }
 }
 
 function countSteps({ connection }: ScriptSender, steps: number): void {

@@ -2,8 +2,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { DecodeError } from '../../../../core/errors.ts'
 import { collectionMembersMax, redisWordsMax } from '../../../../core/limits.ts'
-import { listCommand } from '../../../../server/redis/commands/command-list.ts'
+import { listCommand, neededReplyBytes } from '../../../../server/redis/commands/command-list.ts'
 import { storedExpiryMsMax } from '../../../../server/redis/commands/open-key.ts'
+import { scriptRunner } from '../../../../server/redis/scripts/script-runner.ts'
 import { LocalKey } from './local-key.ts'
 
 const holding = (contentType: string, text: string) =>
@@ -23,6 +24,33 @@ test('a watched list runs only at its revision, and a command without effect kee
   ])
   assert.equal(await key.list([['DEL', 'k']], { watchedRevision: 0n }), null)
   assert.deepEqual(await key.list([['DEL', 'k']], { watchedRevision: 1n }), [':1\r\n'])
+})
+
+test('a transaction asks for room for its replies before it waits for a script', async (t) => {
+  const { change, argument } = listCommand(
+    [
+      ['GET', 'k'],
+      ['EVAL_RO', 'return 1', '1', 'k']
+    ],
+    {
+      protocol: 2,
+      valueBytesMax: 2 ** 20,
+      isTransaction: true,
+      replyBytesMax: 100
+    }
+  )
+  const value = {
+    bytes: Buffer.alloc(1000),
+    contentType: '',
+    meta: [],
+    expiresAtMs: 0,
+    revision: 1n
+  }
+  const scripts = t.mock.method(scriptRunner, 'run')
+  const circumstances = { nowMs: 1, revision: 1n, modifiedMs: 0, key: Buffer.from('k') }
+  const { result = Buffer.of() } = await change.apply(value, argument, circumstances)
+  assert.ok((neededReplyBytes(result) ?? 0) > 1000)
+  assert.equal(scripts.mock.callCount(), 0)
 })
 
 test('collections are stored as readable JSON', async () => {
