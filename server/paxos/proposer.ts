@@ -5,6 +5,7 @@ import { withTimeLimit } from '../../core/time-limit.ts'
 import type { Trace } from '../../core/trace.ts'
 import { isVotingMajority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { thisNode } from '../process/request-memory.ts'
 import type { Terms } from './catch-up/partition-catch-up.ts'
 import { type Command, type CommandOutcome, outcomeUnknown } from './command.ts'
 import { gatherVotes } from './gather-votes.ts'
@@ -191,7 +192,9 @@ export class Proposer implements Terms {
       const commands = waiting.splice(0, commandsPerRoundMax)
       this.counters.rounds++
       this.counters.commands += commands.length
-      await runRound({ context: this.#context, term, key, commands })
+      const memory = this.#context.memory.rounds.hold(thisNode)
+      await runRound({ context: this.#context, term, key, commands, memory })
+      memory.release()
     }
     queues.delete(key.id)
     for (const command of waiting) command.answer('declined')

@@ -1,5 +1,6 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Version } from '../../storage/versions/version.ts'
+import type { Hold } from '../process/fair-share.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import type { Submission } from './submission.ts'
 import type { Term } from './term.ts'
@@ -11,6 +12,7 @@ export interface Round {
   readonly term: Term
   readonly key: ObjectKey
   readonly commands: readonly Submission[]
+  readonly memory: Hold
 }
 
 /** A version of the key, or null if it has no row, and the votes that a majority has granted for it. */

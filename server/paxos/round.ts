@@ -25,6 +25,7 @@ import {
   endTermIfOvertaken,
   mayGoOn
 } from './round-checks.ts'
+import { hasRoom, makeRoom } from './round-memory.ts'
 import type { Round, RoundRead, VotedVersion } from './round-state.ts'
 import { unanswered } from './submission.ts'
 import type { VoteTally } from './vote-tally.ts'
@@ -96,12 +97,12 @@ async function read(round: Round, own: Version | null): Promise<RoundRead | null
 }
 
 /** Applies the commands to the version that was read, and not to this node's row, which may vanish or revert at any time. */
-function apply(round: Round, version: Version | null): Promise<AppliedCommands> {
-  const { context, term, key, commands } = round
+async function apply(round: Round, version: Version | null): Promise<AppliedCommands> {
+  const { context, term, key, commands, memory } = round
   const { clock } = context
   const untilMs = clock.monotonic() + applyingMsMax
   declineLateCommands(round)
-  return applyCommands(version, unanswered(commands), {
+  const applied = await applyCommands(version, unanswered(commands), {
     key: key.key,
     nowMs: clock.now(),
     ballot: term.ballot,
@@ -109,6 +110,10 @@ function apply(round: Round, version: Version | null): Promise<AppliedCommands> 
     checkWrite: (next) => checkWrite(round, next),
     hasTime: () => clock.monotonic() < untilMs
   })
+  const bytes = applied.state.value?.bytes.length ?? 0
+  if (hasRoom(round, bytes) || memory.tryReserve(bytes - memory.amount)) return applied
+  // The new value must not wait in memory, so it is computed again.
+  return makeRoom(round, bytes).then(() => apply(round, version))
 }
 
 /** Stages the new version, and sends it while this node syncs. Resolves with null unless a majority accepts it. */

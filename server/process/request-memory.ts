@@ -7,7 +7,7 @@ import type { Party } from './party-usage.ts'
 
 /** A transfer that makes no progress for this long gives way when memory is short. */
 const stalledMs = 1000
-const thisNode: Party = { group: '(this node)', address: '' }
+export const thisNode: Party = { group: '(this node)', address: '' }
 
 /**
  * The memory of requests in flight, in bytes of values. Each request reserves bytes before it holds them.
@@ -20,6 +20,8 @@ export class RequestMemory {
   readonly clients: FairShare
   /** Writes that this node coordinates or relays for a peer. They wait for replicas. */
   readonly forwarded: FairShare
+  /** The values of the rounds that this node proposes. They wait for replicas. */
+  readonly rounds: FairShare
   /** Objects that this node stores or sends as a replica. They wait only for the disk and the link. */
   readonly replica: FairShare
 
@@ -33,6 +35,7 @@ export class RequestMemory {
       )
     this.clients = pool(bytes, bytes)
     this.forwarded = pool(bytes / 2, bytes / 4)
+    this.rounds = pool(bytes, bytes / 4)
     this.replica = pool(bytes / 2, bytes / 4)
   }
 

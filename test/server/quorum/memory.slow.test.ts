@@ -1,7 +1,10 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { AnnealError } from '../../../core/errors.ts'
+import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
+import { listCommand, repliesOf } from '../../../server/redis/commands/command-list.ts'
+import { Watcher } from '../../sim/workload/watcher.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 const kibi = 1024
@@ -27,7 +30,7 @@ async function start(nodes: number, more: readonly string[] = []) {
 }
 
 function poolsOf({ memory }: Node) {
-  return [memory.clients, memory.forwarded, memory.replica]
+  return [memory.clients, memory.forwarded, memory.rounds, memory.replica]
 }
 
 /** Runs the cluster until the work ends. Asserts that memory is reserved, bounded and given back. */
@@ -196,4 +199,37 @@ test('a small write counts the large siblings that are not on the disk yet', asy
   const writes = Promise.all([data.put('b', 'k', put(1)), data.put('b', 'k', small)])
   assert.ok(await cluster.time.runUntil(() => memory.clients.used >= 2 * valueBytes, 1000))
   await cluster.settle(writes)
+})
+
+test('rounds wait for room for the values that small commands create or load', async () => {
+  const { cluster, nodes } = await start(3)
+  const node = cluster.nodeAt(0)
+  await cluster.settle(changeBucket(node, 'c', { type: 'consistent' }))
+  const options = { protocol: 2, valueBytesMax: valueBytes, isTransaction: false } as const
+  const runOnAll = async (...words: string[]) => {
+    const command = listCommand([words], options)
+    const replies = times(30, (i) =>
+      node.requests.commands.run(node.data.checkKey('c', `k${i}`), command, 8000)
+    )
+    const all = await settleWithin(cluster, nodes, limit + 2 * valueBytes, Promise.all(replies))
+    return new Set(all.map(({ result }) => String(repliesOf(result))))
+  }
+  const lengths = new Set([`:${valueBytes}\r\n`])
+  assert.deepEqual(await runOnAll('SETRANGE', 'k', String(valueBytes - 1), 'x'), lengths)
+  assert.deepEqual(await runOnAll('STRLEN', 'k'), lengths)
+})
+
+test('streams count the values that they have read, and all of them get their events', async () => {
+  const { cluster } = await start(3)
+  const node = cluster.nodeAt(0)
+  const used: number[] = []
+  const watchers = times(20, (i) => new Watcher(`b${i}`))
+  for (const i of watchers.keys()) await cluster.settle(node.data.put(`b${i}`, 'k', put(i)))
+  for (const watcher of watchers) {
+    watcher.onEvent = ({ type }) => type === 'put' && used.push(node.memory.clients.used)
+    watcher.connect(node)
+  }
+  assert.ok(await cluster.time.runUntil(() => watchers.every(({ isSynced }) => isSynced), 60_000))
+  assert.equal(used.length, watchers.length)
+  assert.ok(Math.min(...used) >= valueBytes && Math.max(...used) <= 4 * limit, String(used))
 })
