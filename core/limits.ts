@@ -161,6 +161,3 @@ assert(
   'a message holds the largest values that a key always has room for'
 )
 assert(objectBytesMax * 3 < messageBytesMax, 'a message holds three merged objects')
-
-/** How long a busy node holds back a request that no quorum needs, so that it shares a message (decision 0070). */
-export const spareLingerMs = 20

@@ -7,7 +7,6 @@ import { Founding } from '../membership/founding.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { DocumentTurns } from '../quorum/document-turns.ts'
 import { SlowPeers } from '../quorum/slow-peers.ts'
-import { SpareReplicas } from '../quorum/spare-replicas.ts'
 import { Watches } from '../watch/watches.ts'
 import { Lifecycle } from './lifecycle.ts'
 import { backupMetrics } from './metrics/backup-metrics.ts'
@@ -126,7 +125,6 @@ function coordinatorContext(
     region: core.config.node.region,
     tick: peers.tick,
     slowPeers: new SlowPeers(core.clock),
-    spares: new SpareReplicas(peers, cluster),
     documentTurns: new DocumentTurns(core.clock, core.timers),
     partitionOf: partitionOfKey,
     replicasOf: (key) => cluster.ring.replicas(partitionOfKey(key)),

@@ -1,5 +1,5 @@
 import { backoffMs } from '../../core/backoff.ts'
-import { smallMessageBytesMax, spareLingerMs } from '../../core/limits.ts'
+import { smallMessageBytesMax } from '../../core/limits.ts'
 import { logIfBug } from '../../core/log-if-bug.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import { noteWait, type Trace, traceDisk } from '../../core/trace.ts'
@@ -28,8 +28,6 @@ export interface VoteRequest {
 }
 
 const resend = { minMs: 20, maxMs: 200 }
-const prompt = { isAwaited: true }
-const lingering = { lingerMs: spareLingerMs }
 
 /** Sends a request, and resends it unchanged, until a majority has granted it. Resolves with null if it ends without a majority. */
 export function gatherVotes(
@@ -83,14 +81,11 @@ class VoteGathering {
   }
 
   #askPeers(tally: VoteTally, others: readonly string[], leftMs: number): void {
-    const { ballots, peers, spares, clock, openReads } = this.#context
+    const { ballots, peers, clock, openReads } = this.#context
     const { partition, onRow } = this.#request
     const body = this.#request.body(ballots.starts.encode(tally.replicas))
     const channel = 'object' in body && body.object.length > smallMessageBytesMax ? 'bulk' : 'small'
     const isFirstAccept = this.#sends++ === 0 && body.kind === 'accept'
-    const spare = isFirstAccept
-      ? spares.among(others, (isPrompt) => tally.isMajority(isPrompt))
-      : null
     this.#noteWait(others)
     const trace = this.#sampled
     for (const id of others) {
@@ -99,8 +94,7 @@ class VoteGathering {
         closeRead?.()
         this.#onOutcome(tally, id, outcome)
       }
-      const pace = id === spare ? lingering : prompt
-      peers.request(id, channel, body, leftMs, done, trace ? { ...pace, trace } : pace)
+      peers.request(id, channel, body, leftMs, done, { isAwaited: true, trace })
     }
     if (!isFirstAccept) return
     // The replicas that are being filled get the version too, but have no vote.

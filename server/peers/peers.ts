@@ -265,11 +265,6 @@ export class Peers {
     return this.#linked.get(id)?.small.hasOpenBatch === true
   }
 
-  /** The number of small requests that wait for the peer's response. */
-  backlogOf(id: string): number {
-    return this.#linked.get(id)?.small.inFlight ?? 0
-  }
-
   /** The members that a starting node waits for. See `StartupWait`. */
   get awaited(): readonly string[] {
     return this.#mesh.startup.awaited

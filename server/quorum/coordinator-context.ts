@@ -24,7 +24,6 @@ import type { LocalHints } from '../replica/local-hints.ts'
 import type { LocalReplica } from '../replica/local-replica.ts'
 import type { DocumentTurns } from './document-turns.ts'
 import type { SlowPeers } from './slow-peers.ts'
-import type { SpareReplicas } from './spare-replicas.ts'
 
 /** The parts of a node that all its coordinators share. The functions answer from the current ring. */
 export interface CoordinatorContext {
@@ -65,7 +64,6 @@ export interface CoordinatorContext {
   readonly selfId: string
   readonly region: string
   readonly slowPeers: SlowPeers
-  readonly spares: SpareReplicas
   readonly documentTurns: DocumentTurns
   readonly partitionOf: (key: ObjectKey) => number
   readonly replicasOf: (key: ObjectKey) => readonly string[]

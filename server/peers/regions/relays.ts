@@ -1,6 +1,6 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
-import { peerBytesPerMsMin, spareLingerMs } from '../../../core/limits.ts'
+import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import type { Channel, Clock, Timers } from '../../../core/ports.ts'
 import type { Trace } from '../../../core/trace.ts'
 import { counterpart } from '../../../ring/counterpart.ts'
@@ -33,8 +33,6 @@ export interface Shipment {
    * `prompt`: at once. `batched`: within `batchMs`, together with other objects.
    */
   readonly pace: 'awaited' | 'prompt' | 'batched'
-  /** A receiver in this region whose copy may wait for others, because the quorum does not need it. */
-  readonly spare?: string | null
   readonly cancellation?: Cancellation | undefined
   readonly trace?: Trace | undefined
   /** Called once for each receiver, possibly before `send` returns. */
@@ -76,7 +74,6 @@ const ringChanged: Outcome = {
 export class Relays {
   readonly #options: RelaysOptions
   #batchMs: number
-  #spareLingerMs = spareLingerMs
   #lastBatchedMs = Number.NEGATIVE_INFINITY
   /** Until when each relay is avoided, by the monotonic clock. */
   readonly #avoided = new Map<string, number>()
@@ -89,7 +86,6 @@ export class Relays {
   /** A node that is about to stop must not hold objects back. */
   stopBatching(): void {
     this.#batchMs = 0
-    this.#spareLingerMs = 0
   }
 
   send(receivers: readonly Receiver[], shipment: Shipment): void {
@@ -99,8 +95,7 @@ export class Relays {
     const far = receivers.filter(({ node }) => cluster.isFar(node))
     for (const receiver of receivers.filter(({ node }) => !cluster.isFar(node))) {
       const done = (outcome: Outcome) => onOutcome(receiver, outcome)
-      const lingerMs = receiver.node === shipment.spare ? this.#spareLingerMs : 0
-      const options = { cause, cancellation, lingerMs, trace: shipment.trace }
+      const options = { cause, cancellation, trace: shipment.trace }
       peers.request(receiver.node, channel, requestFor(receiver, write), timeoutMs, done, options)
     }
     if (far.length === 0) return

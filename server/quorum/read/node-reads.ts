@@ -19,8 +19,6 @@ const ownRowWaitMs = 3
  * Each read ends by the deadline. Errors: EpochMismatch.
  */
 export class NodeReads {
-  /** A replica that is asked only to find out whether it is stale. */
-  spare: string | null = null
   /** Resolves when this node's row has been read, but after a few milliseconds at most. Null if no read waits for the disk. */
   ownRowWait: Promise<unknown> | null = null
   isClosed = false
@@ -79,8 +77,7 @@ export class NodeReads {
       deadlineMs: deadline.atMs,
       own: this.#ownRow,
       reservedBytes: 0,
-      trace: read.trace,
-      isSpare: node === this.spare && !fallback
+      trace: read.trace
     }
     this.#openReads++
     try {

@@ -18,9 +18,8 @@ import { Speculation } from './speculation.ts'
  * Which replicas a read asks at first.
  * - `quorum`: just enough for the quorum.
  * - `all`: all replicas in the regions of the quorum.
- * - `all, one lazily`: as `all`, but a request that the quorum does not need may wait for others.
  */
-export type ReadBreadth = 'quorum' | 'all' | 'all, one lazily'
+export type ReadBreadth = 'quorum' | 'all'
 
 interface Reply {
   readonly replica: string
@@ -57,7 +56,6 @@ export class QuorumRead {
   }
 
   start(breadth: ReadBreadth): void {
-    if (breadth === 'all, one lazily') this.#nodes.spare = this.#plan.spare()
     this.#ask(this.tally.start(breadth !== 'quorum'))
   }
 

@@ -45,14 +45,6 @@ export class ReadPlan {
     return this.#fallbackOf.get(replica) ?? replica
   }
 
-  /** The last replica, if this node and the peers that get a message in this tick anyway make a quorum without it. */
-  spare(): string | null {
-    const { selfId, peers } = this.#context
-    const last = this.replicas.at(-1) ?? null
-    const isPrompt = (id: string) => id !== last && (id === selfId || peers.hasOpenBatch(id))
-    return isMetBy(this.quorum, isPrompt) ? last : null
-  }
-
   hasFallback(replica: string): boolean {
     return this.nodeFor(replica) !== replica
   }

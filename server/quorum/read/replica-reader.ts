@@ -1,7 +1,6 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
 import { LatencyHistogram } from '../../../core/latency-histogram.ts'
-import { spareLingerMs } from '../../../core/limits.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { type Trace, traceDisk } from '../../../core/trace.ts'
 import { DamagedRowError } from '../../../storage/rows/damage.ts'
@@ -26,8 +25,6 @@ export interface NodeRead {
   readonly own: VersionsAnswer | null
   /** The memory that the coordinator has reserved for a large object, or 0. */
   readonly reservedBytes: number
-  /** The quorum does not need the answer, so the request may wait for others. */
-  readonly isSpare: boolean
   readonly trace?: Trace | undefined
 }
 
@@ -67,7 +64,7 @@ export class ReplicaReader {
 
   async #readPeer(read: NodeRead): Promise<NodeAnswer> {
     const { peers, cluster, clock } = this.#context
-    const { node, fallback, own, reservedBytes, isSpare, trace } = read
+    const { node, fallback, own, reservedBytes, trace } = read
     const { bucket, key } = read.key
     const objectHash = own?.objectHash ?? noBytes
     const sentMs = clock.monotonic()
@@ -85,9 +82,8 @@ export class ReplicaReader {
     } as const
     // A large object would block the small channel.
     const channel = isLarge ? 'bulk' : 'small'
-    const lingerMs = isSpare ? spareLingerMs : 0
-    const outcome = await peers.ask(node, channel, request, leftMs, { lingerMs, trace })
-    const isUsual = outcome.kind === 'readReply' && !isLarge && !isSpare && !cluster.isFar(node)
+    const outcome = await peers.ask(node, channel, request, leftMs, { trace })
+    const isUsual = outcome.kind === 'readReply' && !isLarge && !cluster.isFar(node)
     if (isUsual) this.#observe(clock.monotonic() - sentMs)
     return toAnswer(outcome, own)
   }

@@ -31,8 +31,7 @@ export class StaleReplicas {
     readRepair: ReadRepair
   ) {
     const { mode, probability } = readRepair.policy
-    if (mode === 'off' || context.random.fraction() >= probability) this.breadth = 'quorum'
-    else this.breadth = mode === 'sync' ? 'all' : 'all, one lazily'
+    this.breadth = mode === 'off' || context.random.fraction() >= probability ? 'quorum' : 'all'
     this.#context = context
     this.#key = key
     this.#read = read

@@ -1,6 +1,6 @@
 import { smallMessageBytesMax } from '../../../core/limits.ts'
 import { noteWait, type Trace, traceDisk } from '../../../core/trace.ts'
-import { isMetBy, type ReplicaFilter } from '../../../ring/quorum.ts'
+import { isMetBy } from '../../../ring/quorum.ts'
 import { kindOfWrite, type WriteKind } from '../../../storage/versions/write-kind.ts'
 import type { Receiver, ReplicateRequest } from '../../peers/codec/frames.ts'
 import { Cancellation, type Outcome } from '../../peers/link-requests.ts'
@@ -62,19 +62,16 @@ export class ObjectSender {
 
   /** Returns the outcome for each receiver. `tally` tells which of them the quorum needs. */
   send(receivers: readonly Receiver[], tally: WriteTally): [Receiver, Promise<Outcome>][] {
-    const { relays, spares, cluster } = this.#context
+    const { relays, cluster } = this.#context
     const outcomes = new Map(receivers.map((one) => [one, Promise.withResolvers<Outcome>()]))
-    const isEnough = (nodes: ReplicaFilter) =>
-      isMetBy(tally.quorum, (id) => nodes(id) && tally.mayCount(id))
-    const needsOtherRegions = !this.#isAnswered && !isEnough((id) => !cluster.isFar(id))
-    const nodes = receivers.map(({ node }) => node)
+    const isNear = (id: string) => !cluster.isFar(id) && tally.mayCount(id)
+    const needsOtherRegions = !this.#isAnswered && !isMetBy(tally.quorum, isNear)
     relays.send(receivers, {
       write: this.#request,
       cause: 'write',
       channel: this.staged.object.length > smallMessageBytesMax ? 'bulk' : 'small',
       timeoutMs: this.leftMs,
       pace: needsOtherRegions ? 'awaited' : 'batched',
-      spare: spares.among(nodes, isEnough),
       cancellation: this.#cancellation,
       trace: this.#trace,
       onOutcome: (receiver, outcome) => outcomes.get(receiver)?.resolve(outcome)
