@@ -5,7 +5,6 @@ import { pause } from '../../core/pause.ts'
 import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
-import { liveVersions } from '../../storage/versions/version.ts'
 import type { StableView } from '../data/data-request.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { KeyPage } from '../quorum/list/listings.ts'
@@ -30,6 +29,7 @@ import type { StreamParts, StreamRequest, WatchEvent } from './stream-request.ts
 import { type Checkpoint, stopping, type Watcher } from './subscriptions.ts'
 import { type Topic, topicOf } from './topics.ts'
 import { Alarm, isTemporary } from './watch-client.ts'
+import { nextWaveKeys, wantedGroups } from './waves.ts'
 
 /** A stream with more changed keys waiting drops them, and scans instead. */
 const pendingBytesMax = 1024 * 1024
@@ -40,9 +40,6 @@ const failingMsMax = 30_000
 const retryMsMin = 25
 const retryMsMax = 2000
 const progressMs = 15_000
-/** The most keys that are read at once. After larger values than `waveBytes`, the stream starts again with one. */
-const waveKeysMax = 32
-const waveBytes = 256 * 1024
 
 /**
  * One client's stream of the changes under a prefix. A single loop scans, reads and sends, so the reads of a key never
@@ -199,16 +196,10 @@ export class PrefixStream implements Watcher {
   /** Sends the keys after the scan's position that have changed since the cursor, or that the client lacks. Returns its digest. */
   async #finishScan(scan: Scan): Promise<number> {
     this.#cursor = { ...this.#cursor, scan }
-    for await (const { entries, last } of this.#pages(scan.after.length > 0 ? scan.after : null)) {
+    for await (const page of this.#pages(scan.after.length > 0 ? scan.after : null)) {
       const nowMs = this.#parts.context.clock.now()
-      const wanted = entries.filter(({ key, versions }) => {
-        const isPresent = isOwed(this.#cursor, key) && liveVersions(versions, nowMs).length > 0
-        return isPresent || isAfterCursor(this.#cursor, versions, nowMs)
-      })
-      const keys = wanted.map(({ key }) => key.toString('latin1'))
-      const hasLarge = wanted.some(({ versions }) => valueBytesOf(versions) > waveBytes)
-      for (const part of hasLarge ? keys.map((key) => [key]) : [keys]) await this.#deliverAll(part)
-      if (last !== null) this.#cursor = passKey(this.#cursor, last, [])
+      for (const keys of wantedGroups(this.#cursor, page, nowMs)) await this.#deliverAll(keys)
+      if (page.last !== null) this.#cursor = passKey(this.#cursor, page.last, [])
     }
     const { digest } = this.#cursor.scan ?? scan
     await this.#endScan(scan.target)
@@ -271,7 +262,7 @@ export class PrefixStream implements Watcher {
       // The values must not stay in memory while the stream waits for a slow client.
       results.length = 0
       this.#unsent.release()
-      this.#waveKeys = bytes > waveBytes ? 1 : Math.min(2 * wave.length, waveKeysMax)
+      this.#waveKeys = nextWaveKeys(wave.length, bytes)
       this.#sent.trim(sentKeysMax(), this.#retries)
       await this.#request.client.drained()
     }

@@ -117,7 +117,7 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
       if (isReadOnly && !isReadOnlyCommand(words))
         throw new DecodeError('a list of reads has a Redis command that writes')
       if (isScript(words)) {
-        // Replies that nobody has reserved memory for must not wait for the worker. The margin saves further attempts.
+        // Replies without reserved memory must not wait for the worker. The margin saves further attempts.
         if (replies.length > replyBytesMax)
           return tooLarge(Math.min(2 * replies.length, key.replyBytesMax))
         const startMs = performance.now()

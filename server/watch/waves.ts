@@ -1,0 +1,25 @@
+/** Decides which keys a stream reads at once. Small values are read together, and large ones one at a time. */
+import { valueBytesOf } from '../../storage/versions/object-codec.ts'
+import { liveVersions } from '../../storage/versions/version.ts'
+import type { KeyPage } from '../quorum/list/listings.ts'
+import type { WatchCursor } from './cursor.ts'
+import { isAfterCursor, isOwed } from './cursor-progress.ts'
+
+const waveKeysMax = 32
+const waveBytes = 256 * 1024
+
+/** The number of keys of the next wave, after one with these keys and bytes of values. */
+export function nextWaveKeys(keys: number, bytes: number): number {
+  return bytes > waveBytes ? 1 : Math.min(2 * keys, waveKeysMax)
+}
+
+/** Returns the keys of a page that have changed since the cursor or that the client lacks, in groups that may be read together. */
+export function wantedGroups(cursor: WatchCursor, { entries }: KeyPage, nowMs: number): string[][] {
+  const wanted = entries.filter(({ key, versions }) => {
+    const isPresent = isOwed(cursor, key) && liveVersions(versions, nowMs).length > 0
+    return isPresent || isAfterCursor(cursor, versions, nowMs)
+  })
+  const keys = wanted.map(({ key }) => key.toString('latin1'))
+  const hasLarge = wanted.some(({ versions }) => valueBytesOf(versions) > waveBytes)
+  return hasLarge ? keys.map((key) => [key]) : [keys]
+}
