@@ -255,8 +255,12 @@ export class RepairService {
   }
 
   readonly #runBackground = async (session: BackgroundSession): Promise<void> => {
+    const { clock } = this.#options
+    const startedMs = clock.monotonic()
     const outcome = await this.outgoing.run(session, null)
-    this.#scheduler.ended(session, outcome, this.#options.clock.monotonic())
+    const nowMs = clock.monotonic()
+    if (outcome.end === 'busy') this.#scheduler.giveWay(nowMs - startedMs, nowMs)
+    this.#scheduler.ended(session, outcome, nowMs)
   }
 
   /** A ring change ends all sessions, because their partitions may have moved. */

@@ -71,6 +71,7 @@ const hintWaitIntervalsMax = 15
 export class Scheduler {
   readonly #options: SchedulerOptions
   readonly #states = new Map<string, PeerState>()
+  #yieldsUntilMs = 0
 
   constructor(options: SchedulerOptions) {
     this.#options = options
@@ -116,6 +117,14 @@ export class Scheduler {
     const left = state.leftovers.size
     if (left > 0) this.#backOff(state, `${left} partitions are left over${cause}`, nowMs)
     if (isWholeRound) this.#scheduleRound(peer, state, nowMs)
+  }
+
+  /**
+   * Leaves this node's partitions free for a random time, after a session has locked them for `lostMs` in vain. Otherwise
+   * it would turn straight to its next peer, and on slow links all nodes would keep each other busy for minutes.
+   */
+  giveWay(lostMs: number, nowMs: number): void {
+    this.#yieldsUntilMs = nowMs + 2 * lostMs * this.#options.random.fraction()
   }
 
   /** Records that a session of the peer has covered a whole round. */
@@ -203,7 +212,13 @@ export class Scheduler {
     const holdMs = peer.isFar ? Math.min(farHoldMsMax, this.#options.intervalMs / 10) : 0
     const earliestMs = Math.max(state.backoff.untilMs, nowMs - peer.upForMs + holdMs)
     return [...state.dueMs].map(([reason, atMs]) => {
-      return { partitions, peer: peer.id, dueMs: Math.max(atMs, earliestMs), reason, start }
+      return {
+        partitions,
+        peer: peer.id,
+        dueMs: Math.max(atMs, earliestMs, this.#yieldsUntilMs),
+        reason,
+        start
+      }
     })
   }
 
