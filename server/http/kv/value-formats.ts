@@ -37,15 +37,11 @@ function attributesAsJson(version: Version) {
   return {
     contentType: version.contentType,
     lastModified: isoTime(version.timeMs),
-    expires: expiryAsJson(version.expiresAtMs),
+    expires: optionalIsoTime(version.expiresAtMs),
     meta: Object.fromEntries(version.meta.map(([name, text]) => [name, decodeHeader(text)])),
     etag: etagOf(version),
     revision: version.acceptance?.revision.toString()
   }
-}
-
-export function expiryAsJson(expiresAtMs: number): string | null {
-  return optionalIsoTime(expiresAtMs)
 }
 
 /** Decodes a header as UTF-8. Node.js decodes headers as Latin-1, but clients usually mean UTF-8. */

@@ -1,5 +1,6 @@
 import { totalLength } from '../../../core/bytes.ts'
 import { AnnealError, type ErrorCode } from '../../../core/errors.ts'
+import { optionalIsoTime } from '../../../core/iso-time.ts'
 import { parseOperations } from '../../../storage/documents/patch.ts'
 import type { KeyView, WriteReceipt, WriteRequest } from '../../data/data-request.ts'
 import { joinBatch, requestsPerTick } from '../../gateway/tick-batching.ts'
@@ -9,7 +10,7 @@ import type { App, HttpContext } from '../http-context.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { readResult } from '../kv/read-result.ts'
 import { amountOf, optionsOf } from '../kv/request-options.ts'
-import { defaultContentType, expiryAsJson, jsonWithList } from '../kv/value-formats.ts'
+import { defaultContentType, jsonWithList } from '../kv/value-formats.ts'
 import { problemOf, withApplied } from '../problem.ts'
 import { type BatchOperation, batchSchema } from '../schemas/batch.ts'
 
@@ -190,7 +191,7 @@ function writeResult({ context, etag, revision, expiresAtMs }: WriteReceipt) {
     context: context || null,
     etag,
     revision: revision?.toString(),
-    expires: expiryAsJson(expiresAtMs)
+    expires: optionalIsoTime(expiresAtMs)
   }
 }
 
