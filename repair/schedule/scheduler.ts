@@ -56,6 +56,7 @@ const noBackoff = { failures: 0, untilMs: 0, cause: '' }
 const roundReasons: readonly SessionReason[] = ['return', 'round', 'updates']
 const jitterFraction = 0.1
 const promptMsMax = 1000
+const firstBackoffMs = 1000
 /**
  * After a cut, the links to a region return one by one, and only then report their hints. A session that started earlier
  * would ship the hinted rows a second time.
@@ -121,10 +122,12 @@ export class Scheduler {
 
   /**
    * Leaves this node's partitions free for a random time, after a session has locked them for `lostMs` in vain. Otherwise
-   * it would turn straight to its next peer, and on slow links all nodes would keep each other busy for minutes.
+   * it would turn straight to its next peer, and on slow links all nodes would keep each other busy for minutes. After a
+   * shorter session, the backoff of each peer leaves enough free time.
    */
   giveWay(lostMs: number, nowMs: number): void {
-    this.#yieldsUntilMs = nowMs + 2 * lostMs * this.#options.random.fraction()
+    if (lostMs > firstBackoffMs)
+      this.#yieldsUntilMs = nowMs + 2 * lostMs * this.#options.random.fraction()
   }
 
   /** Records that a session of the peer has covered a whole round. */
@@ -245,7 +248,10 @@ export class Scheduler {
 
   #backOff(state: PeerState, cause: string, nowMs: number): void {
     const { intervalMs, random } = this.#options
-    const limits = { minMs: Math.min(1000, intervalMs / 2), maxMs: Math.min(60_000, intervalMs) }
+    const limits = {
+      minMs: Math.min(firstBackoffMs, intervalMs / 2),
+      maxMs: Math.min(60_000, intervalMs)
+    }
     const failures = state.backoff.failures + 1
     state.backoff = { failures, untilMs: nowMs + backoffMs(failures, limits, random), cause }
   }

@@ -14,8 +14,8 @@ export async function withOwnVersion<T>(
   round: Round,
   use: (own: Version | null) => T | Promise<T>
 ): Promise<T> {
-  const { context, key, commands } = round
-  const { store } = context
+  const { key, commands } = round
+  const { store } = round.context
   const isWanted = ({ size }: Version) => unanswered(commands).some((one) => !lacksRoom(one, size))
   const mayLoad = (own: Version) => isWanted(own) && hasRoom(round, own.size)
   const values = ({ versions }: Row) => versions.filter(mayLoad)

@@ -48,8 +48,9 @@ export class StreamReads {
   async read(key: ObjectKey, sloppy: boolean, hold: Hold): Promise<StableView> {
     const name = `${sloppy} ${key.id}`
     await this.#subscriptions.turn(name)
-    const { data } = this.#requests
-    const result = await this.#reads.run(name, () => data.getStable(key, watchQuorum, sloppy))
+    const result = await this.#reads.run(name, () =>
+      this.#requests.data.getStable(key, watchQuorum, sloppy)
+    )
     const bytes = valueBytesOf(result.versions)
     if (bytes <= inlineValueBytesMax || this.#counted.has(result)) return result
     if (!hold.tryKeep(bytes)) throw outOfMemory(bytes)
