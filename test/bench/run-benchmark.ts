@@ -16,13 +16,22 @@ interface Outcome {
 }
 
 /** Adds the options that most benchmarks share. The first durability is the default. */
-export function addBenchOptions(command: Command, durabilities = ['fsync', 'os']): Command {
+export function addBenchOptions(
+  command: Command,
+  durabilities = ['fsync', 'os'],
+  { valueBytes, connections } = { valueBytes: 256, connections: 64 }
+): Command {
   const durability = new Option('--durability <mode>', 'the durability of writes')
   return command
     .option('--data <dir>', 'a directory on the disk to measure (default: the temporary directory)')
     .addOption(durability.choices(durabilities).default(durabilities[0]))
-    .option('--value-bytes <n>', 'the size of a value', wholeNumber(0, valueBytesCeiling), 256)
-    .option('--connections <n>', 'concurrent connections', wholeNumber(1, 10_000), 64)
+    .option(
+      '--value-bytes <n>',
+      'the size of a value',
+      wholeNumber(0, valueBytesCeiling),
+      valueBytes
+    )
+    .option('--connections <n>', 'concurrent connections', wholeNumber(1, 10_000), connections)
     .option('--json', 'print one JSON document')
 }
 

@@ -1,6 +1,7 @@
 /** `npm run bench -- NAME`: the benchmarks that start their own clusters. docs/how-to/benchmark.md describes them. */
 import { Command } from 'commander'
 import { registerCompareBench } from './compare/command.ts'
+import { registerFillBench } from './fill/command.ts'
 import { registerRegionsBench } from './regions/command.ts'
 import { registerRepairBench } from './repair/command.ts'
 import { registerScaleBench } from './scale.ts'
@@ -9,5 +10,6 @@ const bench = new Command('npm run bench --')
 registerCompareBench(bench)
 registerScaleBench(bench)
 registerRepairBench(bench)
+registerFillBench(bench)
 registerRegionsBench(bench)
 await bench.parseAsync()

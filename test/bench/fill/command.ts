@@ -1,0 +1,45 @@
+import { type Command, InvalidArgumentError, Option } from 'commander'
+import { wholeNumber } from '../../../cli/common/options.ts'
+import { addErrors } from '../measure-run.ts'
+import { addBenchOptions, benchOptions, runBenchmark } from '../run-benchmark.ts'
+import type { FillOptions } from './bench-nodes.ts'
+import { formatFillReport, summarizeFills } from './report.ts'
+import { runFillBenchmark } from './scenarios.ts'
+
+const allScenarios = 'copy,idle,saturated,half,2%,20%'
+
+export function registerFillBench(bench: Command): void {
+  const command = bench
+    .command('fill')
+    .description('measure how fast an empty node is filled, and what that costs the clients')
+    .addOption(
+      new Option('--scenarios <list>', 'what to measure; a percentage is a share of stale rows')
+        .argParser(parseNames)
+        .default(parseNames(allScenarios), allScenarios)
+    )
+    .option('--keys <n>', 'keys on the source', wholeNumber(100, 1e9), 3_000_000)
+    .option('--runs <n>', 'runs of each scenario', wholeNumber(1, 100), 1)
+    .option('--write-percent <n>', "the clients' share of writes", wholeNumber(0, 100), 0)
+    .option('--load-seconds <n>', 'seconds of load without a fill', wholeNumber(1, 3600), 20)
+    .option('--max-seconds <n>', 'the most seconds of load during a fill', wholeNumber(1, 1e6))
+    .option('--keep <dir>', 'keep the loaded source in this directory, or reuse it from there')
+    .option('--cold', "evict the source's tables from the page cache every second")
+    .option('--verify', 'recompute the trees from the rows after each scenario')
+  addBenchOptions(command, undefined, { valueBytes: 1024, connections: 16 }).action(() => {
+    const options = benchOptions<FillOptions>(command)
+    return runBenchmark(command, options, async (watcher) => {
+      const runs = await runFillBenchmark(options, watcher)
+      const report = summarizeFills(runs)
+      const loads = runs.flatMap(({ clients }) => (clients ? [clients.without, clients.with] : []))
+      return { report, text: formatFillReport(report), errors: addErrors(loads) }
+    })
+  })
+}
+
+function parseNames(text: string): string[] {
+  const names = text.split(',').map((name) => name.trim())
+  const wrong = names.find((name) => !/^(copy|idle|saturated|half|([1-9][0-9]?|100)%)$/.test(name))
+  if (wrong === undefined) return [...new Set(names)]
+  const expected = 'copy, idle, saturated, half, or a percentage such as 2%'
+  throw new InvalidArgumentError(`A scenario is ${expected}, not: ${wrong}.`)
+}

@@ -1,0 +1,38 @@
+import { readFile } from 'node:fs/promises'
+import { readCpuMicros } from '../process-cpu.ts'
+
+/** What a process used during a measurement. The figures are NaN on systems other than Linux. */
+export interface ProcessUsage {
+  readonly cpuMicros: number
+  /** The highest sample of the resident memory without mapped files. */
+  readonly anonymousBytesMax: number
+}
+
+const sampleMs = 250
+
+/** Starts to watch a process. The returned function ends that. */
+export async function watchUsage(pid: number): Promise<() => Promise<ProcessUsage>> {
+  const cpuMicros = async () => (await readCpuMicros([pid])) ?? Number.NaN
+  const before = await cpuMicros()
+  let anonymousBytesMax = 0
+  const sample = async () => {
+    const kibibytes = await readField(pid, 'status', 'RssAnon')
+    anonymousBytesMax = Math.max(anonymousBytesMax, kibibytes * 1024)
+  }
+  const timer = setInterval(sample, sampleMs).unref()
+  return async () => {
+    clearInterval(timer)
+    await sample()
+    return { cpuMicros: (await cpuMicros()) - before, anonymousBytesMax }
+  }
+}
+
+/** Returns the bytes that a process has written to files, even if it deleted them before they reached the disk. */
+export function writtenBytesOf(pid: number): Promise<number> {
+  return readField(pid, 'io', 'write_bytes')
+}
+
+async function readField(pid: number, file: string, name: string): Promise<number> {
+  const text = await readFile(`/proc/${pid}/${file}`, 'latin1').catch(() => '')
+  return Number(new RegExp(`^${name}:\\s+(\\d+)`, 'm').exec(text)?.[1])
+}

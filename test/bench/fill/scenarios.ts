@@ -1,0 +1,164 @@
+import { rmSync } from 'node:fs'
+import { mkdir, mkdtemp } from 'node:fs/promises'
+import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { type LoadPlan, runLoad } from '../../../cli/bench/run-load.ts'
+import { waitForMembers } from '../../../cli/common/wait-for.ts'
+import { readTrees } from '../../../cli/demo/differing-partitions.ts'
+import { NodeProcess } from '../../../cli/demo/node-process.ts'
+import { sum } from '../../../core/sum.ts'
+import { type Watcher, waitForEqualTrees } from '../cluster.ts'
+import { proveEqual, sampleKeys } from '../repair/prove-equal.ts'
+import {
+  type FillBench,
+  type FillOptions,
+  fillBucketName,
+  type NodePair,
+  patientClient,
+  readShipped,
+  startAtRest,
+  waitForCompactions,
+  withPair,
+  writeKeys
+} from './bench-nodes.ts'
+import { measureJoin } from './measure-join.ts'
+import { measurePlainCopy } from './plain-copy.ts'
+import { watchUsage, writtenBytesOf } from './process-usage.ts'
+import type { FillRun } from './report.ts'
+import { fromTemplate, prepareTemplate } from './template.ts'
+
+/** Only the measured repair may heal a stale replica. */
+const noHealing = { ANNEAL_HINTS__ENABLED: 'false', ANNEAL_REPAIR__ENABLED: 'false' }
+const convergenceMs = 10_000
+
+/** Loads one node, and runs the scenarios on it in turns. Rejects if a node fails, or if the replicas differ. */
+export async function runFillBenchmark(options: FillOptions, watcher: Watcher): Promise<FillRun[]> {
+  const parent = options.keep ?? options.directory
+  await mkdir(parent, { recursive: true })
+  const scratch = await mkdtemp(join(parent, 'anneal-bench-'))
+  const kept = options.keep ?? scratch
+  const removeScratch = () => rmSync(scratch, { recursive: true, force: true, maxRetries: 3 })
+  const bench = {
+    ...options,
+    ...watcher,
+    template: join(kept, 'fill-template'),
+    sourceData: join(kept, 'fill-source'),
+    receiverData: join(scratch, 'fill-receiver')
+  }
+  process.on('exit', removeScratch)
+  try {
+    await prepareTemplate(bench)
+    const runs: FillRun[] = []
+    for (let run = 1; run <= options.runs; run++) {
+      const progress = (step: string) => watcher.progress(`run ${run}: ${step}`)
+      runs.push(...(await runTurn({ ...bench, progress })))
+    }
+    return runs
+  } finally {
+    removeScratch()
+    process.off('exit', removeScratch)
+  }
+}
+
+async function runTurn(bench: FillBench): Promise<FillRun[]> {
+  const { scenarios, progress, signal } = bench
+  const runs: FillRun[] = []
+  const record = (run: FillRun) => {
+    progress(`${run.scenario} took ${run.seconds.toFixed(1)} s for ${run.rows} rows`)
+    runs.push(run)
+  }
+  const onSource = (scenario: string, work: (pair: NodePair) => Promise<void>) => {
+    progress(scenario)
+    return fromTemplate(bench, () =>
+      withPair(bench, (pair) => startAtRest(pair.source, signal).then(() => work(pair)))
+    )
+  }
+  if (scenarios.includes('copy')) record(await fromTemplate(bench, () => measurePlainCopy(bench)))
+  // A repair needs a filled replica, so the repairs continue with the nodes of the idle fill.
+  const repairs = scenarios.filter((name) => name.endsWith('%'))
+  if (scenarios.includes('idle') || repairs.length > 0) {
+    await onSource('idle', async (pair) => {
+      record({ scenario: 'idle', ...(await measureJoin(bench, pair)).run })
+      await requireEqual(bench, pair, 'idle')
+      await Promise.all([pair.source.stop(), pair.receiver.stop()])
+      for (const scenario of repairs) record(await measureRepair(bench, pair, scenario))
+    })
+  }
+  for (const scenario of scenarios.filter((name) => name === 'saturated' || name === 'half')) {
+    await onSource(scenario, async (pair) => record(await measureLoaded(bench, pair, scenario)))
+  }
+  return runs
+}
+
+/** Measures the clients of the source without a fill, and then during one. */
+async function measureLoaded(bench: FillBench, pair: NodePair, scenario: string): Promise<FillRun> {
+  const { keys, connections, valueBytes, loadSeconds: seconds, signal } = bench
+  const target = { urls: [pair.source.url], bucket: fillBucketName, connections, valueBytes }
+  const readShare = 1 - bench.writePercent / 100
+  const fullSpeed: LoadPlan = { ...target, operation: 'put', readShare, keys, seconds }
+  await runLoad({ ...fullSpeed, seconds: seconds / 4 }, signal)
+  const capacity = await runLoad(fullSpeed, signal)
+  const load = scenario === 'half' ? { ...fullSpeed, rate: capacity.opsPerSecond / 2 } : fullSpeed
+  const without = load === fullSpeed ? capacity : await runLoad(load, signal)
+  const { run, clients } = await measureJoin(bench, pair, load)
+  await requireEqual(bench, pair, scenario)
+  return { scenario, ...run, ...(clients && { clients: { without, with: clients } }) }
+}
+
+/** Overwrites a share of the keys while the receiver is down, and repairs it. Both nodes are stopped before and after. */
+async function measureRepair(
+  bench: FillBench,
+  stopped: NodePair,
+  scenario: string
+): Promise<FillRun> {
+  const { progress, signal } = bench
+  const withoutHealing = ({ options }: NodeProcess) =>
+    new NodeProcess({ ...options, env: { ...options.env, ...noHealing } })
+  const [source, receiver] = [withoutHealing(stopped.source), withoutHealing(stopped.receiver)]
+  const rows = Math.round((bench.keys * Number.parseInt(scenario, 10)) / 100)
+  try {
+    progress(`${scenario}: overwriting ${rows} keys`)
+    await Promise.all([source.start(signal), receiver.start(signal)])
+    await receiver.stop()
+    await writeKeys(bench, source, rows)
+    await waitForCompactions(source, signal)
+    await startAtRest(receiver, signal)
+    await waitForMembers([source, receiver], signal)
+    progress(`${scenario}: repairing`)
+    const writtenBefore = await writtenBytesOf(receiver.pid)
+    const watches = await Promise.all([watchUsage(source.pid), watchUsage(receiver.pid)])
+    const seconds = await repairSeconds(receiver, signal)
+    const usage = { source: await watches[0](), receiver: await watches[1]() }
+    await waitForCompactions(receiver, signal)
+    const writtenBytes = (await writtenBytesOf(receiver.pid)) - writtenBefore
+    const shipped = { ...(await readShipped(receiver)), rowsNeeded: rows }
+    await requireEqual(bench, { source, receiver }, scenario)
+    const bytes = rows * bench.valueBytes
+    return { scenario, seconds, rows, bytes, writtenBytes, ...usage, shipped }
+  } finally {
+    await Promise.all([source.stop(), receiver.stop()])
+  }
+}
+
+/** Runs a repair on a node, and returns the duration that the node reports. */
+async function repairSeconds(node: NodeProcess, signal: AbortSignal): Promise<number> {
+  const client = patientClient(node)
+  let run = await client.repairRun(await client.startRepair())
+  for (let pollMs = 20; run.state === 'running'; pollMs = Math.min(pollMs * 1.5, 500)) {
+    await sleep(pollMs, undefined, { signal })
+    run = await client.repairRun(run.id)
+  }
+  if (run.state !== 'done') throw new Error(`repair ${run.state}: ${run.reason}`)
+  return (Date.parse(run.finishedAt ?? run.startedAt) - Date.parse(run.startedAt)) / 1000
+}
+
+async function requireEqual(bench: FillBench, { source, receiver }: NodePair, scenario: string) {
+  const { keys, signal } = bench
+  const differing = await waitForEqualTrees([source, receiver], convergenceMs, signal)
+  if (differing.length > 0) throw new Error(`${differing.length} trees differ after ${scenario}`)
+  const rows = sum((await readTrees([receiver], signal)).map((tree) => tree.keys))
+  if (rows !== keys) throw new Error(`the receiver has ${rows} of ${keys} rows after ${scenario}`)
+  if (!bench.verify) return
+  const proof = await proveEqual([source, receiver], fillBucketName, sampleKeys(keys), signal)
+  if (!proof.equal) throw new Error(`after ${scenario}, ${proof.findings.join('; ')}`)
+}
