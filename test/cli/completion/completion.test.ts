@@ -38,14 +38,18 @@ for (const shell of ['bash', 'zsh', 'fish'] as const) {
     assert.deepEqual(candidates('anneal doctor --data '), ['data dir'])
     assert.deepEqual(candidates('anneal get users '), [], 'no keys are made up')
   })
-}
 
-test('bash completes a value behind an equals sign', async (t) => {
-  const complete = await shellWithScript(t, 'bash')
-  if (complete === null) return t.skip('there is no bash here')
-  assert.deepEqual(complete('anneal put b k --w=q'), ['quorum'])
-  assert.deepEqual(complete('anneal bench --distribution='), ['uniform', 'zipfian'])
-})
+  test(`${shell} completes a value behind an equals sign`, async (t) => {
+    const complete = await shellWithScript(t, shell)
+    if (complete === null) return t.skip(`there is no ${shell} here`)
+    // Fish replaces the whole word.
+    const values = (line: string) => complete(line).map((one) => one.replace(/^--.*=/, ''))
+    assert.deepEqual(values('anneal put b k --w=q'), ['quorum'])
+    assert.deepEqual(values('anneal bench --distribution='), ['uniform', 'zipfian'])
+    assert.deepEqual(values('anneal doctor --data=d'), ['data dir'])
+    assert.deepEqual(values('anneal repair --node=http://127.0.0.1:8801 p'), ['pause'])
+  })
+}
 
 test('completion lists the supported shells', async () => {
   const { exitCode, stdout, stderr } = await run(['completion', 'tcsh'])

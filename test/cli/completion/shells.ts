@@ -20,7 +20,6 @@ const drivers: Readonly<Record<Shell, string>> = {
     printf '%s\\n' "\${COMPREPLY[@]}"`,
   zsh: `
     compset() { PREFIX=\${PREFIX#*=} }
-    compadd() { shift; offer "$@" }
     _describe() { offer "\${candidates[@]%%:*}" }
     _files() { offer *(N/) }
     offer() { local one; for one in "$@"; do [[ $one == $PREFIX* ]] && print -r -- $one; done; true }
