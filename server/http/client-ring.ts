@@ -1,6 +1,7 @@
 /** Describes the ring to clients that send their requests to replicas (decision 0082). */
 import type { IncomingMessage } from 'node:http'
 import { toHex } from '../../core/bytes.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
@@ -9,11 +10,7 @@ const described = new WeakMap<ClusterMetadata, ReturnType<typeof describe>>()
 
 /** Returns the body of `GET /ring`. Unlike the ring epoch, its `version` also changes with an address. */
 export function clientRingOf(cluster: ClusterState): ReturnType<typeof describe> {
-  const known = described.get(cluster.metadata)
-  if (known !== undefined) return known
-  const ring = describe(cluster)
-  described.set(cluster.metadata, ring)
-  return ring
+  return getOrCreate(described, cluster.metadata, () => describe(cluster))
 }
 
 /** Returns this node's version of the ring if the request names another, and otherwise null. */

@@ -8,7 +8,8 @@ import { unanswered } from './submission.ts'
 
 /**
  * Calls `use` with the proposer's own version of the key, or with null if it has none. The row does not change before the first
- * `await` in `use`. A large value stays on the disk if no unanswered command has room for it. Otherwise it is loaded once the round has.
+ * `await` in `use`. A large value stays on the disk if no unanswered command has room for it. Otherwise the round first waits until it
+ * has the memory for the value, and then loads it.
  */
 export async function withOwnVersion<T>(
   round: Round,
@@ -23,7 +24,7 @@ export async function withOwnVersion<T>(
     own && mayLoad(own) ? store.withValues(key, [own])[0] : own
   return await store.withRows(key, { row: true, values }, () => {
     const own = readAccepted(store, key, load) ?? null
-    if (own === null || !isWanted(own) || hasRoom(round, own.size)) return use(own)
+    if (own === null || mayLoad(own) || !isWanted(own)) return use(own)
     return makeRoom(round, own.size).then(() => withOwnVersion(round, use))
   })
 }

@@ -1,5 +1,6 @@
 import { type Static, Type } from 'typebox'
 import { AnnealError } from '../../../core/errors.ts'
+import { getOrCreate } from '../../../core/get-or-create.ts'
 import { operation, optionalFields, text } from '../../../core/schema-parts.ts'
 import type { KeyView } from '../../data/data-request.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
@@ -163,11 +164,8 @@ class EventStream implements StreamClient {
   }
 
   #dataOf(event: WatchEvent): Buffer[] {
-    if (event.type === 'put' && this.#hasValues) {
-      const parts = encodedViews.get(event.view) ?? readResult(event.view, { key: event.key })
-      encodedViews.set(event.view, parts)
-      return parts
-    }
+    if (event.type === 'put' && this.#hasValues)
+      return getOrCreate(encodedViews, event.view, () => readResult(event.view, { key: event.key }))
     const etag = event.type === 'put' ? event.view.etag : null
     return [Buffer.from(JSON.stringify('key' in event ? { key: event.key, etag } : {}))]
   }

@@ -39,7 +39,7 @@ export const scriptHandlers: readonly Handler[] = [
     -3,
     ({ session }, shas) =>
       shas.length > shasMax
-        ? fail(`SCRIPT EXISTS takes up to ${shasMax} hashes: split it`)
+        ? fail(`SCRIPT EXISTS accepts at most ${shasMax} hashes: split it`)
         : shas.map((sha) => Number(sourceOf(session, sha) !== null)),
     { preparation: fetchMissing }
   ),

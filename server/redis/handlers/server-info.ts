@@ -131,7 +131,7 @@ function fewNames(args: readonly string[]): string[] {
   const isFew = args.length <= namesMax && args.every(({ length }) => length <= 128)
   return isFew
     ? args.map(optionOf)
-    : refuseCommand('command', `it takes up to ${namesMax} short names`)
+    : refuseCommand('command', `it accepts at most ${namesMax} short names`)
 }
 
 type Table = ReadonlyMap<string, Handler>
