@@ -1,24 +1,28 @@
+import { Type } from 'typebox'
+import { Check } from 'typebox/schema'
 import type { ErrorDetails } from '../../../core/errors.ts'
 
+const count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER })
+const name = Type.String({ maxLength: 256 })
+const names = Type.Array(name, { maxItems: 64 })
+
 /** The error details that a coordinator may send. They reach the client, so all other details are dropped. */
-const validators = {
-  needed: isCount,
-  answered: isCount,
-  asked: isCount,
-  down: isNames,
-  full: isNames,
-  freeBytes: isCount,
-  minFreeBytes: isCount,
-  parameter: isName,
-  siblings: isCount,
-  siblingsMax: isCount,
-  stored: isBoolean,
-  applied: isApplied
-} as const
+const schemas = {
+  needed: count,
+  answered: count,
+  asked: count,
+  down: names,
+  full: names,
+  freeBytes: count,
+  minFreeBytes: count,
+  parameter: name,
+  siblings: count,
+  siblingsMax: count,
+  stored: Type.Boolean(),
+  applied: Type.Union([Type.Literal(false), Type.Literal('unknown')])
+}
 
 const textCharactersMax = 16_384
-const nameCharactersMax = 256
-const namesMax = 64
 
 /** Returns the allowed details as JSON, or an empty string if there are none. */
 export function encodeDetails(details: ErrorDetails): string {
@@ -38,31 +42,7 @@ export function decodeDetails(text: string): ErrorDetails {
 }
 
 function allowedOf(details: object): ErrorDetails {
-  const known: Record<string, ErrorDetails[string]> = {}
   const given = new Map(Object.entries(details))
-  for (const [name, isValid] of Object.entries(validators)) {
-    const value: unknown = given.get(name)
-    if (isValid(value)) known[name] = value
-  }
-  return known
-}
-
-function isCount(value: unknown): value is number {
-  return Number.isSafeInteger(value) && Number(value) >= 0
-}
-
-function isBoolean(value: unknown): value is boolean {
-  return typeof value === 'boolean'
-}
-
-function isName(value: unknown): value is string {
-  return typeof value === 'string' && value.length <= nameCharactersMax
-}
-
-function isNames(value: unknown): value is readonly string[] {
-  return Array.isArray(value) && value.length <= namesMax && value.every(isName)
-}
-
-function isApplied(value: unknown): value is false | 'unknown' {
-  return value === false || value === 'unknown'
+  const valid = Object.entries(schemas).filter(([key, schema]) => Check(schema, given.get(key)))
+  return Object.fromEntries(valid.map(([key]) => [key, given.get(key)]))
 }
