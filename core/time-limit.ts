@@ -1,6 +1,22 @@
-/** A source of timers that can be cancelled, such as `Tick`. */
-interface Deadlines {
-  deadline(callback: () => void, delayMs: number): { cancel(): void }
+import type { Timers } from './ports.ts'
+
+/** A callback that waits for its time, until it has run or is cancelled. */
+export interface Deadline {
+  cancel(): void
+}
+
+export interface Deadlines {
+  deadline(callback: () => void, delayMs: number): Deadline
+}
+
+/** Delays are rounded up to whole milliseconds, because Node keeps one list of timers for each delay. */
+export function deadlinesOf(timers: Timers): Deadlines {
+  return {
+    deadline(callback, delayMs) {
+      const timer = timers.set(callback, Math.ceil(delayMs))
+      return { cancel: () => timers.clear(timer) }
+    }
+  }
 }
 
 /** The result of a wait that has reached its time limit. */

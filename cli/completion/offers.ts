@@ -64,7 +64,10 @@ function placesOf(command: Command, path: string, topics: readonly string[]): Pl
   const siblings = commands.filter((offer) => !offer.startsWith('help:'))
   return [
     [path, [...commands, ...choices, ...topics]],
-    [`${path} -`, options.flatMap((one) => namesOf(one).map((name) => `${name}:${one.description}`))],
+    [
+      `${path} -`,
+      options.flatMap((one) => namesOf(one).map((name) => `${name}:${one.description}`))
+    ],
     ...options
       .filter(({ required, optional }) => required || optional)
       .flatMap((one) => namesOf(one).map((name): Place => [`${path} ${name}`, valuesOf(one)])),

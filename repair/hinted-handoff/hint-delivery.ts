@@ -1,14 +1,13 @@
 import type { TimerHandle, Timers } from '../../core/ports.ts'
 import { sumOf } from '../../core/sum.ts'
-import type { Tick } from '../../core/tick.ts'
-import { withTimeLimit } from '../../core/time-limit.ts'
+import { type Deadlines, withTimeLimit } from '../../core/time-limit.ts'
 import { type DeliveryTotals, HintPass, type HintPassOptions } from './hint-pass.ts'
 import { RegionHints, type RegionHintsOptions } from './region-hints.ts'
 import { TargetQueue } from './target-queue.ts'
 
 export interface HintDeliveryOptions extends HintPassOptions, RegionHintsOptions {
   readonly timers: Timers
-  readonly tick: Tick
+  readonly deadlines: Deadlines
   /** How often to check whether a target is back. */
   readonly pollMs: number
 }
@@ -79,7 +78,7 @@ export class HintDelivery {
 
   /** Starts a pass for every target, ignoring backoff. Resolves when all end, or after 10 s. */
   async flush(): Promise<void> {
-    const { hints, tick } = this.#options
+    const { hints, deadlines } = this.#options
     const passes = hints.targets.map((target) => {
       const queue = this.#queueOf(target)
       queue.window.resumeAtMs = 0
@@ -88,7 +87,7 @@ export class HintDelivery {
       this.#startPass(queue)
       return queue.pass
     })
-    await withTimeLimit(tick, flushMsMax, Promise.all(passes))
+    await withTimeLimit(deadlines, flushMsMax, Promise.all(passes))
   }
 
   #queueOf(target: string): TargetQueue {

@@ -1,3 +1,4 @@
+import { deadlinesOf } from '../../core/time-limit.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
@@ -123,7 +124,7 @@ function coordinatorContext(
     ...core,
     ...replica,
     region: core.config.node.region,
-    tick: peers.tick,
+    deadlines: deadlinesOf(core.timers),
     slowPeers: new SlowPeers(core.clock),
     documentTurns: new DocumentTurns(core.clock, core.timers),
     partitionOf: partitionOfKey,

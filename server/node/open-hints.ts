@@ -1,5 +1,6 @@
 import { AnnealError } from '../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../core/limits.ts'
+import { deadlinesOf } from '../../core/time-limit.ts'
 import { HintDelivery } from '../../repair/hinted-handoff/hint-delivery.ts'
 import type { DeliveryOutcome, DeliveryVerdict } from '../../repair/hinted-handoff/send-window.ts'
 import type { Budget } from '../../repair/pacing/budget.ts'
@@ -48,7 +49,7 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     hints,
     budget,
     timers: peers.polls,
-    tick: peers.tick,
+    deadlines: deadlinesOf(core.timers),
     maxAgeMs: settings.maxAgeMs,
     replicasOf: (key) => cluster.ring.replicas(parts.partitionOf(key)),
     isMajority: (key, ids) =>

@@ -173,7 +173,7 @@ export class Proposer implements Terms {
 
   /** Lets the rounds of earlier terms finish, and learns the promises of the peers. Safety does not depend on it. */
   async #askToResign(partition: number, former: Leadership | undefined): Promise<void> {
-    const { selfId, ballots, cluster, peers, tick } = this.#context
+    const { selfId, ballots, cluster, peers, deadlines } = this.#context
     const ask = async (peer: string) => {
       const asking = peers.ask(peer, 'small', { kind: 'resign', partition }, resignMs)
       const outcome = peers.isResponsive(peer) ? await asking : null
@@ -181,7 +181,7 @@ export class Proposer implements Terms {
     }
     const others = cluster.ring.replicas(partition).filter((id) => id !== selfId)
     const resigning = Promise.allSettled([...others.map(ask), former && roundsOf(former)])
-    await withTimeLimit(tick, resignMs, resigning)
+    await withTimeLimit(deadlines, resignMs, resigning)
   }
 
   /** Runs the rounds of a key until its queue is empty. It declines the commands that outlast the term. */

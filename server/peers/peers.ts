@@ -1,7 +1,6 @@
 import { pause } from '../../core/pause.ts'
 import { PollTimers } from '../../core/poll-timers.ts'
 import { sumOf } from '../../core/sum.ts'
-import { Tick } from '../../core/tick.ts'
 import type { Span } from '../../core/trace.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
@@ -32,7 +31,6 @@ const clientRequests: ReadonlySet<Request['kind']> = new Set([
 /** The other nodes, as the rest of this node uses them: it sends them requests, and reports what their links and heartbeats show. */
 export class Peers {
   readonly traffic: Traffic
-  readonly tick: Tick
   /** Timers that slow down while the links are idle. */
   readonly polls: PollTimers
   readonly #options: PeerMeshOptions
@@ -46,7 +44,6 @@ export class Peers {
     this.#mesh = new PeerMesh(options, cluster)
     this.#linked = this.#mesh.discovery.linked
     this.traffic = this.#mesh.traffic
-    this.tick = new Tick(options.clock, options.timers)
     this.polls = new PollTimers(options.timers, () => this.#mesh.heartbeats.isIdle)
   }
 

@@ -1,6 +1,6 @@
 import type { Log, RandomSource, Timers } from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
-import type { Tick } from '../../core/tick.ts'
+import type { Deadlines } from '../../core/time-limit.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { PeerCheck } from '../../repair/ingest/peer-check.ts'
 import type { Standings } from '../../repair/standings.ts'
@@ -31,7 +31,7 @@ export interface CoordinatorContext {
   readonly log: Log
   readonly clock: ClusterClock
   readonly timers: Timers
-  readonly tick: Tick
+  readonly deadlines: Deadlines
   readonly random: RandomSource
   readonly keys: ClusterKeys
   readonly cluster: ClusterState

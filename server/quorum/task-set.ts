@@ -1,16 +1,15 @@
 import { assert } from '../../core/assert.ts'
-import type { Tick } from '../../core/tick.ts'
-import { tooLate, withTimeLimit } from '../../core/time-limit.ts'
+import { type Deadlines, tooLate, withTimeLimit } from '../../core/time-limit.ts'
 
 /** Concurrent tasks whose results one caller takes in the order in which the tasks finish. */
 export class TaskSet<T> {
-  readonly #tick: Tick
+  readonly #deadlines: Deadlines
   readonly #finished: Promise<T>[] = []
   #size = 0
   #onFinished = () => {}
 
-  constructor(tick: Tick) {
-    this.#tick = tick
+  constructor(deadlines: Deadlines) {
+    this.#deadlines = deadlines
   }
 
   /** The number of tasks whose result has not been taken. */
@@ -33,7 +32,7 @@ export class TaskSet<T> {
     if (this.#finished.length === 0) {
       const { promise, resolve } = Promise.withResolvers<void>()
       this.#onFinished = resolve
-      await withTimeLimit(this.#tick, limitMs, promise)
+      await withTimeLimit(this.#deadlines, limitMs, promise)
     }
     const task = this.#finished.shift()
     if (task === undefined) return tooLate

@@ -1,8 +1,7 @@
 import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { TimerHandle } from '../../core/ports.ts'
-import type { Tick } from '../../core/tick.ts'
-import { withTimeLimit } from '../../core/time-limit.ts'
+import { type Deadlines, withTimeLimit } from '../../core/time-limit.ts'
 import {
   joinWatermarks,
   meetWatermarks,
@@ -252,11 +251,11 @@ export class Subscriptions {
    */
   async #runRound(): Promise<WatermarkVector> {
     if (this.#watchers.size === 0) return this.#watermark
-    const { cluster, clock, tick } = this.#context
+    const { cluster, clock, deadlines } = this.#context
     const { ring } = cluster
     const startedMs = clock.now()
     this.#openFeeds()
-    const all = await reportsOf([...this.#feeds.values()], tick)
+    const all = await reportsOf([...this.#feeds.values()], deadlines)
     const reports = all.filter(({ epoch }) => epoch === ring.epoch)
     const timeMs = Math.min(startedMs, ...reports.map((report) => report.expiredBeforeMs - 1))
     const checkpoint = { watermark: this.#watermark, timeMs }
@@ -275,10 +274,10 @@ export function stopping(node: string): AnnealError {
 }
 
 /** Collects the reports that arrive within the patience of a round. */
-async function reportsOf(feeds: readonly Feed[], tick: Tick): Promise<FeedReport[]> {
+async function reportsOf(feeds: readonly Feed[], deadlines: Deadlines): Promise<FeedReport[]> {
   const reports: FeedReport[] = []
   const asked = feeds.map((feed) => feed.report().then((report) => report && reports.push(report)))
-  await withTimeLimit(tick, roundPatienceMs, Promise.all(asked))
+  await withTimeLimit(deadlines, roundPatienceMs, Promise.all(asked))
   return [...reports]
 }
 

@@ -282,7 +282,7 @@ export class ListingRound {
     const context = this.#context
     try {
       const listed = await withTimeLimit(
-        context.tick,
+        context.deadlines,
         this.#leftMs(),
         scanLocal(context, message, null)
       )

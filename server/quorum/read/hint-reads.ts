@@ -57,10 +57,10 @@ export class HintReads {
    * second copy is on one of them.
    */
   async #awaitHolder(holder: string, replica: string): Promise<HintFailure> {
-    const { tick, slowPeers } = this.#context
+    const { deadlines, slowPeers } = this.#context
     const reading = this.#readHolder(holder, replica)
     const patienceMs = patienceMsFor(this.#context, holder, this.#deadline.leftMs)
-    const inTime = await withTimeLimit(tick, patienceMs, reading)
+    const inTime = await withTimeLimit(deadlines, patienceMs, reading)
     if (inTime === null) return null
     if (inTime === tooLate && !slowPeers.has(holder)) slowPeers.add(holder)
     const others = this.#readAllBut(holder)

@@ -52,9 +52,13 @@ export class LargeCopies {
   }
 
   async #fetchIfDifferent(fetching: Promise<ReadAnswer>, read: NodeRead, bytes: number) {
-    const { clock, tick } = this.#context
+    const { clock, deadlines } = this.#context
     // The node of the first fetch may have stopped, and the others must still have time to answer.
-    const first = await withTimeLimit(tick, (read.deadlineMs - clock.monotonic()) / 2, fetching)
+    const first = await withTimeLimit(
+      deadlines,
+      (read.deadlineMs - clock.monotonic()) / 2,
+      fetching
+    )
     if (first === tooLate || first.kind !== 'versions' || first === read.own)
       return this.#reserveAndRead(read, bytes)
     // The watermark belongs to the node that sent the first copy.

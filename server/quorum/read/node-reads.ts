@@ -44,12 +44,12 @@ export class NodeReads {
 
   /** Reads this node's row. Later reads send its hash to the peers. */
   readOwnRow(): Promise<ReadAnswer> {
-    const { selfId, tick } = this.#context
+    const { selfId, deadlines } = this.#context
     const reading = this.readRow(selfId)
     // After a hit in the cache, the peers are asked at once. The next read of this tick then sees which peer gets a
     // message anyway, and prefers it.
     if (this.#ownRow === null)
-      this.ownRowWait = withTimeLimit(tick, ownRowWaitMs, Promise.allSettled([reading]))
+      this.ownRowWait = withTimeLimit(deadlines, ownRowWaitMs, Promise.allSettled([reading]))
     return reading
   }
 

@@ -52,7 +52,7 @@ export class QuorumRead {
     this.#nodes = new NodeReads(context, reader, attempt)
     this.#hints = new HintReads(context, attempt.deadline, plan, this.#nodes, this.tally)
     this.#speculation = new Speculation(context, reader, plan, this.#nodes, this.tally)
-    this.#replies = new TaskSet(context.tick)
+    this.#replies = new TaskSet(context.deadlines)
   }
 
   start(breadth: ReadBreadth): void {
@@ -122,7 +122,7 @@ export class QuorumRead {
   }
 
   async #readReplica(replica: string): Promise<ReadAnswer> {
-    const { selfId, standings, tick } = this.#context
+    const { selfId, standings, deadlines } = this.#context
     const { read, deadline } = this.#attempt
     if (this.#plan.hintHolders.has(replica)) {
       const failure = await this.#hints.readFor(replica)
@@ -130,7 +130,7 @@ export class QuorumRead {
     }
     // A node that has just started first learns from its peers whether its rows are behind.
     const startup = replica === selfId ? standings.startupWait(read.key, null) : null
-    if (startup !== null && (await withTimeLimit(tick, deadline.leftMs, startup)) === tooLate)
+    if (startup !== null && (await withTimeLimit(deadlines, deadline.leftMs, startup)) === tooLate)
       throw deadline.missedInCheck(this.tally.shortfall)
     if (replica === selfId) return this.#nodes.readOwnRow()
     if (this.#nodes.ownRowWait !== null) await this.#nodes.ownRowWait

@@ -107,10 +107,10 @@ export class ReplicaReader {
   }
 
   async #awaitDisk(read: NodeRead, answer: Promise<NodeAnswer>): Promise<NodeAnswer> {
-    const { tick, clock } = this.#context
+    const { deadlines, clock } = this.#context
     try {
       const leftMs = read.deadlineMs - clock.monotonic()
-      const loaded = await withTimeLimit(tick, leftMs, traceDisk(read.trace, answer))
+      const loaded = await withTimeLimit(deadlines, leftMs, traceDisk(read.trace, answer))
       return loaded === tooLate ? { kind: 'timeout' } : loaded
     } catch (thrown) {
       return { kind: AnnealError.from(thrown).code === 'overloaded' ? 'overloaded' : 'failed' }

@@ -107,7 +107,7 @@ export class ResurrectionFilter {
 
   async #byDeadline<T>(check: Promise<T>): Promise<T> {
     const { deadline } = this.#attempt
-    const result = await withTimeLimit(this.#context.tick, deadline.leftMs, check)
+    const result = await withTimeLimit(this.#context.deadlines, deadline.leftMs, check)
     if (result === tooLate) throw deadline.missedInCheck(this.#tally.shortfall)
     return result
   }

@@ -48,14 +48,15 @@ export class StaleReplicas {
     const canRepairNow = tally.isComplete || tally.differing().length > 0
     if (!canRepairNow && this.breadth === 'quorum') return
     const repair = canRepairNow ? this.#repair() : this.repairAfterAllReplies()
-    await withTimeLimit(this.#context.tick, this.#readRepair.policy.waitMs, repair)
+    await withTimeLimit(this.#context.deadlines, this.#readRepair.policy.waitMs, repair)
   }
 
   /** Waits until the replicas that have answered hold the result of the read. Errors: `quorum_unavailable`. */
   async stabilize(result: Versions): Promise<void> {
     if (this.#read.tally.differing().length === 0) return
     const { waitMs } = this.#readRepair.policy
-    if ((await withTimeLimit(this.#context.tick, waitMs, this.#spread(result))) === true) return
+    if ((await withTimeLimit(this.#context.deadlines, waitMs, this.#spread(result))) === true)
+      return
     const message = 'a stale replica did not store the latest version of the key; retry'
     throw new AnnealError('quorum_unavailable', message)
   }

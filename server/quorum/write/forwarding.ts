@@ -70,7 +70,7 @@ export class Forwarding {
     this.#write = write
     this.#terms = terms
     this.#choice = new CoordinatorChoice(context, write, terms.stamper)
-    this.#replies = new TaskSet(context.tick)
+    this.#replies = new TaskSet(context.deadlines)
   }
 
   /** Errors: those of `WriteCoordinator.write`. */

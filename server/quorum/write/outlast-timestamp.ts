@@ -7,7 +7,7 @@ import type { KeyWrite } from './key-write.ts'
  * go through a node that has not seen this one, and it wins only with a later reading of the clock.
  */
 export async function outlastTimestamp(
-  { clock, tick }: CoordinatorContext,
+  { clock, deadlines }: CoordinatorContext,
   { key, change }: KeyWrite,
   timeMs: number,
   deadlineMs: number
@@ -17,5 +17,5 @@ export async function outlastTimestamp(
   )
   if (modeOf(key) !== 'lww' && !setsRegister) return
   while (clock.now() === Math.floor(timeMs) && clock.monotonic() < deadlineMs)
-    await new Promise<void>((resolve) => tick.deadline(resolve, 1))
+    await new Promise<void>((resolve) => deadlines.deadline(resolve, 1))
 }

@@ -51,7 +51,7 @@ export class PatchGroups {
     this.#waiting.set(id, queue)
     while (queue[0] !== undefined) {
       const writing = this.#run(queue[0], takeGroup(queue))
-      await withTimeLimit(this.#context.tick, waitMsMax, writing)
+      await withTimeLimit(this.#context.deadlines, waitMsMax, writing)
     }
     this.#waiting.delete(id)
   }

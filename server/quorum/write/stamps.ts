@@ -20,7 +20,7 @@ export function isRepeatable(write: KeyWrite): boolean {
 
 /** Stamps a write whose row is loaded. This node's reports stay below the stamp for as long as the write may arrive. */
 export function issueStamp(context: CoordinatorContext, write: KeyWrite): WriteResult {
-  const { store, remoteHints, tick, selfId } = context
+  const { store, remoteHints, deadlines, selfId } = context
   const { key, change, timeoutMs } = write
   // This throws if the quorum is out of reach. Such a write gets no stamp.
   routeWrite(context, write)
@@ -32,7 +32,7 @@ export function issueStamp(context: CoordinatorContext, write: KeyWrite): WriteR
   const { dot, contentHash, expiresAtMs } = result.version
   remoteHints.beginWrite(
     dot,
-    tick.deadline(() => remoteHints.endWrite(dot), timeoutMs)
+    deadlines.deadline(() => remoteHints.endWrite(dot), timeoutMs)
   )
   const counts = { answered: 0, asked: 0, hinted: 0 }
   return { ...result, ...counts, contentHash, expiresAtMs, coordinator: selfId, versions: null }

@@ -40,7 +40,7 @@ export class WriteCoordinator {
    */
   async write(request: KeyWrite): Promise<WriteResult> {
     const context = this.#context
-    const { peers, standings, clock, tick } = context
+    const { peers, standings, clock, deadlines } = context
     assert(typeOf(request.key) !== 'consistent', 'only its proposer writes a consistent key')
     peers.noteClient()
     const deadlineMs = clock.monotonic() + request.timeoutMs
@@ -48,7 +48,7 @@ export class WriteCoordinator {
     let write = request
     const startup = write.returnObject ? standings.startupWait(write.key, null) : null
     if (startup !== null) {
-      const isLate = (await withTimeLimit(tick, request.timeoutMs, startup)) === tooLate
+      const isLate = (await withTimeLimit(deadlines, request.timeoutMs, startup)) === tooLate
       write = { ...request, timeoutMs: leftMs() }
       if (isLate || write.timeoutMs <= 0) throw timedOutBeforeStart(request.timeoutMs)
     }

@@ -120,10 +120,10 @@ export class WritePreparation {
 
   /** Errors: `timeout` at the deadline. The rows may still arrive afterwards, but the write then never starts. */
   async #waitForRows<T>(loading: Promise<T>): Promise<T> {
-    const { tick, selfId } = this.#context
+    const { deadlines, selfId } = this.#context
     const { trace, timeoutMs } = this.#write
     const expiry = Promise.withResolvers<never>()
-    const timer = tick.deadline(() => {
+    const timer = deadlines.deadline(() => {
       // A timer can fire before the clock shows its time. The client is told that nothing was written, so that must stay true.
       this.#hasExpired = true
       expiry.reject(timedOutBeforeStart(timeoutMs))

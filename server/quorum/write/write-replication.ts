@@ -64,7 +64,11 @@ export class WriteReplication {
   async awaitQuorum(): Promise<ReplicaCounts> {
     const sender = this.#sender
     // Peer requests time out by themselves, but the local disk does not.
-    const inTime = await withTimeLimit(this.#context.tick, sender.leftMs, this.#verdict.promise)
+    const inTime = await withTimeLimit(
+      this.#context.deadlines,
+      sender.leftMs,
+      this.#verdict.promise
+    )
     const { decision, attempt, counts } = inTime === tooLate ? this.#verdictOf('timeout') : inTime
     if (decision === 'acknowledged') {
       sender.noteAnswered()

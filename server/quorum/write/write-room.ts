@@ -67,9 +67,9 @@ export class WriteRoom {
   }
 
   async #waitForDisk(waitMs: number): Promise<boolean> {
-    const { store, tick } = this.#context
+    const { store, deadlines } = this.#context
     // After a failure of the disk, the next attempt reports it.
     const written = store.written().catch(() => {})
-    return (await withTimeLimit(tick, waitMs, written)) !== tooLate
+    return (await withTimeLimit(deadlines, waitMs, written)) !== tooLate
   }
 }

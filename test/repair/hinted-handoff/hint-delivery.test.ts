@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { Tick } from '../../../core/tick.ts'
+import { deadlinesOf } from '../../../core/time-limit.ts'
 import {
   HintDelivery,
   type HintDeliveryOptions
@@ -71,7 +71,7 @@ class Bench {
       hints,
       clock: time.clock,
       timers: time.timers,
-      tick: new Tick(time.clock, time.timers),
+      deadlines: deadlinesOf(time.timers),
       random: seededRandom(1),
       pollMs: 1000,
       log: silentLog,
