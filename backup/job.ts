@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { messageOf } from '../core/errors.ts'
 import { isoTime, optionalIsoTime } from '../core/iso-time.ts'
+import { RecentRate } from '../core/recent-rate.ts'
 
 export type Action = 'create' | 'verify' | 'restore'
 
@@ -12,8 +13,7 @@ export type Action = 'create' | 'verify' | 'restore'
 type JobPhase = 'waiting' | 'copying' | 'cleaning' | 'checking' | 'restoring'
 
 const linesMax = 100
-/** How long a job runs before it estimates the time left. An earlier estimate would be based on too little work. */
-const estimateAfterMs = 1000
+const clock = { monotonic: () => performance.now() }
 
 /** One create, verify or restore: its progress, its outcome, and the means to stop it. */
 export class Job {
@@ -47,7 +47,7 @@ export class Job {
   #paidUntilMs = 0
   #state: 'running' | 'done' | 'failed' | 'cancelled' = 'running'
   #phase: JobPhase = 'waiting'
-  #phaseStartedMs = 0
+  #rate = new RecentRate(clock)
   #finishedMs: number | null = null
 
   constructor(action: Action, nowMs: () => number, bytesPerSecondMax = Number.POSITIVE_INFINITY) {
@@ -93,9 +93,15 @@ export class Job {
 
   enter(phase: JobPhase): void {
     this.#phase = phase
-    this.#phaseStartedMs = performance.now()
-    this.fraction = 0
+    this.#rate = new RecentRate(clock)
+    this.advance(0)
     this.reason = null
+  }
+
+  /** Records the completed fraction of the phase. */
+  advance(fraction: number): void {
+    this.fraction = fraction
+    this.#rate.observe(fraction)
   }
 
   /** Records a damaged file or a key that was not restored. */
@@ -123,8 +129,7 @@ export class Job {
 
   status() {
     const { id, action, target, backup, reason, fraction, state } = this
-    const phaseMs = performance.now() - this.#phaseStartedMs
-    const hasEstimate = state === 'running' && fraction > 0 && phaseMs > estimateAfterMs
+    const perSecond = state === 'running' ? this.#rate.perSecond : 0
     return {
       id,
       action,
@@ -136,7 +141,7 @@ export class Job {
       startedAt: isoTime(this.startedMs),
       finishedAt: optionalIsoTime(this.#finishedMs),
       progress: Math.floor(fraction * 1000) / 1000,
-      etaSeconds: hasEstimate ? Math.ceil((phaseMs / 1000) * (1 / fraction - 1)) : null,
+      etaSeconds: perSecond > 0 ? Math.ceil((1 - fraction) / perSecond) : null,
       ...this.counts,
       removed: [...this.removed],
       problems: [...this.#problems],

@@ -43,6 +43,6 @@ export function capitalized(text: string): string {
  */
 export function asSentence(text: string): string {
   const words =
-    /^(all|no|the|there|a(?! is | and )|stored|consistent|connections|any|host|process|processes|between|within) /
+    /^(all|no|the|there|a(?! is | and )|stored|consistent|connections|any|host|process|processes|divergence|between|within) /
   return `${text.replace(words, capitalized)}.`
 }

@@ -1,42 +1,37 @@
+import { getOrCreate } from '../core/get-or-create.ts'
 import type { Clock } from '../core/ports.ts'
+import { RecentRate } from '../core/recent-rate.ts'
 import { sumOf } from '../core/sum.ts'
 import type { HintStore } from '../storage/hints/hint-store.ts'
 import type { HintDelivery } from './hinted-handoff/hint-delivery.ts'
-import type { SessionTotals } from './schedule/session-totals.ts'
-
-/** The copies of rows that this node knows to be missing between itself and one peer. */
-interface PeerEntropy {
-  readonly peer: string
-  /** Hints that wait, and rows that running sessions have yet to ship. */
-  readonly backlog: number
-  /** Hints delivered and rows shipped since the start. */
-  readonly converged: number
-}
+import type { PriorityMarks } from './schedule/priority-marks.ts'
+import type { RepairService } from './schedule/repair-service.ts'
+import { rowsLeftIn } from './schedule/repair-work.ts'
 
 interface EntropyBudgetOptions {
+  readonly selfId: string
   readonly clock: Clock
-  readonly regionOf: (peer: string) => string
+  readonly regionOf: (id: string) => string
   readonly peers: () => readonly string[]
-  readonly hints: Pick<HintStore, 'countFor'>
+  readonly hints: Pick<HintStore, 'countFor' | 'isReady'>
   readonly delivery: Pick<HintDelivery, 'doneByTarget'>
-  readonly sessions: Pick<SessionTotals, 'initiated'>
+  readonly marks: Pick<PriorityMarks, 'unhintedByTarget'>
+  readonly service: Pick<RepairService, 'totals' | 'outgoing'>
 }
 
-type Totals = Record<'backlog' | 'diverged' | 'converged', number>
-type Sample = { readonly atMs: number; readonly byRegion: ReadonlyMap<string, Totals> }
+/** Copies of rows that `node` lacks or has lacked, and that come from `region`. */
+type Entry = Record<'node' | 'region', string> &
+  Partial<Record<'backlog' | 'diverged' | 'unhinted' | 'converged', number>>
 
-const windowMs = 30_000
-const sampleEveryMs = 2000
-const nothing: Totals = { backlog: 0, diverged: 0, converged: 0 }
+const sampleEveryMs = 600
 
 /**
- * Accounts how fast replicas diverge and converge, by the region of the peer. Every missing copy is in the backlog or
- * has been delivered, so their sum counts the divergence. A write without a hint counts once a session finds it.
+ * Accounts how fast replicas diverge and converge. A copy diverges when a replica misses a write, whether or not a hint
+ * is kept. The rows that a session discovers diverged earlier, so they add only to the backlog.
  */
 export class EntropyBudget {
   readonly #options: EntropyBudgetOptions
-  /** The oldest first. Only the first may be older than the window. */
-  #samples: Sample[] = []
+  readonly #rates = new Map<string, RecentRate>()
 
   constructor(options: EntropyBudgetOptions) {
     this.#options = options
@@ -44,56 +39,57 @@ export class EntropyBudget {
 
   /** Takes one sample, and resolves with the delay before the next. It runs as a background task. */
   readonly sample = async (): Promise<number> => {
-    const now = this.#now()
-    const outdated = this.#samples.findLastIndex(({ atMs }) => now.atMs - atMs >= windowMs)
-    this.#samples = [...this.#samples.slice(Math.max(0, outdated)), now]
+    this.accounts()
     return sampleEveryMs
   }
 
-  /**
-   * The totals since the start, and the rates of the last half minute. A rate is 0 once its total has stopped rising,
-   * because the average would go on reporting writes or repairs that have ended.
-   */
-  get byRegion() {
-    const now = this.#now()
-    const [first = now] = this.#samples
-    const seconds = Math.max(1, (now.atMs - first.atMs) / 1000)
-    const recent = this.#samples.findLast(({ atMs }) => now.atMs - atMs >= sampleEveryMs) ?? first
-    return [...now.byRegion].map(([region, totals]) => {
-      const gainSince = ({ byRegion }: Sample, total: keyof Totals) =>
-        totals[total] - (byRegion.get(region) ?? nothing)[total]
-      const rateOf = (total: keyof Totals) =>
-        gainSince(recent, total) === 0 ? 0 : gainSince(first, total) / seconds
+  /** Takes a sample. Returns the totals since the start and the recent rates, by the node that lacks the copies and their region. */
+  accounts() {
+    const groups = Map.groupBy(this.#entries(), ({ node, region }) => `${node} ${region}`)
+    return [...groups].map(([key, entries]) => {
+      const total = (field: Exclude<keyof Entry, 'node' | 'region'>) =>
+        sumOf(entries, (entry) => entry[field] ?? 0)
+      const rateOf = (field: Parameters<typeof total>[0]) => {
+        const create = () => new RecentRate(this.#options.clock)
+        const rate = getOrCreate(this.#rates, `${key} ${field}`, create)
+        rate.observe(total(field))
+        return rate
+      }
+      const [{ node, region }] = entries as [Entry]
       return {
+        node,
         region,
-        ...totals,
-        divergingPerSecond: rateOf('diverged'),
-        convergingPerSecond: rateOf('converged')
+        backlog: total('backlog'),
+        diverged: total('diverged'),
+        converged: total('converged'),
+        divergingPerSecond: rateOf('diverged').lastingPerSecond,
+        convergingPerSecond: rateOf('converged').perSecond,
+        lacksHints: rateOf('unhinted').lastingPerSecond > 0
       }
     })
   }
 
-  /** Yields a peer once for its hints, and once for its sessions. */
-  *#byPeer(): Iterable<PeerEntropy> {
-    const { peers, hints, delivery, sessions } = this.#options
+  *#entries(): Iterable<Entry> {
+    const { selfId, regionOf, peers, hints, delivery, marks, service } = this.#options
+    const region = regionOf(selfId)
+    const { byPeer } = service.totals
     for (const peer of peers()) {
-      yield { peer, backlog: hints.countFor(peer), converged: delivery.doneByTarget.get(peer) ?? 0 }
+      const backlog = hints.countFor(peer)
+      const converged = delivery.doneByTarget.get(peer) ?? 0
+      const unhinted = marks.unhintedByTarget.get(peer) ?? 0
+      // The count of hints also rises while they are indexed after a start.
+      const diverged = hints.isReady ? backlog + converged + unhinted : 0
+      yield { node: peer, region, backlog, diverged, unhinted, converged }
+      // The receiver counts the rows of sessions, so that the rate carries over to a session of another initiator.
+      const received = byPeer.get(peer)?.counters.rowsReceived ?? 0
+      yield { node: selfId, region: regionOf(peer), converged: received }
     }
-    // The initiator counts a session for both sides.
-    for (const [peer, rows] of sessions.initiated) yield { peer, ...rows }
-  }
-
-  #now(): Sample {
-    const { clock, regionOf } = this.#options
-    const byRegion = new Map<string, Totals>()
-    for (const [region, peers] of Map.groupBy(this.#byPeer(), ({ peer }) => regionOf(peer))) {
-      const sum = (field: 'backlog' | 'converged') => sumOf(peers, (peer) => peer[field])
-      const last = this.#samples.at(-1)?.byRegion.get(region) ?? nothing
-      // The backlog of a cancelled session and the totals of a removed peer disappear, but the counters must not fall.
-      const converged = Math.max(last.converged, sum('converged'))
-      const diverged = Math.max(last.diverged, converged + sum('backlog'))
-      byRegion.set(region, { backlog: sum('backlog'), diverged, converged })
+    for (const { peer, request, counters } of service.outgoing.inFlight) {
+      if (request.catchesUp || request.dryRun) continue
+      const backlog = rowsLeftIn(counters, request.partitions.length)
+      yield counters.rowsSent > counters.rowsReceived
+        ? { node: peer, region, backlog }
+        : { node: selfId, region: regionOf(peer), backlog }
     }
-    return { atMs: clock.monotonic(), byRegion }
   }
 }

@@ -142,7 +142,7 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
         { source, job, stored, packs, allowIncomplete, missingNodes: missing },
         partition
       ).run()
-      job.fraction = ++done / partitions
+      job.advance(++done / partitions)
       job.counts.rows = stored.rows
     })
   } catch (thrown) {

@@ -156,7 +156,7 @@ export class BackupReader {
         await visit(present, Math.ceil((block.length * keys.length) / rows.length))
         done += keys.length
         this.rows += keys.length
-        job.fraction = Math.min(1, this.rows / Math.max(1, this.#manifest.rows))
+        job.advance(Math.min(1, this.rows / Math.max(1, this.#manifest.rows)))
       }
     }
   }

@@ -190,7 +190,7 @@ export interface ClusterStatus {
            */
           readonly progress: number
           /**
-           * null while there is no progress
+           * For background repair, the time until both nodes have all their rows, however many sessions that takes; null while there is no progress, or divergence grows faster than repair removes it
            */
           readonly etaSeconds: number | null
           /**
@@ -216,7 +216,7 @@ export interface ClusterStatus {
           readonly summary: string
         }[]
         /**
-         * The pairs of regions that have a backlog; empty while replicas differ, since the backlog is not known then
+         * The pairs of regions that have a backlog, or whose replicas keep missing writes
          */
         readonly entropy: readonly {
           /**
@@ -228,12 +228,15 @@ export interface ClusterStatus {
            */
           readonly backlog: number
           /**
-           * The average of the last 30 seconds
+           * The recent rate of missed writes; 0 unless they have gone on for some seconds
            */
           readonly divergingPerSecond: number
+          /**
+           * The recent rate at which hints and sessions deliver copies
+           */
           readonly convergingPerSecond: number
           /**
-           * The time until the backlog is gone at these rates; null if the backlog does not shrink, or a member is down
+           * The time until the backlog is gone at these rates; null if the backlog does not shrink, or a member that is behind is down
            */
           readonly etaSeconds: number | null
           readonly summary: string

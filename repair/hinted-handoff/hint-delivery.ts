@@ -42,7 +42,7 @@ export class HintDelivery {
     return { delivered, expired, failures, overdue }
   }
 
-  /** The number of hints that have left this node since its start, by target. */
+  /** The number of hints that were delivered or became obsolete since the start, by target. */
   get doneByTarget(): ReadonlyMap<string, number> {
     return this.#totals.doneByTarget
   }

@@ -42,7 +42,7 @@ export interface DeliveryTotals {
   expired: number
   /** The number of failed sends, by reason. */
   readonly failures: Map<string, number>
-  /** The number of hints that have left this node, by target. */
+  /** The number of hints that were delivered or became obsolete, by target. */
   readonly doneByTarget: Map<string, number>
 }
 
@@ -251,7 +251,7 @@ export class HintPass {
         if (hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow) !== 'deleted') return
         if (how === 'deliver') totals.delivered++
         if (how === 'handOver') totals.expired++
-        totals.doneByTarget.set(target, (totals.doneByTarget.get(target) ?? 0) + 1)
+        else totals.doneByTarget.set(target, (totals.doneByTarget.get(target) ?? 0) + 1)
       })
     } catch (error) {
       log.debug({ target, error }, 'could not delete a delivered hint; it will be sent again')

@@ -3,6 +3,7 @@ import { equalBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
+import { RecentRate } from '../../core/recent-rate.ts'
 import { handoverQuorum, isMetBy } from '../../ring/quorum.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { allPartitions } from '../../ring/ring.ts'
@@ -68,9 +69,11 @@ export class Handover {
   problem = ''
   /** The rows deleted since the node started. */
   rowsDeleted = 0
+  readonly deletionRate: RecentRate
 
   constructor(options: HandoverOptions) {
     this.#options = options
+    this.deletionRate = new RecentRate(options.clock)
   }
 
   /** The partitions of other replicas in which this node may have rows. */
@@ -167,6 +170,7 @@ export class Handover {
       sinceMs = await governor.budget.giveWay(sinceMs)
     }
     governor.budget.worked(sinceMs)
+    this.deletionRate.observe(this.rowsDeleted)
     compared.from = next
     if (next !== null) return
     this.#compared.delete(partition)

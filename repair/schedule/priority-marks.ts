@@ -16,6 +16,8 @@ type Mark = (listeners: Listeners) => void
 export class PriorityMarks {
   /** Since the node started. */
   hasFoundDamage = false
+  /** By replica, the writes that it has missed since this node started, and for which no hint is left. */
+  readonly unhintedByTarget = new Map<string, number>()
   #listeners: Listeners | null = null
   #waiting: Mark[] = []
 
@@ -40,8 +42,14 @@ export class PriorityMarks {
     this.#notify(({ service }) => service.markPriority(partition, 'damage was found'))
   }
 
-  /** The target may have missed writes for which no hint exists. */
+  /** Counts a write that the target has missed, and for which no hint exists. */
+  countUnhinted(target: string): void {
+    this.unhintedByTarget.set(target, (this.unhintedByTarget.get(target) ?? 0) + 1)
+  }
+
+  /** The hint of a write was lost or could not be stored. */
   missed(partition: number, target: string): void {
+    this.countUnhinted(target)
     this.#notify(({ service }) => service.markPriority(partition, 'hints were lost', target))
   }
 

@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { backoffMs } from '../../core/backoff.ts'
 import type { Clock, RandomSource } from '../../core/ports.ts'
+import { RecentRate } from '../../core/recent-rate.ts'
 import { sum, sumOf } from '../../core/sum.ts'
 import {
   addCounters,
@@ -10,7 +11,7 @@ import {
   type SessionOutcome,
   type SessionProgress
 } from '../anti-entropy/session-outcome.ts'
-import { costs, ProgressEstimate, type RepairWork, workOf } from './progress-estimate.ts'
+import { costs, fractionOf, type RepairWork, workOf } from './repair-work.ts'
 
 export interface RepairRunOptions {
   readonly id: string
@@ -35,6 +36,10 @@ const attemptsMax = 60
 /** Retries cannot help while rows wait for a peer check that needs an unreachable replica. */
 const refusedAttemptsMax = 3
 const peerDownMsMax = 10_000
+/** The last pass, which confirms that the partitions are equal. */
+const confirmSeconds = 0.3
+/** The reported fraction falls only if new work would lower it by more than this. */
+const setbackMin = 0.1
 
 /** A repair that an operator requested. It compares with each reachable replica, with retries. */
 export class RepairRun {
@@ -42,7 +47,9 @@ export class RepairRun {
   readonly #options: RepairRunOptions
   readonly #startedAtMs: number
   readonly #work: readonly PeerWork[]
-  readonly #estimate: ProgressEstimate
+  readonly #rate: RecentRate
+  #measured: RepairWork = { done: 0, left: 0 }
+  #fraction = 0
   #state: 'running' | 'done' | 'failed' | 'cancelled' = 'running'
   #finishedAtMs: number | null = null
 
@@ -50,7 +57,7 @@ export class RepairRun {
     this.id = options.id
     this.#options = options
     this.#startedAtMs = options.clock.now()
-    this.#estimate = new ProgressEstimate(options.clock.monotonic())
+    this.#rate = new RecentRate(options.clock)
     this.#work = options.peers.map(({ id, partitions }) => new PeerWork(options, id, partitions))
     this.update()
   }
@@ -66,7 +73,8 @@ export class RepairRun {
 
   /** Samples the progress, and ends the run if no peer is left. */
   update(): void {
-    this.#estimate.observe(this.#measure(), this.#options.clock.monotonic())
+    this.#measured = this.#measure()
+    this.#rate.observe(this.#measured.done)
     if (this.unfinished.length > 0) return
     this.end(this.#work.every(({ remaining }) => remaining.size === 0) ? 'done' : 'failed')
   }
@@ -79,7 +87,7 @@ export class RepairRun {
   }
 
   status() {
-    const { id, mode, dryRun, skipped, peers, clock } = this.#options
+    const { id, mode, dryRun, skipped, peers } = this.#options
     const total = sumOf(this.#work, (work) => work.total)
     const left = sumOf(this.#work, ({ remaining }) => remaining.size)
     const inSessions = this.unfinished.map(({ session }) => session?.partitions ?? 0)
@@ -88,6 +96,10 @@ export class RepairRun {
       .filter(({ remaining, reason }) => remaining.size > 0 && reason !== '')
       .map(({ remaining, reason }) => `${reason} (${remaining.size} partitions left)`)
     const partitions = { done: total - Math.max(left - handled, Math.sign(left)), total }
+    const fraction = fractionOf(this.#measured, partitions)
+    if (fraction > this.#fraction || fraction < this.#fraction - setbackMin)
+      this.#fraction = fraction
+    const perSecond = this.isOver ? 0 : this.#rate.perSecond
     return {
       id,
       mode,
@@ -97,14 +109,14 @@ export class RepairRun {
       reason: this.#state === 'cancelled' ? '' : reasons.join('; '),
       /** Counts pairs of a partition and a peer. */
       partitions,
-      progress: this.#state === 'done' ? 1 : this.#estimate.fraction(partitions),
+      progress: this.#state === 'done' ? 1 : this.#fraction,
       underWay: sum(inSessions) - handled,
       counters: this.#counters,
       peers: peers.map((peer) => peer.id),
       skipped: [...skipped],
       startedAtMs: this.#startedAtMs,
       finishedAtMs: this.#finishedAtMs,
-      etaSeconds: this.isOver ? null : this.#estimate.etaSeconds(clock.monotonic())
+      etaSeconds: perSecond > 0 ? this.#measured.left / perSecond + confirmSeconds : null
     }
   }
 

@@ -35,7 +35,6 @@ const zero: PeerTotals = {
 export class SessionTotals {
   readonly #options: SessionTotalsOptions
   readonly #peers = new Map<string, PeerTotals>()
-  readonly #shipped = new Map<string, number>()
 
   constructor(options: SessionTotalsOptions) {
     this.#options = options
@@ -54,23 +53,7 @@ export class SessionTotals {
     return peers
   }
 
-  /** By peer, the rows that this node's sessions have shipped and have yet to ship. Catch-ups do not count. */
-  get initiated(): Map<string, Record<'converged' | 'backlog', number>> {
-    const rows = new Map(
-      [...this.#shipped].map(([peer, converged]) => [peer, { converged, backlog: 0 }])
-    )
-    for (const { peer, request, counters } of this.#options.outgoing.inFlight) {
-      if (request.catchesUp) continue
-      const converged = (this.#shipped.get(peer) ?? 0) + counters.rowsSent + counters.rowsReceived
-      rows.set(peer, { converged, backlog: counters.rowsToShip })
-    }
-    return rows
-  }
-
-  addOutgoing({ peer, catchesUp }: SessionRequest, outcome: SessionOutcome): void {
-    const { rowsSent, rowsReceived } = outcome.counters
-    if (!catchesUp)
-      this.#shipped.set(peer, (this.#shipped.get(peer) ?? 0) + rowsSent + rowsReceived)
+  addOutgoing({ peer }: SessionRequest, outcome: SessionOutcome): void {
     const before = this.#peers.get(peer) ?? zero
     this.#peers.set(peer, {
       answered: before.answered,
@@ -88,7 +71,6 @@ export class SessionTotals {
 
   forget(peer: string): void {
     this.#peers.delete(peer)
-    this.#shipped.delete(peer)
   }
 
   /** Returns the fraction of keys that differed, or null if the session did not run to its end. */

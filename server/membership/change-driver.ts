@@ -17,18 +17,9 @@ import {
 import { type Ring, targetOf } from '../../ring/ring.ts'
 import type { Progress } from '../peers/codec/frames.ts'
 import { hostNamesOf, type MembershipParts, reachableNodes } from './membership-parts.ts'
-import { type Holdups, holdupsOf } from './phase-conditions.ts'
+import { holdupsOf, type Survey } from './phase-conditions.ts'
 import { describePlan } from './plan.ts'
-import { askProgress, hasHandedOver, type ProgressAnswers, totalMoved } from './progress.ts'
-
-/** What the nodes have answered about the running change. */
-export interface Survey {
-  readonly answers: ProgressAnswers
-  readonly holdups: Holdups
-  readonly moved: ReturnType<typeof totalMoved>
-  /** Whether this node's surveys have shown no progress for `stalledMs`. */
-  readonly isStalled: boolean
-}
+import { askProgress, hasHandedOver, totalMoved } from './progress.ts'
 
 const nextState = { filling: 'inForce', joint: 'complete', handover: 'settled' } as const
 /** How long a node must be silent before a change may go on without it. This is longer than a restart. */
@@ -106,10 +97,12 @@ export class ChangeDriver {
     if (cluster.ring === ring) this.#latest = { layout, answers: new Map([...earlier, ...answers]) }
     const isLongGone = (id: string) => nowMs - (this.#silentSinceMs.get(id) ?? nowMs) >= longGoneMs
     const holdups = holdupsOf({ metadata, metadataDigest, ring, answers, reachable, isLongGone })
-    const moved = totalMoved(this.#latest.answers)
+    const latest = this.#latest.answers
+    const moved = totalMoved(latest)
     const description = describeWorkLeft(ring, { answers, holdups, moved })
     if (description !== this.#workLeft.description) this.#workLeft = { description, sinceMs: nowMs }
-    return { answers, holdups, moved, isStalled: nowMs - this.#workLeft.sinceMs >= stalledMs }
+    const isStalled = nowMs - this.#workLeft.sinceMs >= stalledMs
+    return { answers, latest, holdups, moved, isStalled }
   }
 
   /** Announces a layout and returns its number. Errors: those of `announce`. */
@@ -235,7 +228,7 @@ export class ChangeDriver {
  */
 function describeWorkLeft(
   { epoch, phase }: Ring,
-  { answers, holdups, moved }: Omit<Survey, 'isStalled'>
+  { answers, holdups, moved }: Omit<Survey, 'latest' | 'isStalled'>
 ): string {
   const byNode = [...holdups].map(([id, partitions]) => {
     const rows = phase === 'handover' ? (answers.get(id)?.rows ?? []) : []

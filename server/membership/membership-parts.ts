@@ -1,4 +1,5 @@
 import type { Clock, Log, RandomSource, Timers } from '../../core/ports.ts'
+import type { EntropyBudget } from '../../repair/entropy-budget.ts'
 import type { Handover } from '../../repair/membership/handover.ts'
 import type { MembershipCatchUps } from '../../repair/membership/membership-catch-ups.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
@@ -36,6 +37,7 @@ export interface MembershipParts {
   readonly membershipCatchUps: MembershipCatchUps
   readonly ballotCatchUps: BallotCatchUps
   readonly handover: Handover
+  readonly entropy: EntropyBudget
 }
 
 /** This node and all peers that are up, whether or not they are members. */

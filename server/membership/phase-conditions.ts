@@ -4,7 +4,7 @@ import { copiesOn, hasReached, includesMember, layoutsSince } from '../../ring/l
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
 import { allPartitions, isMoving, type Ring, targetOf } from '../../ring/ring.ts'
 import type { ClusterMetadata } from '../cluster/cluster-metadata.ts'
-import type { ProgressAnswers } from './progress.ts'
+import type { ProgressAnswers, totalMoved } from './progress.ts'
 
 /** The facts about a membership change in one ring epoch. */
 export interface ChangeFacts {
@@ -20,6 +20,17 @@ export interface ChangeFacts {
 
 /** Maps each node that the next state waits for to its partitions. The list of a node may be empty. */
 export type Holdups = ReadonlyMap<string, readonly number[]>
+
+/** What the nodes have answered about the running change. */
+export interface Survey {
+  readonly answers: ProgressAnswers
+  /** The same, and the last answers of the nodes that are silent now. */
+  readonly latest: ProgressAnswers
+  readonly holdups: Holdups
+  readonly moved: ReturnType<typeof totalMoved>
+  /** Whether this node's surveys have shown no progress for some seconds. */
+  readonly isStalled: boolean
+}
 
 /** Finds the nodes that keep the newest layout from its next state. The layout may advance if there are none. */
 export function holdupsOf(facts: ChangeFacts): Holdups {

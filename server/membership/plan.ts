@@ -25,8 +25,11 @@ export function describePlan(parts: MembershipParts, proposal: Proposal, answers
   const { ring } = cluster
   const shifts = shiftsOf(ring, proposal, answers)
   const nodes = nodesOf(ring, proposal, shifts, answers)
-  const most = (field: 'rowsIn' | 'bytesIn') => Math.max(0, ...nodes.map((node) => node[field]))
+  const living = nodes.filter(({ id }) => answers.has(id))
+  const most = (field: 'rowsIn' | 'rowsOut' | 'bytesIn') =>
+    Math.max(0, ...living.map((node) => node[field]))
   const secondsAtCap = most('bytesIn') / config.repair.maxBytesPerSecond
+  const seconds = plannedSeconds(shifts.length, most('rowsIn'), most('rowsOut'), secondsAtCap)
   const { members, replicas, steps, dead } = proposal
   const base = cluster.newestLayout?.id ?? ring.epoch
   const warnings = steps.length === 0 ? [] : dangersOf(parts, proposal, nodes, answers)
@@ -41,8 +44,7 @@ export function describePlan(parts: MembershipParts, proposal: Proposal, answers
     moves: movesOf(ring, proposal, shifts, answers),
     nodes,
     partitions: shifts.map(({ id, before, after }) => ({ id, before, after })),
-    etaSeconds:
-      steps.length === 0 ? 0 : plannedSeconds(shifts.length, most('rowsIn'), secondsAtCap),
+    etaSeconds: steps.length === 0 ? 0 : seconds,
     warnings
   }
 }

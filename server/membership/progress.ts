@@ -1,3 +1,4 @@
+import { sumOf } from '../../core/sum.ts'
 import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import { partitionRange } from '../../storage/rows/keys.ts'
@@ -38,6 +39,8 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
       phase === 'handover'
         ? handoverProblem(parts)
         : membershipCatchUps.problem || ballotProblem(parts),
+    rowsPerSecond:
+      phase === 'handover' ? handover.deletionRate.perSecond : receivedPerSecond(parts),
     unsound: parts.ballotCatchUps.unsound,
     lacksRecords: !cluster.standing.isWhole,
     hasHandedOver: hasHandedOver(parts),
@@ -51,6 +54,10 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
   // A node that forgot the epoch in a crash would confirm writes by the old layout again.
   if (phase !== 'settled') await disk.unlessFull(parts.store.sync())
   return { kind: 'progress', ...facts, rowsMoved, bytesMoved, rows, rowBytes }
+}
+
+function receivedPerSecond({ selfId, entropy }: MembershipParts): number {
+  return sumOf(entropy.accounts(), (one) => (one.node === selfId ? one.convergingPerSecond : 0))
 }
 
 /**

@@ -5,10 +5,9 @@ import { replicaCount } from '../../ring/replication.ts'
 import { isMoving, targetOf } from '../../ring/ring.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import type { Progress } from '../peers/codec/frames.ts'
-import type { Survey } from './change-driver.ts'
 import { hostNamesOf, type MembershipParts } from './membership-parts.ts'
-import { rowsIn } from './progress.ts'
-import { progressOf, secondsLeft } from './time-left.ts'
+import type { Survey } from './phase-conditions.ts'
+import { estimateChange } from './time-left.ts'
 
 const work = {
   filling: 'is receiving its data',
@@ -59,18 +58,14 @@ function describeChange(parts: MembershipParts, layout: Layout, survey: Survey) 
   const moving = before ? { ...ring, inForce: [before, ...ring.inForce] } : ring
   const total = layout.replicas.filter((_, i) => waiting.has(i) || isMoving(moving, i)).length
   const { moved } = survey
-  const rowsMoved = Math.max(moved.rowsMoved, layout.rowsMoved)
-  const toFill = phase === 'filling' ? rowsToFill(survey) : 0
-  const progress = { phase, total, waiting: waiting.size, rowsMoved, rowsToFill: toFill }
   return {
     changes: layout.steps,
     started: isoTime(layout.startedMs),
     phase,
     partitions: { done: total - waiting.size, total, waiting: [...waiting].sort((a, b) => a - b) },
-    rowsMoved,
+    rowsMoved: Math.max(moved.rowsMoved, layout.rowsMoved),
     bytesMoved: Math.max(moved.bytesMoved, layout.bytesMoved),
-    progress: progressOf(progress),
-    etaSeconds: isStuck(survey) ? null : secondsLeft(progress, layout, parts.clock.now()),
+    ...estimateChange(ring, phase, survey, { total, waiting: waiting.size }),
     waitingFor: waitsOf(parts, survey, work[phase])
   }
 }
@@ -94,21 +89,4 @@ function reasonFor(
   if (answer !== undefined) return answer.reason === '' ? doing : `${doing}; ${answer.reason}`
   if (isUp) return 'has not answered yet'
   return `is down: start it, or run \`anneal node remove ${name}\` if that id will never return`
-}
-
-/**
- * Whether the change is stuck: it makes no progress, or waits for a node that is silent or reports an obstacle. The
- * time left is then unknown.
- */
-function isStuck({ answers, holdups, isStalled }: Survey): boolean {
-  return isStalled || [...holdups.keys()].some((id) => answers.get(id)?.reason !== '')
-}
-
-function rowsToFill({ answers, holdups }: Survey): number {
-  let rows = 0
-  for (const [id, unfilled] of holdups) {
-    const held = answers.get(id)?.rows ?? []
-    for (const partition of unfilled) rows += rowsIn(answers, partition) - (held[partition] ?? 0)
-  }
-  return rows
 }

@@ -1,82 +1,78 @@
-import type { Layout } from '../../ring/layout.ts'
-import type { Ring } from '../../ring/ring.ts'
+import { secondsLeft } from '../../core/recent-rate.ts'
+import { sum, sumOf } from '../../core/sum.ts'
+import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
+import type { Survey } from './phase-conditions.ts'
+import { rowsIn } from './progress.ts'
 
-/** The progress of a membership change. */
-export interface ChangeProgress {
-  readonly phase: Exclude<Ring['phase'], 'settled'>
-  /** The partitions that move, and the partitions that have not finished this phase. */
-  readonly total: number
-  readonly waiting: number
-  readonly rowsMoved: number
-  readonly rowsToFill: number
-}
-
-/** The measured rates of a node without client traffic. */
-const perSecond = { rowsFilled: 30_000, partitionsProven: 100, rowsHandedOver: 20_000 }
+/** The measured rates of one node without client traffic. They apply to the phases that have not begun. */
+const usualPerSecond = { rowsFilled: 20_000, partitionsProven: 100, rowsHandedOver: 20_000 }
 /** The minimum duration of a phase. Its sessions and messages take this long however few rows move. */
 const phaseSeconds = 1
 /** The share of the whole change at which each phase starts and ends. */
 const shares = { filling: [0, 0.6], joint: [0.6, 0.7], handover: [0.7, 0.99] } as const
 
 /**
- * Estimates the duration of a change that has not begun. `rows` and `secondsAtCap` refer to the node that receives the
- * most.
+ * Estimates the duration of a change that has not begun. The other arguments refer to the nodes that receive and that
+ * hand over the most.
  */
-export function plannedSeconds(partitions: number, rows: number, secondsAtCap: number): number {
-  const filling = phaseSeconds + Math.max(rows / perSecond.rowsFilled, secondsAtCap)
-  return Math.ceil(filling + jointSeconds(partitions) + handoverSeconds(rows))
+export function plannedSeconds(
+  partitions: number,
+  rowsIn: number,
+  rowsOut: number,
+  secondsAtCap: number
+): number {
+  const filling = phaseSeconds + Math.max(rowsIn / usualPerSecond.rowsFilled, secondsAtCap)
+  const handover = phaseSeconds + rowsOut / usualPerSecond.rowsHandedOver
+  return Math.ceil(filling + jointSeconds(partitions) + handover)
 }
 
-/** Returns the completed fraction of the whole change, from 0 to 0.99. */
-export function progressOf({
-  phase,
-  total,
-  waiting,
-  rowsMoved,
-  rowsToFill
-}: ChangeProgress): number {
+/**
+ * Estimates the completed fraction of a running change, from 0 to 0.99, and the time until its last phase ends. `total`
+ * counts the partitions that move, and `waiting` those that have not finished the phase.
+ *
+ * The rows that are left come from the Merkle trees, because the counters of a session do not survive a restart.
+ */
+export function estimateChange(
+  ring: Ring,
+  phase: keyof typeof shares,
+  survey: Survey,
+  { total, waiting }: Record<'total' | 'waiting', number>
+) {
+  const { latest, holdups } = survey
+  const most = allPartitions(ring).map((partition) => rowsIn(latest, partition))
+  const fills = [...(phase === 'filling' ? holdups : [])].map(([id, unfilled]) => {
+    const { rows = [], rowsPerSecond = 0 } = latest.get(id) ?? {}
+    const left = sumOf(unfilled, (partition) => (most[partition] ?? 0) - (rows[partition] ?? 0))
+    return { left, perSecond: rowsPerSecond }
+  })
+  const { replicas } = targetOf(ring)
+  const handovers = [...latest].map(([id, { rows, rowsPerSecond }]) => ({
+    left: sum(rows.filter((_, partition) => !replicas[partition]?.includes(id))),
+    perSecond: (phase === 'handover' && rowsPerSecond) || usualPerSecond.rowsHandedOver
+  }))
+  const filling = isStuck(survey) ? null : secondsLeft(fills)
+  const joint = phase === 'handover' ? 0 : jointSeconds(phase === 'joint' ? waiting : total)
+  const handover = phaseSeconds + (secondsLeft(handovers) ?? 0)
+
+  const rowsToFill = sum(most.map((rows, partition) => rows * ring.pending(partition).length))
+  const left =
+    rowsToFill > 0 ? sumOf(fills, (fill) => fill.left) / rowsToFill : waiting / (total || 1)
   const [from, to] = shares[phase]
-  const hasRows = phase === 'filling' && rowsMoved + rowsToFill > 0
-  const done = hasRows ? rowsMoved / (rowsMoved + rowsToFill) : 1 - waiting / (total || 1)
-  return Number((from + (to - from) * done).toFixed(3))
-}
-
-/**
- * Estimates the time left: it extrapolates the running phase and adds the usual time of the later ones. Returns null
- * during the first 2 % of the rows.
- */
-export function secondsLeft(
-  { phase, total, waiting, rowsMoved, rowsToFill }: ChangeProgress,
-  { startedMs, finishedMs }: Layout,
-  nowMs: number
-): number | null {
-  const rows = rowsMoved + rowsToFill
-  const since = (ms: number) => Math.max(0, (nowMs - ms) / 1000)
-  if (phase === 'joint') return Math.ceil(jointSeconds(waiting) + handoverSeconds(rows))
-  if (phase === 'handover') {
-    // A former replica compares all its partitions before it empties the first.
-    const seconds = Math.max(0, since(finishedMs) - phaseSeconds)
-    const usual = { seconds: rows / perSecond.rowsHandedOver, weight: 0.2 }
-    return Math.ceil(extrapolate(1 - waiting / (total || 1), seconds, usual)) || 1
+  return {
+    progress: Number((to - (to - from) * Math.min(1, left)).toFixed(3)),
+    etaSeconds: filling === null ? null : Math.ceil(filling + joint + handover)
   }
-  if (rowsMoved < rows / 50) return null
-  const usual = { seconds: rows / perSecond.rowsFilled, weight: 0.02 }
-  const filling = extrapolate(rows === 0 ? 1 : rowsMoved / rows, since(startedMs), usual)
-  return Math.ceil(filling + jointSeconds(total) + handoverSeconds(rows))
 }
 
 /**
- * Extrapolates the duration of a phase from its progress. Early measurements are unsteady, so they are blended with the
- * usual duration, as if the share `weight` had already been done at the usual pace.
+ * Whether the change makes no progress, or waits for a node that is silent or has an obstacle. A node reports an obstacle
+ * until its next session has ended, so the report does not count while rows move.
  */
-function extrapolate(done: number, seconds: number, usual: Record<'seconds' | 'weight', number>) {
-  return ((1 - done) * (seconds + usual.weight * usual.seconds)) / (done + usual.weight)
+function isStuck({ answers, holdups, isStalled }: Survey): boolean {
+  const isHeldUp = (id: string) => answers.get(id)?.reason !== '' && !answers.get(id)?.rowsPerSecond
+  return isStalled || holdups.keys().some(isHeldUp)
 }
 
 function jointSeconds(partitions: number): number {
-  return Math.max(phaseSeconds, partitions / perSecond.partitionsProven)
-}
-
-function handoverSeconds(rows: number): number {
-  return phaseSeconds + rows / perSecond.rowsHandedOver
+  return Math.max(phaseSeconds, partitions / usualPerSecond.partitionsProven)
 }

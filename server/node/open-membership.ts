@@ -1,6 +1,7 @@
 import { Handover } from '../../repair/membership/handover.ts'
 import type { RepairService } from '../../repair/schedule/repair-service.ts'
 import { MembershipAdmin } from '../membership/membership-admin.ts'
+import type { MembershipParts } from '../membership/membership-parts.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import type { NodeCore } from './open-core.ts'
 import type { RepairParts } from './repair-parts.ts'
@@ -11,7 +12,7 @@ const compareTimeoutMs = 5000
 export function openMembership(
   core: NodeCore,
   { handoff: { store: hints, remoteHints }, history }: RepairParts,
-  handover: Handover,
+  work: Pick<MembershipParts, 'handover' | 'entropy'>,
   { membershipCatchUps }: RepairService,
   ballotCatchUps: BallotCatchUps
 ) {
@@ -26,7 +27,7 @@ export function openMembership(
       }),
     hints,
     remoteHints,
-    handover,
+    ...work,
     membershipCatchUps,
     ballotCatchUps
   })

@@ -22,8 +22,8 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
   const { service, requestFailures } = openAntiEntropy(core, parts, reports, ballots.catchUps)
   const { tasks, tombstoneCollector, droppedRows, scrub } = openMaintenance(core, parts)
   const handover = openHandover(core, parts)
-  const membership = openMembership(core, parts, handover, service, ballots.catchUps)
   const entropy = openEntropy(core, handoff, service)
+  const membership = openMembership(core, parts, { handover, entropy }, service, ballots.catchUps)
   const backgroundTasks = new BackgroundTasks({
     ...core,
     timers: core.peers.polls,
@@ -74,11 +74,11 @@ export function openRepair(core: NodeCore, parts: RepairParts) {
 
 function openEntropy(core: NodeCore, handoff: HintedHandoff, service: RepairService) {
   return new EntropyBudget({
-    clock: core.clock,
+    ...core,
     regionOf: core.cluster.regionOf,
     peers: () => core.cluster.others.map(({ id }) => id),
     hints: handoff.store,
     delivery: handoff.delivery,
-    sessions: service.totals
+    service
   })
 }

@@ -22,7 +22,7 @@ export class OwnStatus {
 
   constructor(node: NodeParts) {
     this.#node = node
-    this.#repairs = new OwnRepairs(node.id, node.repair.service, node.clock)
+    this.#repairs = new OwnRepairs(node.id, node.repair.service)
   }
 
   readonly measure = async (): Promise<void> => {
@@ -45,9 +45,9 @@ export class OwnStatus {
       nowMs: clock.now(),
       diskFreeBytes: disk.space?.freeBytes ?? 0,
       diskBytes: disk.space?.totalBytes ?? 0,
-      entropy: repair.entropy.byRegion.filter(
-        (each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0
-      ),
+      entropy: repair.entropy
+        .accounts()
+        .filter((each) => each.backlog + each.divergingPerSecond + each.convergingPerSecond > 0),
       hints: hintsReport(handoff.store)
     }
     const repairs = this.#repairs.running(

@@ -3,6 +3,7 @@ import type { ClusterKeys } from '../../core/secrets.ts'
 import type { Deadlines } from '../../core/time-limit.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import type { PeerCheck } from '../../repair/ingest/peer-check.ts'
+import type { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
 import type { Standings } from '../../repair/standings.ts'
 import type { CollectedDeletes } from '../../repair/tombstones/collected-deletes.ts'
 import type { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
@@ -49,6 +50,7 @@ export interface CoordinatorContext {
   readonly collected: CollectedDeletes
   /** Null if hinted handoff is off, which also turns off fallbacks. */
   readonly hints: LocalHints | null
+  readonly marks: Pick<PriorityMarks, 'countUnhinted'>
   /** May still hold earlier hints when hinted handoff is off. */
   readonly hintStore: HintStore
   readonly remoteHints: RemoteHints

@@ -3,7 +3,7 @@ import { namesThat } from '../../core/wording.ts'
 import { clusterHistory, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'
 import { assessCopies, type PartitionState } from './assess/copies.ts'
-import { entropyOf } from './assess/entropy.ts'
+import { backlogsOf, divergenceFindings, entropyOf } from './assess/entropy.ts'
 import { finding } from './assess/finding.ts'
 import { Liveness } from './assess/liveness.ts'
 import { nodeFindings } from './assess/node-findings.ts'
@@ -31,11 +31,13 @@ export function describeCluster(view: ClusterView): ClusterDescription {
   const states = assessCopies(view, liveness)
   const { replicas, laggingNodes, ...assessed } = assessReplicas(view, liveness, states)
   const votes = assessVotes(view, liveness)
+  const backlogs = backlogsOf(view, liveness, states)
   const findings = [
     ...availabilityFindings(view, availability),
     ...(votes ? [votes] : []),
     ...nodeFindings(view, liveness),
     ...securityFindings(liveness, view.nowMs),
+    ...divergenceFindings(backlogs, liveness),
     ...assessed.findings
   ].sort((a, b) => severities.indexOf(a.severity) - severities.indexOf(b.severity))
   const map = mapOf(view, states)
@@ -49,10 +51,10 @@ export function describeCluster(view: ClusterView): ClusterDescription {
     replicas,
     // Several members may report the same finding.
     findings: [...new Map(findings.map((each) => [each.text, each])).values()],
-    repairs: runningRepairs(liveness),
+    repairs: runningRepairs(liveness, backlogs),
     change: view.change,
     waits: waitsOf(view, liveness),
-    entropy: entropyOf(liveness, replicas),
+    entropy: entropyOf(backlogs, liveness),
     nodes: view.members.map((member, i) => ({
       ...describeNode(view, liveness, member, map.nodes[i]?.verifiedAt ?? []),
       partitionsOwned: owned.get(member.id)?.length ?? 0

@@ -67,7 +67,9 @@ const repair = Type.Object({
   startedAt: dateTime,
   partitions: Type.Object({ done: Type.Integer(), total: count('Pairs of partition and peer') }),
   progress: share('The estimated share of the work that is done'),
-  etaSeconds: figure('null while there is no progress'),
+  etaSeconds: figure(
+    'For background repair, the time until both nodes have all their rows, however many sessions that takes; null while there is no progress, or divergence grows faster than repair removes it'
+  ),
   differences: count('Keys found to differ'),
   rows: count('Rows shipped, in both directions'),
   bytes: Type.Integer()
@@ -76,10 +78,14 @@ const repair = Type.Object({
 const entropy = Type.Object({
   regions: ids('Two regions, or the same one twice'),
   backlog: Type.Number({ description: 'Copies of rows that are known to be missing' }),
-  divergingPerSecond: Type.Number({ description: 'The average of the last 30 seconds' }),
-  convergingPerSecond: Type.Number(),
+  divergingPerSecond: Type.Number({
+    description: 'The recent rate of missed writes; 0 unless they have gone on for some seconds'
+  }),
+  convergingPerSecond: Type.Number({
+    description: 'The recent rate at which hints and sessions deliver copies'
+  }),
   etaSeconds: figure(
-    'The time until the backlog is gone at these rates; null if the backlog does not shrink, or a member is down'
+    'The time until the backlog is gone at these rates; null if the backlog does not shrink, or a member that is behind is down'
   ),
   summary: Type.String()
 })
@@ -183,8 +189,7 @@ export const overviewSchema = Type.Object(
     change: membershipSchema.properties.change,
     waits: Type.Array(wait),
     entropy: Type.Array(entropy, {
-      description:
-        'The pairs of regions that have a backlog; empty while replicas differ, since the backlog is not known then'
+      description: 'The pairs of regions that have a backlog, or whose replicas keep missing writes'
     }),
     nodes: Type.Array(node),
     hotKeys: Type.Array(hotKey, {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { OperatedCluster } from '../server/membership/operated-cluster.ts'
+import { assertEstimates, rows, startWithRows, writeRow } from '../server/status/estimates.ts'
 
 test('the entropy budget follows a cut between two regions, from every node', async () => {
   const cluster = await OperatedCluster.start({
@@ -52,3 +53,94 @@ test('the entropy budget follows a cut between two regions, from every node', as
   const ratio = (sim.time.nowMs - sinceMs) / 1000 / (shrinking?.etaSeconds ?? 0)
   assert.ok(ratio > 0.5 && ratio < 2, `it took ${ratio} times the estimate`)
 })
+
+async function overviewOn(cluster: OperatedCluster, id: string) {
+  return (await cluster.sim.settle(cluster.node(id).overview.collect())).overview
+}
+
+async function wipe(cluster: OperatedCluster, id: string): Promise<void> {
+  await cluster.kill(id)
+  cluster.host(id).replaceDisk(new Map())
+  await cluster.startNodes(id)
+}
+
+/** Follows the refill of a node from another one. Nothing has asked for a status before a fifth has arrived. */
+async function followRefill(cluster: OperatedCluster, id: string): Promise<void> {
+  const total = cluster.rowsOn(id)
+  await wipe(cluster, id)
+  await cluster.until('a fifth has arrived', () => cluster.rowsOn(id) >= total / 5)
+  const estimates = async () => {
+    const { entropy, repairs, findings } = await overviewOn(cluster, 'n2')
+    assert.deepEqual(
+      findings.filter(({ text }) => text.startsWith('divergence')),
+      []
+    )
+    if (cluster.rowsOn(id) === total) return null
+    const shipping = repairs.filter((repair) => repair.rows > 0)
+    return [entropy[0]?.etaSeconds ?? null, ...shipping.map(({ etaSeconds }) => etaSeconds)]
+  }
+  await assertEstimates(cluster, estimates, 0)
+}
+
+for (const id of ['n1', 'n3']) {
+  test(`the first status has the time left for the whole refill of ${id}`, async () => {
+    await followRefill(await startWithRows(), id)
+  })
+}
+
+test('a refill has a time left also if the members have changed before', async () => {
+  const cluster = await startWithRows({ initialMembers: 2 })
+  await cluster.startNodes('n3')
+  await cluster.commit({ join: ['n3'] }, { force: true })
+  await cluster.settled()
+  await followRefill(cluster, 'n3')
+})
+
+test("an operator's repair of rows that were overwritten has a time left", async () => {
+  const cluster = await startWithRows({
+    rowBytes: 10,
+    settings: ['hints.enabled=false', 'repair.enabled=false', 'repair.maxBytesPerSecond=250000']
+  })
+  await cluster.kill('n3')
+  for (let i = 0; i < rows; i += 5) await cluster.sim.settle(writeRow(cluster, i, 64_000))
+  await cluster.startNodes('n3')
+  await cluster.sim.time.advance(10_000)
+  const { runs } = cluster.node('n1').repair.service
+  runs.start({ mode: 'incremental', dryRun: false, partitions: null })
+  await assertEstimates(cluster, async () => {
+    const [repair] = (await overviewOn(cluster, 'n2')).repairs
+    return repair ? [repair.etaSeconds] : null
+  })
+})
+
+for (const setting of ['hints.enabled=true', 'hints.enabled=false', 'hints.maxAgeMs=1000']) {
+  test(`status says that divergence outgrows a running repair, with ${setting}`, async () => {
+    const cluster = await startWithRows({
+      rowBytes: 1000,
+      settings: [setting, 'repair.maxBytesPerSecond=4096']
+    })
+    const writeFor = async (seconds: number) => {
+      for (let i = 0; i < 20 * seconds; i++) {
+        void writeRow(cluster, i % rows, 1000).catch(() => {})
+        await cluster.sim.time.advance(50)
+      }
+      const overview = await overviewOn(cluster, 'n2')
+      return {
+        ...overview,
+        found: overview.findings.find(({ text }) => text.startsWith('divergence'))
+      }
+    }
+    await wipe(cluster, 'n3')
+    assert.equal((await writeFor(10)).found, undefined, 'n3 gets every new write')
+
+    cluster.sim.network.cut('n1', 'n3')
+    const { found, entropy, repairs } = await writeFor(30)
+    assert.match(found?.text ?? '', /^divergence grows faster than repair removes it: n3 misses/)
+    assert.match(entropy[0]?.summary ?? '', /the backlog grows by \d+ rows a second$/)
+    assert.ok(repairs.some((repair) => repair.rows > 0))
+    for (const { etaSeconds } of [...entropy, ...repairs]) assert.equal(etaSeconds, null)
+
+    cluster.sim.network.healAll()
+    assert.equal((await writeFor(10)).found, undefined, 'n3 gets every new write again')
+  })
+}

@@ -29,9 +29,10 @@ export class WriteHandoff {
    * the hint, which does not count for the quorum, and the result is null.
    */
   placeHint(replica: string, failure: Outcome): string | null {
-    const { hints } = this.#context
+    const { hints, marks } = this.#context
     const { write, staged } = this.#sender
     const reason = failureReasonOf(failure)
+    if (hints === null) marks.countUnhinted(replica)
     if (hints === null || reason === 'bad_request') return null
     const fallback = this.#nextFallback(replica, reason)
     if (fallback === null) hints.keep(replica, write.key, staged.result.versions)

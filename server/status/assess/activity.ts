@@ -2,8 +2,9 @@ import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
 import { showSize } from '../../../core/show-size.ts'
 import { amount, names, repairName } from '../../../core/wording.ts'
 import { formatChangeSteps } from '../../../ring/layout.ts'
-import type { ClusterView } from '../cluster-view.ts'
+import type { ClusterView, RunningRepair } from '../cluster-view.ts'
 import type { Overview } from '../schemas.ts'
+import { type NodeBacklog, secondsToConverge } from './entropy.ts'
 import type { Liveness } from './liveness.ts'
 import { hintsByTarget } from './replicas.ts'
 
@@ -11,7 +12,10 @@ import { hintsByTarget } from './replicas.ts'
  * Lists the repairs that run on any node. It omits the sessions of a membership change, which are shown as part of that
  * change.
  */
-export function runningRepairs({ answered }: Liveness): Overview['repairs'] {
+export function runningRepairs(
+  { answered }: Liveness,
+  backlogs: readonly NodeBacklog[]
+): Overview['repairs'] {
   return answered.flatMap(({ id: node, answer }) =>
     answer.repairs
       .filter(({ kind }) => kind !== 'move')
@@ -23,12 +27,19 @@ export function runningRepairs({ answered }: Liveness): Overview['repairs'] {
         startedAt: isoTime(repair.startedMs),
         partitions: { done: repair.partitionsDone, total: repair.partitionsTotal },
         progress: Math.min(1, Number(repair.progress.toFixed(3))),
-        etaSeconds: repair.etaSeconds === 0 ? null : Number(repair.etaSeconds.toFixed(1)),
+        etaSeconds: timeLeftOf(repair, node, backlogs),
         differences: repair.differences,
         rows: repair.rows,
         bytes: repair.bytes
       }))
   )
+}
+
+/** A background session may be one of many, so its time left is that of all the rows that its two nodes lack. */
+function timeLeftOf(repair: RunningRepair, node: string, backlogs: readonly NodeBacklog[]) {
+  const nodes = backlogs.filter(({ id }) => id === node || repair.peers.includes(id))
+  if (repair.id === '' || nodes.some(({ isGrowing }) => isGrowing)) return secondsToConverge(nodes)
+  return Number(repair.etaSeconds.toFixed(1)) || null
 }
 
 /** Lists the work that is held up, and what it is waiting for. */

@@ -92,7 +92,7 @@ function addPairs(
   }
 }
 
-function keysIn(liveness: Liveness, node: string, partition: number): number {
+export function keysIn(liveness: Liveness, node: string, partition: number): number {
   return liveness.member(node)?.answer?.keys.counts[partition] ?? 0
 }
 

@@ -1,83 +1,144 @@
 import { compareByKey } from '../../../core/order.ts'
+import { secondsLeft } from '../../../core/recent-rate.ts'
 import { sumOf } from '../../../core/sum.ts'
-import { amount, names, roughDuration } from '../../../core/wording.ts'
-import type { Overview } from '../schemas.ts'
+import { amount, roughDuration } from '../../../core/wording.ts'
+import type { ClusterView, NodeFigures } from '../cluster-view.ts'
+import type { Finding, Overview } from '../schemas.ts'
+import { keysIn, type PartitionState } from './copies.ts'
+import { finding } from './finding.ts'
 import type { Liveness } from './liveness.ts'
 
-type BacklogRates = Pick<
-  Overview['entropy'][number],
-  'backlog' | 'divergingPerSecond' | 'convergingPerSecond'
->
+type Account = NodeFigures['entropy'][number]
 
-/**
- * Adds up the entropy budgets of all nodes by pair of regions, and leaves out the pairs that have no backlog.
- *
- * Returns nothing while replicas are known to differ. A session counts only the rows that it has listed so far, so the
- * backlog would be far too small, and the rates would follow the session instead of the writes.
- */
-export function entropyOf(
+/** What one member lacks, and how fast that changes. */
+export type NodeBacklog = ReturnType<typeof backlogsOf>[number]
+
+/** The margin for the noise of the two rates, as in the alert AnnealEntropyGrowing. */
+const growthFactorMin = 1.1
+/** A smaller backlog of hints, in seconds of missed writes, is only on its way. */
+const backlogSecondsMin = 5
+
+/** Adds up the entropy budgets of all nodes, by the member that lacks the rows. */
+export function backlogsOf(
+  { ring }: ClusterView,
   liveness: Liveness,
-  { differing }: Overview['replicas']
-): Overview['entropy'] {
-  const { answered } = liveness
-  const isRepairing = answered.some(({ answer }) =>
-    answer.repairs.some(({ kind, differences }) => kind !== 'move' && differences > 0)
-  )
-  if (isRepairing || differing > 0) return []
-  const entries = answered.flatMap(({ region: own, answer }) =>
-    answer.figures.entropy.map((entry) => ({
-      ...entry,
-      regions: [own, entry.region].sort()
-    }))
-  )
-  return [...Map.groupBy(entries, ({ regions }) => regions.join(' '))]
-    .sort(compareByKey)
-    .map(([, group]) => budgetOf(group, liveness))
-    .filter(({ backlog }) => backlog !== 0)
+  states: readonly PartitionState[]
+) {
+  const all = liveness.answered.flatMap(({ answer }) => answer.figures.entropy)
+  const lacking = states.flatMap(({ copies }, partition) => {
+    const most = Math.max(...copies.map(({ node }) => keysIn(liveness, node, partition)))
+    // The counts of equal replicas differ too, by writes in transit and by tombstones that are being collected.
+    return copies
+      .filter(({ state }) => state !== 'verified' && state !== 'unverified')
+      .filter(({ node }) => ring.replicas(partition).includes(node))
+      .map(({ node }) => {
+        const keys = liveness.member(node)?.answer?.keys.counts[partition] ?? most
+        return { node, keys: most - keys }
+      })
+  })
+  const lackingByNode = Map.groupBy(lacking, ({ node }) => node)
+  return liveness.members.map(({ id, region }) => {
+    const accounts = all.filter(({ node }) => node === id)
+    const { backlog, divergingPerSecond, convergingPerSecond } = totalsOf(accounts)
+    // Hints and sessions know only a part of what a node lacks, and the numbers of keys show another part.
+    const left = Math.max(
+      backlog,
+      sumOf(lackingByNode.get(id) ?? [], ({ keys }) => keys)
+    )
+    const isGrowing =
+      divergingPerSecond > growthFactorMin * convergingPerSecond &&
+      (left > backlogSecondsMin * divergingPerSecond || accounts.some((one) => one.lacksHints))
+    const weightOf = (one: Account) => one.backlog + one.convergingPerSecond
+    const [source] = accounts.toSorted((a, b) => weightOf(b) - weightOf(a))
+    return {
+      id,
+      /** The region of the node, and the one from which it gets most rows. */
+      regions: [region, source?.region ?? region].sort(),
+      backlog: left,
+      divergingPerSecond,
+      convergingPerSecond,
+      isGrowing
+    }
+  })
 }
 
-/** Adds up the entries of one pair of regions. */
-function budgetOf(group: readonly (BacklogRates & { regions: string[] })[], liveness: Liveness) {
-  const sum = (field: keyof BacklogRates) =>
-    Number(sumOf(group, (entry) => entry[field]).toFixed(1))
-  const regions = group[0]?.regions ?? []
-  const figures = {
+function totalsOf(parts: readonly Omit<Account, 'node' | 'region' | 'lacksHints'>[]) {
+  const sum = (field: keyof (typeof parts)[number]) =>
+    Number(sumOf(parts, (part) => part[field]).toFixed(1))
+  return {
     backlog: sum('backlog'),
     divergingPerSecond: sum('divergingPerSecond'),
     convergingPerSecond: sum('convergingPerSecond')
   }
-  const absent = liveness.down.filter((id) => regions.includes(liveness.member(id)?.region ?? ''))
-  const { etaSeconds, outlook } = outlookOf(figures, liveness.hosts.shorten(absent))
-  return { regions, ...figures, etaSeconds, summary: summaryOf(regions, figures, outlook) }
 }
 
-function summaryOf(regions: readonly string[], figures: BacklogRates, outlook: string): string {
-  // The backlog is a lower bound, because it does not count a write whose hint was dropped.
-  const summary = `${placeOf(regions)}the replicas are at least ${amount(figures.backlog, 'row')} behind, and ${outlook}`
-  if (regions[0] === regions[1]) return summary
-  // Between regions, the two rates tell whether the link is fast enough.
-  return `${summary}. Each second, ${figures.divergingPerSecond} rows diverge and ${figures.convergingPerSecond} converge`
+/** Estimates when the nodes will have all their rows. Returns null if their backlog does not shrink, or they have none. */
+export function secondsToConverge(nodes: readonly NodeBacklog[]): number | null {
+  const tasks = nodes.map((node) => ({
+    left: node.backlog,
+    perSecond: Math.max(0, node.convergingPerSecond - node.divergingPerSecond)
+  }))
+  if (nodes.some(({ isGrowing }) => isGrowing)) return null
+  return Math.ceil(secondsLeft(tasks) ?? 0) || null
 }
 
-/**
- * Estimates when a backlog ends. There is no estimate while `absent` members are down, because the backlog lasts until
- * they return.
- */
-function outlookOf(figures: BacklogRates, absent: readonly string[]) {
-  const shrinking = figures.convergingPerSecond - figures.divergingPerSecond
+/** Reports the members that fall further behind. */
+export function divergenceFindings(
+  backlogs: readonly NodeBacklog[],
+  liveness: Liveness
+): Finding[] {
+  const growing = backlogs.filter(({ isGrowing }) => isGrowing)
+  if (growing.length === 0) return []
+  const { divergingPerSecond, convergingPerSecond } = totalsOf(growing)
+  const ids = growing.map(({ id }) => id)
+  const text = `divergence grows faster than repair removes it: ${liveness.namesThat(ids, 'misses', 'miss')} ${divergingPerSecond} writes a second, and repair delivers ${convergingPerSecond}`
+  const advice = ids.every(liveness.isUp)
+    ? 'check the disks and links of these nodes, lower the rate of writes, or raise `repair.maxBytesPerSecond`'
+    : 'bring back the nodes that are down'
+  return [finding('problem', 'differences', text, advice)]
+}
+
+/** Adds up the backlogs by pair of regions, and leaves out the pairs that have none. */
+export function entropyOf(
+  backlogs: readonly NodeBacklog[],
+  liveness: Liveness
+): Overview['entropy'] {
+  const behind = backlogs.filter(({ backlog, isGrowing }) => backlog > 0 || isGrowing)
+  const pairs = Map.groupBy(behind, ({ regions }) => regions.join(' '))
+  return [...pairs].sort(compareByKey).map(([, nodes]) => {
+    const regions = nodes[0]?.regions ?? []
+    const figures = totalsOf(nodes)
+    const { etaSeconds, outlook } = outlookOf(nodes, liveness)
+    // The backlog is a lower bound. Only a session finds a missed write to an existing key that has no hint.
+    const lag = figures.backlog > 0 ? `at least ${amount(figures.backlog, 'row')} ` : ''
+    // Between regions, the two rates tell whether the link is fast enough.
+    const rates =
+      regions[0] === regions[1]
+        ? ''
+        : `. Each second, ${figures.divergingPerSecond} rows diverge and ${figures.convergingPerSecond} converge`
+    const summary = `${placeOf(regions)}the replicas are ${lag}behind, and ${outlook}${rates}`
+    return { regions, ...figures, etaSeconds, summary }
+  })
+}
+
+/** Says when a backlog ends. There is no estimate while one of the nodes is down, because its backlog lasts until it returns. */
+function outlookOf(nodes: readonly NodeBacklog[], liveness: Liveness) {
+  const absent = liveness.down.filter((id) => nodes.some((node) => node.id === id))
   if (absent.length > 0) {
-    return { etaSeconds: null, outlook: `are waiting for ${names(absent)} to come back` }
+    return { etaSeconds: null, outlook: `are waiting for ${liveness.names(absent)} to come back` }
   }
-  if (shrinking > 0) {
-    const etaSeconds = Math.ceil(figures.backlog / shrinking)
+  const etaSeconds = secondsToConverge(nodes)
+  if (etaSeconds !== null) {
     return { etaSeconds, outlook: `will be equal in ${roughDuration(etaSeconds)}` }
   }
-  const growth = Math.round(-shrinking)
+  const growth = sumOf(nodes, (node) =>
+    node.isGrowing ? node.divergingPerSecond - node.convergingPerSecond : 0
+  )
   return {
-    etaSeconds: null,
+    etaSeconds,
     outlook:
       growth > 0
-        ? `the backlog grows by ${amount(growth, 'row')} a second`
+        ? `the backlog grows by ${amount(Math.ceil(growth), 'row')} a second`
         : 'the backlog is not shrinking'
   }
 }

@@ -1,8 +1,7 @@
-import type { Clock } from '../../../core/ports.ts'
 import type { SessionCounters } from '../../../repair/anti-entropy/session-outcome.ts'
-import { ProgressEstimate, workOf } from '../../../repair/schedule/progress-estimate.ts'
 import type { RunStatus } from '../../../repair/schedule/repair-run.ts'
 import type { RepairService } from '../../../repair/schedule/repair-service.ts'
+import { fractionOf, workOf } from '../../../repair/schedule/repair-work.ts'
 import { allPartitions, type Ring } from '../../../ring/ring.ts'
 import type { PeerLedger, RunningRepair } from '../cluster-view.ts'
 
@@ -24,14 +23,10 @@ export function trafficOf(counters: SessionCounters) {
 export class OwnRepairs {
   readonly #selfId: string
   readonly #service: RepairService
-  readonly #clock: Clock
-  /** The progress of the sessions that belong to no run. It is sampled only when a status is requested. */
-  readonly #estimates = new WeakMap<Session['request'], ProgressEstimate>()
 
-  constructor(selfId: string, service: RepairService, clock: Clock) {
+  constructor(selfId: string, service: RepairService) {
     this.#selfId = selfId
     this.#service = service
-    this.#clock = clock
   }
 
   /**
@@ -77,12 +72,6 @@ export class OwnRepairs {
 
   #describeSession(session: Session): RunningRepair {
     const { request, counters, startedAtMs, unfinished, peer } = session
-    const nowMs = this.#clock.monotonic()
-    const estimate =
-      this.#estimates.get(request) ??
-      new ProgressEstimate(nowMs - (this.#clock.now() - startedAtMs))
-    this.#estimates.set(request, estimate)
-    estimate.observe(workOf(counters, false), nowMs)
     const total = request.partitions.length
     const done = total - unfinished.difference(session.progress().handled).size
     return {
@@ -92,8 +81,8 @@ export class OwnRepairs {
       startedMs: startedAtMs,
       partitionsDone: done,
       partitionsTotal: total,
-      progress: estimate.fraction({ done, total }),
-      etaSeconds: estimate.etaSeconds(nowMs) ?? 0,
+      progress: fractionOf(workOf(counters, false), { done, total }),
+      etaSeconds: 0,
       ...trafficOf(counters),
       reason: '',
       sessions: [partitionsOf(this.#selfId, session)]

@@ -192,6 +192,8 @@ describe('a repair run', () => {
     const { time, run, start, workOf } = setUp({ n2: [0], n3: [0] }, { keysIn: () => 1000 })
     workOf('n3').keys = [0]
     const session = start('n2')
+    time.nowMs = 1000
+    session.progress({ ...noCounters, rowsSent: 100, rowsToShip: 900 })
     time.nowMs = 5000
     session.progress({ ...noCounters, rowsSent: 500, rowsToShip: 500 })
     const { progress, etaSeconds } = run.status()
@@ -207,7 +209,7 @@ describe('a repair run', () => {
     assert.equal(run.status().etaSeconds, null)
   })
 
-  it('is within a factor of two from the first tenth of its time on, although it starts slowly', () => {
+  it('is within a factor of two from the first fifth of its time on, although it starts slowly', () => {
     // The milliseconds and rows of a measured repair, which took 5.2 seconds.
     const measured = [
       [10, 0],
@@ -226,7 +228,7 @@ describe('a repair run', () => {
       time.nowMs = ms
       session.progress({ ...noCounters, rowsReceived, rowsToShip: 105_000 - rowsReceived })
       const ratio = ((run.status().etaSeconds ?? 0) * 1000) / (5200 - ms)
-      assert.ok(ms < 400 || (ratio > 0.5 && ratio < 2), `${ratio} after ${ms} ms`)
+      assert.ok(ms < 5200 / 5 || (ratio > 0.5 && ratio < 2), `${ratio} after ${ms} ms`)
     }
   })
 

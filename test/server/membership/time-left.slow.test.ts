@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { assertEstimates, rows, startWithRows } from '../status/estimates.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 
 test('progress and time left cover the whole change, whose rows are no divergence', async () => {
@@ -28,5 +29,42 @@ test('progress and time left cover the whole change, whose rows are no divergenc
   const secondsLeft = (sim.time.nowMs - filled.atMs) / 1000
   assert.ok(filled.progress < 0.9 && (filled.etaSeconds ?? 0) > 1)
   assert.ok((filled.etaSeconds ?? 0) > secondsLeft / 2, `${filled.etaSeconds} of ${secondsLeft} s`)
-  assert.equal(cluster.node('n4').repair.entropy.byRegion[0]?.diverged, 0)
+  for (const { diverged } of cluster.node('n4').repair.entropy.accounts()) assert.equal(diverged, 0)
 })
+
+/** Follows the running change on one node, and checks its estimates. */
+function followChange(cluster: OperatedCluster, id: string) {
+  return assertEstimates(cluster, async () => {
+    const { change } = await cluster.status(id)
+    return change && [change.etaSeconds]
+  })
+}
+
+test('the time left of a join that only adds a copy has no handover in it', async () => {
+  const cluster = await startWithRows({ initialMembers: 2 })
+  await cluster.startNodes('n3')
+  await cluster.commit({ join: ['n3'] }, { force: true })
+  await followChange(cluster, 'n3')
+})
+
+test('the time left of a leave covers all nodes that receive rows', async () => {
+  const cluster = await startWithRows({ initialMembers: 4 })
+  await cluster.commit({ leave: ['n4'] })
+  await followChange(cluster, 'n3')
+})
+
+for (const [side, ids] of Object.entries({ receiving: ['n3'], sending: ['n1', 'n2'] })) {
+  test(`the time left holds after the ${side} side was killed and was down for long`, async () => {
+    const cluster = await startWithRows({ initialMembers: 2 })
+    await cluster.startNodes('n3')
+    await cluster.commit({ join: ['n3'] }, { force: true })
+    await cluster.until('a third has arrived', () => cluster.rowsOn('n3') > rows / 3)
+    const before = (await cluster.status('n2')).change?.progress ?? 0
+    await cluster.kill(...ids)
+    await cluster.sim.time.advance(120_000)
+    await cluster.startNodes(...ids)
+    const after = (await cluster.status('n2')).change?.progress ?? 0
+    assert.ok(after > 0.8 * before, `the progress fell from ${before} to ${after}`)
+    await followChange(cluster, 'n2')
+  })
+}

@@ -5,7 +5,9 @@ import { type FakeNode, fakeView } from './fake-view.ts'
 
 const overviewOf = (...nodes: FakeNode[]) => describeCluster(fakeView(nodes)).overview
 const behind = (backlog: number, divergingPerSecond: number, convergingPerSecond: number) => ({
-  entropy: [{ region: '', backlog, divergingPerSecond, convergingPerSecond }]
+  entropy: [
+    { node: 'n3', region: '', backlog, divergingPerSecond, convergingPerSecond, lacksHints: false }
+  ]
 })
 const halfDone = {
   keys: { counts: [5, 5, 5, 0] },
@@ -33,11 +35,30 @@ test('the sentence about the differences advances with the map', () => {
   )
 })
 
-test('the rows that a repair finds are shown neither as the backlog nor as new divergence', () => {
-  const { entropy } = overviewOf({}, {}, { answer: halfDone, figures: behind(937, 29.7, 1.4) })
-  assert.deepEqual(entropy, [])
+test('divergence is a problem only if it outgrows repair, and then a repair has no time left', () => {
+  const during = (figures: ReturnType<typeof behind>) => {
+    const { findings, repairs } = overviewOf({ figures }, {}, { answer: halfDone })
+    return [
+      findings.find(({ text }) => text.startsWith('divergence'))?.text,
+      repairs[0]?.etaSeconds
+    ]
+  }
+  assert.deepEqual(during(behind(937, 29.7, 1.4)), [
+    'divergence grows faster than repair removes it: n3 misses 29.7 writes a second, and repair delivers 1.4',
+    null
+  ])
+  assert.deepEqual(during(behind(937, 0, 0)), [undefined, 1], 'a backlog was only discovered')
+  assert.deepEqual(during(behind(937, 31, 30)), [undefined, 1], 'repair keeps up')
+  assert.deepEqual(during(behind(60, 40, 20)), [undefined, 1], 'the hints are on their way')
+})
+
+test('different numbers of keys are no backlog while the replicas count as equal', () => {
+  assert.deepEqual(overviewOf({}, {}, { answer: { keys: halfDone.keys } }).entropy, [])
+})
+
+test('the backlog is described with its trend', () => {
   const summaryOf = (figures: ReturnType<typeof behind>) =>
-    overviewOf({ figures }, {}).entropy[0]?.summary
+    overviewOf({ figures }, {}, {}).entropy[0]?.summary
   assert.equal(
     summaryOf(behind(1, 32.1, 32)),
     'the replicas are at least 1 row behind, and the backlog is not shrinking'
