@@ -112,6 +112,11 @@ export class RepairService {
     return this.#isPaused
   }
 
+  /** See `RoundPlanner.isRepairing`. */
+  get isRepairing(): boolean {
+    return this.#planner.isRepairing
+  }
+
   /** Why background repair starts no sessions; empty if it does. */
   get pauseReason(): string {
     if (!this.#options.enabled) return 'background repair is disabled (repair.enabled)'
@@ -128,6 +133,7 @@ export class RepairService {
       id,
       partitions,
       round: () => this.#planner.roundWith(id, partitions),
+      awaitsDelegates: (partition) => this.#planner.awaitsDelegates(id, partition),
       stage: this.#planner.stageWith(id),
       up: isUp(id),
       upForMs: upForMs(id),
@@ -228,6 +234,10 @@ export class RepairService {
     const { clock, pollMs } = this.#options
     this.#followRing()
     this.#planner.observe()
+    if (
+      this.outgoing.inFlight.some(({ counters }) => counters.differences + counters.rowsToShip > 0)
+    )
+      this.#planner.repaired()
     const { peers, runs } = this
     const nowMs = clock.monotonic()
     const queue = [

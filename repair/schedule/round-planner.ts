@@ -13,6 +13,12 @@ export interface RoundPlannerOptions {
   readonly isUp: (peer: string) => boolean
   /** Whether the node, which may be this one, has room for values. */
   readonly hasRoom: (id: string) => boolean
+  /** Whether the node, which may be this one, serves no reads or casts no votes until it is repaired. */
+  readonly isBehind: (id: string) => boolean
+  /** The peer's `RoundPlanner.isRepairing`, from its heartbeats. */
+  readonly isPeerRepairing: (peer: string) => boolean
+  /** The number of hints that this node has delivered since its start. */
+  readonly hintsDelivered: () => number
   readonly upForMs: (peer: string) => number
   readonly regionOf: (id: string) => string
   /** A number that grows with every change of the partition's rows. */
@@ -33,6 +39,8 @@ const stagesMax = 8
 export const stagesPerInterval = 10
 /** The time within which all links to a region reconnect. It is longer than the backoff of a link. */
 const returnMs = 5000
+/** The longest that a pair waits for the delegates after its link has returned. By default it is a day. */
+const healingIntervalsMax = 1440
 
 /**
  * Chooses the partitions of a background round (docs/decisions/0033-repair-between-regions.md).
@@ -40,8 +48,8 @@ const returnMs = 5000
  * - A partition is compared if it has changed, if its watermark waits for a proof, or in the full round.
  * - Between two regions, only the two *delegates* of a partition compare it.
  * - The other pairs compare once after the start and in the full round, as a check that does not rely on a third node.
- *   They wait until the delegates have spread the rows. They also compare while one of the two may not vouch for its
- *   rows until it has a proof with the other.
+ *   They also compare while one of the two may not vouch for its rows until it has a proof with the other. Whatever
+ *   their reason, they wait until the delegates have spread the rows.
  */
 export class RoundPlanner {
   readonly #options: RoundPlannerOptions
@@ -50,15 +58,24 @@ export class RoundPlanner {
   readonly #equalAt = new Map<string, Map<number, number>>()
   #lastChange = { changes: -1, atMs: 0 }
   #repairedMs = Number.NEGATIVE_INFINITY
+  #hintsDelivered = 0
 
   constructor(options: RoundPlannerOptions, ledger: Pick<Ledger, 'entry'>) {
     this.#options = options
     this.#ledger = ledger
   }
 
+  /** Whether this node has moved rows within half an interval, as hints or in a session. */
+  get isRepairing(): boolean {
+    const { clock, intervalMs } = this.#options
+    return clock.monotonic() - this.#repairedMs < intervalMs / 2
+  }
+
   /** Call it before each step of the scheduler. */
   observe(): void {
-    const { trees, clock } = this.#options
+    const { trees, clock, hintsDelivered } = this.#options
+    if (hintsDelivered() > this.#hintsDelivered) this.repaired()
+    this.#hintsDelivered = hintsDelivered()
     const { changes } = trees
     if (changes !== this.#lastChange.changes)
       this.#lastChange = { changes, atMs: clock.monotonic() }
@@ -78,7 +95,7 @@ export class RoundPlanner {
     )
   }
 
-  /** Records that a session has shipped rows to or from this node. */
+  /** Records that a session is shipping rows to or from this node, or has just done so. */
   repaired(): void {
     this.#repairedMs = this.#options.clock.monotonic()
   }
@@ -101,11 +118,8 @@ export class RoundPlanner {
 
   /** The shared partitions that a round with the peer has to compare now. */
   roundWith(peer: string, shared: readonly number[]): number[] {
-    const { clock, intervalMs, upForMs, changesIn } = this.#options
+    const { clock, intervalMs, changesIn } = this.#options
     const fullRoundMs = fullRoundIntervals * intervalMs
-    const isRepairing = clock.monotonic() - this.#repairedMs < intervalMs / 2
-    // Delegates get time to bring the regions together, but cannot keep the other pairs waiting for ever.
-    const isHealed = upForMs(peer) >= (isRepairing ? fullRoundMs : intervalMs)
     const stage = this.stageWith(peer)
     const { selfId, ring, isUp, regionOf } = this.#options
     const { awaitsProof, hasUpdatesFor, awaitsConfirmation } = this.#options
@@ -116,7 +130,7 @@ export class RoundPlanner {
       const isStale = equalAt === undefined || Math.abs(clock.now() - lastEqualMs) >= fullRoundMs
       if (!this.#isRegular(peer, partition)) {
         const isNeeded = isStale || awaitsConfirmation(peer, partition)
-        return isNeeded && (isHealed || (stage >= 3 && !isRepairing))
+        return isNeeded && !this.awaitsDelegates(peer, partition)
       }
       if (isStale || equalAt !== changesIn(partition) || hasUpdatesFor(peer, partition)) return true
       // Proofs of other pairs are worth fetching only if all replicas can give theirs. Delegates send theirs as updates.
@@ -125,6 +139,24 @@ export class RoundPlanner {
         (!isFar || stage === stagesMax) && replicas.every((id) => id === selfId || isUp(id))
       return awaitsProof(peer, partition, fetches)
     })
+  }
+
+  /**
+   * Whether this node and the peer must leave the partition to its delegates for now. Rows that are on their way through
+   * the delegates would otherwise cross between the regions again. Neither of the two takes part in those sessions, so
+   * they wait while any replica reports that it moves rows.
+   */
+  awaitsDelegates(peer: string, partition: number): boolean {
+    if (this.#isRegular(peer, partition)) return false
+    const { selfId, ring, intervalMs, upForMs } = this.#options
+    const { isBehind, isPeerRepairing, awaitsConfirmation } = this.#options
+    const intervals = upForMs(peer) / intervalMs
+    // The delegates need some time to begin.
+    if (intervals < 1 && this.stageWith(peer) < 3) return true
+    // An overloaded cluster always moves some rows, and a node that has crashed holds up the watermark until its proof.
+    const isPressing = awaitsConfirmation(peer, partition) && !isBehind(selfId)
+    if (intervals >= (isPressing ? fullRoundIntervals : healingIntervalsMax)) return false
+    return this.isRepairing || ring().replicas(partition).some(isPeerRepairing)
   }
 
   /** Whether this node and the peer are in one region, or are the partition's delegates between theirs. */
@@ -140,14 +172,18 @@ export class RoundPlanner {
 
   /**
    * A region's delegate is its counterpart among the replicas, with the partition as the salt. A replica with a full disk
-   * is the last choice, because it would keep the values from its whole region.
+   * is the last choice, because it would keep the values from its whole region. So is a replica that is behind,
+   * because its neighbours have the rows that it would fetch from the other region.
    */
   #isDelegate(id: string, partition: number, assumesUp: boolean): boolean {
-    const { selfId, ring, isUp, hasRoom, regionOf } = this.#options
+    const { selfId, ring, isUp, hasRoom, isBehind, regionOf } = this.#options
     const region = ring()
       .replicas(partition)
       .filter((other) => regionOf(other) === regionOf(id))
     const countsAsUp = (other: string) => assumesUp || other === selfId || isUp(other)
-    return counterpart(region, partition, countsAsUp, hasRoom) === id
+    return (
+      counterpart(region, partition, countsAsUp, (other) => hasRoom(other) && !isBehind(other)) ===
+      id
+    )
   }
 }

@@ -25,6 +25,8 @@ export interface RepairPeer {
   readonly partitions: readonly number[]
   /** The partitions that a round has to compare now. */
   readonly round: () => readonly number[]
+  /** See `RoundPlanner.awaitsDelegates`. It holds back priority marks and leftovers too. */
+  readonly awaitsDelegates: (partition: number) => boolean
   /** See `RoundPlanner.stageWith`. Each new stage brings the next round forward. */
   readonly stage: number
   /** The shared partitions that have a priority mark. */
@@ -96,7 +98,10 @@ export class Scheduler {
   /** Schedules a prompt round with a peer of this region, to pass on rows from another region. */
   expedite(peer: string, nowMs: number): void {
     const state = this.#states.get(peer)
-    if (state !== undefined) bringForward(state, 'updates', nowMs + this.#promptMs(false))
+    if (state === undefined) return
+    // The session with the other region has kept the partitions busy, and has now ended.
+    state.backoff = noBackoff
+    bringForward(state, 'updates', nowMs + this.#promptMs(false))
   }
 
   /** Records the end of a session that this node initiated. */
@@ -205,7 +210,9 @@ export class Scheduler {
       this.#scheduleRound(peer.id, state, nowMs)
     }
     const wanted = new Set([...round, ...peer.priority, ...state.leftovers])
-    const partitions = [...wanted].sort((a, b) => a - b)
+    const partitions = [...wanted]
+      .filter((partition) => !peer.awaitsDelegates(partition))
+      .sort((a, b) => a - b)
     // The session also gets the partitions that another session holds, so that they become leftovers.
     const start = () => {
       // The round stays due until it succeeds. Rows that arrive from now on need another round.

@@ -66,6 +66,7 @@ export class PeerService implements PeerHandler {
       acceptsWrites: node.accepts('value'),
       fullDisk: node.fullDisk(),
       behind: node.replica.needsRepair(),
+      repairing: node.repair.service.isRepairing,
       hints: hints.targets.map((target) => ({
         target,
         count: hints.countFor(target),

@@ -206,6 +206,11 @@ export class Peers {
     return this.#mesh.ifUp(id)?.pong?.behind === true
   }
 
+  /** Whether the peer has recently moved rows, as hints or in anti-entropy. */
+  isRepairing(id: string): boolean {
+    return this.#mesh.ifUp(id)?.pong?.repairing === true
+  }
+
   get isAnyBehind(): boolean {
     return [...this.#linked.keys()].some((id) => this.isBehind(id))
   }

@@ -85,6 +85,9 @@ function setUp(options: { readonly answer?: Script } = {}) {
     isUp: (peer) => !down.has(peer),
     upForMs: () => time.nowMs,
     hasRoom: () => true,
+    isBehind: () => false,
+    isPeerRepairing: () => false,
+    hintsDelivered: () => 0,
     regionOf: () => '',
     // Clients write all the time.
     changesIn: () => time.nowMs,

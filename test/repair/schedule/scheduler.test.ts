@@ -52,6 +52,7 @@ function peer(id: string, facts: Partial<RepairPeer> = {}): RepairPeer {
     incompatibility: null,
     partitions: [0, 1, 2],
     round: () => facts.partitions ?? [0, 1, 2],
+    awaitsDelegates: () => false,
     stage: 0,
     priority: [],
     isRunning: false,

@@ -189,6 +189,7 @@ const heartbeat = {
   tableDigest: bytes,
   acceptsWrites: bool,
   behind: bool,
+  repairing: bool,
   hints: fc.array(fc.record({ target: text, count: uint32, places: bytes }, plain), {
     maxLength: 5
   }),

@@ -98,7 +98,7 @@ it('twelve nodes become equal after a cut of minutes, a restart and a replacemen
   network.healAll()
   await cluster.settled()
   await cluster.until('all hints are delivered', () => cluster.hints === 0)
-  await cluster.until('the trees are equal', () => areTreesEqual(cluster))
+  await cluster.until('the trees are equal', () => cluster.areTreesEqual)
   const [hints, all] = [crossed.hints / clients.missedBytes, crossed.all / clients.missedBytes]
   t.diagnostic(
     `equal after ${Math.round(time.nowMs - healedMs)} ms; for each byte missed, ${hints.toFixed(2)} crossed as hints and ${all.toFixed(2)} in all`
@@ -118,21 +118,18 @@ it('twelve nodes become equal after a cut of minutes, a restart and a replacemen
   )
 })
 
-function areTreesEqual({ running, sim }: FarCluster): boolean {
-  return Array.from({ length: sim.partitions }).every((_, partition) => {
-    const replicas = running.filter(({ isReplica }) => isReplica(partition))
-    return new Set(replicas.map(({ trees }) => toHex(trees.root(partition)))).size === 1
-  })
-}
-
-/** Counts the bytes between a region and the others from now on: all, and those of the objects in hints. */
+/**
+ * Counts the bytes between a region and the others from now on: all, and those of the objects in hints. A hint of another
+ * ring epoch counts only among all bytes. The receiver refuses it, and the send window bounds the number of such hints.
+ */
 function countAcross(cluster: FarCluster, region: string) {
   const crossed = { all: 0, hints: 0 }
   const isInside = (id: string) => cluster.host(id).region === region
   cluster.sim.network.onReceive = (from, to, message) => {
     if (isInside(from) === isInside(to)) return
     crossed.all += message.length
-    for (const { body } of decodeLinkMessage(message)) {
+    for (const { body, epoch } of decodeLinkMessage(message)) {
+      if (epoch !== cluster.host(to).node?.cluster.ring.epoch) continue
       if (body.kind === 'relay' || body.kind === 'replicate') crossed.hints += body.object.length
     }
   }

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import { toHex } from '../../../../core/bytes.ts'
 import { partitionOf } from '../../../../ring/ring-position.ts'
 import type { PutRequest } from '../../../../server/data/data-request.ts'
 import type { Cause } from '../../../../server/peers/codec/request-table.ts'
@@ -65,6 +66,13 @@ export class FarCluster extends OperatedCluster {
       atOnce(() => store.read(data.checkKey('b', key)))
     )
     return holders.map(({ id }) => id)
+  }
+
+  get areTreesEqual(): boolean {
+    return Array.from({ length: this.sim.partitions }).every((_, partition) => {
+      const replicas = this.running.filter(({ isReplica }) => isReplica(partition))
+      return new Set(replicas.map(({ trees }) => toHex(trees.root(partition)))).size === 1
+    })
   }
 
   get hints(): number {
