@@ -61,6 +61,8 @@ export interface LifeParameters {
   readonly hotKeys: number
   /** The number of other keys. Hot and cold keys take turns. */
   readonly coldKeys: number
+  /** The number of further keys, which are written once before the faults and make the partitions large. */
+  readonly ballastKeys: number
   readonly clients: number
   /** The mean pause between a client's operations. */
   readonly pauseMs: number
@@ -86,6 +88,8 @@ export interface LifeParameters {
   /** Client contexts with more entries contain only the heads. */
   readonly contextEntriesMax: number
   readonly loseProbability: number
+  /** The probability that either side of a row stream crashes when the next rows are requested. */
+  readonly streamCrashProbability: number
   /** The rate of process pauses. */
   readonly pausesPerMinute: number
   /** How often a running node takes a new incarnation. */
@@ -157,6 +161,7 @@ export function drawParameters(seed: number): LifeParameters {
     ...drawLoad(new SeededRandom(seed).fork('load')),
     hotKeys: 1 + random.int(4),
     coldKeys: 8 + random.int(32),
+    ballastKeys: 0,
     mode: random.chance(0.2) ? 'lww' : 'siblings',
     durability: random.chance(0.1) ? 'os' : 'fsync',
     deletes: random.chance(0.5),
@@ -172,6 +177,7 @@ export function drawParameters(seed: number): LifeParameters {
     driftPpmMax: random.pick([0, 200]),
     contextEntriesMax: new SeededRandom(seed).fork('contexts').pick([36, 36, 36, 3, 1, 0]),
     loseProbability: sometimes(random, 0.3, 0.02),
+    streamCrashProbability: 0,
     incarnationsPerMinute: seed % 25 === 7 ? 120 : 0,
     pausesPerMinute: drawPauses(new SeededRandom(seed).fork('pauses')),
     regionCutsPerMinute: new SeededRandom(seed).fork('region cuts').pick([0, 1, 3]),

@@ -40,6 +40,7 @@ import {
   type LifeParameters,
   withCalm
 } from './life-parameters.ts'
+import { checkBallast, writeBallast } from './workload/ballast.ts'
 import { BucketChanges } from './workload/bucket-changes.ts'
 import { BucketDrops, tenantPrefix } from './workload/bucket-drops.ts'
 import { Documents } from './workload/documents.ts'
@@ -70,6 +71,8 @@ export interface LifeReport {
   readonly acknowledged: number
   readonly failed: number
   readonly faults: number
+  /** How often each side of a row stream was crashed on purpose. */
+  readonly streamCrashes?: Readonly<Record<'source' | 'receiver', number>>
   /** A digest of every message and its time. Equal seeds give equal digests. */
   readonly traceDigest: string
 }
@@ -271,6 +274,8 @@ class Life {
       return this.#violate('liveness', 'the cluster did not become ready')
     }
     await this.#setMode()
+    const unwritten = await writeBallast(this.#cluster, this.#parameters.ballastKeys)
+    if (unwritten !== null) return this.#violate('liveness', unwritten)
     const unready = (await this.#members.prepare(readyLimitMs)) ?? (await this.#other?.start())
     if (unready) return this.#violate('liveness', unready)
     await this.#documents.start()
@@ -311,6 +316,7 @@ class Life {
       acknowledged,
       failed,
       faults: this.#faults.events.length,
+      streamCrashes: this.#faults.streamCrashes,
       traceDigest: this.#cluster.network.traceDigest
     }
   }
@@ -351,6 +357,8 @@ class Life {
     await this.#buckets.check(this.#copiesGone)
     await this.#documents.check(this.#copiesGone)
     await this.#drops.check()
+    const lost = await checkBallast(this.#cluster, this.#parameters.ballastKeys)
+    if (lost !== null) this.#violate('durability', lost)
     this.#checkWatermarks()
     if (this.#violations.length === 0) await this.#operate()
     const refused = await this.#cluster.settle(probeWithOldEpoch(this.#cluster))

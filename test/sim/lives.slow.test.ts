@@ -3,7 +3,7 @@ import { after, describe, test } from 'node:test'
 import { drawParameters } from './life-parameters.ts'
 import { assertLifePasses, assertLivesPass } from './runner/assert-lives.ts'
 import { LifePool } from './runner/pool.ts'
-import { comingAndGoing } from './situations.ts'
+import { comingAndGoing, interruptedFills } from './situations.ts'
 
 const repeatedSeeds = [2, 30]
 
@@ -16,6 +16,15 @@ describe('lives of whole clusters', () => {
   test('no confirmed write is lost while two of five nodes join and leave and the network splits', async () => {
     const tasks = [1, 2].map((seed) => ({ seed, override: comingAndGoing(drawParameters(seed)) }))
     await Promise.all(tasks.map((task) => assertLifePasses(pool, task)))
+  })
+
+  test('a fill loses and resurrects nothing although its source and its receiver crash', async () => {
+    const tasks = [1, 2].map((seed) => ({ seed, override: interruptedFills(drawParameters(seed)) }))
+    const reports = await Promise.all(tasks.map((task) => assertLifePasses(pool, task)))
+    for (const side of ['source', 'receiver'] as const) {
+      const hasCrashed = reports.some(({ streamCrashes }) => (streamCrashes?.[side] ?? 0) > 0)
+      assert.ok(hasCrashed, `no ${side} crashed during a stream`)
+    }
   })
 
   test('the same seed gives the same life, to the last message', async () => {

@@ -614,6 +614,37 @@ export const comingAndGoing: Situation = ({ faults }) => ({
   faults: { ...faults, split: 3, lossy: 0 }
 })
 
+/**
+ * Nodes join and leave, or one keeps losing its disk, and either side crashes in the middle of the row streams that fill
+ * them. A partition takes several messages, and clients delete keys whose tombstones are collected soon.
+ */
+export const interruptedFills: Situation = (drawn) => {
+  const life = { ...drawn, ...comingAndGoing(drawn) }
+  const losesDisk = drawn.seed % 2 === 0
+  return {
+    ...life,
+    durationMs: 60_000,
+    partitions: 8,
+    ballastKeys: 1000,
+    streamCrashProbability: 0.15,
+    pausesPerMinute: 0,
+    scarcePerMinute: 0,
+    spares: 1,
+    changesPerMinute: losesDisk ? 0 : 6,
+    deletes: true,
+    pauseMs: 500,
+    lossyFault: losesDisk ? 'lostDisk' : 'none',
+    faults: { ...noFaults, cut: 1, lossy: losesDisk ? 3 : 0 },
+    healing: {
+      ...life.healing,
+      graceMs: 0,
+      bytesPerSecondMax: mebi,
+      latencyTargetMs: 60_000,
+      scrubPeriodMs: 600_000
+    }
+  }
+}
+
 /** Nearly all requests are commands on consistent keys. Proposers change often, and tombstones are collected soon. */
 export const consistentKeys: Situation = ({ seed, faults, healing }) => ({
   durationMs: 60_000,

@@ -1,3 +1,5 @@
+import { decodeRequest } from '../../../repair/anti-entropy/messages.ts'
+import { decodeLinkMessage } from '../../server/peers/codec/link-messages.ts'
 import { keyOf, newRow } from '../../storage/open-store.ts'
 import { drawSettings, type LifeParameters } from '../life-parameters.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
@@ -38,6 +40,8 @@ export class FaultInjector {
   readonly clocks: WrongClocks
   /** The number of silently corrupted rows. */
   tampered = 0
+  /** How often each side of a row stream was crashed. */
+  readonly streamCrashes = { source: 0, receiver: 0 }
 
   constructor(cluster: SimCluster, parameters: LifeParameters) {
     this.#cluster = cluster
@@ -59,6 +63,7 @@ export class FaultInjector {
     const { faults, loseProbability } = this.#parameters
     const { pausesPerMinute, scarcePerMinute } = this.#parameters
     this.#cluster.network.faults.lose = loseProbability
+    if (this.#parameters.streamCrashProbability > 0) this.#interruptStreams()
     this.#repeat(faults.crash, () => this.#crash(this.#anyNode()))
     if (this.#parameters.sharedHosts > 0) {
       this.#repeat(faults.crash / 2, () => this.#crashHost())
@@ -165,6 +170,23 @@ export class FaultInjector {
         this.#calls.between(0, 10)
       )
     }, this.momentInCall())
+  }
+
+  /** A stream lasts for a few round trips, so a crash at a random time would hardly ever meet one. */
+  #interruptStreams(): void {
+    const { network, nodes } = this.#cluster
+    const { streamCrashProbability, latencyMaxMs, diskMaxMs } = this.#parameters
+    network.onReceive = (receiver, source, message) => {
+      if (!pullsRows(message) || !this.#random.chance(streamCrashProbability)) return
+      const side = this.#random.pick(['source', 'receiver'] as const)
+      const node = nodes.find(({ id }) => id === { source, receiver }[side])
+      this.#after(0, latencyMaxMs + 2 * diskMaxMs, () => {
+        if (this.#stopped || node?.state !== 'up') return
+        this.note(`the stream from ${source} to ${receiver} is interrupted`)
+        this.streamCrashes[side]++
+        this.#crash(node)
+      })
+    }
   }
 
   #crashHost(): void {
@@ -446,6 +468,17 @@ export class FaultInjector {
 
   note(text: string): void {
     this.events.push({ atMs: this.#cluster.time.nowMs, text })
+  }
+}
+
+function pullsRows(message: Uint8Array): boolean {
+  try {
+    return decodeLinkMessage(message).some(
+      ({ body }) => body.kind === 'antiEntropy' && decodeRequest(body).step.case === 'pull'
+    )
+  } catch {
+    // The handshake has another format.
+    return false
   }
 }
 

@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict'
+import type { LifeReport } from '../life.ts'
 import type { LifePool, LifeTask } from './pool.ts'
 import { describeFailure } from './report.ts'
 
@@ -17,7 +18,8 @@ export async function assertLivesPass(
 }
 
 /** Asserts that the life violates no invariant. */
-export async function assertLifePasses(pool: LifePool, task: LifeTask): Promise<void> {
+export async function assertLifePasses(pool: LifePool, task: LifeTask): Promise<LifeReport> {
   const report = await pool.run(task)
   if (report.violations.length > 0) assert.fail(describeFailure(task, report, null))
+  return report
 }
