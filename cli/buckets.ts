@@ -1,24 +1,22 @@
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import type { BucketProperties, NamedBucket } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
-import { addCommand, clusterAction, type Invocation } from './common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { printable, showDuration, table } from './common/format.ts'
 import { quorumOption, timeToLive } from './common/options.ts'
 import { requireConfirmation } from './common/require-confirmation.ts'
-import type { Terminal } from './common/terminal.ts'
 
 type BucketOptions = Partial<BucketProperties> & { readonly reset?: boolean }
 
 const head = ['bucket', 'type', 'values expire', 'r', 'w']
 
-export function registerBuckets(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'buckets', {
+export function registerBuckets(program: CliCommand): void {
+  addCommand(program, 'buckets', {
     summary: 'list the buckets, with their keys and properties',
     details:
       'The keys and their bytes come from counters, and are exact once the replicas are equal.',
     examples: ['buckets']
-  })
-  clusterAction(command, terminal, list)
+  }).clusterAction(list)
 }
 
 async function list({ client, print }: Invocation): Promise<void> {
@@ -33,7 +31,7 @@ async function list({ client, print }: Invocation): Promise<void> {
   })
 }
 
-export function registerBucket(program: Command, terminal: Terminal): void {
+export function registerBucket(program: CliCommand): void {
   const type = new Option(
     '--type <type>',
     'keep all concurrent writes, keep the last, merge documents, or order all writes of a key'
@@ -50,8 +48,8 @@ export function registerBucket(program: Command, terminal: Terminal): void {
     .addOption(quorumOption('r'))
     .addOption(quorumOption('w'))
     .option('--reset', 'reset ttl, r and w to their defaults first')
-  clusterAction(command, terminal, showOrChange)
-  const drop = addCommand(command, 'drop', {
+  command.clusterAction(showOrChange)
+  addCommand(command, 'drop', {
     summary: 'delete a bucket with all its keys and properties',
     details:
       'The command asks before it drops the bucket. The keys are gone at once, and the nodes free their space in the background. Only a backup can bring them back.',
@@ -59,7 +57,7 @@ export function registerBucket(program: Command, terminal: Terminal): void {
   })
     .argument('<bucket>', 'the bucket name')
     .option('-y, --yes', 'do not ask')
-  clusterAction(drop, terminal, dropBucket)
+    .clusterAction(dropBucket)
 }
 
 async function dropBucket(

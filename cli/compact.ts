@@ -1,11 +1,10 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { Command } from 'commander'
 import { AnnealClientError, type Compaction } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
-import { addCommand, clusterAction } from './common/command.ts'
+import { addCommand, type CliCommand } from './common/command.ts'
 import { CliExit, exitCodes, failedExit } from './common/exit.ts'
 import { printable } from './common/format.ts'
-import type { Paint, Terminal } from './common/terminal.ts'
+import type { Paint } from './common/terminal.ts'
 import {
   askDataHolders,
   isDegraded,
@@ -16,33 +15,34 @@ import {
 
 const watchMs = 500
 
-export function registerCompact(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'compact', {
+export function registerCompact(program: CliCommand): void {
+  addCommand(program, 'compact', {
     summary: 'give the disk space of dead rows back now',
     details:
       'Every node rewrites all its tables, which slows its requests. Nodes also do this by themselves, more slowly, for tables with many dead rows. The exit code is 1 if a compaction fails, and 3 if a member is down.',
     examples: ['compact', 'compact --watch']
-  }).option('--watch', 'show the progress until all nodes have finished')
-  clusterAction<{ readonly watch?: boolean }>(command, terminal, async (invocation) => {
-    let replies = await askDataHolders(invocation, (member) => member.compact())
-    let shown = ''
-    while (invocation.options.watch && replies.some(isRunning)) {
-      const line = showProgress(replies)
-      if (line !== shown && !invocation.options.json) terminal.err(line)
-      shown = line
-      await sleep(watchMs)
-      replies = await Promise.all(replies.map(refresh))
-    }
-    await invocation.print(repliesDocument(replies, 'compaction'), (paint) =>
-      formatCompactions(replies, paint)
-    )
-    for (const { member, answer } of replies) {
-      if (answer?.state !== 'failed') continue
-      const message = `${member.id} did not finish: ${answer.reason}`
-      throw failedExit(printable(message))
-    }
-    if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
   })
+    .option('--watch', 'show the progress until all nodes have finished')
+    .clusterAction<{ readonly watch?: boolean }>(async (invocation) => {
+      let replies = await askDataHolders(invocation, (member) => member.compact())
+      let shown = ''
+      while (invocation.options.watch && replies.some(isRunning)) {
+        const line = showProgress(replies)
+        if (line !== shown && !invocation.options.json) invocation.terminal.err(line)
+        shown = line
+        await sleep(watchMs)
+        replies = await Promise.all(replies.map(refresh))
+      }
+      await invocation.print(repliesDocument(replies, 'compaction'), (paint) =>
+        formatCompactions(replies, paint)
+      )
+      for (const { member, answer } of replies) {
+        if (answer?.state !== 'failed') continue
+        const message = `${member.id} did not finish: ${answer.reason}`
+        throw failedExit(printable(message))
+      }
+      if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
+    })
 }
 
 function isRunning({ answer }: MemberReply<Compaction>): boolean {

@@ -1,10 +1,9 @@
-import type { Command } from 'commander'
 import type { HintBacklog } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
-import { addCommand, clusterAction } from './common/command.ts'
+import { addCommand, type CliCommand } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { showDuration } from './common/format.ts'
-import type { Paint, Terminal } from './common/terminal.ts'
+import type { Paint } from './common/terminal.ts'
 import {
   askDataHolders,
   isDegraded,
@@ -13,13 +12,12 @@ import {
   replyTable
 } from './connection/data-holders.ts'
 
-export function registerHints(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'hints', {
+export function registerHints(program: CliCommand): void {
+  addCommand(program, 'hints', {
     summary: 'show the writes that wait for unreachable nodes',
     details: 'The exit code is 3 if a member is down.',
     examples: ['hints', 'hints --json']
-  })
-  clusterAction(command, terminal, async (invocation) => {
+  }).clusterAction(async (invocation) => {
     const replies = await askDataHolders(invocation, (member) => member.hints())
     await invocation.print(repliesDocument(replies, 'hints'), (paint) =>
       formatHints(replies, paint)

@@ -1,24 +1,26 @@
-import type { Command } from 'commander'
 import type { KeyStatus } from '../client/index.ts'
-import { addCommand, addKeyArguments, clusterAction } from './common/command.ts'
+import { addCommand, type CliCommand } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable, showCount, table } from './common/format.ts'
-import type { Paint, Terminal } from './common/terminal.ts'
+import type { Paint } from './common/terminal.ts'
 
 type Replica = KeyStatus['replicas'][number]
 
-export function registerKey(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'key', {
+export function registerKey(program: CliCommand): void {
+  addCommand(program, 'key', {
     summary: 'show the versions of a key on every replica',
     details: 'The exit code is 3 if a replica is unreachable.',
     examples: ['key users ada']
   })
-  clusterAction(addKeyArguments(command), terminal, async ({ client, print }, bucket, key) => {
-    const status = await client.key(bucket, key)
-    await print({ bucket, key, ...status }, (paint) => formatKey(`${bucket}/${key}`, status, paint))
-    const isPartial = status.replicas.some((replica) => replica.state === 'unreachable')
-    if (isPartial) throw new CliExit(exitCodes.degraded)
-  })
+    .keyArguments()
+    .clusterAction(async ({ client, print }, bucket, key) => {
+      const status = await client.key(bucket, key)
+      await print({ bucket, key, ...status }, (paint) =>
+        formatKey(`${bucket}/${key}`, status, paint)
+      )
+      const isPartial = status.replicas.some((replica) => replica.state === 'unreachable')
+      if (isPartial) throw new CliExit(exitCodes.degraded)
+    })
 }
 
 function formatKey(name: string, { partition, leaf, replicas }: KeyStatus, paint: Paint): string {

@@ -1,9 +1,9 @@
-import { Command } from 'commander'
+import type { Command } from 'commander'
 import { packageVersion } from '../server/process/package-root.ts'
-import { addCommand } from './common/command.ts'
+import { addCommand, CliCommand } from './common/command.ts'
 import type { Terminal } from './common/terminal.ts'
 
-type Register = (program: Command, terminal: Terminal) => void
+type Register = (program: CliCommand) => void
 
 /**
  * The commands, in the order of the help. Each is loaded on demand, because loading all of them takes longer than most
@@ -53,7 +53,7 @@ function commandsFor(firstArgument: string | undefined): (() => Promise<Register
 
 /** Builds the `anneal` command, or the part that an argument needs. Parsing throws CommanderError instead of exiting. */
 export async function createProgram(terminal: Terminal, firstArgument?: string): Promise<Command> {
-  const program = new Command('anneal')
+  const program = new CliCommand(terminal, 'anneal')
     .description('A replicated key-value store that repairs itself.')
     .version(packageVersion)
     .exitOverride()
@@ -68,7 +68,7 @@ export async function createProgram(terminal: Terminal, firstArgument?: string):
     .showHelpAfterError('(add --help for usage and an example)')
     .helpCommand(false)
   const loading = commandsFor(firstArgument).map((load) => load())
-  for (const register of await Promise.all(loading)) register(program, terminal)
+  for (const register of await Promise.all(loading)) register(program)
   for (const command of program.commands) refuseUnknownSubcommands(command)
   registerHelp(program)
   program.addHelpText(
@@ -79,14 +79,14 @@ export async function createProgram(terminal: Terminal, firstArgument?: string):
 }
 
 /** Replaces Commander's help command, which ignores nested commands and accepts unknown names. */
-function registerHelp(program: Command): void {
+function registerHelp(program: CliCommand): void {
   addCommand(program, 'help', {
     summary: 'show help for a command',
     examples: ['help repair pause']
   })
     .argument('[command...]', 'a command, optionally with a subcommand')
     .action((names: readonly string[]) => {
-      let command = program
+      let command: Command = program
       for (const name of names) {
         const next = command.commands.find((one) => one.name() === name)
         if (next === undefined) program.error(`error: unknown command '${names.join(' ')}'`)

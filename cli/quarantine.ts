@@ -1,10 +1,8 @@
-import type { Command } from 'commander'
 import type { AnnealClient, AnnealClientError, QuarantineEntry } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
-import { addCommand, clusterAction, type Invocation } from './common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes, failedExit, hasCode, usageExit } from './common/exit.ts'
 import { printable } from './common/format.ts'
-import type { Terminal } from './common/terminal.ts'
 import {
   askDataHolders,
   isDegraded,
@@ -38,24 +36,22 @@ type Version = QuarantineEntry & {
   readonly holders: { readonly id: string; readonly client: AnnealClient }[]
 }
 
-export function registerQuarantine(program: Command, terminal: Terminal): void {
+export function registerQuarantine(program: CliCommand): void {
   const quarantine = addCommand(program, 'quarantine', {
     summary: 'list, restore or drop resurrected versions',
     details:
       'A node quarantines a version that reappears after all replicas have deleted it. The exit code is 3 if a member is down.',
     examples: ['quarantine', `quarantine restore ${exampleId}`]
   })
-  clusterAction(quarantine, terminal, list)
+  quarantine.clusterAction(list)
   for (const action of actions) {
     const { name, summary } = action
     const examples = [`quarantine ${name} ${exampleId}`, `quarantine ${name} --from n3`]
-    const command = addCommand(quarantine, name, { summary, examples })
+    addCommand(quarantine, name, { summary, examples })
       .argument('[ids...]', 'ids from `anneal quarantine`')
       .option('--all', 'select all versions')
       .option('--from <node>', 'select the versions that came from this node')
-    clusterAction(command, terminal, (selection: Selection, ...ids) =>
-      apply(action, selection, ids)
-    )
+      .clusterAction((selection: Selection, ...ids) => apply(action, selection, ids))
   }
 }
 

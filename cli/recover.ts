@@ -1,19 +1,18 @@
-import type { Command } from 'commander'
-import { addCommand, clusterAction, type Invocation } from './common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable } from './common/format.ts'
 import { requireConfirmation } from './common/require-confirmation.ts'
-import type { Terminal } from './common/terminal.ts'
 import { showWarnings } from './node/wording.ts'
 
-export function registerRecover(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'recover', {
+export function registerRecover(program: CliCommand): void {
+  addCommand(program, 'recover', {
     summary: 'serve again after a majority has lost its disks',
     details:
       'The command says which confirmed writes may be lost, and asks. The running replicas then merge what they have, and go on. No node is removed. The exit code is 3 if some partitions stay blocked because most of their replicas are down.',
     examples: ['recover', 'recover --yes']
-  }).option('-y, --yes', 'do not ask')
-  clusterAction(command, terminal, recover)
+  })
+    .option('-y, --yes', 'do not ask')
+    .clusterAction(recover)
 }
 
 async function recover({

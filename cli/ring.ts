@@ -1,15 +1,12 @@
-import type { Command } from 'commander'
 import type { RingStatus } from '../client/index.ts'
-import { addCommand, clusterAction } from './common/command.ts'
+import { addCommand, type CliCommand } from './common/command.ts'
 import { printable, table } from './common/format.ts'
-import type { Terminal } from './common/terminal.ts'
 
-export function registerRing(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'ring', {
+export function registerRing(program: CliCommand): void {
+  addCommand(program, 'ring', {
     summary: 'show partitions, their replicas and the balance',
     examples: ['ring']
-  })
-  clusterAction(command, terminal, async ({ client, print }) => {
+  }).clusterAction(async ({ client, print }) => {
     const ring = await client.ring()
     await print({ ...ring, balance: balanceOf(ring) }, () => formatRing(ring))
   })

@@ -1,14 +1,13 @@
-import type { Command } from 'commander'
 import { parseAddress } from '../server/config/address.ts'
 import type { ConfigFlags } from '../server/config/config-layers.ts'
 import type { Config } from '../server/config/schema.ts'
 import { readSmallFile } from '../server/config/small-file.ts'
 import { configOfThread, receiveAssignment, runNodeThread } from '../server/process/node-thread.ts'
-import { addCommand } from './common/command.ts'
+import { addCommand, type CliCommand } from './common/command.ts'
 import { requireFree } from './common/free-ports.ts'
 import type { Terminal } from './common/terminal.ts'
 
-export function registerStart(program: Command, terminal: Terminal): void {
+export function registerStart(program: CliCommand): void {
   addCommand(program, 'start', {
     summary: 'run one node in the foreground',
     details:
@@ -35,7 +34,7 @@ export function registerStart(program: Command, terminal: Terminal): void {
     .action(async (flags: ConfigFlags) => {
       const config = configOfThread()
       if (config === null) {
-        process.exitCode = await start(flags, terminal)
+        process.exitCode = await start(flags, program.terminal)
         return
       }
       const { runNode } = await import('../server/run-node.ts')

@@ -1,7 +1,7 @@
-import { type Command, InvalidArgumentError, Option } from 'commander'
+import { InvalidArgumentError, Option } from 'commander'
 import type { Role, TokenInfo } from '../client/index.ts'
 import { roles } from '../server/cluster/access/permissions.ts'
-import { addCommand, clusterAction, type Invocation } from './common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { printable, showIsoTime, table } from './common/format.ts'
 import { timeToLive } from './common/options.ts'
 import type { Terminal } from './common/terminal.ts'
@@ -12,14 +12,14 @@ interface TokenFlags {
   readonly expires?: number
 }
 
-export function registerToken(program: Command, terminal: Terminal): void {
+export function registerToken(program: CliCommand): void {
   const token = addCommand(program, 'token', {
     summary: 'create, list or revoke access tokens',
     details:
       'Every command sends the token in ANNEAL_TOKEN, or in the file that ANNEAL_TOKEN_FILE names. These commands need the role admin, which the root token has.',
     examples: ['token create shop --role write', 'token list', 'token revoke shop']
   })
-  const creating = addCommand(token, 'create', {
+  addCommand(token, 'create', {
     summary: 'create a token and print it, only this once',
     details: 'The token works on every reachable node when the command returns.',
     examples: [
@@ -31,18 +31,20 @@ export function registerToken(program: Command, terminal: Terminal): void {
     .addOption(new Option('--role <role>', 'what it may do').choices(roles).default('read'))
     .option('--bucket <pattern>', 'only these buckets; * is any text; repeatable', addPattern)
     .option('--expires <time>', 'its lifetime, such as 12h or 90d (default: never)', timeToLive)
-  clusterAction(creating, terminal, create)
-  const listing = addCommand(token, 'list', {
+    .clusterAction(create)
+  addCommand(token, 'list', {
     summary: 'list the tokens, without their secrets',
     examples: ['token list']
-  }).option('--all', 'include revoked tokens')
-  clusterAction(listing, terminal, list)
-  const revoking = addCommand(token, 'revoke', {
+  })
+    .option('--all', 'include revoked tokens')
+    .clusterAction(list)
+  addCommand(token, 'revoke', {
     summary: 'revoke a token for ever',
     details: 'Every reachable node refuses the token when the command returns.',
     examples: ['token revoke shop']
-  }).argument('<name>', 'the name or the id of the token')
-  clusterAction(revoking, terminal, revoke)
+  })
+    .argument('<name>', 'the name or the id of the token')
+    .clusterAction(revoke)
 }
 
 /** Collects a `--bucket` option. It rejects an empty pattern, which usually comes from an unset variable. */

@@ -1,9 +1,8 @@
-import { type Command, InvalidArgumentError } from 'commander'
+import { InvalidArgumentError } from 'commander'
 import { keepPattern, keepWords } from '../../backup/create/retention-rule.ts'
 import { parseByteSize } from '../../server/config/byte-size.ts'
-import { addCommand, clusterAction } from '../common/command.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { reviveOption } from '../common/options.ts'
-import type { Terminal } from '../common/terminal.ts'
 import {
   runBackupCancel,
   runBackupCreate,
@@ -17,7 +16,7 @@ const aboutTarget =
 const aboutUnencrypted = 'read backups that were made without a key, although there is one'
 const aboutLocal = 'If no node answers, or with --local, this command reads the target itself.'
 
-export function registerBackup(program: Command, terminal: Terminal): void {
+export function registerBackup(program: CliCommand): void {
   const backup = addCommand(program, 'backup', {
     summary: 'back up the cluster while it serves, and restore it',
     details: aboutTarget,
@@ -28,18 +27,17 @@ export function registerBackup(program: Command, terminal: Terminal): void {
   })
   // These commands never fail over, because a directory target would then be on another machine.
   const scope = { usesOnlyGivenNodes: true }
-  clusterAction(createCommand(backup), terminal, runBackupCreate, scope)
-  clusterAction(listCommand(backup), terminal, runBackupList, scope)
-  clusterAction(verifyCommand(backup), terminal, runBackupVerify, scope)
-  clusterAction(restoreCommand(backup), terminal, runBackupRestore, scope)
-  const cancelCommand = addCommand(backup, 'cancel', {
+  createCommand(backup).clusterAction(runBackupCreate, scope)
+  listCommand(backup).clusterAction(runBackupList, scope)
+  verifyCommand(backup).clusterAction(runBackupVerify, scope)
+  restoreCommand(backup).clusterAction(runBackupRestore, scope)
+  addCommand(backup, 'cancel', {
     summary: 'stop the backups, checks and restores that run on a node',
     examples: ['backup cancel --node http://10.0.0.7:8801']
-  })
-  clusterAction(cancelCommand, terminal, runBackupCancel, scope)
+  }).clusterAction(runBackupCancel, scope)
 }
 
-function createCommand(backup: Command): Command {
+function createCommand(backup: CliCommand): CliCommand {
   const command = addCommand(backup, 'create', {
     summary: 'write a backup',
     details: `The backup holds every write that was acknowledged before it began. The node sends only the data that the target lacks, so an interrupted backup continues when you run the command again.\n\n${aboutTarget}`,
@@ -59,7 +57,7 @@ function createCommand(backup: Command): Command {
   return addJobOptions(command)
 }
 
-function listCommand(backup: Command): Command {
+function listCommand(backup: CliCommand): CliCommand {
   const command = addCommand(backup, 'list', {
     summary: 'list the backups in a target',
     details: `${aboutLocal} The exit code is 1 if a backup is known to be damaged.`,
@@ -70,7 +68,7 @@ function listCommand(backup: Command): Command {
   return addTarget(command)
 }
 
-function verifyCommand(backup: Command): Command {
+function verifyCommand(backup: CliCommand): CliCommand {
   const command = addCommand(backup, 'verify', {
     summary: 'read backups back and check them',
     details: `${aboutLocal} The exit code is 1 if a file is damaged or missing, or the newest backup is incomplete.`,
@@ -82,7 +80,7 @@ function verifyCommand(backup: Command): Command {
   return addJobOptions(command)
 }
 
-function restoreCommand(backup: Command): Command {
+function restoreCommand(backup: CliCommand): CliCommand {
   const command = addCommand(backup, 'restore', {
     summary: 'write the values of a backup into the cluster',
     details:
@@ -106,7 +104,7 @@ function restoreCommand(backup: Command): Command {
   return addJobOptions(command)
 }
 
-function addTarget(command: Command): Command {
+function addTarget(command: CliCommand): CliCommand {
   return command
     .argument('[target]', "a directory or s3://bucket/prefix (default: the node's backup.target)")
     .option(
@@ -115,7 +113,7 @@ function addTarget(command: Command): Command {
     )
 }
 
-function addJobOptions(command: Command): Command {
+function addJobOptions(command: CliCommand): CliCommand {
   return addTarget(command)
     .option('--rate <size>', 'the most bytes per second, such as 10MiB', rate)
     .option('--watch', 'show progress on stderr if stdout is not a terminal')

@@ -1,12 +1,11 @@
-import { type Command, Option } from 'commander'
+import { Option } from 'commander'
 import { tokenFromEnvironment } from '../../client/index.ts'
 import { tlsFromEnvironment } from '../../client/tls.ts'
 import { valueBytesCeiling } from '../../core/limits.ts'
-import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
 import { table } from '../common/format.ts'
 import { listOf, secondsFrom, wholeNumber } from '../common/options.ts'
-import type { Terminal } from '../common/terminal.ts'
 import { fillBucket, prepareBucket } from './fill-bucket.ts'
 import { type KeyDistribution, keyCountMax, keyDistributions } from './keys.ts'
 import { describeErrors, type LoadResult, runLoad } from './run-load.ts'
@@ -40,9 +39,9 @@ interface BenchOptions {
   readonly rate?: number
 }
 
-export function registerBench(program: Command, terminal: Terminal): void {
+export function registerBench(program: CliCommand): void {
   const names = Object.keys(workloads) as WorkloadName[]
-  const command = addCommand(program, 'bench', {
+  addCommand(program, 'bench', {
     summary: 'measure the throughput and latency of a running cluster',
     details: `The command writes every key once, and then runs each workload. Its buckets ${lww.bucket} and ${siblings.bucket} remain afterwards.`,
     examples: ['bench', 'bench --workloads a,b,c,f --distribution zipfian --rate 2000']
@@ -62,7 +61,7 @@ export function registerBench(program: Command, terminal: Terminal): void {
     .option('--seconds <n>', 'the time to measure each workload', secondsFrom(0.1), 10)
     .option('--warmup-seconds <n>', 'unmeasured load before each workload', secondsFrom(0), 5)
     .option('--rate <n>', 'operations per second (default: full speed)', wholeNumber(1, 1e6))
-  clusterAction<BenchOptions>(command, terminal, bench, { usesOnlyGivenNodes: true })
+    .clusterAction<BenchOptions>(bench, { usesOnlyGivenNodes: true })
 }
 
 async function bench(invocation: Invocation<BenchOptions>): Promise<void> {

@@ -1,15 +1,13 @@
-import type { Command } from 'commander'
 import type { ListedItem, ListOptions } from '../../client/index.ts'
-import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
-import type { Terminal } from '../common/terminal.ts'
 import { formatLine } from './line-format.ts'
 import { firstCall, pagesOfKeys } from './retry.ts'
 
-export function registerExport(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'export', {
+export function registerExport(program: CliCommand): void {
+  addCommand(program, 'export', {
     summary: 'write the keys of a bucket to stdout, as NDJSON',
     details:
       'Each line has a key with all its siblings. The last line has "more":false, so that `anneal import` notices an export that was cut short. ' +
@@ -19,7 +17,7 @@ export function registerExport(program: Command, terminal: Terminal): void {
     .argument('<bucket>', 'the bucket name')
     .option('--prefix <text>', 'only keys that start with this')
     .addOption(quorumOption('r'))
-  clusterAction(command, terminal, exportBucket, { hasJson: false })
+    .clusterAction(exportBucket, { hasJson: false })
 }
 
 async function exportBucket(

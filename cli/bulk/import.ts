@@ -1,10 +1,9 @@
 import { createReadStream } from 'node:fs'
-import type { Command } from 'commander'
 import type { BatchResult, Quorum } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
 import { isoTime } from '../../core/iso-time.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
-import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { quorumOption, reviveOption } from '../common/options.ts'
@@ -30,8 +29,8 @@ const lineMebibytesMax = 96
 const badLinesKeptMax = 100
 const linesPerProgress = 2000
 
-export function registerImport(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'import', {
+export function registerImport(program: CliCommand): void {
+  addCommand(program, 'import', {
     summary: 'write keys from NDJSON, or from a Redis server',
     details:
       'Each line replaces the values of its key, so an import may be run again. A line is {"bucket":"b","key":"k","value":"BASE64"} at the least.\n\n' +
@@ -52,7 +51,7 @@ export function registerImport(program: Command, terminal: Terminal): void {
     .addOption(reviveOption())
     .option('--partial', 'accept an empty input, or an export without its last line')
     .addOption(quorumOption('w'))
-  clusterAction(command, terminal, importKeys)
+    .clusterAction(importKeys)
 }
 
 /** Counts the outcomes of the lines. */

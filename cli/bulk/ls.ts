@@ -1,15 +1,14 @@
-import type { Command } from 'commander'
 import type { ListOptions } from '../../client/index.ts'
-import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { printable } from '../common/format.ts'
 import { quorumOption, wholeNumber } from '../common/options.ts'
-import { showJson, type Terminal } from '../common/terminal.ts'
+import { showJson } from '../common/terminal.ts'
 import { pagesOfKeys } from './retry.ts'
 
 const pageKeysMax = 5000
 
-export function registerLs(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'ls', {
+export function registerLs(program: CliCommand): void {
+  addCommand(program, 'ls', {
     summary: 'list the keys of a bucket',
     details:
       'The keys come in the order of their bytes. --start and --end keep their meaning with --reverse.',
@@ -26,7 +25,7 @@ export function registerLs(program: Command, terminal: Terminal): void {
     .option('--reverse', 'begin with the greatest key')
     .option('--limit <count>', 'at most this many keys', wholeNumber(1, 1e9))
     .addOption(quorumOption('r'))
-  clusterAction(command, terminal, list)
+    .clusterAction(list)
 }
 
 async function list({ client, options, terminal }: Invocation<ListOptions>, bucket: string) {

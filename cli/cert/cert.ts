@@ -1,11 +1,10 @@
-import type { Command } from 'commander'
-import { addCommand } from '../common/command.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { table } from '../common/format.ts'
 import { directoryName, wholeNumber } from '../common/options.ts'
-import { showJson, type Terminal } from '../common/terminal.ts'
+import { showJson } from '../common/terminal.ts'
 import type { CertificateOptions, CreatedCertificates } from './create-certificates.ts'
 
-export function registerCert(program: Command, terminal: Terminal): void {
+export function registerCert(program: CliCommand): void {
   const cert = addCommand(program, 'cert', {
     summary: 'create TLS certificates',
     details: 'A small certificate authority (CA), for clusters that have none.',
@@ -33,7 +32,7 @@ export function registerCert(program: Command, terminal: Terminal): void {
     .action(async (names: string[], options: CertificateOptions & { json?: boolean }) => {
       const { createCertificates } = await import('./create-certificates.ts')
       const created = await createCertificates(names, options)
-      await terminal.out(options.json ? showJson(created) : describe(created))
+      await program.terminal.out(options.json ? showJson(created) : describe(created))
     })
 }
 

@@ -1,4 +1,4 @@
-import type { Command } from 'commander'
+import { Command } from 'commander'
 import type { AnnealClient } from '../../client/index.ts'
 import { agentFor, tlsFromEnvironment } from '../../client/tls.ts'
 import { capitalized } from '../../core/wording.ts'
@@ -14,7 +14,7 @@ export interface CommandHelp {
   readonly examples: readonly string[]
 }
 
-export function addCommand(parent: Command, name: string, help: CommandHelp): Command {
+export function addCommand(parent: CliCommand, name: string, help: CommandHelp): CliCommand {
   const { summary, details = '', examples } = help
   const heading = examples.length === 1 ? '\nExample:' : '\nExamples:'
   return parent
@@ -22,10 +22,6 @@ export function addCommand(parent: Command, name: string, help: CommandHelp): Co
     .summary(summary)
     .description(`${capitalized(summary)}.\n\n${details}`.trim())
     .addHelpText('after', [heading, ...examples].join('\n  $ anneal '))
-}
-
-export function addKeyArguments(command: Command): Command {
-  return command.argument('<bucket>', 'the bucket name').argument('<key>', 'the key, any text')
 }
 
 interface ClusterOptions {
@@ -44,39 +40,56 @@ export interface Invocation<Options = object> {
   print(document: unknown, text: (paint: Paint) => string): Promise<void>
 }
 
-/**
- * Adds `--node` and `--json` to a command and sets its action. With `usesOnlyGivenNodes`, the command uses only the given
- * addresses and never a remembered member.
- */
-export function clusterAction<Options>(
-  command: Command,
-  terminal: Terminal,
-  action: (invocation: Invocation<Options>, ...args: string[]) => Promise<void>,
-  { usesOnlyGivenNodes = false, hasJson = true } = {}
-): void {
-  command.option(
-    '--node <url>',
-    `comma-separated nodes to ask (default: ANNEAL_NODE or ${defaultNode})`
-  )
-  if (hasJson) command.option('--json', 'print one JSON document')
-  command.action(async () => {
-    const options = optionsWithParent<Options & ClusterOptions>(command)
-    checkTlsVariables(terminal)
-    const nodes = nodeUrls(options, terminal)
-    const connection = new ClusterConnection(
-      nodes,
-      options.node === undefined && !usesOnlyGivenNodes,
-      terminal
+/** A command of `anneal`. Its subcommands inherit its terminal. */
+export class CliCommand extends Command {
+  readonly terminal: Terminal
+
+  constructor(terminal: Terminal, name?: string) {
+    super(name)
+    this.terminal = terminal
+  }
+
+  override createCommand(name?: string): CliCommand {
+    return new CliCommand(this.terminal, name)
+  }
+
+  keyArguments(): this {
+    return this.argument('<bucket>', 'the bucket name').argument('<key>', 'the key, any text')
+  }
+
+  /**
+   * Adds `--node` and `--json`, and sets the action. With `usesOnlyGivenNodes`, the command uses only the given addresses and
+   * never a remembered member.
+   */
+  clusterAction<Options>(
+    action: (invocation: Invocation<Options>, ...args: string[]) => Promise<void>,
+    { usesOnlyGivenNodes = false, hasJson = true } = {}
+  ): this {
+    const { terminal } = this
+    this.option(
+      '--node <url>',
+      `comma-separated nodes to ask (default: ANNEAL_NODE or ${defaultNode})`
     )
-    const client = await connection.open()
-    const print: Invocation['print'] = (document, text) =>
-      terminal.out(options.json ? showJson(document) : text(painter(terminal)))
-    try {
-      await action({ client, connection, options, terminal, print }, ...command.args)
-    } finally {
-      await connection.close()
-    }
-  })
+    if (hasJson) this.option('--json', 'print one JSON document')
+    return this.action(async () => {
+      const options = optionsWithParent<Options & ClusterOptions>(this)
+      checkTlsVariables(terminal)
+      const nodes = nodeUrls(options, terminal)
+      const connection = new ClusterConnection(
+        nodes,
+        options.node === undefined && !usesOnlyGivenNodes,
+        terminal
+      )
+      const client = await connection.open()
+      const print: Invocation['print'] = (document, text) =>
+        terminal.out(options.json ? showJson(document) : text(painter(terminal)))
+      try {
+        await action({ client, connection, options, terminal, print }, ...this.args)
+      } finally {
+        await connection.close()
+      }
+    })
+  }
 }
 
 /** Merges the options of a command and its parent, so that `repair --json status` equals `repair status --json`. */

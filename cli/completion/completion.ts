@@ -1,6 +1,5 @@
-import { Argument, type Command } from 'commander'
-import { addCommand } from '../common/command.ts'
-import type { Terminal } from '../common/terminal.ts'
+import { Argument } from 'commander'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { offersProgram, shellQuote } from './offers.ts'
 
 /** Each script passes the command line to the quoted `offersProgram`, and hands its answer to the shell. */
@@ -76,7 +75,7 @@ fi
 `
 }
 
-export function registerCompletion(program: Command, terminal: Terminal): void {
+export function registerCompletion(program: CliCommand): void {
   addCommand(program, 'completion', {
     summary: 'print a shell completion script',
     examples: [
@@ -87,6 +86,6 @@ export function registerCompletion(program: Command, terminal: Terminal): void {
   })
     .addArgument(new Argument('<shell>', 'the shell').choices(Object.keys(scripts)))
     .action((shell: keyof typeof scripts) =>
-      terminal.out(scripts[shell](shellQuote(offersProgram(program))))
+      program.terminal.out(scripts[shell](shellQuote(offersProgram(program))))
     )
 }

@@ -1,16 +1,14 @@
-import type { Command } from 'commander'
-import { addCommand, addKeyArguments, clusterAction, type Invocation } from '../common/command.ts'
-import type { Terminal } from '../common/terminal.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { addWriteOptions, type ReadThenWriteOptions, readThenWrite } from './read-then-write.ts'
 
-export function registerDelete(program: Command, terminal: Terminal): void {
+export function registerDelete(program: CliCommand): void {
   const command = addCommand(program, 'delete', {
     summary: 'delete a key',
     details:
       'The command reads the key first and deletes exactly those versions. With --blind or in a consistent bucket, it deletes all versions that exist at the time.',
     examples: ['delete users ada']
   })
-  clusterAction(addWriteOptions(addKeyArguments(command)), terminal, deleteKey)
+  addWriteOptions(command.keyArguments()).clusterAction(deleteKey)
 }
 
 function deleteKey(

@@ -1,8 +1,7 @@
 import { isUtf8 } from 'node:buffer'
-import type { Command } from 'commander'
 import type { GetResult, ReadOptions, Sibling } from '../../client/index.ts'
 import { Collection } from '../../server/redis/commands/collection.ts'
-import { addCommand, addKeyArguments, clusterAction } from '../common/command.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
 import { printable, showCount, table } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
@@ -12,24 +11,24 @@ const previewBytesMax = 60
 const membersShown = 1000
 const cellCharactersMax = 200
 
-export function registerGet(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'get', {
+export function registerGet(program: CliCommand): void {
+  addCommand(program, 'get', {
     summary: 'write the value of a key to stdout',
     details: 'If concurrent writes left siblings, the command lists them and exits with 1.',
     examples: ['get users ada', 'get images logo > logo.png']
   })
-  addKeyArguments(command)
+    .keyArguments()
     .option('--context <context>', 'require a result at least as new as this causal context')
     .addOption(quorumOption('r'))
     .addOption(quorumOption('w', 'ignored by reads'))
-  clusterAction<ReadOptions>(command, terminal, async ({ client, options }, bucket, key) => {
-    const result = await client.get(bucket, key, { r: options.r, context: options.context })
-    if (!options.json) return show(printable(`${bucket}/${key}`), result, terminal)
-    await terminal.out(
-      showJson({ bucket, key, ...resultDocument(result), context: result.context })
-    )
-    if (result.kind !== 'value') throw new CliExit(exitCodes.failed)
-  })
+    .clusterAction<ReadOptions>(async ({ client, options, terminal }, bucket, key) => {
+      const result = await client.get(bucket, key, { r: options.r, context: options.context })
+      if (!options.json) return show(printable(`${bucket}/${key}`), result, terminal)
+      await terminal.out(
+        showJson({ bucket, key, ...resultDocument(result), context: result.context })
+      )
+      if (result.kind !== 'value') throw new CliExit(exitCodes.failed)
+    })
 }
 
 async function show(name: string, result: GetResult, terminal: Terminal): Promise<void> {

@@ -1,7 +1,6 @@
-import { type Command, InvalidArgumentError } from 'commander'
-import { addCommand, addKeyArguments, clusterAction, type Invocation } from '../common/command.ts'
+import { InvalidArgumentError } from 'commander'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { ifMatchOption, timeToLive } from '../common/options.ts'
-import type { Terminal } from '../common/terminal.ts'
 
 type IncrementCommand = Invocation<{
   readonly by?: bigint
@@ -9,18 +8,18 @@ type IncrementCommand = Invocation<{
   readonly ifMatch?: string
 }>
 
-export function registerIncrement(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'increment', {
+export function registerIncrement(program: CliCommand): void {
+  addCommand(program, 'increment', {
     summary: 'add to a number in a consistent bucket',
     details:
       'A key without a value starts at 0. The command prints the new number. It never resends an increment that may have been applied.',
     examples: ['increment limits ada --ttl 1m', 'increment stock tea --by -2']
   })
-  addKeyArguments(command)
+    .keyArguments()
     .addOption(ifMatchOption())
     .option('--by <number>', 'the amount, which may be negative (default: 1)', parseAmount)
     .option('--ttl <time>', "time to live of a new key (default: the bucket's)", timeToLive)
-  clusterAction(command, terminal, increment)
+    .clusterAction(increment)
 }
 
 function parseAmount(text: string): bigint {

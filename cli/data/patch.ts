@@ -1,10 +1,8 @@
-import type { Command } from 'commander'
 import type { PatchOperation, Quorum } from '../../client/index.ts'
-import { addCommand, addKeyArguments, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { quorumOption, ttlOption } from '../common/options.ts'
-import type { Terminal } from '../common/terminal.ts'
 import { readValue } from './read-value.ts'
 
 type PatchCommand = Invocation<{
@@ -13,8 +11,8 @@ type PatchCommand = Invocation<{
   readonly w?: Quorum
 }>
 
-export function registerPatch(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'patch', {
+export function registerPatch(program: CliCommand): void {
+  addCommand(program, 'patch', {
     summary: 'change a document in a crdt bucket',
     details:
       'The operations are JSON: one operation, a list of them, or {"ops":[...]}. The command applies all or none and prints the document. It never resends a patch that may have been applied.',
@@ -23,12 +21,12 @@ export function registerPatch(program: Command, terminal: Terminal): void {
       'patch carts ada - < operations.json'
     ]
   })
-  addKeyArguments(command)
+    .keyArguments()
     .argument('[operations]', 'the operations; read from stdin if they are - or omitted')
     .addOption(ttlOption('unchanged'))
     .option('--context <context>', 'remove only what the read with this causal context has seen')
     .addOption(quorumOption('w'))
-  clusterAction(command, terminal, patch)
+    .clusterAction(patch)
 }
 
 async function patch(

@@ -1,8 +1,6 @@
-import type { Command } from 'commander'
-import { addCommand, addKeyArguments, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { showCount } from '../common/format.ts'
 import { ttlOption } from '../common/options.ts'
-import type { Terminal } from '../common/terminal.ts'
 import { addWriteOptions, type ReadThenWriteOptions, readThenWrite } from './read-then-write.ts'
 import { readValue } from './read-value.ts'
 
@@ -11,7 +9,7 @@ interface PutOptions extends ReadThenWriteOptions {
   readonly ttl?: number
 }
 
-export function registerPut(program: Command, terminal: Terminal): void {
+export function registerPut(program: CliCommand): void {
   const command = addCommand(program, 'put', {
     summary: 'store a value',
     details:
@@ -22,12 +20,12 @@ export function registerPut(program: Command, terminal: Terminal): void {
       'put sessions 4711 "signed in" --ttl 1h'
     ]
   })
-  addKeyArguments(command)
+    .keyArguments()
     .argument('[value]', 'the value; read from stdin if it is - or omitted')
     .option('--if-absent', 'only if the key has no value; needs a consistent bucket')
     .option('--content-type <type>', 'stored with the value', 'text/plain; charset=utf-8')
     .addOption(ttlOption())
-  clusterAction(addWriteOptions(command), terminal, put)
+  addWriteOptions(command).clusterAction(put)
 }
 
 async function put(

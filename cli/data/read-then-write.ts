@@ -1,6 +1,5 @@
-import type { Command } from 'commander'
 import type { Quorum, WriteResult } from '../../client/index.ts'
-import type { Invocation } from '../common/command.ts'
+import type { CliCommand, Invocation } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { ifMatchOption, quorumOption } from '../common/options.ts'
@@ -15,7 +14,7 @@ export interface ReadThenWriteOptions {
   readonly w?: Quorum
 }
 
-export function addWriteOptions(command: Command): Command {
+export function addWriteOptions(command: CliCommand): CliCommand {
   return command
     .addOption(ifMatchOption())
     .option('--context <context>', 'use this causal context instead of reading first')

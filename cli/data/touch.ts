@@ -1,20 +1,20 @@
-import type { Command } from 'commander'
-import { addCommand, addKeyArguments, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { ifMatchOption, ttlOption } from '../common/options.ts'
-import type { Terminal } from '../common/terminal.ts'
 
 type TouchCommand = Invocation<{ readonly ttl?: number; readonly ifMatch?: string }>
 
-export function registerTouch(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'touch', {
+export function registerTouch(program: CliCommand): void {
+  addCommand(program, 'touch', {
     summary: 'set the expiry of a key in a consistent bucket',
     details: 'The exit code is 1 if the key has no value.',
     examples: ['touch sessions 4711 --ttl 1h']
   })
-  addKeyArguments(command).addOption(ifMatchOption()).addOption(ttlOption())
-  clusterAction(command, terminal, touch)
+    .keyArguments()
+    .addOption(ifMatchOption())
+    .addOption(ttlOption())
+    .clusterAction(touch)
 }
 
 async function touch({ client, options, print }: TouchCommand, bucket: string, key: string) {

@@ -1,11 +1,9 @@
-import type { Command } from 'commander'
 import type { WatchEvent, WatchOptions } from '../../client/index.ts'
-import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { printable } from '../common/format.ts'
-import type { Terminal } from '../common/terminal.ts'
 
-export function registerWatch(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'watch', {
+export function registerWatch(program: CliCommand): void {
+  addCommand(program, 'watch', {
     summary: 'print the keys of a bucket, then their changes',
     details:
       'The command runs until it is interrupted, and continues on another node if its node fails. With --json it prints one object per line, with the cursor for --since.',
@@ -16,7 +14,7 @@ export function registerWatch(program: Command, terminal: Terminal): void {
     .option('--values', 'print the values too')
     .option('--no-initial', 'leave out the keys that are present at the start')
     .option('--since <cursor>', 'continue after the event with this cursor')
-  clusterAction(command, terminal, follow)
+    .clusterAction(follow)
 }
 
 async function follow({ client, options, terminal }: Invocation<WatchOptions>, bucket: string) {

@@ -1,21 +1,25 @@
-import type { Command } from 'commander'
-import { addCommand, type CommandHelp, optionsWithParent } from '../common/command.ts'
+import {
+  addCommand,
+  type CliCommand,
+  type CommandHelp,
+  optionsWithParent
+} from '../common/command.ts'
 import { printable } from '../common/format.ts'
 import { wholeNumber } from '../common/options.ts'
-import { showJson, type Terminal } from '../common/terminal.ts'
+import { showJson } from '../common/terminal.ts'
 import { controlPath, sendCommand } from './control-socket.ts'
 import type { DemoCommand } from './demo-actions.ts'
 import { divergedKeys } from './keyboard.ts'
 import { defaultHttpPort, portMax } from './plan.ts'
 
 /** Adds `anneal demo kill`, `revive`, `diverge` and `repair`, which control a running demo. */
-export function registerDemoCommands(demo: Command, terminal: Terminal): void {
+export function registerDemoCommands(demo: CliCommand): void {
   const port = wholeNumber(1, portMax)
-  const add = (kind: DemoCommand['kind'], help: CommandHelp): Command => {
+  const add = (kind: DemoCommand['kind'], help: CommandHelp): CliCommand => {
     const command = addCommand(demo, kind, help)
       .option('--http-port <port>', 'the first HTTP port of the demo', port, defaultHttpPort)
       .option('--json', 'print one JSON document')
-    return command.action(() => send(kind, command, terminal))
+    return command.action(() => send(kind, command))
   }
   add('kill', {
     summary: 'kill a node of the running demo with SIGKILL',
@@ -39,7 +43,8 @@ export function registerDemoCommands(demo: Command, terminal: Terminal): void {
   })
 }
 
-async function send(kind: DemoCommand['kind'], command: Command, terminal: Terminal) {
+async function send(kind: DemoCommand['kind'], command: CliCommand) {
+  const { terminal } = command
   const options = optionsWithParent<{ httpPort: number; keys: number; json?: true }>(command)
   const request = { kind, node: command.args[0] ?? null, keys: options.keys }
   const result = await sendCommand(controlPath(options.httpPort), request, (line) => {

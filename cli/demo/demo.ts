@@ -1,12 +1,12 @@
 import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
-import type { Command } from 'commander'
 import { messageOf } from '../../core/errors.ts'
 import { parseAddress } from '../../server/config/address.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
-import { addCommand } from '../common/command.ts'
+import type { Command } from 'commander'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { exitFor, failedExit } from '../common/exit.ts'
 import { showCount, table } from '../common/format.ts'
 import { requireFree } from '../common/free-ports.ts'
@@ -27,7 +27,7 @@ import {
   portOption
 } from './plan.ts'
 
-export function registerDemo(program: Command, terminal: Terminal): void {
+export function registerDemo(program: CliCommand): void {
   const port = wholeNumber(1, portMax)
   const command = addCommand(program, 'demo', {
     summary: 'run a whole cluster on this machine',
@@ -43,9 +43,9 @@ export function registerDemo(program: Command, terminal: Terminal): void {
       `the first of consecutive Redis ports (default: ${defaultRedisPort}; none with another --http-port)`,
       port
     )
-    .hook('preAction', (self) => rejectNpmOptions(self, terminal))
-    .action((options: DemoOptions) => runDemo(options, terminal))
-  registerDemoCommands(command, terminal)
+    .hook('preAction', (self) => rejectNpmOptions(self, program.terminal))
+    .action((options: DemoOptions) => runDemo(options, program.terminal))
+  registerDemoCommands(command)
 }
 
 /**

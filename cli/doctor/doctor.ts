@@ -1,8 +1,7 @@
-import type { Command } from 'commander'
-import { addCommand, clusterAction } from '../common/command.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
-import type { Paint, Terminal } from '../common/terminal.ts'
+import type { Paint } from '../common/terminal.ts'
 import { historyShown, historyTable } from '../status/wording.ts'
 import { type DoctorCheck, exitCodeFor } from './check.ts'
 import { checkCluster } from './check-cluster.ts'
@@ -10,26 +9,27 @@ import { checkMachine } from './check-machine.ts'
 
 const tones = { ok: 'good', warn: 'warning', fail: 'bad' } as const
 
-export function registerDoctor(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'doctor', {
+export function registerDoctor(program: CliCommand): void {
+  addCommand(program, 'doctor', {
     summary: 'diagnose problems and suggest fixes',
     details:
       'The command checks this machine (Node.js, open files, disk, fsync, read-ahead) and the cluster (availability, reachability, members, versions, clocks, disks, limits, certificates, repair, hints).\n\n' +
       'The exit code is 1 if a check of this machine fails or no node answers, and 3 if the cluster is degraded.',
     examples: ['doctor --data /var/lib/anneal']
-  }).option('--data <dir>', 'a directory on the disk to check', '.')
-  clusterAction<{ data: string }>(command, terminal, async ({ client, options, print }) => {
-    const machine = await checkMachine(options.data)
-    const { report, ...cluster } = await checkCluster(client)
-    const checks = [...machine, ...cluster.checks]
-    const exitCode = exitCodeFor(checks)
-    const history = report?.history ?? []
-    await print({ exitCode, checks, history }, (paint) => {
-      const past = historyTable(history.slice(0, historyShown), paint)
-      return [formatChecks(checks, paint), past].filter(Boolean).join('\n')
-    })
-    if (exitCode !== exitCodes.ok) throw new CliExit(exitCode)
   })
+    .option('--data <dir>', 'a directory on the disk to check', '.')
+    .clusterAction<{ data: string }>(async ({ client, options, print }) => {
+      const machine = await checkMachine(options.data)
+      const { report, ...cluster } = await checkCluster(client)
+      const checks = [...machine, ...cluster.checks]
+      const exitCode = exitCodeFor(checks)
+      const history = report?.history ?? []
+      await print({ exitCode, checks, history }, (paint) => {
+        const past = historyTable(history.slice(0, historyShown), paint)
+        return [formatChecks(checks, paint), past].filter(Boolean).join('\n')
+      })
+      if (exitCode !== exitCodes.ok) throw new CliExit(exitCode)
+    })
 }
 
 function formatChecks(checks: readonly DoctorCheck[], paint: Paint): string {

@@ -1,16 +1,13 @@
-import type { Command } from 'commander'
-import { addCommand, clusterAction } from '../common/command.ts'
-import type { Terminal } from '../common/terminal.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { nodeCommand } from './wording.ts'
 
-export function registerCancel(node: Command, terminal: Terminal): void {
-  const command = addCommand(node, 'cancel', {
+export function registerCancel(node: CliCommand): void {
+  addCommand(node, 'cancel', {
     summary: 'go back to the members before the running change',
     details:
       'A change that has reached its handover is complete. To undo it, or a cancel, commit a new change.',
     examples: ['node cancel']
-  })
-  clusterAction(command, terminal, async ({ client, options, print }) => {
+  }).clusterAction(async ({ client, options, print }) => {
     const layout = await client.cancelChange()
     await print({ layout }, () =>
       layout === null

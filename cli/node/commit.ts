@@ -1,9 +1,7 @@
-import type { Command } from 'commander'
 import { AnnealClientError, type ChangePlan } from '../../client/index.ts'
-import { addCommand, clusterAction } from '../common/command.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { hasCode } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
-import type { Terminal } from '../common/terminal.ts'
 import { planSummary } from './plan.ts'
 import { nodeCommand, showWarnings } from './wording.ts'
 
@@ -12,8 +10,8 @@ interface CommitOptions {
   readonly force?: boolean
 }
 
-export function registerCommit(node: Command, terminal: Terminal): void {
-  const command = addCommand(node, 'commit', {
+export function registerCommit(node: CliCommand): void {
+  addCommand(node, 'commit', {
     summary: 'start the staged change',
     details:
       'The command commits the current plan and prints its summary. It does not wait for the change, which supersedes a running one.\n\n' +
@@ -22,22 +20,22 @@ export function registerCommit(node: Command, terminal: Terminal): void {
   })
     .option('--digest <digest>', 'commit only the plan that `node plan` printed with this digest')
     .option('--force', 'accept the warnings of the plan')
-  clusterAction<CommitOptions>(command, terminal, async ({ client, options, print }) => {
-    const plan = await client.planChange()
-    const layout = await client
-      .commitChange(options.digest ?? plan.digest, { force: options.force === true })
-      .catch((thrown: unknown) => {
-        if (hasCode(thrown, 'plan_has_warnings')) throw warningsError(thrown, plan)
-        if (!hasCode(thrown, 'plan_changed')) throw thrown
-        const advice = `check it again with ${nodeCommand('plan', options)}`
-        throw reworded(thrown, `the plan has changed, so nothing was committed; ${advice}`)
-      })
-    const next = `committed as layout ${layout}\nnext: ${nodeCommand('status --watch', options)}\n`
-    await print(
-      { layout, plan },
-      (paint) => planSummary(plan) + showWarnings(plan.warnings, paint) + next
-    )
-  })
+    .clusterAction<CommitOptions>(async ({ client, options, print }) => {
+      const plan = await client.planChange()
+      const layout = await client
+        .commitChange(options.digest ?? plan.digest, { force: options.force === true })
+        .catch((thrown: unknown) => {
+          if (hasCode(thrown, 'plan_has_warnings')) throw warningsError(thrown, plan)
+          if (!hasCode(thrown, 'plan_changed')) throw thrown
+          const advice = `check it again with ${nodeCommand('plan', options)}`
+          throw reworded(thrown, `the plan has changed, so nothing was committed; ${advice}`)
+        })
+      const next = `committed as layout ${layout}\nnext: ${nodeCommand('status --watch', options)}\n`
+      await print(
+        { layout, plan },
+        (paint) => planSummary(plan) + showWarnings(plan.warnings, paint) + next
+      )
+    })
 }
 
 /** Rewords `plan_has_warnings` with the warnings and the flag that accepts them. */

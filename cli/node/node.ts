@@ -1,6 +1,4 @@
-import type { Command } from 'commander'
-import { addCommand } from '../common/command.ts'
-import type { Terminal } from '../common/terminal.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { registerCancel } from './cancel.ts'
 import { registerCommit } from './commit.ts'
 import { registerDiscard } from './discard.ts'
@@ -8,7 +6,7 @@ import { registerPlan } from './plan.ts'
 import { registerStaging } from './stage.ts'
 import { registerNodeStatus } from './status.ts'
 
-export function registerNode(program: Command, terminal: Terminal): void {
+export function registerNode(program: CliCommand): void {
   const node = addCommand(program, 'node', {
     summary: 'add, remove or replace members',
     details:
@@ -16,10 +14,10 @@ export function registerNode(program: Command, terminal: Terminal): void {
       'The name of a host means all its processes. n1.2 means only the second process of the host n1, and n1.1 only the first.',
     examples: ['node join n4 n5', 'node plan', 'node commit', 'node status --watch']
   }).helpCommand(false)
-  registerStaging(node, terminal)
-  registerPlan(node, terminal)
-  registerCommit(node, terminal)
-  registerDiscard(node, terminal)
-  registerNodeStatus(node, terminal)
-  registerCancel(node, terminal)
+  registerStaging(node)
+  registerPlan(node)
+  registerCommit(node)
+  registerDiscard(node)
+  registerNodeStatus(node)
+  registerCancel(node)
 }

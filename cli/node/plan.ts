@@ -1,24 +1,22 @@
-import type { Command } from 'commander'
 import type { ChangePlan } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
 import { sumOf } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
-import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { printable, showCount, showDuration, table } from '../common/format.ts'
 import { linesByHost } from '../common/hosts.ts'
-import type { Paint, Terminal } from '../common/terminal.ts'
+import type { Paint } from '../common/terminal.ts'
 import { nodeCommand, showSteps, showWarnings } from './wording.ts'
 
 type Figure = Exclude<keyof ChangePlan['nodes'][number], 'id' | 'host' | 'zone' | 'freeBytes'>
 
-export function registerPlan(node: Command, terminal: Terminal): void {
-  const command = addCommand(node, 'plan', {
+export function registerPlan(node: CliCommand): void {
+  addCommand(node, 'plan', {
     summary: 'show what the staged change would move',
     details:
       'The plan lists partitions, rows and bytes by node, free disk space, the time and any dangers. Rows, bytes and time are estimates. The command changes nothing.',
     examples: ['node plan']
-  })
-  clusterAction(command, terminal, async ({ client, options, print }) => {
+  }).clusterAction(async ({ client, options, print }) => {
     const plan = await client.planChange()
     await print(plan, (paint) => formatPlan(plan, options, paint))
   })

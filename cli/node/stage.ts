@@ -1,9 +1,12 @@
-import type { Command } from 'commander'
 import type { ChangeRequest, ChangeStep } from '../../client/index.ts'
-import { addCommand, type CommandHelp, clusterAction, type Invocation } from '../common/command.ts'
+import {
+  addCommand,
+  type CliCommand,
+  type CommandHelp,
+  type Invocation
+} from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
 import { wholeNumber } from '../common/options.ts'
-import type { Terminal } from '../common/terminal.ts'
 import { changeNow } from './change-now.ts'
 import { nodeCommand, showSteps, showWarnings } from './wording.ts'
 
@@ -59,14 +62,14 @@ const forceHelps: Readonly<Record<string, string>> = {
 }
 
 /** Adds the commands that stage a step: `join`, `leave`, `remove`, `replace`, `set` and `replicas`. */
-export function registerStaging(node: Command, terminal: Terminal): void {
+export function registerStaging(node: CliCommand): void {
   const add = (name: keyof typeof helps) => addCommand(node, name, helps[name])
-  const stages = (command: Command, toRequest: ToRequest): void => {
+  const stages = (command: CliCommand, toRequest: ToRequest): void => {
     const force = forceHelps[command.name()] ?? 'with --now'
     command
       .option('--now', 'commit all staged steps and wait for the end of the change')
       .option('--force', `accept the warnings of the plan, ${force}`)
-    clusterAction<StagingOptions>(command, terminal, (invocation, ...args) =>
+    command.clusterAction<StagingOptions>((invocation, ...args) =>
       stage(invocation, toRequest(args, invocation.options))
     )
   }

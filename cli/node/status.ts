@@ -1,30 +1,30 @@
-import type { Command } from 'commander'
 import type { MembershipStatus, PastChange, RingMember } from '../../client/index.ts'
 import { sumOf } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
-import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { printable, showCount, showDuration, showIsoTime, table } from '../common/format.ts'
 import { countMembers, hostColumns, linesByHost } from '../common/hosts.ts'
-import type { Paint, Terminal } from '../common/terminal.ts'
+import type { Paint } from '../common/terminal.ts'
 import { watchMembership } from './watch-membership.ts'
 import { nodeCommand, showChangeProgress, showSteps, showWaits } from './wording.ts'
 
-export function registerNodeStatus(node: Command, terminal: Terminal): void {
-  const command = addCommand(node, 'status', {
+export function registerNodeStatus(node: CliCommand): void {
+  addCommand(node, 'status', {
     summary: 'show the members, the running change and the history',
     details:
       'With --watch, the command shows the progress until no change runs. It waits up to a minute for a node that stops answering. Ctrl-C does not stop the change.',
     examples: ['node status', 'node status --watch']
-  }).option('--watch', 'wait until the running change has ended')
-  clusterAction<{ watch?: boolean }>(command, terminal, async (invocation) => {
-    const { client, options, print } = invocation
-    const membership = await watchMembership(
-      invocation,
-      await client.membership(),
-      ({ change }) => change === null || !options.watch
-    )
-    await print(membership, (paint) => formatMembership(membership, options, paint))
   })
+    .option('--watch', 'wait until the running change has ended')
+    .clusterAction<{ watch?: boolean }>(async (invocation) => {
+      const { client, options, print } = invocation
+      const membership = await watchMembership(
+        invocation,
+        await client.membership(),
+        ({ change }) => change === null || !options.watch
+      )
+      await print(membership, (paint) => formatMembership(membership, options, paint))
+    })
 }
 
 function formatMembership(

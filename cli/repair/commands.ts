@@ -1,11 +1,10 @@
-import type { Command } from 'commander'
 import type { BackgroundRepair, ClusterStatus, RepairStatus } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
 import { asSentence } from '../../core/wording.ts'
-import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
-import type { Paint, Terminal } from '../common/terminal.ts'
+import type { Paint } from '../common/terminal.ts'
 import {
   askDataHolders,
   isDegraded,
@@ -17,45 +16,42 @@ import { activityLines, historyShown, historyTable, showReplicaHealth } from '..
 import { showRepairSummary } from './progress.ts'
 
 /** Adds `anneal repair pause`, `resume`, `status` and `cancel`. */
-export function registerRepairCommands(repair: Command, terminal: Terminal): void {
+export function registerRepairCommands(repair: CliCommand): void {
   for (const name of ['pause', 'resume'] as const) {
-    const command = addCommand(repair, name, {
+    addCommand(repair, name, {
       summary: `${name} background repair on one node, or on all`,
       examples: [`repair ${name} --node http://127.0.0.1:8802`, `repair ${name} --all`]
-    }).option('--all', 'do so on every reachable member')
-    clusterAction<{ readonly all?: boolean }>(
-      command,
-      terminal,
-      async (invocation) => {
-        const { client, options, print } = invocation
-        if (options.all) return switchAll(invocation, name)
-        const background = await client.switchRepair(name)
-        await print(background, (paint) => `${formatBackground(background, paint)}\n`)
-      },
-      { usesOnlyGivenNodes: true }
-    )
+    })
+      .option('--all', 'do so on every reachable member')
+      .clusterAction<{ readonly all?: boolean }>(
+        async (invocation) => {
+          const { client, options, print } = invocation
+          if (options.all) return switchAll(invocation, name)
+          const background = await client.switchRepair(name)
+          await print(background, (paint) => `${formatBackground(background, paint)}\n`)
+        },
+        { usesOnlyGivenNodes: true }
+      )
   }
-  const show = addCommand(repair, 'status', {
+  addCommand(repair, 'status', {
     summary: 'show the differences and repairs of the cluster, and the schedule of one node',
     examples: ['repair status']
-  })
-  clusterAction(show, terminal, async ({ client, print }) => {
+  }).clusterAction(async ({ client, print }) => {
     const [found, status] = await Promise.all([client.repair(), client.status()])
     await print(found, (paint) => formatCluster(status, paint) + formatStatus(found, paint))
   })
-  const cancel = addCommand(repair, 'cancel', {
+  addCommand(repair, 'cancel', {
     summary: 'cancel a running repair',
     examples: ['repair cancel 5f0c2a9b1d3e4f60']
-  }).argument('<id>', 'the id of the repair, from `anneal repair status --json`')
-  clusterAction(
-    cancel,
-    terminal,
-    async ({ client, print }, id) => {
-      const run = await client.cancelRepair(id)
-      await print(run, () => `${showRepairSummary(run)}\n`)
-    },
-    { usesOnlyGivenNodes: true }
-  )
+  })
+    .argument('<id>', 'the id of the repair, from `anneal repair status --json`')
+    .clusterAction(
+      async ({ client, print }, id) => {
+        const run = await client.cancelRepair(id)
+        await print(run, () => `${showRepairSummary(run)}\n`)
+      },
+      { usesOnlyGivenNodes: true }
+    )
 }
 
 async function switchAll(invocation: Invocation, to: 'pause' | 'resume'): Promise<void> {

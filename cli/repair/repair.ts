@@ -1,10 +1,9 @@
-import type { Command } from 'commander'
 import type { AnnealClient, RepairRunStatus } from '../../client/index.ts'
-import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { wholeNumber } from '../common/options.ts'
-import { clearLine, isStyled, type Terminal } from '../common/terminal.ts'
+import { clearLine, isStyled } from '../common/terminal.ts'
 import { askDataHolders, isDegraded, showFailures } from '../connection/data-holders.ts'
 import { registerRepairCommands } from './commands.ts'
 import { followRepair, showRepairBar, showRepairProgress, showRepairSummary } from './progress.ts'
@@ -17,7 +16,7 @@ type RepairCommand = Invocation<{
   readonly all?: boolean
 }>
 
-export function registerRepair(program: Command, terminal: Terminal): void {
+export function registerRepair(program: CliCommand): void {
   const append = (text: string, earlier: number[] = []) => [
     ...earlier,
     wholeNumber(0, 65_535)(text)
@@ -34,8 +33,8 @@ export function registerRepair(program: Command, terminal: Terminal): void {
     .option('--partition <number>', 'repair only this partition; may be repeated', append)
     .option('--all', 'run on every reachable member, one at a time')
     .option('--watch', 'show progress on stderr if stdout is not a terminal')
-  clusterAction(command, terminal, repair)
-  registerRepairCommands(command, terminal)
+  command.clusterAction(repair)
+  registerRepairCommands(command)
 }
 
 async function repair(invocation: RepairCommand): Promise<void> {

@@ -1,12 +1,11 @@
-import type { Command } from 'commander'
 import { AnnealClientError } from '../../client/index.ts'
 import { sleep } from '../../client/sleep.ts'
 import { asSentence } from '../../core/wording.ts'
-import { addCommand, clusterAction, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { countMembers } from '../common/hosts.ts'
-import { isStyled, onStopSignal, type Paint, painter, type Terminal } from '../common/terminal.ts'
+import { isStyled, onStopSignal, type Paint, painter } from '../common/terminal.ts'
 import { fetchReport, isMember, type StatusReport } from './report.ts'
 import { memberTable, storageTable } from './tables.ts'
 import {
@@ -30,8 +29,8 @@ const tones = {
 } as const
 const watchMs = { min: 1000, perNode: 50 }
 
-export function registerStatus(program: Command, terminal: Terminal): void {
-  const command = addCommand(program, 'status', {
+export function registerStatus(program: CliCommand): void {
+  addCommand(program, 'status', {
     summary: 'show the health of the cluster, its members and its history',
     details:
       'One node asks all the others, so every node gives the same answer. The exit code is 3 if the cluster is degraded or some keys are unavailable.',
@@ -39,13 +38,13 @@ export function registerStatus(program: Command, terminal: Terminal): void {
   })
     .option('--watch', 'keep showing the status until Ctrl-C')
     .option('--history', `show the whole history, not only the last ${historyShown} entries`)
-  clusterAction<StatusOptions>(command, terminal, async (invocation) => {
-    const { client, options, print } = invocation
-    if (options.watch) return watch(invocation)
-    const report = await fetchReport(client)
-    await print(report, (paint) => formatStatus(report, paint, options))
-    if (report.degraded) throw new CliExit(exitCodes.degraded)
-  })
+    .clusterAction<StatusOptions>(async (invocation) => {
+      const { client, options, print } = invocation
+      if (options.watch) return watch(invocation)
+      const report = await fetchReport(client)
+      await print(report, (paint) => formatStatus(report, paint, options))
+      if (report.degraded) throw new CliExit(exitCodes.degraded)
+    })
 }
 
 /**
