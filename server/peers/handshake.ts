@@ -99,15 +99,15 @@ export class DialerHandshake {
   }
 
   start(): Uint8Array {
-    return encodeHandshake({ step: 'hello', greeting: this.greeting })
+    return encodeHandshake({ case: 'hello', value: this.greeting })
   }
 
   receive(message: Uint8Array): HandshakeOutcome {
     const step = decode(message)
-    if (step?.step === 'welcome' && this.#agreed === null)
-      return this.#onWelcome(step.greeting, step.proof)
-    if (step?.step !== 'accepted' || this.#agreed === null) return unexpected(step)
-    return { kind: 'ready', send: null, ...this.#agreed, acceptorClockMs: step.clockMs }
+    if (step?.case === 'welcome' && step.value.hello && this.#agreed === null)
+      return this.#onWelcome(step.value.hello, step.value.proof)
+    if (step?.case !== 'accepted' || this.#agreed === null) return unexpected(step)
+    return { kind: 'ready', send: null, ...this.#agreed, acceptorClockMs: step.value.clockMs }
   }
 
   #onWelcome(peer: Greeting, theirProof: Uint8Array): HandshakeOutcome {
@@ -123,7 +123,7 @@ export class DialerHandshake {
     if (foreign !== null) return refuse('cluster_id', foreign)
     this.#agreed = agreed
     const proof = prove(keys, 'dialer', self, peer)
-    return { kind: 'continue', send: encodeHandshake({ step: 'proof', proof }) }
+    return { kind: 'continue', send: encodeHandshake({ case: 'proof', value: { proof } }) }
   }
 }
 
@@ -141,11 +141,13 @@ export class AcceptorHandshake {
   receive(message: Uint8Array): HandshakeOutcome {
     const step = decode(message)
     if (this.#agreed !== null) {
-      return step?.step === 'proof' ? this.#onProof(this.#agreed, step.proof) : unexpected(step)
+      return step?.case === 'proof'
+        ? this.#onProof(this.#agreed, step.value.proof)
+        : unexpected(step)
     }
-    if (step?.step === 'hello') return this.#onHello(step.greeting)
+    if (step?.case === 'hello') return this.#onHello(step.value)
     // The text of a stranger's refusal must not reach the log or the status.
-    return unexpected(step?.step === 'refused' ? null : step)
+    return unexpected(step?.case === 'refused' ? null : step)
   }
 
   #onHello(peer: Greeting): HandshakeOutcome {
@@ -160,7 +162,10 @@ export class AcceptorHandshake {
     if (misplaced !== null) return refuse('address', misplaced)
     this.#agreed = agreed
     const proof = prove(keys, 'acceptor', peer, self)
-    return { kind: 'continue', send: encodeHandshake({ step: 'welcome', greeting: self, proof }) }
+    return {
+      kind: 'continue',
+      send: encodeHandshake({ case: 'welcome', value: { hello: self, proof } })
+    }
   }
 
   #onProof({ peer, version }: AgreedPeer, theirProof: Uint8Array): HandshakeOutcome {
@@ -168,7 +173,7 @@ export class AcceptorHandshake {
     const self = this.greeting
     if (!equalDigests(theirProof, prove(keys, 'dialer', peer, self))) return wrongSecret(self, peer)
     const clockMs = clock.monotonic()
-    const send = encodeHandshake({ step: 'accepted', clockMs })
+    const send = encodeHandshake({ case: 'accepted', value: { clockMs } })
     return { kind: 'ready', send, peer, version, acceptorClockMs: clockMs }
   }
 }
@@ -248,13 +253,18 @@ function sameId(id: string): HandshakeOutcome {
 
 function unexpected(step: HandshakeStep | null): HandshakeOutcome {
   if (step === null) return refuse('malformed', 'the peer does not speak this protocol')
-  if (step.step !== 'refused') return refuse('malformed', `handshake: ${step.step} is out of order`)
-  const code = refusalCodes.find((known) => known === step.code) ?? 'malformed'
-  return { kind: 'refused', code, detail: step.detail.slice(0, detailCharsMax), send: null }
+  if (step.case !== 'refused') return refuse('malformed', `handshake: ${step.case} is out of order`)
+  const code = refusalCodes.find((known) => known === step.value.code) ?? 'malformed'
+  return { kind: 'refused', code, detail: step.value.detail.slice(0, detailCharsMax), send: null }
 }
 
 function refuse(code: RefusalCode, detail: string): Refusal {
-  return { kind: 'refused', code, detail, send: encodeHandshake({ step: 'refused', code, detail }) }
+  return {
+    kind: 'refused',
+    code,
+    detail,
+    send: encodeHandshake({ case: 'refused', value: { code, detail } })
+  }
 }
 
 /** Returns null for a malformed message. */

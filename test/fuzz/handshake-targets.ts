@@ -117,7 +117,7 @@ const detailCharactersMax = 1000
 
 function checkOutcome(outcome: HandshakeOutcome): void {
   if (outcome.send !== null) {
-    const { step } = decodeHandshake(outcome.send)
+    const { case: step } = decodeHandshake(outcome.send)
     mustHold((outcome.kind === 'refused') === (step === 'refused'), 'who refuses says so')
   }
   if (outcome.kind !== 'refused') return

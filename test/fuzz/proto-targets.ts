@@ -11,8 +11,7 @@ import {
 import {
   createGreeting,
   decodeHandshake,
-  encodeHandshake,
-  type HandshakeStep
+  encodeHandshake
 } from '../../server/peers/codec/handshake-codec.ts'
 import { clusterId, documents, foundedRing, layoutOf, memberOf } from '../ring/arbitraries.ts'
 import { anyBodies, framesOf } from '../server/peers/codec/bodies.ts'
@@ -55,12 +54,14 @@ const greetings = fc
     process: bytes
   })
   .map(createGreeting)
-const steps: fc.Arbitrary<HandshakeStep> = fc.oneof(
-  fc.record({ step: fc.constant('hello' as const), greeting: greetings }),
-  fc.record({ step: fc.constant('welcome' as const), greeting: greetings, proof: bytes }),
-  fc.record({ step: fc.constant('proof' as const), proof: bytes }),
-  fc.record({ step: fc.constant('accepted' as const), clockMs: fc.nat() }),
-  fc.record({ step: fc.constant('refused' as const), code: text, detail: text })
+const steps = fc.oneof(
+  greetings.map((value) => ({ case: 'hello' as const, value })),
+  fc
+    .record({ hello: greetings, proof: bytes })
+    .map((value) => ({ case: 'welcome' as const, value })),
+  fc.record({ proof: bytes }).map((value) => ({ case: 'proof' as const, value })),
+  fc.record({ clockMs: fc.nat() }).map((value) => ({ case: 'accepted' as const, value })),
+  fc.record({ code: text, detail: text }).map((value) => ({ case: 'refused' as const, value }))
 )
 
 /** Handshake messages, whose sender is not authenticated. */

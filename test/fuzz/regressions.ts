@@ -118,14 +118,14 @@ export const regressions: readonly Regression[] = [
   {
     name: 'a hello whose cluster name would be repeated in the refusal',
     target: 'acceptor-handshake',
-    input: packMessages([encodeHandshake({ step: 'hello', greeting: longName })]),
+    input: packMessages([encodeHandshake({ case: 'hello', value: longName })]),
     verdict: 'refused'
   },
   {
     name: 'a welcome whose cluster name would be repeated in the refusal',
     target: 'dialer-handshake',
     input: packMessages([
-      encodeHandshake({ step: 'welcome', greeting: longName, proof: Buffer.alloc(32) })
+      encodeHandshake({ case: 'welcome', value: { hello: longName, proof: Buffer.alloc(32) } })
     ]),
     verdict: 'refused'
   },

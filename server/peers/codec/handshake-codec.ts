@@ -2,6 +2,7 @@ import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/p
 import { ownBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import {
+  type Handshake,
   type HandshakeSchema,
   type Hello,
   HelloSchema,
@@ -15,15 +16,13 @@ const handshakeBytesMax = 16 * 1024
 /** A node's description of itself, including any fields that a later release has added. */
 export type Greeting = Hello
 
-export type HandshakeStep =
-  | { readonly step: 'hello'; readonly greeting: Greeting }
-  | { readonly step: 'welcome'; readonly greeting: Greeting; readonly proof: Uint8Array }
-  | { readonly step: 'proof'; readonly proof: Uint8Array }
-  | { readonly step: 'accepted'; readonly clockMs: number }
-  | { readonly step: 'refused'; readonly code: string; readonly detail: string }
+/** One message of a handshake. `case` is its name in peer.proto. */
+export type HandshakeStep = Handshake['step']
 
-export function encodeHandshake(step: HandshakeStep): Uint8Array {
-  return toBinary(LinkMessageSchema, create(LinkMessageSchema, { handshake: toWire(step) }))
+export function encodeHandshake(
+  step: Exclude<MessageInitShape<typeof HandshakeSchema>['step'], undefined>
+): Uint8Array {
+  return toBinary(LinkMessageSchema, create(LinkMessageSchema, { handshake: { step } }))
 }
 
 export function createGreeting(fields: MessageInitShape<typeof HelloSchema>): Greeting {
@@ -43,21 +42,11 @@ export function decodeHandshake(bytes: Uint8Array): HandshakeStep {
   }
   // A copy, so that a long-lived greeting does not pin the socket's buffer.
   const step = parse(ownBytes(bytes)).handshake?.step
-  switch (step?.case) {
-    case 'hello':
-      return { step: 'hello', greeting: greetingFrom(step.value) }
-    case 'welcome':
-      if (step.value.hello === undefined) throw new DecodeError('a welcome without a greeting')
-      return { step: 'welcome', greeting: greetingFrom(step.value.hello), proof: step.value.proof }
-    case 'proof':
-      return { step: 'proof', proof: step.value.proof }
-    case 'accepted':
-      return { step: 'accepted', clockMs: checkClock(step.value.clockMs) }
-    case 'refused':
-      return { step: 'refused', code: step.value.code, detail: step.value.detail }
-    default:
-      throw new DecodeError('a message that is not part of a handshake')
-  }
+  if (step?.case === undefined) throw new DecodeError('a message that is not part of a handshake')
+  if (step.case === 'hello') checkGreeting(step.value)
+  if (step.case === 'welcome') checkGreeting(step.value.hello)
+  if (step.case === 'accepted') checkClock(step.value.clockMs)
+  return step
 }
 
 /** Parses a handshake message. It keeps unknown fields, because the proofs cover them. */
@@ -79,7 +68,8 @@ export function checkClock(clockMs: number): number {
 const greetingTextMax = 256
 const greetingBytesMax = 64
 
-function greetingFrom(hello: Hello): Greeting {
+function checkGreeting(hello: Hello | undefined): void {
+  if (hello === undefined) throw new DecodeError('a welcome without a greeting')
   const { clusterName, replicas, nodeId, peerAddress, release, nonce, process } = hello
   for (const text of [clusterName, replicas, nodeId, release, peerAddress, ...hello.seeds]) {
     if (text.length > greetingTextMax)
@@ -90,20 +80,4 @@ function greetingFrom(hello: Hello): Greeting {
       throw new DecodeError('a bytes field of the greeting is too long')
   }
   if (hello.clusterId !== '') validateClusterId(hello.clusterId)
-  return hello
-}
-
-function toWire(value: HandshakeStep): MessageInitShape<typeof HandshakeSchema> {
-  switch (value.step) {
-    case 'hello':
-      return { step: { case: 'hello', value: value.greeting } }
-    case 'welcome':
-      return { step: { case: 'welcome', value: { hello: value.greeting, proof: value.proof } } }
-    case 'proof':
-      return { step: { case: 'proof', value } }
-    case 'accepted':
-      return { step: { case: 'accepted', value } }
-    case 'refused':
-      return { step: { case: 'refused', value } }
-  }
 }

@@ -109,7 +109,7 @@ describe('nodes of different releases', () => {
 
     const addOnTheWay = (message: Uint8Array) => {
       const step = decodeHandshake(message)
-      if (step.step === 'hello') step.greeting.$unknown = [...added]
+      if (step.case === 'hello') step.value.$unknown = [...added]
       return encodeHandshake(step)
     }
     const cheated = meet(node('a', 1, both), node('b', 2, both), addOnTheWay).dialer
@@ -175,11 +175,11 @@ describe('secrets', () => {
     for (const change of [{}, { clusterName: 'guess' }, { partitions: 8 }, { secretDigests: [] }]) {
       const greeting = { ...new DialerHandshake(stranger).greeting, ...change }
       const { send } = new AcceptorHandshake(own).receive(
-        encodeHandshake({ step: 'hello', greeting })
+        encodeHandshake({ case: 'hello', value: greeting })
       )
       const step = decodeHandshake(send ?? Buffer.alloc(0))
-      assert.ok(step.step === 'refused' && step.code === 'secret')
-      assert.doesNotMatch(step.detail, /hidden|anneal|\d/)
+      assert.ok(step.case === 'refused' && step.value.code === 'secret')
+      assert.doesNotMatch(step.value.detail, /hidden|anneal|\d/)
     }
   })
 })
@@ -188,8 +188,8 @@ describe('the recorded greeting of an earlier release is refused for its protoco
   const refusalOf = (hex: string) => {
     const acceptor = new AcceptorHandshake(node('new', 2, spokenVersions))
     const step = decodeHandshake(acceptor.receive(Buffer.from(hex, 'hex')).send ?? Buffer.alloc(0))
-    assert.ok(step.step === 'refused' && step.code === 'protocol')
-    return step.detail
+    assert.ok(step.case === 'refused' && step.value.code === 'protocol')
+    return step.value.detail
   }
 
   test('with both versions, if it names the secret', () => {

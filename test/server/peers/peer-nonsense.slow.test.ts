@@ -107,7 +107,7 @@ test('messages that are not a handshake are refused', async () => {
     const { received } = await exchange([message])
     assert.match(Buffer.concat(received).toString('latin1'), /does not speak this protocol/)
   }
-  const outOfOrder = encodeHandshake({ step: 'proof', proof: randomBytes(32) })
+  const outOfOrder = encodeHandshake({ case: 'proof', value: { proof: randomBytes(32) } })
   const { received } = await exchange([outOfOrder])
   assert.match(Buffer.concat(received).toString('latin1'), /out of order/)
   await assertHealthy()
@@ -132,7 +132,10 @@ test('an unauthenticated peer cannot fill the memory with compressed messages', 
 
 test('an endless stream of handshakes is refused without a log line for each', async () => {
   const refused = () =>
-    encodeHandshake({ step: 'refused', code: 'secret', detail: randomBytes(8).toString('hex') })
+    encodeHandshake({
+      case: 'refused',
+      value: { code: 'secret', detail: randomBytes(8).toString('hex') }
+    })
   const flood = async () => {
     for (let i = 0; i < 40; i++) await exchange([refused()])
   }
@@ -155,7 +158,9 @@ test('a thousand idle connections do not lock out a peer', async () => {
 })
 
 test('a refusal from a stranger reaches neither the log nor the status', async () => {
-  await exchange([encodeHandshake({ step: 'refused', code: 'cluster_id', detail: 'planted' })])
+  await exchange([
+    encodeHandshake({ case: 'refused', value: { code: 'cluster_id', detail: 'planted' } })
+  ])
   const status = await get(node.url, '/admin/status')
   assert.doesNotMatch(`${JSON.stringify(node.log)}${status.body}`, /planted/)
 })
@@ -164,8 +169,8 @@ test('a stranger of an earlier release is not greeted while a member is down', a
   await cluster.node(2).end('SIGKILL')
   await node.until('sees n2 down', async () => (await membersOf(node)).some(({ up }) => !up))
   const guess = { clusterName: 'guess', nodeId: 'old', release: '0.2.0', protocolVersion: 3 }
-  const hello = encodeHandshake({ step: 'hello', greeting: createGreeting(guess) })
+  const hello = encodeHandshake({ case: 'hello', value: createGreeting(guess) })
   const [reply] = (await exchange([hello])).received.map(decodeHandshake)
-  assert.ok(reply?.step === 'refused' && reply.code === 'protocol', JSON.stringify(reply))
-  assert.doesNotMatch(reply.detail, /anneal|n1/)
+  assert.ok(reply?.case === 'refused' && reply.value.code === 'protocol', JSON.stringify(reply))
+  assert.doesNotMatch(reply.value.detail, /anneal|n1/)
 })

@@ -181,16 +181,16 @@ test('a certificate without the secret learns nothing, even while a member is do
   })
   const { promise, resolve, reject } = Promise.withResolvers<Uint8Array>()
   const connection = transport.dial(n1.settings.peer, 'small', {
-    onOpen: () => void connection.send(encodeHandshake({ step: 'hello', greeting })),
+    onOpen: () => void connection.send(encodeHandshake({ case: 'hello', value: greeting })),
     onMessage: resolve,
     onDrain: () => {},
     onClose: reject
   })
   const answer = decodeHandshake(await promise)
   connection.close('done')
-  assert.ok(answer.step === 'refused')
-  assert.doesNotMatch(answer.detail, /n1|anneal/)
-  assert.equal(answer.code, 'secret')
+  assert.ok(answer.case === 'refused')
+  assert.doesNotMatch(answer.value.detail, /n1|anneal/)
+  assert.equal(answer.value.code, 'secret')
 })
 
 test('with clientAuth, only the probes work without a certificate', async () => {

@@ -9,8 +9,7 @@ import {
   decodeHandshake,
   encodeGreeting,
   encodeHandshake,
-  type Greeting,
-  type HandshakeStep
+  type Greeting
 } from '../../../../server/peers/codec/handshake-codec.ts'
 import { encodeBatch } from '../../../../server/peers/codec/link-codec.ts'
 import { anyText } from '../../../core/any-text.ts'
@@ -37,12 +36,16 @@ const greetings: fc.Arbitrary<Greeting> = fc
 
 const clocks = fc.double({ min: 0, max: 1e15 })
 
-const steps: fc.Arbitrary<HandshakeStep> = fc.oneof(
-  fc.record({ step: fc.constant('hello' as const), greeting: greetings }, plain),
-  fc.record({ step: fc.constant('welcome' as const), greeting: greetings, proof: bytes }, plain),
-  fc.record({ step: fc.constant('proof' as const), proof: bytes }, plain),
-  fc.record({ step: fc.constant('accepted' as const), clockMs: clocks }, plain),
-  fc.record({ step: fc.constant('refused' as const), code: anyText, detail: anyText }, plain)
+const steps = fc.oneof(
+  greetings.map((value) => ({ case: 'hello' as const, value })),
+  fc
+    .record({ hello: greetings, proof: bytes }, plain)
+    .map((value) => ({ case: 'welcome' as const, value })),
+  fc.record({ proof: bytes }, plain).map((value) => ({ case: 'proof' as const, value })),
+  fc.record({ clockMs: clocks }, plain).map((value) => ({ case: 'accepted' as const, value })),
+  fc
+    .record({ code: anyText, detail: anyText }, plain)
+    .map((value) => ({ case: 'refused' as const, value }))
 )
 
 describe('a handshake', () => {
@@ -58,7 +61,7 @@ describe('a handshake', () => {
 
   test('with a clock out of range is refused', () => {
     for (const clockMs of [Number.POSITIVE_INFINITY, Number.NaN, 1e300, -1]) {
-      const accepted = encodeHandshake({ step: 'accepted', clockMs })
+      const accepted = encodeHandshake({ case: 'accepted', value: { clockMs } })
       assert.throws(() => decodeHandshake(accepted), DecodeError, String(clockMs))
     }
   })
@@ -66,11 +69,11 @@ describe('a handshake', () => {
   test('does not retain the input buffer', () => {
     const ids = { nonce: Buffer.alloc(16, 1), process: Buffer.alloc(16, 2) }
     const greeting = createGreeting({ clusterName: 'c', nodeId: 'n1', release: '1', ...ids })
-    const message = encodeHandshake({ step: 'hello', greeting })
+    const message = encodeHandshake({ case: 'hello', value: greeting })
     const chunk = Buffer.concat([message, Buffer.alloc(65_536)])
     const decoded = decodeHandshake(chunk.subarray(0, message.length))
-    assert.ok(decoded.step === 'hello')
-    assert.equal(decoded.greeting.nonce.buffer.byteLength, message.length)
+    assert.ok(decoded.case === 'hello')
+    assert.equal(decoded.value.nonce.buffer.byteLength, message.length)
   })
 
   test('has a size limit', () => {
@@ -83,9 +86,9 @@ describe('a handshake', () => {
       fc.property(greetings, greetings, (a, b) => {
         const same = JSON.stringify(comparable(a)) === JSON.stringify(comparable(b))
         assert.equal(toHex(encodeGreeting(a)) === toHex(encodeGreeting(b)), same)
-        const [again] = [decodeHandshake(encodeHandshake({ step: 'hello', greeting: a }))]
-        assert.ok(again.step === 'hello')
-        assert.equal(toHex(encodeGreeting(again.greeting)), toHex(encodeGreeting(a)))
+        const [again] = [decodeHandshake(encodeHandshake({ case: 'hello', value: a }))]
+        assert.ok(again.case === 'hello')
+        assert.equal(toHex(encodeGreeting(again.value)), toHex(encodeGreeting(a)))
       }),
       lawRuns(300)
     )
