@@ -1,10 +1,8 @@
-import { once } from 'node:events'
 import { createServer, type Socket } from 'node:net'
-import { AnnealError, messageOf } from '../../core/errors.ts'
-import { parseAddress } from '../config/address.ts'
 import { ConnectionSlot } from '../gateway/connection-slot.ts'
 import type { Gateway } from '../gateway/gateway.ts'
 import type { Node } from '../node/node.ts'
+import { listenOn } from '../process/listen.ts'
 import { SharedPort } from '../process/shared-port.ts'
 import { clientCertificateProblem } from '../tls/client-certificate.ts'
 import { RedisConnection } from './connection/redis-connection.ts'
@@ -63,16 +61,7 @@ export class RedisListener {
     const { config, log } = this.#server.node
     const address = config.redis.listen
     if (address === null) return
-    try {
-      await once(this.#listener.listen({ ...parseAddress(address), backlog: 4096 }), 'listening')
-    } catch (thrown) {
-      throw new AnnealError(
-        'internal',
-        `cannot listen for Redis clients on ${address}: ${messageOf(thrown)}`,
-        {},
-        thrown
-      )
-    }
+    await listenOn(this.#listener, address, 'Redis clients')
     this.#listener.on('error', ({ message }) =>
       log.warn({ reason: message }, 'cannot accept a Redis client')
     )

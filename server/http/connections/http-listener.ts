@@ -1,11 +1,9 @@
-import { once } from 'node:events'
 import type { Server } from 'node:http'
-import { type AddressInfo, createServer, type Socket } from 'node:net'
+import { createServer, type Socket } from 'node:net'
 import { setImmediate as nextTick, setTimeout as sleep } from 'node:timers/promises'
-import { AnnealError } from '../../../core/errors.ts'
-import { formatAddress, parseAddress } from '../../config/address.ts'
 import { ConnectionSlot } from '../../gateway/connection-slot.ts'
 import type { Gateway } from '../../gateway/gateway.ts'
+import { listenOn } from '../../process/listen.ts'
 import { acceptBacklog, SharedPort } from '../../process/shared-port.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
 import { registerConnection } from './http-connection.ts'
@@ -54,19 +52,13 @@ export class HttpListener {
 
   /** Resolves with the bound address, which has the actual port. Errors: AnnealError if the address cannot be bound. */
   async listen(address: string): Promise<string> {
-    const { host, port } = parseAddress(address)
-    this.#ownPort.listen({ host, port, backlog: 4096 })
-    await once(this.#ownPort, 'listening').catch((error: NodeJS.ErrnoException) => {
-      const isInUse = error.code === 'EADDRINUSE'
-      const why = isInUse ? 'the address is in use by another process' : error.message
-      throw new AnnealError('internal', `cannot listen for HTTP on ${address}: ${why}`, {}, error)
-    })
+    const bound = await listenOn(this.#ownPort, address, 'HTTP')
     this.#ownPort.on('error', ({ message }) =>
       this.#gateway.node.log.warn({ reason: message }, 'cannot accept an HTTP client')
     )
     // An HTTP server enforces its request timeouts only after this event.
     this.#server.emit('listening')
-    return formatAddress({ host, port: (this.#ownPort.address() as AddressInfo).port })
+    return bound
   }
 
   /**

@@ -2,10 +2,9 @@ import { subscribe, unsubscribe } from 'node:diagnostics_channel'
 import type { IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
 import { createServer, type Server as NetServer, type Socket } from 'node:net'
 import { Metadata, Server, ServerCredentials, type ServerDuplexStream, status } from '@grpc/grpc-js'
-import { AnnealError } from '../../../core/errors.ts'
 import type { AcceptConnection, Channel, Listener } from '../../../core/ports.ts'
-import { formatAddress, parseAddress } from '../../config/address.ts'
 import { FairShare, type Hold, strangers } from '../../process/fair-share.ts'
+import { listenOn } from '../../process/listen.ts'
 import { connectionsWithin } from '../../process/open-file-limit.ts'
 import { systemClock, systemTimers } from '../../process/system-ports.ts'
 import { GrpcConnection } from './connection.ts'
@@ -93,16 +92,10 @@ export class GrpcListener implements Listener {
 
   /** Errors: `bad_parameter` if the address is malformed, in use, or not local. */
   async listen(address: string): Promise<void> {
-    const { host, port } = parseAddress(address)
-    await new Promise<void>((resolve, reject) => {
-      // A later error is a failed accept, such as EMFILE. It costs only that connection, and is ignored.
-      this.#netServer.on('error', (cause) => reject(listenError(address, cause)))
-      this.#netServer.listen({ host, port, exclusive: true }, resolve)
-    })
+    // A later error is a failed accept, such as EMFILE. It costs only that connection, and is ignored.
+    this.#netServer.on('error', () => {})
+    this.address = await listenOn(this.#netServer, address, 'peers')
     subscribe(streamCreated, this.#noteHttp2Stream)
-    const bound = this.#netServer.address()
-    const boundPort = typeof bound === 'object' && bound !== null ? bound.port : port
-    this.address = formatAddress({ host, port: boundPort })
   }
 
   async close(): Promise<void> {
@@ -201,14 +194,4 @@ const reasonCharsMax = 256
 function endStream(stream: AcceptedStream, code: status, reason: string): void {
   const details = reason.slice(0, reasonCharsMax).toWellFormed()
   stream.emit('error', Object.assign(new Error(details), { code, details }))
-}
-
-function listenError(address: string, cause: Error): AnnealError {
-  const code = 'code' in cause ? cause.code : ''
-  const why =
-    code === 'EADDRINUSE'
-      ? 'the port is in use; stop the process that holds it, or choose another'
-      : cause.message
-  const message = `cannot listen for peers on ${address}: ${why}`
-  return new AnnealError('bad_parameter', message, { address }, cause)
 }
