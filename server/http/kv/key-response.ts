@@ -60,7 +60,7 @@ export function unchangedResponse(view: KeyView): HttpResponse {
 export function writeResponse(
   http: HttpContext,
   call: HttpCall,
-  receipt: WriteReceipt
+  receipt: WriteReceipt | IncrementReceipt
 ): HttpResponse {
   const { view, coordinator } = receipt
   // A document may be deleted by a later patch of the same group.
@@ -79,18 +79,9 @@ export function writeResponse(
     etag: `"${receipt.etag}"`
   }
   addExpiry(headers, receipt.expiresAtMs)
-  return { status: 204, headers, body: null }
-}
-
-/** The response to an increment: the new number. */
-export function incrementResponse(
-  http: HttpContext,
-  call: HttpCall,
-  receipt: IncrementReceipt
-): HttpResponse {
-  const { headers } = writeResponse(http, call, receipt)
-  headers['content-type'] = 'text/plain'
-  return { status: 200, headers, body: [Buffer.from(String(receipt.value))] }
+  if (!('value' in receipt)) return { status: 204, headers, body: null }
+  const body = [Buffer.from(String(receipt.value))]
+  return { status: 200, headers: { ...headers, 'content-type': 'text/plain' }, body }
 }
 
 export function notFound(view: KeyView): RequestFailure {

@@ -1,14 +1,10 @@
-import type { FastifyReply, FastifyRequest, RouteShorthandOptions } from 'fastify'
+import type { FastifyReply, FastifyRequest, FastifySchema, RouteShorthandOptions } from 'fastify'
 import { listsEtag } from '../../data/conditions.ts'
+import type { WriteReceipt } from '../../data/data-request.ts'
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App, HttpContext } from '../http-context.ts'
-import {
-  incrementResponse,
-  readResponse,
-  unchangedResponse,
-  writeResponse
-} from '../kv/key-response.ts'
+import { readResponse, unchangedResponse, writeResponse } from '../kv/key-response.ts'
 import { patchRequestOf } from '../kv/patch-request.ts'
 import { putRequestOf } from '../kv/put-request.ts'
 import { amountOf, type DataQuery, optionsOf, writeRequestOf } from '../kv/request-options.ts'
@@ -30,6 +26,14 @@ interface KeyRequest {
   readonly query: DataQuery
 }
 
+/** Performs a write whose body has arrived, and which the gateway has admitted. */
+type KeyWriter = (
+  names: KeyRequest['params'],
+  call: HttpCall,
+  query: DataQuery,
+  body: Buffer
+) => Promise<WriteReceipt>
+
 /** `/kv/{bucket}/{key}`: the calls that read or write one key. */
 export function registerKeyRoutes(app: App, http: HttpContext): void {
   const { data } = http.node
@@ -42,45 +46,36 @@ export function registerKeyRoutes(app: App, http: HttpContext): void {
   const config = { ...options.config, swagger: { exposeHeadRoute: true } }
   app.head(keyPath, { ...options, schema: getSchema, config }, get)
 
-  app.put(keyPath, { ...options, schema: putSchema }, async (request, reply) => {
-    const { call, params, query } = request
-    const value = await receiveWrite(http, request)
-    const receipt = await data.put(params.bucket, params.key, putRequestOf(call, query, value))
-    return sendResponse(reply, writeResponse(http, call, receipt))
-  })
-
-  app.patch(keyPath, { ...options, schema: patchSchema }, async (request, reply) => {
-    const { call, params, query } = request
-    const body = await receiveWrite(http, request)
-    const receipt = await data.patch(params.bucket, params.key, patchRequestOf(call, query, body))
-    return sendResponse(reply, writeResponse(http, call, receipt))
-  })
-
-  app.delete(keyPath, { ...options, schema: deleteSchema }, async (request, reply) => {
-    const { call, params, query } = request
-    await receiveWrite(http, request)
-    const receipt = await data.delete(params.bucket, params.key, writeRequestOf(call, query))
-    return sendResponse(reply, writeResponse(http, call, receipt))
-  })
-
-  app.post(
-    `${keyPath}/increment`,
-    { ...options, schema: incrementSchema },
-    async (request, reply) => {
-      const { call, params, query } = request
-      await receiveWrite(http, request)
-      const increment = { ...writeRequestOf(call, query), by: amountOf(query.by) }
-      const receipt = await data.increment(params.bucket, params.key, increment)
-      return sendResponse(reply, incrementResponse(http, call, receipt))
-    }
+  const addWrite = (method: string, url: string, schema: FastifySchema, write: KeyWriter) =>
+    app.route({
+      ...options,
+      method,
+      url,
+      schema,
+      async handler(request, reply) {
+        const { call, params, query } = request as KeyRequest
+        const body = await call.readBody(http.node.config.limits.maxValueBytes, query.timeout)
+        await call.start(body.length)
+        http.node.overview.hotKeys.observe(params.bucket, params.key, false)
+        const receipt = await write(params, call, query, body)
+        return sendResponse(reply, writeResponse(http, call, receipt))
+      }
+    })
+  addWrite('PUT', keyPath, putSchema, ({ bucket, key }, ...request) =>
+    data.put(bucket, key, putRequestOf(...request))
   )
-
-  app.post(`${keyPath}/touch`, { ...options, schema: touchSchema }, async (request, reply) => {
-    const { call, params, query } = request
-    await receiveWrite(http, request)
-    const receipt = await data.touch(params.bucket, params.key, writeRequestOf(call, query))
-    return sendResponse(reply, writeResponse(http, call, receipt))
-  })
+  addWrite('PATCH', keyPath, patchSchema, ({ bucket, key }, ...request) =>
+    data.patch(bucket, key, patchRequestOf(...request))
+  )
+  addWrite('DELETE', keyPath, deleteSchema, ({ bucket, key }, call, query) =>
+    data.delete(bucket, key, writeRequestOf(call, query))
+  )
+  addWrite('POST', `${keyPath}/increment`, incrementSchema, ({ bucket, key }, call, query) =>
+    data.increment(bucket, key, { ...writeRequestOf(call, query), by: amountOf(query.by) })
+  )
+  addWrite('POST', `${keyPath}/touch`, touchSchema, ({ bucket, key }, call, query) =>
+    data.touch(bucket, key, writeRequestOf(call, query))
+  )
 }
 
 function keyRouteOptions(http: HttpContext) {
@@ -105,17 +100,6 @@ function mayBeConsistent(
   if (grant === undefined) return true
   const { bucket } = params as KeyRequest['params']
   return method === 'POST' || node.cluster.generationOf(bucket).type === 'consistent'
-}
-
-/** Reads the body of a write, and resolves with it once the gateway has admitted the write. */
-async function receiveWrite(
-  { node }: HttpContext,
-  { call, params, query }: KeyRequest
-): Promise<Buffer> {
-  const body = await call.readBody(node.config.limits.maxValueBytes, query.timeout)
-  await call.start(body.length)
-  node.overview.hotKeys.observe(params.bucket, params.key, false)
-  return body
 }
 
 async function readKey(http: HttpContext, request: KeyRequest): Promise<HttpResponse> {
