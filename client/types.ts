@@ -138,53 +138,34 @@ export interface PatchResult extends WriteResult {
   readonly document: { readonly [field: string]: Json } | null
 }
 
+interface KeyOperation<Name> {
+  readonly op: Name
+  readonly bucket: string
+  readonly key: string
+}
+
+interface WriteOperation<Name> extends KeyOperation<Name>, Conditions {
+  /** Seconds until the value expires; 0 means never. Default: the bucket's `ttl`. A document keeps its expiry. */
+  readonly ttl?: number | undefined
+  readonly context?: string | null | undefined
+}
+
 export type BatchOperation =
-  | {
-      readonly op: 'get'
-      readonly bucket: string
-      readonly key: string
+  | (KeyOperation<'get'> & {
       /** Returns a document as its state, which a `set` operation accepts, and not as plain JSON. */
       readonly state?: boolean | undefined
-    }
-  | (Conditions & {
-      readonly op: 'patch'
-      readonly bucket: string
-      readonly key: string
-      readonly ops: readonly PatchOperation[]
-      readonly ttl?: number | undefined
-      readonly context?: string | null | undefined
     })
-  | (Conditions & {
-      readonly op: 'put'
-      readonly bucket: string
-      readonly key: string
-      readonly value: Uint8Array | string
-      readonly contentType?: string | undefined
-      /** Seconds until the value expires; 0 means never. Default: the bucket's `ttl`. */
-      readonly ttl?: number | undefined
-      readonly context?: string | null | undefined
-    })
-  | (Conditions & {
-      readonly op: 'delete'
-      readonly bucket: string
-      readonly key: string
-      readonly context?: string | null | undefined
-    })
-  | (Conditions & {
-      readonly op: 'increment' | 'touch'
-      readonly bucket: string
-      readonly key: string
+  | (WriteOperation<'patch'> & { readonly ops: readonly PatchOperation[] })
+  | (WriteOperation<'put'> & Pick<NewSibling, 'value' | 'contentType'>)
+  | Omit<WriteOperation<'delete'>, 'ttl'>
+  | (Omit<WriteOperation<'increment' | 'touch'>, 'context'> & {
       /** Only for an increment. Its result has the new number as its value. */
       readonly by?: number | bigint | undefined
-      readonly ttl?: number | undefined
     })
   | SetOperation
 
 /** Gives a key these siblings as new versions, in one write. It may be repeated after any error. */
-export interface SetOperation {
-  readonly op: 'set'
-  readonly bucket: string
-  readonly key: string
+export interface SetOperation extends KeyOperation<'set'> {
   readonly siblings: readonly NewSibling[]
   /** If the key has a value: `replace` it (the default), `keep` it, or `add` the siblings that it lacks. */
   readonly ifPresent?: 'replace' | 'keep' | 'add' | undefined
