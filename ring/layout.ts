@@ -128,21 +128,3 @@ export function includesMember({ members }: Placement, id: string): boolean {
 export function copiesOn(id: string, { replicas }: Placement): number {
   return replicas.filter((ids) => ids.includes(id)).length
 }
-
-/** Formats "join n4, leave n2". */
-export function formatChangeSteps(steps: readonly ChangeStep[]): string {
-  return steps.map(describeStep).join(', ')
-}
-
-function describeStep(step: ChangeStep): string {
-  switch (step.action) {
-    case 'cancel':
-      return 'cancel'
-    case 'replicas':
-      return `replicas ${step.replicas}`
-    case 'replace':
-      return `replace ${step.node} by ${step.by}`
-    default:
-      return `${step.action} ${step.node}`
-  }
-}

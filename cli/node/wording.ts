@@ -1,4 +1,5 @@
 import type { ChangeStep, RunningChange } from '../../client/index.ts'
+import { formatChangeSteps } from '../../core/change-steps.ts'
 import { showSize } from '../../core/show-size.ts'
 import { sumOf } from '../../core/sum.ts'
 import type { Invocation } from '../common/command.ts'
@@ -7,20 +8,7 @@ import type { Paint } from '../common/terminal.ts'
 
 /** Formats steps as "join n4, leave n2". */
 export function showSteps(steps: readonly ChangeStep[]): string {
-  return printable(steps.map(showStep).join(', '))
-}
-
-function showStep({ action, node, by, zone, weight, replicas, force }: ChangeStep): string {
-  const words = [
-    action,
-    node,
-    by === undefined ? undefined : `by ${by}`,
-    zone === undefined ? undefined : `zone ${zone || '""'}`,
-    weight === undefined ? undefined : `weight ${weight}`,
-    replicas,
-    force ? '(forced)' : undefined
-  ]
-  return words.filter((word) => word !== undefined).join(' ')
+  return printable(formatChangeSteps(steps))
 }
 
 /** Returns an `anneal node` command that asks the same node as the running command. */

@@ -1,21 +1,14 @@
 import { messageOf } from '../../core/errors.ts'
+import { showSize } from '../../core/show-size.ts'
 import type { BackupJobJson, BackupListJson } from '../api-types.ts'
 import { callMembers } from './api/call-members.ts'
-import { Card } from './components/card.tsx'
+import { ScrollCard } from './components/card.tsx'
 import { ConfirmButton } from './components/confirm-button.tsx'
 import type { ActionToConfirm } from './components/dialogs.tsx'
 import { Mark, OutcomeMark } from './components/mark.tsx'
-import { DataTable, ScrollRegion, TableRow } from './components/table.tsx'
+import { DataTable, TableRow } from './components/table.tsx'
 import { EmptyNote, Note, Notice, ViewError, WithCode } from './components/text.tsx'
-import {
-  countText,
-  durationText,
-  nodesText,
-  percentText,
-  sizeText,
-  timeText,
-  tookText
-} from './format.ts'
+import { countText, durationText, nodesText, percentText, timeText, tookText } from './format.ts'
 import { type Polling, usePolled } from './hooks/use-polled.ts'
 
 interface MemberBackups {
@@ -66,21 +59,17 @@ export function BackupsView({ polling, isAdmin }: { polling: Polling; isAdmin: b
   return (
     <>
       <ViewError text={error} />
-      <Card heading="Backups" headingId="stored-title" aside={aside}>
-        <ScrollRegion id="stored" aria-labelledby="stored-title">
-          {activity ? (
-            <StoredBackups activity={activity} polling={polling} />
-          ) : (
-            <EmptyNote text={placeholder} />
-          )}
-        </ScrollRegion>
-      </Card>
-      <Card heading="Recent jobs" headingId="jobs-title" data-needs="admin">
-        <ScrollRegion id="jobs" aria-labelledby="jobs-title">
-          <Notice text={activity?.failure ?? ''} />
-          {activity ? <JobTable jobs={activity.jobs} /> : <EmptyNote text="Loading…" />}
-        </ScrollRegion>
-      </Card>
+      <ScrollCard id="stored" heading="Backups" aside={aside}>
+        {activity ? (
+          <StoredBackups activity={activity} polling={polling} />
+        ) : (
+          <EmptyNote text={placeholder} />
+        )}
+      </ScrollCard>
+      <ScrollCard id="jobs" heading="Recent jobs" data-needs="admin">
+        <Notice text={activity?.failure ?? ''} />
+        {activity ? <JobTable jobs={activity.jobs} /> : <EmptyNote text="Loading…" />}
+      </ScrollCard>
     </>
   )
 }
@@ -163,8 +152,8 @@ function BackupTable({ backups }: { backups: BackupListJson['backups'] }) {
             timeText(backup.startedAt),
             tookText(backup),
             countText(backup.rows),
-            sizeText(backup.bytes),
-            sizeText(backup.addedBytes)
+            showSize(backup.bytes),
+            showSize(backup.addedBytes)
           ]}
         />
       ))}
@@ -203,7 +192,7 @@ function JobTable({ jobs }: { jobs: BackupActivity['jobs'] }) {
             timeText(job.startedAt),
             tookText(job),
             countText(job.rows),
-            sizeText(job.bytes)
+            showSize(job.bytes)
           ]}
         />
       ))}

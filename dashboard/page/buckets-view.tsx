@@ -1,13 +1,14 @@
+import { showSize } from '../../core/show-size.ts'
 import { amount } from '../../core/wording.ts'
 import type { BucketPageJson } from '../api-types.ts'
 import { callNode, nodeClient } from './api/call-node.ts'
-import { Card } from './components/card.tsx'
+import { ScrollCard } from './components/card.tsx'
 import { ConfirmButton } from './components/confirm-button.tsx'
 import type { ActionToConfirm } from './components/dialogs.tsx'
 import { DataLink } from './components/links.tsx'
-import { DataTable, ScrollRegion, TableRow } from './components/table.tsx'
+import { DataTable, TableRow } from './components/table.tsx'
 import { EmptyNote, ViewError } from './components/text.tsx'
-import { countText, durationText, printableName, sizeText } from './format.ts'
+import { countText, durationText, printableName } from './format.ts'
 import { type Polling, usePolled } from './hooks/use-polled.ts'
 
 const head = ['Bucket', 'Type', 'Keys', 'Size', 'Time to live', 'Read quorum', 'Write quorum', '']
@@ -26,11 +27,9 @@ export function BucketsView({ polling }: { polling: Polling }) {
   return (
     <>
       <ViewError text={error} />
-      <Card heading="Buckets" headingId="bucket-table-title" aside={note}>
-        <ScrollRegion id="bucket-table" kind="tall" aria-labelledby="bucket-table-title">
-          {page ? <BucketTable buckets={page.buckets} /> : <EmptyNote text="Loading…" />}
-        </ScrollRegion>
-      </Card>
+      <ScrollCard id="bucket-table" kind="tall" heading="Buckets" aside={note}>
+        {page ? <BucketTable buckets={page.buckets} /> : <EmptyNote text="Loading…" />}
+      </ScrollCard>
     </>
   )
 }
@@ -55,7 +54,7 @@ function BucketTable({ buckets }: { buckets: BucketPageJson['buckets'] }) {
             <DataLink bucket={bucket} />,
             <span class="tag">{type}</span>,
             countText(keys),
-            sizeText(bytes),
+            showSize(bytes),
             ttl ? durationText(ttl) : <span class="unset">none</span>,
             r ?? <span class="unset">default</span>,
             w ?? <span class="unset">default</span>,

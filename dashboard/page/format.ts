@@ -2,7 +2,6 @@
 
 import { roughDuration } from '../../core/wording.ts'
 
-const sizeUnits = ['B', 'KiB', 'MiB', 'GiB', 'TiB']
 const namedNodesMax = 6
 
 /** Joins the parts that are not empty with commas. */
@@ -21,16 +20,6 @@ export function countText(value: number): string {
 
 export function percentText(fraction: number): string {
   return `${Math.round(fraction * 100)} %`
-}
-
-export function sizeText(bytes: number): string {
-  let unit = 0
-  let value = bytes
-  while (value >= 1024 && unit < sizeUnits.length - 1) {
-    value /= 1024
-    unit++
-  }
-  return `${unit === 0 ? value : value.toFixed(value < 100 ? 1 : 0)} ${sizeUnits[unit]}`
 }
 
 export function durationText(seconds: number): string {

@@ -1,8 +1,9 @@
+import { showSize } from '../../core/show-size.ts'
 import { asSentence } from '../../core/wording.ts'
 import type { ClusterSnapshot } from '../api-types.ts'
 import { Facts } from './components/facts.tsx'
 import { Mark } from './components/mark.tsx'
-import { countText, sizeText } from './format.ts'
+import { countText } from './format.ts'
 import { groupByHost, isClusterMember, sumOfKnown } from './host-groups.ts'
 
 export const healthMarks = {
@@ -37,6 +38,6 @@ function clusterFacts({ nodes, summary }: ClusterSnapshot): Record<string, strin
     ...(sharesHosts && { 'Hosts up': `${groupByHost(running).length} of ${hosts}` }),
     [sharesHosts ? 'Processes up' : 'Nodes up']: `${running.length} of ${members.length}`,
     ...(summary.replicas.keys !== null && { Keys: countText(summary.replicas.keys) }),
-    ...(bytes !== null && { 'On disk': sizeText(bytes) })
+    ...(bytes !== null && { 'On disk': showSize(bytes) })
   }
 }

@@ -1,12 +1,13 @@
+import { showSize } from '../../core/show-size.ts'
 import type { QuarantinedJson } from '../api-types.ts'
 import { callMembers, type MemberAnswers } from './api/call-members.ts'
-import { Card } from './components/card.tsx'
+import { ScrollCard } from './components/card.tsx'
 import { ConfirmButton } from './components/confirm-button.tsx'
 import type { ActionToConfirm } from './components/dialogs.tsx'
 import { DataLink } from './components/links.tsx'
-import { DataTable, ScrollRegion, TableRow } from './components/table.tsx'
+import { DataTable, TableRow } from './components/table.tsx'
 import { EmptyNote, Note, Notice, ViewError } from './components/text.tsx'
-import { nodesText, printableName, sizeText, timeText } from './format.ts'
+import { nodesText, printableName, timeText } from './format.ts'
 import { type Polling, usePolled } from './hooks/use-polled.ts'
 
 const listedPerMemberMax = 100
@@ -20,15 +21,13 @@ export function QuarantineView({ polling }: { polling: Polling }) {
   return (
     <>
       <ViewError text={error} />
-      <Card heading="Quarantine" headingId="quarantine-title">
+      <ScrollCard id="quarantined" kind="tall" heading="Quarantine">
         <Note>
           A version is kept here if it reappears after all other replicas have deleted or replaced
           it, for example from an old disk. Clients do not see it.
         </Note>
-        <ScrollRegion id="quarantined" kind="tall" aria-labelledby="quarantine-title">
-          {data ? <VersionList {...data} /> : <EmptyNote text="Loading…" />}
-        </ScrollRegion>
-      </Card>
+        {data ? <VersionList {...data} /> : <EmptyNote text="Loading…" />}
+      </ScrollCard>
     </>
   )
 }
@@ -61,7 +60,7 @@ function VersionRow({ copies }: { copies: QuarantinedJson[] }) {
     <TableRow
       cells={[
         <DataLink bucket={oldest.bucket} keyName={oldest.key} />,
-        oldest.tombstone ? 'a delete' : sizeText(oldest.bytes),
+        oldest.tombstone ? 'a delete' : showSize(oldest.bytes),
         timeText(oldest.lastModified),
         timeText(oldest.since),
         oldest.from || '–',

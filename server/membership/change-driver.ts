@@ -1,12 +1,8 @@
 import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
+import { formatChangeSteps } from '../../core/change-steps.ts'
 import { sum } from '../../core/sum.ts'
-import {
-  type ChangeStep,
-  formatChangeSteps,
-  includesMember,
-  layoutStates
-} from '../../ring/layout.ts'
+import { type ChangeStep, includesMember, layoutStates } from '../../ring/layout.ts'
 import {
   advance,
   announce,

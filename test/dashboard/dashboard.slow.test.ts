@@ -235,7 +235,7 @@ describe('the dashboard in a browser', { skip: noBrowser }, () => {
     await request('PUT', '/buckets/orders', { type: 'lww' })
     for (let i = 100; i < 202; i++) await write(`o${i}`)
     await page.click('#data-tab')
-    await untilText(page, '#buckets button', /^orderslww · 102 keys · 204 B$/)
+    await untilText(page, '#buckets button', /^orderslww · 102 keys · 204 bytes$/)
     await page.locator('#buckets button', { hasText: 'orders' }).click()
     await untilText(page, '#keys-live', /Live/)
     await untilKeys(/^o100o101.*o199$/)

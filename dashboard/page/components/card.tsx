@@ -1,17 +1,16 @@
 import type { ComponentChildren, HTMLAttributes } from 'preact'
+import { type ScrollKind, ScrollRegion } from './table.tsx'
 
 interface CardProps extends HTMLAttributes<HTMLElement> {
   heading: string
-  /** The id of the heading, which labels the card. */
-  headingId: string
   /** Notes and buttons beside the heading. */
   aside?: ComponentChildren
 }
 
-export function Card({ heading, headingId, aside, children, ...attributes }: CardProps) {
-  const title = <h2 id={headingId}>{heading}</h2>
+export function Card({ heading, aside, children, ...attributes }: CardProps) {
+  const title = <h2>{heading}</h2>
   return (
-    <section class="card" aria-labelledby={headingId} {...attributes}>
+    <section class="card" aria-label={heading} {...attributes}>
       {aside === undefined ? (
         title
       ) : (
@@ -22,5 +21,16 @@ export function Card({ heading, headingId, aside, children, ...attributes }: Car
       )}
       {children}
     </section>
+  )
+}
+
+/** A card whose content scrolls. `id` and `kind` belong to the scrolling region. */
+export function ScrollCard({ id, kind, children, ...card }: CardProps & { kind?: ScrollKind }) {
+  return (
+    <Card {...card}>
+      <ScrollRegion id={id} kind={kind} aria-label={card.heading}>
+        {children}
+      </ScrollRegion>
+    </Card>
   )
 }

@@ -1,8 +1,8 @@
 import type { ClusterSnapshot } from '../../api-types.ts'
 import { timeText, tookText } from '../format.ts'
-import { Card } from './card.tsx'
+import { ScrollCard } from './card.tsx'
 import { OutcomeMark } from './mark.tsx'
-import { DataTable, ScrollRegion, TableRow } from './table.tsx'
+import { DataTable, TableRow } from './table.tsx'
 
 interface HistoryCardProps {
   id: string
@@ -26,12 +26,10 @@ export function HistoryCard({ id, heading, events, emptyText }: HistoryCardProps
     />
   ))
   return (
-    <Card heading={heading} headingId={`${id}-title`}>
-      <ScrollRegion id={id} kind="events" aria-labelledby={`${id}-title`}>
-        <DataTable head={['Event', 'Outcome', 'Started', 'Took']} emptyText={emptyText}>
-          {rows}
-        </DataTable>
-      </ScrollRegion>
-    </Card>
+    <ScrollCard id={id} kind="events" heading={heading}>
+      <DataTable head={['Event', 'Outcome', 'Started', 'Took']} emptyText={emptyText}>
+        {rows}
+      </DataTable>
+    </ScrollCard>
   )
 }

@@ -35,8 +35,10 @@ export function TableRow({ cells: [subject, ...values] }: { cells: ComponentChil
   )
 }
 
+export type ScrollKind = 'tall' | 'events' | undefined
+
 /** A region that the keyboard can scroll. It needs a label. */
-export function ScrollRegion(props: HTMLAttributes<HTMLDivElement> & { kind?: 'tall' | 'events' }) {
+export function ScrollRegion(props: HTMLAttributes<HTMLDivElement> & { kind?: ScrollKind }) {
   const { kind = '', ...attributes } = props
   return <div class={`scroll ${kind}`} tabIndex={0} role="region" {...attributes} />
 }

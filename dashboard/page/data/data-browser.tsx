@@ -1,9 +1,9 @@
 import { useLayoutEffect, useState } from 'preact/hooks'
+import { showSize } from '../../../core/show-size.ts'
 import { amount } from '../../../core/wording.ts'
 import type { BucketPageJson } from '../../api-types.ts'
 import { fetchBucketPage } from '../buckets-view.tsx'
 import { Card } from '../components/card.tsx'
-import { sizeText } from '../format.ts'
 import { type Polling, usePolled } from '../hooks/use-polled.ts'
 import type { PageRoute } from '../hooks/use-route.ts'
 import { ChoiceList } from './choice-list.tsx'
@@ -94,10 +94,10 @@ function BucketChoices({ polling, current, onChoose }: BucketChoicesProps) {
   const about = page?.isEstimate ? 'about ' : ''
   const choices = (page?.buckets ?? []).map(({ bucket, type, keys, bytes }) => ({
     name: bucket,
-    detail: `${type} · ${about}${amount(keys, 'key')} · ${sizeText(bytes)}`
+    detail: `${type} · ${about}${amount(keys, 'key')} · ${showSize(bytes)}`
   }))
   return (
-    <Card heading="Buckets" headingId="buckets-title">
+    <Card heading="Buckets">
       <ChoiceList id="buckets" choices={choices} current={current} onChoose={onChoose} />
       <p id="buckets-note" class="quiet">
         {error || noteOn(page)}

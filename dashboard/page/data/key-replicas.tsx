@@ -1,9 +1,10 @@
+import { showSize } from '../../../core/show-size.ts'
 import { amount } from '../../../core/wording.ts'
 import type { InspectionJson } from '../../api-types.ts'
 import { Mark, type MarkProps } from '../components/mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
-import { shortEtag, sizeText, timeText } from '../format.ts'
+import { shortEtag, timeText } from '../format.ts'
 
 type ReplicaJson = InspectionJson['replicas'][number]
 
@@ -74,7 +75,7 @@ function HeldVersion({ replica, etag }: { replica: ReplicaJson; etag: string }) 
   const { tombstone, bytes, lastModified, expires, dot, ballot } = version
   return (
     <span title={dot}>
-      {tombstone ? 'deleted' : sizeText(bytes)}
+      {tombstone ? 'deleted' : showSize(bytes)}
       <small> {timeText(lastModified)}</small>
       {ballot !== undefined && <small> ballot {ballot}</small>}
       {expires !== null && <small> expires {timeText(expires)}</small>}

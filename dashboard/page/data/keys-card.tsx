@@ -48,7 +48,7 @@ export function KeysCard(props: KeysCardProps) {
     </small>
   )
   return (
-    <Card heading={heading} headingId="keys-title" aside={status}>
+    <Card heading={heading} aside={status}>
       <ChoiceList
         id="keys"
         choices={(page?.keys ?? []).map((name) => ({ name }))}

@@ -7,9 +7,10 @@ import type { ComponentChildren } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
 import type { Sibling } from '../../../client/types.ts'
 import { toBase64 } from '../../../client/values.ts'
+import { showSize } from '../../../core/show-size.ts'
 import { DataTable, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
-import { commaList, shortEtag, sizeText, timeText } from '../format.ts'
+import { commaList, shortEtag, timeText } from '../format.ts'
 import { textOfBytes } from './text-of-bytes.ts'
 
 interface ValueForm {
@@ -40,7 +41,7 @@ export function ValueView({ stored }: { stored: Sibling }) {
   const [chosen, choose] = useState(0)
   const facts = commaList(
     stored.contentType,
-    sizeText(stored.value.length),
+    showSize(stored.value.length),
     `version ${shortEtag(stored.etag)}`,
     `written ${timeText(stored.lastModified)}`,
     stored.expires !== null && `expires ${timeText(stored.expires)}`

@@ -96,7 +96,7 @@ export function LoadCard({ name, nodes, nowMs, range, isShown }: LoadCardProps) 
     </>
   )
   return (
-    <Card id="load" heading="Load" headingId="load-title" aside={aside}>
+    <Card id="load" heading="Load" aside={aside}>
       <div class="plots">
         {plots.map((kind) => (
           <LoadPlot key={kind.id} kind={kind} history={history} />

@@ -1,7 +1,6 @@
 import type { ClusterSnapshot } from '../../api-types.ts'
-import { Card } from '../components/card.tsx'
+import { ScrollCard } from '../components/card.tsx'
 import { HistoryCard } from '../components/history-card.tsx'
-import { ScrollRegion } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
 import { groupByHost, type NodeGroup } from '../host-groups.ts'
 import { isUnusualNode, MemberTable } from './member-table.tsx'
@@ -18,15 +17,14 @@ export function MembersView({ snapshot }: { snapshot: ClusterSnapshot }) {
   const hosts = [...all.filter(isNotable), ...all.filter((host) => !isNotable(host))]
   return (
     <>
-      <Card
+      <ScrollCard
+        id="nodes"
+        kind="tall"
         heading="Members"
-        headingId="nodes-title"
         aside={<Note>A deleted key counts until its tombstone is collected.</Note>}
       >
-        <ScrollRegion id="nodes" kind="tall" aria-labelledby="nodes-title">
-          <MemberTable hosts={hosts} isListed={isNotable} />
-        </ScrollRegion>
-      </Card>
+        <MemberTable hosts={hosts} isListed={isNotable} />
+      </ScrollCard>
       <StagingCard snapshot={snapshot} />
       <HistoryCard
         id="changes"

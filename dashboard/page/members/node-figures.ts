@@ -1,5 +1,6 @@
+import { showSize } from '../../../core/show-size.ts'
 import type { NodeJson } from '../../api-types.ts'
-import { commaList, countText, durationText, percentText, sizeText } from '../format.ts'
+import { commaList, countText, durationText, percentText } from '../format.ts'
 import { sumOfKnown } from '../host-groups.ts'
 
 /** Describes a host, given its processes, or a single process. Returns null if none has reported the figure. */
@@ -30,10 +31,10 @@ export const memberColumns = {
   Zone: distinct(({ region, zone }) => [region, zone].filter(Boolean).join(' / ')),
   Partitions: summed((node) => node.partitionsHeld, countText),
   Keys: summed((node) => node.keys, countText),
-  'On disk': summed((node) => node.dataBytes, sizeText),
+  'On disk': summed((node) => node.dataBytes, showSize),
   // The processes of a host share its disk.
-  'Free disk': least((node) => node.diskFreeBytes, sizeText),
-  Memory: summed((node) => node.memoryBytes, sizeText),
+  'Free disk': least((node) => node.diskFreeBytes, showSize),
+  Memory: summed((node) => node.memoryBytes, showSize),
   CPU: summed((node) => node.cpu, percentText),
   'Requests/s': summed((node) => node.requestsPerSecond, countText),
   Hints: summed((node) => node.hints?.count, countText),
@@ -56,18 +57,18 @@ export const nodeCards: Record<string, Record<string, NodeFigure>> = {
   Storage: {
     'Keys and tombstones': memberColumns.Keys,
     'On disk': memberColumns['On disk'],
-    'Live data': summed((node) => node.storage?.liveBytes, sizeText),
-    'Dead data': summed((node) => node.storage?.deadBytes, sizeText),
-    'Waiting for compaction': summed((node) => node.storage?.compactionDebtBytes, sizeText),
+    'Live data': summed((node) => node.storage?.liveBytes, showSize),
+    'Dead data': summed((node) => node.storage?.deadBytes, showSize),
+    'Waiting for compaction': summed((node) => node.storage?.compactionDebtBytes, showSize),
     'Free disk': memberColumns['Free disk'],
-    'Size of the disk': least((node) => node.diskBytes, sizeText)
+    'Size of the disk': least((node) => node.diskBytes, showSize)
   },
   Replication: {
     Partitions: memberColumns.Partitions,
     'Partitions never verified': summed((node) => node.repair?.neverEqual, countText),
     'Background repair': distinct(({ repair }) => repair && commaList(repair.state, repair.reason)),
     'Hints for other nodes': memberColumns.Hints,
-    'Size of the hints': summed((node) => node.hints?.bytes, sizeText),
+    'Size of the hints': summed((node) => node.hints?.bytes, showSize),
     'Unreachable from': distinct((node) => commaList(...node.downAsSeenBy))
   }
 }

@@ -1,9 +1,8 @@
 import type { ClusterSnapshot, NodeJson } from '../../api-types.ts'
-import { Card } from '../components/card.tsx'
+import { Card, ScrollCard } from '../components/card.tsx'
 import { Facts } from '../components/facts.tsx'
 import { HistoryCard } from '../components/history-card.tsx'
 import { Mark } from '../components/mark.tsx'
-import { ScrollRegion } from '../components/table.tsx'
 import { hostAndProcessGroups, type NodeGroup } from '../host-groups.ts'
 import { LoadCard, type LoadRange } from '../load/load-card.tsx'
 import { HostState, MemberTable } from './member-table.tsx'
@@ -51,11 +50,9 @@ function NodeDetails(props: { snapshot: ClusterSnapshot; group: NodeGroup; range
         ))}
       </div>
       {nodes.length > 1 && (
-        <Card id="node-processes" heading="Processes" headingId="processes-title">
-          <ScrollRegion id="processes" kind="tall" aria-labelledby="processes-title">
-            <MemberTable hosts={[group]} isListed={() => true} />
-          </ScrollRegion>
-        </Card>
+        <ScrollCard id="processes" kind="tall" heading="Processes">
+          <MemberTable hosts={[group]} isListed={() => true} />
+        </ScrollCard>
       )}
       <HistoryCard
         id="node-history"
@@ -79,9 +76,8 @@ function FigureCard(props: {
   })
   if (known.length === 0) return null
   return (
-    <section class="card">
-      <h2>{props.heading}</h2>
+    <Card heading={props.heading}>
       <Facts values={Object.fromEntries(known)} />
-    </section>
+    </Card>
   )
 }

@@ -1,11 +1,12 @@
 import type { ComponentChildren } from 'preact'
+import { showSize } from '../../../core/show-size.ts'
 import { sumOf } from '../../../core/sum.ts'
 import { amount } from '../../../core/wording.ts'
 import type { PlanJson } from '../../api-types.ts'
 import { Mark } from '../components/mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note, WithCode } from '../components/text.tsx'
-import { commaList, countText, sizeText } from '../format.ts'
+import { commaList, countText } from '../format.ts'
 import { groupByHost, type NodeGroup } from '../host-groups.ts'
 import { MovingRing } from './moving-ring.tsx'
 
@@ -42,7 +43,7 @@ export function PlanDetails({ plan, partitionCount }: { plan: PlanJson; partitio
                 `${from ?? 'no replica'} → ${to}`,
                 countText(partitions),
                 countText(rows),
-                sizeText(bytes)
+                showSize(bytes)
               ]}
             />
           ))}
@@ -107,7 +108,7 @@ function HostRow({ host, colour, most }: { host: PlannedHost; colour: string; mo
         </p>,
         <MovedAmount rows={sum(host, 'rowsIn')} bytes={sum(host, 'bytesIn')} />,
         <MovedAmount rows={sum(host, 'rowsOut')} bytes={sum(host, 'bytesOut')} />,
-        freeBytes === null ? <Note>unknown</Note> : sizeText(freeBytes)
+        freeBytes === null ? <Note>unknown</Note> : showSize(freeBytes)
       ]}
     />
   )
@@ -117,7 +118,7 @@ function MovedAmount({ rows, bytes }: { rows: number; bytes: number }) {
   if (rows === 0) return '–'
   return (
     <p>
-      {sizeText(bytes)}
+      {showSize(bytes)}
       <small>{amount(rows, 'row')}</small>
     </p>
   )

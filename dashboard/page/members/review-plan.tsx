@@ -1,12 +1,13 @@
 import { AnnealClientError } from '../../../client/client-error.ts'
+import { formatChangeSteps } from '../../../core/change-steps.ts'
+import { showSize } from '../../../core/show-size.ts'
 import { sumOf } from '../../../core/sum.ts'
 import { amount } from '../../../core/wording.ts'
 import type { ClusterSnapshot, PlanJson } from '../../api-types.ts'
 import { callNode, nodeClient } from '../api/call-node.ts'
 import type { ActionToConfirm } from '../components/dialogs.tsx'
-import { commaList, durationText, sizeText } from '../format.ts'
+import { commaList, durationText } from '../format.ts'
 import { PlanDetails } from './plan-details.tsx'
-import { stepsText } from './steps-text.ts'
 
 /** Shows the plan of the staged steps, and commits exactly that plan on confirmation. */
 export async function reviewPlan(
@@ -18,7 +19,7 @@ export async function reviewPlan(
   if (plan.changes.length === 0) throw new Error('No step is staged.')
   const hasDangers = plan.warnings.length > 0
   confirm({
-    title: `Plan: ${stepsText(plan.changes)}`,
+    title: `Plan: ${formatChangeSteps(plan.changes)}`,
     text: planText(plan, snapshot),
     details: <PlanDetails plan={plan} partitionCount={snapshot.map.partitions} />,
     acknowledgement: hasDangers ? 'I have read the dangers and accept them' : '',
@@ -70,7 +71,7 @@ function planText({ changes, moves, etaSeconds }: PlanJson, snapshot: ClusterSna
   )
   const sentences = [
     rows > 0
-      ? `Copies ${amount(rows, 'row')} (${sizeText(bytes)}) in about ${durationText(Math.max(1, etaSeconds))}.`
+      ? `Copies ${amount(rows, 'row')} (${showSize(bytes)}) in about ${durationText(Math.max(1, etaSeconds))}.`
       : 'Copies no rows.',
     dead.length > 0 &&
       `Declares ${commaList(...dead)} dead: a dead node's id can never be used again.`,

@@ -1,4 +1,5 @@
 import { useState } from 'preact/hooks'
+import { formatChangeSteps } from '../../../core/change-steps.ts'
 import { messageOf } from '../../../core/errors.ts'
 import type { ClusterSnapshot, StagedJson } from '../../api-types.ts'
 import { callNode } from '../api/call-node.ts'
@@ -9,7 +10,6 @@ import { commaList } from '../format.ts'
 import { groupByHost, processGroups } from '../host-groups.ts'
 import { reviewPlan } from './review-plan.tsx'
 import { StepForm } from './step-form.tsx'
-import { stepsText } from './steps-text.ts'
 
 /** The events may lag behind the response to a request for this long. */
 const eventLagMs = 2500
@@ -40,7 +40,7 @@ export function StagingCard({ snapshot }: { snapshot: ClusterSnapshot }) {
   }
 
   return (
-    <Card id="staging" heading="Change the members" headingId="staging-title">
+    <Card id="staging" heading="Change the members">
       <div id="waiting">
         <WaitingNodes members={membership.members} />
       </div>
@@ -51,7 +51,7 @@ export function StagingCard({ snapshot }: { snapshot: ClusterSnapshot }) {
       <div id="staged" aria-live="polite">
         {staged.length > 0 && (
           <p>
-            Staged: <b>{stepsText(staged)}</b>
+            Staged: <b>{formatChangeSteps(staged)}</b>
           </p>
         )}
       </div>

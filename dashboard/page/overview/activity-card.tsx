@@ -1,3 +1,5 @@
+import { formatChangeSteps } from '../../../core/change-steps.ts'
+import { showSize } from '../../../core/show-size.ts'
 import { amount, asSentence, capitalized, repairName } from '../../../core/wording.ts'
 import type { SummaryJson } from '../../api-types.ts'
 import { nodeClient } from '../api/call-node.ts'
@@ -5,8 +7,7 @@ import { Card } from '../components/card.tsx'
 import { ConfirmButton } from '../components/confirm-button.tsx'
 import type { ActionToConfirm } from '../components/dialogs.tsx'
 import { Note, WithCode } from '../components/text.tsx'
-import { ageText, commaList, countText, durationText, sizeText } from '../format.ts'
-import { stepsText } from '../members/steps-text.ts'
+import { ageText, commaList, countText, durationText } from '../format.ts'
 import { CancelRepairsButton } from './repair-buttons.tsx'
 
 const phases = {
@@ -47,13 +48,7 @@ export function ActivityCard({ summary, nowMs }: { summary: SummaryJson; nowMs: 
   )
   const isIdle = repairs.length + waits.length === 0 && change === null
   return (
-    <Card
-      id="activity"
-      heading="In progress"
-      headingId="activity-title"
-      aside={buttons}
-      hidden={isIdle}
-    >
+    <Card id="activity" heading="In progress" aside={buttons} hidden={isIdle}>
       <div id="change">{change && <RunningChange change={change} nowMs={nowMs} />}</div>
       <div id="repairs">
         {repairs.map((repair) => (
@@ -78,7 +73,7 @@ function RunningRepair(props: { repair: SummaryJson['repairs'][number]; nowMs: n
   const others = peers.length > namedPeersMax ? amount(peers.length, 'peer') : commaList(...peers)
   const details = commaList(
     `${amount(differences, 'difference')} found`,
-    kind !== 'dry run' && `${amount(rows, 'row')} shipped (${sizeText(bytes)})`,
+    kind !== 'dry run' && `${amount(rows, 'row')} shipped (${showSize(bytes)})`,
     `running for ${ageText(startedAt, props.nowMs)}`
   )
   return (
@@ -97,13 +92,13 @@ function RunningChange(props: { change: NonNullable<SummaryJson['change']>; nowM
   const { phase, partitions } = change
   const details = commaList(
     `${countText(partitions.done)} of ${amount(partitions.total, 'partition')} have finished this step`,
-    `${amount(change.rowsMoved, 'row')} moved (${sizeText(change.bytesMoved)})`,
+    `${amount(change.rowsMoved, 'row')} moved (${showSize(change.bytesMoved)})`,
     `running for ${ageText(change.started, nowMs)}`
   )
   return (
     <div class="work">
       <p>
-        <b>Membership change: {stepsText(change.changes)}</b>
+        <b>Membership change: {formatChangeSteps(change.changes)}</b>
       </p>
       <ol>
         {Object.keys(phases).map((name) => (

@@ -1,10 +1,10 @@
 import { asSentence, capitalized } from '../../../core/wording.ts'
 import type { ClusterSnapshot, SummaryJson } from '../../api-types.ts'
-import { Card } from '../components/card.tsx'
+import { Card, ScrollCard } from '../components/card.tsx'
 import { HistoryCard } from '../components/history-card.tsx'
 import { DataLink } from '../components/links.tsx'
 import { Mark } from '../components/mark.tsx'
-import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
+import { DataTable, TableRow } from '../components/table.tsx'
 import { Note, WithCode } from '../components/text.tsx'
 import { ageText, countText } from '../format.ts'
 import type { ViewName } from '../hooks/use-route.ts'
@@ -60,12 +60,7 @@ export function OverviewView(props: {
 
 function FindingsCard({ findings }: { findings: SummaryJson['findings'] }) {
   return (
-    <Card
-      id="attention"
-      heading="Needs attention"
-      headingId="findings-title"
-      hidden={findings.length === 0}
-    >
+    <Card id="attention" heading="Needs attention" hidden={findings.length === 0}>
       <ul id="findings">
         {findings.map(({ severity, text, advice }) => (
           <li class={severity}>
@@ -122,16 +117,14 @@ function HotKeysCard({ hotKeys }: { hotKeys: ClusterSnapshot['hotKeys'] }) {
     />
   ))
   return (
-    <Card heading="Hottest keys" headingId="hot-keys-title">
-      <ScrollRegion id="hot-keys" aria-labelledby="hot-keys-title">
-        <DataTable
-          head={['Key', '', 'Reads/s', 'Writes/s']}
-          emptyText="No key is requested often at the moment."
-        >
-          {rows}
-        </DataTable>
-      </ScrollRegion>
-    </Card>
+    <ScrollCard id="hot-keys" heading="Hottest keys">
+      <DataTable
+        head={['Key', '', 'Reads/s', 'Writes/s']}
+        emptyText="No key is requested often at the moment."
+      >
+        {rows}
+      </DataTable>
+    </ScrollCard>
   )
 }
 

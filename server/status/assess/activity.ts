@@ -1,7 +1,7 @@
+import { formatChangeSteps } from '../../../core/change-steps.ts'
 import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
 import { showSize } from '../../../core/show-size.ts'
 import { amount, names, repairName } from '../../../core/wording.ts'
-import { formatChangeSteps } from '../../../ring/layout.ts'
 import type { ClusterView, RunningRepair } from '../cluster-view.ts'
 import type { Overview } from '../schemas.ts'
 import { type NodeBacklog, secondsToConverge } from './entropy.ts'
