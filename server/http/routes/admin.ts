@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { json, operation, optionalFields, text } from '../../../core/schema-parts.ts'
+import { json, optionalFields, text } from '../../../core/schema-parts.ts'
 import { summarizeHints } from '../../../repair/hinted-handoff/hints-report.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import { hasAllBuckets } from '../../cluster/access/permissions.ts'
@@ -14,43 +14,48 @@ import { describeTls } from '../../tls/node-tls.ts'
 import type { App } from '../http-context.ts'
 import { inspectionSchema, ringSchema, statusSchema } from '../schemas/admin.ts'
 import { keyParams } from '../schemas/data.ts'
+import { adminRoute } from './admin-route.ts'
 
-const status = {
-  ...operation('admin', 'Show this node and the whole cluster', {
-    200: json('The status', statusSchema)
-  }),
-  querystring: optionalFields({
-    local: Type.Boolean({ description: 'Ask no other node, and omit the overview' })
-  })
-}
-const load = {
-  ...operation('admin', 'Show the load of the whole cluster over time', {
-    200: json('The load', loadSchema)
-  }),
-  querystring: optionalFields({
-    seconds: Type.Integer({ minimum: 1, maximum: loadKeptSeconds, description: 'Default: 3600' }),
-    step: Type.Integer({ minimum: 10, maximum: 3600, description: 'In seconds. Default: 60' }),
-    node: text('Count only this node or host')
-  })
-}
-const showRing = operation('admin', 'List the partitions and their replicas', {
+const status = adminRoute(
+  'Show this node and the whole cluster',
+  { 200: json('The status', statusSchema) },
+  [],
+  {
+    querystring: optionalFields({
+      local: Type.Boolean({ description: 'Ask no other node, and omit the overview' })
+    })
+  }
+)
+const load = adminRoute(
+  'Show the load of the whole cluster over time',
+  { 200: json('The load', loadSchema) },
+  [],
+  {
+    querystring: optionalFields({
+      seconds: Type.Integer({ minimum: 1, maximum: loadKeptSeconds, description: 'Default: 3600' }),
+      step: Type.Integer({ minimum: 10, maximum: 3600, description: 'In seconds. Default: 60' }),
+      node: text('Count only this node or host')
+    })
+  }
+)
+const showRing = adminRoute('List the partitions and their replicas', {
   200: json('The ring', ringSchema)
 })
 const replicas = { 200: json('The replicas side by side', inspectionSchema) }
-const inspect = {
-  ...operation('admin', 'Show what each replica holds for a key', replicas, 'bad_key'),
+const inspect = adminRoute('Show what each replica holds for a key', replicas, [], {
   params: keyParams,
   querystring: optionalFields({ local: Type.Boolean({ description: 'Ask only this node' }) })
-}
-const repairErrors = ['bad_key', 'not_ready', 'quorum_unavailable', 'timeout'] as const
-const repairKey = {
-  ...operation('admin', 'Repair one key and show its replicas', replicas, ...repairErrors),
-  params: keyParams
-}
+})
+const repairKey = adminRoute(
+  'Repair one key and show its replicas',
+  replicas,
+  ['not_ready', 'quorum_unavailable', 'timeout'],
+  { params: keyParams }
+)
 
 /** `/admin/status`, `/admin/load`, `/admin/ring` and `/admin/keys`. */
 export function registerAdminRoutes(app: App, node: Node): void {
-  app.get('/admin/status', { schema: status }, async ({ query, grant }) => {
+  app.get('/admin/status', status, async ({ query, grant }) => {
     const collected = query.local === true ? null : await node.overview.collect()
     if (collected === null) return describeStatus(node)
     const hotKeys = visibleHotKeys(collected.overview.hotKeys, grant)
@@ -62,13 +67,13 @@ export function registerAdminRoutes(app: App, node: Node): void {
     return { ...describeStatus(node), overview: { ...overview, replicas, nodes, history } }
   })
 
-  app.get('/admin/load', { schema: load }, ({ query }) => {
+  app.get('/admin/load', load, ({ query }) => {
     const { seconds = 3600, step = 60 } = query
     const chosen = query.node ? new HostNames(node.cluster.members).idsOf(query.node) : null
     return node.overview.collectLoad(seconds, step, chosen)
   })
 
-  app.get('/admin/ring', { schema: showRing }, () => {
+  app.get('/admin/ring', showRing, () => {
     const { ring } = node.cluster
     const partitions = Array.from({ length: ring.partitions }, (_, id) => ({
       id,
@@ -78,12 +83,12 @@ export function registerAdminRoutes(app: App, node: Node): void {
     return { epoch: ring.epoch, partitions }
   })
 
-  app.get('/admin/keys/:bucket/:key', { schema: inspect }, (request) => {
+  app.get('/admin/keys/:bucket/:key', inspect, (request) => {
     const key = node.data.checkKey(request.params.bucket, request.params.key)
     return node.requests.inspectKey(key, request.query.local === true)
   })
 
-  app.post('/admin/keys/:bucket/:key/repair', { schema: repairKey }, async (request) => {
+  app.post('/admin/keys/:bucket/:key/repair', repairKey, async (request) => {
     const key = node.data.checkKey(request.params.bucket, request.params.key)
     await node.requests.reads.repairKey(key)
     return node.requests.inspectKey(key, false)

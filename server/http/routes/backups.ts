@@ -2,11 +2,11 @@ import type { FastifyReply, FastifyRequest } from 'fastify'
 import { Type } from 'typebox'
 import type { Job } from '../../../backup/job.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import { json, operation, text } from '../../../core/schema-parts.ts'
+import { json, text } from '../../../core/schema-parts.ts'
 import type { App, HttpContext } from '../http-context.ts'
 import * as schemas from '../schemas/backup.ts'
+import { adminRoute, allowNoBody } from './admin-route.ts'
 
-const refusals = ['bad_body', 'bad_parameter', 'value_too_large'] as const
 const params = Type.Object({ id: text('From the request that started the job') })
 const job = { 200: json('The job', schemas.jobSchema) }
 const all = { 200: json('Oldest first', Type.Object({ jobs: Type.Array(schemas.jobSchema) })) }
@@ -14,19 +14,14 @@ const backups = { 200: json('The backups', schemas.listSchema) }
 
 function starting<Body>(summary: string, body: Body) {
   const accepted = { 202: json('The job has started', schemas.jobSchema) }
-  const errors = [...refusals, 'overloaded', 'not_ready'] as const
-  return { schema: { ...operation('admin', summary, accepted, ...errors), body }, preValidation }
+  const route = adminRoute(summary, accepted, ['overloaded', 'not_ready'], { body })
+  return { ...route, preValidation: allowNoBody }
 }
 
 /** Answers with a job that has started. The audit line names the target as the job does, without its secrets. */
 function started(reply: FastifyReply, job: Job): FastifyReply {
   Object.assign(reply.request.audited, { subject: { job: job.id, target: job.target } })
   return reply.code(202).send(job.status())
-}
-
-/** Treats a missing body as an empty object. */
-async function preValidation(request: FastifyRequest): Promise<void> {
-  if (request.body === undefined) request.body = {}
 }
 
 /** `/admin/backups`. A target's secrets travel in a body, so even the listing is a POST. */
@@ -53,20 +48,21 @@ export function registerBackupRoutes(app: App, { node, host }: HttpContext): voi
     return started(reply, whenReady().restore(body))
   })
 
-  const list = operation(
-    'admin',
+  const list = adminRoute(
     'List the backups of a target',
     backups,
-    ...refusals,
-    'backup_failed',
-    'overloaded'
+    ['backup_failed', 'overloaded'],
+    {
+      body: schemas.listBody
+    }
   )
-  const listOptions = { schema: { ...list, body: schemas.listBody }, preValidation }
-  app.post('/admin/backups/list', listOptions, ({ body }) => jobs.list(body))
+  app.post('/admin/backups/list', { ...list, preValidation: allowNoBody }, ({ body }) =>
+    jobs.list(body)
+  )
 
-  const show = operation('admin', 'Show the recent backup jobs of this node', all)
+  const show = adminRoute('Show the recent backup jobs of this node', all)
   const recentJobs = host.share('recentBackupJobs', () => jobs.all.map((one) => one.status()))
-  app.get('/admin/backups', { schema: show }, async ({ raw }) => {
+  app.get('/admin/backups', show, async ({ raw }) => {
     const { results } = await recentJobs(raw)
     return { jobs: results.flat().sort((a, b) => a.startedAt.localeCompare(b.startedAt)) }
   })
@@ -82,13 +78,9 @@ export function registerBackupRoutes(app: App, { node, host }: HttpContext): voi
     return results.find((status) => status !== null) ?? jobs.get(id).status()
   }
 
-  const progress = operation('admin', 'Show the progress of a backup job', job, 'not_found')
-  app.get('/admin/backups/:id', { schema: { ...progress, params } }, (request) =>
-    statusOf(request, request.params.id, false)
-  )
+  const progress = adminRoute('Show the progress of a backup job', job, ['not_found'], { params })
+  app.get('/admin/backups/:id', progress, (request) => statusOf(request, request.params.id, false))
 
-  const cancel = operation('admin', 'Ask a backup job to stop', job, 'not_found')
-  app.delete('/admin/backups/:id', { schema: { ...cancel, params } }, (request) =>
-    statusOf(request, request.params.id, true)
-  )
+  const cancel = adminRoute('Ask a backup job to stop', job, ['not_found'], { params })
+  app.delete('/admin/backups/:id', cancel, (request) => statusOf(request, request.params.id, true))
 }

@@ -38,44 +38,33 @@ const pageQuery = optionalFields({
   }),
   cursor: text('From the previous page; empty for the first page')
 })
-const errors = [
-  'bad_key',
-  'bad_parameter',
-  'not_ready',
-  'overloaded',
-  'quorum_unavailable',
-  'timeout',
-  'disk_full'
-] as const
-const putErrors = [...errors, 'bad_body', 'value_too_large', 'bucket_not_empty'] as const
+const errors = ['not_ready', 'overloaded', 'quorum_unavailable', 'timeout', 'disk_full'] as const
+const putErrors = [...errors, 'bucket_not_empty'] as const
 
-const bucketSchemas = {
-  list: operation('buckets', 'List the buckets that have keys or properties', all, 'bad_parameter'),
-  get: operation('buckets', 'Read the properties and the size of a bucket', withSize, 'bad_key'),
-  put: operation(
-    'buckets',
-    'Set all properties of a bucket; without `type` it keeps its type',
-    one,
-    ...putErrors
-  ),
-  patch: operation('buckets', 'Change the named properties of a bucket', one, ...putErrors),
-  drop: operation(
-    'buckets',
-    'Drop a bucket with all its keys and properties',
-    { 204: empty('Dropped') },
-    ...errors
-  ),
-  body: optionalFields({
-    ...bucketPropertyFields,
-    ...bucketSizeFields,
-    type: nullable(bucketPropertyFields.type)
-  })
-}
+const list = operation('buckets', 'List the buckets that have keys or properties', all)
+const get = operation('buckets', 'Read the properties and the size of a bucket', withSize)
+const put = operation(
+  'buckets',
+  'Set all properties of a bucket; without `type` it keeps its type',
+  one,
+  ...putErrors
+)
+const patch = operation('buckets', 'Change the named properties of a bucket', one, ...putErrors)
+const drop = operation(
+  'buckets',
+  'Drop a bucket with all its keys and properties',
+  { 204: empty('Dropped') },
+  ...errors
+)
+const body = optionalFields({
+  ...bucketPropertyFields,
+  ...bucketSizeFields,
+  type: nullable(bucketPropertyFields.type)
+})
 
 /** `/buckets`: the properties of the buckets, which every node holds, their sizes, and drops. */
 export function registerBucketRoutes(app: App, node: Node): void {
   const { cluster } = node
-  const { list, get, put, patch, drop, body } = bucketSchemas
   // This node may have missed a drop. If it is cut off, it shows what it has.
   const catchUp = () => spread(node, [], { until: 'majority', timeoutMs: catchUpMs })
 
@@ -130,7 +119,7 @@ export function registerBucketRoutes(app: App, node: Node): void {
   })
 }
 
-type GivenProperties = Static<typeof bucketSchemas.body>
+type GivenProperties = Static<typeof body>
 
 /** Null selects the default of a property, except that it keeps the type. */
 function namedIn({ type, ttl, r, w }: GivenProperties): Partial<BucketProperties> {

@@ -1,9 +1,11 @@
+import type { FastifySchema } from 'fastify'
 import { Type } from 'typebox'
 import { AnnealError } from '../../../core/errors.ts'
-import { json, nullable, operation, optionalFields, text } from '../../../core/schema-parts.ts'
+import { json, nullable, optionalFields, text } from '../../../core/schema-parts.ts'
 import { actOn, type MemberAction } from '../../node/member-actions.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../http-context.ts'
+import { adminRoute } from './admin-route.ts'
 
 const outcome = Type.Object({
   node: Type.String(),
@@ -13,17 +15,23 @@ const outcome = Type.Object({
 const outcomes = {
   200: json('One entry for each member', Type.Object({ nodes: Type.Array(outcome) }))
 }
-const member = text('The id of a member')
 const params = Type.Object({ id: text('From the list of quarantined versions') })
+const onAll = optionalFields({ node: text('Ask only this member') })
+const onOne = Type.Object({ node: text('The id of a member') }, { additionalProperties: false })
 
-function onAll(summary: string) {
-  const querystring = optionalFields({ node: text('Ask only this member') })
-  return { ...operation('admin', summary, outcomes, 'bad_parameter', 'not_found'), querystring }
-}
+/** The routes whose action takes no arguments. */
+// biome-ignore format: a table
+const plainRoutes = [
+  ['DELETE', 'repair',         'cancelRepairs', onAll, 'Cancel the requested repairs of every member'],
+  ['POST',   'repair/pause',   'pauseRepair',   onAll, 'Pause background repair on every member'],
+  ['POST',   'repair/resume',  'resumeRepair',  onAll, 'Resume background repair on every member'],
+  ['GET',    'backups',        'showBackups',   onAll, 'Show the backup schedule and the recent jobs of every member'],
+  ['GET',    'backups/stored', 'listBackups',   onOne, 'List the backups in the backup.target of one member'],
+  ['POST',   'backups',        'startBackup',   onOne, 'Back the cluster up to the backup.target of one member']
+] as const
 
-function onOne(summary: string) {
-  const querystring = Type.Object({ node: member }, { additionalProperties: false })
-  return { ...operation('admin', summary, outcomes, 'bad_parameter', 'not_found'), querystring }
+function routeOf<Parts extends FastifySchema>(summary: string, parts: Parts) {
+  return adminRoute(summary, outcomes, ['not_found'], parts)
 }
 
 /** Returns the function that runs an action on all members, or on the one that the query names. */
@@ -49,57 +57,47 @@ function actorOf(node: Node) {
 export function registerClusterRoutes(app: App, node: Node): void {
   const act = actorOf(node)
 
-  const start = {
-    ...onAll('Start a repair on every member'),
+  const start = routeOf('Start a repair on every member', {
     querystring: optionalFields({
-      node: text('Ask only this member'),
+      ...onAll.properties,
       mode: Type.Enum(['incremental', 'full']),
       dryRun: Type.Boolean()
     })
-  }
-  app.post('/admin/cluster/repair', { schema: start }, ({ query }) =>
+  })
+  app.post('/admin/cluster/repair', start, ({ query }) =>
     act('startRepair', query, { isFull: query.mode === 'full', isDryRun: query.dryRun === true })
   )
 
-  const cancel = onAll('Cancel the requested repairs of every member')
-  app.delete('/admin/cluster/repair', { schema: cancel }, ({ query }) =>
-    act('cancelRepairs', query)
-  )
+  for (const [method, path, action, querystring, summary] of plainRoutes) {
+    app.route({
+      ...routeOf(summary, { querystring }),
+      method,
+      url: `/admin/cluster/${path}`,
+      handler: ({ query }) => act(action, query)
+    })
+  }
 
-  const pause = onAll('Pause background repair on every member')
-  app.post('/admin/cluster/repair/pause', { schema: pause }, ({ query }) =>
-    act('pauseRepair', query)
-  )
-
-  const resume = onAll('Resume background repair on every member')
-  app.post('/admin/cluster/repair/resume', { schema: resume }, ({ query }) =>
-    act('resumeRepair', query)
-  )
-
-  const list = onAll('List the first 100 quarantined versions of every member')
-  app.get('/admin/cluster/quarantine', { schema: list }, ({ query, grant }) =>
+  const list = routeOf('List the first 100 quarantined versions of every member', {
+    querystring: onAll
+  })
+  app.get('/admin/cluster/quarantine', list, ({ query, grant }) =>
     act('listQuarantine', query, { buckets: grant.buckets })
   )
 
-  const restore = { ...onOne('Restore a quarantined version through one member'), params }
-  app.post('/admin/cluster/quarantine/:id/restore', { schema: restore }, async (request) => {
+  const restore = routeOf('Restore a quarantined version through one member', {
+    querystring: onOne,
+    params
+  })
+  app.post('/admin/cluster/quarantine/:id/restore', restore, async (request) => {
     await request.call.ticket.checkStillWanted()
     return act('restoreQuarantined', request.query, { id: request.params.id })
   })
 
-  const drop = { ...onAll('Delete a quarantined version on every member'), params }
-  app.delete('/admin/cluster/quarantine/:id', { schema: drop }, (request) =>
+  const drop = routeOf('Delete a quarantined version on every member', {
+    querystring: onAll,
+    params
+  })
+  app.delete('/admin/cluster/quarantine/:id', drop, (request) =>
     act('dropQuarantined', request.query, { id: request.params.id })
   )
-
-  const jobs = onAll('Show the backup schedule and the recent jobs of every member')
-  app.get('/admin/cluster/backups', { schema: jobs }, ({ query }) => act('showBackups', query))
-
-  const stored = onOne('List the backups in the backup.target of one member')
-  app.get('/admin/cluster/backups/stored', { schema: stored }, ({ query }) =>
-    act('listBackups', query)
-  )
-
-  const create = onOne('Back the cluster up to the backup.target of one member')
-  app.post('/admin/cluster/backups', { schema: create }, ({ query }) => act('startBackup', query))
 }

@@ -1,16 +1,17 @@
-import { json, operation } from '../../../core/schema-parts.ts'
+import { json } from '../../../core/schema-parts.ts'
 import { combineCompactions } from '../../node/host-reports.ts'
 import { compactionReport } from '../../node/storage-report.ts'
 import { compactionSchema } from '../../status/schemas.ts'
 import { ofAllProcesses } from '../host-processes.ts'
 import type { App, HttpContext } from '../http-context.ts'
+import { adminRoute } from './admin-route.ts'
 
 const compaction = json(
   'The compaction that was requested last, and the storage of this node',
   compactionSchema
 )
-const show = operation('admin', 'Show the requested compaction', { 200: compaction })
-const start = operation('admin', 'Give the space of dead rows back now', { 202: compaction })
+const show = adminRoute('Show the requested compaction', { 200: compaction })
+const start = adminRoute('Give the space of dead rows back now', { 202: compaction })
 
 /** `/admin/compact`. */
 export function registerCompactRoutes(app: App, { node, host }: HttpContext): void {
@@ -19,11 +20,11 @@ export function registerCompactRoutes(app: App, { node, host }: HttpContext): vo
     return compactionReport(node)
   })
 
-  app.get('/admin/compact', { schema: show }, async ({ raw }) =>
+  app.get('/admin/compact', show, async ({ raw }) =>
     combineCompactions(ofAllProcesses(await visit(raw, false)))
   )
 
-  app.post('/admin/compact', { schema: start }, async ({ raw }, reply) =>
+  app.post('/admin/compact', start, async ({ raw }, reply) =>
     reply.code(202).send(combineCompactions(ofAllProcesses(await visit(raw, true))))
   )
 }

@@ -1,31 +1,29 @@
 import { Type } from 'typebox'
-import { json, operation, optionalFields } from '../../../core/schema-parts.ts'
+import { json, optionalFields } from '../../../core/schema-parts.ts'
 import { hintsReport } from '../../../repair/hinted-handoff/hints-report.ts'
 import { treesReport } from '../../../storage/merkle/trees-report.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../http-context.ts'
 import { hintsSchema, treeSchema } from '../schemas/repair.ts'
+import { adminRoute } from './admin-route.ts'
 
 const hints = { 200: json('The hints stored on this node, by target', hintsSchema) }
-const list = operation('admin', 'Show the hint backlog', hints)
-const flush = operation('admin', 'Deliver hints to reachable targets now; show the rest', hints)
+const list = adminRoute('Show the hint backlog', hints)
+const flush = adminRoute('Deliver hints to reachable targets now; show the rest', hints)
 const roots = { 200: json('One tree per partition of this node', Type.Array(treeSchema)) }
 const verify = Type.Boolean({ description: 'Recompute the trees from the rows; slow' })
-const trees = {
-  ...operation('admin', 'Show the Merkle trees', roots, 'bad_parameter', 'not_ready'),
+const trees = adminRoute('Show the Merkle trees', roots, ['not_ready'], {
   querystring: optionalFields({ verify })
-}
+})
 
 /** `/admin/hints` and `/admin/trees`. */
 export function registerHintAndTreeRoutes(app: App, node: Node): void {
-  app.get('/admin/hints', { schema: list }, () => hintsReport(node.handoff.store))
+  app.get('/admin/hints', list, () => hintsReport(node.handoff.store))
 
-  app.post('/admin/hints/flush', { schema: flush }, async () => {
+  app.post('/admin/hints/flush', flush, async () => {
     await node.handoff.delivery.flush()
     return hintsReport(node.handoff.store)
   })
 
-  app.get('/admin/trees', { schema: trees }, (request) =>
-    treesReport(node, request.query.verify === true)
-  )
+  app.get('/admin/trees', trees, (request) => treesReport(node, request.query.verify === true))
 }

@@ -1,14 +1,14 @@
 import { Type } from 'typebox'
-import { empty, json, operation, optionalFields, text } from '../../../core/schema-parts.ts'
+import { empty, json, optionalFields, text } from '../../../core/schema-parts.ts'
 import { hasBucket } from '../../cluster/access/permissions.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../http-context.ts'
 import { quarantinedSchema } from '../schemas/repair.ts'
+import { adminRoute } from './admin-route.ts'
 
 const limitMax = 1000
 const page = { 200: json('Up to `limit` versions, ordered by id', Type.Array(quarantinedSchema)) }
-const list = {
-  ...operation('admin', 'List the quarantined versions of this node', page, 'bad_parameter'),
+const list = adminRoute('List the quarantined versions of this node', page, [], {
   querystring: optionalFields({
     limit: Type.Integer({ minimum: 1, maximum: limitMax }),
     after: Type.String({
@@ -17,30 +17,39 @@ const list = {
       description: 'The last id of the previous page; empty for the first page'
     })
   })
-}
+})
 const params = Type.Object({ id: text('From GET /admin/quarantine') })
 const removed = { 204: empty('The version is no longer in quarantine') }
-const drop = operation('admin', 'Delete a version permanently', removed, 'not_found', 'disk_full')
-const writeErrors = ['quorum_unavailable', 'timeout', 'too_many_siblings', 'disk_full'] as const
-const restoreErrors = ['not_found', 'bad_request', 'precondition_failed', ...writeErrors] as const
-const restore = {
-  ...operation('admin', 'Restore a version as a new write', removed, ...restoreErrors),
+const drop = adminRoute('Delete a version permanently', removed, ['not_found', 'disk_full'], {
   params
-}
+})
+const restore = adminRoute(
+  'Restore a version as a new write',
+  removed,
+  [
+    'not_found',
+    'precondition_failed',
+    'quorum_unavailable',
+    'timeout',
+    'too_many_siblings',
+    'disk_full'
+  ],
+  { params }
+)
 
 /** `/admin/quarantine`: resurrected versions, which reappeared after all replicas had deleted them. */
 export function registerQuarantineRoutes(app: App, node: Node): void {
-  app.get('/admin/quarantine', { schema: list }, ({ query, grant }) =>
+  app.get('/admin/quarantine', list, ({ query, grant }) =>
     node.quarantine.list(query.limit ?? limitMax, query.after, (bucket) => hasBucket(grant, bucket))
   )
 
-  app.post('/admin/quarantine/:id/restore', { schema: restore }, async (request, reply) => {
+  app.post('/admin/quarantine/:id/restore', restore, async (request, reply) => {
     await request.call.ticket.checkStillWanted()
     await node.quarantine.restore(request.params.id)
     return reply.code(204).send()
   })
 
-  app.delete('/admin/quarantine/:id', { schema: { ...drop, params } }, async (request, reply) => {
+  app.delete('/admin/quarantine/:id', drop, async (request, reply) => {
     await node.quarantine.drop(request.params.id)
     return reply.code(204).send()
   })

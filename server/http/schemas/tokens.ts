@@ -69,30 +69,22 @@ export const createdTokenSchema = Type.Object({
   unreached
 })
 const created = json('The token. Its secret is shown only this once', createdTokenSchema)
-const createErrors = ['bad_body', 'bad_parameter', 'token_exists', 'value_too_large'] as const
 
 export const createTokenSchema = {
-  ...operation('tokens', 'Create a token', { 201: created }, ...createErrors, ...errors),
+  ...operation('tokens', 'Create a token', { 201: created }, 'token_exists', ...errors),
   body: newToken
 }
 
 const listed = { 200: json('The tokens, by name', Type.Object({ tokens })) }
 export const listTokensSchema = {
-  ...operation('tokens', 'List the tokens, without their secrets', listed, 'bad_parameter'),
+  ...operation('tokens', 'List the tokens, without their secrets', listed),
   querystring: optionalFields({ all: Type.Boolean({ description: 'Include revoked tokens' }) })
 }
 
 export const revocationSchema = Type.Object({ tokens, unreached })
 const revoked = { 200: json('The revoked tokens', revocationSchema) }
 export const revokeTokenSchema = {
-  ...operation(
-    'tokens',
-    'Revoke a token for ever',
-    revoked,
-    'bad_parameter',
-    'not_found',
-    ...errors
-  ),
+  ...operation('tokens', 'Revoke a token for ever', revoked, 'not_found', ...errors),
   params: Type.Object({ name: text('The name or the id of the token') })
 }
 
