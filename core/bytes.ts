@@ -199,6 +199,15 @@ export class ByteReader {
     return this.bytes(this.varint())
   }
 
+  /** Reads a count, and then that many items. The list grows with the items, so a false count allocates nothing. */
+  list<Item>(readItem: () => Item, countMax = Number.POSITIVE_INFINITY): Item[] {
+    const count = this.varint()
+    if (count > countMax) throw new DecodeError(`too many entries: ${count}, at most ${countMax}`)
+    const items: Item[] = []
+    while (items.length < count) items.push(readItem())
+    return items
+  }
+
   latin1(length: number): string {
     const at = this.#take(length)
     return this.#buffer.toString('latin1', at, at + length)

@@ -165,9 +165,8 @@ function decodeIndex(bytes: Buffer): PackIndex {
   while (reader.remaining > 0) {
     if (blocks.length === blocksMax) throw new DecodeError('its index has too many blocks')
     const [length, partition] = [reader.varint(), below(partitions)]
-    const count = below(leavesPerPartition + 1)
-    const leaves = Array.from({ length: count }, () => below(leavesPerPartition))
-    blocks.push({ length, partition, leaves, sums: reader.bytes(count * leafBytes) })
+    const leaves = reader.list(() => below(leavesPerPartition), leavesPerPartition)
+    blocks.push({ length, partition, leaves, sums: reader.bytes(leaves.length * leafBytes) })
   }
   return { partitions, blocks }
 }

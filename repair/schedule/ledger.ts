@@ -188,16 +188,14 @@ export function encodeLedger(records: readonly LedgerRecord[]): Uint8Array {
 export function decodeLedger(bytes: Uint8Array): readonly LedgerRecord[] {
   const reader = new ByteReader(bytes)
   reader.expectFormat('ledger', format)
-  const count = reader.varint()
-  const records: LedgerRecord[] = []
-  for (let i = 0; i < count; i++) {
+  const records = reader.list(() => {
     const partition = reader.varint()
     const equal = reader.varint()
     const reason = reader.uint8()
     const priority = reason === 0 ? null : priorityReasons[reason - 1]
     if (priority === undefined) throw new DecodeError(`unknown reason ${reason} in the ledger`)
-    records.push({ partition, lastEqualMs: equal === 0 ? null : equal - 1, priority })
-  }
+    return { partition, lastEqualMs: equal === 0 ? null : equal - 1, priority }
+  })
   reader.finish()
   return records
 }

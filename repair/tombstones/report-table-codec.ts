@@ -62,16 +62,15 @@ function readLiveReport(reader: ByteReader): IncarnationReport {
   const flag = reader.uint8()
   if (flag > 1) throw new DecodeError(`report has unknown flags ${flag}`)
   const upTo = flag === 1 ? ended : reader.varint()
-  const lower = new Map<number, number>()
-  for (let left = reader.varint(); left > 0; left--) {
+  const lower = reader.list(() => {
     const partition = reader.varint()
     const counter = reader.varint()
     if (partition >= partitionsMax || counter >= upTo) {
       throw new DecodeError(`report has an invalid entry for partition ${partition}`)
     }
-    lower.set(partition, counter)
-  }
-  return { member, upTo, lower: lower.size === 0 ? lowerNowhere : lower }
+    return [partition, counter] as const
+  })
+  return { member, upTo, lower: lower.length === 0 ? lowerNowhere : new Map(lower) }
 }
 
 /** Encodes both parts together, for the disk and for anti-entropy sessions. */

@@ -107,10 +107,8 @@ export function decodeWatermark(
 ): WatermarkVector {
   if (bytes.length === 0) return noWatermark
   const reader = new ByteReader(bytes)
-  const length = reader.varint()
-  if (length > vectorEntriesMax) throw new DecodeError(`watermark has too many entries: ${length}`)
   const readEntry = () => [reader.latin1(incarnationLength), reader.varint() || ended] as const
-  const watermark = makeWatermark(Array.from({ length }, readEntry), archives)
+  const watermark = makeWatermark(reader.list(readEntry, vectorEntriesMax), archives)
   if (!encodeWatermark(watermark).equals(bytes)) throw new DecodeError('watermark is not canonical')
   return watermark
 }

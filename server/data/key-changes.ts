@@ -18,8 +18,7 @@ const integerCharactersMax = 20
 
 const put = conditional('put', (_, reader, nowMs) => {
   const [ttlMs, atMs, contentType] = [reader.varint(), reader.varint(), reader.string()]
-  const meta: [string, string][] = []
-  for (let left = reader.varint(); left > 0; left--) meta.push([reader.string(), reader.string()])
+  const meta = reader.list(() => [reader.string(), reader.string()] as const)
   const next = {
     bytes: reader.bytes(reader.remaining),
     contentType,

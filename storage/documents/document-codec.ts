@@ -89,8 +89,7 @@ export function decodeStateHead(state: Uint8Array | ByteReader) {
   if (kind === undefined) throw new DecodeError('a state has an unknown kind')
   const round = reader.varint()
   const [roundDot = null] = decodeDots(reader.lengthPrefixed())
-  const founders: Writer[] = []
-  for (let left = reader.varint(); left > 0; left--) founders.push(decodeActor(reader))
+  const founders = reader.list(() => decodeActor(reader))
   const writers = new Map<Writer, WriterProgress>()
   for (let left = reader.varint(); left > 0; left--) {
     const writer = decodeActor(reader)
@@ -111,10 +110,9 @@ function decodeField(
 ): Field {
   if (depth > documentDepthMax) throw new DecodeError('a document nests too deeply')
   const field = emptyField()
-  for (let factsLeft = reader.varint(); factsLeft > 0; factsLeft--) {
+  for (let left = reader.varint(); left > 0; left--) {
     const fact = reader.string()
-    const tags: Tag[] = []
-    for (let left = reader.varint(); left > 0; left--) tags.push(decodeTag(reader, listed))
+    const tags = reader.list(() => decodeTag(reader, listed))
     field.facts.set(fact, tags)
   }
   if (reader.uint8() !== 0) {

@@ -146,15 +146,12 @@ export function decodePatch(bytes: Uint8Array): Patch {
   const ttlMs = reader.varint() - 1
   const defaultTtlMs = reader.varint()
   const observed = reader.lengthPrefixed()
-  const count = reader.varint()
-  if (count > patchOperationsMax) throw new DecodeError(`a patch with ${count} operations`)
-  const operations = Array.from({ length: count }, (): PatchOperation => {
+  const operations = reader.list((): PatchOperation => {
     const op = operationNames[reader.uint8()]
+    if (op === undefined) throw new DecodeError('an invalid operation')
     const argument = reader.string()
-    const length = reader.varint()
-    if (op === undefined || length > documentDepthMax) throw new DecodeError('an invalid operation')
-    return { op, argument, path: Array.from({ length }, () => reader.string()) }
-  })
+    return { op, argument, path: reader.list(() => reader.string(), documentDepthMax) }
+  }, patchOperationsMax)
   const imported =
     reader.remaining === 0
       ? undefined

@@ -252,8 +252,7 @@ export function decodeIdentity(bytes: Uint8Array): Identity {
   const flags = reader.uint8()
   if (flags > 1) throw new DecodeError(`unknown identity flags ${flags}`)
   const incarnation = reader.latin1(incarnationLength)
-  const writers: Incarnation[] = []
-  for (let left = reader.varint(); left > 0; left--) writers.push(reader.latin1(incarnationLength))
+  const writers = reader.list(() => reader.latin1(incarnationLength))
   reader.finish()
   return { incarnation, clean: flags === 1, writers }
 }

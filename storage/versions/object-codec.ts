@@ -14,13 +14,13 @@ import { logicalPartOf, timestampOf } from './timestamp.ts'
 import {
   hashContent,
   isExpiredRemnant,
+  isOrderedByDot,
   lacksValue,
   type Meta,
   type Version,
   type Versions
 } from './version.ts'
 import {
-  compareDots,
   type Dot,
   decodeDot,
   decodeVector,
@@ -124,19 +124,10 @@ export function decodeObject(object: Uint8Array | ByteReader): Versions {
   const found = reader.uint8()
   if (found === acceptedFormat) return decodeAccepted(reader)
   if (found !== format) throw new DecodeError(`object format ${found}, expected ${format}`)
-  const count = reader.varint()
-  const versions: Version[] = []
-  let previous: Version | null = null
-  for (let i = 0; i < count; i++) {
-    const version = decodeVersion(reader)
-    if (previous !== null && compareDots(previous.dot, version.dot) >= 0) {
-      throw new DecodeError('versions out of order')
-    }
-    versions.push(version)
-    previous = version
-  }
+  const versions = reader.list(() => decodeVersion(reader))
+  if (!isOrderedByDot(versions)) throw new DecodeError('versions out of order')
   reader.finish()
-  if (count > 1) refuseMixedForms(versions)
+  if (versions.length > 1) refuseMixedForms(versions)
   return versions
 }
 

@@ -163,11 +163,7 @@ function readOptions(reader: ByteReader) {
 }
 
 function readWords(reader: ByteReader): string[] {
-  const count = reader.varint()
-  if (count > redisWordsMax) throw new DecodeError(`a list has a command of ${count} words`)
-  const words: string[] = []
-  while (words.length < count) words.push(reader.latin1(reader.varint()))
-  return words
+  return reader.list(() => reader.latin1(reader.varint()), redisWordsMax)
 }
 
 function runCommand(key: OpenKey, words: readonly string[], protocol: Protocol): Uint8Array {
