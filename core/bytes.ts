@@ -58,12 +58,6 @@ export class ByteWriter {
     return this.#buffer.toString(encoding, 0, this.#length)
   }
 
-  /** Reuses the memory, which overwrites the last result of `finish`. */
-  clear(): this {
-    this.#length = 0
-    return this
-  }
-
   uint8(value: number): this {
     this.#grow(1)
     this.#buffer[this.#length++] = value

@@ -7,6 +7,7 @@ import {
 } from '@bufbuild/protobuf'
 import { BinaryReader, WireType } from '@bufbuild/protobuf/wire'
 import { DecodeError, messageOf } from './errors.ts'
+import { increaseCount } from './increase-count.ts'
 
 /** The fields of a generated message as read-only data, without the library's bookkeeping. */
 export type Plain<T> = T extends Uint8Array | string | number | bigint | boolean | undefined
@@ -36,10 +37,9 @@ export function decodeMessage<Schema extends DescMessage>(
   const counts = new Map<DescField, number>()
   try {
     visitValues(schema, new BinaryReader(bytes), bytes.length, (field) => {
-      const count = (counts.get(field) ?? 0) + 1
+      const count = increaseCount(counts, field)
       const limit = limits?.get(field) ?? defaultFieldLimit
       if (count > limit) throw new Error(`${field.name} has more than ${limit} values`)
-      counts.set(field, count)
     })
     return fromBinary(schema, bytes, { readUnknownFields: false })
   } catch (thrown) {

@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { keyBytes } from '../../core/key-text.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { leafOf, partitionOf, ringPositionOf } from '../../ring/ring-position.ts'
@@ -26,8 +27,7 @@ export class EmptyLeaves {
     const { partitions } = this.#source.ring()
     const position = ringPositionOf(Buffer.from(bucket), keyBytes(key))
     const partition = partitionOf(position, partitions)
-    const finding = this.#partitions.get(partition) ?? this.#find(partition)
-    this.#partitions.set(partition, finding)
+    const finding = getOrCreate(this.#partitions, partition, () => this.#find(partition))
     return (await finding)[leafOf(position, partitions, leavesPerPartition)] === 1
   }
 

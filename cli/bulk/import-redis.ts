@@ -1,5 +1,6 @@
 import type { BatchResult } from '../../client/index.ts'
 import { latin1Of } from '../../core/bytes.ts'
+import { increaseCount } from '../../core/increase-count.ts'
 import { keyText } from '../../core/key-text.ts'
 import { bucketOf, databaseCount, storedKeyOf } from '../../server/redis/databases.ts'
 import type { Invocation } from '../common/command.ts'
@@ -105,9 +106,7 @@ class RedisImportReport {
     reason: string,
     detail = reason
   ): void {
-    const before = this.skipped.get(reason) ?? 0
-    this.skipped.set(reason, before + 1)
-    if (before < namedMax)
+    if (increaseCount(this.skipped, reason) <= namedMax)
       this.#terminal.err(
         `anneal: ${printable(`skipped ${bucket}/${key.slice(0, 200)}: ${detail}`)}\n`
       )

@@ -1,4 +1,5 @@
 import { assert } from '../../core/assert.ts'
+import { increaseCount } from '../../core/increase-count.ts'
 import type { Log, RandomSource } from '../../core/ports.ts'
 import { hintRowKey } from '../../storage/hints/hint-row.ts'
 import type { Hint, HintStore } from '../../storage/hints/hint-store.ts'
@@ -222,7 +223,7 @@ export class HintPass {
     send(receivers, hint.key, hint.versions, window.bytesInFlight, (to, { verdict, reason }) => {
       // A companion's failure concerns the queue of that target.
       if (verdict !== 'acknowledged' && group.includes(to)) {
-        failures.set(reason, (failures.get(reason) ?? 0) + 1)
+        increaseCount(failures, reason)
         if (worst !== 'backpressure') worst = verdict
       }
       onVerdict(to, verdict)
@@ -251,7 +252,7 @@ export class HintPass {
         if (hints.deleteIfUnchanged(target, key, objectHash, reliesOnOwnRow) !== 'deleted') return
         if (how === 'deliver') totals.delivered++
         if (how === 'handOver') totals.expired++
-        else totals.doneByTarget.set(target, (totals.doneByTarget.get(target) ?? 0) + 1)
+        else increaseCount(totals.doneByTarget, target)
       })
     } catch (error) {
       log.debug({ target, error }, 'could not delete a delivered hint; it will be sent again')

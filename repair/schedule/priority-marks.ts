@@ -1,3 +1,4 @@
+import { increaseCount } from '../../core/increase-count.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import type { RepairService } from './repair-service.ts'
 
@@ -44,7 +45,7 @@ export class PriorityMarks {
 
   /** Counts a write that the target has missed, and for which no hint exists. */
   countUnhinted(target: string): void {
-    this.unhintedByTarget.set(target, (this.unhintedByTarget.get(target) ?? 0) + 1)
+    increaseCount(this.unhintedByTarget, target)
   }
 
   /** The hint of a write was lost or could not be stored. */

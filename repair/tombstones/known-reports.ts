@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { vectorEntriesMax } from '../../core/limits.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import { type Incarnation, incarnationOf } from '../../storage/versions/version-vector.ts'
@@ -85,14 +86,11 @@ export class KnownReports {
   vectorAt(table: ReportTable, partition: number): WatermarkVector {
     const { lowered, vectors } = this.#vectorsOf(table)
     const key = lowered.has(partition) ? partition : -1
-    let vector = vectors.get(key)
-    if (vector === undefined) {
+    return getOrCreate(vectors, key, () => {
       const counters = [...table].map(([id, report]) => [id, reportedAt(report, key)] as const)
       const positive = counters.filter(([, counter]) => counter > 0)
-      vector = makeWatermark(positive, this.archives)
-      vectors.set(key, vector)
-    }
-    return vector
+      return makeWatermark(positive, this.archives)
+    })
   }
 }
 

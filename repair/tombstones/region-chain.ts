@@ -1,4 +1,5 @@
 import { assert } from '../../core/assert.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import {
   joinWatermarks,
   meetWatermarks,
@@ -51,9 +52,7 @@ export class RegionChain {
 
   /** Returns this node's statement about all regions. */
   statement(partition: number): RegionStatement {
-    const statement = this.#statements.get(partition) ?? this.#derive(partition)
-    this.#statements.set(partition, statement)
-    return statement
+    return getOrCreate(this.#statements, partition, () => this.#derive(partition))
   }
 
   /** Call it when `provenWith` has changed, for one partition or for all. */

@@ -33,8 +33,7 @@ export class RemoteHints {
    */
   beginWrite({ actor, counter }: Dot, timer?: Deadline): void {
     const id = incarnationOf(actor)
-    const counters = this.#inFlight.get(id) ?? new Map<number, Deadline | true>()
-    if (counters.size === 0) this.#inFlight.set(id, counters)
+    const counters = getOrCreate(this.#inFlight, id, () => new Map())
     const earlier = counters.get(counter)
     if (earlier !== true) earlier?.cancel()
     counters.set(counter, timer ?? true)
@@ -117,7 +116,6 @@ export function meetHintedDots(...sources: HintedDots[]): MutableDots {
 }
 
 function lower(dots: MutableDots, partition: number, id: Incarnation, counter: number): void {
-  const counters = dots.get(partition) ?? new Map<Incarnation, number>()
+  const counters = getOrCreate(dots, partition, () => new Map())
   counters.set(id, Math.min(counter, counters.get(id) ?? counter))
-  dots.set(partition, counters)
 }

@@ -1,5 +1,6 @@
 import { latin1Of } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { DotGenerator } from '../../storage/versions/dot-generator.ts'
 import type { Incarnation } from '../../storage/versions/version-vector.ts'
@@ -124,9 +125,7 @@ export class Reporter {
 
   /** The id of an entry that shows that the member reports, even if it never writes. */
   #placeholderOf(member: string): Incarnation {
-    const id = this.#placeholders.get(member) ?? latin1Of(hash64(Buffer.from(member)))
-    this.#placeholders.set(member, id)
-    return id
+    return getOrCreate(this.#placeholders, member, () => latin1Of(hash64(Buffer.from(member))))
   }
 }
 

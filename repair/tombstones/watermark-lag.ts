@@ -81,10 +81,6 @@ export class WatermarkAges {
     this.#startedMs = clock.monotonic()
   }
 
-  get nowMs(): number {
-    return this.#clock.monotonic()
-  }
-
   /** Call when the watermark rises or is seen to be current. */
   reset(partition: number): void {
     this.#sinceMs.set(partition, this.#clock.monotonic())

@@ -1,3 +1,4 @@
+import { increaseCount } from '../../core/increase-count.ts'
 import { compareById } from '../../core/order.ts'
 import { sum } from '../../core/sum.ts'
 import type { Replication } from '../replication.ts'
@@ -70,18 +71,17 @@ function keep(table: Table, rule: SpreadRule): Table | null {
 function spreadOwners(table: readonly string[][]): void {
   const held = Map.groupBy(table.flat(), (id) => id)
   const owned = new Map<string, number>()
-  const count = (id: string, step: number) => owned.set(id, (owned.get(id) ?? 0) + step)
   const fraction = (id: string, step: number) =>
     ((owned.get(id) ?? 0) + step / 2) / (held.get(id)?.length ?? 1)
-  for (const [owner = ''] of table) count(owner, 1)
+  for (const [owner = ''] of table) increaseCount(owned, owner)
   for (let changed = true; changed; ) {
     changed = false
     for (const ids of table) {
       for (const [at, id] of ids.entries()) {
         const [owner = id] = ids
         if (fraction(id, 1) >= fraction(owner, -1)) continue
-        count(owner, -1)
-        count(id, 1)
+        increaseCount(owned, owner, -1)
+        increaseCount(owned, id)
         ids[at] = owner
         ids[0] = id
         changed = true

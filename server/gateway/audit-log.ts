@@ -1,4 +1,5 @@
 import type { AnnealError } from '../../core/errors.ts'
+import { increaseCount } from '../../core/increase-count.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
 import { sumOf } from '../../core/sum.ts'
 
@@ -72,7 +73,7 @@ export class AuditLog {
     if (!mayLog) {
       const hasRoom = this.#leftOut.has(source) || this.#leftOut.size < summarySourcesMax
       const counted = hasRoom ? source : 'others'
-      this.#leftOut.set(counted, (this.#leftOut.get(counted) ?? 0) + 1)
+      increaseCount(this.#leftOut, counted)
     }
     if (!this.#isSummaryDue) this.#timers.set(() => this.summarize(), summaryMs)
     this.#isSummaryDue = true

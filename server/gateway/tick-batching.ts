@@ -1,3 +1,4 @@
+import { increaseCount } from '../../core/increase-count.ts'
 import { openGroup, strangers } from '../process/fair-share.ts'
 import type { Party } from '../process/party-usage.ts'
 import { scheduleEndOfTick } from '../process/system-ports.ts'
@@ -40,7 +41,7 @@ export function joinBatch({ group, address }: Party, load: number): Promise<void
     if (batches.push(batch) === 1) scheduleBatch()
   }
   batch.load += load
-  batch.loadByClient.set(client, (batch.loadByClient.get(client) ?? 0) + load)
+  increaseCount(batch.loadByClient, client, load)
   return batch.start.promise
 }
 

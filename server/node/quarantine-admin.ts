@@ -1,5 +1,6 @@
 import { equalBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { isoTime } from '../../core/iso-time.ts'
 import { keyText } from '../../core/key-text.ts'
 import { joinForRestore } from '../../storage/documents/document-versions.ts'
@@ -54,11 +55,9 @@ export class QuarantineAdmin {
    * - `precondition_failed` if it would supersede a newer value in an `lww`, `crdt` or consistent bucket.
    */
   restore(id: string): Promise<void> {
-    const running = this.#restoring.get(id)
-    if (running !== undefined) return running
-    const started = this.#restore(id).finally(() => this.#restoring.delete(id))
-    this.#restoring.set(id, started)
-    return started
+    return getOrCreate(this.#restoring, id, () =>
+      this.#restore(id).finally(() => this.#restoring.delete(id))
+    )
   }
 
   async #restore(id: string): Promise<void> {

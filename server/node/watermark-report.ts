@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { compareText } from '../../core/order.ts'
 import type { ReplicaPair } from '../../repair/tombstones/pair-proofs.ts'
 import { partitionsHeld } from '../../storage/merkle/trees-report.ts'
@@ -14,9 +15,7 @@ export function watermarkReport(node: WatermarkSources) {
   const pairs = new Map<string, { nodes: string[]; unproven: number; lagging: number }>()
   const entryOf = ({ a, b }: ReplicaPair) => {
     const name = JSON.stringify([a, b])
-    const entry = pairs.get(name) ?? { nodes: [a, b], unproven: 0, lagging: 0 }
-    pairs.set(name, entry)
-    return entry
+    return getOrCreate(pairs, name, () => ({ nodes: [a, b], unproven: 0, lagging: 0 }))
   }
   let unproven = 0
   let lagging = 0

@@ -1,5 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { backoffMs } from '../../core/backoff.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { logIfBug } from '../../core/log-if-bug.ts'
 import { withTimeLimit } from '../../core/time-limit.ts'
 import type { Trace } from '../../core/trace.ts'
@@ -96,8 +97,7 @@ export class Proposer implements Terms {
       )
     }
     const timer = timers.set(timeOut, Math.max(0, Math.ceil(deadlineMs - clock.monotonic())))
-    const queue = leadership.queues.get(key.id) ?? { key, waiting: [], served: null }
-    leadership.queues.set(key.id, queue)
+    const queue = getOrCreate(leadership.queues, key.id, () => ({ key, waiting: [], served: null }))
     queue.waiting.push(submission)
     if (leadership.term.state === 'active') queue.served ??= this.#serve(leadership, queue)
     const outcome = await submission.outcome

@@ -20,11 +20,11 @@ export class PeerTraffic {
 
   /** Returns the counts to which the caller adds the response. */
   countRequest(cause: Cause, bytes: number): RequestCounts {
-    let counts = this.byCause.get(cause)
-    if (counts === undefined) {
-      counts = { requests: 0, requestBytes: 0, responseBytes: 0 }
-      this.byCause.set(cause, counts)
-    }
+    const counts = getOrCreate(this.byCause, cause, () => ({
+      requests: 0,
+      requestBytes: 0,
+      responseBytes: 0
+    }))
     counts.requests++
     counts.requestBytes += bytes
     return counts

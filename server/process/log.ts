@@ -1,6 +1,7 @@
 import { isatty } from 'node:tty'
 import { type DestinationStream, pino, stdTimeFunctions } from 'pino'
 import { prettyFactory } from 'pino-pretty'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import type { Clock, Log } from '../../core/ports.ts'
 import { logFields, logText } from './log-fields.ts'
 import { descriptors, openOutput } from './output.ts'
@@ -97,8 +98,11 @@ export function rateLimitedLog(log: Log, clock: Clock, perMinute: number): Log {
     // Messages should be constants. If they are not, the excess shares one tally to bound the map.
     const known = tallies.has(`${level} ${message}`) || tallies.size < eventNamesMax
     const name = known ? message : 'other events'
-    const tally = tallies.get(`${level} ${name}`) ?? { level, message: name, count: 0 }
-    tallies.set(`${level} ${name}`, tally)
+    const tally = getOrCreate(tallies, `${level} ${name}`, () => ({
+      level,
+      message: name,
+      count: 0
+    }))
     if (++tally.count <= perMinute) log[level](fields, message)
   })
 }

@@ -2,6 +2,7 @@ import { constants, X509Certificate } from 'node:crypto'
 import { once } from 'node:events'
 import { connect as connectTcp, isIP, type Socket } from 'node:net'
 import { connect, createServer, type Server, type TLSSocket } from 'node:tls'
+import { codeOf } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
 import type { TlsListener } from '../config/tls-settings.ts'
 import { describeShown } from './certificate-path.ts'
@@ -189,10 +190,6 @@ export class TlsEndpoint {
     this.#quietUntilMs = nowMs + quietMs
     log.warn({ listener, remote, reason, total }, 'TLS connection refused')
   }
-}
-
-function codeOf(thrown: unknown): string {
-  return String(Object(thrown).code)
 }
 
 function keyOf({ remoteAddress, remotePort, localAddress }: Socket): string {

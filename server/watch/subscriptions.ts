@@ -1,5 +1,6 @@
 import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import { type Deadlines, withTimeLimit } from '../../core/time-limit.ts'
 import {
@@ -175,9 +176,7 @@ export class Subscriptions {
       isMetBy(quorumOf(context, watchQuorum, partition, ring.replicas(partition)), (id) =>
         nodes.includes(id)
       )
-    const isQuorum = this.#quorums.get(name) ?? allPartitions(ring).every(isMetIn)
-    this.#quorums.set(name, isQuorum)
-    return isQuorum
+    return getOrCreate(this.#quorums, name, () => allPartitions(ring).every(isMetIn))
   }
 
   /**

@@ -1,4 +1,5 @@
 import { ByteReader, ByteWriter, latin1Of } from '../../core/bytes.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 
 /** Live keys and the bytes of their values, or a change of both. */
 export interface Count {
@@ -38,11 +39,7 @@ export class CountTable {
 
   /** Adds to a cell, or replaces one that has another stamp. */
   add(bucket: string, partition: number, change: Cell): void {
-    let cells = this.buckets.get(bucket)
-    if (cells === undefined) {
-      cells = new Map()
-      this.buckets.set(bucket, cells)
-    }
+    const cells = getOrCreate(this.buckets, bucket, () => new Map())
     const cell = cells.get(partition)
     if (cell === undefined) this.cellCount++
     if (cell?.stamp !== change.stamp) cells.set(partition, { ...change })

@@ -1,4 +1,5 @@
 import { getOrCreate } from '../../core/get-or-create.ts'
+import { increaseCount } from '../../core/increase-count.ts'
 import type { Versions } from '../versions/version.ts'
 import { type Incarnation, incarnationOf } from '../versions/version-vector.ts'
 import { groupOf } from './hint-places.ts'
@@ -41,7 +42,7 @@ export class HintIndex {
     totals.bytes += hint.bytes
     totals.stored.add(hint.storedMs)
     const group = groupOf(hint.partition)
-    totals.groups.set(group, (totals.groups.get(group) ?? 0) + 1)
+    increaseCount(totals.groups, group)
     const dots = getOrCreate(this.#dots, hint.partition, () => new Map())
     for (const { dot } of hint.versions) {
       const incarnation = incarnationOf(dot.actor)

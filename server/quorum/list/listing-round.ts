@@ -1,6 +1,7 @@
 import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
+import { increaseCount } from '../../../core/increase-count.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { isMetBy } from '../../../ring/quorum.ts'
@@ -178,7 +179,7 @@ export class ListingRound {
     for (const { replicas, quorum } of this.#parts) {
       // Only a silent holder makes it necessary to ask a region that the quorum does not name.
       const isNeeded = (id: string) => heard !== null || isInQuorum(quorum, id)
-      for (const id of replicas) if (isNeeded(id)) shares.set(id, (shares.get(id) ?? 0) + 1)
+      for (const id of replicas) if (isNeeded(id)) increaseCount(shares, id)
     }
     const poll: ListingPoll = { heard, answers: new Map(), pending: new Set(shares.keys()) }
     let unmet = this.#parts

@@ -1,5 +1,6 @@
 import { asBuffer, equalBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { getOrCreate } from '../../../core/get-or-create.ts'
 import { listLimitMax } from '../../../core/limits.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
@@ -185,8 +186,7 @@ export class Listings {
         const key = asBuffer(listed.key)
         if (!isInRange(range, key) || (bound !== null && order(key, bound) > 0)) continue
         const id = key.toString('latin1')
-        const known = byKey.get(id) ?? { key, copies: new Map() }
-        byKey.set(id, known)
+        const known = getOrCreate(byKey, id, () => ({ key, copies: new Map() }))
         known.copies.set(answer, listed)
       }
     }

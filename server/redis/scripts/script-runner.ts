@@ -3,6 +3,7 @@ import { extname } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { LRUCache } from 'lru-cache'
 import { AnnealError } from '../../../core/errors.ts'
+import { getOrCreate } from '../../../core/get-or-create.ts'
 import { type ScriptJob, type ScriptResult, stoppedResult } from './script-job.ts'
 
 const scriptMsMax = 1000
@@ -31,9 +32,7 @@ class ScriptRunner {
   /** An error of the script is part of its result. Errors: `overloaded` if the job has waited too long. */
   run(job: ScriptJob): Promise<ScriptResult> {
     const waiting = { job, queuedMs: performance.now(), ...Promise.withResolvers<ScriptResult>() }
-    const queue = this.#queues.get(job.sender.connection) ?? []
-    queue.push(waiting)
-    this.#queues.set(job.sender.connection, queue)
+    getOrCreate(this.#queues, job.sender.connection, () => []).push(waiting)
     if (!this.#isServing) void this.#serve()
     return waiting.promise
   }
