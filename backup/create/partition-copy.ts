@@ -5,9 +5,10 @@ import { compareByKey } from '../../core/order.ts'
 import { sumOf } from '../../core/sum.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
 import { decodeObject, encodeObject } from '../../storage/versions/object-codec.ts'
 import { hashObject } from '../../storage/versions/version.ts'
-import { blockOf, keyOfRow, type Leaf, leavesIn, type PackedRow } from '../format/block.ts'
+import { blockOf, type Leaf, leavesIn, type PackedRow } from '../format/block.ts'
 import { forEachAtOnce, type Job } from '../job.ts'
 import { backupFailed } from '../target/target.ts'
 import type { ClusterSource } from './cluster-source.ts'
@@ -225,7 +226,7 @@ function firstLeaves(leaves: readonly number[], tree: LeafSums): number[] {
 function byKey(copies: Iterable<Leaf>, hinted: readonly ObjectKey[]) {
   const groups = new Map<string, { key: ObjectKey; objects: Uint8Array[] }>()
   for (const row of [...copies].flatMap(({ rows }) => rows)) {
-    const key = keyOfRow(row)
+    const key = keyOf(row.bucket, row.key)
     groups.set(key.id, { key, objects: [...(groups.get(key.id)?.objects ?? []), row.object] })
   }
   for (const key of hinted) groups.set(key.id, { key, objects: [] })

@@ -1,10 +1,7 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { messageBytesMax } from '../../core/limits.ts'
-import { ringPositionOf } from '../../ring/ring-position.ts'
 import { leafBytes } from '../../storage/merkle/leaf-sums.ts'
-import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
-import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
 import { compress, decompress } from './compression.ts'
 
 /** Some leaves of one partition. A replica compresses them, and they usually go into a pack as they arrive. */
@@ -77,8 +74,4 @@ export function rowCountAt(sums: Buffer, position: number): number {
 
 export function rowCountOf({ leaves, sums }: Pick<Block, 'leaves' | 'sums'>): number {
   return leaves.reduce((count, _, position) => count + rowCountAt(sums, position), 0)
-}
-
-export function keyOfRow({ bucket, key }: PackedRow): ObjectKey {
-  return makeObjectKey(ringPositionOf(nameBytesOf(bucket), key), bucket, key)
 }

@@ -1,7 +1,10 @@
 import { getOrCreate } from '../../core/get-or-create.ts'
 import { keyBytes } from '../../core/key-text.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
-import { leafOf, partitionOf, ringPositionOf } from '../../ring/ring-position.ts'
+import { leafOf, partitionOf } from '../../ring/ring-position.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
+import type { BucketType } from '../../storage/rows/stored-bucket.ts'
+import { storedBucket } from '../../storage/rows/stored-bucket.ts'
 import type { ClusterSource } from '../create/cluster-source.ts'
 import { PartitionView } from '../create/partition-view.ts'
 import type { Job } from '../job.ts'
@@ -23,9 +26,9 @@ export class EmptyLeaves {
   }
 
   /** Whether the key's leaf was empty. It is false if a replica or a hint holder did not answer. Never rejects. */
-  async has({ bucket, key }: BackedUpKey): Promise<boolean> {
+  async has({ bucket, key }: BackedUpKey, type: BucketType): Promise<boolean> {
     const { partitions } = this.#source.ring()
-    const position = ringPositionOf(Buffer.from(bucket), keyBytes(key))
+    const position = keyOf(storedBucket(bucket, { number: 0, type }), keyBytes(key)).ringPosition
     const partition = partitionOf(position, partitions)
     const finding = getOrCreate(this.#partitions, partition, () => this.#find(partition))
     return (await finding)[leafOf(position, partitions, leavesPerPartition)] === 1

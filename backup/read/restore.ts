@@ -282,10 +282,11 @@ export class Restore {
 
   async #restoreKey(key: BackedUpKey, emptyLeaves: EmptyLeaves | null): Promise<void> {
     const { job } = this.#options
-    const wasEmpty = emptyLeaves !== null && (await emptyLeaves.has(key))
     try {
       // A failed attempt may have left a version on some replicas, which the next one must find and supersede.
-      const isNew = await retryTransient(job, (isFirst) => this.#attempt(key, wasEmpty && isFirst))
+      const isNew = await retryTransient(job, (isFirst) =>
+        this.#attempt(key, isFirst ? emptyLeaves : null)
+      )
       job.counts[isNew ? 'restored' : 'skipped']++
     } catch (thrown) {
       if (!(thrown instanceof AnnealError && keyCodes.includes(thrown.code))) throw thrown
@@ -298,7 +299,8 @@ export class Restore {
    * Writes one key, and returns whether it was written. When a restore is repeated, it reads from all replicas: a node
    * that was killed may be the only one with a version from the earlier run, which would otherwise become a sibling.
    */
-  async #attempt(key: BackedUpKey, isKnownAbsent: boolean): Promise<boolean> {
+  async #attempt(key: BackedUpKey, emptyLeaves: EmptyLeaves | null): Promise<boolean> {
+    const isKnownAbsent = await emptyLeaves?.has(key, this.#checkNotDropped(key.bucket).type)
     const { dryRun = false, ifAbsent = false } = this.#request
     const properties = this.#checkNotDropped(key.bucket)
     const revived = this.#revived(key)

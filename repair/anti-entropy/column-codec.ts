@@ -3,9 +3,8 @@
 import { asBuffer, latin1Of } from '../../core/bytes.ts'
 import { sum } from '../../core/sum.ts'
 import type { DotLists, Rows } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import { partitionsMax, ringPositionOf } from '../../ring/ring-position.ts'
-import { makeObjectKey } from '../../storage/rows/keys.ts'
-import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
+import { partitionsMax } from '../../ring/ring-position.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
 import {
   counterMax,
   type Dot,
@@ -114,7 +113,7 @@ export function* decodeRows(rows: Rows | undefined): Generator<ShippedRow> {
     const key = take(rows.keyLengths[i])
     checkMessage(bucket.length <= 0xffff, 'a bucket name is too long')
     const object = take(rows.objectLengths[i])
-    yield { key: makeObjectKey(ringPositionOf(nameBytesOf(bucket), key), bucket, key), object }
+    yield { key: keyOf(bucket, key), object }
   }
 }
 

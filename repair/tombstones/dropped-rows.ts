@@ -1,6 +1,5 @@
 import { sliceRowsMax } from '../../core/limits.ts'
 import type { Clock } from '../../core/ports.ts'
-import { ringPositionOf } from '../../ring/ring-position.ts'
 import type { IndexCheck } from '../../storage/merkle/index-check.ts'
 import {
   type KeyRange,
@@ -8,11 +7,12 @@ import {
   nextIndexedBucket,
   scanIndex
 } from '../../storage/rows/key-index.ts'
-import { makeObjectKey, type ObjectKey } from '../../storage/rows/keys.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
 import type { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { rowUncached } from '../../storage/rows/row-loader.ts'
 import type { Store } from '../../storage/rows/store.ts'
-import { type Generations, nameBytesOf } from '../../storage/rows/stored-bucket.ts'
+import type { Generations } from '../../storage/rows/stored-bucket.ts'
 
 interface DroppedRowsOptions {
   readonly store: Store
@@ -73,11 +73,8 @@ export class DroppedRows {
       if (generations.isDropped(bucket)) walk.rest = keysWithPrefix(bucket)
     }
     const { bucket } = walk.rest
-    const name = nameBytesOf(bucket)
     const { keys, rest } = await scanIndex(store, walk.rest, Math.min(rowsMax, sliceRowsMax))
-    await Promise.all(
-      keys.map((key) => this.deleteRow(makeObjectKey(ringPositionOf(name, key), bucket, key)))
-    )
+    await Promise.all(keys.map((key) => this.deleteRow(keyOf(bucket, key))))
     walk.rest = rest
     if (!store.hasRoom) await store.written()
   }

@@ -4,6 +4,7 @@ import { keyBytesCeiling } from '../../core/limits.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
 import {
   bucketDropped,
   compareGenerations,
@@ -18,7 +19,6 @@ import { badContext, LaterGenerationError } from '../quorum/signed-context.ts'
 import { type SetReceipt, survivorsOf } from '../quorum/write/set-siblings.ts'
 import { checkContentType, checkSiblings, checkValueSize } from '../quorum/write/value-limits.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
-import { keyOf } from '../replica/object-key.ts'
 import type { BucketTransitions } from './bucket-transitions.ts'
 import type { ConsistentKeys } from './consistent-keys.ts'
 import type {

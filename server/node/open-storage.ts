@@ -18,6 +18,7 @@ import {
   partitionsIn,
   valuesOfRange
 } from '../../storage/rows/keys.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
 import { ReadRounds } from '../../storage/rows/read-rounds.ts'
 import { Store } from '../../storage/rows/store.ts'
 import type { StoreEvents } from '../../storage/rows/store-options.ts'
@@ -25,7 +26,6 @@ import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import { type MemoryBudget, memoryBudget } from '../config/memory-budget.ts'
 import { processCount } from '../config/processes.ts'
 import { DiskWatch } from '../process/disk-watch.ts'
-import { keyOf } from '../replica/object-key.ts'
 import { checkFixedSettings } from './fixed-settings.ts'
 import type { NodeMetrics } from './metrics/node-metrics.ts'
 import type { NodePorts } from './node-ports.ts'

@@ -5,9 +5,9 @@ import { pause } from '../../core/pause.ts'
 import type { Trace } from '../../core/trace.ts'
 import { isVotingMajority, majority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
 import { bucketDropped, bucketNameOf, typeOf } from '../../storage/rows/stored-bucket.ts'
 import type { Body } from '../peers/codec/frames.ts'
-import { keyOf } from '../replica/object-key.ts'
 import {
   type ChangeFunction,
   type Command,

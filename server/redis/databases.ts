@@ -3,12 +3,12 @@ import { AnnealError } from '../../core/errors.ts'
 import { pause } from '../../core/pause.ts'
 import type { Count } from '../../storage/counts/count-table.ts'
 import { keysAfter, keysWithPrefix } from '../../storage/rows/key-index.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
 import { bucketDropped } from '../../storage/rows/stored-bucket.ts'
 import { changeBucket, emptyBuckets } from '../data/change-bucket.ts'
 import type { Node } from '../node/node.ts'
 import { type Command, type CommandReply, notApplied } from '../paxos/command.ts'
 import { transferMs } from '../process/request-memory.ts'
-import { keyOf } from '../replica/object-key.ts'
 import { lackingIn } from '../status/assess/replicas.ts'
 
 export const databaseCount = 16

@@ -9,6 +9,7 @@ import { encodeWatermark } from '../../repair/tombstones/watermark-vector.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import { DamagedRowError } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import { typeOf } from '../../storage/rows/stored-bucket.ts'
@@ -32,7 +33,6 @@ import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import { outOfMemory } from '../process/request-memory.ts'
 import type { LocalHints } from './local-hints.ts'
 import { behindError, type LocalReplica, needsToReceive } from './local-replica.ts'
-import { keyOf } from './object-key.ts'
 
 interface ReplicaParts {
   readonly cluster: ClusterState

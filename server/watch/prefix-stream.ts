@@ -3,12 +3,12 @@ import { AnnealError } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
 import { pause } from '../../core/pause.ts'
 import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
 import { compareGenerations, modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import type { StableView } from '../data/data-request.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { KeyPage } from '../quorum/list/listings.ts'
-import { keyOf } from '../replica/object-key.ts'
 import {
   cursorExpired,
   encodeWatchCursor,

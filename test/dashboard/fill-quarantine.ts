@@ -1,6 +1,6 @@
 import { join } from 'node:path'
 import { Level } from 'level'
-import { keyOf } from '../../server/replica/object-key.ts'
+import { keyOf } from '../../storage/rows/object-key.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { memoryDatabase, openStore, put, rowsUnder, writeOf } from '../storage/open-store.ts'
 import type { ServerProcess } from '../support/server-process.ts'

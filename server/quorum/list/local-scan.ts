@@ -4,11 +4,11 @@ import { allPartitions } from '../../../ring/ring.ts'
 import { unlessDamaged } from '../../../storage/rows/damage.ts'
 import { type KeyRange, scanIndex } from '../../../storage/rows/key-index.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { rowOnly, rowUncached } from '../../../storage/rows/row-loader.ts'
 import { encodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import { liveVersions, type Versions } from '../../../storage/versions/version.ts'
 import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/frames.ts'
-import { keyOf } from '../../replica/object-key.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 
 /** A page, or a node's answer, ends once its keys and headers have this many bytes. */

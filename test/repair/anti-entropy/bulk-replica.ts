@@ -12,8 +12,8 @@ import type {
   SliceRequest
 } from '../../../repair/anti-entropy/session-replica.ts'
 import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
-import { leafOf, partitionOf, ringPositionOf } from '../../../ring/ring-position.ts'
-import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
+import { leafOf, partitionOf } from '../../../ring/ring-position.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Version, Versions } from '../../../storage/versions/version.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
@@ -42,7 +42,7 @@ export class Population {
     const leaves = new Uint32Array(size)
     const starts = new Uint32Array(partitionCount * leafCount + 1)
     for (let i = 0; i < size; i++) {
-      const ringPosition = ringPositionOf(bucket, this.#name(i))
+      const { ringPosition } = keyOf(bucket, this.#name(i))
       const leaf = leafOf(ringPosition, partitionCount, leafCount)
       leaves[i] = partitionOf(ringPosition, partitionCount) * leafCount + leaf
       increase(starts, (leaves[i] ?? 0) + 1, 1)
@@ -70,7 +70,7 @@ export class Population {
 
   keyOf(i: number): ObjectKey {
     const name = this.#name(i)
-    return makeObjectKey(ringPositionOf(bucket, name), bucket, name)
+    return keyOf(bucket, name)
   }
 
   indexOf({ key }: ObjectKey): number {

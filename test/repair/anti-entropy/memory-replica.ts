@@ -19,9 +19,9 @@ import type {
   SliceRequest
 } from '../../../repair/anti-entropy/session-replica.ts'
 import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
-import { ringPositionOf } from '../../../ring/ring-position.ts'
 import { MerkleTrees } from '../../../storage/merkle/merkle-trees.ts'
-import { makeObjectKey, type ObjectKey } from '../../../storage/rows/keys.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { keyOf as objectKeyOf } from '../../../storage/rows/object-key.ts'
 import { type BucketType, modeOf, storedBucket } from '../../../storage/rows/stored-bucket.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { decodeForeignObject, encodeObject } from '../../../storage/versions/object-codec.ts'
@@ -40,8 +40,7 @@ export const tableName: FactName = 'aa'.repeat(8)
 const tableContent = Buffer.from('the table')
 
 export function keyOf(bucket: string, key: string, type: BucketType = 'siblings'): ObjectKey {
-  const [b, k] = [Buffer.from(bucket), Buffer.from(key)]
-  return makeObjectKey(ringPositionOf(b, k), storedBucket(bucket, { number: 0, type }), k)
+  return objectKeyOf(storedBucket(bucket, { number: 0, type }), Buffer.from(key))
 }
 
 let counter = 0

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
-import { keyOf } from '../../../server/replica/object-key.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'

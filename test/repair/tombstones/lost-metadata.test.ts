@@ -2,8 +2,8 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { ended } from '../../../repair/tombstones/watermark-vector.ts'
 import { metadataId } from '../../../server/cluster/table/gossiped-table.ts'
-import { keyOf } from '../../../server/replica/object-key.ts'
 import { tableRowKey } from '../../../storage/rows/keys.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 
 interface Circumstances {

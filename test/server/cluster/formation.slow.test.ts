@@ -6,7 +6,7 @@ import {
   type BucketRecord,
   defaultProperties
 } from '../../../server/cluster/buckets/bucket-record.ts'
-import { keyOf } from '../../../server/replica/object-key.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../sim/world/sim-disk.ts'
 

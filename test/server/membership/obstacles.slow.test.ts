@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { targetOf } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { StageRequest } from '../../../server/membership/membership-admin.ts'
-import { keyOf } from '../../../server/replica/object-key.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { noRepair, ScriptedCluster } from './scripted-cluster.ts'
 
 const mebi = 1024 * 1024

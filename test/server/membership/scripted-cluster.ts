@@ -3,7 +3,7 @@ import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { StageRequest } from '../../../server/membership/membership-admin.ts'
-import { keyOf } from '../../../server/replica/object-key.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { atOnce } from '../../sim/world/sim-disk.ts'
 import { OperatedCluster } from './operated-cluster.ts'
 

@@ -3,7 +3,7 @@ import { describe, it } from 'node:test'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { beginDrain, stopNode } from '../../../server/node/node.ts'
-import { keyOf } from '../../../server/replica/object-key.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'
 

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { deriveKeys } from '../../../core/secrets.ts'
 import { decodeContext, encodeContext } from '../../../server/quorum/signed-context.ts'
-import { keyOf } from '../../../server/replica/object-key.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { contextOfShown } from '../../../storage/versions/shortened-context.ts'
 import { sampleObjects } from '../../fuzz/samples.ts'
 

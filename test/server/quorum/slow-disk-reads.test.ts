@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
 import { batchBytesMax } from '../../../core/limits.ts'
-import { keyOf } from '../../../server/replica/object-key.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { incarnationOf } from '../../../storage/versions/version-vector.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../sim/world/sim-disk.ts'

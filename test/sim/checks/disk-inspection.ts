@@ -1,4 +1,3 @@
-import { keyOf } from '../../../server/replica/object-key.ts'
 import { decodeHint, hintRowKey } from '../../../storage/hints/hint-row.ts'
 import {
   isMalformed,
@@ -6,6 +5,7 @@ import {
   parseObjectKey,
   valueRowKey
 } from '../../../storage/rows/keys.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { decodeRow, decodeSealed } from '../../../storage/rows/row-codec.ts'
 import { storedBucket } from '../../../storage/rows/stored-bucket.ts'
 import { isLargeValue } from '../../../storage/versions/object-codec.ts'

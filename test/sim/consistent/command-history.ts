@@ -8,8 +8,8 @@ import {
   type CommandReply,
   readVersion
 } from '../../../server/paxos/command.ts'
-import { keyOf } from '../../../server/replica/object-key.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { storedBucket } from '../../../storage/rows/stored-bucket.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { FaultEvent } from '../faults/fault-injector.ts'

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { keyOf } from '../../../server/replica/object-key.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { SimCluster } from './sim-cluster.ts'
 
 // The check for resurrected values knows collected tombstones only from this report, and passes silently without it.

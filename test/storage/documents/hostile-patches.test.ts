@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
-import { keyOf } from '../../../server/replica/object-key.ts'
 import { applyPatches } from '../../../storage/documents/apply-patches.ts'
 import { noIncrements } from '../../../storage/documents/counter.ts'
 import { emptyDocument, emptyField, type Field } from '../../../storage/documents/document.ts'
 import { encodeDocument } from '../../../storage/documents/document-codec.ts'
 import { importOf } from '../../../storage/documents/document-versions.ts'
 import { type PatchGroup, parseOperations } from '../../../storage/documents/patch.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { DotGenerator } from '../../../storage/versions/dot-generator.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import type { Node } from '../../../../server/node/node.ts'
-import { keyOf } from '../../../../server/replica/object-key.ts'
+import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { merge } from '../../../../storage/versions/merge.ts'
 import type { Versions } from '../../../../storage/versions/version.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { AnnealError } from '../../../../core/errors.ts'
 import type { KeyView } from '../../../../server/data/data-request.ts'
-import { keyOf } from '../../../../server/replica/object-key.ts'
+import { keyOf } from '../../../../storage/rows/object-key.ts'
 import { SimCluster } from '../../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../../sim/world/sim-disk.ts'
 
