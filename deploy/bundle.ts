@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
-import { decode, encode } from '@jridgewell/sourcemap-codec'
+import { decode, encode, type SourceMapSegment } from '@jridgewell/sourcemap-codec'
 import { build, type OutputFile, type Plugin } from 'esbuild'
 
 const root = join(import.meta.dirname, '..')
@@ -54,14 +54,23 @@ export async function bundleServer(packageFolder: string, plugins: Plugin[] = []
 }
 
 /**
- * Reduces a source map to the first position of each source line. Node.js decodes a whole map for the first stack trace,
- * and keeps the result. With all columns, that takes 50 MB of the heap instead of 15.
+ * Reduces a source map to the first position of each line of our own sources. Node.js decodes a whole map for the first
+ * stack trace, and keeps the result, which every full garbage collection must then visit. With all columns and libraries,
+ * that takes 50 MB of the heap instead of 7. A frame in a library names its line in the bundle.
  */
 function withLinesOnly(text: string): string {
   const map = JSON.parse(text)
-  const lines = decode(map.mappings).map((segments) =>
-    segments.filter(([, , line], i) => line !== segments[i - 1]?.[2])
-  )
+  let wasLibrary = false
+  const lines = decode(map.mappings).map((segments): SourceMapSegment[] => {
+    const [column = 0, source] = segments[0] ?? []
+    if (source === undefined) return []
+    const isLibrary = map.sources[source].includes('node_modules/')
+    const isFirstOfLibrary = isLibrary && !wasLibrary
+    wasLibrary = isLibrary
+    // A segment without a source ends the mapping of the line before it.
+    if (isLibrary) return isFirstOfLibrary ? [[column]] : []
+    return segments.filter(([, , line], i) => line !== segments[i - 1]?.[2])
+  })
   return JSON.stringify({ ...map, mappings: encode(lines) })
 }
 

@@ -75,7 +75,7 @@ type OpenedDatabase = Pick<NodePorts, 'database' | 'isSalvaged'>
  */
 export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise<void> {
   registerSecrets(config)
-  // The first stack trace decodes the source map, which takes a tenth of a second. Otherwise that pause would come with
+  // The first stack trace decodes the source map, which takes some tens of milliseconds. Otherwise that pause would come with
   // the first link that fails, in the middle of a failover.
   void new Error().stack
   const { id, data } = config.node
