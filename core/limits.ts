@@ -23,7 +23,7 @@ export const smallMessageBytesMax = 64 * kibi
 /** The most bytes that a node handles as one batch of rows, or accepts from a peer without a reservation. */
 export const batchBytesMax = 256 * kibi
 
-/** The most bytes of frames in one message of a link. A larger frame travels in pieces of this size. */
+/** The most bytes of frames in one message of a link. A larger frame travels in pieces. */
 export const linkPayloadBytesMax = 64 * kibi
 
 /** The largest message of a link, before and after compression. It also bounds what an unauthenticated peer can send. */

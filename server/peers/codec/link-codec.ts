@@ -1,12 +1,7 @@
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
 import { DecodeError, messageOf } from '../../../core/errors.ts'
-import {
-  batchFramesMax,
-  linkMessageBytesMax,
-  linkPayloadBytesMax,
-  messageBytesMax
-} from '../../../core/limits.ts'
+import { batchFramesMax, linkMessageBytesMax, messageBytesMax } from '../../../core/limits.ts'
 import { decodeMessage, type FieldLimits } from '../../../core/protobuf.ts'
 import { LinkMessageSchema, type Piece } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { type DecodedFrame, decodeFrame, type EncodedFrame } from './frame-codec.ts'
@@ -16,6 +11,8 @@ import { type DecodedFrame, decodeFrame, type EncodedFrame } from './frame-codec
 
 /** The smallest message that is compressed. A smaller one rarely saves more than the zstd header costs. */
 const compressedBytesMin = 128
+/** The data of a piece. It leaves room for the other fields of its message. */
+const pieceBytes = linkMessageBytesMax - 256
 const zstdWindowLogMax = 21
 
 const linkMessageLimits: FieldLimits = new Map([
@@ -38,8 +35,8 @@ export function* encodePieces(frame: EncodedFrame): Generator<Uint8Array, void> 
   const lengths = { totalBytes: frame.bytes, attachmentBytes: frame.attachment.length }
   let offset = 0
   for (const part of [frame.message, frame.attachment]) {
-    for (let start = 0; start < part.length; start += linkPayloadBytesMax) {
-      const data = part.subarray(start, start + linkPayloadBytesMax)
+    for (let start = 0; start < part.length; start += pieceBytes) {
+      const data = part.subarray(start, start + pieceBytes)
       yield encodeLinkMessage({ piece: { ...lengths, offset, data } })
       offset += data.length
     }

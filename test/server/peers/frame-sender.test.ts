@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto'
 import { test } from 'node:test'
 import { create, toBinary } from '@bufbuild/protobuf'
 import { DecodeError } from '../../../core/errors.ts'
-import { linkPayloadBytesMax } from '../../../core/limits.ts'
+import { linkMessageBytesMax, linkPayloadBytesMax } from '../../../core/limits.ts'
 import type { Connection, Timers } from '../../../core/ports.ts'
 import { LinkMessageSchema } from '../../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
@@ -74,7 +74,7 @@ test('a large frame leaves in small messages and arrives whole, with or without 
     sender.send(encodeFrame(frame))
     drain()
     assert.deepEqual(received, [frame])
-    assert.ok(lengths.every((length) => length < linkPayloadBytesMax + 100))
+    assert.ok(lengths.every((length) => length <= linkMessageBytesMax))
   }
 })
 
