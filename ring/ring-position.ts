@@ -5,8 +5,9 @@ import { hash64 } from '../core/hash.ts'
 export const partitionsMax = 65536
 
 /** Returns a key's position on the ring: 64 bits of BLAKE3 over the length-prefixed bucket and key. */
-export function ringPositionOf(bucket: Uint8Array, key: Uint8Array): Uint8Array {
-  return hash64(lengthPrefix(bucket), bucket, lengthPrefix(key), key)
+export function ringPositionOf(bucket: Uint8Array, key: Uint8Array): Buffer {
+  const writer = new ByteWriter(2 * varintRoom + bucket.length + key.length)
+  return Buffer.from(hash64(writer.lengthPrefixed(bucket).lengthPrefixed(key).finish()))
 }
 
 /** Returns the top bits of the ring position. `partitionCount` is a power of two. */
@@ -30,8 +31,4 @@ function firstBits(ringPosition: Uint8Array): number {
   const high = ((ringPosition[0] ?? 0) << 8) | (ringPosition[1] ?? 0)
   const low = ((ringPosition[2] ?? 0) << 8) | (ringPosition[3] ?? 0)
   return ((high << 16) | low) >>> 0
-}
-
-function lengthPrefix({ length }: Uint8Array): Uint8Array {
-  return new ByteWriter(varintRoom).varint(length).finish()
 }

@@ -1,5 +1,4 @@
 import { assert } from '../../core/assert.ts'
-import { asBuffer } from '../../core/bytes.ts'
 
 /** The row count and four 32-bit sums. */
 const lanes = 5
@@ -84,7 +83,8 @@ export class LeafSums {
     const at = leaf * lanes
     this.#lanes[at] = (this.#lanes[at] ?? 0) + sign
     for (let i = 0; i < 4; i++) {
-      const lane = asBuffer(digest).readUInt32BE(i * 4)
+      let lane = 0
+      for (let byte = i * 4; byte < i * 4 + 4; byte++) lane = lane * 256 + (digest[byte] ?? 0)
       this.#lanes[at + 1 + i] = (this.#lanes[at + 1 + i] ?? 0) + sign * lane
     }
   }

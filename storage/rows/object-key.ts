@@ -1,4 +1,3 @@
-import { asBuffer } from '../../core/bytes.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import { ringPositionOf } from '../../ring/ring-position.ts'
 import { makeObjectKey, type ObjectKey } from './keys.ts'
@@ -19,7 +18,7 @@ const consistentLength = arcLength / 4
  * bucket (docs/decisions/0097-votes-first.md).
  */
 export function keyOf(bucket: Uint8Array, key: Uint8Array): ObjectKey {
-  const position = asBuffer(ringPositionOf(nameBytesOf(bucket), key))
+  const position = ringPositionOf(nameBytesOf(bucket), key)
   const hash = position.readUInt32BE(0)
   const offset = hash % arcLength
   const [from, to] =

@@ -93,8 +93,10 @@ export class StagedRows {
   ): Promise<T> {
     const changed = new Map<string, StagedRow>()
     const read = () => {
+      // Ids sort like row keys, and are faster to compare.
+      const [from, to] = [range.from.toString('latin1'), range.to.toString('latin1')]
       for (const { rows } of this.#batches) {
-        for (const [id, staged] of rows) if (contains(range, staged.rowKey)) changed.set(id, staged)
+        for (const [id, staged] of rows) if (id >= from && id < to) changed.set(id, staged)
       }
       this.#slices.add(changed)
       return this.#readSlice(range, limit, onUnreadable)
