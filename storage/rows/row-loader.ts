@@ -157,8 +157,19 @@ export class RowLoader {
     return loaded
   }
 
+  /** Runs an operation on an object that is known to have no row on the disk. */
+  asAbsent(id: string, use: () => void): void {
+    this.#pinned = { id, result: null, row: null, value: null }
+    try {
+      use()
+    } finally {
+      this.#pinned = null
+    }
+  }
+
   /** Discards the fetches of rows that are being staged. */
   noteWrites(operations: readonly DatabaseOperation[]): void {
+    if (this.#fetches.size === 0) return
     for (const { key } of operations) this.#fetches.delete(key.toString('latin1'))
   }
 

@@ -3,6 +3,7 @@ import { batchBytesMax, sliceRowsMax } from '../../core/limits.ts'
 import { DotGenerator, type Identity } from '../versions/dot-generator.ts'
 import { encodeObject, isLargeValue, isPlainObject } from '../versions/object-codec.ts'
 import { lacksValue, type Versions } from '../versions/version.ts'
+import { absentRowsOf } from './absent-rows.ts'
 import { DamageList } from './damage.ts'
 import { respondToDamage } from './damage-response.ts'
 import { type Database, isEmptyDatabase, type Throttle } from './database.ts'
@@ -54,6 +55,7 @@ export class Store {
   readonly #strayValues: StrayValues
   readonly dotGenerator: DotGenerator
   readonly dueIndex: DueIndex
+  readonly withAbsentRows: ReturnType<typeof absentRowsOf>
   readonly #onUnreadable: (range: RowRange, reason: string) => void
   /** The database was empty at the start, so it cannot have lost rows. */
   readonly isNew: boolean
@@ -109,9 +111,12 @@ export class Store {
       }
     })
     this.#commit = this.#writer.commit
+    const scan = <T>(range: ScanRange, visit: (found: Slice<FoundRow>) => T) =>
+      this.#slice(range, sliceRowsMax, visit)
+    this.withAbsentRows = absentRowsOf(scan, loader, damage)
     this.#strayValues = new StrayValues({
       store: this,
-      scan: (range) => this.#slice(range, sliceRowsMax, (found) => found),
+      scan: (range) => scan(range, (found) => found),
       isStray: (key, rowKey) => {
         this.#checkOpen()
         return this.#reader.isStrayValue(key, rowKey)

@@ -167,3 +167,36 @@ test('a scan does not read large values', async () => {
   assert.equal(rows[0]?.row?.versions[0]?.value, null)
   assert.deepEqual(valuesOf(store, numbered(1)), ['x'.repeat(9000)])
 })
+
+describe('withAbsentRows', () => {
+  /** Returns the numbers of the keys that count as absent, and writes to them. */
+  async function fillAbsent(store: Store, numbers: readonly number[]): Promise<number[]> {
+    const used: number[] = []
+    const items = numbers.map((number) => ({ number, key: numbered(number) }))
+    await store.withAbsentRows(items, ({ number, key }) => {
+      assert.equal(store.read(key), null)
+      put(store, key, writeOf('filled'))
+      used.push(number)
+    })
+    return used
+  }
+
+  test('skips the rows that are on the disk or staged, also during its scan', async () => {
+    const { store, settle } = await openStore(await memoryDatabase())
+    put(store, numbered(2), writeOf('stored'))
+    await settle()
+    put(store, numbered(3), writeOf('staged'))
+    const filling = fillAbsent(store, [1, 2, 3, 4, 5])
+    put(store, numbered(4), writeOf('meanwhile'))
+    assert.deepEqual(await filling, [1, 5])
+  })
+
+  test('skips the keys beyond its one slice, and those that are out of order', async () => {
+    const { store, settle } = await openStore(await memoryDatabase())
+    for (let i = 10; i < 10 + sliceRowsMax + 5; i++) put(store, numbered(i), writeOf('stored'))
+    for (const i of [1, 9000]) put(store, numbered(i), writeOf('stored'))
+    await settle()
+    assert.deepEqual(await fillAbsent(store, [5, 1, 9000, 12 + sliceRowsMax, 8000]), [5])
+    assert.deepEqual(await fillAbsent(store, [9000, 1]), [])
+  })
+})
