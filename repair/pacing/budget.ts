@@ -1,4 +1,5 @@
 import type { Clock, Timers } from '../../core/ports.ts'
+import { politeBytesPerSecond } from './rate-control.ts'
 import { TokenBucket } from './token-bucket.ts'
 
 export interface BudgetOptions {
@@ -19,8 +20,12 @@ interface BudgetOwner {
 
 /** The work that repair does before it yields to an event loop with short ticks. */
 const tickMsMin = 2
+/** Without clients, longer ticks make fewer and larger batches for the disk. */
+const tickMsIdle = 8
 /** Under heavy load, repair gets a fifth of the time. */
 const sleepPerWorkDefault = 4
+/** Urgent repair gets half of the time, because one more failure would hurt the clients more. */
+const sleepPerUrgentWork = 1
 /** At this request rate, repair sleeps as long as it works. The sleep grows in proportion. */
 const requestsAtEqualSleep = 50
 const busyRequestsMin = 10
@@ -28,6 +33,8 @@ const busyRequestsMin = 10
 const sleepMsMax = 100
 /** An estimate of how many small rows are merged or deleted in a millisecond. */
 const rowsPerMs = 32
+/** A stream counts as running for this long after a page. */
+const streamGapMs = 5000
 const tickMsMax = sleepMsMax / sleepPerWorkDefault
 
 /**
@@ -43,6 +50,7 @@ export class Budget {
   #sleepUntilMs = 0
   /** How much later than planned the last sleep ended. */
   #lateMs = 0
+  #streamedMs = Number.NEGATIVE_INFINITY
 
   constructor(options: BudgetOptions, owner: BudgetOwner) {
     this.#options = options
@@ -56,9 +64,9 @@ export class Budget {
     return this.#rateFraction
   }
 
-  set rateFraction(fraction: number) {
+  setRate(bytesPerSecond: number, fraction: number): void {
     this.#rateFraction = fraction
-    this.#all.setRate(fraction * this.#options.bytesPerSecondMax)
+    this.#all.setRate(bytesPerSecond)
     this.#acrossRegions.setRate(fraction * this.#options.bytesPerSecondMaxAcrossRegions)
   }
 
@@ -72,13 +80,23 @@ export class Budget {
     return this.#owner.isUrgent()
   }
 
+  /** Whether this node is sending or receiving a stream. That makes repair urgent, because a copy of many rows is missing. */
+  get isStreaming(): boolean {
+    return this.#options.clock.monotonic() < this.#streamedMs + streamGapMs
+  }
+
+  /** Call it for each page of a stream. */
+  noteStream(): void {
+    this.#streamedMs = this.#options.clock.monotonic()
+  }
+
   /**
    * The work after which repair yields to the event loop. It grows with the ticks, so that repair keeps its share of the
    * time. Batch requests can fill ticks of 100 ms, and with 2 ms in each of them no session would end.
    */
   get tickMs(): number {
-    if (!this.isBusy) return tickMsMin
-    return Math.min(Math.max(tickMsMin, this.#lateMs / sleepPerWorkDefault), tickMsMax)
+    if (!this.isBusy) return tickMsIdle
+    return Math.min(Math.max(tickMsMin, this.#lateMs / this.#sleepPerWork), tickMsMax)
   }
 
   /**
@@ -89,8 +107,17 @@ export class Budget {
     return Math.ceil(this.tickMs * rowsPerMs)
   }
 
+  get #sleepPerWork(): number {
+    return this.isUrgent ? sleepPerUrgentWork : sleepPerWorkDefault
+  }
+
   get takenBytes() {
     return { all: this.#all.takenBytes, acrossRegions: this.#acrossRegions.takenBytes }
+  }
+
+  /** Whether the peer is in this region, and the present rate is so high that only the two nodes limit a transfer. */
+  isAmpleFor(peer: string): boolean {
+    return this.#all.bytesPerSecond > politeBytesPerSecond && !this.#options.isFar(peer)
   }
 
   /** Resolves when the bytes may be sent to or fetched from the peer. See `TokenBucket.take`. */
@@ -101,7 +128,7 @@ export class Budget {
   }
 
   /** Charges the monotonic time since `sinceMs`. Any idle time afterwards counts as sleep. */
-  worked(sinceMs: number, sleepPerWorkMax = sleepPerWorkDefault): void {
+  worked(sinceMs: number, sleepPerWorkMax = this.#sleepPerWork): void {
     const nowMs = this.#options.clock.monotonic()
     if (nowMs <= sinceMs || !this.isBusy) return
     const demand = this.#owner.requestsPerSecond() / requestsAtEqualSleep

@@ -69,18 +69,25 @@ export class Governor {
   }
 
   #step(): void {
-    const { log, bytesPerSecondMax } = this.#options
+    const { log } = this.#options
     const before = this.pace
     this.#timer = null
     this.#load = this.#sample()
     const pace = this.#control.step(this.#load)
-    this.budget.rateFraction = pace.bytesPerSecond / bytesPerSecondMax
+    this.budget.setRate(pace.bytesPerSecond, this.#control.fraction)
     if (pace.state !== before.state) log.info({ ...pace }, `repair is ${pace.state}`)
     if (!this.#control.isIdle || this.#load.foregroundP99Ms !== null) this.#schedule()
   }
 
   #sample(): GovernorSample {
     const { clock, sample } = this.#options
-    return { nowMs: clock.now(), foregroundP99Ms: this.foreground.percentileMs(0.99), ...sample() }
+    const load = sample()
+    const isUrgent = load.isUrgent || this.budget.isStreaming
+    return {
+      ...load,
+      isUrgent,
+      nowMs: clock.now(),
+      foregroundP99Ms: this.foreground.percentileMs(0.99)
+    }
   }
 }

@@ -36,6 +36,11 @@ const stepsToFullRate = 40
 export const rateFractionMin = 1 / 16
 /** The share that urgent repair keeps at all times. */
 const urgentFractionMin = 1 / 2
+/**
+ * The full rate from which ordinary repair slows down, if the limit is higher. Few nodes reach a high limit, so halving
+ * it would not help the clients.
+ */
+export const politeBytesPerSecond = 16 * 1024 * 1024
 
 /**
  * Sets the rate of repair by additive increase and multiplicative decrease (Chiu and Jain 1989).
@@ -60,6 +65,11 @@ export class RateControl {
 
   get pace(): Pace {
     return this.#pace
+  }
+
+  /** The fraction of its full rate that background work may use; 0 while paused. */
+  get fraction(): number {
+    return this.#pace.state === 'paused' ? 0 : this.#fraction
   }
 
   /** Whether further steps without load would change nothing. */
@@ -109,9 +119,11 @@ export class RateControl {
 
   #paceWith(reason: string, isUrgent: boolean): Pace {
     if (this.#wantsPause && !isUrgent) return { state: 'paused', bytesPerSecond: 0, reason }
-    const bytesPerSecond = this.#fraction * this.#limits.bytesPerSecondMax
-    if (this.#fraction < 1) return { state: 'slowed', bytesPerSecond, reason }
-    return { state: 'running', bytesPerSecond, reason: '' }
+    const { bytesPerSecondMax } = this.#limits
+    if (this.#fraction === 1)
+      return { state: 'running', bytesPerSecond: bytesPerSecondMax, reason: '' }
+    const full = isUrgent ? bytesPerSecondMax : Math.min(bytesPerSecondMax, politeBytesPerSecond)
+    return { state: 'slowed', bytesPerSecond: this.#fraction * full, reason }
   }
 }
 

@@ -32,6 +32,10 @@ export class TokenBucket {
     this.#refilledMs = clock.monotonic()
   }
 
+  get bytesPerSecond(): number {
+    return this.#bytesPerMs * 1000
+  }
+
   get waiting(): number {
     return this.#waiters.length
   }

@@ -193,7 +193,11 @@ export const configSchema = {
       'The time between two rounds with one peer. Partitions without changes are compared once in 15 intervals.'
     ),
     concurrency: setting(integer(1, 64), 2, 'The most anti-entropy sessions that run at once.'),
-    maxBytesPerSecond: setting(bytes(kibi, tebi), 16 * mebi, 'The repair bandwidth of this node.'),
+    maxBytesPerSecond: setting(
+      bytes(kibi, tebi),
+      1024 * mebi,
+      'The most bandwidth that repair may use on this node. While clients need the node, repair slows down by itself.'
+    ),
     maxBytesPerSecondAcrossRegions: setting(
       bytes(kibi, tebi),
       4 * mebi,

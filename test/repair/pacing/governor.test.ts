@@ -75,3 +75,21 @@ test('bytes to another region count against both limits', async () => {
   await time.advance(2500)
   assert.deepEqual(governor.budget.takenBytes, { all: 350, acrossRegions: 300 })
 })
+
+test('a stream keeps repair from pausing, until it has ended', async () => {
+  const { time, governor } = setUp()
+  const states = new Set<string>()
+  const suffer = async (isStreaming: boolean) => {
+    for (let i = 0; i < 3500; i++) {
+      if (isStreaming) governor.budget.noteStream()
+      governor.foreground.observe(400)
+      await time.advance(20)
+      states.add(governor.pace.state)
+    }
+  }
+  await suffer(true)
+  assert.ok(!states.has('paused'))
+  assert.ok(governor.pace.bytesPerSecond >= 500)
+  await suffer(false)
+  assert.ok(states.has('paused'))
+})

@@ -36,6 +36,14 @@ describe('rate control', () => {
     assert.deepEqual(pace, { state: 'running', bytesPerSecond: 1_000_000, reason: '' })
   })
 
+  it('slows ordinary repair down from 16 MiB a second if the limit is higher', () => {
+    const rateAfter = (sample: GovernorSample) =>
+      new RateControl({ ...limits, bytesPerSecondMax: 2 ** 30 }).step(sample).bytesPerSecond
+    assert.equal(rateAfter(calm), 2 ** 30)
+    assert.equal(rateAfter(slow(83)), 8 * 2 ** 20)
+    assert.equal(rateAfter({ ...slow(83), isUrgent: true }), 2 ** 29)
+  })
+
   it('halves the rate above the latency target, and gives the reason', () => {
     const { pace } = stepped([slow(83)])
     assert.equal(pace.state, 'slowed')
