@@ -58,7 +58,7 @@ interface StandingsOptions {
   readonly partitions: number
   readonly roleIn: (partition: number) => PartitionRole
   readonly watermarks: Pick<Watermarks, 'doubt' | 'mayLackWrites'> & {
-    readonly ofPeers: Pick<PeerWatermarks, 'isBehind' | 'partitionsAhead'>
+    readonly ofPeers: Pick<PeerWatermarks, 'isBehind' | 'isBehindForVotes' | 'partitionsAhead'>
   }
   /** Whether the data directory was found empty, outdated or damaged, and is not yet repaired. */
   readonly hadLoss: () => boolean
@@ -73,16 +73,29 @@ interface StandingsOptions {
  */
 export class Standings {
   readonly #options: StandingsOptions
+  /** Null unless these are the standings of the consistent keys alone. */
+  readonly #hasVoted: ((partition: number) => boolean) | null
 
-  constructor(options: StandingsOptions) {
+  constructor(options: StandingsOptions, hasVoted: ((partition: number) => boolean) | null = null) {
     this.#options = options
+    this.#hasVoted = hasVoted
+  }
+
+  /**
+   * Returns the standings of the consistent keys alone. A catch-up for votes ends `unfilled` and `behind` for them, while the
+   * rows of other buckets may take hours more. `hasVoted` tells whether the disk has had such a catch-up.
+   */
+  forVotes(hasVoted: (partition: number) => boolean): Standings {
+    return new Standings(this.#options, hasVoted)
   }
 
   standingOf(partition: number, asking: string | null = null): PartitionStanding {
     const { roleIn, watermarks, startupGate, isConfirmed } = this.#options
     const role = roleIn(partition)
-    if (role !== 'filled') return role === 'none' ? 'outside' : 'unfilled'
-    if (watermarks.ofPeers.isBehind(partition)) return 'behind'
+    if (role === 'none') return 'outside'
+    const isBehind = watermarks.ofPeers[this.#hasVoted ? 'isBehindForVotes' : 'isBehind'](partition)
+    if (role === 'unfilled' && (isBehind || !this.#hasVoted?.(partition))) return 'unfilled'
+    if (isBehind) return 'behind'
     if (startupGate.isClosed(partition, asking)) return 'starting'
     if (watermarks.doubt(partition) !== null) return 'damaged'
     return isConfirmed(partition) ? 'trusted' : 'unconfirmed'

@@ -1,6 +1,7 @@
 // Converts between lists and the columns of anti_entropy.proto. The decoders throw DecodeError.
 
-import { asBuffer, latin1Of } from '../../core/bytes.ts'
+import { asBuffer, equalBytes, latin1Of, noBytes } from '../../core/bytes.ts'
+import { checksum64 } from '../../core/hash.ts'
 import { sum } from '../../core/sum.ts'
 import type { DotLists, Rows } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
@@ -86,15 +87,17 @@ export function rowBytes({ key, object }: ShippedRow): number {
   return key.bucket.length + key.key.length + object.length
 }
 
-export function encodeRows(rows: readonly ShippedRow[]) {
+export function encodeRows(rows: readonly ShippedRow[], isPage = false) {
   if (rows.length === 0) return undefined
   const parts: Uint8Array[] = []
   for (const { key, object } of rows) parts.push(key.bucket, key.key, object)
+  const data = Buffer.concat(parts)
   return {
     bucketLengths: rows.map(({ key }) => key.bucket.length),
     keyLengths: rows.map(({ key }) => key.key.length),
     objectLengths: rows.map(({ object }) => object.length),
-    data: Buffer.concat(parts)
+    data,
+    pageChecksum: isPage ? checksum64(data) : noBytes
   }
 }
 
@@ -102,6 +105,8 @@ export function encodeRows(rows: readonly ShippedRow[]) {
 export function* decodeRows(rows: Rows | undefined): Generator<ShippedRow> {
   if (rows === undefined) return
   const data = asBuffer(rows.data)
+  const isStreamed = rows.pageChecksum.length > 0
+  checkMessage(!isStreamed || equalBytes(checksum64(data), rows.pageChecksum), 'a page is damaged')
   let end = 0
   const take = (length: number | undefined) => {
     checkMessage(length !== undefined && end + length <= data.length, 'a row is truncated')
@@ -113,7 +118,7 @@ export function* decodeRows(rows: Rows | undefined): Generator<ShippedRow> {
     const key = take(rows.keyLengths[i])
     checkMessage(bucket.length <= 0xffff, 'a bucket name is too long')
     const object = take(rows.objectLengths[i])
-    yield { key: keyOf(bucket, key), object }
+    yield { key: keyOf(bucket, key), object, isStreamed }
   }
 }
 

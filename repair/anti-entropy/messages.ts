@@ -1,4 +1,5 @@
-import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
+import { create, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
+import { ByteReader, ByteWriter, noBytes, varintRoom } from '../../core/bytes.ts'
 import { DecodeError, type ErrorCode } from '../../core/errors.ts'
 import { decodeMessage, type FieldLimits } from '../../core/protobuf.ts'
 import * as schema from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
@@ -75,27 +76,59 @@ const responseLimits: FieldLimits = new Map([
 
 export function encodeRequest(fields: RequestFields): RequestFrame {
   const request = create(schema.AntiEntropyRequestSchema, fields)
-  return { kind: 'antiEntropy', payload: toBinary(schema.AntiEntropyRequestSchema, request) }
+  return { kind: 'antiEntropy', payload: toPayload(schema.AntiEntropyRequestSchema, request) }
 }
 
 export function encodeResponse(fields: ResponseFields): ResponseFrame {
   const response = create(schema.AntiEntropyResponseSchema, fields)
-  return { kind: 'antiEntropyReply', payload: toBinary(schema.AntiEntropyResponseSchema, response) }
+  return {
+    kind: 'antiEntropyReply',
+    payload: toPayload(schema.AntiEntropyResponseSchema, response)
+  }
 }
 
 /** Errors: DecodeError. */
 export function decodeRequest({ payload }: RequestFrame): AntiEntropyRequest {
-  const request = decodeMessage(schema.AntiEntropyRequestSchema, payload, requestLimits)
+  const request = fromPayload(schema.AntiEntropyRequestSchema, payload, requestLimits)
   checkMessage(request.session.length === sessionIdBytes, 'the session id has the wrong length')
+  const isTwoWay = request.step.case === 'open' && !request.step.value.catchesUp
+  checkMessage(!(request.forVotes && isTwoWay), 'a session for votes is not a catch-up')
   checkMessage(payload.length - dataBytesOf(request) <= indexBytesMax, 'the request is too large')
   return request
 }
 
 /** Errors: DecodeError. */
 export function decodeResponse({ payload }: ResponseFrame): AntiEntropyResponse {
-  const response = decodeMessage(schema.AntiEntropyResponseSchema, payload, responseLimits)
+  const response = fromPayload(schema.AntiEntropyResponseSchema, payload, responseLimits)
   checkMessage(payload.length - dataBytesOf(response) <= indexBytesMax, 'the response is too large')
   return response
+}
+
+type SessionSchema =
+  | typeof schema.AntiEntropyRequestSchema
+  | typeof schema.AntiEntropyResponseSchema
+
+/** Appends the data of the rows to the encoded message. The protobuf encoder would copy it three times. */
+function toPayload<Schema extends SessionSchema>(type: Schema, message: MessageShape<Schema>) {
+  const { rows } = message
+  const head = toBinary(type, { ...message, rows: rows && { ...rows, data: noBytes } })
+  const data = rows?.data ?? noBytes
+  return new ByteWriter(varintRoom + head.length + data.length)
+    .lengthPrefixed(head)
+    .bytes(data)
+    .finish()
+}
+
+function fromPayload<Schema extends SessionSchema>(
+  type: Schema,
+  payload: Uint8Array,
+  limits: FieldLimits
+) {
+  const reader = new ByteReader(payload)
+  const message = decodeMessage(type, reader.lengthPrefixed(), limits)
+  if (message.rows !== undefined) message.rows.data = reader.bytes(reader.remaining)
+  reader.finish()
+  return message
 }
 
 export const inTransitResponse = encodeResponse({ step: { case: 'inTransit', value: true } })

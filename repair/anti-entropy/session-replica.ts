@@ -28,6 +28,8 @@ export interface PartitionSnapshot {
   readonly partition: number
   /** The number of rows. */
   readonly keys: number
+  /** The number of rows below each node of level 1. */
+  readonly subtreeRows: readonly number[]
   readonly root: Uint8Array
   node(level: number, index: number): Uint8Array
 }
@@ -57,6 +59,8 @@ export interface RowToShip {
 export interface ShippedRow {
   readonly key: ObjectKey
   readonly object: Uint8Array
+  /** The row is part of a stream: its neighbours follow in key order, and the checksum of their page has verified it. */
+  readonly isStreamed?: boolean
 }
 
 export interface RowSlice {
@@ -132,6 +136,8 @@ export interface SessionReplica {
   /** The minimum time for which tombstones are kept. */
   readonly graceMs: number
   readonly facts: SessionFacts
+  /** The replica shows only consistent keys, which lie in too many short ranges to be streamed. */
+  readonly isForVotes: boolean
 
   /** Copies the trees. An entry is null if the tree is not loaded or the node does not replicate the partition. */
   snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]>

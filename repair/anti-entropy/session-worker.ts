@@ -6,6 +6,7 @@ import { tooLate, withTimeLimit } from '../../core/time-limit.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { ReceiveOutcome } from '../ingest/ingest.ts'
 import type { Budget } from '../pacing/budget.ts'
+import { rowsBytesMax } from './messages.ts'
 import type { PartitionLocks } from './partition-locks.ts'
 import type { RowToShip, SessionReplica, ShippedRow, SliceRequest } from './session-replica.ts'
 import { partitionOfLeaf } from './tree-nodes.ts'
@@ -55,6 +56,11 @@ export class SessionWorker {
 
   get isStopped(): boolean {
     return this.#stopped
+  }
+
+  /** The size at which a page of a stream ends. Large pages cost less for each row, but would be bursts at a low rate. */
+  get pageBytes(): number {
+    return this.#ports.budget.isAmpleFor(this.#peer) ? 4 * rowsBytesMax : rowsBytesMax
   }
 
   stop(): void {
@@ -166,7 +172,15 @@ export class SessionWorker {
 
   /** Reads one slice at a time, so that rows are shipped in key order. */
   slice(request: SliceRequest) {
-    return this.run(() => this.#slicing.inside(() => this.#ports.replica.slice(request)))
+    const { replica, budget, clock } = this.#ports
+    const read = async () => {
+      const sinceMs = clock.monotonic()
+      const slice = await replica.slice(request)
+      await budget.giveWay(sinceMs)
+      return slice
+    }
+    budget.noteStream()
+    return this.run(() => this.#slicing.inside(read))
   }
 
   /**
@@ -175,6 +189,7 @@ export class SessionWorker {
    */
   ingest(rows: Iterable<ShippedRow>, catchesUp: boolean): Promise<ReceiveOutcome[]> {
     const ingest = async (batch: readonly ShippedRow[]) => {
+      if (batch[0]?.isStreamed) this.#ports.budget.noteStream()
       const outcomes = await this.#ports.replica.receive(
         batch,
         this.#peer,

@@ -259,7 +259,8 @@ export class Ingest {
       }
       const versions = merge(held, judged.versions, mode)
       if (current !== null && sameVersions(versions, held)) return { next: null, result: judged }
-      if (arriving.isOutsideSession) this.#noteUnchecked(key, versions, held)
+      // Two sessions may run in a partition, one of them for votes, and neither sees what the other brings.
+      if (arriving.isOutsideSession || ballot > 0) this.#noteUnchecked(key, versions, held)
       if (ballot > 0)
         this.#options.ballots.noteVersion(this.#partitionOf(key), ballot, arriving.sender)
       const objectBytes = bytesOf(versions, arriving)
@@ -304,7 +305,9 @@ export class Ingest {
 
   #watermarkOf(key: ObjectKey): WatermarkVector {
     const partition = this.#partitionOf(key)
-    return this.#options.watermarks.doubt(partition) ?? this.#options.watermarks.vector(partition)
+    const { watermarks } = this.#options
+    const vector = watermarks.doubt(partition) ?? watermarks.vector(partition)
+    return typeOf(key) === 'consistent' ? watermarks.withVotes(partition, vector) : vector
   }
 
   #isInDoubt(key: ObjectKey): boolean {

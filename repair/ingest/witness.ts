@@ -8,6 +8,7 @@ import type { Store } from '../../storage/rows/store.ts'
 import { type Generations, modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { Standings } from '../standings.ts'
+import { joinWatermarks } from '../tombstones/watermark-vector.ts'
 import type { Watermarks } from '../tombstones/watermarks.ts'
 import { type PeerCheckVote, type PeerCheckVotes, voteOn } from './resurrection-rule.ts'
 
@@ -15,6 +16,8 @@ export interface WitnessOptions {
   readonly store: Store
   readonly partitions: number
   readonly standings: Pick<Standings, 'may' | 'standingOf'>
+  /** The standings of the consistent keys alone. */
+  readonly voteStandings: Pick<Standings, 'may' | 'standingOf'>
   readonly watermarks: Watermarks
   readonly ballots: { rowOf(partition: number): BallotRow }
   readonly generations: Generations
@@ -56,7 +59,7 @@ export class Witness {
    */
   async votesForPeer(key: ObjectKey, dots: readonly Dot[], ballot = 0): Promise<PeerCheckVotes> {
     const { votes, floor } = await this.votes(key, dots, ballot)
-    const isDamaged = this.#options.standings.standingOf(this.#partitionOf(key)) === 'damaged'
+    const isDamaged = this.#standingsFor(ballot).standingOf(this.#partitionOf(key)) === 'damaged'
     return { votes: votes.map((vote) => (vote === 'has' && isDamaged ? 'damaged' : vote)), floor }
   }
 
@@ -83,15 +86,16 @@ export class Witness {
 
   /** The row must be loaded. */
   #votesNow(key: ObjectKey, dots: readonly Dot[], ballot: number): PeerCheckVotes {
-    const { store, watermarks, standings, ballots, generations } = this.#options
+    const { store, watermarks, ballots, generations } = this.#options
+    const standings = this.#standingsFor(ballot)
     const partition = this.#partitionOf(key)
-    const floor = watermarks.floor(partition)
+    const watermark = watermarks[ballot > 0 ? 'vectorForVotes' : 'vector'](partition)
+    const floor = joinWatermarks(watermarks.floor(partition), watermark)
     const all = (vote: PeerCheckVote) => ({ floor, votes: dots.map(() => vote) })
     if (!standings.may('witness', partition)) return all('unfilled')
     if (ballot > 0 && ballots.rowOf(partition).disk === 'unsound') return all('unfilled')
     // A dropped row is missing without having been deleted.
     if (generations.isDropped(key.bucket)) return all('unknown')
-    const watermark = watermarks.vector(partition)
     try {
       const held = store.read(key)?.versions ?? []
       const behind = !standings.may('serve', partition)
@@ -106,6 +110,10 @@ export class Witness {
       if (thrown instanceof DamagedRowError) return all('unknown')
       throw thrown
     }
+  }
+
+  #standingsFor(ballot: number) {
+    return ballot > 0 ? this.#options.voteStandings : this.#options.standings
   }
 
   #partitionOf({ ringPosition }: ObjectKey): number {

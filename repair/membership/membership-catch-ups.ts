@@ -18,6 +18,8 @@ export interface MembershipCatchUpOptions {
   readonly newestLayout: () => { readonly id: string; readonly dead: readonly string[] } | undefined
   readonly filled: FilledPartitions
   readonly isUp: (peer: string) => boolean
+  /** The number of replicas of the partition that are running. */
+  readonly copiesOf: (partition: number) => number
   /** Why the disk has no room for a new partition; null if it has. */
   readonly refusal: () => string | null
 }
@@ -89,11 +91,12 @@ export class MembershipCatchUps implements CatchUpGoals {
 
   /** Assigns each partition to the nearest peer that can help. */
   wanted(): WantedCatchUp[] {
-    const { filled, refusal } = this.#options
+    const { filled, refusal, copiesOf } = this.#options
     const hasRoom = refusal() === null
     const ready = [...this.#current()].filter(
       ([partition]) => (hasRoom || filled.has(partition)) && this.#outgoing.isFree(partition)
     )
+    ready.sort(([a], [b]) => copiesOf(a) - copiesOf(b))
     const byPeer = Map.groupBy(ready, ([partition, found]) => this.#choosePeer(partition, found))
     const wanted: WantedCatchUp[] = []
     for (const [peer, group] of byPeer) {
@@ -122,17 +125,6 @@ export class MembershipCatchUps implements CatchUpGoals {
       this.#noteProblem(peer, outcome, failures)
     }
     return { partitions, conclude }
-  }
-
-  /** A catch-up of consistent keys counts for the membership change too, which would otherwise repeat it. */
-  noteOtherSession(peer: string, outcome: SessionOutcome): void {
-    const partitions = this.waiting.filter((partition) => outcome.partitions.has(partition))
-    for (const partition of partitions) this.#note(peer, partition, outcome)
-    this.#finish(
-      partitions.filter((partition) => hasCaughtUp(outcome, partition)),
-      [],
-      nothingMoved
-    )
   }
 
   /** Only the sessions of one ring epoch add up. */

@@ -17,8 +17,6 @@ export interface CatchUpGoals {
   wanted(): readonly WantedCatchUp[]
   /** Chooses the partitions of a session among the wanted ones that are in no other session. */
   begin(peer: string, free: readonly number[]): PlannedCatchUp
-  /** Receives the sessions of this ring epoch that ran for goals of another kind. */
-  noteOtherSession?(peer: string, outcome: SessionOutcome): void
 }
 
 export type WantedCatchUp = Pick<SessionRequest, 'peer' | 'partitions'>
@@ -40,7 +38,7 @@ export interface CatchUpDriverOptions {
   readonly flushWatermarks: () => void
 }
 
-/** The failed sessions of one kind with one peer. */
+/** The failed sessions with one peer. */
 interface Backoff {
   readonly ring: Ring
   readonly failures: number
@@ -50,38 +48,33 @@ interface Backoff {
 
 const retry = { minMs: 100, maxMs: 2000 }
 
-/** Runs the catch-ups of membership changes and of consistent buckets, and retries a peer with backoff. */
+/** Runs the catch-ups of a membership change, or those of consistent buckets, and retries a peer with backoff. */
 export class CatchUpDriver {
   readonly #options: CatchUpDriverOptions
   readonly #outgoing: OutgoingSessions
-  readonly #kinds: readonly CatchUpGoals[]
-  /** By kind and peer. */
+  readonly #goals: CatchUpGoals
+  /** By peer. */
   readonly #backoffs = new Map<string, Backoff>()
 
-  constructor(
-    options: CatchUpDriverOptions,
-    outgoing: OutgoingSessions,
-    kinds: readonly CatchUpGoals[]
-  ) {
+  constructor(options: CatchUpDriverOptions, outgoing: OutgoingSessions, goals: CatchUpGoals) {
     this.#options = options
     this.#outgoing = outgoing
-    this.#kinds = kinds
+    this.#goals = goals
   }
 
   /** Returns the entries for the session queue. */
   queued(): QueueEntry[] {
-    return this.#kinds.flatMap((goals) =>
-      goals.wanted().map(({ peer, partitions }) => ({
-        peer,
-        partitions,
-        reason: goals.kind,
-        dueMs: this.#backoffOf(goals, peer)?.untilMs ?? 0,
-        start: (free) => void this.#run(goals, peer, free)
-      }))
-    )
+    return this.#goals.wanted().map(({ peer, partitions }) => ({
+      peer,
+      partitions,
+      reason: this.#goals.kind,
+      dueMs: this.#backoffOf(peer)?.untilMs ?? 0,
+      start: (free) => void this.#run(peer, free)
+    }))
   }
 
-  async #run(goals: CatchUpGoals, peer: string, free: readonly number[]): Promise<void> {
+  async #run(peer: string, free: readonly number[]): Promise<void> {
+    const goals = this.#goals
     const { clock, random, flushWatermarks } = this.#options
     const ring = this.#options.ring()
     const { conclude, ...request } = goals.begin(peer, free)
@@ -94,18 +87,15 @@ export class CatchUpDriver {
     flushWatermarks()
 
     const hasHelped = request.partitions.some((partition) => hasCaughtUp(outcome, partition))
-    const failures = hasHelped ? 0 : (this.#backoffOf(goals, peer)?.failures ?? 0) + 1
+    const failures = hasHelped ? 0 : (this.#backoffOf(peer)?.failures ?? 0) + 1
     const untilMs = hasHelped ? 0 : clock.monotonic() + backoffMs(failures, retry, random)
-    this.#backoffs.set(`${goals.kind} ${peer}`, { ring, failures, untilMs })
-
+    this.#backoffs.set(peer, { ring, failures, untilMs })
     conclude(outcome, failures)
-    if (ring !== this.#options.ring()) return
-    for (const other of this.#kinds) if (other !== goals) other.noteOtherSession?.(peer, outcome)
   }
 
   /** The failures of an earlier ring epoch do not count, because the change of the ring may have caused them. */
-  #backoffOf({ kind }: CatchUpGoals, peer: string): Backoff | undefined {
-    const backoff = this.#backoffs.get(`${kind} ${peer}`)
+  #backoffOf(peer: string): Backoff | undefined {
+    const backoff = this.#backoffs.get(peer)
     return backoff?.ring === this.#options.ring() ? backoff : undefined
   }
 }

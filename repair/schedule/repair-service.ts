@@ -38,6 +38,8 @@ interface RepairServiceOptions
   readonly pace: () => Pace
   /** The catch-ups of consistent buckets. Like those of a membership change, they ignore a pause. */
   readonly ballotCatchUps: CatchUpGoals
+  /** Both sides of those catch-ups. They cover only consistent keys. */
+  readonly forVotes: Pick<RepairServiceOptions, 'startSession' | 'createResponder'>
   /** Whether this node or the peer must catch up before it votes on consistent keys. */
   readonly awaitsVotes: (peer: string) => boolean
   readonly storage: LedgerStorage
@@ -61,6 +63,9 @@ export class RepairService {
   readonly runs: RepairRuns
   readonly membershipCatchUps: MembershipCatchUps
   readonly #catchUps: CatchUpDriver
+  /** The catch-ups for votes have slots and locks of their own, so that they never wait for a fill of many hours. */
+  readonly #votes: Pick<RepairService, 'outgoing' | 'incoming'>
+  readonly #voteCatchUps: CatchUpDriver
   readonly #options: RepairServiceOptions
   readonly #scheduler: Scheduler
   readonly #planner: RoundPlanner
@@ -80,7 +85,19 @@ export class RepairService {
     this.ledger = new Ledger(options.storage, options.log)
     this.#planner = new RoundPlanner(options, this.ledger)
     this.ledger.onEqual = (peer, partition) => this.#planner.foundEqual(peer, partition)
-    this.outgoing = new OutgoingSessions(options, this.ledger, (request, outcome) => {
+    const { outgoing, incoming } = this.#openSessions(options)
+    this.outgoing = outgoing
+    this.incoming = incoming
+    this.#votes = this.#openSessions({ ...options, ...options.forVotes })
+    this.totals = new SessionTotals({ ...options, outgoing, incoming })
+    this.runs = new RepairRuns({ ...options, outgoing, peers: () => this.peers, wake: this.wake })
+    this.membershipCatchUps = new MembershipCatchUps(options, outgoing)
+    this.#catchUps = new CatchUpDriver(options, outgoing, this.membershipCatchUps)
+    this.#voteCatchUps = new CatchUpDriver(options, this.#votes.outgoing, options.ballotCatchUps)
+  }
+
+  #openSessions(options: RepairServiceOptions) {
+    const outgoing = new OutgoingSessions(options, this.ledger, (request, outcome) => {
       const { peer } = request
       const { end, reason } = outcome
       if (end === 'failed') options.log.warn({ peer, reason }, 'an anti-entropy session failed')
@@ -88,20 +105,17 @@ export class RepairService {
       this.#shipped(peer, outcome.counters)
       this.wake()
     })
-    this.incoming = new IncomingSessions(options, this.ledger, (report, since) => {
+    const incoming = new IncomingSessions(options, this.ledger, (report, since) => {
       this.totals.addIncoming(report)
       this.#shipped(report.peer, report)
       this.responded(report.peer, report.proven, since)
     })
-    const { outgoing, incoming } = this
-    this.totals = new SessionTotals({ ...options, outgoing, incoming })
-    this.runs = new RepairRuns({ ...options, outgoing, peers: () => this.peers, wake: this.wake })
-    this.membershipCatchUps = new MembershipCatchUps(options, outgoing)
-    this.#catchUps = new CatchUpDriver(options, outgoing, [
-      options.ballotCatchUps,
-      this.membershipCatchUps
-    ])
+    return { outgoing, incoming }
   }
+
+  /** Answers a request of a session that a peer has initiated. */
+  readonly handle: IncomingSessions['handle'] = (request, origin, respond) =>
+    (request.forVotes ? this.#votes : this).incoming.handle(request, origin, respond)
 
   get intervalMs(): number {
     return this.#options.intervalMs
@@ -231,7 +245,7 @@ export class RepairService {
 
   /** Builds the queue, and starts the sessions that are due. */
   #step(): void {
-    const { clock, pollMs } = this.#options
+    const { clock, pollMs, copiesOf } = this.#options
     this.#followRing()
     this.#planner.observe()
     if (
@@ -245,7 +259,10 @@ export class RepairService {
       ...runs.queued(peers),
       ...this.#background(peers, nowMs)
     ]
-    const waitMs = startDueSessions(queue, this.outgoing, nowMs)
+    const waitMs = Math.min(
+      startDueSessions(this.#voteCatchUps.queued(), this.#votes.outgoing, nowMs, copiesOf),
+      startDueSessions(queue, this.outgoing, nowMs, copiesOf)
+    )
     this.#stepIn(Math.max(stepMsMin, Math.min(waitMs, pollMs, runs.sampleEveryMs)))
   }
 
@@ -257,7 +274,7 @@ export class RepairService {
     else if (nowMs - this.#lastUnpausedMs > pausedSessionMsMax) outgoing.cancel(pauseReason, null)
     return peers.flatMap((peer) => {
       const { entries, waitReason } = this.#scheduler.queued(peer, pauseReason, nowMs)
-      // A round locks all partitions, and would ship the rows that the catch-ups fetch anyway.
+      // A round would ship the rows that the catch-ups fetch anyway.
       const isHeld = entries.length > 0 && peer.upForMs < holdMs && awaitsVotes(peer.id)
       this.#waitReasons.set(peer.id, isHeld ? 'consistent keys catch up first' : waitReason)
       return isHeld ? [] : entries
@@ -292,8 +309,10 @@ export class RepairService {
   }
 
   #cancelAll(reason: string): void {
-    this.outgoing.cancel(reason)
-    this.incoming.close()
+    for (const { outgoing, incoming } of [this, this.#votes]) {
+      outgoing.cancel(reason)
+      incoming.close()
+    }
   }
 }
 

@@ -28,19 +28,24 @@ export interface QueueEntry {
 export const waitingForSession = 'waiting for another session to end'
 
 /**
- * Starts the due entries, by reason and then the most overdue first. Returns the milliseconds until the next entry is
- * due, or 0 if a session has started. The caller builds the queue anew for each call, so that no entry outlives its
- * ring, repair or peer.
+ * Starts the due entries, by reason, then by the fewest copies, and then the most overdue first. Returns the milliseconds until
+ * the next entry is due, or 0 if a session has started. The caller builds the queue anew for each call, so that no entry
+ * outlives its ring, repair or peer.
  */
 export function startDueSessions(
   queue: readonly QueueEntry[],
   running: Pick<OutgoingSessions, 'freeSlots' | 'isRunningWith' | 'isFree'>,
-  nowMs: number
+  nowMs: number,
+  copiesOf: (partition: number) => number
 ): number {
   const reasonOrderOf = ({ reason }: QueueEntry) => reasons.indexOf(reason)
+  const fewestCopiesIn = ({ partitions }: QueueEntry) => Math.min(...partitions.map(copiesOf))
   let waitMs = Number.POSITIVE_INFINITY
   for (const entry of queue.toSorted(
-    (a, b) => reasonOrderOf(a) - reasonOrderOf(b) || a.dueMs - b.dueMs
+    (a, b) =>
+      reasonOrderOf(a) - reasonOrderOf(b) ||
+      fewestCopiesIn(a) - fewestCopiesIn(b) ||
+      a.dueMs - b.dueMs
   )) {
     if (entry.dueMs > nowMs) waitMs = Math.min(waitMs, entry.dueMs - nowMs)
     else if (running.freeSlots > 0 && !running.isRunningWith(entry.peer)) {

@@ -17,8 +17,9 @@ import {
  * - `doubt`: the floor that a damaged partition would have without the damage.
  * - `floor`: the floor of earlier ring epochs, whose proofs are gone.
  * - `stated`: the floor that this node has stated in a chain of proofs.
+ * - `votes`: the watermark that catch-ups for votes have adopted. It holds only for consistent keys.
  */
-export const vectorLists = ['watermark', 'doubt', 'floor', 'stated'] as const
+export const vectorLists = ['watermark', 'doubt', 'floor', 'stated', 'votes'] as const
 type VectorList = (typeof vectorLists)[number]
 
 const evictedAtOnce = 64
@@ -32,7 +33,8 @@ export class PartitionVectors {
     watermark: new Map(),
     doubt: new Map(),
     floor: new Map(),
-    stated: new Map()
+    stated: new Map(),
+    votes: new Map()
   }
   /** Own and peers' vectors, least recently used first. */
   readonly #byName = new Map<string, WatermarkVector>()

@@ -22,6 +22,8 @@ interface PeerWatermarksOptions {
 export class PeerWatermarks {
   /** Called when a partition turns out to be behind. */
   onBehind: (partition: number) => void = () => {}
+  /** Called when the consistent keys of a partition turn out to be behind. */
+  onBehindForVotes: (partition: number) => void = () => {}
   readonly #options: PeerWatermarksOptions
   /** The join of the peers' watermarks, for partitions in which it exceeds this node's floor. */
   readonly #ahead = new Map<number, WatermarkVector>()
@@ -39,9 +41,11 @@ export class PeerWatermarks {
   /** Records a peer's watermark. */
   hear(partition: number, vector: WatermarkVector): void {
     const wasBehind = this.isBehind(partition)
+    const wasBehindForVotes = this.isBehindForVotes(partition)
     const heard = this.#options.vectors.intern(vector)
     this.#ahead.set(partition, joinWatermarks(this.#ahead.get(partition) ?? noWatermark, heard))
     this.recheck(partition)
+    if (!wasBehindForVotes && this.isBehindForVotes(partition)) this.onBehindForVotes(partition)
     if (wasBehind || !this.isBehind(partition)) return
     this.#wereBehind.add(partition)
     this.onBehind(partition)
@@ -69,6 +73,13 @@ export class PeerWatermarks {
       ahead !== undefined &&
       !descendsWatermark(this.#options.vectors.get('doubt', partition), ahead)
     )
+  }
+
+  /** Like `isBehind`, for the consistent keys alone. They catch up before the other rows. */
+  isBehindForVotes(partition: number): boolean {
+    const adopted = this.#options.vectors.get('votes', partition)
+    const ahead = this.#ahead.get(partition) ?? noWatermark
+    return this.isBehind(partition) && !descendsWatermark(adopted, ahead)
   }
 
   /** Whether the partition has been behind at any time since the start. */

@@ -29,7 +29,8 @@ import {
   joinWatermarks,
   nameOfContent,
   nameOfWatermark,
-  noWatermark
+  noWatermark,
+  type WatermarkVector
 } from './watermark-vector.ts'
 import type { Watermarks } from './watermarks.ts'
 
@@ -60,8 +61,11 @@ export class WatermarkFacts {
   readonly #offered = new Map<string, string>()
   readonly #told = new Map<string, string>()
   readonly #standings: Pick<Standings, 'may'>
+  /** The sessions cover only consistent keys, so they offer and adopt the watermark of those alone. */
+  readonly #isForVotes: boolean
 
-  constructor(watermarks: Watermarks, standings: Pick<Standings, 'may'>) {
+  constructor(watermarks: Watermarks, standings: Pick<Standings, 'may'>, isForVotes = false) {
+    this.#isForVotes = isForVotes
     this.#standings = standings
     this.#watermarks = watermarks
   }
@@ -93,7 +97,7 @@ export class WatermarkFacts {
     const { table } = watermarks.reports
     this.#tables.set(nameOfTable(table), table)
     const offers: FactOffer[] = [{ kind: 'table', name: nameOfTable(table), partitions }]
-    for (const [vector, group] of Map.groupBy(partitions, (one) => watermarks.vector(one))) {
+    for (const [vector, group] of Map.groupBy(partitions, (one) => this.#vectorOf(one))) {
       if (vector.size === 0) continue
       offers.push({ kind: 'watermark', name: nameOfWatermark(vector), partitions: group })
     }
@@ -102,6 +106,7 @@ export class WatermarkFacts {
       const name = nameOfWatermark(watermarks.remember(vector))
       offers.push({ kind: 'doubt', name, partitions: group })
     }
+    if (this.#isForVotes) return offers
     for (const [vector, group] of Map.groupBy(partitions, (one) => watermarks.keptFloor(one))) {
       const ahead = group.filter((one) => !descendsWatermark(watermarks.vector(one), vector))
       if (ahead.length > 0)
@@ -188,7 +193,7 @@ export class WatermarkFacts {
   collectable(partition: number, version: Version, rule: AbsenceRule): boolean {
     if (deadForMs(version, rule.nowMs) < rule.graceMs) return false
     const theirs = this.#watermarks.vectorNamed(rule.watermark ?? '') ?? noWatermark
-    return coversVersion(joinWatermarks(this.#watermarks.vector(partition), theirs), version)
+    return coversVersion(joinWatermarks(this.#vectorOf(partition), theirs), version)
   }
 
   /**
@@ -223,13 +228,20 @@ export class WatermarkFacts {
       const vector = this.#watermarks.vectorNamed(name)
       const statement = this.#statements.get(name)?.statement
       for (const partition of offeredFor.filter((one) => equal.has(one))) {
-        if (kind === 'regions' && statement && !isOneWay)
+        if (this.#isForVotes) {
+          if (kind === 'watermark' && vector)
+            this.#watermarks.joinForVotes(partition, vector, table)
+        } else if (kind === 'regions' && statement && !isOneWay)
           this.#watermarks.adopt(partition, peer, statement, table)
         else if (kind === 'floor' && vector) this.#watermarks.joinFloor(partition, vector, table)
         else if (kind === 'watermark' && vector) this.#watermarks.join(partition, vector, table)
       }
     }
     return [...equal]
+  }
+
+  #vectorOf(partition: number): WatermarkVector {
+    return this.#watermarks[this.#isForVotes ? 'vectorForVotes' : 'vector'](partition)
   }
 
   /** Returns null if this node has no statement that the peer may rely on. */

@@ -121,6 +121,18 @@ export class Watermarks {
     return this.#vectors.get('watermark', partition)
   }
 
+  /** The watermark for the consistent keys. It is ahead of `vector` while only they have caught up. Damage voids it too. */
+  vectorForVotes(partition: number): WatermarkVector {
+    if (this.#isInDoubt(partition)) return noWatermark
+    return this.withVotes(partition, this.vector(partition))
+  }
+
+  /** Raises a vector to the watermark that catch-ups for votes have adopted. */
+  withVotes(partition: number, vector: WatermarkVector): WatermarkVector {
+    if (!this.#vectors.has('votes', partition)) return vector
+    return this.remember(joinWatermarks(vector, this.#vectors.get('votes', partition)))
+  }
+
   /** Returns null if this node does not know the vector, or no longer does. */
   vectorNamed(name: string): WatermarkVector | null {
     return this.#vectors.named(name)
@@ -242,6 +254,13 @@ export class Watermarks {
     this.#raise(partition, meetWatermarks(this.#vectors.intern(vector), proven))
   }
 
+  /** Like `join`, after a catch-up that has covered only the consistent keys. */
+  joinForVotes(partition: number, vector: WatermarkVector, table: ReportTable): void {
+    const proven = meetWatermarks(this.remember(vector), this.reports.vectorAt(table, partition))
+    if (descendsWatermark(this.vector(partition), proven)) return
+    this.#vectors.set('votes', partition, this.withVotes(partition, proven))
+  }
+
   /**
    * Like `join`, for the peer's floor. Without it, a new replica whose source has not yet concluded the latest watermark
    * would be behind.
@@ -271,6 +290,7 @@ export class Watermarks {
       mark('a replica that gives a partition up forgets its watermark')
       this.#vectors.set('watermark', partition, null)
       this.#vectors.set('doubt', partition, null)
+      this.#vectors.set('votes', partition, null)
       this.sessions.forgetEqual(partition)
     }
     this.#proofs.dropAll()
@@ -360,6 +380,8 @@ export class Watermarks {
     else if (!descendsWatermark(before, proven)) {
       this.#vectors.set('watermark', partition, joinWatermarks(before, proven))
     }
+    if (descendsWatermark(this.vector(partition), this.#vectors.get('votes', partition)))
+      this.#vectors.set('votes', partition, null)
     this.ofPeers.recheck(partition)
   }
 

@@ -1,12 +1,16 @@
 import { Initiator } from '../../repair/anti-entropy/initiator/initiator.ts'
+import type { InitiatorOptions } from '../../repair/anti-entropy/initiator/request-retry.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder, type ResponderReport } from '../../repair/anti-entropy/responder/responder.ts'
+import type { SessionRequest } from '../../repair/schedule/outgoing-sessions.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
 import { RoundPrecedence } from '../../repair/schedule/round-precedence.ts'
 import { scheduleRows } from '../../repair/schedule/schedule-rows.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
+import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
 import { AntiEntropyReplica } from '../replica/anti-entropy-replica.ts'
+import { ConsistentReplica } from '../replica/consistent-replica.ts'
 import { repairEvents } from '../status/history/repair-events.ts'
 import type { NodeCore } from './open-core.ts'
 import type { RepairParts } from './repair-parts.ts'
@@ -20,16 +24,33 @@ export function openAntiEntropy(
   reports: ReportGossip,
   ballots: BallotCatchUps
 ) {
-  const { config, clock, peers } = core
+  const { config, peers } = core
   const { replica, governor, handoff } = parts
   const precedence = new RoundPrecedence({ ...core, replica, hints: handoff.store })
-  const { initiator, createResponder } = openSessions(core, parts)
+  const requestFailures = new Map<string, number>()
+  const open = (
+    Replica: typeof AntiEntropyReplica,
+    { facts, standings }: RepairParts['replica']['forVotes']
+  ) => {
+    const { generations } = core.cluster
+    const local = new Replica({
+      ...core,
+      ...replica,
+      ...config.tombstones,
+      generations,
+      facts,
+      standings
+    })
+    return openSessions(core, { replica: local, budget: governor.budget, requestFailures }, facts)
+  }
   const rows = scheduleRows(core.store, core.disk)
   const events = repairEvents(core.selfId, parts.history)
   const service = new RepairService({
     ...core,
     ...config.repair,
     ...events,
+    ...open(AntiEntropyReplica, replica),
+    forVotes: open(ConsistentReplica, replica.forVotes),
     ballotCatchUps: ballots,
     awaitsVotes: (peer) => precedence.awaitsVotes(peer),
     storage: rows.ledger,
@@ -46,7 +67,6 @@ export function openAntiEntropy(
     keysOf: (peer) => keysOf(core, peer),
     pace: () => governor.pace,
     hintsBetween: (peer) => precedence.hintsBetween(peer),
-    createResponder,
     refreshReports: (isBackground, peer) =>
       reports.refresh(isBackground ? config.repair.intervalMs : 0, peer),
     upForMs: (peer) => peers.upForMs(peer),
@@ -57,30 +77,36 @@ export function openAntiEntropy(
     awaitsProof: (...what) => replica.watermarks.lag.awaitsProof(...what),
     hasUpdatesFor: (peer, partition) => replica.facts.hasUpdatesFor(peer, partition),
     awaitsConfirmation: (peer, partition) => replica.facts.awaitsConfirmation(peer, partition),
-    startSession: (request) =>
-      initiator.start({
-        ...request,
-        table: replica.facts.offers([], '')[0]?.name ?? '',
-        connectedSinceMs: clock.now() - peers.upForMs(request.peer)
-      })
+    copiesOf: (partition) => copiesOf(core, partition)
   })
-  return { service, requestFailures: initiator.requestFailures }
+  return { service, requestFailures }
 }
 
-/** Builds both sides of a session. They share the local replica, the partition locks and the budget. */
-function openSessions(core: NodeCore, { replica, governor }: RepairParts) {
-  const { config, peers } = core
-  const local = new AntiEntropyReplica({
-    ...core,
-    ...replica,
-    generations: core.cluster.generations,
-    graceMs: config.tombstones.graceMs
-  })
-  const shared = { ...core, replica: local, locks: new PartitionLocks(), budget: governor.budget }
-  const initiator = new Initiator({ ...shared, request: (...message) => peers.request(...message) })
-  const createResponder = (onEnd: (report: ResponderReport) => void) =>
-    new Responder({ ...shared, onEnd })
-  return { initiator, createResponder }
+/** Builds both sides of one kind of session. They share the local replica and the partition locks. */
+function openSessions(
+  core: NodeCore,
+  shared: Pick<InitiatorOptions, 'replica' | 'budget' | 'requestFailures'>,
+  facts: WatermarkFacts
+) {
+  const { clock, peers } = core
+  const ports = { ...core, ...shared, locks: new PartitionLocks() }
+  const initiator = new Initiator({ ...ports, request: (...message) => peers.request(...message) })
+  return {
+    createResponder: (onEnd: (report: ResponderReport) => void) =>
+      new Responder({ ...ports, onEnd }),
+    startSession: (request: SessionRequest) =>
+      initiator.start({
+        ...request,
+        partitions: request.partitions.toSorted((a, b) => copiesOf(core, a) - copiesOf(core, b)),
+        table: facts.offers([], '')[0]?.name ?? '',
+        connectedSinceMs: clock.now() - peers.upForMs(request.peer)
+      })
+  }
+}
+
+/** Counts the replicas of a partition that are running. */
+function copiesOf({ cluster, peers }: NodeCore, partition: number): number {
+  return cluster.ring.replicas(partition).filter(peers.isRunning).length
 }
 
 async function keysOf({ peers }: NodeCore, peer: string): Promise<readonly number[]> {

@@ -16,8 +16,11 @@ export type NodeRepair = ReturnType<typeof openRepair>
 export function openRepair(core: NodeCore, parts: RepairParts) {
   const { replica, governor, handoff } = parts
   const reports = openReportGossip(core, replica, handoff)
-  const ballots = openBallotCatchUps(core, replica, parts.requests.commands.proposer, (): void =>
-    service.wake()
+  const ballots = openBallotCatchUps(
+    core,
+    { ...replica, ...replica.forVotes },
+    parts.requests.commands.proposer,
+    (): void => service.wake()
   )
   const { service, requestFailures } = openAntiEntropy(core, parts, reports, ballots.catchUps)
   const { tasks, tombstoneCollector, droppedRows, scrub } = openMaintenance(core, parts)

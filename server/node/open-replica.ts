@@ -34,8 +34,9 @@ export async function openReplica(core: NodeCore) {
   const standings = createStandings(core, filled, watermarks, startupGate)
   watermarks.onProof = () => endLossIfRepaired(core, standings)
   const ballots = await openBallots(core)
+  const voteStandings = standings.forVotes((partition) => ballots.hasVoted(partition))
+  watermarks.ofPeers.onBehindForVotes = (partition) => ballots.markDamaged(partition)
   watermarks.ofPeers.onBehind = (partition) => {
-    ballots.markDamaged(partition)
     if (filled.has(partition)) cluster.standing.setHadLoss(true)
   }
   cluster.beforeNewLayout((...next) => enterLayout(core, { watermarks, filled, ballots }, ...next))
@@ -53,6 +54,7 @@ export async function openReplica(core: NodeCore) {
     generations: cluster.generations,
     agreedMs: () => clock.agreedMs(),
     standings,
+    voteStandings,
     checkRows: (key) => core.keeper.check(key)
   })
   const facts = new WatermarkFacts(watermarks, standings)
@@ -68,6 +70,11 @@ export async function openReplica(core: NodeCore) {
     local,
     ingest,
     facts,
+    /** The replica as far as its consistent keys go. */
+    forVotes: {
+      standings: voteStandings,
+      facts: new WatermarkFacts(watermarks, voteStandings, true)
+    },
     watermarkAges,
     needsRepair: () => needsRepair(core, standings, ballots),
     collected: new CollectedDeletes(cluster.table.register(collectedKind), clock)

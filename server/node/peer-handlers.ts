@@ -1,6 +1,7 @@
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { traceDisk } from '../../core/trace.ts'
+import { decodeRequest } from '../../repair/anti-entropy/messages.ts'
 import { compareLeaves } from '../../repair/membership/handover.ts'
 import { keyOf } from '../../storage/rows/object-key.ts'
 import { Acceptor } from '../paxos/acceptor.ts'
@@ -73,7 +74,7 @@ export function peerHandlersOf(
     countBuckets: (request, { nodeId }) => node.requests.countBuckets(request, nodeId),
     ...watchHandlersOf(node),
     antiEntropy: (request, origin) =>
-      new Promise((respond) => node.repair.service.incoming.handle(request, origin, respond)),
+      new Promise((respond) => node.repair.service.handle(decodeRequest(request), origin, respond)),
     peerCheck: (request) => replica.vote(request),
     report: (request, { nodeId }) => node.repair.reports.answer(request, nodeId),
     async init(request, { nodeId }) {

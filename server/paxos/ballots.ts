@@ -68,6 +68,11 @@ export class Ballots {
     return this.#voting.has(partition)
   }
 
+  /** Whether this disk has caught up on the partition's consistent keys at some time, and is not an old copy. */
+  hasVoted(partition: number): boolean {
+    return ['sound', 'damaged'].includes(this.rowOf(partition).disk)
+  }
+
   /** A number that grows whenever this replica loses its vote in the partition. Work that began in an earlier tenure is void. */
   tenureIn(partition: number): number {
     return this.#tenures[partition] ?? 0

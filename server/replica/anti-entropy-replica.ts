@@ -1,6 +1,6 @@
 import { compareBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
-import { sliceRowsMax } from '../../core/limits.ts'
+import { inlineValueBytesMax } from '../../core/limits.ts'
 import { sumOf } from '../../core/sum.ts'
 import { rowBytes } from '../../repair/anti-entropy/column-codec.ts'
 import { presentVersions } from '../../repair/anti-entropy/leaf-content.ts'
@@ -52,6 +52,8 @@ export interface AntiEntropyReplicaOptions {
   readonly graceMs: number
 }
 
+/** A page should take a single scan, because each scan waits for several ticks of a busy event loop. */
+const scannedRowsMax = 1024
 /** Above this many unwritten bytes, ingest waits for the disk. */
 const pendingBytesMax = 8 * 1024 * 1024
 /** Each wait lasts at most a second. A longer stall ends the session, so that the peer's partitions are unlocked. */
@@ -62,69 +64,76 @@ export class AntiEntropyReplica implements SessionReplica {
   readonly partitionCount: number
   readonly graceMs: number
   readonly facts: WatermarkFacts
-  readonly #options: AntiEntropyReplicaOptions
+  readonly isForVotes: boolean = false
+  protected readonly options: AntiEntropyReplicaOptions
   /** The result of `Ballots.proofStampOf` when each partition was last opened. Its lock admits one session at a time. */
   readonly #proofStamps = new Map<number, string | null>()
+  /** The average size of the rows in the latest slice. */
+  #rowBytes = inlineValueBytesMax
 
   constructor(options: AntiEntropyReplicaOptions) {
-    this.#options = options
+    this.options = options
     this.partitionCount = options.trees.partitions
     this.graceMs = options.graceMs
     this.facts = options.facts
   }
 
   async snapshots(partitions: readonly number[]): Promise<readonly (PartitionSnapshot | null)[]> {
-    const { standings, keeper, trees } = this.#options
+    const { standings, keeper } = this.options
     return partitions.map((partition) =>
       standings.may('store', partition) && keeper.isReady(partition)
-        ? trees.snapshot(partition)
+        ? this.snapshot(partition)
         : null
     )
   }
 
+  protected snapshot(partition: number): PartitionSnapshot {
+    return this.options.trees.snapshot(partition)
+  }
+
   standingOf(partition: number): PartitionStanding {
-    return this.#options.standings.standingOf(partition)
+    return this.options.standings.standingOf(partition)
   }
 
   async verify(partitions: readonly number[]): Promise<void> {
-    for (const partition of partitions) await this.#options.keeper.verify(partition)
+    for (const partition of partitions) await this.options.keeper.verify(partition)
   }
 
   async list(partition: number, leaves: readonly number[]): Promise<readonly ComparedLeaf[]> {
-    const listings = await this.#options.keeper.listAll(partition, leaves)
+    const listings = await this.options.keeper.listAll(partition, leaves)
     return listings.map(({ leaf, entries }) => ({ partition, leaf, entries }))
   }
 
   entryDigest(key: ObjectKey, objectHash: Uint8Array): Uint8Array {
-    return this.#options.trees.entryDigest(key.row, objectHash)
+    return this.options.trees.entryDigest(key.row, objectHash)
   }
 
   held(key: ObjectKey): Versions {
-    const { store } = this.#options
+    const { store } = this.options
     if (!store.isLoaded(key)) return []
     return unlessDamaged(() => store.read(key)?.versions) ?? []
   }
 
   async readRows(wanted: readonly RowToShip[]): Promise<readonly (ShippedRow | null)[]> {
     const read = async ({ key, dots }: RowToShip) =>
-      this.#options.store.withRows(key, wholeRowUncached, () => this.#readRow(key, dots))
+      this.options.store.withRows(key, wholeRowUncached, () => this.#readRow(key, dots))
     return Promise.all(wanted.map(read))
   }
 
   async slice(request: SliceRequest): Promise<RowSlice> {
-    const { store, trees } = this.#options
+    const { store, trees } = this.options
     const { partition, leafFrom, leafTo, bytesMax, absence } = request
     const range = trees.rangeOf(partition, leafFrom, leafTo)
     const rows: ShippedRow[] = []
     let bytes = 0
     let from = request.from ?? range.from
-    // Estimates how many rows still fit. The next request would have to read any surplus again.
-    let limit = sliceRowsMax
     // The peer supplies the cursor, which must not reach into another partition.
     if (compareBytes(from, range.from) < 0) from = range.from
     while (compareBytes(from, range.to) < 0) {
-      const found = await store.scan({ from, to: range.to }, Math.min(limit, sliceRowsMax))
-      const before = { rows: rows.length, bytes }
+      // The next request would have to read any surplus again.
+      const limit =
+        Math.ceil((bytesMax - bytes) / Math.min(this.#rowBytes, inlineValueBytesMax)) + 16
+      const found = await store.scan({ from, to: range.to }, Math.min(limit, scannedRowsMax))
       for (const scanned of found.rows) {
         if (this.isDropped(scanned.key)) continue
         const row = lacksValues(scanned.row)
@@ -133,18 +142,17 @@ export class AntiEntropyReplica implements SessionReplica {
         if (row === null) continue
         rows.push(row)
         bytes += row.object.length + row.key.row.length
+        this.#rowBytes = bytes / rows.length
         if (bytes >= bytesMax) return { rows, next: rowAfter(scanned.key.row) }
       }
       if (found.next === null) break
       from = found.next
-      const bytesEach = (bytes - before.bytes) / (rows.length - before.rows)
-      limit = bytesEach > 0 ? Math.ceil((bytesMax - bytes) / bytesEach) + 1 : sliceRowsMax
     }
     return { rows, next: null }
   }
 
   isDropped({ bucket }: ObjectKey): boolean {
-    return this.#options.generations.isDropped(bucket)
+    return this.options.generations.isDropped(bucket)
   }
 
   async receive(
@@ -153,7 +161,7 @@ export class AntiEntropyReplica implements SessionReplica {
     isWanted: () => boolean,
     catchesUp: boolean
   ): Promise<readonly (ReceiveOutcome | Promise<ReceiveOutcome>)[]> {
-    const { store, writesRefused } = this.#options
+    const { store, writesRefused } = this.options
     const refusal = writesRefused('value')
     if (refusal !== null && writesRefused('delete') !== null) throw refusal
     if (store.throttle?.isSlowing || store.pendingBytes > pendingBytesMax)
@@ -172,15 +180,17 @@ export class AntiEntropyReplica implements SessionReplica {
     }
     const load = async ([index, row]: [number, ShippedRow]) =>
       store.withRows(row.key, rowUncached, () => take(row, index))
+    if (rows[0]?.isStreamed) await store.withAbsentRows(rows, take)
+    const isLeft = ([index]: [number, ShippedRow]) => outcomes[index] === undefined
     // Rows that find no room wait for the disk. A refusal would make the session ship their partition again.
-    for (let left = [...rows.entries()], waits = 0; ; waits++) {
+    for (let left = [...rows.entries()].filter(isLeft), waits = 0; ; waits++) {
       const taken = await Promise.allSettled(left.map(load))
       const failed = taken.find((one) => one.status === 'rejected')
       if (failed !== undefined) {
         await Promise.allSettled(outcomes)
         throw failed.reason
       }
-      left = left.filter(([index]) => outcomes[index] === undefined)
+      left = left.filter(isLeft)
       if (left.length === 0) return outcomes
       if (waits >= waitsForRoomMax) store.checkRoom()
       await this.#awaitDisk(left.map(([, row]) => row))
@@ -188,27 +198,27 @@ export class AntiEntropyReplica implements SessionReplica {
   }
 
   async #awaitDisk(rows: readonly ShippedRow[]): Promise<void> {
-    const { store } = this.#options
+    const { store } = this.options
     if (store.throttle?.isSlowing) await store.throttle.yieldToClients(sumOf(rows, rowBytes))
     if (store.pendingBytes > pendingBytesMax || !store.hasRoom)
       await this.#unlessFull(store.written())
   }
 
   quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
-    return this.#unlessFull(this.#options.ingest.quarantine(key, dots))
+    return this.#unlessFull(this.options.ingest.quarantine(key, dots))
   }
 
   sync(): Promise<void> {
-    return this.#unlessFull(this.#options.store.sync())
+    return this.#unlessFull(this.options.store.sync())
   }
 
   /** Rejects if the disk is full. A session that waited for space would keep the peer's partitions locked. */
   #unlessFull(written: Promise<void>): Promise<void> {
-    return this.#options.disk?.unlessFull(written) ?? written
+    return this.options.disk?.unlessFull(written) ?? written
   }
 
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {
-    const { ballots, facts } = this.#options
+    const { ballots, facts } = this.options
     for (const partition of partitions)
       this.#proofStamps.set(partition, ballots.proofStampOf(partition))
     return facts.offers(partitions, peer)
@@ -216,7 +226,7 @@ export class AntiEntropyReplica implements SessionReplica {
 
   unsettled(partitions: readonly number[]): readonly number[] {
     return partitions.filter((partition) => {
-      const stamp = this.#options.ballots.proofStampOf(partition)
+      const stamp = this.options.ballots.proofStampOf(partition)
       return stamp === null || stamp !== this.#proofStamps.get(partition)
     })
   }
@@ -224,7 +234,7 @@ export class AntiEntropyReplica implements SessionReplica {
   /** Whether the row is a delete, which a nearly full disk accepts. Malformed rows pass, and `#take` refuses them. */
   #isDelete({ key, object }: ShippedRow): boolean {
     try {
-      return this.#options.local.kindOfIngest(key, object) === 'delete'
+      return this.options.local.kindOfIngest(key, object) === 'delete'
     } catch {
       return true
     }
@@ -232,19 +242,19 @@ export class AntiEntropyReplica implements SessionReplica {
 
   /** The reserve of a nearly full disk is for the last differences of a filled replica, not for a whole partition. */
   #fitsReserve({ key }: ShippedRow): boolean {
-    const { trees, writesRefused } = this.#options
+    const { trees, writesRefused } = this.options
     return (
       this.standingOf(trees.leafOf(key).partition) !== 'unfilled' && writesRefused('move') === null
     )
   }
 
   #take(
-    { key, object }: ShippedRow,
+    row: ShippedRow,
     peer: string,
     isWanted: () => boolean
   ): ReceiveOutcome | Promise<ReceiveOutcome> {
     try {
-      return this.#options.local.takeBytes(key, object, peer, isWanted)
+      return this.options.local.takeBytes(row, peer, isWanted)
     } catch (thrown) {
       // A refused row does not fail the other rows.
       if (
@@ -258,7 +268,7 @@ export class AntiEntropyReplica implements SessionReplica {
 
   /** Returns null if there is nothing to ship. */
   #readRow(key: ObjectKey, dots: readonly Dot[] | null): ShippedRow | null {
-    const { store } = this.#options
+    const { store } = this.options
     return unlessDamaged(() => {
       const row = store.read(key)
       if (row === null || this.isDropped(key)) return null
@@ -272,7 +282,7 @@ export class AntiEntropyReplica implements SessionReplica {
 
   /** Like `#present`, but reads the row again, because a write may delete the large values that the scan saw. */
   async #loadPresent(partition: number, key: ObjectKey, rule: AbsenceRule) {
-    const { store } = this.#options
+    const { store } = this.options
     return store.withRows(key, wholeRowUncached, () =>
       this.#present(partition, { key, row: unlessDamaged(() => store.read(key)) }, rule)
     )
@@ -280,7 +290,7 @@ export class AntiEntropyReplica implements SessionReplica {
 
   /** Returns the row without its collectable versions, or null if there is nothing to ship. */
   #present(partition: number, { key, row }: ScannedRow, rule: AbsenceRule): ShippedRow | null {
-    const { store } = this.#options
+    const { store } = this.options
     if (row === null) return null
     if (isPlainObject(row.objectBytes)) return { key, object: row.objectBytes }
     const versions = presentVersions(this.facts, partition, row.versions, rule)
@@ -293,6 +303,6 @@ export class AntiEntropyReplica implements SessionReplica {
 
   #ship(key: ObjectKey, versions: Versions): ShippedRow | null {
     if (versions.length === 0) return null
-    return { key, object: encodeObject(this.#options.store.withValues(key, versions), 'whole') }
+    return { key, object: encodeObject(this.options.store.withValues(key, versions), 'whole') }
   }
 }

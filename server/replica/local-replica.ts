@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import type { ShippedRow } from '../../repair/anti-entropy/session-replica.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
 import { DamagedRowError } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -93,8 +94,8 @@ export class LocalReplica {
   }
 
   /** As `receive`, but for a loaded row, and returns as soon as the object is staged. Errors: also DecodeError. */
-  takeBytes(key: ObjectKey, object: Uint8Array, sender: string, isWanted: () => boolean) {
-    const versions = decodeForeignObject(object)
+  takeBytes({ key, object, isStreamed }: ShippedRow, sender: string, isWanted: () => boolean) {
+    const versions = decodeForeignObject(object, isStreamed)
     beforeIngest(this.#options.store, versions)
     return this.#options.ingest.take(key, versions, sender, object, isWanted)
   }

@@ -11,15 +11,17 @@ import {
   positionRange,
   type RowRange
 } from '../rows/keys.ts'
+import { isConsistentLeaf } from '../rows/object-key.ts'
 import type { ScannedRow } from '../rows/row-reader.ts'
 import type { Slice } from '../rows/staged-rows.ts'
 import type { RowWatcher } from '../rows/store-options.ts'
 import type { SystemRowChange } from '../rows/system-rows.ts'
 import { KeyFilters } from './key-filters.ts'
 import { leafRangesOf } from './leaf-ranges.ts'
+import { LeafSums } from './leaf-sums.ts'
 import { MerkleTree } from './merkle-tree.ts'
 import { TreeJournal } from './tree-journal.ts'
-import { TreeSnapshot } from './tree-snapshot.ts'
+import { levelsOf, TreeSnapshot } from './tree-snapshot.ts'
 
 export interface LeafPlace {
   readonly partition: number
@@ -120,6 +122,16 @@ export class MerkleTrees implements RowWatcher {
 
   snapshot(partition: number): TreeSnapshot {
     return new TreeSnapshot(++this.#lastSnapshot, partition, this.of(partition).levels())
+  }
+
+  /** Like `snapshot`, as if only the leaves of consistent keys had rows. */
+  consistentSnapshot(partition: number): TreeSnapshot {
+    const sums = new LeafSums(leavesPerPartition)
+    for (let leaf = 0; leaf < leavesPerPartition; leaf++) {
+      if (isConsistentLeaf(partition * leavesPerPartition + leaf, this.partitions))
+        sums.set(leaf, this.of(partition).leaves, leaf)
+    }
+    return new TreeSnapshot(++this.#lastSnapshot, partition, levelsOf(sums))
   }
 
   isTrusted(partition: number): boolean {

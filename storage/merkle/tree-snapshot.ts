@@ -32,6 +32,13 @@ export class TreeSnapshot {
     this.#levels = levels
   }
 
+  /** The number of rows below each node of level 1. */
+  get subtreeRows(): number[] {
+    return Array.from({ length: treeFanOut }, (_, node) =>
+      Math.max(0, this.#levels[1]?.readInt32BE(node * leafBytes) ?? 0)
+    )
+  }
+
   get root(): Buffer {
     return this.node(0, 0)
   }

@@ -146,12 +146,15 @@ function refuseMixedForms(versions: Versions): void {
   }
 }
 
-/** Decodes a whole object from a peer and verifies its content hashes, as far as the content still exists. */
-export function decodeForeignObject(bytes: Uint8Array | ByteReader): Versions {
+/**
+ * Decodes a whole object from a peer and verifies its content hashes, as far as the content still exists. `hasChecksum`
+ * says that a checksum has verified the bytes already.
+ */
+export function decodeForeignObject(bytes: Uint8Array | ByteReader, hasChecksum = false): Versions {
   const versions = decodeObject(bytes)
   for (const version of versions) {
     if (lacksValue(version)) throw new DecodeError('a value is missing')
-    if (isExpiredRemnant(version)) continue
+    if (hasChecksum || isExpiredRemnant(version)) continue
     if (!equalBytes(hashContent(version.dot, version), version.contentHash)) {
       throw new DecodeError('a version does not match its content hash')
     }

@@ -107,6 +107,7 @@ export async function openReplica(
     partitions: 1,
     watermarks,
     standings: standingsOf(watermarks),
+    voteStandings: standingsOf(watermarks),
     quarantine,
     peerCheck,
     checkRows: () => checkRows(watermarks)

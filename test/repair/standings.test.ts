@@ -18,7 +18,11 @@ const cases = (['none', 'unfilled', 'filled'] as PartitionRole[]).flatMap((role)
       watermarks: {
         mayLackWrites: () => false,
         doubt: () => (has('isDamaged') ? noWatermark : null),
-        ofPeers: { isBehind: () => has('isBehind'), partitionsAhead: [0] }
+        ofPeers: {
+          isBehind: () => has('isBehind'),
+          isBehindForVotes: () => false,
+          partitionsAhead: [0]
+        }
       },
       startupGate: { isClosed: () => has('isStarting'), opened: () => null },
       isConfirmed: () => !has('hasCrashed')

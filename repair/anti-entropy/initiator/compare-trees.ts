@@ -1,4 +1,3 @@
-import { noBytes } from '../../../core/bytes.ts'
 import { mark } from '../../../core/coverage-marks.ts'
 import { treeFanOut } from '../../../core/limits.ts'
 import { type OpenResponse, RootStatus } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
@@ -16,7 +15,7 @@ import {
   type SnapshotTrees,
   settledLeaves
 } from '../tree-nodes.ts'
-import type { PartitionProgress } from './partition-progress.ts'
+import { chooseStreams, type RowStream } from './choose-streams.ts'
 import { inLanes, type SessionContext } from './session-context.ts'
 
 /** The most tree nodes in one request. Their digests take 64 KiB. */
@@ -25,13 +24,10 @@ const nodesPerRequest = 682
 /** The work of one pass. */
 interface Differences {
   readonly leaves: readonly number[]
-  /** Partitions of which this node holds no rows. */
-  readonly pulled: readonly PartitionProgress[]
-  /** Partitions of which the peer holds no rows. */
-  readonly pushed: readonly PartitionProgress[]
+  readonly streams: readonly RowStream[]
 }
 
-const noDifferences: Differences = { leaves: [], pulled: [], pushed: [] }
+const noDifferences: Differences = { leaves: [], streams: [] }
 
 /** Takes tree snapshots on both sides and compares them. */
 export async function openPartitions(
@@ -56,26 +52,14 @@ export async function openPartitions(
   }
   if (trees.size === 0) return noDifferences
 
-  // A new replica gets the writes of clients from the start, so it is never quite empty.
-  const isEmpty = ({ partition, keys }: PartitionSnapshot) =>
-    keys === 0 ||
-    (replica.standingOf(partition) === 'unfilled' && !context.progressOf(partition).hasHadWholePass)
-  const mayStream = (tree: PartitionSnapshot) =>
-    !spec.dryRun &&
-    context.progressOf(tree.partition).mayStream &&
-    (!spec.catchesUp || isEmpty(tree))
-  const unstreamed = [...trees.values()].filter((tree) => !mayStream(tree))
   const table = { kind: 'table', name: spec.table, partitions: [] } as const
   const value = {
     nowMs: BigInt(Math.floor(nowMs)),
     graceMs: BigInt(replica.graceMs),
     offers: encodeOffers([table, ...filterOffers(offers, (partition) => trees.has(partition))]),
     partitionRanges: encodeRanges([...trees.keys()]),
-    roots: [...trees.values()].map((tree) =>
-      isEmpty(tree) && mayStream(tree) ? noBytes : tree.root.subarray(0, rootBytes)
-    ),
-    catchesUp: spec.catchesUp === true,
-    noStreamRanges: encodeRanges(unstreamed.map(({ partition }) => partition))
+    roots: [...trees.values()].map((tree) => tree.root.subarray(0, rootBytes)),
+    catchesUp: spec.catchesUp === true
   }
   const response = await context.request({ case: 'open', value })
   if (response === null) {
@@ -83,45 +67,30 @@ export async function openPartitions(
     return noDifferences
   }
   context.facts.opened(response.value, nowMs)
-  const { differing, empty, pushed } = applyStatuses(context, trees, response.value, value.roots)
-  const pulled = await stillEmpty(context, empty)
-  return { leaves: await descend(context, differing, response.value.childDigests), pulled, pushed }
+  const differing = applyStatuses(context, trees, response.value)
+  const roots = { trees: differing, level: 0, nodes: [...differing.keys()] } as const
+  const nodes = await differingChildren(roots, response.value.childDigests, context.worker)
+  const streams = await chooseStreams(context, differing, response.value.rowCounts)
+  // What a stream leaves to do in its partition shows in the next pass.
+  const streamed = new Set(streams.map(({ progress }) => progress.partition))
+  const compared = nodes.filter((node) => !streamed.has(parentOf(node)))
+  return { leaves: await descend(context, differing, compared), streams }
 }
 
-function applyStatuses(
-  context: SessionContext,
-  trees: SnapshotTrees,
-  response: OpenResponse,
-  roots: readonly Uint8Array[]
-) {
+/** Returns the trees whose roots differ. */
+function applyStatuses(context: SessionContext, trees: SnapshotTrees, response: OpenResponse) {
   checkMessage(response.statuses.length === trees.size, 'the response is about other partitions')
   const differing = new Map<number, PartitionSnapshot>()
-  const empty: PartitionProgress[] = []
-  const pushed: PartitionProgress[] = []
   for (const [i, tree] of [...trees.values()].entries()) {
     const progress = context.progressOf(tree.partition)
     progress.snapshot = response.snapshot
     progress.expectRows(0)
     switch (response.statuses[i]) {
       case RootStatus.EQUAL:
-        if (roots[i]?.length === 0 && tree.keys > 0) compareInstead(progress)
-        else progress.phase = 'equal'
+        progress.phase = 'equal'
         break
       case RootStatus.DIFFERENT:
         differing.set(tree.partition, tree)
-        break
-      case RootStatus.INITIATOR_EMPTY:
-        progress.expectRows(response.rowCounts[empty.length] ?? 0)
-        empty.push(progress)
-        break
-      case RootStatus.RESPONDER_EMPTY:
-        // A stream that began now would ship the tombstones that the peer has collected.
-        if (progress.passes === 1 && context.facts.awaitsWatermark(tree.partition)) {
-          progress.restart('the watermark of the peer had not arrived')
-        } else {
-          progress.expectRows(tree.keys)
-          pushed.push(progress)
-        }
         break
       case RootStatus.BUSY:
         progress.end('busy', 'the peer is comparing the partition with another node')
@@ -140,38 +109,19 @@ function applyStatuses(
     if (progress.passes === 1 && progress.phase !== 'over')
       context.counters.keysCompared += tree.keys
   }
-  return { differing, empty, pushed }
-}
-
-/** Restarts the partitions that clients have filled since the snapshot. A stream would ship their rows a second time. */
-async function stillEmpty(context: SessionContext, empty: readonly PartitionProgress[]) {
-  if (empty.length === 0) return empty
-  const trees = await context.worker.snapshots(empty.map(({ partition }) => partition))
-  return empty.filter((progress, i) => {
-    if ((trees[i]?.keys ?? 0) < progress.rowsToStream / 2) return true
-    compareInstead(progress)
-    return false
-  })
-}
-
-function compareInstead(progress: PartitionProgress): void {
-  progress.expectRows(0)
-  progress.mayStream = false
-  progress.restart('clients wrote to both replicas meanwhile')
+  return differing
 }
 
 const parentOf = (node: number) => Math.floor(node / treeFanOut)
 
 /**
- * Returns the differing leaves of trees whose roots differ. `digests` is the responder's level 1. Each request carries
- * level 2 and its response carries the leaves, so one round trip descends two levels.
+ * Returns the differing leaves below differing nodes of level 1. Each request carries level 2 and its response carries
+ * the leaves, so one round trip descends two levels.
  */
-async function descend(context: SessionContext, trees: SnapshotTrees, digests: Uint8Array) {
+async function descend(context: SessionContext, trees: SnapshotTrees, upper: readonly number[]) {
   const { worker } = context
-  const roots = { trees, level: 0, nodes: [...trees.keys()] } as const
-  const requests = batches(await differingChildren(roots, digests, worker), nodesPerRequest)
   const leaves: number[][] = []
-  await inLanes(requests, async (nodes) => {
+  await inLanes(batches(upper, nodesPerRequest), async (nodes) => {
     const ours = await childDigests({ trees, level: 1, nodes }, worker)
     const response = await context.request(
       { case: 'descend', value: { nodeDeltas: encodeDeltas(nodes), childDigests: ours } },

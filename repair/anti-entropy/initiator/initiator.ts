@@ -23,8 +23,6 @@ const busyHere: PartitionOutcome = {
 
 /** Starts anti-entropy sessions with other nodes. */
 export class Initiator {
-  /** The number of requests that failed or got no response since the start, by reason. */
-  readonly requestFailures = new Map<string, number>()
   readonly #options: InitiatorOptions
 
   constructor(options: InitiatorOptions) {
@@ -47,7 +45,8 @@ export class Initiator {
   #countFailure(outcome: RequestOutcome): void {
     if (outcome.kind !== 'noResponse' && outcome.kind !== 'failure') return
     const reason = outcome.kind === 'failure' ? outcome.code : outcome.reason
-    this.requestFailures.set(reason, (this.requestFailures.get(reason) ?? 0) + 1)
+    const { requestFailures } = this.#options
+    requestFailures.set(reason, (requestFailures.get(reason) ?? 0) + 1)
   }
 }
 
@@ -146,8 +145,9 @@ class InitiatorSession {
 
   /** Sends a request once and ignores the response. */
   #notify(channel: Channel, step: 'keepAlive' | 'end'): void {
-    const { id, spec } = this.#context
-    const frame = encodeRequest({ session: id, step: { case: step, value: true } })
+    const { id, spec, replica } = this.#context
+    const forVotes = replica.isForVotes
+    const frame = encodeRequest({ session: id, forVotes, step: { case: step, value: true } })
     this.#options.request(spec.peer, channel, frame, requestTimeoutMs, () => {})
   }
 }

@@ -35,12 +35,10 @@ export class PartitionProgress {
   /** A catch-up has transferred only writes that are newer than its report table in this pass. */
   hasOnlyNewWrites = false
   /**
-   * Whether the partition may be streamed. This ends once a stream has carried too few rows, because only a comparison
-   * can tell collectable rows from unreadable ones.
+   * Whether the partition may be streamed. This ends with its first complete stream, because only a comparison can tell
+   * whether the rows that are still missing are collectable or unreadable.
    */
   mayStream = true
-  /** A pass has ended in which every row that differed was transferred or young. */
-  hasHadWholePass = false
   /** If not empty, the reason why another pass cannot make the partition equal. */
   obstacle = ''
   /** Whether the trees have differed in some pass. Only the status uses this. */
@@ -114,7 +112,6 @@ export class PartitionProgress {
 
   endPass(dryRun: boolean): void {
     assert(this.phase === 'comparing', 'a pass ends only for an open partition')
-    this.hasHadWholePass ||= this.#missing === ''
     if (this.obstacle !== '') this.end('differs', this.obstacle)
     else if (dryRun && this.#shipped.differences > 0) this.end('differs', foundByDryRun)
     else this.phase = this.needsRecheck && !this.hasOnlyNewWrites ? 'again' : 'equal'
@@ -123,7 +120,7 @@ export class PartitionProgress {
 
   endStream(): void {
     this.hasOnlyNewWrites = false
-    if (this.phase === 'comparing' && this.#rowsToStream > 0) {
+    if (this.phase === 'comparing') {
       this.needsRecheck = true
       this.mayStream = false
     }

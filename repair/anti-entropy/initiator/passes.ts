@@ -58,7 +58,7 @@ async function runPass(
 ): Promise<readonly number[]> {
   const { dryRun = false } = context.spec
   const partitions = due.map(({ partition }) => partition)
-  const { leaves, pulled, pushed } = await openPartitions(context, partitions)
+  const { leaves, streams } = await openPartitions(context, partitions)
 
   // Equal partitions do not wait for a long pass. Other peers may need them, and the session may fail.
   const work = leaves.length + sumOf(due, ({ rowsToStream }) => rowsToStream)
@@ -67,7 +67,7 @@ async function runPass(
 
   // Reopened partitions come first, because they are closest to their proof.
   const deferred = await new LeafRepair(context).run([...leaves, ...backlog])
-  await streamRows(context, pulled, pushed)
+  await streamRows(context, streams)
   const unfinished = new Set(deferred.map(partitionOfLeaf))
   for (const progress of context.inPhase('comparing')) {
     if (!unfinished.has(progress.partition)) progress.endPass(dryRun)

@@ -1,63 +1,63 @@
 import { compareBytes, noBytes } from '../../../core/bytes.ts'
-import { leavesPerPartition } from '../../../core/limits.ts'
 import type { PullResponse, Rows } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
-import { checkMessage, laneCount, rowsBytesMax } from '../messages.ts'
+import { checkMessage, laneCount } from '../messages.ts'
 import type { RowSlice } from '../session-replica.ts'
-import type { PartitionProgress } from './partition-progress.ts'
+import type { RowStream } from './choose-streams.ts'
 import { ingestRows, recordShipped } from './row-transfer.ts'
 import { inLanes, passMs, type SessionContext } from './session-context.ts'
 
-/** Consecutive leaves whose rows should fit one message. */
-interface Stripe {
-  readonly progress: PartitionProgress
-  readonly leafFrom: number
-  readonly leafTo: number
-}
+/** A part of a stream whose rows should fit one message. */
+type Stripe = Omit<RowStream, 'rows'>
 
-/**
- * The planned size of a stripe. It leaves room for fuller leaves, whose last rows would otherwise arrive out of order.
- */
-const stripeBytes = 0.8 * rowsBytesMax
+/** The share of a page that is planned for a stripe. The last rows of a fuller stripe would arrive out of order. */
+const plannedShare = 2 / 3
 const initialRowBytes = 4096
 
 /**
- * Copies the partitions of which one side holds no rows, without comparing them. Rows arrive in key order, so that
- * LevelDB's tables do not overlap and each row is written once.
+ * Copies the rows of the streams without comparing them. This is how every join, replacement and wiped disk is filled. The
+ * lanes overlap reading, sending and writing, and the rows arrive in key order, so that LevelDB rewrites them least.
+ * The next pass compares the Merkle trees, and so verifies the result.
  */
 export async function streamRows(
   context: SessionContext,
-  pulled: readonly PartitionProgress[],
-  pushed: readonly PartitionProgress[]
+  streams: readonly RowStream[]
 ): Promise<void> {
   const endMs = context.clock.monotonic() + passMs
-  const pulls = stripesOf(context, pulled, endMs)
-  await Promise.all(
-    Array.from({ length: laneCount }, () => ingestAll(context, pull(context, pulls)))
+  const { pulls = [], pushes = [] } = Object.groupBy(streams, ({ isPull }) =>
+    isPull ? 'pulls' : 'pushes'
   )
-  await inLanes(stripesOf(context, pushed, endMs), (stripe) => push(context, stripe))
-  for (const progress of [...pulled, ...pushed]) progress.endStream()
+  const pulled = stripesOf(context, pulls, endMs)
+  await Promise.all(
+    Array.from({ length: laneCount }, () => ingestAll(context, pull(context, pulled)))
+  )
+  await inLanes(stripesOf(context, pushes, endMs), (stripe) => push(context, stripe))
+  for (const { progress } of streams) progress.endStream()
 }
 
-/** Yields the stripes of the partitions, and defers the partitions that have not started by `endMs`. */
+/** Yields the stripes of the streams, and defers the partitions that have not started by `endMs`. */
 function* stripesOf(
-  { clock, counters }: SessionContext,
-  partitions: readonly PartitionProgress[],
+  { clock, counters, worker }: SessionContext,
+  streams: readonly RowStream[],
   endMs: number
 ): Generator<Stripe> {
-  for (const progress of partitions) {
+  for (const [progress, ofPartition] of Map.groupBy(streams, (stream) => stream.progress)) {
     if (clock.monotonic() >= endMs) progress.defer()
-    const { rowsToStream } = progress
-    for (let leafFrom = 0; leafFrom < leavesPerPartition && progress.phase === 'comparing'; ) {
-      const rows = counters.rowsSent + counters.rowsReceived
-      const bytes = counters.dataBytesSent + counters.dataBytesReceived
-      const rowBytes = rows === 0 ? initialRowBytes : bytes / rows
-      const stripes = Math.ceil((rowsToStream * rowBytes) / stripeBytes)
-      const leafTo = Math.min(
-        leavesPerPartition,
-        leafFrom + Math.ceil(leavesPerPartition / stripes)
-      )
-      yield { progress, leafFrom, leafTo }
-      leafFrom = leafTo
+    for (const stream of ofPartition) {
+      for (
+        let { leafFrom } = stream;
+        leafFrom < stream.leafTo && progress.phase === 'comparing';
+      ) {
+        const rows = counters.rowsSent + counters.rowsReceived
+        const bytes = counters.dataBytesSent + counters.dataBytesReceived
+        const rowBytes = rows === 0 ? initialRowBytes : bytes / rows
+        const leafBytes = (stream.rows * rowBytes) / (stream.leafTo - stream.leafFrom)
+        const leafTo = Math.min(
+          stream.leafTo,
+          leafFrom + Math.ceil((worker.pageBytes * plannedShare) / leafBytes)
+        )
+        yield { ...stream, leafFrom, leafTo }
+        leafFrom = leafTo
+      }
     }
   }
 }
@@ -95,17 +95,20 @@ async function* pull(context: SessionContext, stripes: Iterable<Stripe>): AsyncG
   }
 }
 
-async function push(context: SessionContext, { progress, ...leaves }: Stripe): Promise<void> {
+async function push(
+  context: SessionContext,
+  { progress, leafFrom, leafTo }: Stripe
+): Promise<void> {
   const { partition } = progress
   const absence = context.facts.absenceIn(partition)
-  const range = { partition, ...leaves, bytesMax: rowsBytesMax, absence }
+  const range = { partition, leafFrom, leafTo, bytesMax: context.worker.pageBytes, absence }
   let from: Buffer | null = null
   do {
     const { rows, next }: RowSlice = await context.worker.slice({ ...range, from })
     from = next
     if (rows.length === 0) continue
     progress.countStreamed(rows.length)
-    const response = await context.request({ case: 'transfer', value: {} }, [partition], rows)
+    const response = await context.request({ case: 'transfer', value: {} }, [partition], rows, true)
     if (response !== null) await recordShipped(context, rows, response.value)
   } while (from !== null && progress.phase === 'comparing')
 }

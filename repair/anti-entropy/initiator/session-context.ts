@@ -125,16 +125,18 @@ export class SessionContext {
   async request<Step extends RequestStep>(
     step: Step,
     about: readonly number[] = [],
-    rows: readonly ShippedRow[] = []
+    rows: readonly ShippedRow[] = [],
+    isPage = false
   ): Promise<ResponseTo<Step> | null> {
     const { worker, facts, counters, spec } = this
     const partitions = [...new Set(about)]
     const frame = encodeRequest({
       session: this.id,
+      forVotes: this.replica.isForVotes,
       number: ++this.#requests,
       partitions,
       snapshots: partitions.map((partition) => this.progressOf(partition).snapshot),
-      rows: encodeRows(rows),
+      rows: encodeRows(rows, isPage),
       facts: facts.takeRequested(),
       wantedFacts: facts.wanted(factAttemptsMax),
       step

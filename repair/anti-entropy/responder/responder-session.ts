@@ -29,8 +29,7 @@ import {
   encodeResponse,
   type ResponseFields,
   type ResponseFrame,
-  rootBytes,
-  rowsBytesMax
+  rootBytes
 } from '../messages.ts'
 import { encodeOffers, filterOffers, PeerFacts } from '../peer-facts.ts'
 import type { PartitionSnapshot, SessionReplica, ShippedRow } from '../session-replica.ts'
@@ -122,7 +121,6 @@ export class ResponderSession {
   async #open(request: OpenRequest): Promise<ResponseFields> {
     const { replica, locks, clock } = this.#ports
     const partitions = decodeRanges(request.partitionRanges)
-    const noStream = new Set(decodeRanges(request.noStreamRanges))
     checkMessage((partitions.at(-1) ?? 0) < replica.partitionCount, 'a partition is out of range')
     checkMessage(request.roots.length === partitions.length, 'the number of roots is wrong')
     // A session that has ended would never release its locks.
@@ -150,18 +148,18 @@ export class ResponderSession {
       const tree = trees.get(partition)
       const unopened = locked.has(partition) ? RootStatus.NOT_LOADED : RootStatus.BUSY
       if (!tree) return abstentions.get(partition) ?? unopened
-      return compareRoots(tree, request.roots[i] ?? noBytes, !noStream.has(partition))
+      const isEqual = equalBytes(tree.root.subarray(0, rootBytes), request.roots[i] ?? noBytes)
+      return isEqual ? RootStatus.EQUAL : RootStatus.DIFFERENT
     })
-    const having = (status: RootStatus) => partitions.filter((_, i) => statuses[i] === status)
-    const differing = { trees, level: 0, nodes: having(RootStatus.DIFFERENT) } as const
+    const nodes = partitions.filter((_, i) => statuses[i] === RootStatus.DIFFERENT)
     const value = {
       nowMs: BigInt(Math.floor(clock.now())),
       graceMs: BigInt(replica.graceMs),
       offers: encodeOffers(filterOffers(offers, (partition) => trees.has(partition))),
       snapshot,
       statuses,
-      childDigests: await childDigests(differing, this.worker),
-      rowCounts: having(RootStatus.INITIATOR_EMPTY).map((p) => trees.get(p)?.keys ?? 0)
+      childDigests: await childDigests({ trees, level: 0, nodes }, this.worker),
+      rowCounts: nodes.flatMap((partition) => trees.get(partition)?.subtreeRows ?? [])
     }
     return { step: { case: 'open', value }, wantedFacts: this.#facts.wanted() }
   }
@@ -232,10 +230,10 @@ export class ResponderSession {
     }
     const from = request.from.length === 0 ? null : asBuffer(request.from)
     const absence = this.#facts.absenceIn(partition)
-    const slice = { partition, leafFrom, leafTo, from, bytesMax: rowsBytesMax, absence }
+    const slice = { partition, leafFrom, leafTo, from, bytesMax: this.worker.pageBytes, absence }
     const { rows, next } = await this.worker.slice(slice)
     const value = { next: next ?? noBytes }
-    return { step: { case: 'pull', value }, rows: encodeRows(this.#countSent(rows)) }
+    return { step: { case: 'pull', value }, rows: encodeRows(this.#countSent(rows), true) }
   }
 
   /** Counts and returns the rows that could be read. */
@@ -299,11 +297,4 @@ function abstention(replica: SessionReplica, partition: number, catchesUp: boole
   const standing = replica.standingOf(partition)
   if (allows(standing, catchesUp ? 'fill' : 'compare')) return null
   return standing === 'unfilled' ? RootStatus.UNFILLED : RootStatus.BEHIND
-}
-
-function compareRoots(tree: PartitionSnapshot, theirs: Uint8Array, mayStream: boolean): RootStatus {
-  if (theirs.length === 0) return tree.keys === 0 ? RootStatus.EQUAL : RootStatus.INITIATOR_EMPTY
-  if (tree.keys === 0 && mayStream) return RootStatus.RESPONDER_EMPTY
-  const isEqual = equalBytes(tree.root.subarray(0, rootBytes), theirs)
-  return isEqual ? RootStatus.EQUAL : RootStatus.DIFFERENT
 }

@@ -1,12 +1,5 @@
 import { toHex } from '../../../core/bytes.ts'
-import {
-  type AntiEntropyRequest,
-  decodeRequest,
-  encodeResponse,
-  fetchesRows,
-  type RequestFrame,
-  type Respond
-} from '../messages.ts'
+import { type AntiEntropyRequest, encodeResponse, fetchesRows, type Respond } from '../messages.ts'
 import type { SessionPorts, SessionTimer } from '../session-worker.ts'
 import { ResponderSession } from './responder-session.ts'
 import { ResponseCache, staleResponse } from './response-cache.ts'
@@ -61,9 +54,12 @@ export class Responder {
     return this.#entries.get(peer)?.isReported === false
   }
 
-  /** Calls `respond` exactly once, or throws DecodeError. */
-  handle(frame: RequestFrame, { nodeId, connection }: RequestOrigin, respond: Respond): void {
-    const request = decodeRequest(frame)
+  /** Calls `respond` exactly once. */
+  handle(
+    request: AntiEntropyRequest,
+    { nodeId, connection }: RequestOrigin,
+    respond: Respond
+  ): void {
     const { number, step } = request
     const entry = this.#findOrOpen(nodeId, request)
     if (entry === null) return respond(staleResponse)

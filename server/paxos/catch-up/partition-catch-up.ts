@@ -83,8 +83,10 @@ export class PartitionCatchUp {
   /** The peers with which a session would help now. */
   get sources(): string[] {
     const { attempt } = this
-    // A new replica is filled first, by the membership change.
-    if (attempt?.session !== null || !this.#options.standings.may('compare', this.partition))
+    const { selfId, standings } = this.#options
+    // A replica whose vote does not count yet is filled first, by the membership change.
+    const counts = this.#ring.replicas(this.partition).includes(selfId)
+    if (attempt?.session !== null || !(counts || standings.may('compare', this.partition)))
       return []
     return openSources(attempt.goal, this.#viewOf(attempt))
   }

@@ -14,6 +14,7 @@ import type {
 import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
 import { leafOf, partitionOf } from '../../../ring/ring-position.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Version, Versions } from '../../../storage/versions/version.ts'
 import { makeActor } from '../../../storage/versions/version-vector.ts'
@@ -121,6 +122,7 @@ function generationOf(object: Uint8Array): number {
 export class BulkReplica implements SessionReplica, SessionFacts {
   readonly partitionCount: number
   readonly graceMs = 0
+  readonly isForVotes = false
   readonly facts: SessionFacts = this
   readonly population: Population
   readonly generations: Uint8Array
@@ -137,6 +139,7 @@ export class BulkReplica implements SessionReplica, SessionFacts {
 
   #snapshot(partition: number): PartitionSnapshot {
     let keys = 0
+    const subtreeRows = new Uint32Array(16)
     const levels: Buffer[] = [Buffer.alloc(leafCount * 16)]
     const leaves = levels[0] ?? Buffer.alloc(0)
     for (let leaf = 0; leaf < leafCount; leaf++) {
@@ -144,6 +147,7 @@ export class BulkReplica implements SessionReplica, SessionFacts {
         const digests = this.population.digests[this.generations[i] ?? 0]
         if (digests === undefined) continue
         keys++
+        increase(subtreeRows, leaf >> 6, 1)
         for (let b = 0; b < 16; b++) {
           leaves[leaf * 16 + b] = (leaves[leaf * 16 + b] ?? 0) ^ (digests[i * 16 + b] ?? 0)
         }
@@ -159,7 +163,14 @@ export class BulkReplica implements SessionReplica, SessionFacts {
     }
     const node = (level: number, index: number) =>
       (levels[level] ?? leaves).subarray(index * 16, index * 16 + 16)
-    return { id: ++snapshots, partition, keys, root: node(0, 0), node }
+    return {
+      id: ++snapshots,
+      partition,
+      keys,
+      subtreeRows: [...subtreeRows],
+      root: node(0, 0),
+      node
+    }
   }
 
   async list(partition: number, numbers: readonly number[]): Promise<readonly ComparedLeaf[]> {

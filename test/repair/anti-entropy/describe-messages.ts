@@ -21,8 +21,7 @@ export function describeRequest(request: AntiEntropyRequest): string[] {
   switch (step.case) {
     case 'open':
       return decodeRanges(step.value.partitionRanges).map(
-        (partition, i) =>
-          `partition ${partition}: ${step.value.roots[i]?.length ? 'root hash' : 'no rows'}`
+        (partition) => `partition ${partition}: root hash`
       )
     case 'descend':
       return [`hashes below level-1 nodes ${nodes(step.value.nodeDeltas, 16).join(' ')}`]

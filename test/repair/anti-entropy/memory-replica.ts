@@ -19,6 +19,7 @@ import type {
   SliceRequest
 } from '../../../repair/anti-entropy/session-replica.ts'
 import type { ReceiveOutcome } from '../../../repair/ingest/ingest.ts'
+import type { PartitionStanding } from '../../../repair/standings.ts'
 import { MerkleTrees } from '../../../storage/merkle/merkle-trees.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { keyOf as objectKeyOf } from '../../../storage/rows/object-key.ts'
@@ -82,6 +83,7 @@ interface HeldRow {
 export class MemoryReplica implements SessionReplica, SessionFacts {
   readonly partitionCount: number
   readonly graceMs = 0
+  readonly isForVotes = false
   readonly facts: SessionFacts = this
   readonly trees: MerkleTrees
   readonly #leaves = new Map<number, Map<string, HeldRow>>()
@@ -100,6 +102,7 @@ export class MemoryReplica implements SessionReplica, SessionFacts {
   /** The number of ingested rows. */
   received = 0
   size = 0
+  standing: PartitionStanding = 'trusted'
   /** Overrides the outcome of an incoming row. Null merges it. */
   judge: (row: ShippedRow) => ReceiveOutcome | null = () => null
   /** In these tests, both replicas have the same watermark. */
@@ -210,8 +213,8 @@ export class MemoryReplica implements SessionReplica, SessionFacts {
     return false
   }
 
-  standingOf() {
-    return 'trusted' as const
+  standingOf(): PartitionStanding {
+    return this.standing
   }
 
   async receive(

@@ -159,6 +159,7 @@ export class Pair {
       onEnd: (report) => this.reports.push(report)
     })
     this.initiator = new Initiator({
+      requestFailures: new Map(),
       ...ports,
       budget: timeBudget(ports, requestsPerSecond, (bytes, peer, isWanted) => {
         this.budgets.push(bytes)
@@ -201,7 +202,11 @@ export class Pair {
     _channel: Channel = 'bulk'
   ): void {
     try {
-      this.responder.handle(body, { nodeId: 'n1', connection: this.#connection }, respond)
+      this.responder.handle(
+        decodeRequest(body),
+        { nodeId: 'n1', connection: this.#connection },
+        respond
+      )
     } catch (error) {
       respond({ kind: 'failure', code: 'bad_request', message: String(error), details: '' })
     }

@@ -187,7 +187,7 @@ describe('hints are delivered', () => {
     const tookMs: number[] = []
     for (const rateFraction of [1, 1 / 4, 0]) {
       const bench = await Bench.open()
-      bench.budget.rateFraction = rateFraction
+      bench.budget.setRate(0, rateFraction)
       tookMs.push(await bench.deliverWhileBusy(1000))
       bench.delivery.close()
     }

@@ -48,6 +48,14 @@ function ringWith(...ids: readonly string[]) {
   return foundedRing(members, { partitions, replication: { n: 3 } })
 }
 
+const createResponder = () => ({
+  inProgress: [],
+  sessions: 0,
+  isOpenWith: () => false,
+  handle() {},
+  close() {}
+})
+
 /** Node n1 of three. The test decides how its sessions end. */
 function setUp(options: { readonly answer?: Script } = {}) {
   const time = new VirtualTime()
@@ -121,13 +129,9 @@ function setUp(options: { readonly answer?: Script } = {}) {
     keysOf: async () => [],
     onRun() {},
     onSessionEnd() {},
-    createResponder: () => ({
-      inProgress: [],
-      sessions: 0,
-      isOpenWith: () => false,
-      handle() {},
-      close() {}
-    })
+    copiesOf: () => 2,
+    createResponder,
+    forVotes: { createResponder, startSession: () => assert.fail() }
   })
   return { time, service, begun, down, world, records }
 }

@@ -28,7 +28,7 @@ function schedulerOf(selfId = 'n1', seed = 1) {
         return entries
       })
       const running = { freeSlots, isFree, isRunningWith: () => started.length > 0 }
-      const waitMs = startDueSessions(queue, running, nowMs)
+      const waitMs = startDueSessions(queue, running, nowMs, () => 3)
       return { start: started.pop() ?? null, waitMs, reasons }
     },
     ended: (

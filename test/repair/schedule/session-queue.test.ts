@@ -2,6 +2,9 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { type QueueEntry, startDueSessions } from '../../../repair/schedule/session-queue.ts'
 
+/** The partition that has only one copy left. */
+const endangered = 9
+
 /** Runs the queue at the time 100. Returns the sessions that have started, in their order. */
 function run(entries: readonly Omit<QueueEntry, 'start'>[], concurrency: number) {
   const started = new Map<string, readonly number[]>()
@@ -16,7 +19,7 @@ function run(entries: readonly Omit<QueueEntry, 'start'>[], concurrency: number)
     ...entry,
     start: (free: readonly number[]) => started.set(entry.peer, free)
   }))
-  startDueSessions(queue, running, 100)
+  startDueSessions(queue, running, 100, (partition) => (partition === endangered ? 1 : 2))
   return started
 }
 
@@ -32,6 +35,17 @@ test('due sessions start by reason, then the most overdue first, until the slots
     3
   )
   assert.deepEqual([...started.keys()], ['n4', 'n3', 'n2'])
+})
+
+test('among sessions with the same reason, the one with the fewest copies starts first', () => {
+  const started = run(
+    [
+      { partitions: [1, 2], peer: 'n1', dueMs: 0, reason: 'membership' },
+      { partitions: [3, endangered], peer: 'n2', dueMs: 50, reason: 'membership' }
+    ],
+    1
+  )
+  assert.deepEqual([...started.keys()], ['n2'])
 })
 
 test('an entry waits while its peer or all its partitions are in a session, and lets later entries pass', () => {

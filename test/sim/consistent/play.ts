@@ -3,6 +3,7 @@ import type { LifeReport } from '../life.ts'
 import { bucketScripts } from './bucket-scripts.ts'
 import { clockScripts } from './clock-scripts.ts'
 import { documentScripts } from './document-scripts.ts'
+import { fillScripts } from './fill-scripts.ts'
 import { logScripts } from './log-scripts.ts'
 import { operationScripts } from './operation-scripts.ts'
 import { plainScripts } from './plain-scripts.ts'
@@ -23,6 +24,7 @@ export type ScriptName =
   | keyof typeof silentDiskScripts
   | keyof typeof restoreScripts
   | keyof typeof plainScripts
+  | keyof typeof fillScripts
 
 export const scripts: Readonly<Record<string, Script>> = {
   ...plainWriteScripts,
@@ -34,7 +36,8 @@ export const scripts: Readonly<Record<string, Script>> = {
   ...operationScripts,
   ...silentDiskScripts,
   ...restoreScripts,
-  ...plainScripts
+  ...plainScripts,
+  ...fillScripts
 }
 
 /** Plays a script and judges its histories. A failed assertion violates the invariant `script`. */

@@ -20,7 +20,7 @@ function assertLowBoundHolds(s: Stage, name: string): void {
 }
 
 /** Hands a version of `k` to a replica, as a delayed message of repair does. */
-async function deliver(
+export async function deliver(
   s: Stage,
   version: Version | undefined,
   from: string,

@@ -2,6 +2,7 @@ import { bucketMutants } from './bucket-mutants.ts'
 import { clockMutants } from './clock-mutants.ts'
 import { consistentMutants } from './consistent-mutants.ts'
 import { documentMutants } from './document-mutants.ts'
+import { fillMutants } from './fill-mutants.ts'
 import { logMutants } from './log-mutants.ts'
 import type { Mutant } from './mutant.ts'
 import { redisMutants } from './redis-mutants.ts'
@@ -21,5 +22,6 @@ export const mutants: readonly Mutant[] = [
   ...serverMutants,
   ...repairMutants,
   ...restoreMutants,
-  ...consistentMutants
+  ...consistentMutants,
+  ...fillMutants
 ]

@@ -47,7 +47,7 @@ export const repairMutants: readonly Mutant[] = [
         file: 'server/replica/replica-service.ts',
         find: 'return local.receive(key, versions, sender, object)',
         replace:
-          'if (synced) return Promise.resolve(local.takeBytes(key, object, sender, () => true)).then(acknowledge)\nreturn local.receive(key, versions, sender, object)'
+          'if (synced) return Promise.resolve(local.takeBytes({ key, object }, sender, () => true)).then(acknowledge)\nreturn local.receive(key, versions, sender, object)'
       },
       {
         file: 'server/replica/replica-service.ts',

@@ -1,0 +1,31 @@
+import type { Mutant } from './mutant.ts'
+
+/** Each mutant drops a rule of docs/decisions/0097-votes-first.md. */
+export const fillMutants: readonly Mutant[] = [
+  {
+    name: 'vote-waits-for-all-buckets',
+    rule: 'A catch-up for votes sees only the leaves of consistent keys.',
+    caughtBy: ['script'],
+    script: 'a wiped replica votes while its other rows are on their way',
+    edits: [
+      {
+        file: 'server/node/open-anti-entropy.ts',
+        find: 'open(ConsistentReplica, replica.forVotes)',
+        replace: 'open(AntiEntropyReplica, replica.forVotes)'
+      }
+    ]
+  },
+  {
+    name: 'vote-without-watermark',
+    rule: 'A replica judges consistent versions by the watermark of its catch-up for votes.',
+    caughtBy: ['script', 'linearizable'],
+    script: 'a collected value does not return to a replica that has only its vote',
+    edits: [
+      {
+        file: 'repair/ingest/ingest.ts',
+        find: 'watermarks.withVotes(partition, vector)',
+        replace: 'vector'
+      }
+    ]
+  }
+]
