@@ -15,12 +15,15 @@ const keysMax = 16
 /**
  * Reads the next few damaged keys from all replicas, so that read repair replaces their rows.
  * Anti-entropy heals a row only if another replica holds the key. After a collected delete none
- * does, and the row would stay unreadable for ever. A damaged row of a dropped bucket is deleted instead.
+ * does, and the row would stay unreadable for ever. A damaged row of any other generation than the
+ * current one is deleted instead. No replica would read it, and a flipped bit may have made the generation up.
  */
 export async function healDamage(parts: DamageHealingParts): Promise<void> {
   const { store, generations, droppedRows, readFromAll } = parts
   const heal = (key: ObjectKey) =>
-    generations.isDropped(key.bucket) ? droppedRows.deleteRow(key) : readFromAll(key)
+    generations.isDropped(key.bucket) || generations.isUnknown(key.bucket)
+      ? droppedRows.deleteRow(key)
+      : readFromAll(key)
   // The reads fail while this replica is damaged, but they still repair it.
   await Promise.allSettled(store.damagedKeys(keysMax).map(heal))
 }

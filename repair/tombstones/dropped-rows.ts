@@ -79,7 +79,7 @@ export class DroppedRows {
     if (!store.hasRoom) await store.written()
   }
 
-  /** Deletes a row of an earlier generation, even a damaged one. */
+  /** Deletes a row of another generation, even a damaged one. */
   async deleteRow(key: ObjectKey): Promise<void> {
     const { store } = this.#options
     await store.withRows(key, rowUncached, () => void store.shrink(key, () => noVersions))

@@ -151,5 +151,22 @@ export const silentDiskScripts = {
         await s.wait(300)
       }
     }
+  },
+
+  'a row whose generation has a flipped bit is deleted': {
+    async play(s) {
+      await s.run('A', 'put')
+      const { id, bucket, row } = s.k.key
+      const flipped = Buffer.from(row)
+      flipped[row.indexOf(bucket) + 1] = 0x21
+      const image = new Map(s.host('B').disk.copy())
+      image.set(flipped.toString('latin1'), image.get(id) ?? assert.fail())
+      image.delete(id)
+      await s.restart('B', image)
+      await s.cluster.sim.settle(s.node('B').keeper.verify(s.k.partition))
+      await s.repair('ABC')
+      assert.equal(s.host('B').disk.peek(flipped.toString('latin1')), undefined)
+      assert.ok(s.versionOn('B'), 'B has the key again')
+    }
   }
 } satisfies Record<string, Script>
