@@ -7,7 +7,7 @@ import { join } from 'node:path'
 import { after, before, test } from 'node:test'
 import { s3AccessOf } from '../../backup/target/s3-access.ts'
 import { S3Target } from '../../backup/target/s3-target.ts'
-import { AnnealClient, type BackupJob } from '../../client/index.ts'
+import { AnnealClient, type BackupJob, type BatchOperation } from '../../client/index.ts'
 import { filesIn } from '../backup/backed-up-cluster.ts'
 import { skipWithoutS3, startS3 } from '../backup/s3-server.ts'
 import { ClusterProcess } from '../support/cluster-process.ts'
@@ -30,6 +30,11 @@ async function job(args: readonly string[], env = {}): Promise<BackupJob> {
   return JSON.parse(out)
 }
 
+async function applyToAll(operationOn: (key: string) => BatchOperation): Promise<void> {
+  const results = await client.batch(keys.map(operationOn), { timeoutMs: 60_000 })
+  for (const { status, detail } of results) assert.equal(status, 204, detail)
+}
+
 const countIn = async (bucket: string) => (await client.list(bucket, { limit: 1000 })).keys.length
 
 before(async () => {
@@ -37,9 +42,7 @@ before(async () => {
   const env = { AWS_EC2_METADATA_DISABLED: 'true', AWS_PROFILE: 'missing' }
   cluster = await ClusterProcess.start({ env })
   client = new AnnealClient({ nodes: [cluster.node(1).url], timeoutMs: 60_000 })
-  await client.batch(
-    keys.map((key) => ({ op: 'put', bucket: 'carts', key, value: randomBytes(1024) }))
-  )
+  await applyToAll((key) => ({ op: 'put', bucket: 'carts', key, value: randomBytes(1024) }))
 })
 
 after(() => cluster?.stop())
@@ -50,7 +53,7 @@ test('a bucket that was deleted by mistake comes back', async () => {
     (await backup(['create', target])).out,
     /^backup 000001-\w+ is complete in .*\n300 rows, 300 of them sent/
   )
-  await client.batch(keys.map((key) => ({ op: 'delete', bucket: 'carts', key })))
+  await applyToAll((key) => ({ op: 'delete', bucket: 'carts', key }))
   assert.match(
     (await backup(['restore', target, '--bucket', 'carts', '--dry-run'])).out,
     /would restore 300 keys/
