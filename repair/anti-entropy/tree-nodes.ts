@@ -17,7 +17,8 @@ interface Pacing {
   giveWay(): Promise<void>
 }
 
-const digestBytes = 6
+/** A collision costs only another pass, because the roots are compared again. */
+const digestBytes = 5
 const fanOuts = [treeFanOut, treeFanOut, leavesPerNode] as const
 
 export function partitionOfLeaf(leaf: number): number {

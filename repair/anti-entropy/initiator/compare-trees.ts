@@ -18,7 +18,7 @@ import {
 import { chooseStreams, type RowStream } from './choose-streams.ts'
 import { inLanes, type SessionContext } from './session-context.ts'
 
-/** The most tree nodes in one request. Their digests take 64 KiB. */
+/** The most tree nodes in one request. Their digests take less than 64 KiB. */
 const nodesPerRequest = 682
 
 /** The work of one pass. */

@@ -1,19 +1,29 @@
 import assert from 'node:assert/strict'
 import { describe, test } from 'node:test'
+import { leavesPerPartition } from '../../../core/limits.ts'
 import { BulkReplica, Population } from './bulk-replica.ts'
 import { Pair } from './pair.ts'
 
 const partitionCount = 256
 const million = new Population(1_000_000, partitionCount)
 
-async function repair(population: Population, stale: number, staleIsOurs: boolean) {
+/** Spreads `spread` stale keys over all partitions, and repairs the first `count` of those. */
+async function repair(
+  population: Population,
+  spread: number,
+  staleIsOurs: boolean,
+  count = partitionCount
+) {
   const ours = new BulkReplica(population, 1)
   const theirs = new BulkReplica(population, 1)
   const behind = staleIsOurs ? ours : theirs
-  const step = Math.floor(population.size / Math.max(1, stale))
-  for (let n = 0; n < stale; n++) behind.generations[n * step] = 0
+  const step = Math.floor(population.size / Math.max(1, spread))
+  const keys = population.members.subarray(0, population.leafStarts[count * leavesPerPartition])
+  const staleKeys = keys.filter((i) => i % step === 0 && i / step < spread)
+  for (const i of staleKeys) behind.generations[i] = 0
+  const stale = staleKeys.length
   const pair = new Pair(ours, theirs)
-  const partitions = Array.from({ length: population.partitionCount }, (_, p) => p)
+  const partitions = Array.from({ length: count }, (_, p) => p)
   const outcome = await pair.run({ partitions })
   assert.equal(outcome.end, 'done', outcome.reason)
   for (const { verdict, reason } of outcome.partitions.values())
@@ -51,8 +61,7 @@ describe('of 1,000,000 keys in 256 partitions', () => {
 })
 
 // Fetching a row costs more index bytes than shipping it.
-test('a tenth of 125,000 keys is stale on the initiator: the index is at most a fifth of the rows', async () => {
-  const population = new Population(125_000, partitionCount / 8)
-  const { indexBytes, dataBytes } = await repair(population, 12_500, true)
+test('a tenth of the keys of 32 partitions is stale on the initiator: the index is at most a fifth of the rows', async () => {
+  const { indexBytes, dataBytes } = await repair(million, 100_000, true, 32)
   assert.ok(indexBytes <= dataBytes / 5, `${indexBytes} of ${dataBytes} bytes`)
 })

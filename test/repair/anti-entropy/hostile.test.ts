@@ -38,7 +38,7 @@ describe('the responder accepts the last valid number and rejects the next', () 
     ],
     descend: [
       15,
-      (n) => ({ case: 'descend', value: { nodeDeltas: [n], childDigests: Buffer.alloc(96) } })
+      (n) => ({ case: 'descend', value: { nodeDeltas: [n], childDigests: Buffer.alloc(80) } })
     ],
     compare: [1023, (n) => ({ case: 'compare', value: { leafDeltas: [n], rowCounts: [0] } })],
     transfer: [

@@ -362,7 +362,7 @@ export type TreeNodes = Message<"anneal.peer.v1.TreeNodes"> & {
   nodeDeltas: number[];
 
   /**
-   * 6 bytes for each child of each node.
+   * 5 bytes for each child of each node.
    *
    * @generated from field: bytes child_digests = 2;
    */
