@@ -128,7 +128,7 @@ export class SessionWorker {
   reserve(bytes: number, timeoutMs = Number.POSITIVE_INFINITY): Promise<boolean> {
     return this.run(async () => {
       let isWaiting = true
-      const granted = this.#ports.budget.take(bytes, this.#peer, () => isWaiting && !this.#stopped)
+      const granted = this.#take(bytes, () => isWaiting && !this.#stopped)
       const result = await withTimeLimit(this, timeoutMs, granted)
       isWaiting = false
       return result !== tooLate
@@ -137,7 +137,11 @@ export class SessionWorker {
 
   /** Charges bytes that have already moved. The next reservation waits for them. */
   charge(bytes: number): void {
-    void this.#ports.budget.take(bytes, this.#peer, () => true)
+    void this.#take(bytes, () => true)
+  }
+
+  #take(bytes: number, isWanted: () => boolean): Promise<void> {
+    return this.#ports.budget.take(bytes, this.#peer, isWanted, this.#ports.replica.isForVotes)
   }
 
   /** Copies trees without sleeping, because every write between the snapshots of the two sides makes a leaf differ. */

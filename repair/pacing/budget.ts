@@ -46,6 +46,7 @@ export class Budget {
   readonly #owner: BudgetOwner
   readonly #all: TokenBucket
   readonly #acrossRegions: TokenBucket
+  readonly #forVotes: TokenBucket
   #rateFraction = 1
   #sleepUntilMs = 0
   /** How much later than planned the last sleep ended. */
@@ -56,6 +57,7 @@ export class Budget {
     this.#options = options
     this.#owner = owner
     this.#all = new TokenBucket(options, options.bytesPerSecondMax)
+    this.#forVotes = new TokenBucket(options, options.bytesPerSecondMax)
     this.#acrossRegions = new TokenBucket(options, options.bytesPerSecondMaxAcrossRegions)
   }
 
@@ -80,12 +82,11 @@ export class Budget {
     return this.#owner.isUrgent()
   }
 
-  /** Whether this node is sending or receiving a stream. That makes repair urgent, because a copy of many rows is missing. */
+  /** A stream makes repair urgent, because a copy of many rows is missing. */
   get isStreaming(): boolean {
     return this.#options.clock.monotonic() < this.#streamedMs + streamGapMs
   }
 
-  /** Call it for each page of a stream. */
   noteStream(): void {
     this.#streamedMs = this.#options.clock.monotonic()
   }
@@ -120,11 +121,20 @@ export class Budget {
     return this.#all.bytesPerSecond > politeBytesPerSecond && !this.#options.isFar(peer)
   }
 
-  /** Resolves when the bytes may be sent to or fetched from the peer. See `TokenBucket.take`. */
-  async take(bytes: number, peer: string, isWanted?: () => boolean): Promise<void> {
+  /**
+   * Resolves when the bytes may be sent to or fetched from the peer. See `TokenBucket.take`. The bytes of a catch-up for
+   * votes wait only for each other, and delay the rest of repair instead.
+   */
+  async take(
+    bytes: number,
+    peer: string,
+    isWanted?: () => boolean,
+    isForVotes = false
+  ): Promise<void> {
     this.#owner.onTake()
     if (this.#options.isFar(peer)) await this.#acrossRegions.take(bytes, isWanted)
-    await this.#all.take(bytes, isWanted)
+    await (isForVotes ? this.#forVotes : this.#all).take(bytes, isWanted)
+    if (isForVotes) void this.#all.take(bytes)
   }
 
   /** Charges the monotonic time since `sinceMs`. Any idle time afterwards counts as sleep. */
@@ -162,7 +172,6 @@ export class Budget {
 
   /** Releases all callers of `take`. */
   close(): void {
-    this.#all.close()
-    this.#acrossRegions.close()
+    for (const bucket of [this.#all, this.#acrossRegions, this.#forVotes]) bucket.close()
   }
 }

@@ -10,7 +10,6 @@ import {
 } from '../../../repair/schedule/catch-up-driver.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import type { BallotExchange } from './ballot-exchange.ts'
-import { mayHaveRows } from './ballot-goals.ts'
 import {
   type CatchUpAttempt,
   PartitionCatchUp,
@@ -161,9 +160,10 @@ export class BallotCatchUps implements CatchUpGoals {
   begin(peer: string, free: readonly number[]): PlannedCatchUp {
     const begun: BegunCatchUp[] = []
     for (const partition of free) {
-      const attempt = this.#followRing().get(partition)?.attempt
+      const catchUp = this.#followRing().get(partition)
+      const attempt = catchUp?.attempt
       const theirs = attempt?.heard.get(peer)
-      if (attempt?.session !== null || theirs === undefined || !mayHaveRows(theirs)) continue
+      if (attempt?.session !== null || theirs === undefined || catchUp?.maySkip(theirs)) continue
       attempt.session = { peer, theirs }
       begun.push({ partition, attempt, session: attempt.session })
       if (begun.length === partitionsPerSession) break

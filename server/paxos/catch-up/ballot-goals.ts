@@ -60,7 +60,7 @@ export function isSourceFor(goal: BallotGoal, view: ReplicaView, peer: string): 
   }
 }
 
-/** Whether the peer may have a consistent row. If it has none, its answer is as good as a session. */
+/** Whether the peer may have a consistent row. */
 export function mayHaveRows({ isInUse, promise, isSound }: PeerBallots): boolean {
   return isInUse && (promise > 0 || !isSound)
 }

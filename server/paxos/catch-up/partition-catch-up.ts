@@ -120,11 +120,19 @@ export class PartitionCatchUp {
     return `${goal} ${ballots.tenureIn(this.partition)} ${ballot}`
   }
 
-  /** The answer of a source without rows counts as a session. */
+  /**
+   * Whether the answer of a source is as good as a session, because it has no rows. A replica that is behind still needs the
+   * source's watermark, or it could not be a source itself.
+   */
+  maySkip(theirs: PeerBallots): boolean {
+    const needsWatermark = theirs.isInUse && !this.#options.standings.may('fill', this.partition)
+    return !mayHaveRows(theirs) && !needsWatermark
+  }
+
   #skipEmptySources(attempt: CatchUpAttempt): void {
     for (const peer of openSources(attempt.goal, this.#viewOf(attempt))) {
       const theirs = attempt.heard.get(peer)
-      if (theirs !== undefined && !mayHaveRows(theirs)) attempt.caughtUp.set(peer, theirs)
+      if (theirs !== undefined && this.maySkip(theirs)) attempt.caughtUp.set(peer, theirs)
     }
   }
 

@@ -75,6 +75,34 @@ export const fillScripts = {
     }
   },
 
+  'two wiped replicas vote after a recovery, also where no consistent key lies': {
+    async play(s) {
+      await writeBallast(s)
+      await s.run('A', 'put')
+      await s.repair('ABC')
+      for (const name of 'BC') await s.restart(name, new Map())
+      await s.catchUp('ABC')
+      s.connect('ABC')
+      await s.cluster.sim.settle(s.node('A').membership.recover(true))
+      await s.catchUp('ABC')
+      for (const name of 'BC')
+        assert.deepEqual(s.node(name).repair.ballots.catchUps.abstentions, [])
+      await s.run('B', 'get')
+    }
+  },
+
+  'a catch-up for votes does not queue behind the pages of a fill': {
+    settings: ['repair.maxBytesPerSecond=4096'],
+    async play(s) {
+      await writeBallast(s)
+      await s.run('A', 'put')
+      await s.restart('B', new Map())
+      for (const name of 'ABC') void s.node(name).governor.budget.take(2 ** 20, s.id('A'))
+      await s.catchUp('ABC')
+      assert.ok(s.votes('B'), 'B votes')
+    }
+  },
+
   'a collected value does not return to a replica that has only its vote': {
     settings: ['tombstones.graceMs=0'],
     async play(s) {
