@@ -1,4 +1,4 @@
-import { create, type MessageInitShape, type MessageShape, toBinary } from '@bufbuild/protobuf'
+import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
 import { ByteReader, ByteWriter, noBytes, varintRoom } from '../../core/bytes.ts'
 import { DecodeError, type ErrorCode } from '../../core/errors.ts'
 import { decodeMessage, type FieldLimits } from '../../core/protobuf.ts'
@@ -75,15 +75,13 @@ const responseLimits: FieldLimits = new Map([
 ])
 
 export function encodeRequest(fields: RequestFields): RequestFrame {
-  const request = create(schema.AntiEntropyRequestSchema, fields)
-  return { kind: 'antiEntropy', payload: toPayload(schema.AntiEntropyRequestSchema, request) }
+  return { kind: 'antiEntropy', payload: toPayload(schema.AntiEntropyRequestSchema, fields) }
 }
 
 export function encodeResponse(fields: ResponseFields): ResponseFrame {
-  const response = create(schema.AntiEntropyResponseSchema, fields)
   return {
     kind: 'antiEntropyReply',
-    payload: toPayload(schema.AntiEntropyResponseSchema, response)
+    payload: toPayload(schema.AntiEntropyResponseSchema, fields)
   }
 }
 
@@ -109,7 +107,8 @@ type SessionSchema =
   | typeof schema.AntiEntropyResponseSchema
 
 /** Appends the data of the rows to the encoded message. The protobuf encoder would copy it three times. */
-function toPayload<Schema extends SessionSchema>(type: Schema, message: MessageShape<Schema>) {
+function toPayload<Schema extends SessionSchema>(type: Schema, fields: MessageInitShape<Schema>) {
+  const message = create(type, fields)
   const { rows } = message
   const head = toBinary(type, { ...message, rows: rows && { ...rows, data: noBytes } })
   const data = rows?.data ?? noBytes

@@ -47,7 +47,8 @@ export class Budget {
   readonly #all: TokenBucket
   readonly #acrossRegions: TokenBucket
   readonly #forVotes: TokenBucket
-  #rateFraction = 1
+  /** The fraction of the full rates that the governor allows; 0 while paused. */
+  rateFraction = 1
   #sleepUntilMs = 0
   /** How much later than planned the last sleep ended. */
   #lateMs = 0
@@ -61,13 +62,8 @@ export class Budget {
     this.#acrossRegions = new TokenBucket(options, options.bytesPerSecondMaxAcrossRegions)
   }
 
-  /** The fraction of the full rates that the governor allows; 0 while paused. */
-  get rateFraction(): number {
-    return this.#rateFraction
-  }
-
   setRate(bytesPerSecond: number, fraction: number): void {
-    this.#rateFraction = fraction
+    this.rateFraction = fraction
     this.#all.setRate(bytesPerSecond)
     this.#acrossRegions.setRate(fraction * this.#options.bytesPerSecondMaxAcrossRegions)
   }

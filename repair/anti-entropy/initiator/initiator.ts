@@ -146,8 +146,11 @@ class InitiatorSession {
   /** Sends a request once and ignores the response. */
   #notify(channel: Channel, step: 'keepAlive' | 'end'): void {
     const { id, spec, replica } = this.#context
-    const forVotes = replica.isForVotes
-    const frame = encodeRequest({ session: id, forVotes, step: { case: step, value: true } })
+    const frame = encodeRequest({
+      session: id,
+      forVotes: replica.isForVotes,
+      step: { case: step, value: true }
+    })
     this.#options.request(spec.peer, channel, frame, requestTimeoutMs, () => {})
   }
 }
