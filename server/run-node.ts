@@ -132,7 +132,7 @@ async function serve(
   const end = () => ended.resolve(null)
   stopping.signal.addEventListener('abort', end)
   if (stopping.signal.aborted) end()
-  const onFailure = (error: AnnealError): void => {
+  const onFailure = (error: AnnealError) => {
     if (areFilesDamaged(error)) return ended.resolve(error)
     if (hasMetFullDisk(error)) {
       log.warn({ reason: error.message }, 'the disk was full: reopening the database')

@@ -5,7 +5,7 @@ export async function* splitLines(
 ): AsyncGenerator<Uint8Array | null> {
   let parts: Uint8Array[] = []
   let bytes = 0
-  const append = (part: Uint8Array): void => {
+  const append = (part: Uint8Array) => {
     bytes += part.length
     if (bytes > bytesMax) parts = []
     else parts.push(part)

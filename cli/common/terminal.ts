@@ -19,7 +19,7 @@ export function processTerminal(): Terminal {
   let isReported = false
   let isOutClosed = false
   // EPIPE is normal, as in `anneal ring | head`. Other errors fail the command but let a demo clean up.
-  const onError = ({ code, message }: NodeJS.ErrnoException): void => {
+  const onError = ({ code, message }: NodeJS.ErrnoException) => {
     if (code === 'EPIPE' || isReported) return
     isReported = true
     process.exitCode = 1

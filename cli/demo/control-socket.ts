@@ -54,7 +54,7 @@ function requireOwnDirectory(directory: string): void {
 }
 
 async function serve(socket: Socket, line: string, run: RunCommand): Promise<void> {
-  const send = (answer: Answer): void => {
+  const send = (answer: Answer) => {
     if (socket.writable) socket.write(`${JSON.stringify(answer)}\n`)
   }
   try {

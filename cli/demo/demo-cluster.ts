@@ -25,7 +25,7 @@ export class DemoCluster {
     const env = demoEnvironment(options.nodes, terminal.env)
     this.nodes = planDemo(options, directory).map((flags) => {
       const onLine = (line: string) => terminal.err(`${flags.id} | ${line}\n`)
-      const onCrash = (how: string): void => {
+      const onCrash = (how: string) => {
         if (signal.aborted) return
         terminal.err(`anneal: ${flags.id} ${how}; ${this.running.length} still running\n`)
         const revive = `${commandName} demo revive ${flags.id}${portOption(options.httpPort)}`

@@ -143,7 +143,7 @@ function controlBySocket(actions: DemoActions, httpPort: number, terminal: Termi
 
 function controlByKeyboard(actions: DemoActions, stopping: AbortController, terminal: Terminal) {
   const say = (line: string): void => void terminal.out(`${line}\n`)
-  const report = (thrown: unknown): void => {
+  const report = (thrown: unknown) => {
     if (!stopping.signal.aborted) terminal.err(`anneal: ${exitFor(thrown).message}\n`)
   }
   return readKeys(process.stdin, (command) => {

@@ -32,7 +32,7 @@ interface KeyInput {
 
 /** Reads single key presses. Returns a function that restores the terminal. */
 export function readKeys(input: KeyInput, onCommand: (command: KeyCommand) => void): () => void {
-  const onData = (bytes: Buffer): void => {
+  const onData = (bytes: Buffer) => {
     for (const key of bytes.toString()) {
       const command = bindings.get(key.toLowerCase())
       if (command !== undefined) onCommand(command)

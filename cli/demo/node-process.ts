@@ -86,7 +86,7 @@ export class NodeProcess {
     const child = spawn(command, rest, {
       env: { ...env, ANNEAL_PARENT_PIPE: '1' }
     })
-    const remember = (line: string): void => {
+    const remember = (line: string) => {
       this.#output = `${this.#output}\n${line}`.slice(-outputCharsMax)
     }
     for (const input of [child.stdout, child.stderr]) {

@@ -64,7 +64,7 @@ const forceHelps: Readonly<Record<string, string>> = {
 /** Adds the commands that stage a step: `join`, `leave`, `remove`, `replace`, `set` and `replicas`. */
 export function registerStaging(node: CliCommand): void {
   const add = (name: keyof typeof helps) => addCommand(node, name, helps[name])
-  const stages = (command: CliCommand, toRequest: ToRequest): void => {
+  const stages = (command: CliCommand, toRequest: ToRequest) => {
     const force = forceHelps[command.name()] ?? 'with --now'
     command
       .option('--now', 'commit all staged steps and wait for the end of the change')

@@ -66,13 +66,13 @@ export async function readMembership(
 function progressDisplay({ terminal, options }: Invocation): Show {
   let shown: readonly string[] = []
   let logged = { topic: '', atMs: 0 }
-  const redraw = (lines: readonly string[]): void => {
+  const redraw = (lines: readonly string[]) => {
     const erase = '\u001b[A\u001b[K'.repeat(shown.length)
     shown = lines.slice(0, redrawnLinesMax)
     const fitted = shown.map((line) => `${line.slice(0, Math.max(terminal.columns - 1, 1))}\n`)
     void terminal.out(erase + fitted.join(''))
   }
-  const append = (lines: readonly string[], topic = ''): void => {
+  const append = (lines: readonly string[], topic = '') => {
     const isDue = topic !== logged.topic || performance.now() - logged.atMs >= logIntervalMs
     if (!isDue || lines.join() === shown.join()) return
     for (const line of lines) terminal.err(`${line}\n`)

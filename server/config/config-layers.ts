@@ -37,7 +37,7 @@ export type ConfigFlags = {
 
 export function flagLayer(flags: ConfigFlags): Layer {
   const layer = new Layer()
-  const set = (path: string, text: string, source: string): void => {
+  const set = (path: string, text: string, source: string) => {
     const setting = settingsByPath.get(path)
     const members = groups.get(path)?.map((member) => member.path)
     if (setting !== undefined) layer.set(setting, parseText(setting, text), source)

@@ -54,7 +54,7 @@ function fillIn(tree: SettingTree, prefix: string, values: Map<string, unknown>)
 function findContradictions(config: Config): readonly ConfigProblem[] {
   const { node, cluster, replication, http, redis } = config
   const problems: ConfigProblem[] = []
-  const report = (setting: string, problem: string, advice: string): void => {
+  const report = (setting: string, problem: string, advice: string) => {
     problems.push({ setting, source: 'in combination', message: `${problem}; ${advice}` })
   }
   const replicas = replicaTotal(replication)

@@ -40,7 +40,7 @@ export async function startNode(node: Node): Promise<void> {
   // Repair starts once the node has a ring. An empty node may hold rows and hints if it has lost only its metadata, and
   // must leave them alone until then.
   let isRepairing = false
-  const startRepair = (): void => {
+  const startRepair = () => {
     if (isRepairing || lifecycle.isStopping || cluster.id === null) return
     isRepairing = true
     repair.start()

@@ -81,7 +81,7 @@ export function rateLimitedLog(log: Log, clock: Clock, perMinute: number): Log {
   const tallies = new Map<string, EventTally>()
   let minuteEndMs = Number.NEGATIVE_INFINITY
 
-  const endMinute = (): void => {
+  const endMinute = () => {
     for (const { level, message, count } of tallies.values()) {
       const leftOut = count - perMinute
       if (leftOut > 0) log[level]({ leftOut }, `${message} (left out: ${leftOut} more like this)`)

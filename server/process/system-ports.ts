@@ -35,7 +35,7 @@ class SystemTimer {
 
   #wait(delayMs: number): NodeJS.Timeout {
     if (delayMs <= timeoutMsMax) return setTimeout(this.#callback, delayMs).unref()
-    const waitLonger = (): void => {
+    const waitLonger = () => {
       this.#timeout = this.#wait(delayMs - timeoutMsMax)
     }
     return setTimeout(waitLonger, timeoutMsMax).unref()

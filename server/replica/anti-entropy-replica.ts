@@ -167,7 +167,7 @@ export class AntiEntropyReplica implements SessionReplica {
     if (store.throttle?.isSlowing || store.pendingBytes > pendingBytesMax)
       await this.#awaitDisk(rows)
     const outcomes: (ReceiveOutcome | Promise<ReceiveOutcome>)[] = []
-    const take = (row: ShippedRow, index: number): void => {
+    const take = (row: ShippedRow, index: number) => {
       if (!isWanted()) throw new AnnealError('not_ready', 'the anti-entropy session was ended')
       if (!store.hasRoom) return
       const fits = refusal === null || this.#isDelete(row) || (catchesUp && this.#fitsReserve(row))

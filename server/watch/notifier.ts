@@ -136,12 +136,12 @@ export class Notifier {
   }
 
   /** A node that is being filled or emptied stays silent, because no read asks it. */
-  readonly #onRowChange = (key: ObjectKey, before: Row | null, after: Row | null): void => {
+  readonly #onRowChange = (key: ObjectKey, before: Row | null, after: Row | null) => {
     const { selfId, replicasOf } = this.#context
     if (isVisibleChange(before, after) && replicasOf(key).includes(selfId)) this.#notify(key)
   }
 
-  readonly #notify = ({ bucket, key }: ObjectKey): void => {
+  readonly #notify = ({ bucket, key }: ObjectKey) => {
     const path = watchPathOf(bucket, key)
     this.#index.match(path, (subscriber) => {
       const { queue } = subscriber

@@ -62,7 +62,7 @@ export function isHintRowKey(row: Uint8Array): boolean {
   return row[0] === hintPrefix
 }
 
-export const allHints: RowRange = kindRange(hintPrefix)
+export const allHints = kindRange(hintPrefix)
 
 export function hintsOf(target: string): RowRange {
   return { from: targetPrefix(target), to: afterTarget(target) }

@@ -37,7 +37,7 @@ export function stackDatabase(disk: Database, options: StackOptions): Database {
 export function withRowCache(database: Database, cacheBytes: number): Database {
   if (cacheBytes === 0) return database
   const cache = new RowCache(cacheBytes)
-  const note = (operation: DatabaseOperation): void => {
+  const note = (operation: DatabaseOperation) => {
     if (!isObjectRowKey(operation.key)) return
     if (operation.type === 'put') cache.setIfRoom(operation.key, operation.value)
     else cache.delete(operation.key)

@@ -43,7 +43,7 @@ export async function listLeaves(
   const changedKeys = new Map<string, ObjectKey>()
   const changed = (key: ObjectKey) => changedKeys.set(key.id, key)
   const observer = { partition, first, end: last + 1, changed, distrusted: changed }
-  const put = (key: ObjectKey, row: Row | null): void => {
+  const put = (key: ObjectKey, row: Row | null) => {
     const ofLeaf = listed.get(trees.leafOf(key).leaf)
     if (row === null) {
       ofLeaf?.delete(key.id)
@@ -57,7 +57,7 @@ export async function listLeaves(
     for (const { key, row } of rows) put(key, row)
     return next
   }
-  const readAgain = (key: ObjectKey): void => {
+  const readAgain = (key: ObjectKey) => {
     changedKeys.delete(key.id)
     put(
       key,

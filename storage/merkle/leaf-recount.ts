@@ -46,7 +46,7 @@ export async function recountLeaves(
     // The damaged row may have been counted already, so the leaf stays distrusted.
     distrusted: (_key, leaf) => result.faulty.add(leaf)
   }
-  const correctUpTo = (end: number): void => {
+  const correctUpTo = (end: number) => {
     const differing: number[] = []
     const marks: SystemRowChange[] = []
     for (let leaf = result.end; leaf < end; leaf++) {
@@ -62,7 +62,7 @@ export async function recountLeaves(
     if (differing.length > 0) onDiffering(partition, differing)
     if (marks.length > 0) void store.changeSystemRows(marks)
   }
-  const visit = (slice: Slice<ScannedRow>): void => {
+  const visit = (slice: Slice<ScannedRow>) => {
     const { rows, next } = slice
     scrub?.visit(rows)
     for (const follower of trees.followers) follower.scanned?.(partition, cursor, slice, next ?? to)

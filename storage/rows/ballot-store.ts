@@ -1,6 +1,6 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { sliceRowsMax } from '../../core/limits.ts'
-import { kindRange, type RowRange } from './keys.ts'
+import { kindRange } from './keys.ts'
 import type { Store } from './store.ts'
 
 /** What a replica stores about one partition for its consistent keys. */
@@ -18,7 +18,7 @@ const prefix = 0x61
 const partitionKind = 0x70
 const startKind = 0x73
 
-export const ballotRows: RowRange = kindRange(prefix)
+export const ballotRows = kindRange(prefix)
 
 /**
  * Stores ballot rows and start counters. Each write is a barrier, and a damaged row counts as missing.

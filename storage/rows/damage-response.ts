@@ -20,7 +20,7 @@ export function respondToDamage(
   { log, events, trees, keyOf }: StoreOptions
 ) {
   const unreadable = new Set<string>()
-  const distrust = (key: ObjectKey): void => {
+  const distrust = (key: ObjectKey) => {
     const changes = trees.distrust(key)
     if (changes.length > 0) void store.changeSystemRows(changes)
   }

@@ -85,7 +85,7 @@ export class DiskReads {
   }
 
   /** Spreads the waiting reads over the threads if they are many or slow, because a disk answers parallel reads faster. */
-  readonly #startPoints = (): void => {
+  readonly #startPoints = () => {
     const share = Math.ceil(this.#points.length / this.#inFlightMax)
     const keysMax = Math.min(keysPerCallMax, Math.max(this.#rounds.keysPerCall, share))
     while (this.#points.length > 0 && this.#inFlight < this.#inFlightMax) {

@@ -246,18 +246,18 @@ export function hashOfRowKey(bytes: Buffer, start = 0): number {
   return bytes.readUInt32LE(start + positionOffset + 4)
 }
 
-export const objectsRange: RowRange = kindRange(objectPrefix)
-export const spaceRange: RowRange = kindRange(spacePrefix)
-export const metaRange: RowRange = kindRange(metaPrefix)
-export const chainRange: RowRange = kindRange(chainPrefix)
-export const tableRange: RowRange = kindRange(tablePrefix)
-export const checkpointsRange: RowRange = kindRange(checkpointPrefix)
-export const filtersRange: RowRange = kindRange(filterPrefix)
-export const countsRange: RowRange = kindRange(countPrefix)
-export const countChangesRange: RowRange = kindRange(countChangesPrefix)
-export const journalRange: RowRange = kindRange(journalPrefix)
+export const objectsRange = kindRange(objectPrefix)
+export const spaceRange = kindRange(spacePrefix)
+export const metaRange = kindRange(metaPrefix)
+export const chainRange = kindRange(chainPrefix)
+export const tableRange = kindRange(tablePrefix)
+export const checkpointsRange = kindRange(checkpointPrefix)
+export const filtersRange = kindRange(filterPrefix)
+export const countsRange = kindRange(countPrefix)
+export const countChangesRange = kindRange(countChangesPrefix)
+export const journalRange = kindRange(journalPrefix)
 export const journalHeadKey = journalRange.from
-export const dirtyRange: RowRange = kindRange(dirtyPrefix)
+export const dirtyRange = kindRange(dirtyPrefix)
 
 /** The first `bits` bits of the ring position, at most 32: the object's partition or leaf. */
 export function pieceOf(objectRow: Buffer, bits: number): number {

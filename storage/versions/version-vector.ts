@@ -160,7 +160,7 @@ export function without(vector: VersionVector, dots: readonly Dot[]): VersionVec
   for (const [actor, last] of vector) {
     const epoch = epochOf(actor)
     let from = epoch
-    const keepUpTo = (counter: number): void => {
+    const keepUpTo = (counter: number) => {
       if (counter < from) return
       const rest = from === epoch ? actor : makeActor(incarnationOf(actor), from)
       addDot(left, { actor: rest, counter })

@@ -66,7 +66,7 @@ class Upload {
     return this.#result.promise
   }
 
-  readonly #onData = (chunk: Buffer): void => {
+  readonly #onData = (chunk: Buffer) => {
     const hold = this.#hold
     this.#bytes += chunk.length
     if (this.#bytes > this.#limits.bytesMax) return this.#fail(tooLarge(this.#gateway))
@@ -77,7 +77,7 @@ class Upload {
     if (!hold.tryReserve(this.#bytes - hold.amount, this.#message())) this.#paused = this.#pause()
   }
 
-  readonly #onEnd = (): void => {
+  readonly #onEnd = () => {
     if (this.#paused !== null) {
       void this.#paused.then(this.#onEnd)
       return
@@ -87,7 +87,7 @@ class Upload {
     this.#result.resolve(parts.length === 1 && parts[0] ? parts[0] : Buffer.concat(parts))
   }
 
-  readonly #onClose = (): void => {
+  readonly #onClose = () => {
     if (this.#request.readableEnded) return
     this.#fail(new AnnealError('bad_request', 'the body is incomplete'))
   }

@@ -183,7 +183,7 @@ export class BallotCatchUps implements CatchUpGoals {
     return [...this.#followRing().values()].filter(({ attempt }) => attempt !== null)
   }
 
-  readonly #wake = (): void => {
+  readonly #wake = () => {
     if (this.#state !== 'waiting') return
     this.#state = 'woken'
     this.#stepIn(wakeDelayMs)

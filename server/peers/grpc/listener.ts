@@ -128,7 +128,7 @@ export class GrpcListener implements Listener {
   }
 
   /** The server of grpc-js has no option for its receive window and none against compression. Both need the HTTP/2 stream. */
-  readonly #noteHttp2Stream = (message: unknown): void => {
+  readonly #noteHttp2Stream = (message: unknown) => {
     const event = message as Http2StreamEvent
     const socket = event.stream.session?.socket
     const accepted = socket && this.#sockets.get(remoteOf(socket))

@@ -65,7 +65,7 @@ export class RedisConnection {
     this.#advance()
   }
 
-  readonly #advance = (): void => {
+  readonly #advance = () => {
     const socket = this.#socket
     if (!socket.writable) return
     this.#advanceAlone()

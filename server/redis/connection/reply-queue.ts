@@ -129,7 +129,7 @@ export class ReplyQueue {
     if (bytes < 0 || this.#isShortOfMemory) this.#memory.resize(this.#memory.amount + bytes)
   }
 
-  readonly #flush = (): void => {
+  readonly #flush = () => {
     const { socket, onProgress } = this.#options
     this.#isFlushDue = false
     const parts: Buffer[] = []
