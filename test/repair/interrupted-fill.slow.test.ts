@@ -140,10 +140,12 @@ describe('a fill whose receiver and source are killed', () => {
     }
     const killUnderWrites = async (victim: ServerProcess) => {
       const writing = clients.change([...cluster.nodes, receiver])
+      // On a busy machine, whole pages may have arrived that the receiver has yet to store. The kill loses those.
+      const stored = sum((await treesOf(receiver)).map(({ keys }) => keys))
       const rows = await shipped()
       await victim.end('SIGKILL')
       assert.ok(rows < 0.9 * loadedKeys, `${victim.id} was killed too late, after ${rows} rows`)
-      if (victim === receiver) beforeKill = rows
+      if (victim === receiver) beforeKill = Math.min(rows, stored)
       victim.spawn()
       await writing
     }
