@@ -164,7 +164,7 @@ export const excessiveCases: Cases = [
   ),
   ...refused(/names 10001 keys/, plain('mset … # v', 2 * redisKeysMax + 3)),
   ...refused(/may have 50000 members/, on('set', 'sadd k another')),
-  ...refused(/up to 1000/, plain('script|exists … a; command|info … a; command|docs … a', 1003)),
+  ...refused(/at most 1000/, plain('script|exists … a; command|info … a; command|docs … a', 1003)),
   ...refused(/512 bytes together/, plain('config|get $namePattern a')),
   ...refused(/not supported/, plain('subscribe … +sdown; psubscribe … +sdown', 66)),
   ...refused(/^-EXECABORT/, transaction(undefined, redisKeysMax + 1, 'get k')),
