@@ -330,7 +330,7 @@ export const operationScripts = {
     }
   },
 
-  'a membership change does not repeat the catch-ups of consistent keys': {
+  'a catch-up for votes does not count for the rows of other buckets': {
     spares: 1,
     async play(s) {
       await s.run('A', 'put')
@@ -341,7 +341,8 @@ export const operationScripts = {
       membershipCatchUps.wanted = () => []
       assert.ok(membershipCatchUps.waiting.includes(s.k.partition))
       await s.catchUp('ABCD', 'askProgress')
-      assert.ok(!membershipCatchUps.waiting.includes(s.k.partition))
+      assert.deepEqual(s.node('D').repair.ballots.catchUps.holdups, [])
+      assert.ok(membershipCatchUps.waiting.includes(s.k.partition))
     }
   }
 } satisfies Record<string, Script>
