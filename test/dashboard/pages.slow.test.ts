@@ -81,7 +81,7 @@ describe('the pages of the dashboard', { skip: noBrowser }, () => {
     await act('#quarantined tr:has-text("img") [name="Restore…"]')
     await page.locator('#quarantined tr:has-text("img")').waitFor({ state: 'detached' })
     await act('#quarantined [name="Drop…"]')
-    await shows('#quarantined', /^No version/)
+    await shows('#quarantined', /No version was found in quarantine/)
     assert.equal((await askSecond(`GET ${keyPath('shop', hostile)}`)).text, 'old')
     assert.equal((await askSecond('GET /kv/shop/unwanted')).status, 404)
   })
