@@ -17,6 +17,13 @@ async function writeBallast(s: Stage): Promise<void> {
   await s.cluster.sim.settle(Promise.all(writes))
 }
 
+/** Writes the ballast and `k`, and lets the watermarks pass them. */
+async function writeAndProve(s: Stage): Promise<void> {
+  await writeBallast(s)
+  await s.run('A', 'put')
+  await s.repair('ABC')
+}
+
 function rowsOn(s: Stage, name: string): number {
   const { trees } = s.node(name)
   const partitions = Array.from({ length: trees.partitions }, (_, partition) => partition)
@@ -41,9 +48,7 @@ export const fillScripts = {
   'a wiped replica votes while its other rows are on their way': {
     settings: slowRepair,
     async play(s) {
-      await writeBallast(s)
-      await s.run('A', 'put')
-      await s.repair('ABC')
+      await writeAndProve(s)
       await s.restart('B', new Map())
       await s.repair('ABC')
       assert.ok(s.votes('B'), 'B votes')
@@ -59,9 +64,7 @@ export const fillScripts = {
   'a replica that restarts catches up with one that is being filled': {
     settings: slowRepair,
     async play(s) {
-      await writeBallast(s)
-      await s.run('A', 'put')
-      await s.repair('ABC')
+      await writeAndProve(s)
       await s.restart('B', new Map())
       await s.catchUp('ABC')
       s.only('AB')
@@ -77,9 +80,7 @@ export const fillScripts = {
 
   'two wiped replicas vote after a recovery, also where no consistent key lies': {
     async play(s) {
-      await writeBallast(s)
-      await s.run('A', 'put')
-      await s.repair('ABC')
+      await writeAndProve(s)
       for (const name of 'BC') await s.restart(name, new Map())
       await s.catchUp('ABC')
       s.connect('ABC')
