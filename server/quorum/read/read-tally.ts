@@ -166,19 +166,20 @@ export class ReadTally {
   }
 
   /**
-   * Whether the quorum counts a replica that has lost data, although another could take its place. A and B confirm a write,
-   * A loses its disk, and A and C would answer "not found". A read of one replica promises no overlap anyway.
+   * Whether the quorum counts a replica that has lost data, although another has yet to answer. A and B confirm a write,
+   * A loses its disk, and A and C would answer "not found". A would also say that of every key to a read of one replica.
    */
   reliesOnLossyReplica(isUp: ReplicaFilter): boolean {
-    const lossy = this.#replicas.filter((id) => {
+    const isLossy = (id: string) => {
       const answer = this.#answers.get(id)
       return answer?.kind === 'versions' && answer.mayLackWrites
-    })
-    if (lossy.length === 0 || this.answered === 1) return false
-    const answered = this.replicasWith('versions')
-    const isMet = (counts: ReplicaFilter) =>
-      isMetBy(this.#quorum, (id) => counts(id) && !lossy.includes(id))
-    return !isMet((id) => answered.includes(id)) && isMet(isUp)
+    }
+    const isOpen = (id: string) => isUp(id) && ['unasked', 'awaited'].includes(this.#stateOf(id))
+    return (
+      this.#replicas.some(isLossy) &&
+      !isMetBy(this.#quorum, (id) => this.#counts(id) && !isLossy(id)) &&
+      this.#quorum.some(({ replicas }) => replicas.some(isOpen))
+    )
   }
 
   /** Returns all copies if any two differ, otherwise none. */

@@ -249,6 +249,18 @@ export const plainWriteScripts = {
     }
   },
 
+  'wiped replicas answer before any watermark shows that they are behind': {
+    settings: ['readRepair.mode=off'],
+    async play(stage) {
+      const key = await plainKey(stage)
+      await key.put('A', 'acknowledged', { w: 'all' })
+      await stage.restart('A', new Map())
+      assert.equal((await key.get('A', 'one')).state, 'found')
+      await stage.restart('B', new Map())
+      for (const on of 'AB') assert.equal((await key.get(on, 'quorum')).state, 'found')
+    }
+  },
+
   'a row reverts on its coordinator': {
     async play(stage) {
       const key = await plainKey(stage)

@@ -180,8 +180,8 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/quorum/read/read-tally.ts',
-        find: 'if (lossy.length === 0 ||',
-        replace: 'if (true ||'
+        find: 'this.#replicas.some(isLossy) &&',
+        replace: 'false &&'
       }
     ]
   },
