@@ -159,12 +159,16 @@ export class BallotCatchUps implements CatchUpGoals {
 
   begin(peer: string, free: readonly number[]): PlannedCatchUp {
     const begun: BegunCatchUp[] = []
-    for (const partition of free) {
+    // Partitions whose sessions keep failing must not starve the others.
+    const sessionsOf = (partition: number) =>
+      this.#partitions.get(partition)?.attempt?.sessions ?? 0
+    for (const partition of free.toSorted((a, b) => sessionsOf(a) - sessionsOf(b))) {
       const catchUp = this.#followRing().get(partition)
       const attempt = catchUp?.attempt
       const theirs = attempt?.heard.get(peer)
       if (attempt?.session !== null || theirs === undefined || catchUp?.maySkip(theirs)) continue
       attempt.session = { peer, theirs }
+      attempt.sessions++
       begun.push({ partition, attempt, session: attempt.session })
       if (begun.length === partitionsPerSession) break
     }

@@ -44,6 +44,8 @@ export interface CatchUpAttempt {
   readonly name: string
   readonly heard: Map<string, PeerBallots>
   readonly caughtUp: Map<string, PeerBallots>
+  /** The number of sessions that have begun. */
+  sessions: number
   /** The session in progress. It is void once this is null again. */
   session: { readonly peer: string; readonly theirs: PeerBallots } | null
 }
@@ -111,7 +113,14 @@ export class PartitionCatchUp {
     if (this.attempt !== null) return
     const goal = this.#goal
     const name = this.#nameOf(goal)
-    this.#attempt = goal && { goal, name, heard: new Map(), caughtUp: new Map(), session: null }
+    this.#attempt = goal && {
+      goal,
+      name,
+      heard: new Map(),
+      caughtUp: new Map(),
+      sessions: 0,
+      session: null
+    }
   }
 
   #nameOf(goal: BallotGoal | null): string {
