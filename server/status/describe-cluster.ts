@@ -88,7 +88,10 @@ function healthOf(
   const problem = findings.find(({ severity }) => severity === 'problem')
   if (problem?.kind === 'votes') return { state: 'unavailable', summary: problem.text, ...figures }
   if (problem !== undefined) {
-    const summary = figures.copiesMissing > 0 ? text : `${text}, but ${problem.text}`
+    const summary =
+      figures.copiesMissing > 0 || text.startsWith(problem.text)
+        ? text
+        : `${text}, but ${problem.text}`
     return { state: 'degraded', summary, ...figures }
   }
   if (laggingNodes.length === 0) return { state: 'healthy', summary: text, ...figures }
