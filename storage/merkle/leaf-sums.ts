@@ -1,4 +1,5 @@
 import { assert } from '../../core/assert.ts'
+import { asBuffer } from '../../core/bytes.ts'
 
 /** The row count and four 32-bit sums. */
 const lanes = 5
@@ -82,10 +83,9 @@ export class LeafSums {
   #add(leaf: number, digest: Uint8Array, sign: 1 | -1): void {
     const at = leaf * lanes
     this.#lanes[at] = (this.#lanes[at] ?? 0) + sign
+    const bytes = asBuffer(digest)
     for (let i = 0; i < 4; i++) {
-      let lane = 0
-      for (let byte = i * 4; byte < i * 4 + 4; byte++) lane = lane * 256 + (digest[byte] ?? 0)
-      this.#lanes[at + 1 + i] = (this.#lanes[at + 1 + i] ?? 0) + sign * lane
+      this.#lanes[at + 1 + i] = (this.#lanes[at + 1 + i] ?? 0) + sign * bytes.readUInt32BE(4 * i)
     }
   }
 }

@@ -42,10 +42,10 @@ export async function chooseStreams(
   trees: SnapshotTrees,
   rowCounts: readonly number[]
 ): Promise<RowStream[]> {
-  const partitions = [...trees.keys()]
-  const counts = split(rowCounts, Array(trees.size).fill(treeFanOut))
+  const parts = split(rowCounts, Array(trees.size).fill(treeFanOut))
+  const counts = new Map(trees.keys().map((partition, i) => [partition, parts[i]]))
   const streamsIn = (tree?: PartitionSnapshot | null) =>
-    tree ? streamsOf(context, tree, counts[partitions.indexOf(tree.partition)] ?? []) : []
+    tree ? streamsOf(context, tree, counts.get(tree.partition) ?? []) : []
   const chosen = context.spec.partitions.filter((one) => streamsIn(trees.get(one)).length > 0)
   if (chosen.length === 0) return []
   // Clients may have written to both sides since this node took its snapshots.
