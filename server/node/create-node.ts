@@ -1,8 +1,6 @@
 import { deadlinesOf } from '../../core/time-limit.ts'
 import { PriorityMarks } from '../../repair/schedule/priority-marks.ts'
-import { partitionOf } from '../../ring/ring-position.ts'
 import { SpaceReclaim } from '../../storage/leveldb/space-reclaim.ts'
-import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { openRequests } from '../data/open-requests.ts'
 import { Founding } from '../membership/founding.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
@@ -119,7 +117,6 @@ function coordinatorContext(
   handoff: HintedHandoff
 ): CoordinatorContext {
   const { cluster, peers } = core
-  const partitionOfKey = (key: ObjectKey) => partitionOf(key.ringPosition, core.partitions)
   return {
     ...core,
     ...replica,
@@ -127,8 +124,6 @@ function coordinatorContext(
     deadlines: deadlinesOf(core.timers),
     slowPeers: new SlowPeers(core.clock),
     documentTurns: new DocumentTurns(core.clock, core.timers),
-    partitionOf: partitionOfKey,
-    replicasOf: (key) => cluster.ring.replicas(partitionOfKey(key)),
     regionOf: cluster.regionOf,
     isUp: peers.isRunning,
     hints: handoff.local,

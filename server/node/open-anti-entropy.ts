@@ -32,15 +32,7 @@ export function openAntiEntropy(
     Replica: typeof AntiEntropyReplica,
     { facts, standings }: RepairParts['replica']['forVotes']
   ) => {
-    const { generations } = core.cluster
-    const local = new Replica({
-      ...core,
-      ...replica,
-      ...config.tombstones,
-      generations,
-      facts,
-      standings
-    })
+    const local = new Replica({ ...core, ...replica, ...config.tombstones, facts, standings })
     return openSessions(core, { replica: local, budget: governor.budget, requestFailures }, facts)
   }
   const rows = scheduleRows(core.store, core.disk)
@@ -62,8 +54,6 @@ export function openAntiEntropy(
     flushWatermarks: () => replica.watermarks.flush(),
     isUp: (peer) => peers.isUp(peer),
     incompatibility: (peer) => incompatibility(core, peer),
-    isFar: (peer) => core.cluster.isFar(peer),
-    keysIn: (partition) => core.trees.keysIn(partition),
     keysOf: (peer) => keysOf(core, peer),
     pace: () => governor.pace,
     hintsBetween: (peer) => precedence.hintsBetween(peer),

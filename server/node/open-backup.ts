@@ -41,7 +41,6 @@ export function openNodeBackup(node: NodeParts): NodeBackup {
     ...node,
     budget,
     hints: node.handoff.store,
-    generations: node.cluster.generations,
     async checkReadable(partition, asking) {
       if (!(await replica.standings.mayServeAfterStartup(partition, asking))) throw behindError()
       await keeper.ready(partition)

@@ -1,4 +1,6 @@
 import type { Member } from '../../ring/member.ts'
+import { partitionOf } from '../../ring/ring-position.ts'
+import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { ClusterState } from '../cluster/cluster-state.ts'
 import { DataDirectory } from '../cluster/data-directory.ts'
 import { Eras } from '../cluster/eras.ts'
@@ -43,6 +45,7 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
   const links = { ...ports, selfId: self.id, cluster, peers }
   const relays = new Relays({ ...links, batchMs: config.replication.regionBatchMs })
   const clock = openClock(ports, store, cluster, peers)
+  const partitionOfKey = (key: ObjectKey) => partitionOf(key.ringPosition, partitions)
   return {
     ...links,
     ...storage,
@@ -55,9 +58,17 @@ export async function openCore(ports: NodePorts, storage: NodeStorage) {
     partitions,
     /** How often background work checks for something to do. */
     pollMs: Math.min(Math.max(config.cluster.heartbeatMs, pollMsMin), pollMsMax),
+    generations: cluster.generations,
+    agreedMs: () => clock.agreedMs(),
     ring: () => cluster.ring,
+    isRingUnknown: () => cluster.id === null,
+    isChanging: () => cluster.ring.phase !== 'settled',
+    partitionOf: partitionOfKey,
+    replicasOf: (key: ObjectKey) => cluster.ring.replicas(partitionOfKey(key)),
     isReplica: (partition: number) => cluster.ring.holds(partition, config.node.id),
     regionOf: (id: string) => cluster.ring.regionOf(id),
+    isFar: (id: string) => cluster.isFar(id),
+    keysIn: (partition: number) => storage.trees.keysIn(partition),
     changesIn: (partition: number) => storage.trees.of(partition).changes
   }
 }

@@ -11,12 +11,10 @@ export function openGovernor(core: NodeCore, replica: Replica): Governor {
     bytesPerSecondMaxAcrossRegions: repair.maxBytesPerSecondAcrossRegions,
     latencyTargetMs: repair.latencyTargetMs,
     pendingBytesTarget: core.pendingBytesMax / 2,
-    isFar: (peer) => core.cluster.isFar(peer),
     sample: () => ({
       eventLoopDelayMs: core.eventLoopDelayMs(),
       pendingBytes: core.store.pendingBytes,
-      isUrgent:
-        replica.needsRepair() || core.peers.isAnyBehind || core.cluster.ring.phase !== 'settled'
+      isUrgent: replica.needsRepair() || core.peers.isAnyBehind || core.isChanging()
     })
   })
 }

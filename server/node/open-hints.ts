@@ -6,7 +6,6 @@ import type { DeliveryOutcome, DeliveryVerdict } from '../../repair/hinted-hando
 import type { Budget } from '../../repair/pacing/budget.ts'
 import { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import { handoverQuorum, isMetBy } from '../../ring/quorum.ts'
-import { partitionOf } from '../../ring/ring-position.ts'
 import { HintStore } from '../../storage/hints/hint-store.ts'
 import { DamagedRowError } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
@@ -30,7 +29,6 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
   const settings = core.config.hints
   const parts = {
     ...core,
-    partitionOf: (key: ObjectKey) => partitionOf(key.ringPosition, core.partitions),
     onRangeMissed: (partition: number, target: string) => core.marks.missed(partition, target)
   }
   const hints = await HintStore.open({
@@ -51,10 +49,8 @@ export async function openHints(core: NodeCore, replica: Replica, budget: Budget
     timers: peers.polls,
     deadlines: deadlinesOf(core.timers),
     maxAgeMs: settings.maxAgeMs,
-    replicasOf: (key) => cluster.ring.replicas(parts.partitionOf(key)),
     isMajority: (key, ids) =>
       isMetBy(handoverQuorum(cluster.ring, parts.partitionOf(key)), (id) => ids.includes(id)),
-    generations: cluster.generations,
     ringEpoch: () => cluster.ring.epoch,
     isLeaving: () => !cluster.ring.memberIds.includes(selfId),
     canTake: (id, kind) => (id === selfId ? core.accepts(kind) : peers.accepts(id, kind)),

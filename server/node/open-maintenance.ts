@@ -10,16 +10,14 @@ import type { RepairParts } from './repair-parts.ts'
 
 /** Assembles the periodic work on the node's own rows: the scrub, and the collection of tombstones and dropped rows. */
 export function openMaintenance(core: NodeCore, { replica, governor, requests }: RepairParts) {
-  const { config, store } = core
+  const { config } = core
   const timeoutMs = config.http.defaultTimeoutMs
   const fromAll = { r: 'all', sloppy: false, atLeast: null, timeoutMs } as const
-  const { generations } = core.cluster
-  const droppedRows = new DroppedRows({ ...core, quarantine: replica.quarantine, generations })
+  const droppedRows = new DroppedRows({ ...core, quarantine: replica.quarantine })
   const readFromAll = (key: ObjectKey) => requests.reads.read(key, fromAll)
   const tombstoneCollector = new TombstoneCollector({
     ...core,
     watermarks: replica.watermarks,
-    agreedMs: () => core.clock.agreedMs(),
     graceMs: config.tombstones.graceMs,
     endDocument: requests.endDocument,
     mayHaveHints: (partition) => mayHaveHints(core, partition),
@@ -36,13 +34,12 @@ export function openMaintenance(core: NodeCore, { replica, governor, requests }:
   })
   const tasks = maintenanceTasks({
     ...core,
-    keysIn: (partition) => core.trees.keysIn(partition),
     scrub,
     governor,
     tombstoneCollector,
     droppedRows,
     acceptsWrites,
-    healDamage: () => healDamage({ store, generations, droppedRows, readFromAll })
+    healDamage: () => healDamage({ ...core, droppedRows, readFromAll })
   })
   return { tombstoneCollector, droppedRows, scrub, tasks }
 }

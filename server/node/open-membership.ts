@@ -40,7 +40,6 @@ export function openHandover(core: NodeCore, { governor, handoff }: RepairParts)
     ...core,
     governor,
     hints: handoff.store,
-    generations: cluster.generations,
     isRingKnown: () =>
       cluster.id !== null && peers.awaited.length === 0 && cluster.self?.state !== 'removed',
     async compare(peer, partition, digests) {

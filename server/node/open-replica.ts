@@ -8,7 +8,6 @@ import { StartupReadGate } from '../../repair/tombstones/startup-read-gate.ts'
 import { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import { WatermarkAges } from '../../repair/tombstones/watermark-lag.ts'
 import type { Watermarks } from '../../repair/tombstones/watermarks.ts'
-import { partitionOf } from '../../ring/ring-position.ts'
 import { BallotStore } from '../../storage/rows/ballot-store.ts'
 import { QuarantineStore } from '../../storage/rows/quarantine-store.ts'
 import { WatermarkStore } from '../../storage/rows/watermark-store.ts'
@@ -51,8 +50,6 @@ export async function openReplica(core: NodeCore) {
     ballots,
     quarantine,
     peerCheck,
-    generations: cluster.generations,
-    agreedMs: () => clock.agreedMs(),
     standings,
     voteStandings,
     checkRows: (key) => core.keeper.check(key)
@@ -125,11 +122,11 @@ function endLossIfRepaired({ cluster, partitions, isReplica }: NodeCore, standin
   cluster.standing.setHadLoss(false)
 }
 
-function createPeerCheck({ selfId, cluster, peers, partitions }: NodeCore, watermarks: Watermarks) {
+function createPeerCheck({ selfId, replicasOf, peers }: NodeCore, watermarks: Watermarks) {
   return new PeerCheck({
     selfId,
     reports: watermarks.reports,
-    replicasOf: (key) => cluster.ring.replicas(partitionOf(key.ringPosition, partitions)),
+    replicasOf,
     async request(peer, fields) {
       const body = { kind: 'peerCheck', ...fields } as const
       const outcome = await peers.ask(peer, 'small', body, peerCheckTimeoutMs)
@@ -146,8 +143,6 @@ function openNodeWatermarks(core: NodeCore, ages: WatermarkAges) {
       const replicas = cluster.ring.replicas(partition)
       return cluster.ring.pending(partition).includes(selfId) ? [...replicas, selfId] : replicas
     },
-    isRingUnknown: () => cluster.id === null,
-    isChanging: () => cluster.ring.phase !== 'settled',
     store: new WatermarkStore(store, core.partitions),
     onWatermark: (partition) => ages.reset(partition),
     onInSync: (partition) => core.trees.confirm(partition),

@@ -15,12 +15,7 @@ export function openReportGossip(
 ): ReportGossip {
   const { selfId, cluster, store, peers } = core
   const isHeldBy = (partition: number, id: string) => cluster.ring.holds(partition, id)
-  const sources = {
-    ...core,
-    hints: handoff.store,
-    isRingUnknown: () => cluster.id === null,
-    isChanging: () => cluster.ring.phase !== 'settled'
-  }
+  const sources = { ...core, hints: handoff.store }
   return new ReportGossip({
     ...core,
     timers: peers.polls,

@@ -318,9 +318,10 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/node/create-node.ts',
-        find: 'cluster.ring.replicas(partitionOfKey(key))',
-        replace:
-          'cluster.ring.preferenceList(partitionOfKey(key)).filter(peers.isRunning).slice(0, 3)'
+        find: 'isUp: peers.isRunning,',
+        replace: `isUp: peers.isRunning,
+    replicasOf: (key) =>
+      cluster.ring.preferenceList(core.partitionOf(key)).filter(peers.isRunning).slice(0, 3),`
       },
       {
         file: 'server/quorum/write/route-write.ts',
