@@ -1,13 +1,13 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import type { Log } from '../../core/ports.ts'
+import type { Store } from '../../storage/rows/store.ts'
 import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
 
-/** Stores one record per peer. */
-export interface LedgerStorage {
-  read(peer: string): Uint8Array | null
-  write(peer: string, record: Uint8Array): Promise<void>
-}
+export type MetaStore = Pick<Store, 'readMeta' | 'writeMeta'>
+
+/** The ledger has one row for each peer. */
+const rowPrefix = 'repair-ledger '
 
 /** The repair history of one partition with one peer. Only the `LedgerRecord` part is stored. */
 export interface LedgerEntry extends LedgerRecord, Omit<PartitionOutcome, 'verdict'> {
@@ -40,7 +40,7 @@ const blank: Omit<LedgerEntry, 'partition'> = {
  * depend on it, so a lost record only costs a session.
  */
 export class Ledger {
-  readonly #storage: LedgerStorage
+  readonly #store: MetaStore
   readonly #log: Log
   readonly #peers = new Map<string, PeerLedger>()
   #lastMark = 0
@@ -48,8 +48,8 @@ export class Ledger {
   /** Called for each partition that a session has found equal. */
   onEqual = (_peer: string, _partition: number) => {}
 
-  constructor(storage: LedgerStorage, log: Log) {
-    this.#storage = storage
+  constructor(store: MetaStore, log: Log) {
+    this.#store = store
     this.#log = log
   }
 
@@ -136,7 +136,8 @@ export class Ledger {
 
   #load(peer: string): PeerLedger {
     const ledger: PeerLedger = { entries: new Map(), marks: new Map() }
-    const bytes = this.#storage.read(peer)
+    // A damaged record counts as missing, which only costs one more session.
+    const bytes = this.#store.readMeta(rowPrefix + peer)
     try {
       for (const record of bytes === null ? [] : decodeLedger(bytes)) {
         ledger.entries.set(record.partition, { ...blank, ...record })
@@ -152,7 +153,10 @@ export class Ledger {
 
   async #write(peer: string): Promise<void> {
     try {
-      await this.#storage.write(peer, encodeLedger([...this.#of(peer).entries.values()]))
+      await this.#store.writeMeta(
+        rowPrefix + peer,
+        encodeLedger([...this.#of(peer).entries.values()])
+      )
     } catch (thrown) {
       this.#log.warn({ peer, error: String(thrown) }, 'could not write the repair ledger')
     }

@@ -1,3 +1,4 @@
+import { AnnealError } from '../../core/errors.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
@@ -9,11 +10,10 @@ import type { Pace } from '../pacing/rate-control.ts'
 import { CatchUpDriver, type CatchUpDriverOptions, type CatchUpGoals } from './catch-up-driver.ts'
 import { IncomingSessions, type IncomingSessionsOptions } from './incoming-sessions.ts'
 import type { PriorityReason } from './ledger.ts'
-import { Ledger, type LedgerStorage } from './ledger.ts'
+import { Ledger, type MetaStore } from './ledger.ts'
 import { OutgoingSessions, type OutgoingSessionsOptions } from './outgoing-sessions.ts'
 import { RepairRuns, type RunPorts } from './repair-runs.ts'
 import { RoundPlanner, type RoundPlannerOptions } from './round-planner.ts'
-import type { PauseStorage } from './schedule-rows.ts'
 import { type BackgroundSession, type RepairPeer, Scheduler } from './scheduler.ts'
 import { type QueueEntry, startDueSessions } from './session-queue.ts'
 import { SessionTotals } from './session-totals.ts'
@@ -42,10 +42,13 @@ interface RepairServiceOptions
   readonly forVotes: Pick<RepairServiceOptions, 'startSession' | 'createResponder'>
   /** Whether this node or the peer must catch up before it votes on consistent keys. */
   readonly awaitsVotes: (peer: string) => boolean
-  readonly storage: LedgerStorage
-  readonly paused: PauseStorage
+  readonly store: MetaStore
+  /** `unlessFull` waits for a write, but rejects with `disk_full` if the disk fills up first. */
+  readonly disk: { unlessFull(written: Promise<void>): Promise<void> }
 }
 
+/** Keeps an operator's pause of background repair across restarts. */
+const pausedRow = 'repair-paused'
 const stepMsMin = 20
 /** A paused session keeps its partitions locked against other peers, so it ends after this. */
 const pausedSessionMsMax = 10_000
@@ -80,9 +83,9 @@ export class RepairService {
 
   constructor(options: RepairServiceOptions) {
     this.#options = options
-    this.#isPaused = options.paused.read()
+    this.#isPaused = options.store.readMeta(pausedRow)?.[0] === 1
     this.#scheduler = new Scheduler({ ...options, start: this.#runBackground })
-    this.ledger = new Ledger(options.storage, options.log)
+    this.ledger = new Ledger(options.store, options.log)
     this.#planner = new RoundPlanner(options, this.ledger)
     this.ledger.onEqual = (peer, partition) => this.#planner.foundEqual(peer, partition)
     const { outgoing, incoming } = this.#openSessions(options)
@@ -179,13 +182,23 @@ export class RepairService {
   async pause(): Promise<void> {
     this.#isPaused = true
     this.outgoing.cancel('background repair was paused', null)
-    await this.#options.paused.write(true)
+    await this.#savePause(true)
   }
 
   async resume(): Promise<void> {
     this.#isPaused = false
     this.wake()
-    await this.#options.paused.write(false)
+    await this.#savePause(false)
+  }
+
+  async #savePause(paused: boolean): Promise<void> {
+    const { store, disk } = this.#options
+    try {
+      await disk.unlessFull(store.writeMeta(pausedRow, Uint8Array.of(paused ? 1 : 0)))
+    } catch (thrown) {
+      // The pause applies at once, so on a full disk the operator need not wait until it is durable.
+      if (AnnealError.from(thrown).code !== 'disk_full') throw thrown
+    }
   }
 
   /** Compares the partition ahead of schedule, with the target or else with all other replicas. */

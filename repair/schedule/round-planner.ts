@@ -3,6 +3,8 @@ import type { Clock } from '../../core/ports.ts'
 import { counterpart } from '../../ring/counterpart.ts'
 import type { Ring } from '../../ring/ring.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
+import type { WatermarkFacts } from '../tombstones/watermark-facts.ts'
+import type { WatermarkLag } from '../tombstones/watermark-lag.ts'
 import type { Ledger } from './ledger.ts'
 
 export interface RoundPlannerOptions {
@@ -24,12 +26,8 @@ export interface RoundPlannerOptions {
   /** A number that grows with every change of the partition's rows. */
   readonly changesIn: (partition: number) => number
   readonly trees: Pick<MerkleTrees, 'changes'>
-  /** See `WatermarkLag`. */
-  readonly awaitsProof: (peer: string, partition: number, isAllUp: boolean) => boolean
-  /** See `WatermarkFacts`. */
-  readonly hasUpdatesFor: (peer: string, partition: number) => boolean
-  /** See `WatermarkFacts`. */
-  readonly awaitsConfirmation: (peer: string, partition: number) => boolean
+  readonly lag: Pick<WatermarkLag, 'awaitsProof'>
+  readonly facts: Pick<WatermarkFacts, 'hasUpdatesFor' | 'awaitsConfirmation'>
 }
 
 /** Every partition is compared with every replica once in this many intervals, changed or not. */
@@ -121,23 +119,23 @@ export class RoundPlanner {
     const { clock, intervalMs, changesIn } = this.#options
     const fullRoundMs = fullRoundIntervals * intervalMs
     const stage = this.stageWith(peer)
-    const { selfId, ring, isUp, regionOf } = this.#options
-    const { awaitsProof, hasUpdatesFor, awaitsConfirmation } = this.#options
+    const { selfId, ring, isUp, regionOf, lag, facts } = this.#options
     const isFar = regionOf(peer) !== regionOf(selfId)
     return shared.filter((partition) => {
       const equalAt = this.#equalAt.get(peer)?.get(partition)
       const lastEqualMs = this.#ledger.entry(partition, peer).lastEqualMs ?? 0
       const isStale = equalAt === undefined || Math.abs(clock.now() - lastEqualMs) >= fullRoundMs
       if (!this.#isRegular(peer, partition)) {
-        const isNeeded = isStale || awaitsConfirmation(peer, partition)
+        const isNeeded = isStale || facts.awaitsConfirmation(peer, partition)
         return isNeeded && !this.awaitsDelegates(peer, partition)
       }
-      if (isStale || equalAt !== changesIn(partition) || hasUpdatesFor(peer, partition)) return true
+      if (isStale || equalAt !== changesIn(partition) || facts.hasUpdatesFor(peer, partition))
+        return true
       // Proofs of other pairs are worth fetching only if all replicas can give theirs. Delegates send theirs as updates.
       const replicas = ring().replicas(partition)
       const fetches =
         (!isFar || stage === stagesMax) && replicas.every((id) => id === selfId || isUp(id))
-      return awaitsProof(peer, partition, fetches)
+      return lag.awaitsProof(peer, partition, fetches)
     })
   }
 
@@ -149,12 +147,12 @@ export class RoundPlanner {
   awaitsDelegates(peer: string, partition: number): boolean {
     if (this.#isRegular(peer, partition)) return false
     const { selfId, ring, intervalMs, upForMs } = this.#options
-    const { isBehind, isPeerRepairing, awaitsConfirmation } = this.#options
+    const { isBehind, isPeerRepairing, facts } = this.#options
     const intervals = upForMs(peer) / intervalMs
     // The delegates need some time to begin.
     if (intervals < 1 && this.stageWith(peer) < 3) return true
     // An overloaded cluster always moves some rows, and a node that has crashed holds up the watermark until its proof.
-    const isPressing = awaitsConfirmation(peer, partition) && !isBehind(selfId)
+    const isPressing = facts.awaitsConfirmation(peer, partition) && !isBehind(selfId)
     if (intervals >= (isPressing ? fullRoundIntervals : healingIntervalsMax)) return false
     return this.isRepairing || ring().replicas(partition).some(isPeerRepairing)
   }

@@ -5,7 +5,6 @@ import { Responder, type ResponderReport } from '../../repair/anti-entropy/respo
 import type { SessionRequest } from '../../repair/schedule/outgoing-sessions.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
 import { RoundPrecedence } from '../../repair/schedule/round-precedence.ts'
-import { scheduleRows } from '../../repair/schedule/schedule-rows.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
@@ -35,7 +34,6 @@ export function openAntiEntropy(
     const local = new Replica({ ...core, ...replica, ...config.tombstones, facts, standings })
     return openSessions(core, { replica: local, budget: governor.budget, requestFailures }, facts)
   }
-  const rows = scheduleRows(core.store, core.disk)
   const events = repairEvents(core.selfId, parts.history)
   const service = new RepairService({
     ...core,
@@ -45,8 +43,6 @@ export function openAntiEntropy(
     forVotes: open(ConsistentReplica, replica.forVotes),
     ballotCatchUps: ballots,
     awaitsVotes: (peer) => precedence.awaitsVotes(peer),
-    storage: rows.ledger,
-    paused: rows.pause,
     timers: peers.polls,
     filled: replica.filled,
     newestLayout: () => core.cluster.newestLayout,
@@ -64,9 +60,8 @@ export function openAntiEntropy(
     isBehind: (id) => (id === core.selfId ? replica.needsRepair() : peers.isBehind(id)),
     isPeerRepairing: (peer) => peers.isRepairing(peer),
     hintsDelivered: () => handoff.delivery.counters.delivered,
-    awaitsProof: (...what) => replica.watermarks.lag.awaitsProof(...what),
-    hasUpdatesFor: (peer, partition) => replica.facts.hasUpdatesFor(peer, partition),
-    awaitsConfirmation: (peer, partition) => replica.facts.awaitsConfirmation(peer, partition),
+    lag: replica.watermarks.lag,
+    facts: replica.facts,
     copiesOf: (partition) => copiesOf(core, partition)
   })
   return { service, requestFailures }

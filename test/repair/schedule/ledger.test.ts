@@ -8,7 +8,7 @@ import {
   encodeLedger,
   Ledger,
   type LedgerRecord,
-  type LedgerStorage,
+  type MetaStore,
   priorityReasons
 } from '../../../repair/schedule/ledger.ts'
 import { lawRuns } from '../../core/law-runs.ts'
@@ -22,13 +22,13 @@ const log: Log = {
   error: (_fields, message) => errors.push(message)
 }
 
-function memory(): LedgerStorage & { readonly records: Map<string, Uint8Array> } {
-  const records = new Map<string, Uint8Array>()
+function memory(): MetaStore & { readonly records: Map<string, Buffer> } {
+  const records = new Map<string, Buffer>()
   return {
     records,
-    read: (peer) => records.get(peer) ?? null,
-    write: async (peer, record) => {
-      records.set(peer, record)
+    readMeta: (name) => records.get(name) ?? null,
+    writeMeta: async (name, content) => {
+      records.set(name, Buffer.from(content))
     }
   }
 }
@@ -95,7 +95,7 @@ describe('the ledger', () => {
 
   it('logs and ignores an unreadable record', () => {
     const storage = memory()
-    storage.records.set('n2', Uint8Array.of(9, 9, 9))
+    storage.records.set('repair-ledger n2', Buffer.of(9, 9, 9))
     errors.length = 0
     assert.equal(new Ledger(storage, log).entry(0, 'n2').lastEqualMs, null)
     assert.deepEqual(errors, ['the repair ledger cannot be read'])

@@ -61,11 +61,10 @@ function setUp(options: { readonly answer?: Script } = {}) {
   const time = new VirtualTime()
   const begun: Begun[] = []
   const down = new Set<string>()
-  const records = new Map<string, Uint8Array>()
+  const records = new Map<string, Buffer>()
   const world = {
     ring: ringWith('n1', 'n2', 'n3'),
     pace: { state: 'running', bytesPerSecond: 1, reason: '' } satisfies Pace as Pace,
-    paused: false,
     awaitsVotes: false,
     concurrency: 2
   }
@@ -104,25 +103,19 @@ function setUp(options: { readonly answer?: Script } = {}) {
         return time.nowMs
       }
     },
-    awaitsProof: () => false,
-    hasUpdatesFor: () => false,
-    awaitsConfirmation: () => false,
+    lag: { awaitsProof: () => false },
+    facts: { hasUpdatesFor: () => false, awaitsConfirmation: () => false },
     isFar: () => false,
     incompatibility: () => null,
     hintsBetween: () => 0,
     pace: () => world.pace,
-    storage: {
-      read: (peer) => records.get(peer) ?? null,
-      write: async (peer, record) => {
-        records.set(peer, record)
+    store: {
+      readMeta: (name) => records.get(name) ?? null,
+      writeMeta: async (name, content) => {
+        records.set(name, Buffer.from(content))
       }
     },
-    paused: {
-      read: () => world.paused,
-      write: async (paused) => {
-        world.paused = paused
-      }
-    },
+    disk: { unlessFull: (written) => written },
     refreshReports: async () => [],
     startSession: (request) => startSession(request, time, begun, options.answer),
     keysIn: () => 0,
@@ -231,7 +224,7 @@ describe('the repair service', () => {
   })
 
   it('starts only requested repairs while an operator has paused it', async () => {
-    const { time, service, begun, world } = setUp({ answer: () => null })
+    const { time, service, begun, records } = setUp({ answer: () => null })
     service.start()
     await time.advance(2500)
     await service.pause()
@@ -239,7 +232,7 @@ describe('the repair service', () => {
       begun.map(({ cancelled }) => cancelled),
       ['background repair was paused']
     )
-    assert.equal(world.paused, true)
+    assert.deepEqual(records.get('repair-paused'), Buffer.of(1))
     await time.advance(10 * intervalMs)
     assert.equal(begun.length, 1)
     assert.equal(service.reasonFor('n2'), 'paused by an operator')

@@ -15,7 +15,7 @@ describe('the rounds between two regions', () => {
     const time = new VirtualTime()
     const members = ['eu1', 'eu2', 'us1', 'us2'].map((id) => memberOf(id))
     const ring = foundedRing(members, { partitions: partitions.length, replication: { n: 4 } })
-    const ledger = new Ledger({ read: () => null, write: async () => {} }, silentLog)
+    const ledger = new Ledger({ readMeta: () => null, writeMeta: async () => {} }, silentLog)
     let hasProof = false
     const planner = new RoundPlanner(
       {
@@ -32,9 +32,8 @@ describe('the rounds between two regions', () => {
         regionOf: (id) => id.slice(0, 2),
         changesIn: () => 0,
         trees: { changes: 0 },
-        awaitsProof: () => !hasProof,
-        hasUpdatesFor: () => false,
-        awaitsConfirmation: () => !hasProof
+        lag: { awaitsProof: () => !hasProof },
+        facts: { hasUpdatesFor: () => false, awaitsConfirmation: () => !hasProof }
       },
       ledger
     )

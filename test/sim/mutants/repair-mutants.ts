@@ -323,7 +323,7 @@ export const repairMutants: readonly Mutant[] = [
     situation: busyOperators,
     edits: [
       {
-        file: 'repair/schedule/schedule-rows.ts',
+        file: 'repair/schedule/repair-service.ts',
         find: 'Uint8Array.of(paused ? 1 : 0)',
         replace: 'Uint8Array.of(paused ? 0 : 0)'
       }
