@@ -1,3 +1,4 @@
+import type { TreeSnapshot } from '../../storage/merkle/tree-snapshot.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Version, Versions } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
@@ -21,18 +22,8 @@ export interface FactOffer {
   readonly partitions: readonly number[]
 }
 
-/** A copy of one partition's tree. Digests are 16 bytes; levels are 0 (root), 1 (16), 2 (256) and 3 (1024 leaves). */
-export interface PartitionSnapshot {
-  /** Unique within the process. */
-  readonly id: number
-  readonly partition: number
-  /** The number of rows. */
-  readonly keys: number
-  /** The number of rows below each node of level 1. */
-  readonly subtreeRows: readonly number[]
-  readonly root: Uint8Array
-  node(level: number, index: number): Uint8Array
-}
+/** The public part of a `TreeSnapshot`. */
+export type PartitionSnapshot = Pick<TreeSnapshot, keyof TreeSnapshot>
 
 /** A row without its large values. */
 export interface ComparedRow {

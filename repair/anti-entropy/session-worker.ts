@@ -2,7 +2,7 @@ import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, Timers } from '../../core/ports.ts'
-import { tooLate, withTimeLimit } from '../../core/time-limit.ts'
+import { type Deadline, tooLate, withTimeLimit } from '../../core/time-limit.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import type { ReceiveOutcome } from '../ingest/ingest.ts'
 import type { Budget } from '../pacing/budget.ts'
@@ -18,10 +18,6 @@ export interface SessionPorts {
   readonly clock: Clock
   readonly timers: Timers
   readonly budget: Budget
-}
-
-export interface SessionTimer {
-  cancel(): void
 }
 
 /** The number of partitions that are processed between two looks at the clock. */
@@ -42,7 +38,7 @@ const urgentListings = 16
 export class SessionWorker {
   readonly #ports: SessionPorts
   readonly #peer: string
-  readonly #timers = new Set<SessionTimer>()
+  readonly #timers = new Set<Deadline>()
   readonly #ingesting = new Mutex()
   readonly #listing = new Mutex()
   readonly #slicing = new Mutex()
@@ -104,13 +100,13 @@ export class SessionWorker {
   }
 
   /** Sets a timer that `stop` cancels. */
-  deadline(callback: () => void, delayMs: number): SessionTimer {
+  deadline(callback: () => void, delayMs: number): Deadline {
     const { timers } = this.#ports
     const handle = timers.set(() => {
       this.#timers.delete(timer)
       callback()
     }, delayMs)
-    const timer: SessionTimer = {
+    const timer: Deadline = {
       cancel: () => {
         timers.clear(handle)
         this.#timers.delete(timer)

@@ -1,4 +1,5 @@
-import { Initiator } from '../../repair/anti-entropy/initiator/initiator.ts'
+import { increaseCount } from '../../core/increase-count.ts'
+import { initiateSession } from '../../repair/anti-entropy/initiator/initiator.ts'
 import type { InitiatorOptions } from '../../repair/anti-entropy/initiator/request-retry.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder, type ResponderReport } from '../../repair/anti-entropy/responder/responder.ts'
@@ -26,13 +27,13 @@ export function openAntiEntropy(
   const { config, peers } = core
   const { replica, governor, handoff } = parts
   const precedence = new RoundPrecedence({ ...core, replica, hints: handoff.store })
-  const requestFailures = new Map<string, number>()
+  const { request, requestFailures } = countedRequests(core)
   const open = (
     Replica: typeof AntiEntropyReplica,
     { facts, standings }: RepairParts['replica']['forVotes']
   ) => {
     const local = new Replica({ ...core, ...replica, ...config.tombstones, facts, standings })
-    return openSessions(core, { replica: local, budget: governor.budget, requestFailures }, facts)
+    return openSessions(core, { replica: local, budget: governor.budget, request }, facts)
   }
   const events = repairEvents(core.selfId, parts.history)
   const service = new RepairService({
@@ -70,23 +71,34 @@ export function openAntiEntropy(
 /** Builds both sides of one kind of session. They share the local replica and the partition locks. */
 function openSessions(
   core: NodeCore,
-  shared: Pick<InitiatorOptions, 'replica' | 'budget' | 'requestFailures'>,
+  shared: Pick<InitiatorOptions, 'replica' | 'budget' | 'request'>,
   facts: WatermarkFacts
 ) {
   const { clock, peers } = core
   const ports = { ...core, ...shared, locks: new PartitionLocks() }
-  const initiator = new Initiator({ ...ports, request: (...message) => peers.request(...message) })
   return {
     createResponder: (onEnd: (report: ResponderReport) => void) =>
       new Responder({ ...ports, onEnd }),
     startSession: (request: SessionRequest) =>
-      initiator.start({
+      initiateSession(ports, {
         ...request,
         partitions: request.partitions.toSorted((a, b) => copiesOf(core, a) - copiesOf(core, b)),
         table: facts.offers([], '')[0]?.name ?? '',
         connectedSinceMs: clock.now() - peers.upForMs(request.peer)
       })
   }
+}
+
+/** Sends the requests of sessions, and counts those that fail or get no response, by reason. */
+function countedRequests({ peers }: NodeCore) {
+  const requestFailures = new Map<string, number>()
+  const request: InitiatorOptions['request'] = (peer, channel, body, timeoutMs, callback) =>
+    peers.request(peer, channel, body, timeoutMs, (outcome) => {
+      if (outcome.kind === 'failure') increaseCount(requestFailures, outcome.code)
+      if (outcome.kind === 'noResponse') increaseCount(requestFailures, outcome.reason)
+      callback(outcome)
+    })
+  return { request, requestFailures }
 }
 
 /** Counts the replicas of a partition that are running. */

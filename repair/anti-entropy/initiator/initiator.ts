@@ -9,7 +9,7 @@ import {
   type SessionProgress
 } from '../session-outcome.ts'
 import { runPasses } from './passes.ts'
-import { type InitiatorOptions, type RequestOutcome, requestTimeoutMs } from './request-retry.ts'
+import { type InitiatorOptions, requestTimeoutMs } from './request-retry.ts'
 import { SessionContext, type SessionSpec } from './session-context.ts'
 
 /** The interval between keepalives. It is well below the responder's idle timeout. */
@@ -21,33 +21,11 @@ const busyHere: PartitionOutcome = {
   reason: 'this node is comparing the partition with another node'
 }
 
-/** Starts anti-entropy sessions with other nodes. */
-export class Initiator {
-  readonly #options: InitiatorOptions
-
-  constructor(options: InitiatorOptions) {
-    this.#options = {
-      ...options,
-      request: (peer, channel, body, timeoutMs, callback) =>
-        options.request(peer, channel, body, timeoutMs, (outcome) => {
-          this.#countFailure(outcome)
-          callback(outcome)
-        })
-    }
-  }
-
-  start(spec: SessionSpec): RunningSession {
-    const session = new InitiatorSession(this.#options, spec)
-    void session.run()
-    return session
-  }
-
-  #countFailure(outcome: RequestOutcome): void {
-    if (outcome.kind !== 'noResponse' && outcome.kind !== 'failure') return
-    const reason = outcome.kind === 'failure' ? outcome.code : outcome.reason
-    const { requestFailures } = this.#options
-    requestFailures.set(reason, (requestFailures.get(reason) ?? 0) + 1)
-  }
+/** Starts an anti-entropy session with another node. */
+export function initiateSession(options: InitiatorOptions, spec: SessionSpec): RunningSession {
+  const session = new InitiatorSession(options, spec)
+  void session.run()
+  return session
 }
 
 export type RunningSession = Omit<InitiatorSession, 'run'>

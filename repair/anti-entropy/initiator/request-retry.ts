@@ -20,8 +20,6 @@ export type RequestOutcome =
 
 export interface InitiatorOptions extends SessionPorts {
   readonly random: RandomSource
-  /** Counts the requests that failed or got no response, by reason. */
-  readonly requestFailures: Map<string, number>
   /** Sends a frame over the peer link and calls back exactly once. */
   readonly request: (
     peer: string,

@@ -1,6 +1,7 @@
 import { toHex } from '../../../core/bytes.ts'
+import type { Deadline } from '../../../core/time-limit.ts'
 import { type AntiEntropyRequest, encodeResponse, fetchesRows, type Respond } from '../messages.ts'
-import type { SessionPorts, SessionTimer } from '../session-worker.ts'
+import type { SessionPorts } from '../session-worker.ts'
 import { ResponderSession } from './responder-session.ts'
 import { ResponseCache, staleResponse } from './response-cache.ts'
 
@@ -22,7 +23,7 @@ interface Entry {
   readonly peer: string
   readonly session: ResponderSession
   readonly responses: ResponseCache
-  idleTimer: SessionTimer | null
+  idleTimer: Deadline | null
   /** Whether `onEnd` has been called. A finished session is reported at once, but stays to answer retries. */
   isReported: boolean
 }

@@ -1,5 +1,8 @@
 import type { Channel, Clock, TimerHandle, Timers } from '../../../core/ports.ts'
-import { Initiator, type RunningSession } from '../../../repair/anti-entropy/initiator/initiator.ts'
+import {
+  initiateSession,
+  type RunningSession
+} from '../../../repair/anti-entropy/initiator/initiator.ts'
 import type {
   InitiatorOptions,
   RequestOutcome
@@ -126,7 +129,7 @@ export class Pair {
   readonly ourLocks = new PartitionLocks()
   readonly theirLocks = new PartitionLocks()
   readonly responder: Responder
-  readonly initiator: Initiator
+  readonly #initiator: InitiatorOptions
   readonly reports: ResponderReport[] = []
   /** The bytes sent in both directions. */
   bytes = 0
@@ -158,8 +161,7 @@ export class Pair {
       locks: this.theirLocks,
       onEnd: (report) => this.reports.push(report)
     })
-    this.initiator = new Initiator({
-      requestFailures: new Map(),
+    this.#initiator = {
       ...ports,
       budget: timeBudget(ports, requestsPerSecond, (bytes, peer, isWanted) => {
         this.budgets.push(bytes)
@@ -169,11 +171,11 @@ export class Pair {
       locks: this.ourLocks,
       random: new SeededRandom('pair'),
       request: (_, ...request) => this.#request(...request)
-    })
+    }
   }
 
   start(order: Partial<SessionSpec> & { readonly partitions: readonly number[] }): RunningSession {
-    return this.initiator.start({
+    return initiateSession(this.#initiator, {
       peer: 'n2',
       table: tableName,
       connectedSinceMs: 0,
