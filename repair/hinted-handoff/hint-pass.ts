@@ -11,7 +11,7 @@ import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfObject } from '../../storage/versions/write-kind.ts'
 import type { Budget } from '../pacing/budget.ts'
 import { rateFractionMin } from '../pacing/rate-control.ts'
-import { currentRoute, type HintRoute, type HintRouteOptions } from './hint-route.ts'
+import { type HintRoute, type HintRouteOptions, routeHint } from './hint-route.ts'
 import type { HintClaim, RegionHints } from './region-hints.ts'
 import type { DeliveryOutcome, DeliveryVerdict } from './send-window.ts'
 import type { TargetQueue } from './target-queue.ts'
@@ -158,7 +158,7 @@ export class HintPass {
       void this.#delete(hint, { how: 'drop', reliesOnOwnRow: false, epoch })
       return
     }
-    const route = currentRoute(hint, this.#options)
+    const route = routeHint(hint, this.#options)
     if (route.kind === 'wait') return this.#countWaiting(hint, route)
     assert(route.isEnough(route.to), 'a hint is routed to enough nodes to be deleted')
 

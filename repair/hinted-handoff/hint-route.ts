@@ -1,5 +1,5 @@
 import type { Clock } from '../../core/ports.ts'
-import type { Hint } from '../../storage/hints/hint-store.ts'
+import type { HintContent, HintKey } from '../../storage/hints/hint-row.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfObject, type WriteKind } from '../../storage/versions/write-kind.ts'
@@ -21,19 +21,6 @@ export interface HintRouteOptions {
   readonly isHeldHere: (key: ObjectKey, versions: Versions) => boolean
 }
 
-interface HintFacts {
-  readonly target: string
-  readonly selfId: string
-  /** The replicas of the key in all layouts in force. */
-  readonly replicas: readonly string[]
-  /** Whether these nodes are a majority in each of those layouts. */
-  readonly isMajority: (ids: readonly string[]) => boolean
-  readonly canTake: (id: string) => boolean
-  readonly isExpired: boolean
-  /** Whether this node's own row already covers the hint. */
-  readonly isHeldHere: () => boolean
-}
-
 export type HintRoute =
   /** The hint goes to its target or, if the target is no longer a replica, to the current replicas. */
   | ({ readonly kind: 'deliver' } & HintReceivers)
@@ -52,51 +39,42 @@ interface HintReceivers {
 }
 
 /**
- * Applies `routeHint` to the present state of the cluster. If a membership change waits for the hint and too few other
- * replicas can take it, it also goes to replicas with full disks.
- */
-export function currentRoute(hint: Hint, options: HintRouteOptions): HintRoute {
-  const { target, key, versions, storedMs } = hint
-  const { selfId, replicasOf, isMajority, canTake, clock, maxAgeMs, isHeldHere } = options
-  const replicas = replicasOf(key)
-  const cannotWait = options.isLeaving() && options.isUp(target)
-  const isExpired = cannotWait || hintAgeMs(storedMs, clock.now()) >= maxAgeMs
-  const routeAs = (kind: WriteKind) =>
-    routeHint({
-      target,
-      selfId,
-      replicas,
-      isMajority: (ids) => isMajority(key, ids),
-      canTake: (id) => canTake(id, kind),
-      isExpired,
-      isHeldHere: () => isHeldHere(key, versions)
-    })
-  const route = routeAs(kindOfObject(versions))
-  const holdsUpChange = cannotWait || !replicas.includes(target)
-  return route.kind === 'wait' && holdsUpChange ? routeAs('move') : route
-}
-
-/**
  * Decides where a hint goes. A hint is deleted only after its target or a majority of the replicas has it. One other
  * replica is not enough: it may already hold the only other copy of an acknowledged write, and one lost disk would then
  * lose that write.
+ *
+ * If a membership change waits for the hint and too few other replicas can take it, it also goes to replicas with full
+ * disks.
  */
-export function routeHint(facts: HintFacts): HintRoute {
-  const { target, selfId, replicas, isMajority, canTake, isExpired, isHeldHere } = facts
+export function routeHint(
+  { target, key, versions, storedMs }: HintKey & HintContent,
+  options: HintRouteOptions
+): HintRoute {
+  const { selfId, replicasOf, isMajority, canTake, clock, maxAgeMs, isHeldHere } = options
+  const replicas = replicasOf(key)
   const isForTarget = replicas.includes(target)
-  if (isForTarget && canTake(target)) {
-    return { kind: 'deliver', to: [target], isEnough: (ids) => ids.includes(target) }
+  const cannotWait = options.isLeaving() && options.isUp(target)
+  const isExpired = cannotWait || hintAgeMs(storedMs, clock.now()) >= maxAgeMs
+
+  const routeAs = (kind: WriteKind): HintRoute => {
+    if (isForTarget && canTake(target, kind)) {
+      return { kind: 'deliver', to: [target], isEnough: (ids) => ids.includes(target) }
+    }
+    if (isForTarget && !isExpired) return { kind: 'wait', overdue: false, isForTarget }
+    const able = replicas.filter((id) => canTake(id, kind))
+    if (able.length === 0 || !isMajority(key, able))
+      return { kind: 'wait', overdue: isExpired, isForTarget }
+    const isHere = able.includes(selfId) && isHeldHere(key, versions)
+    return {
+      kind: isForTarget ? 'handOver' : 'deliver',
+      to: isHere ? able.filter((id) => id !== selfId) : able,
+      isEnough: (ids) => isMajority(key, isHere ? [selfId, ...ids] : ids)
+    }
   }
-  if (isForTarget && !isExpired) return { kind: 'wait', overdue: false, isForTarget }
-  const able = replicas.filter(canTake)
-  if (able.length === 0 || !isMajority(able))
-    return { kind: 'wait', overdue: isExpired, isForTarget }
-  const isHere = able.includes(selfId) && isHeldHere()
-  return {
-    kind: isForTarget ? 'handOver' : 'deliver',
-    to: isHere ? able.filter((id) => id !== selfId) : able,
-    isEnough: (ids) => isMajority(isHere ? [selfId, ...ids] : ids)
-  }
+
+  const route = routeAs(kindOfObject(versions))
+  const holdsUpChange = cannotWait || !isForTarget
+  return route.kind === 'wait' && holdsUpChange ? routeAs('move') : route
 }
 
 /** Returns the age of a hint. It is never negative, even if the wall clock was set back. */

@@ -2,9 +2,11 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import fc from 'fast-check'
 import { hintAgeMs, routeHint } from '../../../repair/hinted-handoff/hint-route.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { lawRuns } from '../../core/law-runs.ts'
 
 const ids = ['a', 'b', 'c', 'd', 'e']
+const key = keyOf(Buffer.from('b'), Buffer.from('k'))
 
 const situations = fc.record({
   target: fc.constantFrom(...ids),
@@ -16,13 +18,16 @@ const situations = fc.record({
 
 test('a hint goes to its target, or to a majority of the replicas, or stays', () => {
   const law = fc.property(situations, ({ target, replicas, able, isExpired, isHeldHere }) => {
-    const route = routeHint({
-      target,
+    const hint = { target, key, versions: [], storedMs: 0 }
+    const route = routeHint(hint, {
       selfId: 'a',
-      replicas,
-      isMajority: (some) => 2 * some.length > replicas.length,
+      clock: { now: () => (isExpired ? 1000 : 999), monotonic: () => 0 },
+      maxAgeMs: 1000,
+      replicasOf: () => replicas,
+      isMajority: (_, some) => 2 * some.length > replicas.length,
       canTake: (id) => able.includes(id),
-      isExpired,
+      isUp: () => true,
+      isLeaving: () => false,
       isHeldHere: () => isHeldHere
     })
     const isReplica = replicas.includes(target)
