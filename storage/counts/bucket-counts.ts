@@ -91,18 +91,15 @@ export class BucketCounts implements RowFollower {
     this.#isHeadChanged = !hasHead
     let isComplete = hasHead || store.isNew
     this.#next = this.#first
-    for (let from: Buffer | null = countChangesKey(this.#first); from !== null; ) {
-      const slice = await store.scanReadableSystemRows({ ...countChangesRange, from }, sliceRowsMax)
-      for (const { key, content } of slice.rows) {
-        if (content === null) continue
-        const number = key.readUIntBE(1, numberBytes)
-        isComplete &&= number === this.#next
-        if (!isComplete && this.#next === this.#first) this.#first = number
-        this.#next = number + 1
-        this.#pending.addTable(CountTable.decode(content), this.#stamps)
-      }
-      isComplete &&= slice.rows.every(({ content }) => content !== null)
-      from = slice.next
+    const records = { ...countChangesRange, from: countChangesKey(this.#first) }
+    for await (const { key, content } of store.systemRowsIn(records, { skipsUnreadable: true })) {
+      isComplete &&= content !== null
+      if (content === null) continue
+      const number = key.readUIntBE(1, numberBytes)
+      isComplete &&= number === this.#next
+      if (!isComplete && this.#next === this.#first) this.#first = number
+      this.#next = number + 1
+      this.#pending.addTable(CountTable.decode(content), this.#stamps)
     }
     if (isComplete) return
     this.doubtAll()

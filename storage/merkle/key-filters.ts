@@ -167,7 +167,8 @@ export class KeyFilters {
   /** Reads the saved filters for `adopt`. */
   static async read(store: Store): Promise<SystemRow[]> {
     const rows: SystemRow[] = []
-    for await (const row of store.systemRowsIn(filtersRange, filtersPerBatch)) rows.push(row)
+    for await (const row of store.systemRowsIn(filtersRange, { limit: filtersPerBatch }))
+      rows.push(row)
     return rows
   }
 

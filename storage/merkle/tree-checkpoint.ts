@@ -105,7 +105,7 @@ export class TreeCheckpoints {
     const unusable: Buffer[] = []
     const leavesOffset = header.length + recordNumberBytes
     let foreign = 0
-    const rows = this.#store.systemRowsIn(checkpointsRange, checkpointsPerBatch)
+    const rows = this.#store.systemRowsIn(checkpointsRange, { limit: checkpointsPerBatch })
     for await (const { key, content } of rows) {
       const isOwn = content?.subarray(0, header.length).equals(header)
       if (isOwn && content?.length === leavesOffset + leavesPerPartition * leafBytes) {

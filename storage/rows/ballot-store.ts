@@ -1,5 +1,4 @@
 import { ByteReader, ByteWriter } from '../../core/bytes.ts'
-import { sliceRowsMax } from '../../core/limits.ts'
 import { kindRange } from './keys.ts'
 import type { Store } from './store.ts'
 
@@ -39,18 +38,12 @@ export class BallotStore {
   async load() {
     const rows = new Map<number, BallotRow>()
     const starts = new Map<string, number>()
-    for (let from: Buffer | null = ballotRows.from; from !== null; ) {
-      const slice = await this.#store.scanReadableSystemRows(
-        { from, to: ballotRows.to },
-        sliceRowsMax
-      )
-      for (const { key, content } of slice.rows) {
-        if (content === null) continue
-        const reader = new ByteReader(content)
-        if (key[1] === startKind) starts.set(key.toString('utf8', 2), reader.varint())
-        else rows.set(key.readUInt16BE(2), decodeBallotRow(reader))
-      }
-      from = slice.next
+    const stored = this.#store.systemRowsIn(ballotRows, { skipsUnreadable: true })
+    for await (const { key, content } of stored) {
+      if (content === null) continue
+      const reader = new ByteReader(content)
+      if (key[1] === startKind) starts.set(key.toString('utf8', 2), reader.varint())
+      else rows.set(key.readUInt16BE(2), decodeBallotRow(reader))
     }
     return { rows, starts }
   }

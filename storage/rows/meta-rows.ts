@@ -1,9 +1,8 @@
-import { sliceRowsMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import { decodeIdentity, type Identity } from '../versions/dot-generator.ts'
 import { isDamage, throwIfTransient } from './damage.ts'
-import { type Database, type DatabaseOperation, isCutShort } from './database.ts'
-import { isMetaRowKey, metaRange, metaRowKey, rowAfter } from './keys.ts'
+import { type Database, type DatabaseOperation, slicesOf } from './database.ts'
+import { isMetaRowKey, metaRange, metaRowKey } from './keys.ts'
 import { decodeSealed } from './row-codec.ts'
 
 export const identityKey = metaRowKey('identity')
@@ -21,18 +20,15 @@ export class MetaRows {
   /** Errors: `overloaded` for a transient read error. */
   static async load(database: Database, log: Log): Promise<MetaRows> {
     const meta = new MetaRows(log)
-    const { to } = metaRange
-    for (let from: Buffer | null = metaRange.from; from !== null; ) {
-      const start: Buffer = from
-      const rows = await database.slice(start, to, sliceRowsMax).catch((error: unknown) => {
+    const slice: Database['slice'] = (...range) =>
+      database.slice(...range).catch((error: unknown) => {
         throwIfTransient(error)
         if (!isDamage(error)) throw error
         log.error({ error }, 'some records of this node may be unreadable, and count as missing')
-        return database.sliceReadable(start, to, sliceRowsMax)
+        return database.sliceReadable(...range)
       })
+    for await (const rows of slicesOf({ slice }, metaRange)) {
       for (const [key, bytes] of rows) meta.#rows.set(key.toString('latin1'), bytes)
-      const last = rows.length === sliceRowsMax || isCutShort(rows) ? rows.at(-1) : undefined
-      from = last === undefined ? null : rowAfter(last[0])
     }
     return meta
   }

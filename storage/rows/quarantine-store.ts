@@ -100,7 +100,8 @@ export class QuarantineStore {
   ): Promise<readonly Quarantined[]> {
     const listed: Quarantined[] = []
     const from = idPattern.test(after) ? rowAfter(rowKeyOf(after)) : allEntries.from
-    for await (const { key, content } of this.#store.systemRowsIn({ ...allEntries, from }, limit)) {
+    const rows = this.#store.systemRowsIn({ ...allEntries, from }, { limit })
+    for await (const { key, content } of rows) {
       const id = toHex(key.subarray(1))
       const entry = content && decodeEntry(id, content)
       if (entry === null) this.#dropDamaged(id)

@@ -264,10 +264,15 @@ export class Store {
     return this.#slice(range, limit, (found) => this.#systemRows.decodeSlice(found), false)
   }
 
-  /** Yields all system rows in a range, reading `limit` at a time. */
-  async *systemRowsIn(range: RowRange, limit = sliceRowsMax): AsyncGenerator<SystemRow> {
+  /** Yields all system rows in a range, reading `limit` at a time. See `scanReadableSystemRows` for `skipsUnreadable`. */
+  async *systemRowsIn(
+    range: RowRange,
+    { limit = sliceRowsMax, skipsUnreadable = false } = {}
+  ): AsyncGenerator<SystemRow> {
     for (let from: Buffer | null = range.from; from !== null; ) {
-      const slice = await this.scanSystemRows({ from, to: range.to }, limit)
+      const slice: Slice<SystemRow> = await (skipsUnreadable
+        ? this.scanReadableSystemRows({ from, to: range.to }, limit)
+        : this.scanSystemRows({ from, to: range.to }, limit))
       yield* slice.rows
       from = slice.next
     }

@@ -3,20 +3,14 @@ import type { Store } from '../../../storage/rows/store.ts'
 import type { SystemRowChange } from '../../../storage/rows/system-rows.ts'
 import { GossipedTable } from './gossiped-table.ts'
 
-const rowsPerSlice = 256
-
 /**
  * Loads the table, which has one row for each record. Skips damaged rows; gossip fetches those records again.
  * A batch with one of these rows is a write barrier: see storage/rows/write-barriers.ts.
  */
 export async function openTable(store: Store, isNearlyFull: () => boolean): Promise<GossipedTable> {
   const rows: [string, Uint8Array][] = []
-  for (let from: Buffer | null = tableRange.from; from !== null; ) {
-    const slice = await store.scanReadableSystemRows({ ...tableRange, from }, rowsPerSlice)
-    for (const { key, content } of slice.rows) {
-      if (content !== null) rows.push([key.toString('utf8', tableRowKey('').length), content])
-    }
-    from = slice.next
+  for await (const { key, content } of store.systemRowsIn(tableRange, { skipsUnreadable: true })) {
+    if (content !== null) rows.push([key.toString('utf8', tableRowKey('').length), content])
   }
   return new GossipedTable({
     rows,
