@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { AnnealError } from '../../core/errors.ts'
 import { batchBytesMax } from '../../core/limits.ts'
 import type { Versions } from '../versions/version.ts'
 import type { Database, DatabaseOperation } from './database.ts'
@@ -236,9 +236,9 @@ export class RowLoader {
     queue.fetchesInFlight++
     const done = (result: RowReadResult) => {
       if (this.#fetches.get(id) === fetch) {
-        const row = intactObjectRow(key, result)
-        fetch.loaded = { id, result, row, value: null }
-        if (row !== null && result instanceof Buffer && !skipsCache)
+        fetch.loaded = { id, result, row: null, value: null }
+        const isIntact = isObjectRowKey(key) && intactRowOf(key, fetch.loaded) !== null
+        if (isIntact && result instanceof Buffer && !skipsCache)
           this.#options.database.rowCache?.set(key, result)
       }
       if (--queue.fetchesInFlight === 0) this.#advance(queue)
@@ -247,13 +247,19 @@ export class RowLoader {
   }
 }
 
-/** Decodes an object's row. Returns null for any other kind of row, and for a damaged one. The operation's own read reports the damage. */
-function intactObjectRow(key: Buffer, result: RowReadResult): Row | null {
-  if (!isObjectRowKey(key) || !(result instanceof Buffer)) return null
+/** Verifies and decodes a loaded object row, once. Errors: DecodeError, or the error of the read. */
+export function rowOf(rowKey: Buffer, loaded: LoadedRow): Row | null {
+  const { result } = loaded
+  if (result instanceof Error) throw result
+  loaded.row ??= result && decodeRow(rowKey, result)
+  return loaded.row
+}
+
+/** Like `rowOf`, but returns null for a damaged row. The operation's own read then reports the damage. */
+export function intactRowOf(rowKey: Buffer, loaded: LoadedRow): Row | null {
   try {
-    return decodeRow(key, result)
-  } catch (thrown) {
-    if (thrown instanceof DecodeError) return null
-    throw thrown
+    return rowOf(rowKey, loaded)
+  } catch {
+    return null
   }
 }

@@ -5,7 +5,7 @@ import { includesDot } from '../versions/version-vector.ts'
 import { DamagedRowError, type DamageList, throwIfTransient, unlessDamaged } from './damage.ts'
 import { type ObjectKey, parseObjectKey, valueRowKey } from './keys.ts'
 import { decodeRow, decodeSealed, type Row } from './row-codec.ts'
-import type { LoadedRow, Needs, RowLoader, WantedRow } from './row-loader.ts'
+import { intactRowOf, type Needs, type RowLoader, rowOf, type WantedRow } from './row-loader.ts'
 import type { IntactVersions, StoredRow } from './row-operations.ts'
 import type { FoundRow, Slice, StagedRows } from './staged-rows.ts'
 
@@ -46,7 +46,7 @@ export class RowReader {
     if (row === undefined) {
       const loaded = loader.pin(key)
       if (loaded === undefined) return [{ key: key.row, bytes: 0 }]
-      row = intactRowOf(key, loaded)
+      row = intactRowOf(key.row, loaded)
     }
     if (row === null || isPlainObject(row.objectBytes)) return []
     if (!row.versions.some(isLargeValue)) return []
@@ -69,7 +69,7 @@ export class RowReader {
     const staged = this.#options.staged.get(key.id)
     if (staged !== undefined) return staged.row
     const loaded = this.#options.loader.get(key.row, key.id)
-    return this.#verify(key, () => rowOf(key, loaded))
+    return this.#verify(key, () => rowOf(key.row, loaded))
   }
 
   /** Reads the row for a mutation. `current` is null if any part of it is damaged. */
@@ -190,22 +190,5 @@ export class RowReader {
     const reason = messageOf(thrown)
     if (isNew) this.#options.onDamage(key, reason)
     return new DamagedRowError(reason)
-  }
-}
-
-/** Errors: DecodeError, or the error of the read. */
-function rowOf(key: ObjectKey, loaded: LoadedRow): Row | null {
-  const { result } = loaded
-  if (result instanceof Error) throw result
-  loaded.row ??= result && decodeRow(key.row, result)
-  return loaded.row
-}
-
-/** Like `rowOf`, but returns null for a damaged row. The operation's own read then reports the damage. */
-function intactRowOf(key: ObjectKey, loaded: LoadedRow): Row | null {
-  try {
-    return rowOf(key, loaded)
-  } catch {
-    return null
   }
 }
