@@ -156,7 +156,7 @@ async function openTreeKeeper(
   }
   // The check must exist before the trees are loaded, because it learns from them that rows may be lost.
   const ready = (partition: number): Promise<void> => keeper.ready(partition)
-  const indexCheck = new IndexCheck({ store, trees, log: ports.log, keyOf, ready })
+  const indexCheck = new IndexCheck({ store, trees, log: ports.log, ready })
   const keeper = await TreeKeeper.open({
     ...ports,
     store,

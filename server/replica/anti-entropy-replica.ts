@@ -46,8 +46,7 @@ export interface AntiEntropyReplicaOptions {
   readonly standings: Pick<Standings, 'standingOf' | 'may'>
   /** Returns the error for writes of this kind, or null if the node accepts them. */
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
-  /** Null if disk space is not monitored. */
-  readonly disk: Pick<DiskWatch, 'unlessFull'> | null
+  readonly disk: Pick<DiskWatch, 'unlessFull'>
   /** See `SessionReplica`. */
   readonly graceMs: number
 }
@@ -214,7 +213,7 @@ export class AntiEntropyReplica implements SessionReplica {
 
   /** Rejects if the disk is full. A session that waited for space would keep the peer's partitions locked. */
   #unlessFull(written: Promise<void>): Promise<void> {
-    return this.options.disk?.unlessFull(written) ?? written
+    return this.options.disk.unlessFull(written)
   }
 
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {

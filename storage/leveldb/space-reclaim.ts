@@ -14,13 +14,12 @@ export interface ReclaimOptions {
   readonly store: Pick<Store, 'written' | 'changeSystemRows' | 'scanReadableSystemRows'>
   readonly counters: SpaceCounters
   readonly throttle: Pick<Throttle, 'isSlowing'>
-  /** Null if there is no disk to watch. */
   readonly disk: {
     /** Not null while the disk refuses values. */
     readonly full: object | null
     /** Measures the free space that a compaction may use. */
     spareBytes(): Promise<number>
-  } | null
+  }
   /** The governor's budget. `rateFraction` is 0 while background work is paused. */
   readonly budget: { readonly rateFraction: number; readonly isBusy: boolean }
   readonly clock: Clock
@@ -160,7 +159,7 @@ export class SpaceReclaim {
   }
 
   get #isDiskFull(): boolean {
-    return (this.#options.disk?.full ?? null) !== null
+    return this.#options.disk.full !== null
   }
 
   get #deadShare(): number {
@@ -250,7 +249,7 @@ export class SpaceReclaim {
       const to = await this.#endOfStep({ from, to: range.to })
       // The counters include staged changes.
       await store.written()
-      if (!(await this.#levels.compact({ from, to }, await this.#spareBytes()))) {
+      if (!(await this.#levels.compact({ from, to }, await this.#options.disk.spareBytes()))) {
         if (round === 'requested') throw new Error(lacksSpace)
         return false
       }
@@ -286,11 +285,7 @@ export class SpaceReclaim {
   async #deleteObsoleteTables(): Promise<void> {
     const { from } = spaceRange
     this.#mayHaveObsoleteTables = false
-    await this.#levels.compact({ from, to: from }, await this.#spareBytes())
-  }
-
-  async #spareBytes(): Promise<number> {
-    return (await this.#options.disk?.spareBytes()) ?? Number.POSITIVE_INFINITY
+    await this.#levels.compact({ from, to: from }, await this.#options.disk.spareBytes())
   }
 
   #sizeOf(first: number, end: number): Promise<number> {

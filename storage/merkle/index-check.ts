@@ -10,6 +10,7 @@ import {
   parseIndexRowKey
 } from '../rows/key-index.ts'
 import { indexPrefix, type ObjectKey, type RowRange } from '../rows/keys.ts'
+import { keyOf } from '../rows/object-key.ts'
 import type { Store } from '../rows/store.ts'
 import type { MerkleTrees, RowFollower } from './merkle-trees.ts'
 
@@ -17,7 +18,6 @@ export interface IndexCheckOptions {
   readonly store: Store
   readonly trees: MerkleTrees
   readonly log: Log
-  readonly keyOf: (bucket: Uint8Array, key: Uint8Array) => ObjectKey
   /** Resolves when the tree of a partition matches its rows. */
   readonly ready: (partition: number) => Promise<void>
 }
@@ -130,7 +130,7 @@ export class IndexCheck implements RowFollower {
   }
 
   async *#slices() {
-    const { store, keyOf } = this.#options
+    const { store } = this.#options
     for (let from: Buffer | null = indexRange.from; from !== null; ) {
       const { rows, next } = await store.scanReadableSystemRows(
         { ...indexRange, from },

@@ -43,7 +43,7 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
     facts: new WatermarkFacts(replica.watermarks, standingsOf(replica.watermarks)),
     standings: standingsOf(replica.watermarks),
     writesRefused: () => null,
-    disk: null,
+    disk: { unlessFull: (written) => written },
     graceMs: 0,
     ...more
   })
