@@ -1,6 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import type { Log, TimerHandle, Timers } from '../../core/ports.ts'
 import type { Ring } from '../../ring/ring.ts'
+import type { IncomingSessions, ResponderOptions } from '../anti-entropy/responder/responder.ts'
 import { nothingShipped, type PartitionOutcome } from '../anti-entropy/session-outcome.ts'
 import {
   type MembershipCatchUpOptions,
@@ -8,7 +9,6 @@ import {
 } from '../membership/membership-catch-ups.ts'
 import type { Pace } from '../pacing/rate-control.ts'
 import { CatchUpDriver, type CatchUpDriverOptions, type CatchUpGoals } from './catch-up-driver.ts'
-import { IncomingSessions, type IncomingSessionsOptions } from './incoming-sessions.ts'
 import type { PriorityReason } from './ledger.ts'
 import { Ledger, type MetaStore } from './ledger.ts'
 import { OutgoingSessions, type OutgoingSessionsOptions } from './outgoing-sessions.ts'
@@ -23,8 +23,7 @@ interface RepairServiceOptions
     MembershipCatchUpOptions,
     RunPorts,
     RoundPlannerOptions,
-    OutgoingSessionsOptions,
-    IncomingSessionsOptions {
+    OutgoingSessionsOptions {
   readonly enabled: boolean
   /** The longest time before a change of the ring, the peers or the pace is noticed. */
   readonly pollMs: number
@@ -36,6 +35,7 @@ interface RepairServiceOptions
   /** See `RepairPeer.hints`. */
   readonly hintsBetween: (peer: string) => number
   readonly pace: () => Pace
+  readonly createResponder: (onOpen: ResponderOptions['onOpen']) => IncomingSessions
   /** The catch-ups of consistent buckets. Like those of a membership change, they ignore a pause. */
   readonly ballotCatchUps: CatchUpGoals
   /** Both sides of those catch-ups. They cover only consistent keys. */
@@ -108,10 +108,13 @@ export class RepairService {
       this.#shipped(peer, outcome.counters)
       this.wake()
     })
-    const incoming = new IncomingSessions(options, this.ledger, (report, since) => {
-      this.totals.addIncoming(report)
-      this.#shipped(report.peer, report)
-      this.responded(report.peer, report.proven, since)
+    const incoming = options.createResponder(() => {
+      const since = this.ledger.lastMark
+      return (report) => {
+        this.totals.addIncoming(report)
+        this.#shipped(report.peer, report)
+        this.responded(report.peer, report.proven, since)
+      }
     })
     return { outgoing, incoming }
   }

@@ -1,11 +1,10 @@
-import type { ResponderReport } from '../anti-entropy/responder/responder.ts'
+import type { IncomingSessions, ResponderReport } from '../anti-entropy/responder/responder.ts'
 import {
   addCounters,
   noCounters,
   type SessionCounters,
   type SessionOutcome
 } from '../anti-entropy/session-outcome.ts'
-import type { IncomingSessions } from './incoming-sessions.ts'
 import type { OutgoingSessions, SessionRequest } from './outgoing-sessions.ts'
 
 export interface PeerTotals {

@@ -2,7 +2,7 @@ import { increaseCount } from '../../core/increase-count.ts'
 import { initiateSession } from '../../repair/anti-entropy/initiator/initiator.ts'
 import type { InitiatorOptions } from '../../repair/anti-entropy/initiator/request-retry.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
-import { Responder, type ResponderReport } from '../../repair/anti-entropy/responder/responder.ts'
+import { Responder, type ResponderOptions } from '../../repair/anti-entropy/responder/responder.ts'
 import type { SessionRequest } from '../../repair/schedule/outgoing-sessions.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
 import { RoundPrecedence } from '../../repair/schedule/round-precedence.ts'
@@ -74,11 +74,11 @@ function openSessions(
   shared: Pick<InitiatorOptions, 'replica' | 'budget' | 'request'>,
   facts: WatermarkFacts
 ) {
-  const { clock, peers } = core
+  const { config, clock, peers } = core
   const ports = { ...core, ...shared, locks: new PartitionLocks() }
   return {
-    createResponder: (onEnd: (report: ResponderReport) => void) =>
-      new Responder({ ...ports, onEnd }),
+    createResponder: (onOpen: ResponderOptions['onOpen']) =>
+      new Responder({ ...ports, concurrency: config.repair.concurrency, onOpen }),
     startSession: (request: SessionRequest) =>
       initiateSession(ports, {
         ...request,

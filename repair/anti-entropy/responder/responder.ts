@@ -7,9 +7,14 @@ import { ResponseCache, staleResponse } from './response-cache.ts'
 
 export type ResponderReport = Readonly<ResponderSession['report']>
 
+export type IncomingSessions = Pick<Responder, 'handle' | 'close' | 'inProgress'>
+
 export interface ResponderOptions extends SessionPorts {
-  /** Called once for each session, when it is finished, replaced or idle. */
-  readonly onEnd: (report: ResponderReport) => void
+  readonly selfId: string
+  /** The most peers that may have a session with this node at once. */
+  readonly concurrency: number
+  /** Called when a session opens. The function that it returns is called once, when the session is finished, replaced or idle. */
+  readonly onOpen: () => (report: ResponderReport) => void
 }
 
 /** The node that sent a request, and the connection that it used. */
@@ -23,6 +28,7 @@ interface Entry {
   readonly peer: string
   readonly session: ResponderSession
   readonly responses: ResponseCache
+  readonly onEnd: ReturnType<ResponderOptions['onOpen']>
   idleTimer: Deadline | null
   /** Whether `onEnd` has been called. A finished session is reported at once, but stays to answer retries. */
   isReported: boolean
@@ -47,14 +53,6 @@ export class Responder {
     return open.map(({ session }) => session.report)
   }
 
-  get sessions(): number {
-    return this.inProgress.length
-  }
-
-  isOpenWith(peer: string): boolean {
-    return this.#entries.get(peer)?.isReported === false
-  }
-
   /** Calls `respond` exactly once. */
   handle(
     request: AntiEntropyRequest,
@@ -62,6 +60,12 @@ export class Responder {
     respond: Respond
   ): void {
     const { number, step } = request
+    const { selfId, concurrency } = this.#options
+    const isOpen = this.#entries.get(nodeId)?.isReported === false
+    if (!isOpen && this.inProgress.length >= concurrency) {
+      const message = `${selfId} is already in sessions with ${concurrency} other nodes`
+      return respond({ kind: 'failure', code: 'overloaded', message, details: '' })
+    }
     const entry = this.#findOrOpen(nodeId, request)
     if (entry === null) return respond(staleResponse)
     const { session, responses } = entry
@@ -78,7 +82,7 @@ export class Responder {
     })
   }
 
-  /** Ends all sessions, because the node stops or its ring has changed. */
+  /** Ends all sessions, because the node stops or its ring has changed. Peers can still start new ones. */
   close(): void {
     for (const entry of this.#entries.values()) this.#end(entry)
     this.#options.locks.dropReservations()
@@ -94,7 +98,8 @@ export class Responder {
     if (current !== undefined) this.#end(current)
     const session = new ResponderSession(this.#options, peer, Buffer.from(request.session))
     const responses = new ResponseCache(this.#options.clock)
-    const entry = { id, peer, session, responses, idleTimer: null, isReported: false }
+    const onEnd = this.#options.onOpen()
+    const entry = { id, peer, session, responses, onEnd, idleTimer: null, isReported: false }
     this.#entries.set(peer, entry)
     return entry
   }
@@ -116,6 +121,6 @@ export class Responder {
   #report(entry: Entry): void {
     if (entry.isReported) return
     entry.isReported = true
-    this.#options.onEnd(entry.session.report)
+    entry.onEnd(entry.session.report)
   }
 }

@@ -44,7 +44,7 @@ describe('lost, duplicated and late messages', () => {
       assert.deepEqual(ours.roots(), theirs.roots())
       await pair.time.pass(30_000)
       assert.equal(pair.theirLocks.held, 0, 'the peer releases an idle session')
-      assert.equal(pair.responder.sessions, 0)
+      assert.equal(pair.responder.inProgress.length, 0)
     })
   }
 
@@ -69,7 +69,7 @@ describe('lost, duplicated and late messages', () => {
       const { end } = await pair.run({ partitions, dryRun: true })
       assert.equal(end, 'done')
       assert.equal(ends, lost ? 2 : 1)
-      assert.equal(pair.responder.sessions, 0)
+      assert.equal(pair.responder.inProgress.length, 0)
       assert.equal(pair.theirLocks.held, 0)
       assert.equal(pair.reports.length, 1)
       assert.equal((await pair.run({ partitions })).end, 'done')
@@ -93,7 +93,7 @@ describe('messages of another session or snapshot', () => {
     await pair.run({ partitions })
     await pair.run({ partitions })
     pair.deliver(sent[0] ?? assert.fail(), () => {})
-    assert.equal(pair.responder.sessions, 0)
+    assert.equal(pair.responder.inProgress.length, 0)
   })
 
   test('change nothing when they are replayed', async () => {

@@ -159,7 +159,9 @@ export class Pair {
       }),
       replica: theirs,
       locks: this.theirLocks,
-      onEnd: (report) => this.reports.push(report)
+      selfId: 'n2',
+      concurrency: Number.POSITIVE_INFINITY,
+      onOpen: () => (report) => this.reports.push(report)
     })
     this.#initiator = {
       ...ports,

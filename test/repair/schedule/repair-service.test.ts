@@ -50,8 +50,6 @@ function ringWith(...ids: readonly string[]) {
 
 const createResponder = () => ({
   inProgress: [],
-  sessions: 0,
-  isOpenWith: () => false,
   handle() {},
   close() {}
 })
