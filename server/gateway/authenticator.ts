@@ -1,22 +1,10 @@
 import { timingSafeEqual } from 'node:crypto'
-import type { Clock, Log } from '../../core/ports.ts'
 import { allBuckets, type Grant } from '../cluster/access/permissions.ts'
 import { tokenStateOf } from '../cluster/access/token-record.ts'
-import { type ClusterState, isPresent } from '../cluster/cluster-state.ts'
-import type { Config } from '../config/schema.ts'
-import type { Peers } from '../peers/peers.ts'
+import { isPresent } from '../cluster/cluster-state.ts'
+import type { Node } from '../node/node.ts'
 import type { Credential } from './credential.ts'
-import type { GatewayMetrics } from './request-metrics.ts'
 import { RootTokens } from './root-tokens.ts'
-
-export interface AuthenticatorParts {
-  readonly config: Config
-  readonly clock: Clock
-  readonly log: Log
-  readonly metrics: GatewayMetrics
-  readonly cluster: ClusterState
-  readonly peers: Peers
-}
 
 /** Why a request has no grant. */
 export interface Rejection {
@@ -61,13 +49,13 @@ export function isRejection(identity: Grant | Rejection): identity is Rejection 
  * Determines what the sender of a request may do. It caches no verdict, so a revocation applies to the next request.
  */
 export class Authenticator {
-  readonly #node: AuthenticatorParts
+  readonly #node: Node
   /** Null on a node without authentication. */
   readonly #root: RootTokens | null
   #isCurrent = false
 
   /** Errors: AnnealError if the root token cannot be read. */
-  constructor(node: AuthenticatorParts) {
+  constructor(node: Node) {
     const { rootTokenFile } = node.config.http.auth
     this.#node = node
     this.#root = rootTokenFile === null ? null : new RootTokens(rootTokenFile, node.clock, node.log)

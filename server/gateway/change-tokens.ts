@@ -1,21 +1,8 @@
 import { AnnealError } from '../../core/errors.ts'
 import { tokensMax } from '../../core/limits.ts'
-import type { Clock, Timers } from '../../core/ports.ts'
 import { type TokenRecord, tokenStateOf } from '../cluster/access/token-record.ts'
-import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { Config } from '../config/schema.ts'
-import type { Peers } from '../peers/peers.ts'
+import type { Node } from '../node/node.ts'
 import { spread } from '../peers/spread-records.ts'
-import type { DiskWatch } from '../process/disk-watch.ts'
-
-interface TokenCoordinator {
-  readonly cluster: ClusterState
-  readonly peers: Peers
-  readonly timers: Timers
-  readonly config: Config
-  readonly clock: Clock
-  readonly disk: DiskWatch
-}
 
 /**
  * Adds a token. Resolves once every reachable node has it on disk, with the ids of the other nodes. It needs a majority
@@ -23,7 +10,7 @@ interface TokenCoordinator {
  *
  * Errors: `token_exists`, `bad_parameter`, `quorum_unavailable`, `disk_full`.
  */
-export async function addToken(node: TokenCoordinator, token: TokenRecord): Promise<string[]> {
+export async function addToken(node: Node, token: TokenRecord): Promise<string[]> {
   const { id: clusterId, tokens } = node.cluster
   if (clusterId === null) {
     throw new AnnealError('not_ready', 'this node belongs to no cluster; `anneal init` founds one')
@@ -52,7 +39,7 @@ export async function addToken(node: TokenCoordinator, token: TokenRecord): Prom
  *
  * Errors: `not_found`, `quorum_unavailable`, `disk_full`.
  */
-export async function revokeTokens(node: TokenCoordinator, nameOrId: string) {
+export async function revokeTokens(node: Node, nameOrId: string) {
   const named = () =>
     node.cluster.tokens.all.filter(({ id, name }) => [id, name].includes(nameOrId))
   const consequence =
@@ -75,11 +62,11 @@ export async function revokeTokens(node: TokenCoordinator, nameOrId: string) {
   }
 }
 
-function revoked({ clock }: TokenCoordinator, token: TokenRecord): TokenRecord {
+function revoked({ clock }: Node, token: TokenRecord): TokenRecord {
   return { ...token, revokedAtMs: token.revokedAtMs || Math.max(1, Math.floor(clock.now())) }
 }
 
-function checkName({ cluster, clock }: TokenCoordinator, { id, name }: TokenRecord): void {
+function checkName({ cluster, clock }: Node, { id, name }: TokenRecord): void {
   const isRival = (other: TokenRecord) =>
     other.name === name && other.id !== id && tokenStateOf(other, clock.now()) === 'active'
   if (!cluster.tokens.all.some(isRival)) return
@@ -91,11 +78,7 @@ function checkName({ cluster, clock }: TokenCoordinator, { id, name }: TokenReco
  * Stores records on all reachable nodes, and merges the records that they return. Returns the ids of the nodes that
  * were not reached.
  */
-async function storeEverywhere(
-  node: TokenCoordinator,
-  records: readonly TokenRecord[],
-  consequence: string
-) {
+async function storeEverywhere(node: Node, records: readonly TokenRecord[], consequence: string) {
   const { cluster, config } = node
   const encoded = records.map((token) => cluster.tokens.put(token.id, token))
   const [, { asked, needed, answered, unreached }] = await Promise.all([

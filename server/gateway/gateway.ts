@@ -1,23 +1,10 @@
-import type { Clock, Log, Timers } from '../../core/ports.ts'
 import type { Tracer } from '../../core/trace.ts'
+import type { Node } from '../node/node.ts'
 import { FairShare } from '../process/fair-share.ts'
-import type { RequestMemory } from '../process/request-memory.ts'
 import { AuditLog } from './audit-log.ts'
-import { Authenticator, type AuthenticatorParts } from './authenticator.ts'
-import { RequestMetrics, type RequestMetricsParts } from './request-metrics.ts'
+import { Authenticator } from './authenticator.ts'
+import { RequestMetrics } from './request-metrics.ts'
 import { ResumeGate } from './resume-gate.ts'
-
-/** The parts of a node that the gateway uses. */
-export interface GatewayParts extends AuthenticatorParts, RequestMetricsParts {
-  readonly id: string
-  readonly clock: Clock
-  readonly timers: Timers
-  readonly log: Log
-  /** The log without its rate limit. */
-  readonly auditLog: Log
-  readonly memory: RequestMemory
-  readonly lifecycle: { readonly servesData: boolean; readonly unreadiness: string }
-}
 
 export const streamsMax = 32
 const adminRequestsMax = 256
@@ -35,7 +22,7 @@ const never = Number.POSITIVE_INFINITY
  * the audit log and the bounded resources. Each request passes through it with a `Ticket`.
  */
 export class Gateway {
-  readonly node: GatewayParts
+  readonly node: Node
   /** Null if tracing is off. */
   readonly tracer: Tracer | null
   readonly authenticator: Authenticator
@@ -57,7 +44,7 @@ export class Gateway {
   readonly batches: FairShare
 
   /** Errors: AnnealError if the root token cannot be read. */
-  constructor(node: GatewayParts, connectionsMax: number, tracer: Tracer | null = null) {
+  constructor(node: Node, connectionsMax: number, tracer: Tracer | null = null) {
     const { clock, timers } = node
     const { maxInFlightRequests } = node.config.limits
     const share = (limit: number, reserve: number, patienceMs: number, ownPatienceMs: number) =>

@@ -1,15 +1,9 @@
-import { Histogram, type Registry } from 'prom-client'
+import { Histogram } from 'prom-client'
+import type { NodeMetrics } from '../node/metrics/node-metrics.ts'
 import { type GatewayOperation, requestTreatments } from './request-treatments.ts'
 
-/** The metrics of a node, as far as the gateway uses them. */
-export interface GatewayMetrics {
-  readonly registry: Registry
-  expose(table: Readonly<Record<string, [help: string, read: () => number]>>): void
-  countResponse(operation: string, status: number): void
-}
-
 export interface RequestMetricsParts {
-  readonly metrics: GatewayMetrics
+  readonly metrics: Pick<NodeMetrics, 'registry' | 'countResponse'>
   readonly foreground: { observe(durationMs: number): void }
   readonly overview: {
     readonly load: { observe(isRead: boolean, durationMs: number, status: number): void }

@@ -1,15 +1,6 @@
 import { pause } from '../../core/pause.ts'
-import type { Clock, Timers } from '../../core/ports.ts'
-import type { ClusterState } from '../cluster/cluster-state.ts'
-import type { Peers } from '../peers/peers.ts'
+import type { Node } from '../node/node.ts'
 import { spread } from '../peers/spread-records.ts'
-
-interface ResumeGateParts {
-  readonly cluster: ClusterState
-  readonly peers: Peers
-  readonly clock: Clock
-  readonly timers: Timers
-}
 
 /** A node that reaches no majority for this long after a pause is cut off, and serves what it has. */
 const waitMsMax = 2000
@@ -22,12 +13,12 @@ const retryMs = 20
  * accept an access token that was revoked.
  */
 export class ResumeGate {
-  readonly #node: ResumeGateParts
+  readonly #node: Node
   /** The monotonic time at which the latest successful fetch began. */
   #fetchedMs = Number.NEGATIVE_INFINITY
   #opened: Promise<void> | null = null
 
-  constructor(node: ResumeGateParts) {
+  constructor(node: Node) {
     this.#node = node
   }
 

@@ -148,7 +148,7 @@ test('a wait ends without a grant when its hold is released', async () => {
 test('listings, batches and the time of an upload do not pace repair', () => {
   const observed: number[] = []
   const parts: RequestMetricsParts = {
-    metrics: { registry: new Registry(), expose: () => {}, countResponse: () => {} },
+    metrics: { registry: new Registry(), countResponse: () => {} },
     foreground: { observe: (ms) => observed.push(ms) },
     overview: { load: { observe: () => {} } }
   }
