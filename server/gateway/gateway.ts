@@ -1,6 +1,6 @@
 import type { Tracer } from '../../core/trace.ts'
 import type { Node } from '../node/node.ts'
-import { FairShare } from '../process/fair-share.ts'
+import { FairShare, type Hold } from '../process/fair-share.ts'
 import { AuditLog } from './audit-log.ts'
 import { Authenticator } from './authenticator.ts'
 import { RequestMetrics } from './request-metrics.ts'
@@ -34,14 +34,14 @@ export class Gateway {
   readonly adminRequests: FairShare
   /** The clients' pool of `RequestMemory`. */
   readonly memory: FairShare
-  /** The uploads that wait for memory. */
-  readonly pausedUploads: FairShare
   /** The keys that Redis commands have named and not finished. Their work waits for `memory`, so they need a pool of their own. */
   readonly pipelinedKeys: FairShare
   readonly connections: FairShare
   readonly streams: FairShare
   readonly scans: FairShare
   readonly batches: FairShare
+  /** The uploads that wait for memory. */
+  readonly #pausedUploads: FairShare
 
   /** Errors: AnnealError if the root token cannot be read. */
   constructor(node: Node, connectionsMax: number, tracer: Tracer | null = null) {
@@ -60,7 +60,7 @@ export class Gateway {
     this.dataRequests = running(maxInFlightRequests)
     this.adminRequests = running(adminRequestsMax)
     this.memory = node.memory.clients
-    this.pausedUploads = running(
+    this.#pausedUploads = running(
       Math.max(pausedUploadsMin, Math.floor(this.memory.rules.limit / pausedUploadBytes))
     )
     this.pipelinedKeys = running(this.memory.rules.limit / pipelinedKeyBytes)
@@ -82,5 +82,23 @@ export class Gateway {
         () => this.memory.waiting + forwarded.waiting + rounds.waiting + replica.waiting
       ]
     })
+  }
+
+  /**
+   * Waits until the hold of a paused upload has grown to `bytes`. `messageBytes` is the size of the whole upload. Resolves
+   * with false after `waitMs`, or at once if too many uploads are waiting.
+   */
+  async waitForMemory(
+    hold: Hold,
+    bytes: number,
+    messageBytes: number,
+    waitMs: number
+  ): Promise<boolean> {
+    const place = this.#pausedUploads.hold(hold.party)
+    const message = this.memory.message(messageBytes, hold.amount)
+    hold.stopWaiting()
+    const hasRoom = await hold.reserve(bytes - hold.amount, place.tryGrow(1) ? waitMs : 0, message)
+    place.release()
+    return hasRoom
   }
 }

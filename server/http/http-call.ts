@@ -102,7 +102,7 @@ export class HttpCall implements Caller, WatchClient {
    */
   readBody(bytesMax: number, waitMs?: number): Promise<Buffer> {
     this.#body = this.ticket.memory.part()
-    return receiveBody(this.#http.gateway, this.request, this.#body, { bytesMax, waitMs })
+    return receiveBody(this.#http.gateway, this.request, this.#body, bytesMax, waitMs)
   }
 
   /** Counts a large response before it is built, until the client has read it. Errors: `overloaded`. */

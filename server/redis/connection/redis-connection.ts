@@ -170,7 +170,7 @@ export class RedisConnection {
     const message = this.session.server.gateway.memory.message(bytes, input.amount)
     if (bytes <= input.amount) input.resize(bytes)
     else if (!input.tryReserve(bytes - input.amount, message)) {
-      void this.#waitForMemory((waitMs) => input.reserve(bytes - input.amount, waitMs, message))
+      void this.#waitForMemory(bytes)
       return false
     }
     // Replies to a trickle of commands must not keep a large transaction in memory.
@@ -182,14 +182,12 @@ export class RedisConnection {
     return true
   }
 
-  async #waitForMemory(reserve: (waitMs: number) => Promise<boolean>): Promise<void> {
+  async #waitForMemory(bytes: number): Promise<void> {
     const { gateway, node } = this.session.server
     const input = this.#input
-    const place = gateway.pausedUploads.hold(input.party)
+    const waitMs = node.config.http.requestTimeoutMs / 2
     this.#waitsFor = 'memory'
-    input.stopWaiting()
-    const hasRoom = await reserve(place.tryGrow(1) ? node.config.http.requestTimeoutMs / 2 : 0)
-    place.release()
+    const hasRoom = await gateway.waitForMemory(input, bytes, bytes, waitMs)
     if (input !== this.#input) return
     if (hasRoom) this.#waitsFor = 'node'
     else if (this.#replies.length === 0) this.#socket.destroy()
