@@ -1,7 +1,5 @@
-import { AnnealError } from '../../../core/errors.ts'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { RequestOptions, TouchRequest } from '../../data/data-request.ts'
-import { parseInt64 } from '../../data/key-changes.ts'
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
 import type { HttpCall } from '../http-call.ts'
 import { conditionsOf } from './preconditions.ts'
@@ -46,14 +44,6 @@ export function writeRequestOf(call: HttpCall, query: DataQuery): TouchRequest {
     conditions: conditionsOf(call.request.headers),
     stillWanted: () => call.ticket.checkStillWanted()
   }
-}
-
-/** Reads the amount of an increment. Errors: `bad_parameter`. */
-export function amountOf(by: string | number = 1): bigint {
-  const amount = parseInt64(String(by))
-  if (amount !== null) return amount
-  const message = `by is ${JSON.stringify(String(by).slice(0, 64))}: it must be a whole number that fits in 64 bits`
-  throw new AnnealError('bad_parameter', message, { parameter: 'by' })
 }
 
 /** Converts a quorum that has passed validation. */

@@ -9,7 +9,7 @@ import type { HttpCall } from '../http-call.ts'
 import type { App, HttpContext } from '../http-context.ts'
 import { decodeValue, siblingOfJson } from '../kv/json-values.ts'
 import { readResult } from '../kv/read-result.ts'
-import { amountOf, optionsOf } from '../kv/request-options.ts'
+import { optionsOf } from '../kv/request-options.ts'
 import { defaultContentType, jsonWithList } from '../kv/value-formats.ts'
 import { problemOf, withApplied } from '../problem.ts'
 import { type BatchOperation, batchSchema } from '../schemas/batch.ts'
@@ -176,7 +176,7 @@ async function incrementOrTouch(node: Node, operation: BatchOperation, options: 
   const { op, bucket, key, by, ttl } = operation
   const request = { ...options, ttlSeconds: ttl ?? undefined }
   if (op === 'touch') return writeResult(await node.data.touch(bucket, key, request))
-  const receipt = await node.data.increment(bucket, key, { ...request, by: amountOf(by) })
+  const receipt = await node.data.increment(bucket, key, { ...request, by: BigInt(by ?? 1) })
   return {
     ...writeResult(receipt),
     status: 200,

@@ -7,7 +7,7 @@ import type { App, HttpContext } from '../http-context.ts'
 import { readResponse, unchangedResponse, writeResponse } from '../kv/key-response.ts'
 import { patchRequestOf } from '../kv/patch-request.ts'
 import { putRequestOf } from '../kv/put-request.ts'
-import { amountOf, type DataQuery, optionsOf, writeRequestOf } from '../kv/request-options.ts'
+import { type DataQuery, optionsOf, writeRequestOf } from '../kv/request-options.ts'
 import { sendError } from '../problem.ts'
 import { type HttpResponse, sendResponse } from '../response.ts'
 import {
@@ -71,7 +71,7 @@ export function registerKeyRoutes(app: App, http: HttpContext): void {
     data.delete(bucket, key, writeRequestOf(call, query))
   )
   addWrite('POST', `${keyPath}/increment`, incrementSchema, ({ bucket, key }, call, query) =>
-    data.increment(bucket, key, { ...writeRequestOf(call, query), by: amountOf(query.by) })
+    data.increment(bucket, key, { ...writeRequestOf(call, query), by: BigInt(query.by ?? 1) })
   )
   addWrite('POST', `${keyPath}/touch`, touchSchema, ({ bucket, key }, call, query) =>
     data.touch(bucket, key, writeRequestOf(call, query))
