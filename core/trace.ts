@@ -33,15 +33,12 @@ export function noteWait(trace: Trace | undefined, nodes: Trace['waitedFor']): v
 /** Shows the time until `done` settles as a wait for the disk, if the request is sampled. Returns `done`. */
 export function traceDisk<T>(trace: Trace | undefined, done: Promise<T>): Promise<T> {
   const span = trace?.span?.child('disk wait', 'internal')
-  if (span) void endAfter(span, done)
+  if (span)
+    done.then(
+      () => span.end(null),
+      () => span.end('failed')
+    )
   return done
-}
-
-function endAfter(span: Span, done: Promise<unknown>): Promise<void> {
-  return done.then(
-    () => span.end(null),
-    () => span.end('failed')
-  )
 }
 
 /** Version, trace id, parent id and flags. Only a version after 00 may have more fields. */
@@ -53,9 +50,4 @@ export function parseTraceparent(header = '') {
   const [, traceId, spanId, flags = ''] = traceparentFormat.exec(header) ?? []
   if (traceId === undefined || spanId === undefined) return null
   return { traceId, spanId, traceFlags: Number.parseInt(flags, 16) & 1 }
-}
-
-/** Returns the options of a peer request that has no others. It allocates them only if the request is sampled. */
-export function sampledOnly(trace: Trace | undefined): { readonly trace: Trace } | undefined {
-  return trace?.span ? { trace } : undefined
 }

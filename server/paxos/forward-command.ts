@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { smallMessageBytesMax } from '../../core/limits.ts'
 import { pause } from '../../core/pause.ts'
-import { noteWait, sampledOnly, type Trace } from '../../core/trace.ts'
+import { noteWait, type Trace } from '../../core/trace.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { decodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body } from '../peers/codec/frames.ts'
@@ -68,7 +68,7 @@ export async function forwardCommand(
     ? Math.min(leftMs, readPatienceMs * 2 ** attempt + transferMs(bytes))
     : leftMs + lateAnswerMs
   noteWait(routed.trace, peer)
-  const outcome = await peers.ask(peer, channel, body, timeoutMs, sampledOnly(routed.trace))
+  const outcome = await peers.ask(peer, channel, body, timeoutMs, { trace: routed.trace })
   if (outcome.kind === 'proposed') {
     const { kind: _, object: result, ...reply } = outcome
     return { ...reply, result }

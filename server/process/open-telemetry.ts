@@ -78,39 +78,27 @@ export class OpenTelemetry {
         : api.trace.setSpanContext(api.ROOT_CONTEXT, { ...parent, isRemote: true })
     const span = this.#tracer.startSpan(name, { kind: api.SpanKind.SERVER, attributes }, context)
     if (!span.isRecording()) return null
-    return new RecordedSpan(this.#tracer, span, { left: spansPerRequestMax })
+    return recordedSpan(this.#tracer, span, { left: spansPerRequestMax })
   }
 }
 
-class RecordedSpan implements Span {
-  readonly #tracer: api.Tracer
-  readonly #span: api.Span
-  /** The spans that the request may still start on this node. */
-  readonly #budget: { left: number }
-
-  constructor(tracer: api.Tracer, span: api.Span, budget: { left: number }) {
-    this.#tracer = tracer
-    this.#span = span
-    this.#budget = budget
-  }
-
-  get traceparent(): string {
-    const { traceId, spanId } = this.#span.spanContext()
-    return `00-${traceId}-${spanId}-01`
-  }
-
-  child(name: string, kind: keyof typeof kinds, attributes: SpanAttributes = {}): Span | null {
-    if (this.#budget.left-- <= 0) return null
-    const context = api.trace.setSpan(api.ROOT_CONTEXT, this.#span)
-    const span = this.#tracer.startSpan(name, { kind: kinds[kind], attributes }, context)
-    return new RecordedSpan(this.#tracer, span, this.#budget)
-  }
-
-  end(error: string | null, attributes: SpanAttributes = {}): void {
-    const span = this.#span.setAttributes(attributes)
-    if (error !== null)
-      span.setAttribute('error.type', error).setStatus({ code: api.SpanStatusCode.ERROR })
-    span.end()
+/** `budget` has the number of spans that the request may still start on this node. */
+function recordedSpan(tracer: api.Tracer, span: api.Span, budget: { left: number }): Span {
+  const { traceId, spanId } = span.spanContext()
+  return {
+    traceparent: `00-${traceId}-${spanId}-01`,
+    child(name, kind, attributes = {}) {
+      if (budget.left-- <= 0) return null
+      const context = api.trace.setSpan(api.ROOT_CONTEXT, span)
+      const child = tracer.startSpan(name, { kind: kinds[kind], attributes }, context)
+      return recordedSpan(tracer, child, budget)
+    },
+    end(error, attributes = {}) {
+      span.setAttributes(attributes)
+      if (error !== null)
+        span.setAttribute('error.type', error).setStatus({ code: api.SpanStatusCode.ERROR })
+      span.end()
+    }
   }
 }
 
