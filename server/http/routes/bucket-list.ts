@@ -3,23 +3,9 @@ import { AnnealError } from '../../../core/errors.ts'
 import { type Count, noCount } from '../../../storage/counts/count-table.ts'
 import { rowAfter } from '../../../storage/rows/keys.ts'
 import { type Grant, hasBucket } from '../../cluster/access/permissions.ts'
+import { isDefault } from '../../cluster/buckets/bucket-record.ts'
 import type { Node } from '../../node/node.ts'
 import { lackingIn } from '../../status/assess/replicas.ts'
-
-export interface BucketPage {
-  /** In the order of the names' bytes. */
-  readonly buckets: readonly (readonly [name: string, size: Count])[]
-  /** Null on the last page. */
-  readonly cursor: string | null
-  readonly isEstimate: boolean
-}
-
-export interface BucketQuery {
-  /** The names of the buckets that are listed even without keys. */
-  readonly configured: readonly string[]
-  readonly limit: number
-  readonly cursor: string
-}
 
 /** A page ends once its names have this many bytes. */
 const nameBytesMax = 4 * 1024 * 1024
@@ -33,21 +19,19 @@ export async function sizeOfBucket(node: Node, name: string): Promise<Count> {
 }
 
 /**
- * Returns one page of the buckets that the grant includes. The cursor is the last name of the page, so it reveals no
- * other bucket. Errors: `bad_parameter`.
+ * Returns one page of the buckets that have keys or properties and that the grant includes, in the order of their bytes.
+ * The cursor is the last name of the page, so it reveals no other bucket. The last page has none. Errors: `bad_parameter`.
  */
-export async function listBuckets(
-  node: Node,
-  grant: Grant,
-  query: BucketQuery
-): Promise<BucketPage> {
-  const after = Buffer.from(query.cursor, 'base64url')
-  if (after.toString('base64url') !== query.cursor) {
+export async function listBuckets(node: Node, grant: Grant, limit: number, cursor: string) {
+  const after = Buffer.from(cursor, 'base64url')
+  if (after.toString('base64url') !== cursor) {
     const message = 'cursor is not from a list of buckets: omit it to start over'
     throw new AnnealError('bad_parameter', message, { parameter: 'cursor' })
   }
   const isLacking = lackingIn((await node.overview.collect()).map)
-  const configured = query.configured.map((name) => Buffer.from(name))
+  const configured = [...node.cluster.buckets].flatMap(([name, { properties }]) =>
+    isDefault(properties) ? [] : [Buffer.from(name)]
+  )
   const buckets: [string, Count][] = []
   let [nameBytes, isEstimate] = [0, false]
   for (let from: Buffer | null = after.length === 0 ? noBytes : rowAfter(after); from !== null; ) {
@@ -62,14 +46,14 @@ export async function listBuckets(
       .map((name) => Buffer.from(name))
     isEstimate ||= slice.isEstimate
     for (const name of visible.sort(compareBytes)) {
-      if (buckets.length === query.limit || nameBytes >= nameBytesMax) {
-        const cursor = Buffer.from(buckets.at(-1)?.[0] ?? '').toString('base64url')
-        return { buckets, cursor, isEstimate }
+      if (buckets.length === limit || nameBytes >= nameBytesMax) {
+        const last = Buffer.from(buckets.at(-1)?.[0] ?? '')
+        return { buckets, cursor: last.toString('base64url'), isEstimate }
       }
       buckets.push([String(name), sizes.get(String(name)) ?? noCount])
       nameBytes += name.length
     }
     from = next
   }
-  return { buckets, cursor: null, isEstimate }
+  return { buckets, isEstimate }
 }

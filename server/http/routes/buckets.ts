@@ -8,7 +8,8 @@ import {
   optionalFields,
   text
 } from '../../../core/schema-parts.ts'
-import { type BucketProperties, isDefault } from '../../cluster/buckets/bucket-record.ts'
+import type { Count } from '../../../storage/counts/count-table.ts'
+import type { BucketProperties } from '../../cluster/buckets/bucket-record.ts'
 import { changeBucket, dropBucket } from '../../data/change-bucket.ts'
 import type { Node } from '../../node/node.ts'
 import { spread } from '../../peers/spread-records.ts'
@@ -64,34 +65,29 @@ const body = optionalFields({
 
 /** `/buckets`: the properties of the buckets, which every node holds, their sizes, and drops. */
 export function registerBucketRoutes(app: App, node: Node): void {
-  const { cluster } = node
+  const describeWithSize = (bucket: string, { keys, bytes }: Count) => ({
+    ...describe(bucket, node.cluster.propertiesOf(bucket)),
+    keys,
+    bytes
+  })
   // This node may have missed a drop. If it is cut off, it shows what it has.
   const catchUp = () => spread(node, [], { until: 'majority', timeoutMs: catchUpMs })
 
   app.get('/buckets', { schema: { ...list, querystring: pageQuery } }, async ({ grant, query }) => {
     const { limit = pageBucketsMax, cursor = '' } = query
     await catchUp()
-    const configured = [...cluster.buckets].flatMap(([name, { properties }]) =>
-      isDefault(properties) ? [] : name
-    )
-    const found = await listBuckets(node, grant, { configured, limit, cursor })
+    const page = await listBuckets(node, grant, limit, cursor)
     return {
-      buckets: found.buckets.map(([name, { keys, bytes }]) => ({
-        ...describe(name, cluster.propertiesOf(name)),
-        keys,
-        bytes
-      })),
-      ...(found.cursor !== null && { cursor: found.cursor }),
-      ...(found.isEstimate && { isEstimate: true })
+      buckets: page.buckets.map(([name, size]) => describeWithSize(name, size)),
+      cursor: page.cursor,
+      isEstimate: page.isEstimate || undefined
     }
   })
-
   app.get('/buckets/:bucket', { schema: { ...get, params } }, async (request) => {
     const { bucket } = request.params
     node.data.checkName('bucket', bucket)
     await catchUp()
-    const { keys, bytes } = await sizeOfBucket(node, bucket)
-    return { ...describe(bucket, cluster.propertiesOf(bucket)), keys, bytes }
+    return describeWithSize(bucket, await sizeOfBucket(node, bucket))
   })
 
   const change = async (request: FastifyRequest, bucket: string, given: GivenProperties) => {
