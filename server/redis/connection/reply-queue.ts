@@ -1,5 +1,4 @@
 import type { Socket } from 'node:net'
-import { totalLength } from '../../../core/bytes.ts'
 import { SlicedWriter } from '../../gateway/sliced-writer.ts'
 import type { Hold } from '../../process/fair-share.ts'
 
@@ -9,7 +8,7 @@ export interface ReplySlot {
   commandBytes: number
   /** The memory of the reply, or of the parts that have arrived. */
   replyBytes: number
-  reply: readonly Buffer[] | null
+  reply: Buffer | null
 }
 
 interface QueueOptions {
@@ -108,9 +107,9 @@ export class ReplyQueue {
     this.#book(bytes)
   }
 
-  answer(slot: ReplySlot, reply: readonly Buffer[]): void {
+  answer(slot: ReplySlot, reply: Buffer): void {
     slot.reply = reply
-    this.grow(slot, totalLength(reply) - slot.replyBytes)
+    this.grow(slot, reply.length - slot.replyBytes)
     if (this.#isFlushDue || slot !== this.first) return
     this.#isFlushDue = true
     setImmediate(this.#flush)
@@ -134,7 +133,7 @@ export class ReplyQueue {
     this.#isFlushDue = false
     const parts: Buffer[] = []
     for (let slot = this.first; slot?.reply; slot = this.first) {
-      for (const part of slot.reply) parts.push(part)
+      parts.push(slot.reply)
       this.commandBytes -= slot.commandBytes
       this.#slots.shift()
     }

@@ -1,3 +1,4 @@
+import { noBytes } from '../../../core/bytes.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { redisKeysMax, redisWordsMax } from '../../../core/limits.ts'
 import { noBucket } from '../../gateway/admission-ticket.ts'
@@ -9,14 +10,12 @@ import {
   type CommandCall,
   checkAccess,
   checkKey,
-  EncodedReply,
   type Handler,
   type HandlerReply
 } from './handler.ts'
 import { findHandler, handlers } from './table.ts'
 import { enqueue } from './transactions.ts'
 
-const noReply = new EncodedReply([])
 const neverQueued = new Set(['multi', 'exec', 'discard', 'watch', 'quit', 'reset'])
 const whileSubscribed = /^(p?(un)?subscribe|ping|quit|reset)$/
 
@@ -26,7 +25,7 @@ export function dispatch(
   words: ParsedCommand
 ): HandlerReply | Promise<HandlerReply> {
   const { session } = call
-  if (words.length === 0) return noReply
+  if (words.length === 0) return noBytes
   session.server.counters.commands++
   const { handler, args, keyCount } = check(session, words)
   const { transaction } = session

@@ -8,23 +8,17 @@ import { bucketOf } from '../databases.ts'
 import { encodeReply, type Protocol, type Reply } from '../reply.ts'
 import type { Session } from '../session.ts'
 
-/** A reply that is encoded already. */
-export class EncodedReply {
-  readonly parts: readonly Buffer[]
+/** A Buffer is a reply that is encoded already. */
+export type HandlerReply = Reply | Buffer
 
-  constructor(parts: readonly Buffer[]) {
-    this.parts = parts
-  }
-
-  static array(items: readonly (readonly Buffer[])[]): EncodedReply {
-    return new EncodedReply([Buffer.from(`*${items.length}\r\n`), ...items.flat()])
-  }
+export function encodeHandlerReply(answer: HandlerReply, protocol: Protocol): Buffer {
+  return Buffer.isBuffer(answer) ? answer : encodeReply(answer, protocol)
 }
 
-export type HandlerReply = Reply | EncodedReply
-
-export function encodeHandlerReply(answer: HandlerReply, protocol: Protocol): readonly Buffer[] {
-  return answer instanceof EncodedReply ? answer.parts : [encodeReply(answer, protocol)]
+/** Encodes an array of replies. */
+export function encodeArray(items: readonly HandlerReply[], protocol: Protocol): Buffer {
+  const encoded = items.map((item) => encodeHandlerReply(item, protocol))
+  return Buffer.concat([Buffer.from(`*${items.length}\r\n`), ...encoded])
 }
 
 /** What the node that a client is connected to does for a command. */
@@ -101,11 +95,6 @@ export class CommandCall {
     })
     assert(replies?.[0] !== undefined, 'a command has a reply')
     return replies[0]
-  }
-
-  /** Like `onKey`, for a command whose reply goes to the client as it is. */
-  async forward(key: string, words: readonly string[]): Promise<EncodedReply> {
-    return new EncodedReply([await this.onKey(key, words)])
   }
 }
 

@@ -7,7 +7,7 @@ import { refuseCommand } from '../error-replies.ts'
 import { error, isErrorReply, ok, ReplyError } from '../reply.ts'
 import { scriptRunner } from '../scripts/script-runner.ts'
 import type { Session } from '../session.ts'
-import { checkKey, EncodedReply, type Handler, handlersOf } from './handler.ts'
+import { checkKey, type Handler, handlersOf } from './handler.ts'
 
 const define = handlersOf('scripts')
 const shaLength = 40
@@ -16,7 +16,7 @@ const shasMax = 1000
 /** The script that each session compiled last. `SCRIPT LOAD` needs the verdict twice: to share the script, and to reply. */
 const lastCompiled = new WeakMap<
   Session,
-  { readonly sha: string; readonly verdict: EncodedReply | null }
+  { readonly sha: string; readonly verdict: Buffer | null }
 >()
 
 export const scriptHandlers: readonly Handler[] = [
@@ -73,12 +73,12 @@ function evalHandlers(suffix: string, role: 'read' | 'write'): Handler[] {
   const bySource: Handler['run'] = (call, [source = '', ...args]) => {
     const key = onlyKey(call.session, name, args)
     stateOf(call.session).remember(call.session.table('scripts'), shaOf(source), source)
-    return call.forward(key, [name, source, ...args])
+    return call.onKey(key, [name, source, ...args])
   }
   const bySha: Handler['run'] = (call, [sha = '', ...args]) => {
     if (sha.length !== shaLength) failMissing()
     const key = onlyKey(call.session, `evalsha${suffix}`, args)
-    return call.forward(key, [name, sourceOf(call.session, sha) ?? failMissing(), ...args])
+    return call.onKey(key, [name, sourceOf(call.session, sha) ?? failMissing(), ...args])
   }
   const preparation: Handler['preparation'] = (session, [sha = '']) => fetchMissing(session, [sha])
   return [
@@ -122,7 +122,7 @@ async function share(session: Session, source: string): Promise<void> {
 }
 
 /** Returns null if the script compiles. A few kilobytes can take seconds to compile, so the worker does it. */
-async function compileError(session: Session, source: string): Promise<EncodedReply | null> {
+async function compileError(session: Session, source: string): Promise<Buffer | null> {
   const sha = shaOf(source)
   const last = lastCompiled.get(session)
   if (last?.sha === sha) return last.verdict
@@ -135,7 +135,7 @@ async function compileError(session: Session, source: string): Promise<EncodedRe
     valueBytesMax: 0,
     protocol: 2
   })
-  const verdict = isErrorReply(reply) ? new EncodedReply([asBuffer(reply)]) : null
+  const verdict = isErrorReply(reply) ? asBuffer(reply) : null
   lastCompiled.set(session, { sha, verdict })
   return verdict
 }

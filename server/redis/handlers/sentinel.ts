@@ -7,7 +7,7 @@ import { hasNoMessaging } from '../commands/refused.ts'
 import { refuseCommand } from '../error-replies.ts'
 import { encodeReply, map, type Reply } from '../reply.ts'
 import type { Session } from '../session.ts'
-import { EncodedReply, type Handler, handlersOf } from './handler.ts'
+import { type Handler, handlersOf } from './handler.ts'
 import { runIdOf } from './server-info.ts'
 
 const define = handlersOf('sentinel')
@@ -104,7 +104,7 @@ function confirmEach(
   command: string,
   channels: readonly string[],
   change: (channel: string) => void
-): EncodedReply {
+): Buffer {
   const confirm = (channel: string | null) => {
     if (channel !== null) change(channel)
     const reply = encodeReply([command, channel, session.subscriptionCount], session.protocol)
@@ -112,5 +112,5 @@ function confirmEach(
     if (session.protocol === 3) reply.write('>')
     return reply
   }
-  return new EncodedReply(channels.length === 0 ? [confirm(null)] : channels.map(confirm))
+  return channels.length === 0 ? confirm(null) : Buffer.concat(channels.map(confirm))
 }

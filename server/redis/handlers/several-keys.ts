@@ -8,11 +8,11 @@ import { type Command, type CommandReply, readVersion } from '../../paxos/comman
 import { fail, failArity, inPairs } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
 import { partlyApplied, refuseCommand } from '../error-replies.ts'
-import { encodeReply, isErrorReply, ok, ReplyError } from '../reply.ts'
+import { isErrorReply, ok, ReplyError } from '../reply.ts'
 import type { Session } from '../session.ts'
 import {
   type CommandCall,
-  EncodedReply,
+  encodeArray,
   type Handler,
   type HandlerReply,
   handlersOf
@@ -64,21 +64,20 @@ function counting(name: string, role: 'read' | 'write'): Handler {
       byKey.map(([key, same]) => call.onKey(key, [name, ...same])),
       role
     )
-    const failed = replies.find(isErrorReply)
-    return failed
-      ? new EncodedReply([failed])
-      : sumOf(replies, (reply) => Number(reply.toString('latin1', 1)))
+    return (
+      replies.find(isErrorReply) ?? sumOf(replies, (reply) => Number(reply.toString('latin1', 1)))
+    )
   }
   return onKeys(name, -2, run, { role })
 }
 
 async function getAll(call: CommandCall, keys: readonly string[]): Promise<HandlerReply> {
-  const missing = encodeReply(null, call.session.protocol)
   const replies = await allReplies(
     keys.map((key) => call.onKey(key, ['get', key])),
     'read'
   )
-  return EncodedReply.array(replies.map((reply) => [isErrorReply(reply) ? missing : reply]))
+  const values = replies.map((reply) => (isErrorReply(reply) ? null : reply))
+  return encodeArray(values, call.session.protocol)
 }
 
 /** Returns the last value of each key. */
@@ -99,18 +98,17 @@ async function setAll(call: CommandCall, args: readonly string[]): Promise<Handl
   const running = valuesOf(call, 'mset', args).map(([key, value]) =>
     call.onKey(key, ['set', key, value])
   )
-  const failed = (await allReplies(running, 'write')).find(isErrorReply)
-  return failed ? new EncodedReply([failed]) : ok
+  return (await allReplies(running, 'write')).find(isErrorReply) ?? ok
 }
 
 async function setIfAbsent(call: CommandCall, args: readonly string[]): Promise<HandlerReply> {
   const [pair, ...others] = valuesOf(call, 'msetnx', args)
   if (pair === undefined || others.length > 0) refuseCommand('msetnx', needsSeveralKeys)
-  return call.forward(pair[0], ['setnx', ...pair])
+  return call.onKey(pair[0], ['setnx', ...pair])
 }
 
 function rename(call: CommandCall, [from = '', to = '']: readonly string[]): Promise<HandlerReply> {
-  if (from === to) return call.forward(from, ['rename', from, to])
+  if (from === to) return call.onKey(from, ['rename', from, to])
   // Batches take turns, which bounds the values that renames hold.
   return call.session.admit('batch', async (ticket) => {
     for (let attempt = 0; attempt < renameAttemptsMax; attempt++) {

@@ -36,7 +36,7 @@ const withSubcommands = new Set(handlers.keys().flatMap((name) => name.split('|'
 const quotedBytesMax = 128
 
 function sendToProposer({ name, arity, group, isReadOnly, note }: KeyCommand): Handler {
-  const run: Handler['run'] = (call, args) => call.forward(args[0] ?? '', [name, ...args])
+  const run: Handler['run'] = (call, args) => call.onKey(args[0] ?? '', [name, ...args])
   return { name, arity, group, note, role: isReadOnly ? 'read' : 'write', keys: [1, 1, 1], run }
 }
 

@@ -10,8 +10,7 @@ import type { Session, Transaction, WatchedKey } from '../session.ts'
 import {
   CommandCall,
   checkAccess,
-  EncodedReply,
-  encodeHandlerReply,
+  encodeArray,
   type Handler,
   type HandlerReply,
   handlersOf
@@ -146,11 +145,7 @@ async function execute(call: CommandCall, find: FindHandler): Promise<HandlerRep
       Object.assign(session.labels, labels)
     }
   }
-  return hasRun
-    ? EncodedReply.array(
-        (await Promise.all(answers)).map((answer) => encodeHandlerReply(answer, protocol))
-      )
-    : nullArray
+  return hasRun ? encodeArray(await Promise.all(answers), protocol) : nullArray
 }
 
 /** Starts the handlers of a transaction, and holds back what they want to do to keys. */
