@@ -9,11 +9,8 @@ import type {
   ByteRange,
   CallOptions,
   Conditions,
-  DeleteOptions,
   IncrementOptions,
   ListOptions,
-  PatchOperation,
-  PatchOptions,
   PutOptions,
   RangeOptions,
   ReadOptions
@@ -25,35 +22,42 @@ export interface WaitOptions extends Pick<ReadOptions, 'r' | 'signal'> {
   readonly seconds?: number
 }
 
+/** All the options that a call on one key can have. */
+type KeyOptions = RangeOptions & PutOptions & IncrementOptions
+
 export const callOptions = ['sloppy', 'timeoutMs', 'signal'] as const
-const writeOptions = ['w', 'context', 'ifMatch', 'ifNoneMatch'] as const
+export const writeOptions = ['w', 'context', 'ifMatch', 'ifNoneMatch'] as const
+export const touchOptions = ['ifMatch', 'ifNoneMatch', 'ttlSeconds'] as const
 const putOptions = [...writeOptions, 'contentType', 'meta', 'ttlSeconds'] as const
 export const rangeOptions = ['prefix', 'start', 'end', 'reverse', 'limit', 'r'] as const
+
+/** Builds a call on one key. It refuses options that are neither shared nor in `own`. `suffix` is as for `keyTarget`. */
+export function keyCall(
+  method: Call['method'],
+  bucket: string,
+  key: string,
+  options: KeyOptions,
+  own: readonly (keyof KeyOptions)[],
+  suffix = ''
+) {
+  const shared = callQuery(options, ...own)
+  const { r, w, sibling, by, ttlSeconds: ttl } = options
+  const query = { ...shared, r, w, sibling, by: by?.toString(), ttl }
+  const headers = dataHeaders(options)
+  return { method, ...keyTarget(bucket, key, query, suffix), headers, ...callLimits(options) }
+}
 
 export function readCall(
   method: 'GET' | 'HEAD',
   bucket: string,
   key: string,
   options: RangeOptions
-): Call {
-  const shared = callQuery(options, 'r', 'context', 'sibling', 'ifRange')
-  const query = { ...shared, r: options.r, sibling: options.sibling }
-  const headers = dataHeaders(options)
-  if (options.ifRange !== undefined) setHeader(headers, 'if-range', `"${options.ifRange}"`)
+) {
+  const read = keyCall(method, bucket, key, options, ['r', 'context', 'sibling', 'ifRange'])
+  if (options.ifRange !== undefined) setHeader(read.headers, 'if-range', `"${options.ifRange}"`)
   const isAccepted = (answer: Answer): boolean =>
     answer.status === 300 || (answer.status === 404 && isMissing(method, answer))
-  return { method, ...keyTarget(bucket, key, query), headers, isAccepted, ...callLimits(options) }
-}
-
-export function rangeCall(
-  bucket: string,
-  key: string,
-  range: ByteRange,
-  options: RangeOptions
-): Call {
-  const header = rangeHeader(range)
-  const read = readCall('GET', bucket, key, options)
-  return { ...read, headers: new Map(read.headers).set('range', header) }
+  return { ...read, isAccepted }
 }
 
 export function putCall(
@@ -62,32 +66,11 @@ export function putCall(
   value: Uint8Array | string,
   options: PutOptions
 ): Call {
-  const query = { ...callQuery(options, ...putOptions), w: options.w, ttl: options.ttlSeconds }
-  const headers = dataHeaders(options)
-  setHeader(headers, 'content-type', options.contentType ?? 'application/octet-stream')
+  const put = keyCall('PUT', bucket, key, options, putOptions)
+  setHeader(put.headers, 'content-type', options.contentType ?? 'application/octet-stream')
   for (const [name, text] of entriesOf(options.meta))
-    setHeader(headers, `x-meta-${name}`, asHeader(text))
-  const target = keyTarget(bucket, key, query)
-  return { method: 'PUT', ...target, headers, body: bytesOf(value), ...callLimits(options) }
-}
-
-export function patchCall(
-  bucket: string,
-  key: string,
-  ops: readonly PatchOperation[],
-  options: PatchOptions
-): Call {
-  const shared = callQuery(options, ...writeOptions, 'ttlSeconds')
-  const query = { ...shared, w: options.w, ttl: options.ttlSeconds }
-  const headers = dataHeaders(options).set('content-type', 'application/json')
-  const target = keyTarget(bucket, key, query)
-  const body = bytesOf(JSON.stringify({ ops }))
-  return { method: 'PATCH', ...target, headers, body, ...callLimits(options) }
-}
-
-export function deleteCall(bucket: string, key: string, options: DeleteOptions): Call {
-  const target = keyTarget(bucket, key, { ...callQuery(options, ...writeOptions), w: options.w })
-  return { method: 'DELETE', ...target, headers: dataHeaders(options), ...callLimits(options) }
+    setHeader(put.headers, `x-meta-${name}`, asHeader(text))
+  return { ...put, body: bytesOf(value) }
 }
 
 export function batchCall(operations: readonly BatchOperation[], options: BatchOptions): Call {
@@ -133,20 +116,7 @@ export function waitCall(
   }
 }
 
-export function actionCall(
-  action: 'increment' | 'touch',
-  bucket: string,
-  key: string,
-  options: IncrementOptions
-): Call {
-  const own = action === 'increment' ? (['by'] as const) : []
-  const shared = callQuery(options, 'ifMatch', 'ifNoneMatch', 'ttlSeconds', ...own)
-  const query = { ...shared, by: options.by?.toString(), ttl: options.ttlSeconds }
-  const target = keyTarget(bucket, key, query, `/${action}`)
-  return { method: 'POST', ...target, headers: dataHeaders(options), ...callLimits(options) }
-}
-
-function rangeHeader(range: ByteRange): string {
+export function rangeHeader(range: ByteRange): string {
   const isCount = (count: number, least: number) => Number.isSafeInteger(count) && count >= least
   if ('last' in range) {
     checkOptions(range, 'last')

@@ -1,18 +1,18 @@
 import type { Answer } from './answer.ts'
 import {
-  actionCall,
   batchCall,
   callOptions,
-  deleteCall,
+  keyCall,
   listCall,
-  patchCall,
   putCall,
-  rangeCall,
+  rangeHeader,
   rangeOptions,
   readCall,
+  touchOptions,
   type WaitOptions,
   waitCall,
-  waitSecondsMax
+  waitSecondsMax,
+  writeOptions
 } from './data-calls.ts'
 import { type AnnealClientOptions, HttpCaller, isUnavailable } from './http-caller.ts'
 import { Lease, type Lock, type LockOptions } from './lock.ts'
@@ -52,6 +52,7 @@ import type {
   WriteResult
 } from './types.ts'
 import { type Merge, type UpdateOptions, type UpdateResult, Updates } from './update.ts'
+import { bytesOf } from './values.ts'
 import { type WatchEvent, type WatchOptions, watch } from './watch.ts'
 
 const keysPerPage = 1000
@@ -89,7 +90,9 @@ export class DataClient {
     range: ByteRange,
     options: RangeOptions = {}
   ): Promise<RangeResult> {
-    return rangeResultOf(await this.caller.call(rangeCall(bucket, key, range, options)))
+    const read = readCall('GET', bucket, key, options)
+    read.headers.set('range', rangeHeader(range))
+    return rangeResultOf(await this.caller.call(read))
   }
 
   /** Like `get`, without the values. */
@@ -117,7 +120,9 @@ export class DataClient {
     ops: readonly PatchOperation[],
     options: PatchOptions = {}
   ): Promise<PatchResult> {
-    const answer = await this.caller.call(patchCall(bucket, key, ops, options))
+    const patch = keyCall('PATCH', bucket, key, options, [...writeOptions, 'ttlSeconds'])
+    patch.headers.set('content-type', 'application/json')
+    const answer = await this.caller.call({ ...patch, body: bytesOf(JSON.stringify({ ops })) })
     const document =
       answer.status === 204 ? null : answer.json<NonNullable<PatchResult['document']>>()
     return { ...writeResultOf(answer), document }
@@ -145,7 +150,8 @@ export class DataClient {
     key: string,
     options: IncrementOptions = {}
   ): Promise<IncrementResult> {
-    const answer = await this.caller.call(actionCall('increment', bucket, key, options))
+    const increment = keyCall('POST', bucket, key, options, [...touchOptions, 'by'], '/increment')
+    const answer = await this.caller.call(increment)
     return { ...writeResultOf(answer), value: BigInt(answer.text()) }
   }
 
@@ -157,7 +163,7 @@ export class DataClient {
   ): Promise<WriteResult | null> {
     const isAccepted = (answer: Answer) => answer.code() === 'not_found'
     const answer = await this.caller.call({
-      ...actionCall('touch', bucket, key, options),
+      ...keyCall('POST', bucket, key, options, touchOptions, '/touch'),
       isAccepted
     })
     return answer.status === 404 ? null : writeResultOf(answer)
@@ -174,7 +180,9 @@ export class DataClient {
 
   /** Deletes the versions that the context covers, or without a context all versions that a read finds. */
   async delete(bucket: string, key: string, options: DeleteOptions = {}): Promise<WriteResult> {
-    return writeResultOf(await this.caller.call(deleteCall(bucket, key, options)))
+    return writeResultOf(
+      await this.caller.call(keyCall('DELETE', bucket, key, options, writeOptions))
+    )
   }
 
   /** Runs many operations in one request. A batch is not atomic: each result has its own status. */
