@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { AnnealClient, RepairRunStatus } from '../../client/index.ts'
+import { RecentRate } from '../../core/recent-rate.ts'
 import { showSize } from '../../core/show-size.ts'
 import { printable, showCount, showDuration } from '../common/format.ts'
 
 const barCells = 16
 const pollsPerSecond = 5
-const rateWindowMs = 3000
 
 /** Polls a repair until it ends or `signal` aborts, and returns its last status. `isLineDue` is true once a second. */
 export async function followRepair(
@@ -14,26 +14,13 @@ export async function followRepair(
   signal: AbortSignal,
   show: (run: RepairRunStatus, rowsPerSecond: number, isLineDue: boolean) => void
 ): Promise<RepairRunStatus> {
-  const rate = new RowRate()
+  const rate = new RecentRate({ monotonic: () => performance.now() })
   for (let poll = 1; ; poll++) {
     const run = await client.repairRun(id)
-    show(run, rate.observe(run, performance.now()), poll % pollsPerSecond === 0)
+    rate.observe(run.rowsSent + run.rowsReceived)
+    show(run, rate.perSecond, poll % pollsPerSecond === 0)
     if (run.state !== 'running' || signal.aborted) return run
     await sleep(1000 / pollsPerSecond)
-  }
-}
-
-/** Derives the rows per second from successive statuses of one repair. Times are monotonic milliseconds. */
-class RowRate {
-  #samples: readonly { readonly atMs: number; readonly rows: number }[] = []
-
-  observe(run: RepairRunStatus, nowMs: number): number {
-    const rows = run.rowsSent + run.rowsReceived
-    const recent = this.#samples.filter(({ atMs }) => atMs >= nowMs - rateWindowMs)
-    this.#samples = [...recent, { atMs: nowMs, rows }]
-    const [first] = this.#samples
-    const elapsedMs = nowMs - (first?.atMs ?? nowMs)
-    return elapsedMs === 0 ? 0 : ((rows - (first?.rows ?? 0)) / elapsedMs) * 1000
   }
 }
 
