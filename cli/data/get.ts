@@ -6,6 +6,7 @@ import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
 import { printable, showCount, table } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import { showJson, type Terminal } from '../common/terminal.ts'
+import { valueDocument } from './value-document.ts'
 
 const previewBytesMax = 60
 const membersShown = 1000
@@ -90,25 +91,4 @@ function resultDocument(result: GetResult): object {
   if (result.kind === 'missing') return { found: false, deleted: result.deleted }
   if (result.kind === 'value') return { found: true, ...valueDocument(result) }
   return { found: true, siblings: result.siblings.map(valueDocument) }
-}
-
-function valueDocument({
-  value,
-  contentType,
-  meta,
-  etag,
-  revision,
-  lastModified,
-  expires
-}: Sibling): object {
-  const base64 = Buffer.from(value).toString('base64')
-  return {
-    value: base64,
-    contentType,
-    meta: Object.fromEntries(meta),
-    etag,
-    revision,
-    lastModified,
-    expires
-  }
 }

@@ -1,6 +1,7 @@
 import type { WatchEvent, WatchOptions } from '../../client/index.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { printable } from '../common/format.ts'
+import { valueDocument } from './value-document.ts'
 
 export function registerWatch(program: CliCommand): void {
   addCommand(program, 'watch', {
@@ -45,11 +46,6 @@ function documentOf(event: WatchEvent): object {
   if (event.type !== 'put') return event
   const { siblings, context, ...fields } = event
   if (siblings.length === 0) return fields
-  const values = siblings.map((sibling) => ({
-    ...sibling,
-    revision: sibling.revision?.toString(),
-    value: Buffer.from(sibling.value).toString('base64'),
-    meta: Object.fromEntries(sibling.meta)
-  }))
+  const values = siblings.map(valueDocument)
   return { ...fields, context, ...(values.length === 1 ? values[0] : { siblings: values }) }
 }
