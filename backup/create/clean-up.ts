@@ -1,30 +1,19 @@
 import { type Catalog, type CatalogEntry, isGood, readCatalog } from '../format/catalog.ts'
-import { type Archive, numberOf, packNamePattern } from '../format/pack.ts'
-import type { Job } from '../job.ts'
+import { numberOf, packNamePattern } from '../format/pack.ts'
 import { partialSuffix } from '../target/directory-target.ts'
 import { pinDays, readPins } from '../target/pins.ts'
 import type { FilePath, Target } from '../target/target.ts'
-import type { TargetLock } from '../target/target-lock.ts'
+import type { BackupRun } from './backup-run.ts'
 import { notKept } from './retention-rule.ts'
 
-export interface CleanUpOptions {
-  readonly archive: Archive
-  readonly lock: TargetLock
-  readonly job: Job
-  /**
-   * The id of this cluster. Retention leaves the backups of other clusters alone, because this one may be their empty
-   * replacement.
-   */
-  readonly clusterId: string
-  readonly keep: string | null
-}
-
 /** Deletes the backups that are not kept, then the files that no backup needs. Returns the remaining backups. */
-export async function cleanUp(options: CleanUpOptions, found: Catalog): Promise<Catalog> {
-  const { archive, lock, job, clusterId, keep } = options
+export async function cleanUp(run: BackupRun, found: Catalog): Promise<Catalog> {
+  const { archive, source, lock, job, keep } = run
   const { target } = archive
+  // Retention leaves the backups of other clusters alone, because this one may be their empty replacement.
+  const clusterId = source.describe().cluster.id
   const own = found.backups.filter(({ cluster }) => cluster.id === clusterId)
-  const expired = keep === null ? [] : await expiredAmong(options, own, keep)
+  const expired = keep === undefined ? [] : await expiredAmong(run, own, keep)
   if (expired.length > 0) await lock.confirm()
   for (const { id } of expired) {
     await target.remove(`manifests/${id}`)
@@ -45,7 +34,7 @@ export async function cleanUp(options: CleanUpOptions, found: Catalog): Promise<
  * place of a good one.
  */
 async function expiredAmong(
-  { archive: { target }, job }: CleanUpOptions,
+  { archive: { target }, job }: BackupRun,
   own: readonly CatalogEntry[],
   keep: string
 ) {

@@ -13,43 +13,20 @@ import {
 } from '../format/manifest.ts'
 import { numberOf } from '../format/pack.ts'
 import { forEachAtOnce } from '../job.ts'
-import { checkNotVanished, type KnownTargets } from '../known-targets.ts'
+import { checkNotVanished } from '../known-targets.ts'
 import { type BackupJobContext, BackupReader, openBackup, pace } from '../read/backup-reader.ts'
 import { backupFailed } from '../target/target.ts'
 import { TargetLock } from '../target/target-lock.ts'
+import type { BackupRun } from './backup-run.ts'
 import { cleanUp } from './clean-up.ts'
-import type { ClusterSource } from './cluster-source.ts'
 import { PackWriter } from './pack-writer.ts'
 import { PartitionCopy } from './partition-copy.ts'
 import { StoredLeaves } from './stored-leaves.ts'
 
-/** What the operator may choose for a backup. Each flag is off by default. */
-export interface BackupChoices {
-  /** The retention rule. Default: all backups are kept. */
-  readonly keep?: string
-  /** Uses no pack of an earlier backup. */
-  readonly full?: boolean
-  /** Reads the backup back before it counts, and before retention deletes an older one for it. */
-  readonly verify?: boolean
-  /** Writes a backup that is marked as incomplete if nodes that it needs cannot be read. The job still fails. */
-  readonly allowIncomplete?: boolean
-  /** Accepts a target that has lost its backups. */
-  readonly startAfresh?: boolean
-}
-
-interface CreateBackupOptions extends BackupJobContext, BackupChoices {
-  readonly source: ClusterSource
-  readonly knownTargets: KnownTargets
-}
-
-interface BackupRun extends CreateBackupOptions {
-  readonly lock: TargetLock
-}
-
 const partitionsAtOnce = 6
 
 /** Writes one backup. It holds every write that was acknowledged before the job began. Errors: `backup_failed`. */
-export async function createBackup(options: CreateBackupOptions): Promise<void> {
+export async function createBackup(options: Omit<BackupRun, 'lock'>): Promise<void> {
   const { archive, source, job, knownTargets, startAfresh } = options
   const { target } = archive
   // Taking the lock would create the directory.
@@ -69,12 +46,11 @@ export async function createBackup(options: CreateBackupOptions): Promise<void> 
 }
 
 async function write(run: BackupRun): Promise<void> {
-  const { archive, source, job, lock, keep = null, knownTargets } = run
-  const clusterId = source.describe().cluster.id
+  const { archive, job, knownTargets } = run
   const found = await readCatalog(archive)
   checkTarget(run, found)
   const clean = (catalog: Catalog) =>
-    cleanUp({ archive, lock, job, clusterId, keep }, catalog).catch((thrown: unknown) => {
+    cleanUp(run, catalog).catch((thrown: unknown) => {
       job.note(`old files were not deleted: ${messageOf(thrown)}`)
       return catalog
     })
@@ -115,7 +91,7 @@ function checkTarget(run: BackupRun, { backups, unreadable }: Catalog): void {
 }
 
 async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
-  const { archive, source, job, lock } = run
+  const { archive, source, job } = run
   const { partitions } = source.ring()
   const ids = [...catalog.backups, ...catalog.unreadable].map(({ id }) => numberOf(id))
   const backupNumber = ids.reduce((a, b) => Math.max(a, b), 0) + 1
@@ -129,19 +105,14 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
   const id = backupId(backupNumber, job.nowMs())
   const stored = new StoredLeaves(partitions)
   await stored.load(archive, run.full ? null : await previousOf(run, catalog), backupNumber, job)
-  const beforeWrite = () => lock.confirm()
-  const packs = new PackWriter({ archive, job, stored, backupNumber, partitions, beforeWrite })
-  const { allowIncomplete = false } = run
+  const packs = new PackWriter(run, stored, backupNumber)
   const missing = new Set<string>()
   let done = 0
   await source.catchUp()
   const generations = new Map(source.describe().buckets.map((one) => [one.name, one.generation]))
   try {
     await forEachAtOnce(Array(partitions).keys(), partitionsAtOnce, async (partition) => {
-      await new PartitionCopy(
-        { source, job, stored, packs, allowIncomplete, missingNodes: missing },
-        partition
-      ).run()
+      await new PartitionCopy({ ...run, stored, packs, missingNodes: missing }, partition).run()
       job.advance(++done / partitions)
       job.counts.rows = stored.rows
     })

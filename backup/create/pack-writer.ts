@@ -1,18 +1,8 @@
 import { type Block, blockRowsMax, rowCountOf } from '../format/block.ts'
-import { type Archive, PackBuilder } from '../format/pack.ts'
-import type { Job } from '../job.ts'
+import { PackBuilder } from '../format/pack.ts'
 import { backupFailed } from '../target/target.ts'
+import type { BackupRun } from './backup-run.ts'
 import type { StoredLeaves } from './stored-leaves.ts'
-
-export interface PackWriterOptions {
-  readonly archive: Archive
-  readonly job: Job
-  readonly stored: StoredLeaves
-  readonly backupNumber: number
-  readonly partitions: number
-  /** Rejects if the run may no longer write. */
-  readonly beforeWrite: () => Promise<void>
-}
 
 const packBytes = 16 * 1024 * 1024
 /** A slow run writes smaller packs, so that an interruption loses little. */
@@ -20,7 +10,9 @@ const packAgeMsMax = 10_000
 
 /** Puts blocks into packs. One pack is written while the next is filled. */
 export class PackWriter {
-  readonly #options: PackWriterOptions
+  readonly #run: BackupRun
+  readonly #stored: StoredLeaves
+  readonly #backupNumber: number
   #open: PackBuilder | null = null
   #openedMs = 0
   /** The latest write. It stays rejected after a failure. */
@@ -28,18 +20,20 @@ export class PackWriter {
   /** The write before that one. */
   #previous: Promise<void> = Promise.resolve()
 
-  constructor(options: PackWriterOptions) {
-    this.#options = options
+  constructor(run: BackupRun, stored: StoredLeaves, backupNumber: number) {
+    this.#run = run
+    this.#stored = stored
+    this.#backupNumber = backupNumber
   }
 
   /** Adds a block to the current pack. A run must add each leaf at most once. Errors: `backup_failed`. */
   async add(partition: number, block: Block): Promise<void> {
-    const { archive, backupNumber, partitions, job } = this.#options
+    const { archive, source, job } = this.#run
     if (rowCountOf(block) > blockRowsMax) {
       throw backupFailed(`a leaf of partition ${partition} has too many rows for a backup`)
     }
     if (this.#open === null) {
-      this.#open = new PackBuilder(archive.envelope, backupNumber, partitions)
+      this.#open = new PackBuilder(archive.envelope, this.#backupNumber, source.ring().partitions)
       this.#openedMs = performance.now()
     }
     const pack = this.#open
@@ -66,11 +60,11 @@ export class PackWriter {
   }
 
   async #write(pack: PackBuilder): Promise<void> {
-    const { archive, stored, job, beforeWrite } = this.#options
+    const { archive, job, lock } = this.#run
     const content = await pack.finish()
-    await beforeWrite()
+    await lock.confirm()
     await archive.target.write(`packs/${pack.name}`, content)
-    stored.add({ name: pack.name, bytes: content.length }, pack.index)
+    this.#stored.add({ name: pack.name, bytes: content.length }, pack.index)
     job.counts.bytes += content.length
   }
 }

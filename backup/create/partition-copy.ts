@@ -9,20 +9,16 @@ import { keyOf } from '../../storage/rows/object-key.ts'
 import { decodeObject, encodeObject } from '../../storage/versions/object-codec.ts'
 import { hashObject } from '../../storage/versions/version.ts'
 import { blockOf, type Leaf, leavesIn, type PackedRow } from '../format/block.ts'
-import { forEachAtOnce, type Job } from '../job.ts'
+import { forEachAtOnce } from '../job.ts'
 import { backupFailed } from '../target/target.ts'
-import type { ClusterSource } from './cluster-source.ts'
+import type { BackupRun } from './backup-run.ts'
 import type { PackWriter } from './pack-writer.ts'
 import { PartitionView } from './partition-view.ts'
 import type { StoredLeaves } from './stored-leaves.ts'
 
-export interface PartitionCopyOptions {
-  readonly source: ClusterSource
-  readonly job: Job
+export interface PartitionCopyOptions extends BackupRun {
   readonly stored: StoredLeaves
   readonly packs: PackWriter
-  /** Whether the backup goes on without nodes that it needs, once it has waited for them. */
-  readonly allowIncomplete: boolean
   /** The nodes that the backup has gone on without, in any partition. */
   readonly missingNodes: Set<string>
 }
