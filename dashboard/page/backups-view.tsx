@@ -1,4 +1,3 @@
-import { messageOf } from '../../core/errors.ts'
 import { showSize } from '../../core/show-size.ts'
 import type { BackupJobJson, BackupListJson } from '../api-types.ts'
 import { callMembers } from './api/call-members.ts'
@@ -24,16 +23,8 @@ interface BackupActivity {
   readonly failure: string
 }
 
-interface TargetListing {
-  /** Changes when a job ends. */
-  readonly version: string
-  readonly expiresMs: number
-  readonly list: BackupListJson | undefined
-  readonly error: string
-}
-
 const jobNames = { create: 'Backup', verify: 'Verification', restore: 'Restore' }
-/** A listing reads every manifest in the target, so it is repeated only this often, or when a job has ended. */
+/** A listing reads every manifest in the target, so an open view repeats it only this often, or when a job has ended. */
 const listingMs = 60_000
 
 export function BackupsView({ polling, isAdmin }: { polling: Polling; isAdmin: boolean }) {
@@ -101,27 +92,20 @@ function StoredBackups({ activity, polling }: { activity: BackupActivity; pollin
   const node = activity.scheduler?.node
   const version = `${node} ${activity.jobs.flatMap(({ finishedAt }) => finishedAt ?? [])}`
 
-  async function listTarget(previous: TargetListing | null): Promise<TargetListing> {
-    if (previous?.version === version && performance.now() < previous.expiresMs) return previous
-    const expiresMs = performance.now() + listingMs
-    try {
-      const { answers } = await callMembers<BackupListJson>('GET', `backups/stored?node=${node}`)
-      return { version, expiresMs, list: answers[0]?.result, error: '' }
-    } catch (thrown) {
-      return { version, expiresMs, list: undefined, error: messageOf(thrown) }
-    }
-  }
+  const { data: listing, error } = usePolled(
+    async () =>
+      (await callMembers<BackupListJson>('GET', `backups/stored?node=${node}`)).answers[0]?.result,
+    { isEnabled: polling.isEnabled && node !== undefined, intervalMs: listingMs, reloadOn: version }
+  )
 
-  const isEnabled = polling.isEnabled && node !== undefined
-  const { data: listing } = usePolled(listTarget, { ...polling, isEnabled, reloadOn: version })
   if (node === undefined) {
     return (
       <EmptyNote text="No running member has a backup schedule. Set `backup.target` to a directory or an S3 bucket." />
     )
   }
-  if (listing === null) return <EmptyNote text="Loading…" />
-  if (listing.list === undefined) return <Notice text={listing.error} />
-  const { target, encrypted, backups, problems } = listing.list
+  if (error !== '') return <Notice text={error} />
+  if (!listing) return <EmptyNote text="Loading…" />
+  const { target, encrypted, backups, problems } = listing
   return (
     <>
       <Note>
