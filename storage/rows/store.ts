@@ -265,14 +265,10 @@ export class Store {
   }
 
   /** Yields all system rows in a range, reading `limit` at a time. See `scanReadableSystemRows` for `skipsUnreadable`. */
-  async *systemRowsIn(
-    range: RowRange,
-    { limit = sliceRowsMax, skipsUnreadable = false } = {}
-  ): AsyncGenerator<SystemRow> {
+  async *systemRowsIn(range: RowRange, { limit = sliceRowsMax, skipsUnreadable = false } = {}) {
+    const scan = skipsUnreadable ? 'scanReadableSystemRows' : 'scanSystemRows'
     for (let from: Buffer | null = range.from; from !== null; ) {
-      const slice: Slice<SystemRow> = await (skipsUnreadable
-        ? this.scanReadableSystemRows({ from, to: range.to }, limit)
-        : this.scanSystemRows({ from, to: range.to }, limit))
+      const slice: Slice<SystemRow> = await this[scan]({ from, to: range.to }, limit)
       yield* slice.rows
       from = slice.next
     }
