@@ -20,3 +20,9 @@ export function compareById(a: { readonly id: string }, b: { readonly id: string
 export function sortedByKey<Key extends string | number, T>(map: ReadonlyMap<Key, T>): [Key, T][] {
   return [...map].sort(([a], [b]) => (a < b ? -1 : 1))
 }
+
+/** Returns the first item with the greatest score. The list must not be empty. */
+export function maxBy<T>(items: readonly T[], scoreOf: (item: T) => number): T {
+  const scored = items.map((item) => ({ item, score: scoreOf(item) }))
+  return scored.reduce((best, next) => (next.score > best.score ? next : best)).item
+}

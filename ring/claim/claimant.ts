@@ -7,7 +7,7 @@ export interface Claimant {
   readonly host: string
   readonly zone: string
   readonly region: string
-  /** A whole number, at least 1. */
+  /** A whole number, at least 1. Only `divideWeights` returns fractions. */
   readonly weight: number
 }
 

@@ -116,7 +116,7 @@ function makeValid(partition: Partition, holders: readonly Holder[], rule: Sprea
 
 /**
  * Returns the candidate furthest below its quota that may join `others`. A hash breaks ties, so that a member shares
- * partitions with many different peers. The result is null if the rule admits no candidate.
+ * its partitions evenly with the others of its group. The result is null if the rule admits no candidate.
  */
 function neediest(
   { index }: Partition,
@@ -179,25 +179,13 @@ function cheapestPath(holders: readonly Holder[], rule: SpreadRule, costMin: num
       if (end.quota > end.share && rest.cost < costTo(end))
         reach({ end, cost: rest.cost, rest, partition: null })
     }
-    // Only these members gain by a copy that adds no move, or one. Listing them once makes the search fast.
-    const zonesAbove = (cost: number) => [
-      ...Map.groupBy(
-        holders.filter((end) => costTo(end) > cost),
-        ({ zone }) => zone
-      )
-    ]
-    const [ifNew, ifOld] = [zonesAbove(rest.cost), zonesAbove(rest.cost + 1)]
     for (const partition of giver.held) {
       if (found[0]?.cost === costMin) return found[0]
       const others = without(partition, giver)
       const released = rest.cost - costOf(partition, giver)
-      const offer = (end: Holder) => {
+      for (const end of holders) {
         const cost = released + costOf(partition, end)
         if (cost < costTo(end) && rule.admits(others, end)) reach({ end, cost, rest, partition })
-      }
-      partition.before.forEach(offer)
-      for (const [zone, ends] of released < rest.cost ? ifNew : ifOld) {
-        if (rule.hasRoom(others, zone)) ends.forEach(offer)
       }
     }
   }

@@ -3,20 +3,22 @@ import { compareById } from '../../core/order.ts'
 import { sum } from '../../core/sum.ts'
 import type { Replication } from '../replication.ts'
 import type { Claimant } from './claimant.ts'
+import { copysetsOf, Grouping, type ReplicaTable } from './copysets.ts'
 import { place } from './placement.ts'
-import { type MemberShare, SpreadRule } from './shares.ts'
+import { divideWeights, SpreadRule } from './shares.ts'
 
-type Table = readonly (readonly string[])[]
+/** A region of up to this many members is one group. */
+const ungroupedMax = 5
 
 /**
- * Returns the replicas of each partition after a change, the owner first. Moves as few copies as balance, zones and
- * hosts allow. `replacements` maps an old id to the id that takes over its copies. See docs/decisions/0001-ring-claim.md.
+ * Returns the replicas of each partition after a change, the owner first. Moves as few copies as copysets, balance,
+ * zones and hosts allow. `replacements` maps an old id to the id that takes over its copies. See docs/decisions/0001-ring-claim.md.
  *
  * `former` are the members of `previous`. If they all stay as they are, their copies are not evened out:
  * otherwise a replacement or a join would move more than its share.
  */
 export function rebalance(
-  previous: Table,
+  previous: ReplicaTable,
   next: { members: readonly Claimant[]; replication: Replication },
   replacements: ReadonlyMap<string, string> = new Map(),
   former: readonly Claimant[] = []
@@ -25,16 +27,18 @@ export function rebalance(
   const successorOf = (id: string) => replacements.get(id) ?? id
   const renamed = previous.map((ids) => [...new Set(ids.map(successorOf))])
   const formerOf = (id: string) => former.find((member) => successorOf(member.id) === id)
-  const isAsBefore = ({ id, host, zone, region, weight }: Claimant) => {
+  const isAsBefore = ({ id, host, zone, weight }: Claimant) => {
     const was = formerOf(id)
-    if (was === undefined || was.region !== region) return false
+    if (was === undefined) return false
     return was.id !== id || (was.host === host && was.zone === zone && was.weight === weight)
   }
   const copies = Map.groupBy(renamed.flat(), (id) => id)
   const regions = regionsOf(members, next.replication).map(({ local, n }) => {
-    const rule = new SpreadRule(local, n)
-    const kept = local.every(isAsBefore) ? keep(renamed, rule) : null
+    const weighted = divideWeights(local)
+    const rule = new SpreadRule(weighted, n)
+    const kept = local.every(isAsBefore) ? keep(renamed, weighted, rule) : null
     if (kept !== null) return kept
+    if (local.length > ungroupedMax) return placeInGroups(renamed, weighted, rule)
     const old = local.filter(({ id }) => formerOf(id) !== undefined)
     const loads = new Map(old.map(({ id }) => [id, copies.get(id)?.length ?? 0]))
     const isFull = sum([...loads.values()]) === rule.copies * previous.length
@@ -58,14 +62,38 @@ function regionsOf(members: readonly Claimant[], replication: Replication) {
 }
 
 /** Returns a region's part of the table, or null if it breaks the rule. */
-function keep(table: Table, rule: SpreadRule): Table | null {
-  const byId = new Map(rule.shares(table.length).map((share) => [share.id, share]))
-  const local = table.map((ids) => ids.flatMap((id) => byId.get(id) ?? []))
-  const isValid = (replicas: readonly MemberShare[]) =>
+function keep(table: ReplicaTable, members: readonly Claimant[], rule: SpreadRule) {
+  const local = partOf(table, members)
+  const isValid = (replicas: readonly Claimant[]) =>
     replicas.length === rule.copies &&
     replicas.every((replica, at) => rule.admits(replicas.slice(0, at), replica))
-  return local.every(isValid) ? local.map((replicas) => replicas.map(({ id }) => id)) : null
+  return local.every(isValid) ? local.map(idsOf) : null
 }
+
+/** Divides a region's members into copysets and its partitions among those, and then places the copies within each. */
+function placeInGroups(table: ReplicaTable, members: readonly Claimant[], rule: SpreadRule) {
+  // The rows with a single id make a group of each new member.
+  const linked = [...partOf(table, members).map(idsOf), ...members.map(({ id }) => [id])]
+  const grouping = new Grouping(rule)
+  const groups = grouping.regroup(partOf(copysetsOf(linked), members))
+  const placed: string[][] = []
+  for (const home of grouping.assign(table, groups)) {
+    const partitions = [...home.partitions]
+    const own = new SpreadRule(home.members, rule.copies)
+    const before = partitions.map((partition) => table[partition] ?? [])
+    const after = place(before, own, own.shares(partitions.length))
+    for (const [at, partition] of partitions.entries()) placed[partition] = after[at] ?? []
+  }
+  return placed
+}
+
+/** Looks up the ids of a table among some members, and leaves out the others. */
+function partOf(table: ReplicaTable, members: readonly Claimant[]): Claimant[][] {
+  const byId = new Map(members.map((member) => [member.id, member]))
+  return table.map((ids) => ids.flatMap((id) => byId.get(id) ?? []))
+}
+
+const idsOf = (members: readonly Claimant[]) => members.map(({ id }) => id)
 
 /** Reorders replicas until each member owns about the same fraction of its copies, by Webster's method. */
 function spreadOwners(table: readonly string[][]): void {

@@ -2,11 +2,7 @@ import { sumOf } from '../../core/sum.ts'
 import type { Claimant } from './claimant.ts'
 
 /** A member and the number of copies it should hold. */
-export interface MemberShare {
-  readonly id: string
-  readonly host: string
-  /** The index of its zone. */
-  readonly zone: number
+export interface MemberShare extends Claimant {
   /** The number of copies, not rounded. */
   readonly share: number
 }
@@ -27,11 +23,10 @@ export class SpreadRule {
   /** The number of zones that hold one replica more. */
   readonly #extra: number
 
-  /** A host counts for the zone of its first member. */
+  /** The members are those of `divideWeights`. */
   constructor(members: readonly Claimant[], n: number) {
-    const hosts = [...Map.groupBy(members, ({ host }) => host).values()]
-    this.copies = Math.min(n, hosts.length)
-    this.#zones = [...Map.groupBy(hosts, ([first]) => first?.zone).values()]
+    this.#zones = zonesOf(members)
+    this.copies = Math.min(n, this.#zones.flat().length)
     const heldAt = (level: number) => sumOf(this.#zones, ({ length }) => Math.min(length, level))
     let base = 0
     while (heldAt(base + 1) < this.copies) base++
@@ -40,29 +35,44 @@ export class SpreadRule {
   }
 
   /** Whether `member` can be added to these replicas of one partition. */
-  admits(replicas: readonly MemberShare[], member: MemberShare): boolean {
-    return !replicas.some(({ host }) => host === member.host) && this.hasRoom(replicas, member.zone)
-  }
-
-  hasRoom(replicas: readonly MemberShare[], zone: number): boolean {
-    const inZone = countIn(replicas, zone)
+  admits(replicas: readonly Claimant[], member: Claimant): boolean {
+    if (replicas.some(({ host }) => host === member.host)) return false
+    const countIn = (zone: string) => replicas.filter((one) => one.zone === zone).length
+    const inZone = countIn(member.zone)
     if (inZone !== this.#base) return inZone < this.#base
-    let inFullZones = 0
-    for (const one of replicas) if (countIn(replicas, one.zone) > this.#base) inFullZones++
+    const inFullZones = replicas.filter(({ zone }) => countIn(zone) > this.#base).length
     return inFullZones < this.#extra * (this.#base + 1)
   }
 
   /**
-   * Divides all copies by weight, within the rule. The members of a host divide their weights among them, so the number
-   * of its processes does not change what a host holds. `limits` caps the copies of some members, unless the rest cannot
-   * make up for that.
+   * Returns how many partitions some of the members can hold by themselves, with at most one copy for each unit of weight. It
+   * is 0 if they cannot hold a partition within the rule.
+   */
+  capacityOf(group: readonly Claimant[]): number {
+    const zones = zonesOf(group).map((hosts) => hosts.map((host) => sumOf(host, weightOf)))
+    // The replicas of one partition that the group can hold at a rate, if no zone may have more than `most`.
+    const heldAt = (rate: number, most: number) =>
+      sumOf(zones, (hosts) =>
+        Math.min(
+          most,
+          sumOf(hosts, (weight) => Math.min(1, rate * weight))
+        )
+      )
+    const rising = (rate: number) =>
+      Math.min(heldAt(rate, this.#base) + this.#extra, heldAt(rate, this.#base + 1))
+    const rateMax = rateMaxOf(group)
+    return rising(rateMax) < this.copies ? 0 : Math.fround(1 / solve(rising, this.copies, rateMax))
+  }
+
+  /**
+   * Divides all copies by weight, within the rule. `limits` caps the copies of some members, unless the rest cannot make
+   * up for that.
    */
   shares(partitions: number, limits: ReadonlyMap<string, number> = new Map()): MemberShare[] {
     // A rate is the number of copies for each unit of weight.
-    const ofMember = ({ id, weight }: Claimant, { length }: Host, rate: number) =>
-      Math.min(limits.get(id) ?? partitions, (rate * weight) / length)
-    const ofMembers = (host: Host, rate: number) =>
-      sumOf(host, (member) => ofMember(member, host, rate))
+    const ofMember = ({ id, weight }: Claimant, rate: number) =>
+      Math.min(limits.get(id) ?? partitions, rate * weight)
+    const ofMembers = (host: Host, rate: number) => sumOf(host, (member) => ofMember(member, rate))
     const ofHost = (host: Host, rate: number) => Math.min(partitions, ofMembers(host, rate))
     const ofHosts = (zone: readonly Host[], rate: number) =>
       sumOf(zone, (host) => ofHost(host, rate))
@@ -71,16 +81,13 @@ export class SpreadRule {
       return Math.max(least, Math.min(ofHosts(zone, rate), (this.#base + 1) * partitions))
     }
     const ofAll = (rate: number) => sumOf(this.#zones, (zone) => ofZone(zone, rate))
-    const rateMax = partitions * Math.max(...this.#zones.flat().map(({ length }) => length))
+    const rateMax = partitions * rateMaxOf(this.#zones.flat(2))
     const commonRate = solve(ofAll, this.copies * partitions, rateMax)
-    const shares = this.#zones.flatMap((hosts, zone) => {
+    const shares = this.#zones.flatMap((hosts) => {
       const zoneRate = solve((at) => ofHosts(hosts, at), ofZone(hosts, commonRate), rateMax)
       return hosts.flatMap((host) => {
         const rate = solve((at) => ofMembers(host, at), ofHost(host, zoneRate), rateMax)
-        return host.map((member) => {
-          const share = snap(ofMember(member, host, rate))
-          return { id: member.id, host: member.host, zone, share }
-        })
+        return host.map((member) => ({ ...member, share: snap(ofMember(member, rate)) }))
       })
     })
     const isShort = snap(sumOf(shares, ({ share }) => share)) < this.copies * partitions
@@ -88,10 +95,26 @@ export class SpreadRule {
   }
 }
 
-function countIn(replicas: readonly MemberShare[], zone: number): number {
-  let count = 0
-  for (const replica of replicas) if (replica.zone === zone) count++
-  return count
+/**
+ * Divides the weights of a host's members by their number, so that the number of its processes does not change what a host
+ * holds. A host counts for the zone of its first member.
+ */
+export function divideWeights(members: readonly Claimant[]): Claimant[] {
+  return [...Map.groupBy(members, ({ host }) => host).values()].flatMap((host) =>
+    host.map((one) => ({ ...one, zone: host[0]?.zone ?? '', weight: one.weight / host.length }))
+  )
+}
+
+function zonesOf(members: readonly Claimant[]): Host[][] {
+  const zones = [...Map.groupBy(members, ({ zone }) => zone).values()]
+  return zones.map((zone) => [...Map.groupBy(zone, ({ host }) => host).values()])
+}
+
+const weightOf = ({ weight }: Claimant) => weight
+
+/** A rate at which even the lightest member would hold a copy of a partition. */
+function rateMaxOf(members: readonly Claimant[]): number {
+  return 2 / Math.min(...members.map(weightOf))
 }
 
 /** Finds by bisection where a rising function reaches `goal`, between 0 and `most`. */

@@ -1,0 +1,167 @@
+/**
+ * Copysets, after Cidon et al., 2013. The members of a region form small groups, and all replicas of a partition lie in one
+ * group. See docs/decisions/0098-copysets.md.
+ */
+import { getOrCreate } from '../../core/get-or-create.ts'
+import { maxBy } from '../../core/order.ts'
+import { sumOf } from '../../core/sum.ts'
+import { type Claimant, tieBreaker } from './claimant.ts'
+import type { SpreadRule } from './shares.ts'
+
+/** The replicas of each partition. */
+export type ReplicaTable = readonly (readonly string[])[]
+
+type Group = readonly Claimant[]
+
+/** Groups are merged if they would make the fullest member this much fuller than a single group does. */
+const imbalanceMax = 1.05
+
+/** Returns the groups of a table, each as sorted ids. Two members are in one group if shared partitions link them. */
+export function copysetsOf(table: ReplicaTable): string[][] {
+  const groups = new Map<string, string[]>()
+  for (const ids of table) {
+    const linked = [...new Set(ids.map((id) => groups.get(id) ?? [id]))].flat()
+    for (const id of linked) groups.set(id, linked)
+  }
+  return [...new Set(groups.values())].map((ids) => ids.sort()).sort()
+}
+
+/**
+ * Divides the members of one region into groups. A group is *whole* if it can hold a partition within the rule, and *broken*
+ * otherwise. Its *capacity* is the number of partitions that it carries at a given load of its fullest member.
+ */
+export class Grouping {
+  readonly #rule: SpreadRule
+  readonly #capacities = new Map<Group, number>()
+
+  constructor(rule: SpreadRule) {
+    this.#rule = rule
+  }
+
+  /** Returns whole groups that differ little from the former ones. A new member comes as a group of its own. */
+  regroup(former: readonly Group[]): Group[] {
+    const goal = this.#capacityOf(former.flat()) / imbalanceMax
+    let groups = former.filter(this.#capacityOf)
+    let broken = former.filter((group) => !groups.includes(group))
+    // The members without a group form as many groups as they can, and the rest join one.
+    for (;;) {
+      const formed = this.#pick(inPickingOrder(broken))
+      if (formed === null) break
+      groups.push(formed)
+      broken = without(broken, formed)
+    }
+    for (const group of broken) groups = this.#best(this.#waysToMend(groups, group))
+    while (this.#total(groups) < goal) groups = this.#improve(groups)
+    return this.#split(groups, goal)
+  }
+
+  /** Gives each group partitions in proportion to its capacity. A partition stays where most of its copies are, if it can. */
+  assign(table: ReplicaTable, groups: readonly Group[]) {
+    const homes = groups.map((members) => ({ members, partitions: new Set<number>() }))
+    type Home = (typeof homes)[number]
+    const homeOf = new Map(homes.flatMap((home) => home.members.map(({ id }) => [id, home])))
+    const copiesIn = (home: Home, partition: number) =>
+      sumOf(table[partition] ?? [], (id) => Number(homeOf.get(id) === home))
+    const loadOf = ({ members, partitions }: Home, more = 0) =>
+      (partitions.size + more) / this.#capacityOf(members)
+    const emptiest = () => maxBy(homes, (home) => -loadOf(home, 1))
+    for (const [partition, ids] of table.entries()) {
+      const holders = ids.flatMap((id) => homeOf.get(id) ?? [])
+      maxBy([emptiest(), ...holders], (home) => copiesIn(home, partition)).partitions.add(partition)
+    }
+    for (;;) {
+      const [giver, taker] = [maxBy(homes, loadOf), emptiest()]
+      if (loadOf(taker, 1) >= loadOf(giver)) return homes
+      const moved = maxBy(
+        [...giver.partitions],
+        (one) => copiesIn(taker, one) - copiesIn(giver, one) + tieBreaker(one, 0) / 2 ** 32
+      )
+      giver.partitions.delete(moved)
+      taker.partitions.add(moved)
+    }
+  }
+
+  /** Lists the groupings in which a broken group has joined a whole one, the smallest first, or has taken spare members. */
+  #waysToMend(groups: readonly Group[], broken: Group): Group[][] {
+    const bySize = groups.toSorted((a, b) => a.length - b.length)
+    const merged = bySize.map((group, at) => bySize.with(at, [...group, ...broken]))
+    const picked = this.#pick([...broken, ...bySize.flat().reverse()], groups)
+    if (picked === null) return merged
+    return [...merged, [...without(groups, picked), [...new Set([...broken, ...picked])]]]
+  }
+
+  /** Moves a spare member out of the group that wastes the most weight. If that gains nothing, it merges the group. */
+  #improve(groups: readonly Group[]): Group[] {
+    const wasteOf = (group: Group) =>
+      sumOf(group, ({ weight }) => weight) - this.#rule.copies * this.#capacityOf(group)
+    const [worst = [], ...others] = groups.toSorted((a, b) => wasteOf(b) - wasteOf(a))
+    const moves = worst.flatMap((member) => {
+      const rest = without([worst], [member])
+      return this.#total(rest) > 0 ? this.#waysToMend([...rest, ...others], [member]) : []
+    })
+    const moved = this.#best([[...groups], ...moves])
+    if (this.#total(moved) > this.#total(groups)) return moved
+    return this.#best(others.map((group, at) => others.with(at, [...group, ...worst])))
+  }
+
+  /** Splits the heaviest or the lightest members off a group, as long as the total capacity stays at the goal. */
+  #split(groups: Group[], goal: number): Group[] {
+    for (const group of groups) {
+      const ordered = inPickingOrder(group.map((member) => [member]))
+      for (const candidates of [ordered, ordered.toReversed()]) {
+        const picked = this.#pick(candidates, [group])
+        const split = picked && [...without(groups, picked), picked]
+        if (split && this.#total(split) >= goal) return this.#split(split, goal)
+      }
+    }
+    return groups
+  }
+
+  /** Picks the first candidates that make a whole group and leave the `donors` whole. Returns null if there are too few. */
+  #pick(candidates: Group, donors: readonly Group[] = []): Group | null {
+    const picked: Claimant[] = []
+    for (const candidate of candidates) {
+      if (!this.#rule.admits(picked, candidate)) continue
+      const donor = donors.filter((group) => group.includes(candidate))
+      if (donor.length > 0 && this.#total(without(donor, [...picked, candidate])) === 0) continue
+      if (picked.push(candidate) === this.#rule.copies) return picked
+    }
+    return null
+  }
+
+  #best(groupings: readonly Group[][]): Group[] {
+    return maxBy(groupings, (groups) => this.#total(groups))
+  }
+
+  /** It is rounded, so that equal groupings tie in spite of floating-point errors. */
+  #total(groups: readonly Group[]): number {
+    return Math.fround(sumOf(groups, this.#capacityOf))
+  }
+
+  readonly #capacityOf = (group: Group): number =>
+    getOrCreate(this.#capacities, group, () => this.#rule.capacityOf(group))
+}
+
+/**
+ * Orders members for new groups. Those that have shared partitions stay together, and so do those of equal weight. Crowded
+ * zones and hosts come first, because what is left of them at the end cannot form a group.
+ */
+function inPickingOrder(groups: readonly Group[]): Group {
+  const all = groups.flat()
+  const zones = Map.groupBy(all, ({ zone }) => zone)
+  const hosts = Map.groupBy(all, ({ host }) => host)
+  const weightOf = ([first]: Group) => first?.weight ?? 0
+  const crowdOf = ([first]: Group) =>
+    (zones.get(first?.zone ?? '')?.length ?? 0) + (hosts.get(first?.host ?? '')?.length ?? 0)
+  return groups
+    .toSorted((a, b) => b.length - a.length || weightOf(b) - weightOf(a) || crowdOf(b) - crowdOf(a))
+    .flat()
+}
+
+/** Removes members from their groups, and drops the groups that become empty. The other groups stay the same objects. */
+function without(groups: readonly Group[], members: Group): Group[] {
+  return groups.flatMap((group) => {
+    const rest = group.filter((member) => !members.includes(member))
+    return rest.length === 0 ? [] : [rest.length < group.length ? rest : group]
+  })
+}
