@@ -161,6 +161,18 @@ export const changeScripts = {
     steps.read(5)(3, 4, 0, 1, 2)
   },
 
+  // The east is retired. Four of the six old replicas are a majority, but lack a write with the local quorum of the east.
+  majorityInEachRegion(steps) {
+    steps.change(0, [0, 1, 2, 3, 4, 5], { isByRegion: true })
+    steps.write(0, { to: [1], quorum: 'east' })
+    steps.announce(0, [3, 4, 5], { isByRegion: true })
+    steps.putInForce(0)
+    steps.sessions(3, 2, 4, 5)
+    steps.sessions(4, 2, 3, 5)
+    steps.complete(3)
+    steps.read(2, 'east')(3, 4, 0, 1)
+  },
+
   // A cancel meets a layout that is complete elsewhere, and has taken a write on its own.
   unchangedInEveryLayout(steps) {
     moveAway(steps, 0, 1)

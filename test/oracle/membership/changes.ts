@@ -4,7 +4,7 @@ import type { Node } from './node.ts'
 
 // Any node may declare any of the four facts: announced, in force, complete and settled.
 
-export type Plan = Pick<Layout, 'replicas' | 'members' | 'dead'>
+export type Plan = Pick<Layout, 'replicas' | 'members' | 'dead' | 'isByRegion'>
 
 export function announce(cluster: Cluster, node: Node, plan: Plan, isInForce = false): Layout {
   const number = 1 + Math.max(...node.disk.metadata.announced.map((known) => known.number))
@@ -40,16 +40,19 @@ export function complete(cluster: Cluster, node: Node): void {
     ({ replicas }) => replicas.toSorted().join() === newest.replicas.toSorted().join()
   )
   const { equal } = cluster.recordOf(view, rules.sessionsOfOneEpoch)
-  const ofOlder = rules.majorityOfEachOldLayout ? 'majority' : 'one'
+  const ofOlder = rules.majorityOfEachOldLayout ? 'each' : 'one'
   const ready = newest.replicas.filter((id) => {
     if (isUnchanged) return cluster.canTalk(node, cluster.node(id)) || !rules.unchangedNeedsMajority
     const peers = [id, ...(equal.get(id) ?? [])]
     return older.every((layout) => isQuorumOf(layout, peers, ofOlder, { view, rules }))
   })
-  const ofNewest = rules.majorityOfNewLayout ? 'majority' : 'one'
+  const ofNewest = rules.majorityOfNewLayout ? 'each' : 'one'
   if (!isQuorumOf(newest, ready, ofNewest, { view, rules })) return
   cluster.log?.(`${node} declares ${formatLayout(newest)} complete`)
-  cluster.history.activity.completed++
+  const { activity } = cluster.history
+  activity.completed++
+  const before = older.flatMap(({ replicas }) => replicas)
+  if (!newest.replicas.some((id) => before.includes(id))) activity.replacedAll++
   cluster.learn(node, { complete: newest })
 }
 

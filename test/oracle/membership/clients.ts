@@ -1,6 +1,6 @@
 import type { Cluster } from './cluster.ts'
 import { ingest } from './ingest.ts'
-import { union, type View } from './layouts.ts'
+import { type Quorum, regionOf, union, type View } from './layouts.ts'
 import type { Node, Read, Write } from './node.ts'
 import {
   acknowledge,
@@ -34,7 +34,10 @@ export class Clients {
   /** Each is the n of "one in n", and differs from life to life. */
   readonly #odds: Readonly<Record<'pause' | 'loss' | 'fallback' | 'hint', number>>
 
-  constructor(cluster: Cluster) {
+  readonly #hasRegions: boolean
+
+  constructor(cluster: Cluster, hasRegions = false) {
+    this.#hasRegions = hasRegions
     const { random } = cluster
     this.#cluster = cluster
     this.#odds = {
@@ -48,14 +51,14 @@ export class Clients {
   write(node: Node, context = this.#someContext(), isTombstone = this.#cluster.oneIn(3)): void {
     const cluster = this.#cluster
     if (!canCoordinate(node)) return
-    const quorum = cluster.oneIn(5) ? 'one' : 'majority'
+    const quorum = cluster.oneIn(5) ? 'one' : this.#quorumAt(node)
     const write = beginWrite(cluster, node, { context, isTombstone, quorum })
     if (cluster.oneIn(2) && acknowledge(cluster, write)) this.#end(node, write)
     while (node.writes.has(write) && !cluster.oneIn(this.#odds.pause)) this.#stepWrite(node, write)
   }
 
   read(node: Node): void {
-    const read = beginRead(this.#cluster, node)
+    const read = beginRead(this.#cluster, node, this.#quorumAt(node))
     while (node.reads.has(read) && !this.#cluster.oneIn(this.#odds.pause))
       this.#stepRead(node, read)
   }
@@ -94,6 +97,10 @@ export class Clients {
     if (!to.isUp || (cluster.rules.fence && to.view !== view)) return
     const isTaken = ingest(cluster, to, object, from.isUp && from.view === to.view ? from : null)
     if (isTaken && write.view === view) write.answers = union(write.answers, [to.id])
+  }
+
+  #quorumAt({ id }: Node): Quorum {
+    return this.#hasRegions && !this.#cluster.oneIn(4) ? regionOf(id) : 'majority'
   }
 
   #someContext(): Context {

@@ -4,7 +4,7 @@ import type { Clients } from './clients.ts'
 import { allIds, type Cluster } from './cluster.ts'
 import { die, repairAll, replaceDisk, restart } from './faults.ts'
 import { deliver, handOver, handOverAll } from './handover.ts'
-import { type NodeIds, union } from './layouts.ts'
+import { type NodeIds, regionOf, regions, union } from './layouts.ts'
 import type { Node } from './node.ts'
 import { collect, concludeWatermark, report } from './watermarks.ts'
 
@@ -12,6 +12,8 @@ export interface Faults {
   readonly crashes?: boolean
   readonly disks?: boolean
   readonly death?: boolean
+  /** Regions are added and retired, and most requests use their local quorum. */
+  readonly regions?: boolean
 }
 
 /** An event happens at a random node that is up. `holder` and `other` are holders in its view. */
@@ -73,7 +75,7 @@ export function repairEvents(cluster: Cluster): WeightedEvent[] {
   ]
 }
 
-export function changeEvents(cluster: Cluster): WeightedEvent[] {
+export function changeEvents(cluster: Cluster, faults: Faults): WeightedEvent[] {
   const andGossip =
     (declare: (cluster: Cluster, node: Node) => void): Act =>
     (node) => {
@@ -98,7 +100,10 @@ export function changeEvents(cluster: Cluster): WeightedEvent[] {
     complete(cluster, node)
   }
   return [
-    [3, andGossip(changeMembers)],
+    [
+      3,
+      andGossip(faults.regions ? (_, node) => changeRegions(cluster, node, faults) : changeMembers)
+    ],
     [8, andGossip(putInForce)],
     [6, andGossip(complete)],
     [6, andGossip(compareAndComplete)],
@@ -122,6 +127,29 @@ function changeMembers(cluster: Cluster, node: Node): void {
   const fallbacks = living.filter(() => cluster.oneIn(2))
   const dead = cluster.oneIn(3) ? [] : allIds.filter((id) => !living.includes(id))
   announce(cluster, node, { replicas, members: union(replicas, fallbacks), dead })
+}
+
+/**
+ * An operator cancels, adds or retires a region, or changes the replicas within the regions. A region has fewer than three
+ * replicas only if no data can be lost. The model lets regions change in any phase, which the server does not.
+ */
+function changeRegions(cluster: Cluster, node: Node, { disks }: Faults): void {
+  const { filling, inForce, newest } = node.view
+  if ((filling !== null || inForce.length > 1) && cluster.oneIn(3)) return cancel(cluster, node)
+  if (filling !== null && !cluster.oneIn(4)) return
+  const living = allIds.filter((id) => !cluster.node(id).isDead)
+  const changed = cluster.pick([...regions, null])
+  const kept = regions.filter(
+    (region) => newest.replicas.some((id) => regionOf(id) === region) !== (region === changed)
+  )
+  const members = living.filter((id) => kept.includes(regionOf(id)))
+  const replicas = kept.flatMap((region) => {
+    const near = shuffled(cluster, members).filter((id) => regionOf(id) === region)
+    return near.slice(0, disks || cluster.oneIn(2) ? 3 : 1 + cluster.random.below(2))
+  })
+  const dead = allIds.filter((id) => !living.includes(id))
+  if (replicas.length > 0)
+    announce(cluster, node, { replicas: replicas.sort(), members, dead, isByRegion: true })
 }
 
 export function shuffled(cluster: Cluster, ids: NodeIds): NodeIds {

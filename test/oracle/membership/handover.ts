@@ -44,7 +44,7 @@ export function deliver(cluster: Cluster, node: Node, hint: Hint, replica: Node)
 function confirm(cluster: Cluster, node: Node, subject: Versions | Hint, replica: Node): boolean {
   const answers = union(node.confirmed.get(subject) ?? [], [replica.id])
   node.confirmed.set(subject, answers)
-  return isQuorum(node.view, answers, 'majority', cluster.rules)
+  return isQuorum(node.view, answers, 'each', cluster.rules)
 }
 
 /** Offers the leftover row and all hints of a node to these replicas. */

@@ -1,3 +1,4 @@
+import type { Quorum } from './layouts.ts'
 import { type Counters, isAtOrBelow, reflects, type Version, type Versions } from './versions.ts'
 
 export type Trouble =
@@ -14,15 +15,23 @@ export type Trouble =
 
 export interface Acknowledged {
   readonly version: Version
-  /** Later reads must reflect it: a majority of the replicas took it, and no disk was lost since. */
+  /** Later reads with the same quorum must reflect it: no fallback was counted, and no disk was lost since. */
   mustBeRead: boolean
+  readonly by: Quorum | 'sloppy majority'
   /** It was written with `w=1`, so it may be lost with one disk. */
   readonly isSingle: boolean
   mustSurvive: boolean
 }
 
 /** How much happened in a life. A life in which little happens proves little. */
-export const noActivity = { writes: 0, reads: 0, completed: 0, settled: 0, collected: 0 }
+export const noActivity = {
+  writes: 0,
+  reads: 0,
+  completed: 0,
+  replacedAll: 0,
+  settled: 0,
+  collected: 0
+}
 export type Activity = typeof noActivity
 
 /** What really happened to the key. The protocol never reads it. */
@@ -34,10 +43,11 @@ export class History {
   readonly deleted = new Set<Version>()
   #hasLostCopies = false
 
-  acknowledge(version: Version, by: 'majority' | 'sloppy majority' | 'one'): void {
+  acknowledge(version: Version, by: Acknowledged['by']): void {
     this.activity.writes++
     const isSingle = by === 'one'
-    this.acknowledged.push({ version, mustBeRead: by === 'majority', isSingle, mustSurvive: true })
+    const mustBeRead = !isSingle && by !== 'sloppy majority'
+    this.acknowledged.push({ version, by, mustBeRead, isSingle, mustSurvive: true })
   }
 
   collect(tombstone: Version): void {
@@ -56,8 +66,8 @@ export class History {
   }
 
   /** Returns the check for the result of a read that begins now. */
-  beginRead(): (result: Versions) => void {
-    const expected = this.acknowledged.filter(({ mustBeRead }) => mustBeRead)
+  beginRead(quorum: Quorum): (result: Versions) => void {
+    const expected = this.acknowledged.filter(({ mustBeRead, by }) => mustBeRead && by === quorum)
     const deletedBefore = this.deleted.size
     return (result) => {
       this.activity.reads++

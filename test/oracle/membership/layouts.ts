@@ -13,6 +13,8 @@ export interface Layout {
   readonly members: NodeIds
   /** The nodes that the operator declares dead. */
   readonly dead: NodeIds
+  /** Whether the replicas are counted by region. A region without replicas is new or retired. */
+  readonly isByRegion?: boolean
 }
 
 /** What a node knows of the layouts. The facts only grow, so gossip merges them in any order. */
@@ -108,7 +110,13 @@ export function membersSinceSettled({ enforced, settled }: Metadata, { dead }: V
   return nodesOf(layouts, 'members').filter((id) => !dead.includes(id))
 }
 
-export type Quorum = 'one' | 'majority'
+export const regions = ['east', 'west'] as const
+export type Region = (typeof regions)[number]
+
+export const regionOf = (id: NodeId): Region => (id < 3 ? 'east' : 'west')
+
+/** `each` is a majority in each region. The name of a region is the local quorum of its clients. */
+export type Quorum = 'one' | 'majority' | 'each' | Region
 
 /** Whether the answers are a quorum of one layout of the view. */
 export function isQuorumOf(
@@ -117,12 +125,22 @@ export function isQuorumOf(
   quorum: Quorum,
   { view, rules }: { readonly view: View; readonly rules: Rules }
 ): boolean {
-  const { replicas } = layout
-  let needed = quorum === 'one' ? 1 : Math.floor(replicas.length / 2) + 1
-  if (layout !== view.newest && rules.quorumOfTheLiving) {
-    needed = Math.min(needed, replicas.filter((id) => !view.dead.includes(id)).length)
-  }
-  return replicas.filter((id) => answers.includes(id)).length >= needed
+  return groupsOf(layout, quorum, rules).every((replicas) => {
+    let needed = quorum === 'one' ? 1 : Math.floor(replicas.length / 2) + 1
+    if (layout !== view.newest && rules.quorumOfTheLiving) {
+      needed = Math.min(needed, replicas.filter((id) => !view.dead.includes(id)).length)
+    }
+    return replicas.filter((id) => answers.includes(id)).length >= needed
+  })
+}
+
+/** The groups of replicas that a quorum needs. A client whose region has no replicas needs a majority of all. */
+function groupsOf({ replicas, isByRegion }: Layout, quorum: Quorum, rules: Rules): NodeIds[] {
+  const isEach = quorum === 'each' && rules.majorityInEachRegion
+  const counted = replicas.filter((id) => isEach || regionOf(id) === quorum)
+  return isByRegion && counted.length > 0
+    ? [...Map.groupBy(counted, regionOf).values()]
+    : [replicas]
 }
 
 /** Whether the answers are a quorum of every layout in force. */

@@ -27,7 +27,9 @@ export const kinds = {
   crashes: { crashes: true },
   disks: { crashes: true, disks: true },
   death: { crashes: true, death: true },
-  all: { crashes: true, disks: true, death: true }
+  all: { crashes: true, disks: true, death: true },
+  regions: { crashes: true, regions: true },
+  regionsAndAll: { crashes: true, disks: true, death: true, regions: true }
 } satisfies Record<string, Faults>
 
 const eventsPerLife = 320
@@ -40,12 +42,12 @@ const weightFactors = [0.3, 1, 1, 2.5]
  */
 export function life(seed: number, faults: Faults, rules: Rules, log?: Log): Outcome {
   const cluster = new Cluster(seed, rules, log)
-  const clients = new Clients(cluster)
+  const clients = new Clients(cluster, faults.regions)
   let total = 0
   const events = [
     ...requestEvents(cluster, clients),
     ...repairEvents(cluster),
-    ...changeEvents(cluster),
+    ...changeEvents(cluster, faults),
     ...faultEvents(cluster, faults)
   ].map(([weight, act]) => {
     total += weight * (cluster.pick(weightFactors) ?? 1)

@@ -13,6 +13,11 @@ describe('changing the members is safe in every life', () => {
       assert.ok(activity.writes > livesOfEachKind * 10, 'too few acknowledged writes')
       assert.ok(activity.reads > livesOfEachKind * 10, 'too few reads')
       assert.ok(activity.settled > livesOfEachKind / 2, 'too few settled changes')
+      // One change never replaces a region by another.
+      assert.ok(
+        'regions' in faults || activity.replacedAll > livesOfEachKind / 10,
+        'too few changes of all replicas at once'
+      )
       assert.ok(activity.collected > livesOfEachKind, 'too few collected tombstones')
     })
   }

@@ -42,6 +42,7 @@ export interface Write {
 }
 
 export interface Read {
+  readonly quorum: Quorum
   view: View
   readonly answers: Map<NodeId, Pick<Disk, 'row' | 'watermark'>>
   readonly check: (result: Versions) => void

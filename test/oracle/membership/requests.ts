@@ -93,8 +93,13 @@ export function acknowledge(cluster: Cluster, write: Write): boolean {
   return true
 }
 
-export function beginRead(cluster: Cluster, node: Node): Read {
-  const read = { view: node.view, answers: new Map(), check: cluster.history.beginRead() }
+export function beginRead(cluster: Cluster, node: Node, quorum: Quorum = 'majority'): Read {
+  const read = {
+    view: node.view,
+    quorum,
+    answers: new Map(),
+    check: cluster.history.beginRead(quorum)
+  }
   node.reads.add(read)
   return read
 }
@@ -107,7 +112,7 @@ export function askReplica(cluster: Cluster, node: Node, read: Read, from: Node)
   if (!cluster.canTalk(node, from) || !from.isReplica) return null
   if (rules.onlyCurrentServeReads && !cluster.isCurrent(from)) return null
   read.answers.set(from.id, { row: from.disk.row, watermark: from.disk.watermark })
-  if (!isQuorum(read.view, [...read.answers.keys()], 'majority', rules)) return null
+  if (!isQuorum(read.view, [...read.answers.keys()], read.quorum, rules)) return null
   node.reads.delete(read)
   const answers = [...read.answers.values()]
   const isDeleted = (version: Version) =>

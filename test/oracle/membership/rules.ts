@@ -43,6 +43,8 @@ export const soundRules = {
   majorityOfEachOldLayout: true,
   /** A majority of the new replicas must have done so. */
   majorityOfNewLayout: true,
+  /** These majorities, and those of the handover, are needed in each region. */
+  majorityInEachRegion: true,
   /** No session is needed only if all layouts in force have the same replicas. */
   unchangedInEveryLayout: true,
   /** Even then, a majority must answer in the epoch. */

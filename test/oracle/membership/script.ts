@@ -12,7 +12,7 @@ import { allIds, Cluster, type Log } from './cluster.ts'
 import { die, replaceDisk } from './faults.ts'
 import { handOver, handOverAll } from './handover.ts'
 import { ingest } from './ingest.ts'
-import type { NodeId, NodeIds } from './layouts.ts'
+import type { NodeId, NodeIds, Quorum } from './layouts.ts'
 import { healAndJudge, type Outcome } from './life.ts'
 import type { Node } from './node.ts'
 import {
@@ -41,6 +41,7 @@ interface WriteOptions {
   readonly to?: NodeIds
   readonly hint?: { readonly on: NodeId; readonly for: NodeId }
   readonly deletes?: Version
+  readonly quorum?: Quorum
 }
 
 type PlanOptions = Partial<Omit<Plan, 'replicas'>>
@@ -56,13 +57,13 @@ export class Steps {
     this.#cluster = cluster
   }
 
-  write(by: NodeId, { to = [], hint, deletes }: WriteOptions = {}): Version {
+  write(by: NodeId, { to = [], hint, deletes, quorum = 'majority' }: WriteOptions = {}): Version {
     const cluster = this.#cluster
     const node = cluster.node(by)
     const write = beginWrite(cluster, node, {
       context: contextOf(deletes === undefined ? [] : [deletes]),
       isTombstone: deletes !== undefined,
-      quorum: to.length === 0 && hint === undefined ? 'one' : 'majority'
+      quorum: to.length === 0 && hint === undefined ? 'one' : quorum
     })
     for (const replica of cluster.among(to)) sendWrite(cluster, node, write, replica)
     if (hint !== undefined) {
@@ -75,10 +76,10 @@ export class Steps {
   }
 
   /** Begins a read. The returned function asks replicas until the read has its quorum. */
-  read(by: NodeId): (...from: NodeIds) => void {
+  read(by: NodeId, quorum?: Quorum): (...from: NodeIds) => void {
     const cluster = this.#cluster
     const node = cluster.node(by)
-    const read = beginRead(cluster, node)
+    const read = beginRead(cluster, node, quorum)
     return (...from) => {
       for (const replica of cluster.among(from)) {
         if (node.reads.has(read)) askReplica(cluster, node, read, replica)
@@ -119,8 +120,10 @@ export class Steps {
     handOverAll(this.#cluster, this.#cluster.node(from), replicas)
   }
 
-  announce(by: NodeId, replicas: NodeIds, { members = allIds, dead = [] }: PlanOptions = {}): void {
-    this.#declare(by, (cluster, node) => announce(cluster, node, { replicas, members, dead }))
+  announce(by: NodeId, replicas: NodeIds, options: PlanOptions = {}): void {
+    this.#declare(by, (cluster, node) =>
+      announce(cluster, node, { replicas, members: allIds, dead: [], ...options })
+    )
   }
 
   putInForce(by: NodeId): void {
