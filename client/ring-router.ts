@@ -136,7 +136,8 @@ export class RingRouter {
     this.#version = ring.version
     this.#isOn ||= !entries.includes(undefined)
     if (!this.#isOn) return
-    this.#region ??= (entries[0] ?? members.find(({ id }) => id === source))?.region ?? null
+    // A cluster without regions may still name its region.
+    this.#region ||= (entries[0] ?? members.find(({ id }) => id === source))?.region ?? null
     const holders = new Set(ring.partitions.flat())
     const addresses = new Map<string, Address>()
     const byMember = members.map(({ url, region }, index) => {

@@ -10,7 +10,8 @@ import {
   type Layout,
   layoutStates,
   layoutsSince,
-  type Staged
+  type Staged,
+  setStep
 } from './layout.ts'
 import { isMemberId, isPlainText, validateClaimant } from './member.ts'
 import type { Replication } from './replication.ts'
@@ -22,10 +23,10 @@ export function encodeLayout(layout: Layout): schema.Layout {
   for (const [i, id] of ids.entries()) replicas.writeUInt16BE(indexes.get(id) ?? 0, 2 * i)
   return create(schema.LayoutSchema, {
     ...layout,
-    steps: [...layout.steps],
+    steps: layout.steps.map(encodeStep),
     dead: [...layout.dead],
     members: [...layout.members],
-    replication: encodeReplication(layout.replication),
+    regions: encodeRegions(layout.replication),
     copies: layout.replicas[0]?.length ?? 0,
     replicas
   })
@@ -45,7 +46,7 @@ export function decodeLayouts(wire: readonly schema.Layout[]): readonly Layout[]
 function decodeLayout(wire: schema.Layout): Layout {
   const { number, id, parent, dead, startedMs, finishedMs, rowsMoved, bytesMoved } = wire
   const state = layoutStates.find((known) => known === wire.state)
-  check(state !== undefined && wire.replication !== undefined, 'a layout is incomplete')
+  check(state !== undefined && wire.regions.length > 0, 'a layout is incomplete')
   check(isPlainText(id) && isPlainText(parent) && dead.every(isMemberId), 'a layout has a bad id')
   const figures = { startedMs, finishedMs, rowsMoved, bytesMoved }
   const isInRange = (figure: number) => Number.isInteger(figure) && figure >= 0 && figure < 8e15
@@ -53,7 +54,7 @@ function decodeLayout(wire: schema.Layout): Layout {
   const members = wire.members.map(claimantOf)
   check(members.length <= membersMax, 'a layout has too many members')
   for (const member of members) validateClaimant(member)
-  const replication = decodeReplication(wire.replication)
+  const replication = decodeRegions(wire.regions, 1)
   const placement = { members, replication, replicas: decodeTable(wire) }
   return { number, id, parent, state, dead, ...figures, ...placement, steps: stepsFrom(wire.steps) }
 }
@@ -74,7 +75,7 @@ function decodeTable({ replicas, copies, members }: schema.Layout): string[][] {
 }
 
 export function encodeStaged(staged: Staged): schema.Staged {
-  return create(schema.StagedSchema, { ...staged, steps: [...staged.steps] })
+  return create(schema.StagedSchema, { ...staged, steps: staged.steps.map(encodeStep) })
 }
 
 /** Decodes and validates the staged steps. Errors: DecodeError. */
@@ -87,33 +88,44 @@ function stepsFrom(steps: readonly schema.Step[]): ChangeStep[] {
   return steps.map(stepFrom)
 }
 
-function stepFrom({ action, node, by, zone, weight, replicas, force }: schema.Step): ChangeStep {
+function encodeStep(step: ChangeStep) {
+  if (step.action !== 'replicas') return step
+  const { action, replicas } = step
+  return typeof replicas === 'number'
+    ? { action, replicas }
+    : { action, regions: encodeRegions(Object.entries(replicas)) }
+}
+
+function stepFrom(wire: schema.Step): ChangeStep {
+  const { action, node, by, zone = '', region = '', weight = 1, regions, force } = wire
   if (action === 'cancel') return { action }
-  if (action === 'replicas') return { action, replicas: checkCopies(replicas) }
-  validateClaimant({ id: node, host: node, zone: zone ?? '', region: '', weight: weight ?? 1 })
+  if (action === 'replicas') {
+    const replicas =
+      regions.length === 0
+        ? checkCopies(wire.replicas, 1)
+        : Object.fromEntries(decodeRegions(regions, 0))
+    return { action, replicas }
+  }
+  validateClaimant({ id: node, host: node, zone, region, weight })
   if (action === 'join' || action === 'leave') return { action, node }
   if (action === 'remove') return force ? { action, node, force } : { action, node }
   if (action === 'replace' && isMemberId(by)) return { action, node, by }
   check(action === 'set', 'a step of a change is unknown')
-  const attributes = { ...(zone !== undefined && { zone }), ...(weight && { weight }) }
-  return { action, node, ...attributes }
+  return setStep(node, wire)
 }
 
-function encodeReplication(replication: Replication): schema.Replication {
-  if ('n' in replication) return create(schema.ReplicationSchema, replication)
-  const regions = [...replication.regions].map(([name, copies]) => ({ name, copies }))
-  return create(schema.ReplicationSchema, { regions })
+function encodeRegions(regions: Iterable<[string, number]>) {
+  return Array.from(regions, ([name, copies]) => ({ name, copies }))
 }
 
 /** Decodes and validates the numbers of replicas. Errors: DecodeError. */
-function decodeReplication({ n, regions }: schema.Replication): Replication {
-  if (regions.length === 0) return { n: checkCopies(n) }
+function decodeRegions(regions: readonly schema.RegionCopies[], copiesMin: number): Replication {
   for (const { name } of regions) check(isPlainText(name), 'a region has a bad name')
-  return { regions: new Map(regions.map(({ name, copies }) => [name, checkCopies(copies)])) }
+  return new Map(regions.map(({ name, copies }) => [name, checkCopies(copies, copiesMin)]))
 }
 
-function checkCopies(copies: number): number {
-  check(copies >= 1 && copies <= replicasMax, `${copies} replicas are out of range`)
+function checkCopies(copies: number, copiesMin: number): number {
+  check(copies >= copiesMin && copies <= replicasMax, `${copies} replicas are out of range`)
   return copies
 }
 

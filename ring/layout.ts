@@ -1,6 +1,6 @@
 import { compareById } from '../core/order.ts'
 import type { Claimant } from './claim/claimant.ts'
-import type { Replication } from './replication.ts'
+import { type ReplicaRequest, type Replication, unnamedRegion } from './replication.ts'
 
 /** An assignment of replicas to partitions. */
 export interface Placement {
@@ -23,18 +23,15 @@ export const layoutStates = ['announced', 'inForce', 'complete', 'settled'] as c
 
 export type LayoutState = (typeof layoutStates)[number]
 
+type Attributes = Partial<Pick<Claimant, 'zone' | 'region' | 'weight'>>
+
 /** One part of a change, as an operator asked for it. `node` and `by` may name hosts, as `HostNames` explains. */
 export type ChangeStep =
   | { readonly action: 'join' | 'leave'; readonly node: string }
   | { readonly action: 'remove'; readonly node: string; readonly force?: boolean }
   | { readonly action: 'replace'; readonly node: string; readonly by: string }
-  | {
-      readonly action: 'set'
-      readonly node: string
-      readonly zone?: string
-      readonly weight?: number
-    }
-  | { readonly action: 'replicas'; readonly replicas: number }
+  | ({ readonly action: 'set'; readonly node: string } & Attributes)
+  | { readonly action: 'replicas'; readonly replicas: ReplicaRequest }
   | { readonly action: 'cancel' }
 
 /** A numbered placement in the cluster metadata. Layout 0 founds the cluster. */
@@ -67,6 +64,20 @@ export const nothingStaged: Staged = { version: 0, writer: '', steps: [] }
 
 /** The layouts before the last settled one that stay in the history. */
 const historyMax = 32
+
+/** Builds a `set` step. Its fields always have the same order, because the digest of a plan depends on that. */
+export function setStep(
+  node: string,
+  { zone, region, weight }: { readonly [Name in keyof Attributes]?: Attributes[Name] | undefined }
+): ChangeStep {
+  return {
+    action: 'set',
+    node,
+    ...(zone !== undefined && { zone }),
+    ...(region && { region }),
+    ...(weight && { weight })
+  }
+}
 
 export function hasReached({ state }: Layout, wanted: LayoutState): boolean {
   return layoutStates.indexOf(state) >= layoutStates.indexOf(wanted)
@@ -122,6 +133,12 @@ export function mergeStaged(a: Staged, b: Staged): Staged {
 
 export function includesMember({ members }: Placement, id: string): boolean {
   return members.some((member) => member.id === id)
+}
+
+/** The region in which a member holds its replicas in this layout. */
+export function regionIn({ members, replication }: Placement, id: string): string {
+  if (replication.has(unnamedRegion)) return unnamedRegion
+  return members.find((member) => member.id === id)?.region ?? unnamedRegion
 }
 
 /** The number of partitions of which the node is a replica. */

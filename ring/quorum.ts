@@ -2,7 +2,7 @@
  * The one definition of a majority, after `quorum/` of etcd/raft. A `QuorumGroup` is its majority configuration, and a
  * `Quorum` its joint configuration.
  */
-import type { Placement } from './layout.ts'
+import { type Placement, regionIn } from './layout.ts'
 import type { Ring } from './ring.ts'
 
 /** Requires `needed` of these replicas. */
@@ -59,13 +59,11 @@ export function layoutMajority(
 
 /** A majority of a partition's replicas in each region of one layout. Without regions, it is the `layoutMajority`. */
 export function regionalMajorities(
-  { members, replication, replicas }: Placement,
+  layout: Placement,
   partition: number,
   dead?: ReadonlySet<string>
 ): Quorum {
-  const regionOf = (id: string) =>
-    'n' in replication ? '' : members.find((member) => member.id === id)?.region
-  const regions = Map.groupBy(replicas[partition] ?? [], regionOf)
+  const regions = Map.groupBy(layout.replicas[partition] ?? [], (id) => regionIn(layout, id))
   return [...regions.values()].flatMap((ids) => majorityOf(ids, dead))
 }
 

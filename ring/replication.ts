@@ -1,18 +1,29 @@
-import { sortedByKey } from '../core/order.ts'
 import { sum } from '../core/sum.ts'
 
-/** The number of replicas of each key, in total or per region. */
-export type Replication = { readonly n: number } | { readonly regions: ReadonlyMap<string, number> }
+/** The number of replicas of each key, by region. A cluster without regions has only the `unnamedRegion`. */
+export type Replication = ReadonlyMap<string, number>
+
+/** The numbers that an operator asks for: one for every region, or some by region. */
+export type ReplicaRequest = number | Readonly<Record<string, number>>
+
+/** The region of a cluster that has `replication.n`. It includes every member, whatever the member calls its region. */
+export const unnamedRegion = ''
+
+export function withoutRegions(copies: number): Replication {
+  return new Map([[unnamedRegion, copies]])
+}
 
 /** The number of replicas of a key, over all regions. */
 export function replicaCount(replication: Replication): number {
-  return 'n' in replication ? replication.n : sum([...replication.regions.values()])
+  return sum([...replication.values()])
 }
 
-/** Lists the replicas by region, sorted. The region is null if the count is for the whole cluster. */
-export function quotasOf(replication: Replication): { region: string | null; copies: number }[] {
-  if ('n' in replication) return [{ region: null, copies: replication.n }]
-  return sortedByKey(replication.regions).map(([region, copies]) => ({ region, copies }))
+/** The region of `replication` in which a member counts. That region may have no replicas. */
+export function countedRegion(
+  replication: Replication,
+  member?: { readonly region: string }
+): string {
+  return replication.has(unnamedRegion) ? unnamedRegion : (member?.region ?? unnamedRegion)
 }
 
 export const quorumNames = ['one', 'quorum', 'all', 'local_quorum', 'each_quorum'] as const

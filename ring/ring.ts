@@ -3,7 +3,7 @@ import { ByteWriter, toHex } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
 import { hasReached, includesMember, type Layout, layoutsSince, type Placement } from './layout.ts'
 import type { Member } from './member.ts'
-import type { Replication } from './replication.ts'
+import { countedRegion, type Replication } from './replication.ts'
 
 export interface RingOptions {
   /** A power of two up to 65536, fixed for the life of a cluster. */
@@ -131,7 +131,7 @@ function tablesOf(
       return [...new Set([...first, ...others.filter((id) => !taken.has(hostOf(id))), ...others])]
     },
     hostOf,
-    regionOf: (id: string) => ('n' in newest.replication ? '' : (byId.get(id)?.region ?? ''))
+    regionOf: (id: string) => countedRegion(newest.replication, byId.get(id))
   }
 }
 

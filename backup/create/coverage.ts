@@ -1,6 +1,6 @@
-import type { Placement } from '../../ring/layout.ts'
+import { type Placement, regionIn } from '../../ring/layout.ts'
 import { majority } from '../../ring/quorum.ts'
-import { quotasOf, replicaCount } from '../../ring/replication.ts'
+import { replicaCount } from '../../ring/replication.ts'
 import type { Ring } from '../../ring/ring.ts'
 
 /** The nodes that a backup could and could not read, for one partition or one of its leaves. */
@@ -45,10 +45,10 @@ export function missingNodesOf(
   return [...missing].sort()
 }
 
-function writeQuorumsOf({ members, replication }: Placement, smallest: number) {
-  const regional = quotasOf(replication).map(({ region, copies }) => ({
-    includes: (id: string) =>
-      region === null || members.some((member) => member.id === id && member.region === region),
+function writeQuorumsOf(layout: Placement, smallest: number) {
+  const { replication } = layout
+  const regional = [...replication].map(([region, copies]) => ({
+    includes: (id: string) => regionIn(layout, id) === region,
     needed: majority(copies)
   }))
   const needed = Math.min(smallest, majority(replicaCount(replication)))

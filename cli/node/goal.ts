@@ -1,5 +1,7 @@
 import type { ChangeRequest, MembershipStatus } from '../../client/index.ts'
+import { setStep } from '../../ring/layout.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
+import { restatesLayout } from '../../ring/membership/steps.ts'
 
 /** Whether the newest layout has all requested steps, no matter which command committed them. */
 export function isCommitted(request: ChangeRequest, membership: MembershipStatus): boolean {
@@ -15,7 +17,7 @@ export function isCommitted(request: ChangeRequest, membership: MembershipStatus
   const hasJoined = (name: string) =>
     stays(name) &&
     named(name, [...membership.members]).every((one) => !one.up || staying.includes(one))
-  const regions = new Set(staying.map(({ region }) => region)).size
+  const layout = { members: staying, replication: new Map(Object.entries(membership.regions)) }
   return (
     join.every(hasJoined) &&
     !leave.some(stays) &&
@@ -23,28 +25,11 @@ export function isCommitted(request: ChangeRequest, membership: MembershipStatus
     Object.entries(replace).every(
       ([old, by]) => hasJoined(by) && named(old).every(({ id }) => id === by && id !== old)
     ) &&
-    Object.entries(set).every(
-      ([name, { zone, weight }]) =>
-        stays(name) &&
-        named(name).every(
-          (member) =>
-            member.zone === (zone ?? member.zone) && member.weight === (weight ?? member.weight)
-        )
+    Object.entries(set).every(([node, attributes]) =>
+      restatesLayout(setStep(node, attributes), layout)
     ) &&
-    (replicas === undefined ||
-      replicas === (regions > 1 ? replicasPerRegion(membership) : membership.replicas))
+    (replicas === undefined || restatesLayout({ action: 'replicas', replicas }, layout))
   )
-}
-
-/**
- * Returns the number of replicas per region that was last committed. Only the history has it, because the status adds
- * up all regions.
- */
-function replicasPerRegion({ history }: MembershipStatus): number | undefined {
-  return history
-    .filter(({ outcome }) => outcome === 'running' || outcome === 'completed')
-    .flatMap(({ changes }) => changes)
-    .findLast(({ action }) => action === 'replicas')?.replicas
 }
 
 /**

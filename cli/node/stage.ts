@@ -1,4 +1,6 @@
 import type { ChangeRequest, ChangeStep } from '../../client/index.ts'
+import { replicasMax } from '../../core/limits.ts'
+import type { ReplicaRequest } from '../../ring/replication.ts'
 import {
   addCommand,
   type CliCommand,
@@ -14,6 +16,7 @@ interface StagingOptions {
   readonly now?: boolean
   readonly force?: boolean
   readonly zone?: string
+  readonly region?: string
   readonly weight?: number
   readonly peer?: string
 }
@@ -45,14 +48,20 @@ const helps = {
     examples: ['node replace n1 n6']
   },
   set: {
-    summary: 'stage another zone or weight for a member, or move it',
+    summary: 'stage another zone or weight for a member, name its region, or move it',
     details:
-      'A new peer address takes effect at once: stop the node first, and ask another member. If you ask the moved node itself, with --force, it leaves its cluster for good and forms a separate one. That is meant for copies.',
-    examples: ['node set n5 --zone b --weight 2', 'node set n5 --peer 10.0.0.9:9801']
+      'In a cluster without regions, --region names the region of all members, and moves no row. A new peer address takes effect at once: stop the node first, and ask another member. If you ask the moved node itself, with --force, it leaves its cluster for good and forms a separate one. That is meant for copies.',
+    examples: [
+      'node set n5 --zone b --weight 2',
+      'node set n1 --region eu',
+      'node set n5 --peer 10.0.0.9:9801'
+    ]
   },
   replicas: {
-    summary: 'stage another number of replicas',
-    examples: ['node replicas 5']
+    summary: 'stage another number of replicas, or add or retire a region',
+    details:
+      'A change adds or retires one region. Stage the joins or leaves of its nodes too. A region that is not listed keeps its number.',
+    examples: ['node replicas 5', 'node replicas eu=3,us=3', 'node replicas eu=0']
   }
 } satisfies Record<string, CommandHelp>
 
@@ -86,6 +95,7 @@ export function registerStaging(node: CliCommand): void {
   const set = add('set')
     .argument('<id>', 'a member or host')
     .option('--zone <zone>', 'its zone')
+    .option('--region <region>', 'the name of its region')
     .option('--weight <weight>', 'its capacity relative to the others', wholeNumber(1, 1000))
     .option(
       '--peer <address>',
@@ -94,23 +104,32 @@ export function registerStaging(node: CliCommand): void {
   stages(set, setRequest)
   const replicas = add('replicas').argument(
     '<count>',
-    'copies of each key; with regions, in each region',
-    wholeNumber(1, 16)
+    'copies of each key; with regions, in each region, or as REGION=COUNT,...',
+    parseReplicas
   )
-  stages(replicas, ([count]) => ({ replicas: Number(count) }))
+  stages(replicas, () => ({ replicas: replicas.processedArgs[0] }))
+}
+
+function parseReplicas(text: string): ReplicaRequest {
+  if (!text.includes('=')) return wholeNumber(1, replicasMax)(text)
+  const entries = text.split(',').map((entry) => {
+    const [region, ...count] = entry.split('=')
+    return [region, wholeNumber(0, replicasMax)(count.join('='))]
+  })
+  return Object.fromEntries(entries)
 }
 
 function setRequest([id = '']: readonly string[], options: StagingOptions): ChangeRequest {
-  const { zone, weight, peer, force } = options
-  const isStaged = zone !== undefined || weight !== undefined
+  const { zone, region, weight, peer, force } = options
+  const isStaged = (zone ?? region ?? weight) !== undefined
   if (peer !== undefined) {
     if (!isStaged) return { set: { [id]: { peer } }, force }
-    throw usageExit('--peer takes effect at once; set --zone and --weight separately')
+    throw usageExit('--peer takes effect at once; set --zone, --region and --weight separately')
   }
   if (!isStaged) {
-    throw usageExit('there is nothing to set; add --zone, --weight or --peer')
+    throw usageExit('there is nothing to set; add --zone, --region, --weight or --peer')
   }
-  return { set: { [id]: { zone, weight } } }
+  return { set: { [id]: { zone, region, weight } } }
 }
 
 async function stage(invocation: Invocation<StagingOptions>, request: ChangeRequest) {

@@ -456,8 +456,17 @@ export interface ChangeStep {
    */
   readonly by?: string | undefined
   readonly zone?: string | undefined
+  readonly region?: string | undefined
   readonly weight?: number | undefined
-  readonly replicas?: number | undefined
+  /**
+   * The copies of each key in every region, or by region. Zero retires a region, and one that is not listed keeps its number
+   */
+  readonly replicas?:
+    | number
+    | {
+        readonly [k: string]: number
+      }
+    | undefined
   readonly force?: boolean | undefined
 }
 export interface StorageFigures {
@@ -1140,6 +1149,12 @@ export interface MembershipStatus {
    * Copies of each key in the newest layout, over all regions
    */
   readonly replicas: number
+  /**
+   * The same by region. The name is empty in a cluster without regions
+   */
+  readonly regions: {
+    readonly [k: string]: number
+  }
   readonly members: readonly RingMember[]
   readonly staged: readonly ChangeStep[]
   /**
@@ -1214,6 +1229,7 @@ export interface ChangeRequest {
     | {
         readonly [k: string]: {
           readonly zone?: string | undefined
+          readonly region?: string | undefined
           readonly weight?: number | undefined
           /**
            * The new peer address of a node that has moved. It is not staged, but takes effect at once. For a host, it is the address of the first process, and the ports of the others keep their distance
@@ -1223,9 +1239,14 @@ export interface ChangeRequest {
       }
     | undefined
   /**
-   * With regions: in each region
+   * The copies of each key in every region, or by region. Zero retires a region, and one that is not listed keeps its number
    */
-  readonly replicas?: number | undefined
+  readonly replicas?:
+    | number
+    | {
+        readonly [k: string]: number
+      }
+    | undefined
   /**
    * With remove: the commit goes ahead despite warnings. With the new peer address of the answering node: it forms a separate cluster
    */

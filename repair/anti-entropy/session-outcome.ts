@@ -78,5 +78,8 @@ export interface SessionOutcome {
 /** The reason given for a partition that the peer cannot compare, because it is a new replica. */
 export const peerIsUnfilled = 'the peer is still being filled'
 
+/** The reason given for a partition that the peer cannot fill, because its disk may hold deleted values. */
+export const peerIsBehind = 'the peer is behind the other replicas'
+
 /** The reason given for a partition that still differs only because the session was a dry run. */
 export const foundByDryRun = 'a dry run ships nothing'

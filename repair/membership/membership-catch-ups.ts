@@ -1,7 +1,11 @@
-import { sourcesFor } from '../../ring/membership/sources.ts'
+import { firstFilledFor, sourcesFor } from '../../ring/membership/sources.ts'
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
 import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
-import { peerIsUnfilled, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
+import {
+  peerIsBehind,
+  peerIsUnfilled,
+  type SessionOutcome
+} from '../anti-entropy/session-outcome.ts'
 import {
   type CatchUpGoals,
   hasCaughtUp,
@@ -31,6 +35,8 @@ class Findings {
   readonly unfilled = new Set<string>()
   /** Peers to try again only after all others. */
   readonly failed = new Set<string>()
+  /** Whether a peer was behind, and so could fill no replica. */
+  hasMetBehind = false
 }
 
 /**
@@ -175,9 +181,16 @@ export class MembershipCatchUps implements CatchUpGoals {
 
   /** Chooses the nearest peer that has not failed, and starts over once all have. Null means that none is up. */
   #choosePeer(partition: number, found: Findings): string | null {
-    const reachable = this.#candidates(partition, found).filter(this.#options.isUp)
+    const reachable = this.#preferred(partition, found).filter(this.#options.isUp)
     if (reachable.every((id) => found.failed.has(id))) found.failed.clear()
     return reachable.find((id) => !found.failed.has(id)) ?? null
+  }
+
+  /** In a new region, a replica waits for the one that is filled first, unless that one has fallen behind. */
+  #preferred(partition: number, found: Findings): string[] {
+    const ring = this.#options.ring()
+    const first = firstFilledFor(ring, targetOf(ring), partition, this.#options.selfId)
+    return first === undefined || found.hasMetBehind ? this.#candidates(partition, found) : [first]
   }
 
   #withoutPeer(partitions: readonly number[]): void {
@@ -185,7 +198,7 @@ export class MembershipCatchUps implements CatchUpGoals {
     for (const partition of partitions) {
       const found = this.#findings.get(partition)
       if (found === undefined) continue
-      this.#lastProblem = `it needs ${this.#candidates(partition, found).join(' or ')}, which it cannot reach`
+      this.#lastProblem = `it needs ${this.#preferred(partition, found).join(' or ')}, which it cannot reach`
     }
   }
 
@@ -196,6 +209,7 @@ export class MembershipCatchUps implements CatchUpGoals {
     const { verdict, reason } = partitions.get(partition) ?? {}
     if (verdict === 'caughtUp') found.caughtUp.add(peer)
     else if (end !== 'busy' && verdict !== 'busy') found.failed.add(peer)
+    found.hasMetBehind ||= reason === peerIsBehind
     if (reason === peerIsUnfilled) found.unfilled.add(peer)
     else found.unfilled.delete(peer)
   }

@@ -1,7 +1,7 @@
 import { increaseCount } from '../../core/increase-count.ts'
 import { compareById } from '../../core/order.ts'
 import { sum } from '../../core/sum.ts'
-import type { Replication } from '../replication.ts'
+import { countedRegion, type Replication } from '../replication.ts'
 import type { Claimant } from './claimant.ts'
 import { copysetsOf, Grouping, type ReplicaTable } from './copysets.ts'
 import { place } from './placement.ts'
@@ -54,11 +54,12 @@ export function rebalance(
 }
 
 function regionsOf(members: readonly Claimant[], replication: Replication) {
-  if ('n' in replication) return [{ local: members, n: replication.n }]
-  return [...Map.groupBy(members, ({ region }) => region)].flatMap(([region, local]) => {
-    const n = replication.regions.get(region)
-    return n === undefined ? [] : [{ local, n }]
-  })
+  return [...Map.groupBy(members, (member) => countedRegion(replication, member))].flatMap(
+    ([region, local]) => {
+      const n = replication.get(region)
+      return n === undefined ? [] : [{ local, n }]
+    }
+  )
 }
 
 /** Returns a region's part of the table, or null if it breaks the rule. */

@@ -1,5 +1,5 @@
 import type { Claimant } from '../claim/claimant.ts'
-import type { ChangeStep } from '../layout.ts'
+import { type ChangeStep, setStep } from '../layout.ts'
 import type { Member } from '../member.ts'
 import type { HostNames } from './host-names.ts'
 
@@ -49,7 +49,11 @@ function replacements(name: string, by: string, context: HostContext): ChangeSte
   if (model === undefined) return departures
   const arrivals = successors.slice(olds.length).flatMap((node): ChangeStep[] => [
     { action: 'join', node },
-    { action: 'set', node, zone: records.get(node)?.zone || model.zone, weight: model.weight }
+    setStep(node, {
+      ...model,
+      zone: records.get(node)?.zone || model.zone,
+      region: records.get(node)?.region || model.region
+    })
   ])
   return [...departures, ...arrivals]
 }

@@ -1,11 +1,18 @@
-import { AnnealError } from '../../core/errors.ts'
+import { formatCounts } from '../../core/change-steps.ts'
 import { compareById } from '../../core/order.ts'
 import { type Claimant, claimantOf } from '../claim/claimant.ts'
-import type { ChangeStep, Placement } from '../layout.ts'
+import { type ChangeStep, includesMember, type Placement, setStep } from '../layout.ts'
 import type { Member } from '../member.ts'
-import type { Replication } from '../replication.ts'
+import { countedRegion, type Replication, unnamedRegion } from '../replication.ts'
 import { HostNames, isFurtherProcess } from './host-names.ts'
 import { stepsByNode } from './host-steps.ts'
+import {
+  checkRegions,
+  refuseChange,
+  soleRegionOf,
+  withCopies,
+  withRegionName
+} from './region-steps.ts'
 
 /** The members that some steps lead to. */
 export interface AppliedSteps extends Pick<Placement, 'members' | 'replication'> {
@@ -29,17 +36,10 @@ export function addSteps(
     const subjects = subjectsOf(step)
     const isReplaced = (other: ChangeStep) =>
       subjectsOf(other).some((one) => subjects.includes(one))
-    const earlier = step.action === 'set' ? steps.find(isReplaced) : {}
-    const merged = withWeightLast({ ...earlier, ...step } as ChangeStep)
+    const merged =
+      step.action === 'set' ? setStep(step.node, { ...steps.find(isReplaced), ...step }) : step
     return [...steps.filter((other) => !isReplaced(other)), merged]
   }, staged)
-}
-
-/** Puts the fields of a step into the order that decoding gives them, because the digest of a plan depends on it. */
-function withWeightLast(step: ChangeStep): ChangeStep {
-  if (step.action !== 'set' || step.weight === undefined) return step
-  const { weight, ...rest } = step
-  return { ...rest, weight }
 }
 
 function subjectsOf(step: ChangeStep): string[] {
@@ -52,8 +52,8 @@ function subjectsOf(step: ChangeStep): string[] {
  * Applies steps to the members of a layout. A step that names a host applies to all its nodes. A step that has taken
  * effect already changes nothing.
  *
- * Errors: `impossible_change` for an unknown or removed node, if a host would be in two zones or regions, or if no member
- * would be left.
+ * Errors: `impossible_change` for an unknown or removed node, if a host would be in two zones or regions, if a member
+ * would move to another region, or if no member would be left. Also those of `checkRegions`.
  */
 export function applySteps(
   before: Placement,
@@ -64,13 +64,11 @@ export function applySteps(
   const members = new Map(living.map((member) => [member.id, member]))
   const context = { hosts: new HostNames(records.values()), records, members, isUp }
   const applied: ChangeStep[] = []
-  let { replication } = before
   // Attributes come last, so that they also apply to the nodes that join.
   const { attributes = [], others = [] } = Object.groupBy(steps, ({ action }) =>
     action === 'set' ? 'attributes' : 'others'
   )
   for (const named of [...others, ...attributes]) {
-    if (named.action === 'replicas') replication = withCopies(replication, named.replicas)
     for (const step of stepsByNode(named, context)) {
       applyStep(step, before, members, records)
       applied.push(step)
@@ -79,12 +77,46 @@ export function applySteps(
   const dead = applied.flatMap((step) =>
     step.action === 'remove' || (step.action === 'replace' && !isUp(step.node)) ? step.node : []
   )
-  const sorted = [...members.values()].sort(compareById)
+  const { replication, members: sorted } = withRegions(
+    before,
+    [...members.values()].sort(compareById),
+    applied
+  )
   if (!sorted.some((member) => holdsData(replication, member))) {
-    refuse('this change would leave no node to hold the data')
+    refuseChange('this change would leave no node to hold the data')
   }
   checkHosts(before.members, sorted)
   return { members: sorted, replication, dead, steps: applied }
+}
+
+/**
+ * Applies the steps about regions. A cluster without regions is one region. It gets its name from a `set` step about any of
+ * its members, or from the region that they all have, once the replicas are counted by region.
+ */
+function withRegions(
+  before: Placement,
+  members: readonly Claimant[],
+  steps: readonly ChangeStep[]
+) {
+  const isUnnamed = (id: string) =>
+    before.replication.has(unnamedRegion) && includesMember(before, id)
+  const [name, other] = new Set(
+    steps.flatMap((step) => (step.action === 'set' && isUnnamed(step.node) && step.region) || [])
+  )
+  if (other !== undefined)
+    refuseChange(`the members are one region, which cannot be both ${name} and ${other}`)
+  const copies = steps.find((step) => step.action === 'replicas')?.replicas ?? {}
+  const isByRegion = Object.keys(copies).length > 0
+  const named = withRegionName(
+    before.replication,
+    name ?? (isByRegion ? soleRegionOf(before.members) : unnamedRegion)
+  )
+  const replication = withCopies(named, copies)
+  checkRegions(named, replication)
+  if (name === undefined) return { members, replication }
+  const rename = (member: Claimant) =>
+    isUnnamed(member.id) || member.region === '' ? { ...member, region: name } : member
+  return { members: members.map(rename), replication }
 }
 
 function applyStep(
@@ -98,21 +130,36 @@ function applyStep(
   const member = members.get(id)
   if (step.action === 'join') members.set(id, member ?? likeItsHost(newcomer(id, records), before))
   else if (step.action === 'set') {
-    if (member === undefined) refuse(`cannot change node ${id}: it is not a member; join it too`)
-    const { zone = member.zone, weight = member.weight } = step
-    members.set(id, { ...member, zone, weight })
+    if (member === undefined)
+      refuseChange(`cannot change node ${id}: it is not a member; join it too`)
+    const { zone = member.zone, region = member.region, weight = member.weight } = step
+    if (
+      region !== member.region &&
+      includesMember(before, id) &&
+      !before.replication.has(unnamedRegion)
+    ) {
+      refuseChange(
+        `node ${id} cannot move to the region ${region}: let it leave, and join again there`
+      )
+    }
+    members.set(id, { ...member, zone, region, weight })
   } else members.delete(id)
   if (step.action === 'replace' && (member !== undefined || !members.has(step.by))) {
-    if (members.has(step.by)) refuse(`node ${step.by} cannot replace ${id}: it is a member already`)
+    if (members.has(step.by))
+      refuseChange(`node ${step.by} cannot replace ${id}: it is a member already`)
     members.set(step.by, successor(before, id, newcomer(step.by, records)))
   }
 }
 
-/** A further process has the settings of its host, whose zone and weight the layout may have overruled since. */
+/**
+ * A further process has the settings of its host, whose place and weight the layout may have overruled since. A node
+ * without a region joins the only one, because that may have been named after the settings were written.
+ */
 function likeItsHost(node: Claimant, { members }: Placement): Claimant {
   const sibling = members.find(({ host }) => host === node.host)
-  if (sibling === undefined || !isFurtherProcess(node)) return node
-  return { ...node, zone: sibling.zone, weight: sibling.weight }
+  if (sibling === undefined || !isFurtherProcess(node))
+    return { ...node, region: node.region || soleRegionOf(members) }
+  return { ...sibling, id: node.id }
 }
 
 /** Refuses a member that is new or has changed, if its host has a member in another zone or region. */
@@ -125,34 +172,33 @@ function checkHosts(before: readonly Claimant[], after: readonly Claimant[]): vo
         ([place, members]) => `"${place}" (${members.map(({ id }) => id).join(', ')})`
       )
       if (places.length === 1) continue
-      refuse(
+      refuseChange(
         `host ${host} would be in the ${level}s ${places.join(' and ')}: give all nodes of a host the same ${level}, or correct their node.host`
       )
     }
   }
 }
 
-/** Whether a step only repeats a zone, a weight or a number of replicas that the layout has. */
-export function restatesLayout(step: ChangeStep, { members, replication }: Placement): boolean {
+/** Whether a step only repeats a zone, a region, a weight or a number of replicas that the layout has. */
+export function restatesLayout(
+  step: ChangeStep,
+  { members, replication }: Omit<Placement, 'replicas'>
+): boolean {
   if (step.action === 'replicas') {
-    const counts = 'n' in replication ? [replication.n] : [...replication.regions.values()]
-    return counts.every((copies) => copies === step.replicas)
+    return formatCounts(withCopies(replication, step.replicas)) === formatCounts(replication)
   }
   if (step.action !== 'set') return false
   const ids = new HostNames(members).idsOf(step.node)
   const named = members.filter(({ id }) => ids.includes(id))
-  const isRestated = ({ zone, weight }: Claimant) =>
-    zone === (step.zone ?? zone) && weight === (step.weight ?? weight)
+  const isRestated = ({ zone, region, weight }: Claimant) =>
+    zone === (step.zone ?? zone) &&
+    region === (step.region ?? region) &&
+    weight === (step.weight ?? weight)
   return named.length > 0 && named.every(isRestated)
 }
 
-export function holdsData(replication: Replication, { region }: Claimant): boolean {
-  return 'n' in replication || replication.regions.has(region)
-}
-
-function withCopies(replication: Replication, copies: number): Replication {
-  if ('n' in replication) return { n: copies }
-  return { regions: new Map([...replication.regions.keys()].map((name) => [name, copies])) }
+export function holdsData(replication: Replication, member: Claimant): boolean {
+  return replication.has(countedRegion(replication, member))
 }
 
 function recordOf(id: string, records: StepContext['records']): Member {
@@ -160,7 +206,7 @@ function recordOf(id: string, records: StepContext['records']): Member {
   if (record !== undefined) return record
   const living = [...records.values()].filter(({ state }) => state !== 'removed')
   const known = new HostNames(living).hostsOf(living.map((node) => node.id))
-  return refuse(
+  return refuseChange(
     `there is no node ${id}; the cluster knows ${known.sort().join(', ')}. Start a new node with a member among its seeds first`
   )
 }
@@ -168,24 +214,22 @@ function recordOf(id: string, records: StepContext['records']): Member {
 function newcomer(id: string, records: StepContext['records']): Claimant {
   const record = recordOf(id, records)
   if (record.state === 'removed') {
-    refuse(
+    refuseChange(
       `node ${id} was removed and cannot return: start it with a new id and an empty directory`
     )
   }
   return claimantOf(record)
 }
 
-/** A replacement takes over the weight, and the zone unless it names its own. */
+/** A replacement takes over the weight, and the zone and the region unless it names its own. */
 function successor({ members, replication }: Placement, id: string, node: Claimant): Claimant {
   const old = members.find((member) => member.id === id)
-  if (old === undefined) refuse(`node ${id} is not a member, so ${node.id} cannot replace it`)
-  if (id === node.id) refuse(`node ${id} cannot replace itself: start it with an empty directory`)
-  if ('regions' in replication && old.region !== node.region) {
-    refuse(`node ${node.id} cannot replace ${id}: it is not in the region "${old.region}"`)
+  if (old === undefined) refuseChange(`node ${id} is not a member, so ${node.id} cannot replace it`)
+  if (id === node.id)
+    refuseChange(`node ${id} cannot replace itself: start it with an empty directory`)
+  const region = node.region || old.region
+  if (!replication.has(unnamedRegion) && old.region !== region) {
+    refuseChange(`node ${node.id} cannot replace ${id}: it is not in the region "${old.region}"`)
   }
-  return { ...node, zone: node.zone || old.zone, weight: old.weight }
-}
-
-function refuse(problem: string): never {
-  throw new AnnealError('impossible_change', problem)
+  return { ...node, zone: node.zone || old.zone, region, weight: old.weight }
 }

@@ -1,4 +1,3 @@
-import { AnnealError } from '../../core/errors.ts'
 import { layoutsMax } from '../../core/limits.ts'
 import type { Claimant } from '../claim/claimant.ts'
 import { rebalance } from '../claim/rebalance.ts'
@@ -16,6 +15,7 @@ import { majority } from '../quorum.ts'
 import { replicaCount } from '../replication.ts'
 import { type MembershipState, type Ring, targetOf } from '../ring.ts'
 import { HostNames } from './host-names.ts'
+import { changedRegions, refuseChange } from './region-steps.ts'
 import { addSteps, applySteps } from './steps.ts'
 
 /** A layout before it is announced. */
@@ -30,7 +30,7 @@ export interface Announcement {
 /**
  * Computes the layout that the steps lead to. It includes a change that is still being filled, and supersedes it.
  *
- * Errors: those of `applySteps`.
+ * Errors: those of `applySteps`, and `impossible_change` if the regions change before an earlier change is complete.
  */
 export function propose(
   { members: records, layouts }: MembershipState,
@@ -39,6 +39,14 @@ export function propose(
   isUp: (id: string) => boolean
 ): Proposal {
   const next = applySteps(targetOf(ring), steps, { records, isUp })
+  if (
+    ['filling', 'joint'].includes(ring.phase) &&
+    changedRegions(targetOf(ring).replication, next.replication).length > 0
+  ) {
+    refuseChange(
+      'regions change only from a settled layout: let the running change finish or cancel it; `anneal node status` shows what it waits for'
+    )
+  }
   const unfinished = ring.filling === null ? undefined : layouts.at(-1)
   const all = addSteps(carriedSteps(unfinished), steps)
   const { replicas: previous = [], members: former = [] } = ring.inForce.at(-1) ?? {}
@@ -97,8 +105,9 @@ export function proposeCancel({ members, layouts }: MembershipState): Proposal |
   const next = { members: living, replication: before.replication }
   const isIntact = living.length === before.members.length
   if (!isIntact && living.length < majority(replicaCount(before.replication))) {
-    const problem = `only ${living.length} of the previous members can return, which is too few for a quorum: let the change finish, or remove the nodes that it waits for`
-    throw new AnnealError('impossible_change', problem)
+    refuseChange(
+      `only ${living.length} of the previous members can return, which is too few for a quorum: let the change finish, or remove the nodes that it waits for`
+    )
   }
   const replicas = isIntact
     ? before.replicas
@@ -124,8 +133,9 @@ export function announce<Metadata extends MembershipState>(
 ): Metadata {
   const known = metadata.layouts
   if (layoutsSince(known, 'settled').length >= layoutsMax && proposal.dead.length === 0) {
-    const problem = `${layoutsMax} changes have not ended: bring back or remove the nodes that \`anneal node status\` names`
-    throw new AnnealError('impossible_change', problem)
+    refuseChange(
+      `${layoutsMax} changes have not ended: bring back or remove the nodes that \`anneal node status\` names`
+    )
   }
   const { number = -1, id: parent = '' } = known.at(-1) ?? {}
   const facts = { number: number + 1, id, parent, startedMs: nowMs, ...unfinished }

@@ -1,6 +1,8 @@
+import { formatCounts } from '../../core/change-steps.ts'
 import { membersMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import { compareMembers, type Member } from '../../ring/member.ts'
+import { unnamedRegion } from '../../ring/replication.ts'
 import { type Ring, type RingOptions, targetOf } from '../../ring/ring.ts'
 import { describeReplication } from '../config/replicas-setting.ts'
 import type { ClusterMetadata } from './cluster-metadata.ts'
@@ -86,7 +88,7 @@ export class OwnRecord {
       )
     const wanted = describeReplication(ring.replication)
     const actual = describeReplication(targetOf(this.#cluster.ring).replication)
-    const copies = 'n' in ring.replication ? ring.replication.n : 'N'
+    const copies = ring.replication.get(unnamedRegion) ?? formatCounts(ring.replication)
     if (wanted !== actual) {
       overruled(wanted, actual, `change the setting, or run \`anneal node replicas ${copies}\``)
     }

@@ -1,3 +1,4 @@
+import { replicaCount } from '../../ring/replication.ts'
 import { formatByteSize } from './byte-size.ts'
 import { ConfigError, type ConfigProblem } from './config-error.ts'
 import {
@@ -9,7 +10,7 @@ import {
   type ReadFile
 } from './config-layers.ts'
 import { processProblems } from './processes.ts'
-import { replicasSetting, replicaTotal } from './replicas-setting.ts'
+import { describeReplication, replicationOf } from './replicas-setting.ts'
 import { type Config, configSchema } from './schema.ts'
 import { isDefinition, type SettingTree } from './setting-kinds.ts'
 import { missingTlsSettings } from './tls-settings.ts'
@@ -57,11 +58,11 @@ function findContradictions(config: Config): readonly ConfigProblem[] {
   const report = (setting: string, problem: string, advice: string) => {
     problems.push({ setting, source: 'in combination', message: `${problem}; ${advice}` })
   }
-  const replicas = replicaTotal(replication)
+  const replicas = replicaCount(replicationOf(replication))
   for (const name of ['r', 'w'] as const) {
     const quorum = replication[name]
     if (typeof quorum !== 'number' || quorum <= replicas) continue
-    const problem = `${quorum} can never be reached: there are ${replicas} replicas (${replicasSetting(replication)})`
+    const problem = `${quorum} can never be reached: there are ${replicas} replicas (${describeReplication(replicationOf(replication))})`
     report(`replication.${name}`, problem, 'lower it, or use quorum')
   }
   // Without a secret, any host on the network could join the cluster or forge a causal context.

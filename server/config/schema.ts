@@ -143,7 +143,7 @@ export const configSchema = {
       3,
       'Replicas of each key when the cluster is founded. `anneal node replicas` changes them later.'
     ),
-    regions: optional(replicasByRegion, 'Replicas in each region, instead of `n`.'),
+    regions: optional(replicasByRegion, 'Replicas in each region of a new cluster, instead of `n`. Later, `anneal node replicas` changes them.'),
     r: setting(quorum, 'quorum', 'Replicas that must answer a read. `quorum` is a majority.'),
     w: setting(quorum, 'quorum', 'Replicas that must store a write. `quorum` is a majority.'),
     sloppy: setting(flag, true, 'Use fallbacks for unreachable replicas.'),

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util'
 import { showSize } from '../../core/show-size.ts'
 import { sum } from '../../core/sum.ts'
 import { includesMember, type Placement } from '../../ring/layout.ts'
@@ -5,7 +6,7 @@ import { HostNames } from '../../ring/membership/host-names.ts'
 import { holdsData } from '../../ring/membership/steps.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import { isMetBy, majority, regionalMajorities } from '../../ring/quorum.ts'
-import { quotasOf, replicaCount } from '../../ring/replication.ts'
+import { countedRegion, replicaCount, unnamedRegion } from '../../ring/replication.ts'
 import { type Ring, targetOf } from '../../ring/ring.ts'
 import { hostNamesOf, type MembershipParts } from './membership-parts.ts'
 import type { ProgressAnswers } from './progress.ts'
@@ -37,6 +38,7 @@ export function dangersOf(
     ...lostVotes(parts, proposal, answers, hosts),
     ...nodeDangers(parts, proposal, answers, hosts),
     ...byHost.flatMap((group) => receiverDangers(group, answers, hosts)),
+    ...regionDangers(targetOf(ring), proposal, hosts),
     ...spreadDangers(targetOf(ring), proposal),
     ...quorumDangers(parts, proposal)
   ]
@@ -115,7 +117,7 @@ function nodeDangers(
     !answers.has(id) &&
     !proposal.dead.includes(id) &&
     (includesMember(current, id) || dead.includes(id))
-  const dangers = proposal.steps.flatMap((step) => {
+  return proposal.steps.flatMap((step) => {
     if (step.action === 'remove') {
       return named(step.node, (id) => answers.has(id)).map(
         (name) =>
@@ -128,12 +130,36 @@ function nodeDangers(
         `${name} does not answer and cannot hand over its rows: start it, or use \`anneal node remove\` if it is dead`
     )
   })
-  for (const member of proposal.members) {
-    if (includesMember(current, member.id) || holdsData(proposal.replication, member)) continue
+}
+
+/** Lists the members that would not serve their region as the operator may expect, and the regions that cannot be missed. */
+function regionDangers(before: Placement, after: Placement, hosts: HostNames): string[] {
+  const { replication } = after
+  const misplaced = after.members.flatMap((member) => {
     const name = hosts.hostOf(member.id)
-    dangers.push(`${name} would hold nothing: its region "${member.region}" has no replicas`)
-  }
-  return [...new Set(dangers)]
+    const { region } = member
+    const isIdle = includesMember(before, member.id) && !holdsData(before.replication, member)
+    if (!holdsData(replication, member) && !isIdle) {
+      return `${name} would hold nothing: its region "${region}" has no replicas. Let it leave, or use \`anneal node replicas\``
+    }
+    const isKnown = region === '' || before.members.some((other) => other.region === region)
+    if (isKnown || !replication.has(unnamedRegion)) return []
+    return `${name} is in the region "${region}", but the cluster has no regions: that region would get no copies of its own, and each_quorum would not wait for it. Name the region of the members, and use \`anneal node replicas\``
+  })
+  const total = replicaCount(replication)
+  const needed = [...replication]
+    .filter(([, copies]) => total - copies < majority(total))
+    .map(([region]) => region)
+  if (
+    needed.length === 0 ||
+    replication.size === 1 ||
+    isDeepStrictEqual(before.replication, replication)
+  )
+    return [...new Set(misplaced)]
+  return [
+    ...new Set(misplaced),
+    `consistent keys need ${needed.length > 1 ? 'both regions,' : 'the region'} ${needed.join(' and ')}: they and all requests with \`quorum\` need ${majority(total)} of the ${total} replicas, and stop everywhere while such a region is down or cut off`
+  ]
 }
 
 /** Checks the nodes of one host. They share a disk, which must have room for all that they receive. */
@@ -164,23 +190,19 @@ function receiverDangers(
 /** Lists the dangers of too few hosts or zones. It warns only if the change makes them worse. */
 function spreadDangers(before: Placement, after: Placement): string[] {
   const noun = new HostNames([...before.members, ...after.members]).isShared ? 'hosts' : 'nodes'
-  return quotasOf(after.replication).flatMap(({ region, copies }, i) => {
-    const copiesBefore = quotasOf(before.replication)[i]?.copies ?? copies
+  return [...after.replication].flatMap(([region, copies]) => {
+    const copiesBefore = before.replication.get(region) ?? 0
     const [was, now] = [before, after].map(({ members }) => {
-      const local = members.filter((member) => region === null || member.region === region)
+      const local = members.filter((member) => countedRegion(after.replication, member) === region)
       const count = (level: 'host' | 'zone') => new Set(local.map((member) => member[level])).size
       return { hosts: count('host'), zones: count('zone') }
     })
     if (was === undefined || now === undefined) return []
-    const place = region === null ? '' : ` in region ${region}`
+    const place = region === unnamedRegion ? '' : ` in region ${region}`
     if (copies - now.hosts > Math.max(0, copiesBefore - was.hosts)) {
       const effect =
         now.hosts >= majority(copies) ? 'keys have fewer copies' : 'majority quorums always fail'
-      const advice =
-        now.hosts === 0
-          ? 'A region cannot be retired'
-          : `Join ${noun}, or use \`anneal node replicas\``
-      return `${copies} replicas need ${copies} ${noun}${place}, and there would be ${now.hosts}: ${effect}. ${advice}`
+      return `${copies} replicas need ${copies} ${noun}${place}, and there would be ${now.hosts}: ${effect}. Join ${noun}, or use \`anneal node replicas\`, where 0 retires a region`
     }
     if (now.zones >= Math.min(copies, was.zones)) return []
     return `too few zones${place}: ${now.zones} for ${copies} replicas, so the loss of one zone takes several copies of a key`

@@ -1,7 +1,8 @@
 import type { Static } from 'typebox'
 import { AnnealError } from '../../core/errors.ts'
 import { membersMax } from '../../core/limits.ts'
-import type { ChangeStep } from '../../ring/layout.ts'
+import { type ChangeStep, setStep } from '../../ring/layout.ts'
+import { refuseChange } from '../../ring/membership/region-steps.ts'
 import { addSteps, restatesLayout } from '../../ring/membership/steps.ts'
 import { type Proposal, propose, proposeCancel } from '../../ring/membership/transitions.ts'
 import { targetOf } from '../../ring/ring.ts'
@@ -73,8 +74,7 @@ export class MembershipAdmin {
       const steps = addSteps(cluster.metadata.staged.steps, stepsOf(request)).filter(
         (step) => !restatesLayout(step, targetOf(cluster.ring))
       )
-      if (steps.length > 2 * membersMax)
-        throw new AnnealError('impossible_change', 'too many steps are staged')
+      if (steps.length > 2 * membersMax) refuseChange('too many steps are staged')
       this.#propose(steps)
       this.#setStaged(steps)
       const { version } = cluster.metadata.staged
@@ -111,10 +111,7 @@ export class MembershipAdmin {
       throw new AnnealError('plan_changed', message)
     }
     if (proposal.steps.length === 0) {
-      throw new AnnealError(
-        'impossible_change',
-        'nothing is staged: stage a step such as a join first'
-      )
+      refuseChange('nothing is staged: stage a step such as a join first')
     }
     const isForced = force || proposal.steps.some((step) => step.action === 'remove' && step.force)
     if (warnings.length > 0 && !isForced) {
@@ -167,7 +164,7 @@ export class MembershipAdmin {
     if (misplacedNotice !== null) {
       const advertised = config.node.advertisePeer ?? config.node.peer
       const isOwnMove = addresses.size === 1 && addresses.get(selfId) === advertised
-      if (!isOwnMove || !isForced) throw new AnnealError('impossible_change', misplacedNotice)
+      if (!isOwnMove || !isForced) refuseChange(misplacedNotice)
       cluster.separate()
       return this.#spread()
     }
@@ -261,11 +258,11 @@ function addressesIn(request: StageRequest): ReadonlyMap<string, string> {
     attributes.flatMap(([id, { peer }]) => (peer === undefined ? [] : [[id, peer] as const]))
   )
   const isMove = (step: ChangeStep) =>
-    step.action === 'set' && step.zone === undefined && step.weight === undefined
+    step.action === 'set' && (step.zone ?? step.region ?? step.weight) === undefined
   if (addresses.size === 0 || stepsOf(request).every(isMove)) return addresses
   const problem =
     'a new peer address takes effect at once, and other steps are staged: send them separately'
-  throw new AnnealError('impossible_change', problem)
+  refuseChange(problem)
 }
 
 function stepsOf(request: StageRequest): ChangeStep[] {
@@ -273,19 +270,14 @@ function stepsOf(request: StageRequest): ChangeStep[] {
   const named = [...join, ...leave, ...remove, ...Object.entries(replace).flat()]
   const twice = named.find((id, i) => named.indexOf(id) !== i)
   if (twice !== undefined) {
-    throw new AnnealError(
-      'impossible_change',
-      `node ${twice} is named twice: give each node one step`
-    )
+    refuseChange(`node ${twice} is named twice: give each node one step`)
   }
   return [
     ...join.map((node): ChangeStep => ({ action: 'join', node })),
     ...leave.map((node): ChangeStep => ({ action: 'leave', node })),
     ...remove.map((node): ChangeStep => ({ action: 'remove', node, ...(force && { force }) })),
     ...Object.entries(replace).map(([node, by]): ChangeStep => ({ action: 'replace', node, by })),
-    ...Object.entries(set).map(([node, { zone, weight }]): ChangeStep => {
-      return { action: 'set', node, ...(zone !== undefined && { zone }), ...(weight && { weight }) }
-    }),
+    ...Object.entries(set).map(([node, attributes]) => setStep(node, attributes)),
     ...(replicas === undefined ? [] : [{ action: 'replicas', replicas } as const])
   ]
 }

@@ -2,7 +2,7 @@ import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import { sumOf } from '../../core/sum.ts'
 import { copiesOn } from '../../ring/layout.ts'
-import { sourcesFor } from '../../ring/membership/sources.ts'
+import { firstFilledFor, sourcesFor } from '../../ring/membership/sources.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { dangersOf } from './commit-safety-checks.ts'
@@ -71,14 +71,18 @@ const loses = (id: string) => (shift: Shift) =>
 
 function movesOf(
   ring: Ring,
-  { members }: Proposal,
+  proposal: Proposal,
   shifts: readonly Shift[],
   answers: ProgressAnswers
 ) {
-  return members.flatMap((member) => {
+  return proposal.members.flatMap((member) => {
     const sourceOf = ({ id }: Shift) => {
       const sources = sourcesFor(ring, id, member)
-      return sources.find((source) => answers.has(source)) ?? null
+      return (
+        firstFilledFor(ring, proposal, id, member.id) ??
+        sources.find((source) => answers.has(source)) ??
+        null
+      )
     }
     const bySource = Map.groupBy(shifts.filter(gains(member.id)), sourceOf)
     return [...bySource.keys()].sort().map((from) => {

@@ -11,8 +11,24 @@ const nodeId = Type.String({
 const nodeIds = (description: string) => Type.Array(nodeId, { maxItems: membersMax, description })
 const byNode = { maxProperties: membersMax, propertyNames: nodeId }
 
+const regionName = Type.String({
+  pattern: '^[A-Za-z0-9._-]{1,64}$',
+  'x-takes': `1 to 64 ${characters}`
+})
+const byRegion = Type.Record(Type.String(), Type.Integer({ minimum: 0, maximum: replicasMax }), {
+  minProperties: 1,
+  maxProperties: 64,
+  propertyNames: regionName
+})
+const replicas = Type.Union([Type.Integer({ minimum: 1, maximum: replicasMax }), byRegion], {
+  'x-takes': `a whole number from 1 to ${replicasMax}, or an object such as {"eu":3,"us":0}`,
+  description:
+    'The copies of each key in every region, or by region. Zero retires a region, and one that is not listed keeps its number'
+})
+
 const attributes = optionalFields({
   zone: Type.String({ pattern: '^[A-Za-z0-9._-]{0,64}$', 'x-takes': `up to 64 ${characters}` }),
+  region: regionName,
   weight: Type.Integer({ minimum: 1, maximum: 1000 }),
   peer: Type.String({
     ...address.jsonSchema,
@@ -38,11 +54,7 @@ export const stageSchema = optionalFields({
     'x-takes':
       'an object such as {"n5":{"zone":"b","weight":2}}, with weights from 1 to 1000 and peer addresses as host:port'
   }),
-  replicas: Type.Integer({
-    minimum: 1,
-    maximum: replicasMax,
-    description: 'With regions: in each region'
-  }),
+  replicas,
   force: Type.Boolean({
     description:
       'With remove: the commit goes ahead despite warnings. With the new peer address of the answering node: it forms a separate cluster'
@@ -54,8 +66,9 @@ const step = Type.Object({
   node: Type.Optional(text('A node, or a host with all its nodes')),
   by: Type.Optional(text('For replace: the new node or host')),
   zone: Type.Optional(Type.String()),
+  region: Type.Optional(Type.String()),
   weight: Type.Optional(Type.Integer()),
-  replicas: Type.Optional(Type.Integer()),
+  replicas: Type.Optional(replicas),
   force: Type.Optional(Type.Boolean())
 })
 
@@ -122,6 +135,9 @@ export const membershipSchema = Type.Object({
   layout: count('The number of the newest layout; 0 until the first change'),
   state: Type.Enum(['settled', 'filling', 'joint']),
   replicas: count('Copies of each key in the newest layout, over all regions'),
+  regions: Type.Record(Type.String(), Type.Integer(), {
+    description: 'The same by region. The name is empty in a cluster without regions'
+  }),
   members: Type.Array(member),
   staged: steps,
   change: nullable(change, {

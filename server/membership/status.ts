@@ -33,6 +33,7 @@ export function describeMembership(parts: MembershipParts, survey: Survey | null
     layout: newest?.number ?? 0,
     state: ring.phase === 'handover' ? 'settled' : ring.phase,
     replicas: replicaCount(target.replication),
+    regions: Object.fromEntries(target.replication),
     members,
     staged: metadata.staged.steps,
     change: newest && survey ? describeChange(parts, newest, survey) : null,

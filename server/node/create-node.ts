@@ -120,7 +120,6 @@ function coordinatorContext(
   return {
     ...core,
     ...replica,
-    region: core.config.node.region,
     deadlines: deadlinesOf(core.timers),
     slowPeers: new SlowPeers(core.clock),
     documentTurns: new DocumentTurns(core.clock, core.timers),

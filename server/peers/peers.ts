@@ -2,6 +2,7 @@ import { pause } from '../../core/pause.ts'
 import { PollTimers } from '../../core/poll-timers.ts'
 import { sumOf } from '../../core/sum.ts'
 import type { Span } from '../../core/trace.ts'
+import { unnamedRegion } from '../../ring/replication.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import { restoredNotice } from '../cluster/data-directory.ts'
@@ -86,7 +87,8 @@ export class Peers {
     // A client's request depends on recent heartbeats, which report the peer's hints, clock and round trip. With
     // `replication.n`, any node may hold hints for a read. Other work for another region causes pings only while it
     // waits for a response.
-    const isForClients = keepsTimeout || options?.isAwaited || 'n' in cluster.ring.replication
+    const isForClients =
+      keepsTimeout || options?.isAwaited || cluster.ring.replication.has(unnamedRegion)
     this.#mesh.heartbeats.use(isForClients ? remote : null)
     const extraMs = keepsTimeout ? 0 : this.roundTripTo(id).boundMs
     const done = 'bucket' in body ? this.#learningOfDrops(id, timeoutMs, callback) : callback

@@ -64,7 +64,6 @@ export interface CoordinatorContext {
   /** Null while this node's disk has room for values. */
   readonly fullDisk: () => FullDisk | null
   readonly selfId: string
-  readonly region: string
   readonly slowPeers: SlowPeers
   readonly documentTurns: DocumentTurns
   readonly partitionOf: (key: ObjectKey) => number

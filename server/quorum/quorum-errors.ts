@@ -6,7 +6,7 @@ import type { WriteKind } from '../../storage/versions/write-kind.ts'
 import type { FullDisk } from '../process/disk-watch.ts'
 import { describeSpace, whatToDo } from '../process/disk-watch.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
-import { groupsOf, type QuorumNumbers, quorumOf, shortfall } from './quorum.ts'
+import { type QuorumNumbers, quorumOf, shortfall } from './quorum.ts'
 
 export function quorumTimeout(
   what: 'read' | 'listing',
@@ -125,13 +125,12 @@ export function isCutOff(context: CoordinatorContext): boolean {
 
 /** Explains that the cluster has too few members for the default quorums; null if it has enough. */
 export function memberShortage(context: CoordinatorContext): string | null {
-  const { config, cluster, region } = context
+  const { config, cluster } = context
   if (cluster.id === null) return null
-  const { replication } = cluster.ring
   // Every partition has the same number of replicas.
   const holders = cluster.ring.replicas(0)
   const missed = (['r', 'w'] as const)
-    .flatMap((name) => groupsOf(context, replication, config.replication[name], holders, region))
+    .flatMap((name) => quorumOf(context, config.replication[name], 0, holders))
     .find(({ replicas, needed }) => replicas.length < needed)
   if (missed === undefined) return null
   const { replicas, needed } = missed

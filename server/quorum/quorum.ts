@@ -1,12 +1,13 @@
 import { AnnealError } from '../../core/errors.ts'
+import { type Placement, regionIn } from '../../ring/layout.ts'
 import { majority, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
 import { type QuorumSpec, type Replication, replicaCount } from '../../ring/replication.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 
-/** What a quorum depends on: the ring, this node's region, and the regions of the replicas. */
+/** What a quorum depends on: the ring, and the region that the cluster has for this node. */
 export interface QuorumContext {
   readonly cluster: Pick<ClusterState, 'metadata' | 'ring'>
-  readonly region: string
+  readonly selfId: string
   readonly regionOf: (node: string) => string
 }
 
@@ -36,7 +37,7 @@ export function resolveQuorum(
   spec: QuorumSpec,
   partition: number,
   replicas: readonly string[],
-  localRegion = context.region
+  localRegion?: string
 ): Quorum {
   checkQuorum(parameter, spec, context.cluster.ring.replication)
   return quorumOf(context, spec, partition, replicas, localRegion)
@@ -48,14 +49,15 @@ export function quorumOf(
   spec: QuorumSpec,
   partition: number,
   replicas: readonly string[],
-  localRegion = context.region
+  localRegion = context.regionOf(context.selfId)
 ): Quorum {
-  const { inForce, replication } = context.cluster.ring
-  if (inForce.length === 1) return groupsOf(context, replication, spec, replicas, localRegion)
+  const { inForce } = context.cluster.ring
+  const [oldest, next] = inForce
+  if (oldest && !next) return groupsOf(oldest, spec, replicas, localRegion)
   return inForce.flatMap((layout, i) => {
     const listed = layout.replicas[partition] ?? []
     const own = replicas.filter((id) => listed.includes(id))
-    const groups = groupsOf(context, layout.replication, spec, own, localRegion)
+    const groups = groupsOf(layout, spec, own, localRegion)
     if (i === inForce.length - 1) return groups
     // An older layout may have fewer replicas, or have lost so many that only the rest can answer.
     return groups.map((group) => ({
@@ -74,23 +76,22 @@ function checkQuorum(parameter: 'r' | 'w', spec: QuorumSpec, replication: Replic
   throw new AnnealError('bad_parameter', message, { parameter })
 }
 
-/** The quorum over the replicas of one layout. */
-export function groupsOf(
-  { regionOf }: QuorumContext,
-  replication: Replication,
+/** The quorum over the replicas of one layout. In a region that has none of them, `local_quorum` is `quorum`. */
+function groupsOf(
+  layout: Placement,
   spec: QuorumSpec,
   replicas: readonly string[],
   localRegion: string
 ): Quorum {
   if (typeof spec === 'number') return [{ replicas, needed: spec }]
-  const total = replicaCount(replication)
+  const total = replicaCount(layout.replication)
   if (spec === 'one') return [{ replicas, needed: 1 }]
   if (spec === 'all') return [{ replicas, needed: total }]
-  if (spec === 'quorum' || 'n' in replication) return [{ replicas, needed: majority(total) }]
-  const groups = [...replication.regions]
+  if (spec === 'quorum') return [{ replicas, needed: majority(total) }]
+  const groups = [...layout.replication]
     .filter(([name]) => spec === 'each_quorum' || name === localRegion)
     .map(([name, count]) => ({
-      replicas: replicas.filter((replica) => regionOf(replica) === name),
+      replicas: replicas.filter((replica) => regionIn(layout, replica) === name),
       needed: majority(count)
     }))
   return groups.length > 0 ? groups : [{ replicas, needed: majority(total) }]

@@ -47,6 +47,7 @@ export const notRun: readonly NotRun[] = [
   { page: 'docs/how-to/run-on-kubernetes.md', command: 'kubectl', why: kubernetes },
   { page: 'docs/how-to/run-in-several-regions.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-in-several-regions.md', command: 'curl', why: container },
+  { page: 'docs/how-to/add-or-retire-a-region.md', command: '', why: 'needs a second region' },
   { page: 'docs/how-to/run-with-compose.md', command: 'chmod', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'docker', why: container },
   { page: 'docs/how-to/run-with-compose.md', command: 'curl', why: container }

@@ -1,6 +1,7 @@
 import fc from 'fast-check'
 import { equalBytes } from '../../core/bytes.ts'
 import { errorStatus } from '../../core/errors.ts'
+import { withoutRegions } from '../../ring/replication.ts'
 import {
   type ClusterMetadata,
   emptyMetadata,
@@ -88,7 +89,7 @@ const known: ClusterMetadata = {
   // A layout's id determines its members, so no generated layout may share this one.
   layouts: [layoutOf(0, ['a', 'b', 'c'], { id: 'the known layout' })]
 }
-const ringOptions = { partitions: 16, replication: { n: 3 } } as const
+const ringOptions = { partitions: 16, replication: withoutRegions(3) } as const
 const largestRing = 12
 
 /** The record of the cluster metadata. */

@@ -10,6 +10,7 @@ import {
 import type { Member } from '../../ring/member.ts'
 import { announce, propose } from '../../ring/membership/transitions.ts'
 import type { QuorumSpec } from '../../ring/replication.ts'
+import { withoutRegions } from '../../ring/replication.ts'
 import { type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
 import {
   type BucketRecord,
@@ -100,7 +101,7 @@ export const bucketRecords: fc.Arbitrary<BucketRecord> = fc
 
 export const clusterId = '0123456789abcdef'.repeat(2)
 
-const threeReplicas = { n: 3 }
+const threeReplicas = withoutRegions(3)
 
 /** A layout with defaults for the fields that a test leaves out. Its one partition is on all members. */
 export function layoutOf(

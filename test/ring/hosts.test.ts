@@ -4,12 +4,13 @@ import fc from 'fast-check'
 import { countHosts } from '../../ring/hosts.ts'
 import { sourcesFor } from '../../ring/membership/sources.ts'
 import { majority } from '../../ring/quorum.ts'
+import { withoutRegions } from '../../ring/replication.ts'
 import { foundedRing, memberOf } from './arbitraries.ts'
 
 /** The first letter of an id is its host. */
 function ringOf(ids: string) {
   const members = ids.split(' ').map((id) => memberOf(id, { host: id.charAt(0) }))
-  return foundedRing(members, { partitions: 16, replication: { n: 3 } })
+  return foundedRing(members, { partitions: 16, replication: withoutRegions(3) })
 }
 
 const uneven = ringOf('a1 a2 a3 a4 a5 a6 b1 b2 c1')

@@ -4,6 +4,7 @@ import fc from 'fast-check'
 import { DecodeError } from '../../core/errors.ts'
 import type { Layout } from '../../ring/layout.ts'
 import { decodeLayouts, encodeLayout } from '../../ring/layout-codec.ts'
+import { withoutRegions } from '../../ring/replication.ts'
 import { layoutLists, layoutOf } from './arbitraries.ts'
 
 test('layouts survive a round trip', () => {
@@ -26,7 +27,7 @@ test('layouts that no ring could be computed from are refused', () => {
     [[founding, { ...next({}), copies: 0 }], /cut short/],
     [[founding, { ...next({}), state: 'asleep' }], /incomplete/],
     [[founding, next({ startedMs: Number.NaN })], /out of range/],
-    [[founding, next({ replication: { n: 0 } })], /out of range/],
+    [[founding, next({ replication: withoutRegions(0) })], /out of range/],
     [[founding, next({ dead: ['a b'] })], /bad id/],
     [[founding, next({ steps: [{ action: 'set', node: 'a', weight: 0 }] })], /its weight/]
   ] as const

@@ -3,17 +3,18 @@ import { describe, it } from 'node:test'
 import fc from 'fast-check'
 import { hash64 } from '../../core/hash.ts'
 import type { Member } from '../../ring/member.ts'
+import { withoutRegions } from '../../ring/replication.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { foundedRing, memberOf } from './arbitraries.ts'
 
 const partitions = 256
 
 function ringOf(members: Iterable<Member>, n = 3): Ring {
-  return foundedRing(members, { partitions, replication: { n } })
+  return foundedRing(members, { partitions, replication: withoutRegions(n) })
 }
 
 function regionalRingOf(members: Iterable<Member>, regions: Record<string, number>): Ring {
-  const replication = { regions: new Map(Object.entries(regions)) }
+  const replication = new Map(Object.entries(regions))
   return foundedRing(members, { partitions, replication })
 }
 

@@ -1,4 +1,4 @@
-import { ReplicaPlacement } from './workload/replica-placement.ts'
+import { ReplicaPlacement, regionName } from './workload/replica-placement.ts'
 import { SeededRandom } from './world/seeded-random.ts'
 import type { SimClusterOptions } from './world/sim-cluster.ts'
 
@@ -138,6 +138,8 @@ export interface LifeParameters {
   readonly victimDies: boolean
   /** Whether operators only let the spare nodes join and leave. */
   readonly onlySpares: boolean
+  /** Whether the spare nodes are a second region, and operators add and retire the two regions. */
+  readonly changesRegions: boolean
   readonly lossyFault: LossyFault
   readonly faults: FaultRates
   readonly healing: HealingParameters
@@ -266,7 +268,8 @@ function drawChanges(random: SeededRandom) {
     spares: random.pick([1, 1, 2, 2, 3]),
     autoJoin: random.chance(0.2),
     victimDies: random.chance(0.3),
-    onlySpares: false
+    onlySpares: false,
+    changesRegions: false
   }
 }
 
@@ -339,7 +342,9 @@ export function clusterOptionsOf(parameters: LifeParameters): SimClusterOptions 
     nodes,
     spares,
     spareSettings: parameters.autoJoin ? ['cluster.autoJoin=true'] : [],
-    regions: places.regionsOf(nodes + spares),
+    regions: parameters.changesRegions
+      ? Array.from({ length: nodes + spares }, (_, i) => regionName(Number(i >= nodes)))
+      : places.regionsOf(nodes + spares),
     ...(parameters.sharedHosts > 0 && { hosts: drawHosts(parameters, places, nodes + spares) }),
     partitions: parameters.partitions,
     settings: settingsOf(parameters),

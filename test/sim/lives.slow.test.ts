@@ -3,7 +3,7 @@ import { after, describe, test } from 'node:test'
 import { drawParameters } from './life-parameters.ts'
 import { assertLifePasses, assertLivesPass } from './runner/assert-lives.ts'
 import { LifePool } from './runner/pool.ts'
-import { comingAndGoing, interruptedFills } from './situations.ts'
+import { changingGroups, changingRegions, comingAndGoing, interruptedFills } from './situations.ts'
 
 const repeatedSeeds = [2, 30]
 
@@ -15,6 +15,14 @@ describe('lives of whole clusters', () => {
 
   test('no confirmed write is lost while two of five nodes join and leave and the network splits', async () => {
     const tasks = [1, 2].map((seed) => ({ seed, override: comingAndGoing(drawParameters(seed)) }))
+    await Promise.all(tasks.map((task) => assertLifePasses(pool, task)))
+  })
+
+  test('nothing is lost while copysets change, or while regions are added and retired', async () => {
+    const tasks = [changingGroups, changingRegions].map((situation) => ({
+      seed: 1,
+      override: situation(drawParameters(1))
+    }))
     await Promise.all(tasks.map((task) => assertLifePasses(pool, task)))
   })
 

@@ -146,7 +146,7 @@ function parseOverride(text: string): Partial<LifeParameters> {
 }
 
 function parseSituation(name: string | undefined): Situation {
-  if (name === undefined) return () => ({})
+  if (name === undefined) return situations.usualMix
   const situation = new Map(Object.entries(situations)).get(name)
   if (situation !== undefined) return situation
   throw new UsageError(

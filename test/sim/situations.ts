@@ -713,3 +713,42 @@ export const consistentChanges: Situation = (drawn) => ({
   faults: drawn.faults,
   changesPerMinute: 10
 })
+
+/** Clients use every type of bucket while the members change. The load is light, because many nodes make a life expensive. */
+const changingWithAllTypes = ({ healing }: LifeParameters) => ({
+  durationMs: 60_000,
+  replicas: [3],
+  sharedHosts: 0,
+  changesPerMinute: 8,
+  autoJoin: false,
+  meetingsPerMinute: 0,
+  clients: 8,
+  pauseMs: 500,
+  patchesPerMinute: 100,
+  commandsPerMinute: 150,
+  healing: { ...healing, intervalMs: Math.max(healing.intervalMs, 15_000) }
+})
+
+/** Copysets split, merge and dissolve among five to ten members. Most requests reach a member that is no replica. */
+export const changingGroups: Situation = (drawn) => {
+  const nodes = [6, 8, 9][drawn.seed % 3] ?? 6
+  return { ...changingWithAllTypes(drawn), nodes, spares: Math.min(3, 10 - nodes), partitions: 16 }
+}
+
+/** A cluster without regions gains a second region, retires one of the two, and so on. */
+export const changingRegions: Situation = (drawn) => {
+  const nodes = drawn.seed % 3 === 0 ? 4 : 3
+  return {
+    ...changingWithAllTypes(drawn),
+    nodes,
+    spares: nodes,
+    partitions: 8,
+    changesRegions: true
+  }
+}
+
+/** The default of `npm run sim`: one life in ten has changing groups, and one has changing regions. */
+export const usualMix: Situation = (drawn) => {
+  if (drawn.seed % 10 === 4) return changingGroups(drawn)
+  return drawn.seed % 10 === 9 ? changingRegions(drawn) : {}
+}

@@ -5,7 +5,7 @@ import { allows } from '../../standings.ts'
 import { decodeDeltas, encodeDeltas, encodeRanges } from '../column-codec.ts'
 import { checkMessage, rootBytes } from '../messages.ts'
 import { encodeOffers, filterOffers } from '../peer-facts.ts'
-import { peerIsUnfilled } from '../session-outcome.ts'
+import { peerIsBehind, peerIsUnfilled } from '../session-outcome.ts'
 import type { PartitionSnapshot } from '../session-replica.ts'
 import { batches } from '../session-worker.ts'
 import {
@@ -101,7 +101,7 @@ function applyStatuses(context: SessionContext, trees: SnapshotTrees, response: 
         break
       case RootStatus.BEHIND:
         mark('a replica that is behind refuses a session')
-        progress.end('later', 'the peer is behind the other replicas')
+        progress.end('later', peerIsBehind)
         break
       default:
         progress.end('later', 'the tree of the peer is not loaded yet')

@@ -59,9 +59,9 @@ export class ReadPlan {
 
   /** The reads of one tick prefer the same peers, because a message costs more than several reads in it. */
   #costOf(replica: string): number {
-    const { selfId, region, regionOf, peers, isUp } = this.#context
+    const { selfId, regionOf, peers, isUp } = this.#context
     if (!isUp(replica)) return costs.down
-    const isNear = replica === selfId || regionOf(replica) === region
+    const isNear = regionOf(replica) === regionOf(selfId)
     if (this.hintHolders.has(replica)) return isNear ? costs.nearHinted : costs.farHinted
     if (replica === selfId) return costs.self
     if (!isNear) return costs.far

@@ -32,7 +32,7 @@ const ageAfterPauseMsMax = 1000
 
 /** Sends a write to a coordinator, which must start it within its timeout or not at all. */
 export function sendWrite(
-  { peers, region, replicasOf }: CoordinatorContext,
+  { peers, selfId, regionOf, replicasOf }: CoordinatorContext,
   target: string,
   { key, change, w, timeoutMs, sloppy, returnObject, onlyStamp = false, trace }: KeyWrite,
   cancellation: Cancellation
@@ -55,7 +55,7 @@ export function sendWrite(
     writeQuorum: String(w),
     returnObject,
     strict: !sloppy,
-    localRegion: w === 'local_quorum' ? region : '',
+    localRegion: w === 'local_quorum' ? regionOf(selfId) : '',
     asFallback: !replicasOf(key).includes(target),
     timeoutMs,
     notAfterMs: Math.ceil(peers.clockOf(target) + timeoutMs),

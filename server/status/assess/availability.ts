@@ -89,17 +89,14 @@ function adviceFor(
 
 /** Returns a function that tells whether a coordinator in each region with a running node can reach a partition's quorum. */
 function quorumCheck({ ring, quorumOf, hasFallbacks }: ClusterView, liveness: Liveness) {
-  const regionOf = (id: string) =>
-    'n' in ring.replication ? '' : (liveness.member(id)?.region ?? '')
-  const places = { hostOf: ring.hostOf, regionOf }
   const running = ring.memberIds.filter(liveness.isUp)
-  const regions = [...new Set(running.map(regionOf))]
+  const regions = [...new Set(running.map(ring.regionOf))]
   return (operation: 'r' | 'w', partition: number, serves: (id: string) => boolean): boolean => {
     const replicas = ring.replicas(partition)
     const counted = new Set(replicas.filter(serves))
     const down = hasFallbacks ? replicas.filter((id) => !liveness.isUp(id)) : []
     const spares = down.length === 0 ? [] : ring.preferenceList(partition).slice(replicas.length)
-    const fallbacks = new Fallbacks(spares.filter(serves), replicas, places)
+    const fallbacks = new Fallbacks(spares.filter(serves), replicas, ring)
     for (const replica of down) if (fallbacks.take(replica) !== null) counted.add(replica)
     return regions.every((region) =>
       isMetBy(quorumOf(operation, partition, region), (id) => counted.has(id))

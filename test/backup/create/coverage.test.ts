@@ -2,10 +2,10 @@ import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { missingNodesOf } from '../../../backup/create/coverage.ts'
 import type { Placement } from '../../../ring/layout.ts'
-import type { Replication } from '../../../ring/replication.ts'
+import { type Replication, withoutRegions } from '../../../ring/replication.ts'
 
 /** The first letter of an id is its region. Ids that end with 9 are fallbacks. */
-function layoutOf(ids: string, replication: Replication = { n: 3 }): Placement {
+function layoutOf(ids: string, replication: Replication = withoutRegions(3)): Placement {
   const all = ids.split(' ')
   const members = all.map((id) => ({ id, host: id, zone: '', region: id.slice(0, 1), weight: 1 }))
   return { members, replication, replicas: [all.filter((id) => !id.endsWith('9'))] }
@@ -47,9 +47,7 @@ test('the processes of one host are no write quorum', () => {
 })
 
 test('a majority of one region is a write quorum', () => {
-  const regions = [
-    layoutOf('e1 e2 e3 u1 u2 u3', { regions: new Map(Object.entries({ e: 3, u: 3 })) })
-  ]
+  const regions = [layoutOf('e1 e2 e3 u1 u2 u3', new Map(Object.entries({ e: 3, u: 3 })))]
   assert.equal(missing(regions, 'e1 u1'), '')
   assert.equal(missing(regions, 'u1 u2'), 'u1 u2')
 })

@@ -45,11 +45,23 @@ test('--now commits again if a concurrent command has superseded its change', as
 
 test('--now does not mistake the replicas of all regions for those of one', async (t) => {
   const members = joined.members.map((member, i) => ({ ...member, region: i < 2 ? 'eu' : 'us' }))
-  const before = { ...joined, members, replicas: 2 }
+  const before = { ...joined, members, replicas: 2, regions: { eu: 1, us: 1 } }
   const history = [past(2, 'completed', [{ action: 'replicas', replicas: 2 }])]
-  const script = { membership: [before, { ...before, replicas: 4, history }] }
+  const script = {
+    membership: [before, { ...before, replicas: 4, regions: { eu: 2, us: 2 }, history }]
+  }
   const { exitCode, writes } = await runNode(t, 'replicas 2 --now', script)
   assert.deepEqual([exitCode, writes], [0, ['POST stage {"replicas":2}', commit]])
+})
+
+test('replicas takes numbers by region, and refuses a malformed list', async (t) => {
+  const before = { ...joined, regions: { eu: 3, us: 3 } }
+  const script = { membership: [before, { ...before, regions: { us: 3 } }] }
+  const { exitCode, writes } = await runNode(t, 'replicas eu=0,us=3 --now', script)
+  assert.deepEqual([exitCode, writes], [0, ['POST stage {"replicas":{"eu":0,"us":3}}', commit]])
+  for (const list of ['eu=3,us', 'eu=17', '0']) {
+    assert.equal((await runNode(t, `replicas ${list}`, script)).exitCode, 2, list)
+  }
 })
 
 test('--now fails if an operator cancels its change', async (t) => {

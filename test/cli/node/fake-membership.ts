@@ -70,6 +70,7 @@ export function membership(
     layout,
     state: 'settled',
     replicas: 3,
+    regions: { '': 3 },
     members,
     staged: [],
     change: null,

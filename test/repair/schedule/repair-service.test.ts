@@ -5,6 +5,7 @@ import { FilledPartitions } from '../../../repair/membership/filled-partitions.t
 import type { Pace } from '../../../repair/pacing/rate-control.ts'
 import type { SessionRequest } from '../../../repair/schedule/outgoing-sessions.ts'
 import { RepairService } from '../../../repair/schedule/repair-service.ts'
+import { withoutRegions } from '../../../ring/replication.ts'
 import { pairReports, summarizePairs } from '../../../server/node/repair-report.ts'
 import { foundedRing, memberOf } from '../../ring/arbitraries.ts'
 import { SeededRandom } from '../../sim/world/seeded-random.ts'
@@ -45,7 +46,7 @@ function startSession(request: SessionRequest, time: VirtualTime, begun: Begun[]
 
 function ringWith(...ids: readonly string[]) {
   const members = ids.map((id) => memberOf(id))
-  return foundedRing(members, { partitions, replication: { n: 3 } })
+  return foundedRing(members, { partitions, replication: withoutRegions(3) })
 }
 
 const createResponder = () => ({

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { Ledger } from '../../../repair/schedule/ledger.ts'
 import { RoundPlanner } from '../../../repair/schedule/round-planner.ts'
+import { withoutRegions } from '../../../ring/replication.ts'
 import { foundedRing, memberOf } from '../../ring/arbitraries.ts'
 import { VirtualTime } from '../../sim/world/virtual-time.ts'
 import { silentLog } from '../../support/silent-log.ts'
@@ -14,7 +15,10 @@ describe('the rounds between two regions', () => {
   it('compare a pair that is not the delegates again, until a crashed node has its proof', async () => {
     const time = new VirtualTime()
     const members = ['eu1', 'eu2', 'us1', 'us2'].map((id) => memberOf(id))
-    const ring = foundedRing(members, { partitions: partitions.length, replication: { n: 4 } })
+    const ring = foundedRing(members, {
+      partitions: partitions.length,
+      replication: withoutRegions(4)
+    })
     const ledger = new Ledger({ readMeta: () => null, writeMeta: async () => {} }, silentLog)
     let hasProof = false
     const planner = new RoundPlanner(

@@ -3,6 +3,7 @@ import type { Claimant } from '../../../ring/claim/claimant.ts'
 import type { ReplicaTable } from '../../../ring/claim/copysets.ts'
 import { rebalance } from '../../../ring/claim/rebalance.ts'
 import { divideWeights, SpreadRule } from '../../../ring/claim/shares.ts'
+import { withoutRegions } from '../../../ring/replication.ts'
 
 /** The table of one region through a series of changes, and the figures by which a placement is judged. */
 export class ChangingCluster {
@@ -19,7 +20,7 @@ export class ChangingCluster {
   /** Returns the copies that the change moves, in fair shares of the larger of the two clusters. */
   change(members: readonly Claimant[]): number {
     const before = this.table
-    const next = { members, replication: { n: this.#n } }
+    const next = { members, replication: withoutRegions(this.#n) }
     const fairShare = (this.#n * before.length) / Math.max(members.length, this.members.length)
     this.table = rebalance(before, next, new Map(), this.members)
     this.members = members

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import type { Member } from '../../../ring/member.ts'
+import { withoutRegions } from '../../../ring/replication.ts'
 import type { Ring } from '../../../ring/ring.ts'
 import { foundedRing, initialMembersOf, memberOf } from '../arbitraries.ts'
 
@@ -8,7 +9,7 @@ const partitions = 256
 const n = 3
 
 function ringOf(members: Iterable<Member>): Ring {
-  return foundedRing(members, { partitions, replication: { n } })
+  return foundedRing(members, { partitions, replication: withoutRegions(n) })
 }
 
 function ownedBy(ring: Ring): ReadonlyMap<string, number> {

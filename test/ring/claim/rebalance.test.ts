@@ -6,12 +6,12 @@ import type { Claimant } from '../../../ring/claim/claimant.ts'
 import { copysetsOf } from '../../../ring/claim/copysets.ts'
 import { rebalance } from '../../../ring/claim/rebalance.ts'
 import { divideWeights, SpreadRule } from '../../../ring/claim/shares.ts'
-import type { Replication } from '../../../ring/replication.ts'
+import { type Replication, withoutRegions } from '../../../ring/replication.ts'
 import { foundedRing, initialMembersOf, memberOf } from '../arbitraries.ts'
 
 type Table = readonly (readonly string[])[]
 
-const three = { n: 3 }
+const three = withoutRegions(3)
 
 function found(members: readonly Claimant[], replication: Replication = three, partitions = 256) {
   const records = members.map((member) => memberOf(member.id, member))
@@ -20,7 +20,7 @@ function found(members: readonly Claimant[], replication: Replication = three, p
 }
 
 function change(table: Table, members: readonly Claimant[], n = 3): Table {
-  return rebalance(table, { members, replication: { n } })
+  return rebalance(table, { members, replication: withoutRegions(n) })
 }
 
 const processId = (host: string, at: number) => (at === 0 ? host : `${host}.${at + 1}`)
@@ -93,7 +93,11 @@ const clusters = fc
 const counts = fc.integer({ min: 1, max: 5 })
 const founded = fc
   .tuple(clusters, counts, fc.constantFrom(8, 16, 64))
-  .map(([members, n, partitions]) => ({ members, n, table: found(members, { n }, partitions) }))
+  .map(([members, n, partitions]) => ({
+    members,
+    n,
+    table: found(members, withoutRegions(n), partitions)
+  }))
 
 describe('shares of 120 partitions', () => {
   const cases: [string, number, string, number[], number[]][] = [
@@ -125,7 +129,7 @@ describe('rebalance, for any change', () => {
         assertValid(after, members, n)
         assertBalanced(after, members)
         assert.deepEqual(change(table, members.toReversed(), n), after)
-        const next = { members, replication: { n } }
+        const next = { members, replication: withoutRegions(n) }
         assert.deepEqual(rebalance(after, next, new Map(), members), after)
       })
     )
@@ -138,7 +142,12 @@ describe('rebalance, for any change', () => {
           ...former,
           ...others.map((one) => ({ ...one, id: `new-${one.id}`, host: `new-${one.host}` }))
         ]
-        const after = rebalance(table, { members, replication: { n } }, new Map(), former)
+        const after = rebalance(
+          table,
+          { members, replication: withoutRegions(n) },
+          new Map(),
+          former
+        )
         assertValid(after, members, n)
         if (members.length > 5) return
         for (const [host, ones] of Map.groupBy(former, (one) => one.host)) {
@@ -153,7 +162,7 @@ describe('rebalance, for any change', () => {
     fc.assert(
       fc.property(founded, ({ table, members, n }) => {
         assert.deepEqual(
-          rebalance(table, { members, replication: { n } }, new Map(), members),
+          rebalance(table, { members, replication: withoutRegions(n) }, new Map(), members),
           table
         )
       }),
@@ -168,7 +177,7 @@ describe('rebalance, for any change', () => {
         const rename = (id: string) => (id === old ? 'new' : id)
         const next = {
           members: members.map((one) => ({ ...one, id: rename(one.id) })),
-          replication: { n }
+          replication: withoutRegions(n)
         }
         const expected = table.map((ids) => ids.map(rename))
         assert.deepEqual(rebalance(table, next, new Map([[old, 'new']]), members), expected)
@@ -256,7 +265,7 @@ describe('rebalance', () => {
       }))
     const part = (table: Table, region: string) =>
       table.map((ids) => ids.filter((id) => id.startsWith(region)).sort())
-    const replication = { regions: new Map(Object.entries({ eu: 3, us: 2 })) }
+    const replication = new Map(Object.entries({ eu: 3, us: 2 }))
     const former = [...inRegion('eu', 7), ...inRegion('us', 3)]
     const members = [...inRegion('eu', 7), ...inRegion('us', 5), ...inRegion('moon', 1)]
     const before = found(former, replication)

@@ -3,6 +3,7 @@ import { test } from 'node:test'
 import type { ChangeStep } from '../../../ring/layout.ts'
 import type { Member } from '../../../ring/member.ts'
 import { applySteps } from '../../../ring/membership/steps.ts'
+import { withoutRegions } from '../../../ring/replication.ts'
 import { movedRecords } from '../../../server/membership/new-addresses.ts'
 
 /** The records of the processes of a host, named as `anneal start --processes` names them. */
@@ -24,7 +25,11 @@ function apply(steps: readonly ChangeStep[], others: readonly Member[] = [], dow
     records: byId([...members, ...others]),
     isUp: (id: string) => !down.includes(id)
   }
-  const after = applySteps({ members, replication: { n: 2 }, replicas: [] }, steps, context)
+  const after = applySteps(
+    { members, replication: withoutRegions(2), replicas: [] },
+    steps,
+    context
+  )
   return {
     ids: after.members.map(({ id }) => id).join(' '),
     places: [...new Set(after.members.slice(1).map(({ zone, weight }) => `${zone} ${weight}`))],

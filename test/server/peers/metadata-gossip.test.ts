@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
 import { noBytes } from '../../../core/bytes.ts'
+import { withoutRegions } from '../../../ring/replication.ts'
 import { bucketKind } from '../../../server/cluster/buckets/bucket-kind.ts'
 import { defaultProperties } from '../../../server/cluster/buckets/bucket-record.ts'
 import { emptyMetadata } from '../../../server/cluster/cluster-metadata.ts'
@@ -21,7 +22,7 @@ const records = [{ kind: 'bucket', key: 'b', value }]
 function nodeOf(selfId: string, id: string | null): ClusterState {
   const options = {
     self: memberOf(selfId),
-    ring: { partitions: 1, replication: { n: 3 } },
+    ring: { partitions: 1, replication: withoutRegions(3) },
     log: silentLog
   }
   const cluster = new ClusterState(options, memoryTable())

@@ -1,4 +1,5 @@
 import type { Member } from '../../../ring/member.ts'
+import { withoutRegions } from '../../../ring/replication.ts'
 import type {
   ClusterView,
   MemberStatus,
@@ -37,7 +38,7 @@ export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> 
     return { id: `n${i + 1}`, version: 1, state: 'normal', ...place, ...member }
   })
   const n = new Set(records.filter(({ state }) => state === 'normal').map(({ host }) => host)).size
-  const ring = foundedRing(records, { partitions: 4, replication: { n: Math.max(1, n) } })
+  const ring = foundedRing(records, { partitions: 4, replication: withoutRegions(Math.max(1, n)) })
   const down = records.filter((_, i) => nodes[i]?.isDown).map(({ id }) => id)
   const answerOf = (
     id: string,

@@ -1,3 +1,4 @@
+import { withoutRegions } from '../../../ring/replication.ts'
 import { decodeFrame, encodeFrame } from '../../../server/peers/codec/frame-codec.ts'
 import type { OverviewRequest, Request, Response } from '../../../server/peers/codec/frames.ts'
 import {
@@ -18,7 +19,7 @@ const log = { debug() {}, info() {}, warn() {}, error() {} }
 /** The overview services of many nodes, which exchange real frames. The rest of each node is made up. */
 export function largeCluster(size: number, down: readonly string[] = []) {
   const small = fakeView(Array.from({ length: size }, () => ({})))
-  const ring = foundedRing(small.members, { partitions, replication: { n: 3 } })
+  const ring = foundedRing(small.members, { partitions, replication: withoutRegions(3) })
   const running = ring.memberIds.filter((id) => !down.includes(id))
   const traffic = { requests: 0, bytes: 0 }
   const overWire = <Body extends Request | Response>(body: Body) => {

@@ -1,3 +1,4 @@
+import { unnamedRegion } from '../../../ring/replication.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
@@ -17,7 +18,8 @@ const putOf = (text: string) => ({ contentType: 'text/plain', meta: [], value: B
 export async function brokenPromise(cluster: SimCluster, hasExactClocks: boolean) {
   const random = cluster.random.fork('promises')
   const { ring } = cluster.present[0]?.node?.cluster ?? {}
-  if (ring === undefined || !('n' in ring.replication) || ring.replicas(0).length < 3) return null
+  if (ring === undefined || !ring.replication.has(unnamedRegion) || ring.replicas(0).length < 3)
+    return null
   const silent = random.pick(cluster.present.filter(({ id }) => ring.memberIds.includes(id)))
   const [how, silence] = random.pick(Object.entries(silences))
   const survivor = await valueThatSurvivesDelete(cluster)

@@ -6,7 +6,7 @@ import {
   rootBytes
 } from '../../../repair/anti-entropy/messages.ts'
 import type { Ring } from '../../../ring/ring.ts'
-import { replicasSetting } from '../../../server/config/replicas-setting.ts'
+import { describeReplication, replicationOf } from '../../../server/config/replicas-setting.ts'
 import type { Request } from '../../../server/peers/codec/frames.ts'
 import type { Outcome } from '../../../server/peers/link-requests.ts'
 import { PeerLink } from '../../../server/peers/peer-link.ts'
@@ -121,7 +121,7 @@ async function converse(
     ...spokenVersions,
     clusterName: 'anneal',
     partitions: cluster.partitions,
-    replicas: replicasSetting(cluster.nodeAt(index).config.replication),
+    replicas: describeReplication(replicationOf(cluster.nodeAt(index).config.replication)),
     nodeId: 'stale',
     release: 'simulated',
     process: Buffer.alloc(16),

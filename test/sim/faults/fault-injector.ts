@@ -80,7 +80,7 @@ export class FaultInjector {
     this.#repeat(scarcePerMinute, () => this.#fillSome(), this.#space)
     this.#repeat(this.#parameters.incarnationsPerMinute, () => this.#renewIncarnation())
     this.#repeat(pausesPerMinute, () => this.#pause(this.#anyNode()))
-    if (this.#parameters.replicas.length > 1)
+    if (this.#parameters.replicas.length > 1 || this.#parameters.changesRegions)
       this.#repeat(this.#parameters.regionCutsPerMinute, () => this.#cutRegion())
   }
 

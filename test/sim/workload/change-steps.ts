@@ -1,9 +1,11 @@
 import type { Static } from 'typebox'
+import { withCopies } from '../../../ring/membership/region-steps.ts'
 import { majority } from '../../../ring/quorum.ts'
+import { type Replication, replicaCount, unnamedRegion } from '../../../ring/replication.ts'
 import type { stageSchema } from '../../../server/membership/schemas.ts'
 import type { Node } from '../../../server/node/node.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
-import type { ReplicaPlacement } from './replica-placement.ts'
+import { regionName } from './replica-placement.ts'
 
 export type Steps = Static<typeof stageSchema>
 export type Plan = Awaited<ReturnType<Node['membership']['plan']>>
@@ -71,15 +73,37 @@ export function toggle(
   }
 }
 
+/** Adds the region that has no replicas, with its running nodes. If both have replicas, it retires one with its members. */
+export function regionSteps(
+  random: SeededRandom,
+  { members, outside, dead }: Choices,
+  replication: Replication,
+  regionOf: (id: string) => string
+): Steps {
+  const [first, second] = [regionName(0), regionName(1)]
+  if (replication.size > 1) {
+    const region = random.chance(0.7) ? first : second
+    const leave = members.filter((id) => regionOf(id) === region && id !== dead)
+    return { leave, remove: dead === null ? [] : [dead], replicas: { [region]: 0 } }
+  }
+  const [old, region] = replication.has(second) ? [second, first] : [first, second]
+  const join = outside.filter((id) => regionOf(id) === region)
+  if (join.length < 2) return {}
+  return {
+    join,
+    replicas: { [old]: replicaCount(replication), [region]: Math.min(3, join.length) }
+  }
+}
+
 /** Whether every partition keeps a majority of its replicas after the plan, even if `doomed` dies. */
-export function keepsMajorities(
-  plan: Plan,
-  status: Status,
-  places: ReplicaPlacement,
-  doomed: string | null
-): boolean {
-  const count = plan.changes.find((step) => step.action === 'replicas')?.replicas
-  const needed = majority(count === undefined ? status.replicas : places.withReplicas(count).total)
+export function keepsMajorities(plan: Plan, status: Status, doomed: string | null): boolean {
+  const count = plan.changes.find((step) => step.action === 'replicas')?.replicas ?? {}
+  // The step that adds the second region lists the first one too, which has had no name so far.
+  const isNaming = Object.keys(count).length > 0
+  const before = Object.entries(status.regions).filter(
+    ([name]) => !isNaming || name !== unnamedRegion
+  )
+  const needed = majority(replicaCount(withCopies(new Map(before), count)))
   const holders = plan.nodes
     .filter(({ partitionsAfter }) => partitionsAfter > 0)
     .map(({ id }) => id)

@@ -58,7 +58,8 @@ export class ClientRequests {
     this.#contexts = new KnownContexts(random)
     this.#reads = new ReadCheck(options, this.#conditions)
     this.writes = new WriteCheck(options, this.#reads)
-    this.#places = new ReplicaPlacement(options.parameters.replicas)
+    const { replicas, changesRegions } = options.parameters
+    this.#places = new ReplicaPlacement(changesRegions ? [...replicas, 0] : replicas)
   }
 
   /** Performs and checks one read. Returns null if it failed. */

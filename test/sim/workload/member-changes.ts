@@ -1,5 +1,7 @@
+import { formatChangeSteps } from '../../../core/change-steps.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { includesMember } from '../../../ring/layout.ts'
+import { unnamedRegion } from '../../../ring/replication.ts'
 import { targetOf } from '../../../ring/ring.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { describeChange, unsettled } from '../checks/membership-check.ts'
@@ -9,8 +11,15 @@ import type { LifeParameters } from '../life-parameters.ts'
 import type { SeededRandom } from '../world/seeded-random.ts'
 import type { SimCluster } from '../world/sim-cluster.ts'
 import type { SimNode } from '../world/sim-node.ts'
-import { type Choices, drawSteps, keepsMajorities, type Steps, toggle } from './change-steps.ts'
-import { ReplicaPlacement } from './replica-placement.ts'
+import {
+  type Choices,
+  drawSteps,
+  keepsMajorities,
+  regionSteps,
+  type Steps,
+  toggle
+} from './change-steps.ts'
+import { ReplicaPlacement, regionName } from './replica-placement.ts'
 import { answerInTime, waitLimitMs } from './timeouts.ts'
 
 export interface MemberChangesOptions {
@@ -59,7 +68,8 @@ export class MemberChanges {
     const { cluster, parameters } = this.#options
     if (parameters.changesPerMinute === 0) return null
     // An empty node joins the first cluster that it meets.
-    const share = parameters.meetingsPerMinute > 0 || parameters.onlySpares ? 1 : 0.6
+    const { meetingsPerMinute, onlySpares, changesRegions } = parameters
+    const share = meetingsPerMinute > 0 || onlySpares || changesRegions ? 1 : 0.6
     for (const spare of this.#spares.filter(() => this.#random.chance(share))) {
       this.#machines.switchOn(spare)
       if (!(await cluster.untilReady(limitMs))) return `${spare.id} did not become ready`
@@ -126,7 +136,10 @@ export class MemberChanges {
     const { dead } = this
     const target = targetOf(ring)
     const places = ReplicaPlacement.of(target.replication)
-    const living = this.#options.cluster.nodes.filter((host) => host !== dead)
+    const awaitsSecond = this.#options.parameters.changesRegions && !places.hasRegions
+    const living = this.#options.cluster.nodes.filter(
+      (host) => host !== dead && !(awaitsSecond && host.region === regionName(1))
+    )
     const join = [...Map.groupBy(living, ({ region }) => region)].flatMap(([region, hosts]) => {
       const machines = [...Map.groupBy(hosts, ({ machine }) => machine).values()]
       const outside = machines.filter((all) => !all.some(({ id }) => includesMember(target, id)))
@@ -168,12 +181,18 @@ export class MemberChanges {
 
   async #changeAnything(node: Node | null): Promise<void> {
     if (node === null) return
+    await this.#change(node, () => this.#drawSteps(node))
+  }
+
+  #drawSteps(node: Node): Steps {
+    const { onlySpares, changesRegions } = this.#options.parameters
+    const choices = this.#choices(node)
     const spares = this.#spares.map(({ id }) => id)
-    await this.#change(node, () =>
-      this.#options.parameters.onlySpares
-        ? toggle(this.#random, spares, this.#choices(node))
-        : drawSteps(this.#random, this.#choices(node))
-    )
+    if (onlySpares) return toggle(this.#random, spares, choices)
+    const { replication } = targetOf(node.cluster.ring)
+    return changesRegions && (replication.has(unnamedRegion) || this.#random.chance(0.75))
+      ? regionSteps(this.#random, choices, replication, node.cluster.regionOf)
+      : drawSteps(this.#random, choices)
   }
 
   #choices({ id: own, cluster: { ring, metadata }, peers }: Node): Choices {
@@ -219,10 +238,10 @@ export class MemberChanges {
           : []
       )
       const isSafe =
-        keepsMajorities(plan, status, this.#places, this.#doomed?.id ?? null) &&
+        keepsMajorities(plan, status, this.#doomed?.id ?? null) &&
         killed.every((id) => id === this.dead?.id)
       if (!isSafe || plan.changes.length === 0) return
-      const text = plan.changes.map((step) => Object.values(step).join(' ')).join(', ')
+      const text = formatChangeSteps(plan.changes)
       this.#options.faults.note(`${node.id} is asked to commit: ${text}`)
       const host = this.#options.cluster.nodes.find((one) => one.node === node)
       if (host !== undefined) this.#options.faults.interrupt(host)

@@ -1,5 +1,10 @@
 import { majority } from '../../../ring/quorum.ts'
-import type { QuorumSpec, Replication } from '../../../ring/replication.ts'
+import {
+  type QuorumSpec,
+  type Replication,
+  replicaCount,
+  unnamedRegion
+} from '../../../ring/replication.ts'
 
 /** The replication factor per region, and the resulting quorum sizes. */
 export class ReplicaPlacement {
@@ -12,9 +17,12 @@ export class ReplicaPlacement {
   }
 
   static of(replication: Replication): ReplicaPlacement {
-    if ('n' in replication) return new ReplicaPlacement([replication.n])
-    const { regions } = replication
-    return new ReplicaPlacement([...regions.keys()].map((_, i) => regions.get(regionName(i)) ?? 0))
+    if (replication.has(unnamedRegion)) return new ReplicaPlacement([replicaCount(replication)])
+    // Either of the first two regions may be retired, or not added yet.
+    const length = Math.max(2, replication.size)
+    return new ReplicaPlacement(
+      Array.from({ length }, (_, i) => replication.get(regionName(i)) ?? 0)
+    )
   }
 
   /** The placement after an operator has set the number of replicas. */
@@ -62,7 +70,8 @@ export class ReplicaPlacement {
     if (typeof quorum === 'number') return quorum
     if (quorum === 'one') return 1
     if (quorum === 'all') return this.total
-    if (quorum === 'quorum' || !this.hasRegions) return majority(this.total)
+    const isOutside = quorum === 'local_quorum' && region !== null && this.countIn(region) === 0
+    if (quorum === 'quorum' || !this.hasRegions || isOutside) return majority(this.total)
     return this.#inRegions(quorum, region).reduce((sum, count) => sum + count, 0)
   }
 
@@ -91,10 +100,12 @@ export class ReplicaPlacement {
   #inRegions(quorum: QuorumSpec, region: string | null): number[] {
     const counts = (i: number) =>
       quorum === 'each_quorum' || (quorum === 'local_quorum' && regionName(i) === region)
-    return this.#counts.map((count, i) => (this.hasRegions && counts(i) ? majority(count) : 0))
+    return this.#counts.map((count, i) =>
+      this.hasRegions && count > 0 && counts(i) ? majority(count) : 0
+    )
   }
 }
 
-function regionName(index: number): string {
+export function regionName(index: number): string {
   return `r${index + 1}`
 }

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict'
 import { describe, it } from 'node:test'
 import { noBytes } from '../../../../core/bytes.ts'
 import { DecodeError } from '../../../../core/errors.ts'
+import { withoutRegions } from '../../../../ring/replication.ts'
 import type { Request } from '../../../../server/peers/codec/frames.ts'
 import { LinkMemory } from '../../../../server/peers/link-memory.ts'
 import type { Outcome } from '../../../../server/peers/link-requests.ts'
@@ -38,7 +39,8 @@ describe('the sender', () => {
     const members = ['eu1', 'us1', 'us2', 'us3'].map((id) =>
       memberOf(id, { region: id.slice(0, 2) })
     )
-    const ringOf = (n: number) => foundedRing(members, { partitions: 4, replication: { n } })
+    const ringOf = (n: number) =>
+      foundedRing(members, { partitions: 4, replication: withoutRegions(n) })
     const regionOf = (id: string) => id.slice(0, 2)
     const cluster = { ring: ringOf(3), regionOf, isFar: (id: string) => id !== 'eu1' }
     const state = { isUp: () => true, isStopping: () => false, roundTripTo: () => new RoundTrip() }

@@ -10,7 +10,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/membership.proto.
  */
 export const file_anneal_peer_v1_membership: GenFile = /*@__PURE__*/
-  fileDesc("Ch9hbm5lYWwvcGVlci92MS9tZW1iZXJzaGlwLnByb3RvEg5hbm5lYWwucGVlci52MSKeAwoGTGF5b3V0Eg4KBm51bWJlchgBIAEoDRIKCgJpZBgCIAEoCRIOCgZwYXJlbnQYAyABKAkSDQoFc3RhdGUYBCABKAkSIwoFc3RlcHMYBSADKAsyFC5hbm5lYWwucGVlci52MS5TdGVwEgwKBGRlYWQYBiADKAkSLgoHbWVtYmVycxgHIAMoCzIdLmFubmVhbC5wZWVyLnYxLkxheW91dC5NZW1iZXISMAoLcmVwbGljYXRpb24YCCABKAsyGy5hbm5lYWwucGVlci52MS5SZXBsaWNhdGlvbhIOCgZjb3BpZXMYCSABKA0SEAoIcmVwbGljYXMYCiABKAwSEgoKc3RhcnRlZF9tcxgLIAEoARITCgtmaW5pc2hlZF9tcxgMIAEoARISCgpyb3dzX21vdmVkGA0gASgBEhMKC2J5dGVzX21vdmVkGA4gASgBGlAKBk1lbWJlchIKCgJpZBgBIAEoCRIMCgR6b25lGAIgASgJEg4KBnJlZ2lvbhgDIAEoCRIOCgZ3ZWlnaHQYBCABKA0SDAoEaG9zdBgFIAEoCSJ1CgtSZXBsaWNhdGlvbhIJCgFuGAEgASgNEjMKB3JlZ2lvbnMYAiADKAsyIi5hbm5lYWwucGVlci52MS5SZXBsaWNhdGlvbi5SZWdpb24aJgoGUmVnaW9uEgwKBG5hbWUYASABKAkSDgoGY29waWVzGAIgASgNIo0BCgRTdGVwEg4KBmFjdGlvbhgBIAEoCRIMCgRub2RlGAIgASgJEgoKAmJ5GAMgASgJEhEKBHpvbmUYBCABKAlIAIgBARITCgZ3ZWlnaHQYBSABKA1IAYgBARIQCghyZXBsaWNhcxgGIAEoDRINCgVmb3JjZRgHIAEoCEIHCgVfem9uZUIJCgdfd2VpZ2h0Ik4KBlN0YWdlZBIPCgd2ZXJzaW9uGAEgASgNEg4KBndyaXRlchgCIAEoCRIjCgVzdGVwcxgDIAMoCzIULmFubmVhbC5wZWVyLnYxLlN0ZXAiIgoLQXNrUHJvZ3Jlc3MSEwoLd2FudHNfc2l6ZXMYASABKAgizAIKCFByb2dyZXNzEg8KB3dhaXRpbmcYASADKA0SDgoGcmVhc29uGAIgASgJEhcKD2hhc19oYW5kZWRfb3ZlchgDIAEoCBISCgpyb3dzX21vdmVkGAQgASgBEhMKC2J5dGVzX21vdmVkGAUgASgBEgwKBHJvd3MYBiADKA0SEQoJcm93X2J5dGVzGAcgASgBEhcKCmZyZWVfYnl0ZXMYCCABKAFIAIgBARIWCg5yZXNlcnZlZF9ieXRlcxgJIAEoARIRCglhdXRvX2pvaW4YCiABKAgSFwoPbWV0YWRhdGFfZGlnZXN0GAsgASgJEg8KB2lzX2Z1bGwYDCABKAgSDwoHdW5zb3VuZBgNIAMoDRIVCg1sYWNrc19yZWNvcmRzGA4gASgIEhcKD3Jvd3NfcGVyX3NlY29uZBgPIAEoAUINCgtfZnJlZV9ieXRlcyIzCg1Db21wYXJlTGVhdmVzEhEKCXBhcnRpdGlvbhgBIAEoDRIPCgdkaWdlc3RzGAIgASgMIh8KDkxlYXZlc0NvbXBhcmVkEg0KBWVxdWFsGAEgAygIIioKBEluaXQSDQoFbm9kZXMYASADKAkSEwoLYnlfb3BlcmF0b3IYAiABKAhiBnByb3RvMw");
+  fileDesc("Ch9hbm5lYWwvcGVlci92MS9tZW1iZXJzaGlwLnByb3RvEg5hbm5lYWwucGVlci52MSKbAwoGTGF5b3V0Eg4KBm51bWJlchgBIAEoDRIKCgJpZBgCIAEoCRIOCgZwYXJlbnQYAyABKAkSDQoFc3RhdGUYBCABKAkSIwoFc3RlcHMYBSADKAsyFC5hbm5lYWwucGVlci52MS5TdGVwEgwKBGRlYWQYBiADKAkSLgoHbWVtYmVycxgHIAMoCzIdLmFubmVhbC5wZWVyLnYxLkxheW91dC5NZW1iZXISLQoHcmVnaW9ucxgIIAMoCzIcLmFubmVhbC5wZWVyLnYxLlJlZ2lvbkNvcGllcxIOCgZjb3BpZXMYCSABKA0SEAoIcmVwbGljYXMYCiABKAwSEgoKc3RhcnRlZF9tcxgLIAEoARITCgtmaW5pc2hlZF9tcxgMIAEoARISCgpyb3dzX21vdmVkGA0gASgBEhMKC2J5dGVzX21vdmVkGA4gASgBGlAKBk1lbWJlchIKCgJpZBgBIAEoCRIMCgR6b25lGAIgASgJEg4KBnJlZ2lvbhgDIAEoCRIOCgZ3ZWlnaHQYBCABKA0SDAoEaG9zdBgFIAEoCSIsCgxSZWdpb25Db3BpZXMSDAoEbmFtZRgBIAEoCRIOCgZjb3BpZXMYAiABKA0i3AEKBFN0ZXASDgoGYWN0aW9uGAEgASgJEgwKBG5vZGUYAiABKAkSCgoCYnkYAyABKAkSEQoEem9uZRgEIAEoCUgAiAEBEhMKBndlaWdodBgFIAEoDUgBiAEBEhAKCHJlcGxpY2FzGAYgASgNEg0KBWZvcmNlGAcgASgIEhMKBnJlZ2lvbhgIIAEoCUgCiAEBEi0KB3JlZ2lvbnMYCSADKAsyHC5hbm5lYWwucGVlci52MS5SZWdpb25Db3BpZXNCBwoFX3pvbmVCCQoHX3dlaWdodEIJCgdfcmVnaW9uIk4KBlN0YWdlZBIPCgd2ZXJzaW9uGAEgASgNEg4KBndyaXRlchgCIAEoCRIjCgVzdGVwcxgDIAMoCzIULmFubmVhbC5wZWVyLnYxLlN0ZXAiIgoLQXNrUHJvZ3Jlc3MSEwoLd2FudHNfc2l6ZXMYASABKAgizAIKCFByb2dyZXNzEg8KB3dhaXRpbmcYASADKA0SDgoGcmVhc29uGAIgASgJEhcKD2hhc19oYW5kZWRfb3ZlchgDIAEoCBISCgpyb3dzX21vdmVkGAQgASgBEhMKC2J5dGVzX21vdmVkGAUgASgBEgwKBHJvd3MYBiADKA0SEQoJcm93X2J5dGVzGAcgASgBEhcKCmZyZWVfYnl0ZXMYCCABKAFIAIgBARIWCg5yZXNlcnZlZF9ieXRlcxgJIAEoARIRCglhdXRvX2pvaW4YCiABKAgSFwoPbWV0YWRhdGFfZGlnZXN0GAsgASgJEg8KB2lzX2Z1bGwYDCABKAgSDwoHdW5zb3VuZBgNIAMoDRIVCg1sYWNrc19yZWNvcmRzGA4gASgIEhcKD3Jvd3NfcGVyX3NlY29uZBgPIAEoAUINCgtfZnJlZV9ieXRlcyIzCg1Db21wYXJlTGVhdmVzEhEKCXBhcnRpdGlvbhgBIAEoDRIPCgdkaWdlc3RzGAIgASgMIh8KDkxlYXZlc0NvbXBhcmVkEg0KBWVxdWFsGAEgAygIIioKBEluaXQSDQoFbm9kZXMYASADKAkSEwoLYnlfb3BlcmF0b3IYAiABKAhiBnByb3RvMw");
 
 /**
  * A numbered assignment of replicas to partitions. Only its state and the last three figures change, and they only grow.
@@ -62,9 +62,9 @@ export type Layout = Message<"anneal.peer.v1.Layout"> & {
   members: Layout_Member[];
 
   /**
-   * @generated from field: anneal.peer.v1.Replication replication = 8;
+   * @generated from field: repeated anneal.peer.v1.RegionCopies regions = 8;
    */
-  replication?: Replication | undefined;
+  regions: RegionCopies[];
 
   /**
    * The number of replicas of each partition.
@@ -146,33 +146,11 @@ export const Layout_MemberSchema: GenMessage<Layout_Member> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_membership, 0, 0);
 
 /**
- * The number of replicas: `n` in total, or some in each region.
+ * The number of replicas in one region. A cluster without regions has one region, whose name is empty.
  *
- * @generated from message anneal.peer.v1.Replication
+ * @generated from message anneal.peer.v1.RegionCopies
  */
-export type Replication = Message<"anneal.peer.v1.Replication"> & {
-  /**
-   * @generated from field: uint32 n = 1;
-   */
-  n: number;
-
-  /**
-   * @generated from field: repeated anneal.peer.v1.Replication.Region regions = 2;
-   */
-  regions: Replication_Region[];
-};
-
-/**
- * Describes the message anneal.peer.v1.Replication.
- * Use `create(ReplicationSchema)` to create a new message.
- */
-export const ReplicationSchema: GenMessage<Replication> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 1);
-
-/**
- * @generated from message anneal.peer.v1.Replication.Region
- */
-export type Replication_Region = Message<"anneal.peer.v1.Replication.Region"> & {
+export type RegionCopies = Message<"anneal.peer.v1.RegionCopies"> & {
   /**
    * @generated from field: string name = 1;
    */
@@ -185,11 +163,11 @@ export type Replication_Region = Message<"anneal.peer.v1.Replication.Region"> & 
 };
 
 /**
- * Describes the message anneal.peer.v1.Replication.Region.
- * Use `create(Replication_RegionSchema)` to create a new message.
+ * Describes the message anneal.peer.v1.RegionCopies.
+ * Use `create(RegionCopiesSchema)` to create a new message.
  */
-export const Replication_RegionSchema: GenMessage<Replication_Region> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_membership, 1, 0);
+export const RegionCopiesSchema: GenMessage<RegionCopies> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_membership, 1);
 
 /**
  * @generated from message anneal.peer.v1.Step
@@ -225,6 +203,8 @@ export type Step = Message<"anneal.peer.v1.Step"> & {
   weight?: number | undefined;
 
   /**
+   * For replicas: the number in every region, unless `regions` has some.
+   *
    * @generated from field: uint32 replicas = 6;
    */
   replicas: number;
@@ -235,6 +215,18 @@ export type Step = Message<"anneal.peer.v1.Step"> & {
    * @generated from field: bool force = 7;
    */
   force: boolean;
+
+  /**
+   * @generated from field: optional string region = 8;
+   */
+  region?: string | undefined;
+
+  /**
+   * For replicas: zero copies retire a region.
+   *
+   * @generated from field: repeated anneal.peer.v1.RegionCopies regions = 9;
+   */
+  regions: RegionCopies[];
 };
 
 /**
