@@ -32,6 +32,10 @@ export function peerHandlersOf(
   service: Pick<PeerHandler, 'handle' | 'condition'>
 ): PeerHandlers {
   const replica = new ReplicaService({ ...node, ...node.replica })
+  const coordinators = () => {
+    if (node.lifecycle.isReady) return node.requests
+    throw new AnnealError('not_ready', 'this node is starting or stopping')
+  }
   return {
     ...consistentHandlersOf(node),
     ...operatorHandlersOf(node),
@@ -62,11 +66,10 @@ export function peerHandlersOf(
       )
     },
     relay: (request, origin) => actAsRelay(node, request, origin, service.handle),
-    coordinate(request, { memory, trace }) {
-      if (node.lifecycle.isReady)
-        return node.requests.writes.answerForwarded(request, memory, trace)
-      throw new AnnealError('not_ready', 'this node is starting or stopping')
-    },
+    coordinate: (request, { memory, trace }) =>
+      coordinators().writes.answerForwarded(request, memory, trace),
+    coordinateRead: (request, { trace }) => coordinators().reads.answerForwarded(request, trace),
+    settleStamp: (request) => node.requests.writes.witness.answer(request),
     storeHint: (request) => afterBacklog(node, request, () => replica.storeHint(request)),
     inspect: ({ bucket, key }) => node.replica.local.inspect(keyOf(bucket, key)),
     listKeys: (request, { nodeId }) => node.requests.listings.answer(request, nodeId),

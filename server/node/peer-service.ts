@@ -27,6 +27,7 @@ const keyRequests = new Set<PeerRequestKind>([
   'replicate',
   'relay',
   'coordinate',
+  'coordinateRead',
   'storeHint',
   'propose',
   'accept'

@@ -1,3 +1,4 @@
+import { noBytes } from '../../core/bytes.ts'
 import { pause } from '../../core/pause.ts'
 import { PollTimers } from '../../core/poll-timers.ts'
 import { sumOf } from '../../core/sum.ts'
@@ -25,6 +26,7 @@ const announceRetryMs = 25
 const clientRequests: ReadonlySet<Request['kind']> = new Set([
   'read',
   'coordinate',
+  'coordinateRead',
   'propose',
   'listKeys'
 ])
@@ -220,6 +222,12 @@ export class Peers {
   /** Whether the peer is linked and at another step of a change of the secret. */
   hasOtherSecret(id: string): boolean {
     return hasOtherSecret(this.#options.keys, this.#linked.get(id)?.small.peer ?? null)
+  }
+
+  /** The random id of a node's present process; empty without a link. */
+  processOf(id: string): Uint8Array {
+    const { self } = this.#options
+    return (id === self.nodeId ? self : this.#linked.get(id)?.small.peer)?.process ?? noBytes
   }
 
   /** A lower bound on the peer's monotonic clock; 0 without a link. */

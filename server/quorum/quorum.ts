@@ -2,6 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { type Placement, regionIn } from '../../ring/layout.ts'
 import { majority, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
 import { type QuorumSpec, type Replication, replicaCount } from '../../ring/replication.ts'
+import { isQuorumSpec } from '../cluster/buckets/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 
 /** What a quorum depends on: the ring, and the region that the cluster has for this node. */
@@ -65,6 +66,13 @@ export function quorumOf(
       needed: Math.min(group.needed, group.replicas.length)
     }))
   })
+}
+
+/** Reads the quorum of a forwarded request. Errors: `bad_parameter`. */
+export function parseQuorum(text: string): QuorumSpec {
+  const spec = /^\d+$/.test(text) ? Number(text) : text
+  if (isQuorumSpec(spec)) return spec
+  throw new AnnealError('bad_parameter', `"${text}" is not a quorum`)
 }
 
 /** Checks a quorum against the number of replicas. Errors: `bad_parameter` for a number outside 1 to N. */

@@ -11,6 +11,8 @@ const avoidMs = 5000
 export class SlowPeers {
   /** How long forwarded writes usually take. */
   readonly forwarding = new RoundTrip()
+  /** How long forwarded reads usually take. */
+  readonly reading = new RoundTrip()
   readonly #clock: Clock
   readonly #untilMs = new Map<string, number>()
 

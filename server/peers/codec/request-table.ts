@@ -37,6 +37,8 @@ export const requestTable = {
   init:            { response: 'acknowledged',     channel: 'small',  epoch: 'any',        cause: 'membership' },
   reserve:         { response: 'acknowledged',     channel: 'either', epoch: 'any',        cause: 'write' },
   read:            { response: 'readReply',        channel: 'either', epoch: 'throughout', cause: 'read' },
+  coordinateRead:  { response: 'readCoordinated',  channel: 'small',  epoch: 'onArrival',  cause: 'read' },
+  settleStamp:     { response: 'stampSettled',     channel: 'small',  epoch: 'any',        cause: 'write' },
   replicate:       { response: 'acknowledged',     channel: 'either', epoch: 'throughout', cause: 'write' },
   relay:           { response: 'relayed',          channel: 'either', epoch: 'throughout', cause: 'write' },
   coordinate:      { response: 'coordinated',      channel: 'either', epoch: 'onArrival',  cause: 'write' },

@@ -2,7 +2,7 @@ import { AnnealError } from '../../../core/errors.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { mergeMetadataWith } from '../peer-outcome.ts'
 import type { KeyRead } from './key-read.ts'
-import { type ReadAttempt, ReadDeadline } from './read-attempt.ts'
+import type { ReadAttempt, ReadDeadline } from './read-attempt.ts'
 
 /** Ends an attempt to read, because answers from two ring epochs do not form a quorum. */
 export class EpochMismatch extends Error {
@@ -18,10 +18,10 @@ export class EpochMismatch extends Error {
 export async function restartOnEpochMismatch<T>(
   context: CoordinatorContext,
   read: KeyRead,
+  deadline: ReadDeadline,
   run: (attempt: ReadAttempt) => Promise<T>
 ): Promise<T> {
-  const { clock, cluster } = context
-  const deadline = new ReadDeadline(clock, read)
+  const { cluster } = context
   for (let restarts = 0; ; restarts++) {
     const { ring } = cluster
     try {

@@ -28,6 +28,8 @@ export interface KeyReadOptions {
 export interface KeyRead extends KeyReadOptions {
   readonly key: ObjectKey
   readonly isStable?: boolean
+  /** The read is for a peer, which fetches a large object itself, with the memory of its client. */
+  readonly isForwarded?: boolean
 }
 
 export interface KeyReadResult extends ReplicaCounts {

@@ -1,3 +1,4 @@
+import { AnnealError } from '../../../core/errors.ts'
 import { logIfBug } from '../../../core/log-if-bug.ts'
 import { withTimeLimit } from '../../../core/time-limit.ts'
 import { noteWait } from '../../../core/trace.ts'
@@ -99,6 +100,7 @@ export class NodeReads {
 
   #fetchLarge(request: NodeRead, bytes: number): Promise<ReadAnswer> {
     const { read, deadline } = this.#attempt
+    if (read.isForwarded) throw new AnnealError('overloaded', 'the object is too large to forward')
     deadline.allowFor(bytes)
     this.#large ??= new LargeCopies(this.#context, this.#reader, read)
     if (this.isClosed) this.#large.stopWaiting()

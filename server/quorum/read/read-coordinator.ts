@@ -1,18 +1,23 @@
+import { noBytes } from '../../../core/bytes.ts'
+import type { Trace } from '../../../core/trace.ts'
 import type { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { encodeObject } from '../../../storage/versions/object-codec.ts'
+import type { Body } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { mergeAtLeast } from './at-least.ts'
 import { restartOnEpochMismatch } from './epoch-restart.ts'
+import { acceptForwardedRead, chooseReader, forwardRead } from './forward-read.ts'
 import type { KeyRead, KeyReadOptions, KeyReadResult } from './key-read.ts'
 import { openReadRepair, repairTimeoutMs } from './open-read-repair.ts'
 import { QuorumRead } from './quorum-read.ts'
-import type { ReadAttempt } from './read-attempt.ts'
+import { type ReadAttempt, ReadDeadline } from './read-attempt.ts'
 import { ReadPlan } from './read-plan.ts'
 import { ReplicaReader } from './replica-reader.ts'
 import { ResurrectionFilter } from './resurrection-filter.ts'
 import { StaleReplicas } from './stale-replicas.ts'
 
-/** Coordinates reads, as in section 4.5 of the Dynamo paper. Any node can, whether or not it is a replica of the key. */
+/** Coordinates reads, as in section 4.5 of the Dynamo paper. A node that is no replica forwards a read if it can. */
 export class ReadCoordinator {
   readonly reader: ReplicaReader
   readonly #context: CoordinatorContext
@@ -28,9 +33,26 @@ export class ReadCoordinator {
    * Reads a key from a quorum. Errors: `quorum_unavailable`, `timeout`, `stale`, `not_ready`, `overloaded`,
    * `bad_parameter`.
    */
-  read(key: ObjectKey, options: KeyReadOptions): Promise<KeyReadResult> {
+  async read(key: ObjectKey, options: KeyReadOptions): Promise<KeyReadResult> {
+    const context = this.#context
+    const read = { ...options, key }
+    const deadline = new ReadDeadline(context.clock, read)
+    context.peers.noteClient()
+    const reader = chooseReader(context, read)
+    const forwarded = reader && (await forwardRead(context, reader, read))
+    return forwarded || this.#run(read, this.#readRepair, deadline)
+  }
+
+  /** Coordinates a read for a peer. Errors: as `read`; `overloaded` also for a large object. */
+  async answerForwarded(
+    request: Body<'coordinateRead'>,
+    trace?: Trace
+  ): Promise<Body<'readCoordinated'>> {
+    const read = { ...acceptForwardedRead(request), trace }
     this.#context.peers.noteClient()
-    return this.#run({ ...options, key }, this.#readRepair)
+    const { versions, ...counts } = await this.#run(read, this.#readRepair)
+    const object = versions.length === 0 ? noBytes : encodeObject(versions, 'whole')
+    return { ...counts, kind: 'readCoordinated', object }
   }
 
   /** A get, from the preference list to read repair. */
@@ -97,7 +119,13 @@ export class ReadCoordinator {
     )
   }
 
-  #run(read: KeyRead, readRepair: ReadRepair): Promise<KeyReadResult> {
-    return restartOnEpochMismatch(this.#context, read, (attempt) => this.#get(attempt, readRepair))
+  #run(
+    read: KeyRead,
+    readRepair: ReadRepair,
+    deadline = new ReadDeadline(this.#context.clock, read)
+  ): Promise<KeyReadResult> {
+    return restartOnEpochMismatch(this.#context, read, deadline, (attempt) =>
+      this.#get(attempt, readRepair)
+    )
   }
 }

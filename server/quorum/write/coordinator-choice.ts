@@ -3,6 +3,7 @@ import { sum } from '../../../core/sum.ts'
 import { bytesOfWrite } from '../../../storage/versions/apply-write.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
+import { preferredFirst } from '../preferred-replicas.ts'
 import { fallbackCandidates } from '../sloppy-quorum.ts'
 import { mayCoordinate } from './fitness.ts'
 import type { KeyWrite } from './key-write.ts'
@@ -37,14 +38,11 @@ export class CoordinatorChoice {
     this.#stamper = stamper
   }
 
-  /**
-   * Lists the possible coordinators, best first: the healthy replicas or, if there are none, fallbacks. A replica in
-   * another region costs two slow round trips, and a stopping node may drop the request.
-   */
+  /** Lists the possible coordinators, best first: the healthy replicas or, if there are none, fallbacks. */
   candidates(): string[] {
     const context = this.#context
     const write = this.#write
-    const { peers, selfId, hints, cluster, slowPeers } = context
+    const { peers, selfId, hints } = context
     const kind = kindOfWrite(write.change)
     let nodes = healthyReplicas(context, write)
     if (nodes.length === 0 && write.sloppy && hints !== null && !isRepeatable(write)) {
@@ -52,15 +50,12 @@ export class CoordinatorChoice {
         id === selfId ? context.accepts(kind) : peers.accepts(id, kind)
       nodes = fallbackCandidates(context, write.key).filter(accepts)
     }
-    const isSlow = (id: string) => slowPeers.has(id) || (id === selfId && !context.store.hasRoom)
     // Each term outweighs all later ones together.
     const costOf = (id: string) =>
-      16 * this.#triesOf(id) +
-      8 * Number(id !== this.#stamper) +
-      4 * Number(isSlow(id)) +
-      2 * Number(peers.isStopping(id)) +
-      Number(cluster.isFar(id))
-    return nodes
+      4 * this.#triesOf(id) +
+      2 * Number(id !== this.#stamper) +
+      Number(id === selfId && !context.store.hasRoom)
+    return preferredFirst(context, nodes)
       .filter((id) => this.#triesOf(id) < triesPerNodeMax)
       .sort((a, b) => costOf(a) - costOf(b))
   }

@@ -1,9 +1,9 @@
 import { noBytes } from '../../../core/bytes.ts'
-import type { Write } from '../../../storage/versions/apply-write.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { healthyReplicas } from './coordinator-choice.ts'
 import { Forwarding } from './forwarding.ts'
-import type { Coordinate, KeyWrite, WriteResult } from './key-write.ts'
+import type { Coordinate, KeyWrite, WitnessChoice, WriteResult } from './key-write.ts'
+import { depositStamp, forwardOnce } from './stamp-witness.ts'
 
 /**
  * Forwards a write so that it takes effect once, however many coordinators get it. A replica stamps the write first, and
@@ -16,30 +16,54 @@ export async function forwardWrite(
   write: KeyWrite,
   coordinateHere: Coordinate
 ): Promise<WriteResult> {
-  const { change } = write
   const deadlineMs = context.clock.monotonic() + write.timeoutMs
-  const send = (step: KeyWrite, stamper: string | null = null) =>
-    new Forwarding(context, step, { coordinateHere, deadlineMs, stamper }).run()
   const needsStamp = () =>
-    change.group === undefined &&
+    write.change.group === undefined &&
     context.replicasOf(write.key).length > 1 &&
     healthyReplicas(context, write).length > 0
-  if (!needsStamp()) return send(write)
-  let stamped: WriteResult
+  const { result, suspect } = needsStamp() ? await forwardOnce(context, write, deadlineMs) : {}
+  if (result !== undefined && result.stamp === undefined) return result
+
+  // The single message was not possible, or has not finished the write. This node now takes both steps itself.
+  const send = (step: KeyWrite, stamper: string | null = null) =>
+    new Forwarding(context, step, { coordinateHere, deadlineMs, stamper, suspect }).run()
+  let stamped = result
   try {
-    stamped = await send({ ...write, change: withoutValues(change), onlyStamp: true })
+    if (needsStamp()) stamped ??= await send(stampingOf(write))
   } catch (thrown) {
+    // If the last replica has gone down meanwhile, a fallback must coordinate.
     if (needsStamp()) throw thrown
-    // The last replica has gone down meanwhile, so a fallback must coordinate.
-    return send(write)
   }
-  const { stamp, coordinator, headsOnly, contextTimeMs } = stamped
-  const stored = await send({ ...write, change: { ...change, stamp } }, coordinator)
-  return { ...stored, context: stamped.context, headsOnly, contextTimeMs }
+  return stamped === undefined ? send(write) : storeStamped(write, stamped, send)
 }
 
-function withoutValues(change: Write): Write {
+/** Takes both steps of a forwarded write on its coordinator. The result is only the stamp if the witness does not have it. */
+export async function stampAndStore(
+  context: CoordinatorContext,
+  write: KeyWrite,
+  witness: WitnessChoice,
+  coordinateHere: Coordinate
+): Promise<WriteResult> {
+  const stamped = await coordinateHere(stampingOf(write))
+  if (!(await depositStamp(context, witness, write, stamped))) return stamped
+  const timeoutMs = Math.ceil(write.wantedMs + write.timeoutMs - context.clock.monotonic())
+  return storeStamped({ ...write, timeoutMs }, stamped, coordinateHere)
+}
+
+/** The client gets the causal context from the stamp, because only the stamper knows what the write has superseded. */
+async function storeStamped(
+  write: KeyWrite,
+  { stamp, coordinator, context, headsOnly, contextTimeMs }: WriteResult,
+  store: (write: KeyWrite, stamper: string) => Promise<WriteResult>
+): Promise<WriteResult> {
+  const stored = await store({ ...write, change: { ...write.change, stamp } }, coordinator)
+  return { ...stored, context, headsOnly, contextTimeMs }
+}
+
+/** Returns the step that asks for a stamp. It carries no values. */
+function stampingOf(write: KeyWrite): KeyWrite {
+  const { change } = write
   const empty = { value: change.value && noBytes, contentType: '', meta: [] }
   const siblings = (change.siblings ?? []).map((one) => ({ ...one, ...empty, value: noBytes }))
-  return { ...change, ...empty, siblings }
+  return { ...write, change: { ...change, ...empty, siblings }, onlyStamp: true }
 }

@@ -16,13 +16,13 @@ import {
 import { decodeStamp, encodeStamp } from '../../../storage/versions/stamp.ts'
 import { decodeTimestamp, encodeTimestamp } from '../../../storage/versions/timestamp.ts'
 import { decodeVector, encodeVector } from '../../../storage/versions/version-vector.ts'
-import { isQuorumSpec } from '../../cluster/buckets/bucket-record.ts'
 import { decodeDetails } from '../../peers/codec/failure-details.ts'
 import type { Coordinated, CoordinateRequest } from '../../peers/codec/frames.ts'
 import type { Cancellation, Outcome } from '../../peers/link-requests.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { failureReasonOf } from '../peer-outcome.ts'
+import { parseQuorum } from '../quorum.ts'
 import { mayCoordinate, roleFor } from './fitness.ts'
 import type { KeyWrite, WriteResult } from './key-write.ts'
 import { cannotCoordinate, notStored, startedTooLate, unknownOutcome } from './write-errors.ts'
@@ -34,8 +34,8 @@ const ageAfterPauseMsMax = 1000
 export function sendWrite(
   { peers, selfId, regionOf, replicasOf }: CoordinatorContext,
   target: string,
-  { key, change, w, timeoutMs, sloppy, returnObject, onlyStamp = false, trace }: KeyWrite,
-  cancellation: Cancellation
+  { key, change, w, timeoutMs, sloppy, returnObject, onlyStamp = false, witness, trace }: KeyWrite,
+  cancellation?: Cancellation
 ): Promise<Outcome> {
   const [patch] = change.group?.patches ?? []
   const request: CoordinateRequest = {
@@ -61,7 +61,9 @@ export function sendWrite(
     notAfterMs: Math.ceil(peers.clockOf(target) + timeoutMs),
     patch: patch === undefined ? noBytes : encodePatch(patch),
     stamp: change.stamp ? encodeStamp(change.stamp) : noBytes,
-    onlyStamp
+    onlyStamp,
+    witness: witness?.node ?? '',
+    writeId: witness?.writeId ?? noBytes
   }
   const channel = returnObject || bytesOfWrite(change) > smallMessageBytesMax ? 'bulk' : 'small'
   const options = channel === 'bulk' ? { cancellation, trace } : { trace }
@@ -96,17 +98,16 @@ export function acceptForwarded(
     request.patch.length === 0
       ? undefined
       : { patches: [decodePatch(request.patch)], refusals: new Map() }
-  if (group && (stamp || request.onlyStamp)) throw new DecodeError('a patch with a stamp')
+  if (group && (stamp || request.onlyStamp || request.witness))
+    throw new DecodeError('a patch with a stamp')
   if (request.onlyStamp && bytesOfWrite(request) > 0)
     throw new DecodeError('a request for a stamp with a value')
   const change: Write = { ...request, value, stamp, group, ...contextFromBytes(request.context) }
-  const w = /^\d+$/.test(writeQuorum) ? Number(writeQuorum) : writeQuorum
-  if (!isQuorumSpec(w)) throw new AnnealError('bad_parameter', `"${writeQuorum}" is not a quorum`)
   const key = keyOf(request.bucket, request.key)
   const write: KeyWrite = {
     key,
     change,
-    w,
+    w: parseQuorum(writeQuorum),
     timeoutMs,
     wantedMs: nowMs,
     stillWanted: undefined,
@@ -116,6 +117,7 @@ export function acceptForwarded(
     sloppy: !request.strict,
     returnObject: request.returnObject,
     onlyStamp: request.onlyStamp,
+    witness: request.witness ? { node: request.witness, writeId: request.writeId } : undefined,
     localRegion: request.localRegion || undefined
   }
   const mayStore = roleFor(context, key) === 'replica' || (request.asFallback && hints !== null)
@@ -130,9 +132,10 @@ export function toResponse(result: WriteResult): Coordinated {
 }
 
 export function toResult(reply: Coordinated, coordinator: string, write: KeyWrite) {
-  const versions = write.returnObject && !write.onlyStamp ? decodeForeignObject(reply.object) : null
+  const isStamp = write.onlyStamp || reply.stamp.length > 0
+  const versions = write.returnObject && !isStamp ? decodeForeignObject(reply.object) : null
   const count = 1 + (write.change.siblings?.length ?? 0)
-  const stamp = write.onlyStamp ? decodeStamp(reply.stamp, count) : undefined
+  const stamp = isStamp ? decodeStamp(reply.stamp, count) : undefined
   return { ...reply, ...contextFromBytes(reply.context), coordinator, versions, stamp }
 }
 

@@ -32,6 +32,8 @@ interface ForwardingTerms {
   readonly deadlineMs: number
   /** The replica that has stamped the write. */
   readonly stamper: string | null
+  /** A coordinator that got the write before this step, and has failed or is silent. */
+  readonly suspect: string | undefined
 }
 
 /** The coordinator that got the write last, and the monotonic time at which it counts as silent. */
@@ -71,6 +73,10 @@ export class Forwarding {
     this.#terms = terms
     this.#choice = new CoordinatorChoice(context, write, terms.stamper)
     this.#replies = new TaskSet(context.deadlines)
+    if (terms.suspect === undefined) return
+    this.#choice.noteTry(terms.suspect)
+    this.#hasUnknownOutcome = write.change.stamp !== undefined
+    this.#lostCoordinators = Number(!context.isUp(terms.suspect))
   }
 
   /** Errors: those of `WriteCoordinator.write`. */

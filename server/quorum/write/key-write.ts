@@ -8,6 +8,13 @@ import type { Versions } from '../../../storage/versions/version.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { ReplicaCounts } from '../quorum.ts'
 
+/** The replica that keeps the stamp of a forwarded write. See stamp-witness.ts. */
+export interface WitnessChoice {
+  readonly node: string
+  /** Random bytes, and then the id of the witness's process. A witness that has restarted refuses it. */
+  readonly writeId: Uint8Array
+}
+
 /** A write of one key, with all defaults applied. It has this shape from its entry until its replication. */
 export interface KeyWrite {
   readonly key: ObjectKey
@@ -20,6 +27,8 @@ export interface KeyWrite {
   readonly returnObject: boolean
   /** The replica returns a stamp for the write, and stores nothing. */
   readonly onlyStamp?: boolean
+  /** The coordinator stamps the write, and stores it if this replica has accepted the stamp. */
+  readonly witness?: WitnessChoice | undefined
   /** The time that is left for the write. */
   readonly timeoutMs: number
   /** The monotonic time at which the caller was last known to be waiting. */
@@ -44,7 +53,7 @@ export interface WriteResult
   readonly coordinator: string
   /** The merged object, if `returnObject` was set. */
   readonly versions: Versions | null
-  /** Set exactly if `onlyStamp` was. Beside it, only the context and the coordinator have a meaning. */
+  /** Set if the write was only stamped. Beside it, only the context and the coordinator have a meaning. */
   readonly stamp?: WriteStamp | undefined
 }
 

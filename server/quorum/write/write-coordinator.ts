@@ -8,13 +8,14 @@ import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { type CoordinatorRole, isFit, roleFor } from './fitness.ts'
-import { forwardWrite } from './forward-write.ts'
+import { forwardWrite, stampAndStore } from './forward-write.ts'
 import { acceptForwarded, toResponse } from './forwarding-protocol.ts'
 import type { KeyWrite, WriteResult } from './key-write.ts'
 import { outlastTimestamp } from './outlast-timestamp.ts'
 import { PatchGroups } from './patch-groups.ts'
 import { routeWrite } from './route-write.ts'
 import { stageWrite } from './stage-write.ts'
+import { StampWitness } from './stamp-witness.ts'
 import { issueStamp } from './stamps.ts'
 import { isRefusal, timedOutBeforeStart } from './write-errors.ts'
 import { WritePreparation } from './write-preparation.ts'
@@ -22,6 +23,7 @@ import { WriteReplication } from './write-replication.ts'
 
 /** Coordinates writes, as in sections 4.5 and 4.6 of the Dynamo paper. A delete is a write of a tombstone. */
 export class WriteCoordinator {
+  readonly witness: StampWitness
   readonly #context: CoordinatorContext
   readonly #reads: ReadCoordinator
   readonly #patches: PatchGroups
@@ -29,6 +31,7 @@ export class WriteCoordinator {
   readonly #forwarded = new Set<Promise<unknown>>()
 
   constructor(context: CoordinatorContext, reads: ReadCoordinator) {
+    this.witness = new StampWitness(context)
     this.#context = context
     this.#reads = reads
     this.#patches = new PatchGroups(context, (group, role) => this.#put(group, role))
@@ -117,7 +120,10 @@ export class WriteCoordinator {
   ): Promise<Response> {
     if (typeOf(request) === 'consistent')
       throw new DecodeError('a forwarded write of a consistent key')
-    const writing = this.#coordinate(acceptForwarded(this.#context, request, memory, trace))
+    const write = acceptForwarded(this.#context, request, memory, trace)
+    const writing = write.witness
+      ? stampAndStore(this.#context, write, write.witness, (step) => this.#coordinate(step))
+      : this.#coordinate(write)
     this.#forwarded.add(writing)
     try {
       return toResponse(await writing)

@@ -3,6 +3,7 @@ import { describe, it } from 'node:test'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
+import type { PeerRequestKind } from '../../../server/peers/codec/request-table.ts'
 import { failuresWhileSilent, silences } from '../../sim/faults/silent-node.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../sim/world/sim-disk.ts'
@@ -32,11 +33,11 @@ async function fiveNodes(settings: readonly string[] = []) {
   return { cluster, key, replicas, first, others, outsider, values }
 }
 
-/** Injects a fault when the node has its first stamp, just before it sends the write. */
-function afterStamp({ peers }: Node, fault: () => void): void {
+/** Injects a fault just before the node sends its first request of a kind. */
+function before(kind: PeerRequestKind, { peers }: Node, fault: () => void): void {
   const request = peers.request.bind(peers)
   peers.request = (to, channel, body, ...rest) => {
-    if (body.kind === 'coordinate' && !body.onlyStamp) {
+    if (body.kind === kind) {
       peers.request = request
       fault()
     }
@@ -45,9 +46,9 @@ function afterStamp({ peers }: Node, fault: () => void): void {
 }
 
 for (const fault of ['pause', 'crash'] as const) {
-  it(`a write succeeds after a ${fault} of the replica that has stamped it`, async () => {
+  it(`a write succeeds after a ${fault} of the replica that it is sent to`, async () => {
     const { cluster, first, outsider, values } = await fiveNodes()
-    afterStamp(outsider, () => first[fault]())
+    before('coordinate', outsider, () => first[fault]())
     await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
     first.resume()
     void first.start()
@@ -76,7 +77,7 @@ describe('a write whose first coordinator stores it and cannot say so', () => {
     await cluster.settle(changeBucket(outsider, 'b', properties))
     await cluster.time.advance(100)
     const key = outsider.data.checkKey('b', 'k')
-    afterStamp(outsider, () => {
+    before('replicate', nodeOf(first), () => {
       for (const { id } of others) cluster.network.cutOneWay(first.id, id)
       for (const { id } of nodes.replicas.slice(1)) cluster.network.cutOneWay(id, first.id)
     })
@@ -137,7 +138,7 @@ describe('a write whose first coordinator stores it and cannot say so', () => {
 
   it('does not return if a client overwrote the first copy before the second attempt', async () => {
     const { cluster, first, replicas, outsider, values } = await fiveNodes()
-    afterStamp(outsider, () => cluster.network.cutOneWay(first.id, outsider.id))
+    before('coordinate', outsider, () => cluster.network.cutOneWay(first.id, outsider.id))
     const writing = outsider.data.put('b', 'k', putOf('one'))
     await cluster.time.advance(30)
     const { data } = nodeOf(replicas[1])

@@ -174,6 +174,10 @@ function showMessage(body: Frame['body']): string | null {
     case 'coordinate':
       if (body.onlyStamp) return 'stamp a write'
       return `coordinate ${Buffer.from(body.value)} w=${body.writeQuorum}`
+    case 'coordinateRead':
+      return `coordinateRead r=${body.readQuorum}`
+    case 'readCoordinated':
+      return `readCoordinated ${showObject(body.object)}`
     case 'replicate':
       return `replicate ${showObject(body.object)}${body.synced ? ', sync first' : ''}`
     case 'storeHint':
@@ -201,6 +205,8 @@ function showMessage(body: Frame['body']): string | null {
     }
     case 'coordinated':
       return body.stamp.length > 0 ? 'stamped' : body.kind
+    case 'settleStamp':
+    case 'stampSettled':
     case 'resign':
     case 'proposed':
     case 'acknowledged':

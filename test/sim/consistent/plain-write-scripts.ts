@@ -75,9 +75,10 @@ function delayAttempts(stage: Stage): void {
   )
 }
 
-/** A stamps a forwarded write, and gets neither that write nor any other copy until `release`. */
-function stampOnly(stage: Stage): void {
+/** A stamps a forwarded write and cannot reach its witness. It gets neither the stamped write nor any other copy until `release`. */
+function stampOnly(stage: Stage, groups = everyNode): void {
   let requests = 0
+  stage.only(groups, 'settleStamp')
   stage.hold(
     (_, to, kind) =>
       to === 'A' && (kind === 'replicate' || (kind === 'coordinate' && ++requests > 1))
@@ -118,7 +119,51 @@ function replacedBetweenAttempts(type: ConflictMode): Script {
   }
 }
 
+/** A's stamp reaches the witness B only after D has given A up, and has written through the others. */
+function lateStamp(restartsWitness: boolean): Script {
+  return {
+    ...fourNodes,
+    async play(stage) {
+      const key = await plainKey(stage)
+      stage.hold((from, _to, kind) => from === 'A' && kind === 'settleStamp')
+      const { context } = await key.put('D', 'first', { timeoutMs: 60_000 })
+      await key.put('C', 'second', { context })
+      if (restartsWitness) await stage.restart('B')
+      await stage.wait(3000)
+      stage.release()
+      await key.expect('second')
+    }
+  }
+}
+
 export const plainWriteScripts = {
+  'a node that is no replica sends one message for each request, to one member for each tick': {
+    members: 6,
+    async play(stage) {
+      const key = await plainKey(stage, 'lww')
+      const sent: string[] = []
+      stage.hold((from, to, kind) => {
+        if (from === 'D' && /^(coordinate|read|settle|propose)/.test(kind))
+          sent.push(`${kind} ${to}`)
+        return false
+      })
+      stage.connect('ABCDEF')
+      await key.put('D', 'value')
+      assert.equal(String((await key.get('D', 'quorum')).siblings[0]?.value), 'value')
+      await stage.run('D', 'put')
+      assert.deepEqual(sent.splice(0), ['coordinate A', 'coordinateRead A', 'propose A'])
+      const reads = Array.from({ length: 40 }, (_, i) =>
+        stage.node('D').data.get(bucket, `${i}`, {})
+      )
+      await stage.cluster.sim.settle(Promise.all(reads))
+      const forwarded = sent.filter((one) => one.startsWith('coordinateRead'))
+      assert.ok(forwarded.length > 3)
+      assert.equal(new Set(forwarded).size, 1)
+    }
+  },
+
+  'a stamp reaches its witness too late': lateStamp(false),
+  'a stamp reaches a witness that has restarted': lateStamp(true),
   'a sibling is replaced between two attempts': replacedBetweenAttempts('siblings'),
   'an lww value is replaced between two attempts': replacedBetweenAttempts('lww'),
 
@@ -142,8 +187,7 @@ export const plainWriteScripts = {
       const { context } = await key.put('A', 'acknowledged', { w: 'all' })
       stage.only(everyNode, 'replicate')
       await assert.rejects(key.put('A', 'failed', { context }))
-      stage.only('AD BCD')
-      stampOnly(stage)
+      stampOnly(stage, 'AD BCD')
       void key.start('D', 'blind').catch(() => null)
       await stage.wait(3000)
       assert.equal(String(key.heldBy('B')[0]?.value), 'acknowledged')
@@ -319,6 +363,7 @@ export const plainWriteScripts = {
     async play(stage) {
       const key = await plainKey(stage)
       let { context } = await key.put('A', 'own')
+      stage.only(everyNode, 'settleStamp')
       for (let i = 0; i < 5; i++) {
         let requests = 0
         stage.hold((_from, _to, kind) => kind === 'coordinate' && ++requests > 1)

@@ -221,6 +221,37 @@ export const serverMutants: readonly Mutant[] = [
         file: 'server/quorum/write/forwarding.ts',
         find: 'isRepeatable(write) && target !== selfId',
         replace: 'false'
+      },
+      {
+        file: 'server/quorum/write/stamp-witness.ts',
+        find: 'choice.patienceMs(target, [target, node], write.timeoutMs)',
+        replace: 'write.timeoutMs'
+      }
+    ]
+  },
+  {
+    name: 'refused-stamp-is-stored',
+    rule: 'A coordinator stores a forwarded write only if the witness has its stamp.',
+    caughtBy: ['script'],
+    script: 'a stamp reaches its witness too late',
+    edits: [
+      {
+        file: 'server/quorum/write/stamp-witness.ts',
+        find: ' && equalBytes(outcome.stamped, message)',
+        replace: ''
+      }
+    ]
+  },
+  {
+    name: 'restarted-witness-accepts',
+    rule: 'A witness refuses the writes that began before its start.',
+    caughtBy: ['script'],
+    script: 'a stamp reaches a witness that has restarted',
+    edits: [
+      {
+        file: 'server/quorum/write/stamp-witness.ts',
+        find: '!equalBytes(writeId.subarray(randomBytes), peers.processOf(selfId))',
+        replace: 'false'
       }
     ]
   },

@@ -157,6 +157,8 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       notAfterMs: uint64,
       stamp: bytes,
       onlyStamp: bool,
+      witness: text,
+      writeId: bytes,
       patch: bytes,
       headsOnly: bool,
       expiresAtMs: uint64,
@@ -179,6 +181,33 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       hinted: uint32,
       headsOnly: bool,
       expiresAtMs: uint64
+    },
+    plain
+  ),
+  fc.record(
+    { kind: kind('settleStamp'), writeId: bytes, stamped: bytes, timeoutMs: uint32 },
+    plain
+  ),
+  fc.record({ kind: kind('stampSettled'), stamped: bytes }, plain),
+  fc.record(
+    {
+      kind: kind('coordinateRead'),
+      bucket: bytes,
+      key: bytes,
+      readQuorum: text,
+      sloppy: bool,
+      timeoutMs: uint32
+    },
+    plain
+  ),
+  fc.record(
+    {
+      kind: kind('readCoordinated'),
+      object: bytes,
+      answered: uint32,
+      asked: uint32,
+      hinted: uint32,
+      isSloppy: bool
     },
     plain
   ),

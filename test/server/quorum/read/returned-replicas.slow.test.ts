@@ -221,7 +221,7 @@ describe('replicas that come back', () => {
     await outage.swapReplicas()
     const [one, two] = fallbacks
     assert.ok(one && two)
-    cluster.network.cut(one.id, two.id)
+    for (const { id } of cluster.nodes) if (id !== two.id) cluster.network.cut(id, two.id)
     assert.equal(await cluster.settle(show(up(one), { timeoutMs: 500 })), 'timeout')
   })
 })

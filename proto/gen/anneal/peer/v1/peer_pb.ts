@@ -18,7 +18,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file anneal/peer/v1/peer.proto.
  */
 export const file_anneal_peer_v1_peer: GenFile = /*@__PURE__*/
-  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKFAQoLTGlua01lc3NhZ2USDgoGZnJhbWVzGAEgAygMEiwKCWhhbmRzaGFrZRgCIAEoCzIZLmFubmVhbC5wZWVyLnYxLkhhbmRzaGFrZRIkCgVwaWVjZRgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlBpZWNlEhIKCmNvbXByZXNzZWQYMiABKAwiVAoFUGllY2USEwoLdG90YWxfYnl0ZXMYASABKA0SDgoGb2Zmc2V0GAIgASgNEgwKBGRhdGEYAyABKAwSGAoQYXR0YWNobWVudF9ieXRlcxgEIAEoDSLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIpECCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJIsAYCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIUCgt0cmFjZXBhcmVudBjIASABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIkCgRyZWFkGAQgASgLMhQuYW5uZWFsLnBlZXIudjEuUmVhZEgAEi4KCXJlcGxpY2F0ZRgFIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0ZUgAEjAKCmNvb3JkaW5hdGUYBiABKAsyGi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlSAASKgoHaW5zcGVjdBgHIAEoCzIXLmFubmVhbC5wZWVyLnYxLkluc3BlY3RIABItCglsaXN0X2tleXMYCCABKAsyGC5hbm5lYWwucGVlci52MS5MaXN0S2V5c0gAEigKBmdvc3NpcBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkdvc3NpcEgAEi8KCnN0b3JlX2hpbnQYCyABKAsyGS5hbm5lYWwucGVlci52MS5TdG9yZUhpbnRIABI2CgpwZWVyX2NoZWNrGAwgASgLMiAuYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVxdWVzdEgAEigKBnJlcG9ydBgNIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlcG9ydEgAEjYKDGFudGlfZW50cm9weRgQIAEoCzIeLmFubmVhbC5wZWVyLnYxLlNlc3Npb25NZXNzYWdlSAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRpbml0GBMgASgLMhQuYW5uZWFsLnBlZXIudjEuSW5pdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASPAoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMh4uYW5uZWFsLnBlZXIudjEuU2Vzc2lvbk1lc3NhZ2VIABIsCghwcm9ncmVzcxgiIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb2dyZXNzSAASOQoPbGVhdmVzX2NvbXBhcmVkGCMgASgLMh4uYW5uZWFsLnBlZXIudjEuTGVhdmVzQ29tcGFyZWRIABIvCgphc2tfc3RhdHVzGGQgASgLMhkuYW5uZWFsLnBlZXIudjEuQXNrU3RhdHVzSAASMQoLbm9kZV9zdGF0dXMYZSABKAsyGi5hbm5lYWwucGVlci52MS5Ob2RlU3RhdHVzSAASKwoIYXNrX2xvYWQYaCABKAsyFy5hbm5lYWwucGVlci52MS5Bc2tMb2FkSAASJAoEbG9hZBhpIAEoCzIULmFubmVhbC5wZWVyLnYxLkxvYWRIABI1Cg1jb3VudF9idWNrZXRzGGogASgLMhwuYW5uZWFsLnBlZXIudjEuQ291bnRCdWNrZXRzSAASOQoPYnVja2V0c19jb3VudGVkGGsgASgLMh4uYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWRIABIiCgNhY3QYbCABKAsyEy5hbm5lYWwucGVlci52MS5BY3RIABImCgVhY3RlZBhtIAEoCzIVLmFubmVhbC5wZWVyLnYxLkFjdGVkSAASKgoHcmVzZXJ2ZRg8IAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlc2VydmVIABImCgVyZWxheRgyIAEoCzIVLmFubmVhbC5wZWVyLnYxLlJlbGF5SAASKgoHcmVsYXllZBgzIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRIABIvCgpzdW1fbGVhdmVzGFAgASgLMhkuYW5uZWFsLnBlZXIudjEuU3VtTGVhdmVzSAASMQoLcmVhZF9sZWF2ZXMYUSABKAsyGi5hbm5lYWwucGVlci52MS5SZWFkTGVhdmVzSAASLwoKbGlzdF9oaW50cxhSIAEoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RIaW50c0gAEjMKDGFza19zY2hlZHVsZRhTIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1NjaGVkdWxlSAASNQoNbGVhdmVzX3N1bW1lZBhUIAEoCzIcLmFubmVhbC5wZWVyLnYxLkxlYXZlc1N1bW1lZEgAEjEKC2xlYXZlc19yZWFkGFUgASgLMhouYW5uZWFsLnBlZXIudjEuTGVhdmVzUmVhZEgAEjMKDGhpbnRzX2xpc3RlZBhWIAEoCzIbLmFubmVhbC5wZWVyLnYxLkhpbnRzTGlzdGVkSAASNwoOc2NoZWR1bGVfc3RhdGUYVyABKAsyHS5hbm5lYWwucGVlci52MS5TY2hlZHVsZVN0YXRlSAASLgoJc3Vic2NyaWJlGHggASgLMhkuYW5uZWFsLnBlZXIudjEuU3Vic2NyaWJlSAASMAoKc3Vic2NyaWJlZBh5IAEoCzIaLmFubmVhbC5wZWVyLnYxLlN1YnNjcmliZWRIABIoCgZub3RpZnkYeiABKAsyFi5hbm5lYWwucGVlci52MS5Ob3RpZnlIABI3Cg5jaGVja19ib29rbWFyaxh7IAEoCzIdLmFubmVhbC5wZWVyLnYxLkNoZWNrQm9va21hcmtIABI7ChBib29rbWFya19jaGVja2VkGHwgASgLMh8uYW5uZWFsLnBlZXIudjEuQm9va21hcmtDaGVja2VkSAASKQoGcmVzaWduGIwBIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlc2lnbkgAEisKB3ByZXBhcmUYjQEgASgLMhcuYW5uZWFsLnBlZXIudjEuUHJlcGFyZUgAEjYKDXJlYWRfYWNjZXB0ZWQYjgEgASgLMhwuYW5uZWFsLnBlZXIudjEuUmVhZEFjY2VwdGVkSAASKQoGYWNjZXB0GI8BIAEoCzIWLmFubmVhbC5wZWVyLnYxLkFjY2VwdEgAEiUKBHZvdGUYkAEgASgLMhQuYW5uZWFsLnBlZXIudjEuVm90ZUgAEisKB3Byb3Bvc2UYkQEgASgLMhcuYW5uZWFsLnBlZXIudjEuUHJvcG9zZUgAEi0KCHByb3Bvc2VkGJIBIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb3Bvc2VkSAASMgoLYXNrX2JhbGxvdHMYkwEgASgLMhouYW5uZWFsLnBlZXIudjEuQXNrQmFsbG90c0gAEisKB2JhbGxvdHMYlAEgASgLMhcuYW5uZWFsLnBlZXIudjEuQmFsbG90c0gAEjIKC2FjY2VwdF9sb3NzGJsBIAEoCzIaLmFubmVhbC5wZWVyLnYxLkFjY2VwdExvc3NIABIyCgtyZWRpc19zdGF0ZRigASABKAsyGi5hbm5lYWwucGVlci52MS5SZWRpc1N0YXRlSAASPQoRcmVkaXNfc3RhdGVfcmVwbHkYoQEgASgLMh8uYW5uZWFsLnBlZXIudjEuUmVkaXNTdGF0ZVJlcGx5SABCBgoEYm9keSIhCg5TZXNzaW9uTWVzc2FnZRIPCgdwYXlsb2FkGAEgASgMIs8BCgRQaW5nEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIUCgx0YWJsZV9kaWdlc3QYBiABKAwSEQoJcmVwYWlyaW5nGAggASgIEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEg0KBWFsZXJ0GCggASgIIm8KCVN1YnNjcmliZRIMCgRmZWVkGAEgASgNEhAKCGlzX2ZpcnN0GAIgASgIEgsKA2FkZBgDIAMoDBIOCgZyZW1vdmUYBCADKAwSGAoQd2FudHNfY2hlY2twb2ludBgFIAEoCBILCgNydW4YBiABKAEiKwoNQ2hlY2tCb29rbWFyaxILCgNydW4YASABKAESDQoFY291bnQYAiABKAEiIwoPQm9va21hcmtDaGVja2VkEhAKCGlzX2tub3duGAEgASgIIlsKClN1YnNjcmliZWQSEAoIaXNfa25vd24YASABKAgSDQoFZXBvY2gYAiABKAkSEQoJd2F0ZXJtYXJrGAMgASgMEhkKEWV4cGlyZWRfYmVmb3JlX21zGAQgASgBIhcKBk5vdGlmeRINCgVwYXRocxgBIAMoDCJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCL2AQoEUG9uZxIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESDwoHd2FsbF9tcxgNIAEoARIRCglhZ3JlZWRfbXMYDiABKAESEAoIc3RvcHBpbmcYBiABKAgSFAoMdGFibGVfZGlnZXN0GAcgASgMEhEKCXJlcGFpcmluZxgIIAEoCBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzayJzCgRSZWFkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgSFgoOcmVzZXJ2ZWRfYnl0ZXMYBSABKA0SDwoHd2FpdF9tcxgGIAEoDSJ+CglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSFgoOd2l0aGhlbGRfYnl0ZXMYAyABKA0SDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwSFwoPbWF5X2xhY2tfd3JpdGVzGAYgASgIIj8KB1Jlc2VydmUSDQoFYnl0ZXMYASABKA0SFAoMaXNfZm9yd2FyZGVkGAIgASgIEg8KB3dhaXRfbXMYAyABKA0iWAoJUmVwbGljYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCBIOCgZzZW5kZXIYMiABKAki2wEKBVJlbGF5Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCBIxCglyZWNlaXZlcnMYBSADKAsyHi5hbm5lYWwucGVlci52MS5SZWxheS5SZWNlaXZlchISCgp0aW1lb3V0X21zGAYgASgNEg8KB2F3YWl0ZWQYByABKAgSEQoJbGluZ2VyX21zGAggASgNGioKCFJlY2VpdmVyEgwKBG5vZGUYASABKAkSEAoIaGludF9mb3IYAiABKAkiGQoHUmVsYXllZBIOCgZzdG9yZWQYASABKA0iSAoJU3RvcmVIaW50Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnRhcmdldBgEIAEoCSIjCgxBY2tub3dsZWRnZWQSEwoLcXVhcmFudGluZWQYASABKAwi2QMKCkNvb3JkaW5hdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIRCgl0b21ic3RvbmUYAyABKAgSDQoFdmFsdWUYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEiIKBG1ldGEYBiADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEg4KBnR0bF9tcxgHIAEoBBIPCgdjb250ZXh0GAggASgMEhcKD2NvdmVyc19hbGxfaGVsZBgKIAEoCBIUCgx3cml0ZV9xdW9ydW0YCyABKAkSEgoKdGltZW91dF9tcxgMIAEoDRIVCg1yZXR1cm5fb2JqZWN0GA0gASgIEg4KBnN0cmljdBgOIAEoCBITCgthc19mYWxsYmFjaxgPIAEoCBIUCgxsb2NhbF9yZWdpb24YECABKAkSFAoMbm90X2FmdGVyX21zGBEgASgEEhIKCmhlYWRzX29ubHkYEiABKAgSDQoFc3RhbXAYEyABKAwSEgoKb25seV9zdGFtcBgUIAEoCBIVCg1leHBpcmVzX2F0X21zGFogASgEEikKCHNpYmxpbmdzGFsgAygLMhcuYW5uZWFsLnBlZXIudjEuU2libGluZxINCgVwYXRjaBhcIAEoDCJpCgdTaWJsaW5nEg0KBXZhbHVlGAEgASgMEhQKDGNvbnRlbnRfdHlwZRgCIAEoCRIiCgRtZXRhGAMgAygLMhQuYW5uZWFsLnBlZXIudjEuTWV0YRIVCg1leHBpcmVzX2F0X21zGAQgASgEIiMKBE1ldGESDAoEbmFtZRgBIAEoCRINCgV2YWx1ZRgCIAEoCSKvAQoLQ29vcmRpbmF0ZWQSDwoHY29udGV4dBgBIAEoDBIUCgxjb250ZW50X2hhc2gYAyABKAwSEAoIYW5zd2VyZWQYBCABKA0SDQoFYXNrZWQYBSABKA0SDgoGb2JqZWN0GAYgASgMEg4KBmhpbnRlZBgHIAEoDRISCgpoZWFkc19vbmx5GAggASgIEhUKDWV4cGlyZXNfYXRfbXMYCSABKAQSDQoFc3RhbXAYCiABKAwiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwijAEKCExpc3RLZXlzEg4KBmJ1Y2tldBgBIAEoDBINCgVzdGFydBgCIAEoDBILCgNlbmQYAyABKAwSDwoHcmV2ZXJzZRgEIAEoCBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgAygJEhEKCXdpdGhfZGVhZBgIIAEoCCJTCgpLZXlzTGlzdGVkEicKBGtleXMYASADKAsyGS5hbm5lYWwucGVlci52MS5MaXN0ZWRLZXkSDAoEbGFzdBgCIAEoDBIOCgZzZXJ2ZWQYAyABKAwiYQoJTGlzdGVkS2V5EgsKA2tleRgBIAEoDBITCgtvYmplY3RfaGFzaBgCIAEoDBIMCgRsaXZlGAMgASgIEhMKC3ZhbHVlX2J5dGVzGAQgASgNEg8KB2hlYWRlcnMYBSABKAwilwEKD0NsdXN0ZXJNZXRhZGF0YRInCgdtZW1iZXJzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuTWVtYmVyEgoKAmlkGAMgASgJEicKB2xheW91dHMYBiADKAsyFi5hbm5lYWwucGVlci52MS5MYXlvdXQSJgoGc3RhZ2VkGAcgASgLMhYuYW5uZWFsLnBlZXIudjEuU3RhZ2VkIqEBCgZNZW1iZXISCgoCaWQYASABKAkSDwoHdmVyc2lvbhgCIAEoBBINCgVzdGF0ZRgDIAEoCRIMCgRodHRwGAQgASgJEgwKBHBlZXIYBSABKAkSDAoEem9uZRgGIAEoCRIOCgZyZWdpb24YByABKAkSDgoGd2VpZ2h0GAggASgNEgwKBGhvc3QYCSABKAkSEwoLc2hhcmVkX2h0dHAYCiABKAkizgIKBkJ1Y2tldBISCgpnZW5lcmF0aW9uGAEgASgEEgwKBHR5cGUYAiABKAkSMgoLdHRsX3NlY29uZHMYAyABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEigKAXIYBCABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEigKAXcYBSABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEg4KBmFib3J0cxgGIAEoBBItCgdwcm9taXNlGAcgASgLMhwuYW5uZWFsLnBlZXIudjEuQnVja2V0QmFsbG90EjEKC3Byb3Bvc2VkX2J5GAggASgLMhwuYW5uZWFsLnBlZXIudjEuQnVja2V0QmFsbG90EigKCHByb3Bvc2VkGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0IjoKDEJ1Y2tldEJhbGxvdBINCgVyb3VuZBgBIAEoDRINCgVub25jZRgCIAEoCRIMCgRub2RlGAMgASgJIj8KDUJ1Y2tldFNldHRpbmcSDwoHdmVyc2lvbhgBIAEoBBIOCgZ3cml0ZXIYAiABKAkSDQoFdmFsdWUYAyABKAkiNwoLVGFibGVSZWNvcmQSDAoEa2luZBgBIAEoCRILCgNrZXkYAiABKAkSDQoFdmFsdWUYAyABKAwihAEKBkdvc3NpcBISCgpjbHVzdGVyX2lkGAEgASgJEiwKB3JlY29yZHMYAiADKAsyGy5hbm5lYWwucGVlci52MS5UYWJsZVJlY29yZBISCgp3YW50c19wYWdlGAMgASgIEhUKDWdyb3VwX2RpZ2VzdHMYBCABKAwSDQoFYWZ0ZXIYBSABKAkijAEKCEdvc3NpcGVkEhIKCmNsdXN0ZXJfaWQYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLmFubmVhbC5wZWVyLnYxLlRhYmxlUmVjb3JkEgwKBG5leHQYAyABKAkSDgoGZGlnZXN0GAQgASgMEhIKCmlzX3BhcnRpYWwYBSABKAgSDAoEbG9zcxgGIAEoCSKtAQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRIMCgRyb2xlGAMgASgJEg8KB2J1Y2tldHMYBCADKAkSDAoEaGFzaBgFIAEoDBISCgpjcmVhdGVkX2J5GAYgASgJEhUKDWNyZWF0ZWRfYXRfbXMYByABKAQSFQoNZXhwaXJlc19hdF9tcxgIIAEoBBIVCg1yZXZva2VkX2F0X21zGAkgASgEIk0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMEg4KBmJhbGxvdBgEIAEoASIyCg5QZWVyQ2hlY2tSZXBseRINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKjAQoPUmVnaW9uU3RhdGVtZW50Eg8KB3ZlY3RvcnMYASADKAwSNwoHcmVnaW9ucxgCIAMoCzImLmFubmVhbC5wZWVyLnYxLlJlZ2lvblN0YXRlbWVudC5SZWdpb24aRgoGUmVnaW9uEgwKBG5hbWUYASABKAkSFgoOZ2F0aGVyZWRfaW5kZXgYAiABKA0SFgoOY29tcGxldGVfaW5kZXgYAyABKA0iiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_backup, file_anneal_peer_v1_consistent, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
+  fileDesc("Chlhbm5lYWwvcGVlci92MS9wZWVyLnByb3RvEg5hbm5lYWwucGVlci52MSKFAQoLTGlua01lc3NhZ2USDgoGZnJhbWVzGAEgAygMEiwKCWhhbmRzaGFrZRgCIAEoCzIZLmFubmVhbC5wZWVyLnYxLkhhbmRzaGFrZRIkCgVwaWVjZRgDIAEoCzIVLmFubmVhbC5wZWVyLnYxLlBpZWNlEhIKCmNvbXByZXNzZWQYMiABKAwiVAoFUGllY2USEwoLdG90YWxfYnl0ZXMYASABKA0SDgoGb2Zmc2V0GAIgASgNEgwKBGRhdGEYAyABKAwSGAoQYXR0YWNobWVudF9ieXRlcxgEIAEoDSLpAQoJSGFuZHNoYWtlEiYKBWhlbGxvGAEgASgLMhUuYW5uZWFsLnBlZXIudjEuSGVsbG9IABIqCgd3ZWxjb21lGAIgASgLMhcuYW5uZWFsLnBlZXIudjEuV2VsY29tZUgAEiYKBXByb29mGAMgASgLMhUuYW5uZWFsLnBlZXIudjEuUHJvb2ZIABIsCghhY2NlcHRlZBgEIAEoCzIYLmFubmVhbC5wZWVyLnYxLkFjY2VwdGVkSAASKgoHcmVmdXNlZBgFIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlZnVzZWRIAEIGCgRzdGVwIpECCgVIZWxsbxIYChBwcm90b2NvbF92ZXJzaW9uGAEgASgNEhQKDGNsdXN0ZXJfbmFtZRgCIAEoCRISCgpwYXJ0aXRpb25zGAMgASgNEg8KB25vZGVfaWQYBCABKAkSDwoHcmVsZWFzZRgFIAEoCRINCgVub25jZRgGIAEoDBIPCgdwcm9jZXNzGAcgASgMEhAKCHJlcGxpY2FzGAggASgJEh8KF2xhdGVzdF9wcm90b2NvbF92ZXJzaW9uGAkgASgNEhIKCmNsdXN0ZXJfaWQYCyABKAkSFAoMcGVlcl9hZGRyZXNzGA0gASgJEg0KBXNlZWRzGA4gAygJEhYKDnNlY3JldF9kaWdlc3RzGDwgAygMIj4KB1dlbGNvbWUSJAoFaGVsbG8YASABKAsyFS5hbm5lYWwucGVlci52MS5IZWxsbxINCgVwcm9vZhgCIAEoDCIWCgVQcm9vZhINCgVwcm9vZhgBIAEoDCIcCghBY2NlcHRlZBIQCghjbG9ja19tcxgBIAEoASInCgdSZWZ1c2VkEgwKBGNvZGUYASABKAkSDgoGZGV0YWlsGAIgASgJIqQaCgVGcmFtZRIKCgJpZBgBIAEoBBINCgVlcG9jaBgCIAEoCRIUCgt0cmFjZXBhcmVudBjIASABKAkSJAoEcGluZxgDIAEoCzIULmFubmVhbC5wZWVyLnYxLlBpbmdIABIkCgRyZWFkGAQgASgLMhQuYW5uZWFsLnBlZXIudjEuUmVhZEgAEi4KCXJlcGxpY2F0ZRgFIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlcGxpY2F0ZUgAEjAKCmNvb3JkaW5hdGUYBiABKAsyGi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlSAASKgoHaW5zcGVjdBgHIAEoCzIXLmFubmVhbC5wZWVyLnYxLkluc3BlY3RIABItCglsaXN0X2tleXMYCCABKAsyGC5hbm5lYWwucGVlci52MS5MaXN0S2V5c0gAEigKBmdvc3NpcBgJIAEoCzIWLmFubmVhbC5wZWVyLnYxLkdvc3NpcEgAEi8KCnN0b3JlX2hpbnQYCyABKAsyGS5hbm5lYWwucGVlci52MS5TdG9yZUhpbnRIABI2CgpwZWVyX2NoZWNrGAwgASgLMiAuYW5uZWFsLnBlZXIudjEuUGVlckNoZWNrUmVxdWVzdEgAEigKBnJlcG9ydBgNIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlcG9ydEgAEjYKDGFudGlfZW50cm9weRgQIAEoCzIeLmFubmVhbC5wZWVyLnYxLlNlc3Npb25NZXNzYWdlSAASMwoMYXNrX3Byb2dyZXNzGBEgASgLMhsuYW5uZWFsLnBlZXIudjEuQXNrUHJvZ3Jlc3NIABI3Cg5jb21wYXJlX2xlYXZlcxgSIAEoCzIdLmFubmVhbC5wZWVyLnYxLkNvbXBhcmVMZWF2ZXNIABIkCgRpbml0GBMgASgLMhQuYW5uZWFsLnBlZXIudjEuSW5pdEgAEiQKBHBvbmcYFCABKAsyFC5hbm5lYWwucGVlci52MS5Qb25nSAASLwoKcmVhZF9yZXBseRgVIAEoCzIZLmFubmVhbC5wZWVyLnYxLlJlYWRSZXBseUgAEjQKDGFja25vd2xlZGdlZBgWIAEoCzIcLmFubmVhbC5wZWVyLnYxLkFja25vd2xlZGdlZEgAEjIKC2Nvb3JkaW5hdGVkGBcgASgLMhsuYW5uZWFsLnBlZXIudjEuQ29vcmRpbmF0ZWRIABIuCglpbnNwZWN0ZWQYGCABKAsyGS5hbm5lYWwucGVlci52MS5JbnNwZWN0ZWRIABIxCgtrZXlzX2xpc3RlZBgZIAEoCzIaLmFubmVhbC5wZWVyLnYxLktleXNMaXN0ZWRIABIsCghnb3NzaXBlZBgaIAEoCzIYLmFubmVhbC5wZWVyLnYxLkdvc3NpcGVkSAASOgoQcGVlcl9jaGVja19yZXBseRgcIAEoCzIeLmFubmVhbC5wZWVyLnYxLlBlZXJDaGVja1JlcGx5SAASLAoIcmVwb3J0ZWQYHSABKAsyGC5hbm5lYWwucGVlci52MS5SZXBvcnRlZEgAEioKB2ZhaWx1cmUYHiABKAsyFy5hbm5lYWwucGVlci52MS5GYWlsdXJlSAASPAoSYW50aV9lbnRyb3B5X3JlcGx5GCEgASgLMh4uYW5uZWFsLnBlZXIudjEuU2Vzc2lvbk1lc3NhZ2VIABIsCghwcm9ncmVzcxgiIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb2dyZXNzSAASOQoPbGVhdmVzX2NvbXBhcmVkGCMgASgLMh4uYW5uZWFsLnBlZXIudjEuTGVhdmVzQ29tcGFyZWRIABIvCgphc2tfc3RhdHVzGGQgASgLMhkuYW5uZWFsLnBlZXIudjEuQXNrU3RhdHVzSAASMQoLbm9kZV9zdGF0dXMYZSABKAsyGi5hbm5lYWwucGVlci52MS5Ob2RlU3RhdHVzSAASKwoIYXNrX2xvYWQYaCABKAsyFy5hbm5lYWwucGVlci52MS5Bc2tMb2FkSAASJAoEbG9hZBhpIAEoCzIULmFubmVhbC5wZWVyLnYxLkxvYWRIABI1Cg1jb3VudF9idWNrZXRzGGogASgLMhwuYW5uZWFsLnBlZXIudjEuQ291bnRCdWNrZXRzSAASOQoPYnVja2V0c19jb3VudGVkGGsgASgLMh4uYW5uZWFsLnBlZXIudjEuQnVja2V0c0NvdW50ZWRIABIiCgNhY3QYbCABKAsyEy5hbm5lYWwucGVlci52MS5BY3RIABImCgVhY3RlZBhtIAEoCzIVLmFubmVhbC5wZWVyLnYxLkFjdGVkSAASKgoHcmVzZXJ2ZRg8IAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlc2VydmVIABImCgVyZWxheRgyIAEoCzIVLmFubmVhbC5wZWVyLnYxLlJlbGF5SAASKgoHcmVsYXllZBgzIAEoCzIXLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRIABIvCgpzdW1fbGVhdmVzGFAgASgLMhkuYW5uZWFsLnBlZXIudjEuU3VtTGVhdmVzSAASMQoLcmVhZF9sZWF2ZXMYUSABKAsyGi5hbm5lYWwucGVlci52MS5SZWFkTGVhdmVzSAASLwoKbGlzdF9oaW50cxhSIAEoCzIZLmFubmVhbC5wZWVyLnYxLkxpc3RIaW50c0gAEjMKDGFza19zY2hlZHVsZRhTIAEoCzIbLmFubmVhbC5wZWVyLnYxLkFza1NjaGVkdWxlSAASNQoNbGVhdmVzX3N1bW1lZBhUIAEoCzIcLmFubmVhbC5wZWVyLnYxLkxlYXZlc1N1bW1lZEgAEjEKC2xlYXZlc19yZWFkGFUgASgLMhouYW5uZWFsLnBlZXIudjEuTGVhdmVzUmVhZEgAEjMKDGhpbnRzX2xpc3RlZBhWIAEoCzIbLmFubmVhbC5wZWVyLnYxLkhpbnRzTGlzdGVkSAASNwoOc2NoZWR1bGVfc3RhdGUYVyABKAsyHS5hbm5lYWwucGVlci52MS5TY2hlZHVsZVN0YXRlSAASLgoJc3Vic2NyaWJlGHggASgLMhkuYW5uZWFsLnBlZXIudjEuU3Vic2NyaWJlSAASMAoKc3Vic2NyaWJlZBh5IAEoCzIaLmFubmVhbC5wZWVyLnYxLlN1YnNjcmliZWRIABIoCgZub3RpZnkYeiABKAsyFi5hbm5lYWwucGVlci52MS5Ob3RpZnlIABI3Cg5jaGVja19ib29rbWFyaxh7IAEoCzIdLmFubmVhbC5wZWVyLnYxLkNoZWNrQm9va21hcmtIABI7ChBib29rbWFya19jaGVja2VkGHwgASgLMh8uYW5uZWFsLnBlZXIudjEuQm9va21hcmtDaGVja2VkSAASKQoGcmVzaWduGIwBIAEoCzIWLmFubmVhbC5wZWVyLnYxLlJlc2lnbkgAEisKB3ByZXBhcmUYjQEgASgLMhcuYW5uZWFsLnBlZXIudjEuUHJlcGFyZUgAEjYKDXJlYWRfYWNjZXB0ZWQYjgEgASgLMhwuYW5uZWFsLnBlZXIudjEuUmVhZEFjY2VwdGVkSAASKQoGYWNjZXB0GI8BIAEoCzIWLmFubmVhbC5wZWVyLnYxLkFjY2VwdEgAEiUKBHZvdGUYkAEgASgLMhQuYW5uZWFsLnBlZXIudjEuVm90ZUgAEisKB3Byb3Bvc2UYkQEgASgLMhcuYW5uZWFsLnBlZXIudjEuUHJvcG9zZUgAEi0KCHByb3Bvc2VkGJIBIAEoCzIYLmFubmVhbC5wZWVyLnYxLlByb3Bvc2VkSAASMgoLYXNrX2JhbGxvdHMYkwEgASgLMhouYW5uZWFsLnBlZXIudjEuQXNrQmFsbG90c0gAEisKB2JhbGxvdHMYlAEgASgLMhcuYW5uZWFsLnBlZXIudjEuQmFsbG90c0gAEjIKC2FjY2VwdF9sb3NzGJsBIAEoCzIaLmFubmVhbC5wZWVyLnYxLkFjY2VwdExvc3NIABI5Cg9jb29yZGluYXRlX3JlYWQYJCABKAsyHi5hbm5lYWwucGVlci52MS5Db29yZGluYXRlUmVhZEgAEjsKEHJlYWRfY29vcmRpbmF0ZWQYJSABKAsyHy5hbm5lYWwucGVlci52MS5SZWFkQ29vcmRpbmF0ZWRIABIzCgxzZXR0bGVfc3RhbXAYJiABKAsyGy5hbm5lYWwucGVlci52MS5TZXR0bGVTdGFtcEgAEjUKDXN0YW1wX3NldHRsZWQYJyABKAsyHC5hbm5lYWwucGVlci52MS5TdGFtcFNldHRsZWRIABIyCgtyZWRpc19zdGF0ZRigASABKAsyGi5hbm5lYWwucGVlci52MS5SZWRpc1N0YXRlSAASPQoRcmVkaXNfc3RhdGVfcmVwbHkYoQEgASgLMh8uYW5uZWFsLnBlZXIudjEuUmVkaXNTdGF0ZVJlcGx5SABCBgoEYm9keSIhCg5TZXNzaW9uTWVzc2FnZRIPCgdwYXlsb2FkGAEgASgMIs8BCgRQaW5nEhYKDmFjY2VwdHNfd3JpdGVzGAIgASgIEg4KBmJlaGluZBgDIAEoCBIoCgVoaW50cxgEIAMoCzIZLmFubmVhbC5wZWVyLnYxLkhpbnRDb3VudBIQCghzdG9wcGluZxgFIAEoCBIUCgx0YWJsZV9kaWdlc3QYBiABKAwSEQoJcmVwYWlyaW5nGAggASgIEisKCWZ1bGxfZGlzaxgMIAEoCzIYLmFubmVhbC5wZWVyLnYxLkZ1bGxEaXNrEg0KBWFsZXJ0GCggASgIIm8KCVN1YnNjcmliZRIMCgRmZWVkGAEgASgNEhAKCGlzX2ZpcnN0GAIgASgIEgsKA2FkZBgDIAMoDBIOCgZyZW1vdmUYBCADKAwSGAoQd2FudHNfY2hlY2twb2ludBgFIAEoCBILCgNydW4YBiABKAEiKwoNQ2hlY2tCb29rbWFyaxILCgNydW4YASABKAESDQoFY291bnQYAiABKAEiIwoPQm9va21hcmtDaGVja2VkEhAKCGlzX2tub3duGAEgASgIIlsKClN1YnNjcmliZWQSEAoIaXNfa25vd24YASABKAgSDQoFZXBvY2gYAiABKAkSEQoJd2F0ZXJtYXJrGAMgASgMEhkKEWV4cGlyZWRfYmVmb3JlX21zGAQgASgBIhcKBk5vdGlmeRINCgVwYXRocxgBIAMoDCJPCghGdWxsRGlzaxISCgpmcmVlX2J5dGVzGAEgASgEEhYKDm1pbl9mcmVlX2J5dGVzGAIgASgEEhcKD2FjY2VwdHNfZGVsZXRlcxgDIAEoCCI6CglIaW50Q291bnQSDgoGdGFyZ2V0GAEgASgJEg0KBWNvdW50GAIgASgNEg4KBnBsYWNlcxgDIAEoDCL2AQoEUG9uZxIWCg5hY2NlcHRzX3dyaXRlcxgCIAEoCBIOCgZiZWhpbmQYAyABKAgSKAoFaGludHMYBCADKAsyGS5hbm5lYWwucGVlci52MS5IaW50Q291bnQSEAoIY2xvY2tfbXMYBSABKAESDwoHd2FsbF9tcxgNIAEoARIRCglhZ3JlZWRfbXMYDiABKAESEAoIc3RvcHBpbmcYBiABKAgSFAoMdGFibGVfZGlnZXN0GAcgASgMEhEKCXJlcGFpcmluZxgIIAEoCBIrCglmdWxsX2Rpc2sYDCABKAsyGC5hbm5lYWwucGVlci52MS5GdWxsRGlzayJzCgRSZWFkEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSEwoLb2JqZWN0X2hhc2gYAyABKAwSEAoIZmFsbGJhY2sYBCABKAgSFgoOcmVzZXJ2ZWRfYnl0ZXMYBSABKA0SDwoHd2FpdF9tcxgGIAEoDSJ+CglSZWFkUmVwbHkSDAoEc2FtZRgBIAEoCBIOCgZvYmplY3QYAiABKAwSFgoOd2l0aGhlbGRfYnl0ZXMYAyABKA0SDwoHZGFtYWdlZBgEIAEoCBIRCgl3YXRlcm1hcmsYBSABKAwSFwoPbWF5X2xhY2tfd3JpdGVzGAYgASgIIj8KB1Jlc2VydmUSDQoFYnl0ZXMYASABKA0SFAoMaXNfZm9yd2FyZGVkGAIgASgIEg8KB3dhaXRfbXMYAyABKA0iWAoJUmVwbGljYXRlEg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCBIOCgZzZW5kZXIYMiABKAki2wEKBVJlbGF5Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnN5bmNlZBgEIAEoCBIxCglyZWNlaXZlcnMYBSADKAsyHi5hbm5lYWwucGVlci52MS5SZWxheS5SZWNlaXZlchISCgp0aW1lb3V0X21zGAYgASgNEg8KB2F3YWl0ZWQYByABKAgSEQoJbGluZ2VyX21zGAggASgNGioKCFJlY2VpdmVyEgwKBG5vZGUYASABKAkSEAoIaGludF9mb3IYAiABKAkiGQoHUmVsYXllZBIOCgZzdG9yZWQYASABKA0iSAoJU3RvcmVIaW50Eg4KBmJ1Y2tldBgBIAEoDBILCgNrZXkYAiABKAwSDgoGb2JqZWN0GAMgASgMEg4KBnRhcmdldBgEIAEoCSIjCgxBY2tub3dsZWRnZWQSEwoLcXVhcmFudGluZWQYASABKAwi/AMKCkNvb3JkaW5hdGUSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIRCgl0b21ic3RvbmUYAyABKAgSDQoFdmFsdWUYBCABKAwSFAoMY29udGVudF90eXBlGAUgASgJEiIKBG1ldGEYBiADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEg4KBnR0bF9tcxgHIAEoBBIPCgdjb250ZXh0GAggASgMEhcKD2NvdmVyc19hbGxfaGVsZBgKIAEoCBIUCgx3cml0ZV9xdW9ydW0YCyABKAkSEgoKdGltZW91dF9tcxgMIAEoDRIVCg1yZXR1cm5fb2JqZWN0GA0gASgIEg4KBnN0cmljdBgOIAEoCBITCgthc19mYWxsYmFjaxgPIAEoCBIUCgxsb2NhbF9yZWdpb24YECABKAkSFAoMbm90X2FmdGVyX21zGBEgASgEEhIKCmhlYWRzX29ubHkYEiABKAgSDQoFc3RhbXAYEyABKAwSEgoKb25seV9zdGFtcBgUIAEoCBIPCgd3aXRuZXNzGBUgASgJEhAKCHdyaXRlX2lkGBYgASgMEhUKDWV4cGlyZXNfYXRfbXMYWiABKAQSKQoIc2libGluZ3MYWyADKAsyFy5hbm5lYWwucGVlci52MS5TaWJsaW5nEg0KBXBhdGNoGFwgASgMImkKB1NpYmxpbmcSDQoFdmFsdWUYASABKAwSFAoMY29udGVudF90eXBlGAIgASgJEiIKBG1ldGEYAyADKAsyFC5hbm5lYWwucGVlci52MS5NZXRhEhUKDWV4cGlyZXNfYXRfbXMYBCABKAQiIwoETWV0YRIMCgRuYW1lGAEgASgJEg0KBXZhbHVlGAIgASgJIq8BCgtDb29yZGluYXRlZBIPCgdjb250ZXh0GAEgASgMEhQKDGNvbnRlbnRfaGFzaBgDIAEoDBIQCghhbnN3ZXJlZBgEIAEoDRINCgVhc2tlZBgFIAEoDRIOCgZvYmplY3QYBiABKAwSDgoGaGludGVkGAcgASgNEhIKCmhlYWRzX29ubHkYCCABKAgSFQoNZXhwaXJlc19hdF9tcxgJIAEoBBINCgVzdGFtcBgKIAEoDCJECgtTZXR0bGVTdGFtcBIQCgh3cml0ZV9pZBgBIAEoDBIPCgdzdGFtcGVkGAIgASgMEhIKCnRpbWVvdXRfbXMYAyABKA0iHwoMU3RhbXBTZXR0bGVkEg8KB3N0YW1wZWQYASABKAwiZgoOQ29vcmRpbmF0ZVJlYWQSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBITCgtyZWFkX3F1b3J1bRgDIAEoCRIOCgZzbG9wcHkYBCABKAgSEgoKdGltZW91dF9tcxgFIAEoDSJlCg9SZWFkQ29vcmRpbmF0ZWQSDgoGb2JqZWN0GAEgASgMEhAKCGFuc3dlcmVkGAIgASgNEg0KBWFza2VkGAMgASgNEg4KBmhpbnRlZBgEIAEoDRIRCglpc19zbG9wcHkYBSABKAgiJgoHSW5zcGVjdBIOCgZidWNrZXQYASABKAwSCwoDa2V5GAIgASgMIioKCUluc3BlY3RlZBINCgVzdGF0ZRgBIAEoCRIOCgZvYmplY3QYAiABKAwijAEKCExpc3RLZXlzEg4KBmJ1Y2tldBgBIAEoDBINCgVzdGFydBgCIAEoDBILCgNlbmQYAyABKAwSDwoHcmV2ZXJzZRgEIAEoCBINCgVsaW1pdBgFIAEoDRIOCgZub3dfbXMYBiABKAESEQoJaGludHNfZm9yGAcgAygJEhEKCXdpdGhfZGVhZBgIIAEoCCJTCgpLZXlzTGlzdGVkEicKBGtleXMYASADKAsyGS5hbm5lYWwucGVlci52MS5MaXN0ZWRLZXkSDAoEbGFzdBgCIAEoDBIOCgZzZXJ2ZWQYAyABKAwiYQoJTGlzdGVkS2V5EgsKA2tleRgBIAEoDBITCgtvYmplY3RfaGFzaBgCIAEoDBIMCgRsaXZlGAMgASgIEhMKC3ZhbHVlX2J5dGVzGAQgASgNEg8KB2hlYWRlcnMYBSABKAwilwEKD0NsdXN0ZXJNZXRhZGF0YRInCgdtZW1iZXJzGAEgAygLMhYuYW5uZWFsLnBlZXIudjEuTWVtYmVyEgoKAmlkGAMgASgJEicKB2xheW91dHMYBiADKAsyFi5hbm5lYWwucGVlci52MS5MYXlvdXQSJgoGc3RhZ2VkGAcgASgLMhYuYW5uZWFsLnBlZXIudjEuU3RhZ2VkIqEBCgZNZW1iZXISCgoCaWQYASABKAkSDwoHdmVyc2lvbhgCIAEoBBINCgVzdGF0ZRgDIAEoCRIMCgRodHRwGAQgASgJEgwKBHBlZXIYBSABKAkSDAoEem9uZRgGIAEoCRIOCgZyZWdpb24YByABKAkSDgoGd2VpZ2h0GAggASgNEgwKBGhvc3QYCSABKAkSEwoLc2hhcmVkX2h0dHAYCiABKAkizgIKBkJ1Y2tldBISCgpnZW5lcmF0aW9uGAEgASgEEgwKBHR5cGUYAiABKAkSMgoLdHRsX3NlY29uZHMYAyABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEigKAXIYBCABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEigKAXcYBSABKAsyHS5hbm5lYWwucGVlci52MS5CdWNrZXRTZXR0aW5nEg4KBmFib3J0cxgGIAEoBBItCgdwcm9taXNlGAcgASgLMhwuYW5uZWFsLnBlZXIudjEuQnVja2V0QmFsbG90EjEKC3Byb3Bvc2VkX2J5GAggASgLMhwuYW5uZWFsLnBlZXIudjEuQnVja2V0QmFsbG90EigKCHByb3Bvc2VkGAkgASgLMhYuYW5uZWFsLnBlZXIudjEuQnVja2V0IjoKDEJ1Y2tldEJhbGxvdBINCgVyb3VuZBgBIAEoDRINCgVub25jZRgCIAEoCRIMCgRub2RlGAMgASgJIj8KDUJ1Y2tldFNldHRpbmcSDwoHdmVyc2lvbhgBIAEoBBIOCgZ3cml0ZXIYAiABKAkSDQoFdmFsdWUYAyABKAkiNwoLVGFibGVSZWNvcmQSDAoEa2luZBgBIAEoCRILCgNrZXkYAiABKAkSDQoFdmFsdWUYAyABKAwihAEKBkdvc3NpcBISCgpjbHVzdGVyX2lkGAEgASgJEiwKB3JlY29yZHMYAiADKAsyGy5hbm5lYWwucGVlci52MS5UYWJsZVJlY29yZBISCgp3YW50c19wYWdlGAMgASgIEhUKDWdyb3VwX2RpZ2VzdHMYBCABKAwSDQoFYWZ0ZXIYBSABKAkijAEKCEdvc3NpcGVkEhIKCmNsdXN0ZXJfaWQYASABKAkSLAoHcmVjb3JkcxgCIAMoCzIbLmFubmVhbC5wZWVyLnYxLlRhYmxlUmVjb3JkEgwKBG5leHQYAyABKAkSDgoGZGlnZXN0GAQgASgMEhIKCmlzX3BhcnRpYWwYBSABKAgSDAoEbG9zcxgGIAEoCSKtAQoLQWNjZXNzVG9rZW4SCgoCaWQYASABKAkSDAoEbmFtZRgCIAEoCRIMCgRyb2xlGAMgASgJEg8KB2J1Y2tldHMYBCADKAkSDAoEaGFzaBgFIAEoDBISCgpjcmVhdGVkX2J5GAYgASgJEhUKDWNyZWF0ZWRfYXRfbXMYByABKAQSFQoNZXhwaXJlc19hdF9tcxgIIAEoBBIVCg1yZXZva2VkX2F0X21zGAkgASgEIk0KEFBlZXJDaGVja1JlcXVlc3QSDgoGYnVja2V0GAEgASgMEgsKA2tleRgCIAEoDBIMCgRkb3RzGAMgASgMEg4KBmJhbGxvdBgEIAEoASIyCg5QZWVyQ2hlY2tSZXBseRINCgV2b3RlcxgBIAEoDBIRCgl3YXRlcm1hcmsYAiABKAwimwEKBlJlcG9ydBIMCgRsaXZlGAEgASgMEhQKDHNldHRsZWRfbmFtZRgCIAEoDBIPCgdzZXR0bGVkGAMgASgMEhIKCndhdGVybWFya3MYBCABKAwSDgoGd2FudGVkGAUgASgMEg0KBWFib3V0GAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKfAQoIUmVwb3J0ZWQSDAoEbGl2ZRgBIAEoDBIUCgxzZXR0bGVkX25hbWUYAiABKAwSDwoHc2V0dGxlZBgDIAEoDBISCgp3YXRlcm1hcmtzGAQgASgMEg8KB2NvbnRlbnQYBSABKAwSDgoGaGludGVkGAYgASgMEhAKCGFyY2hpdmVzGAcgAygMEhcKD3dhbnRlZF9hcmNoaXZlcxgIIAEoDCKjAQoPUmVnaW9uU3RhdGVtZW50Eg8KB3ZlY3RvcnMYASADKAwSNwoHcmVnaW9ucxgCIAMoCzImLmFubmVhbC5wZWVyLnYxLlJlZ2lvblN0YXRlbWVudC5SZWdpb24aRgoGUmVnaW9uEgwKBG5hbWUYASABKAkSFgoOZ2F0aGVyZWRfaW5kZXgYAiABKA0SFgoOY29tcGxldGVfaW5kZXgYAyABKA0iiAEKDVJlbGF5ZWRQcm9vZnMSDgoGdGFibGVzGAEgAygMEjMKBnByb29mcxgCIAMoCzIjLmFubmVhbC5wZWVyLnYxLlJlbGF5ZWRQcm9vZnMuUHJvb2YaMgoFUHJvb2YSCQoBYRgBIAEoCRIJCgFiGAIgASgJEhMKC3RhYmxlX2luZGV4GAMgASgNIjkKB0ZhaWx1cmUSDAoEY29kZRgBIAEoCRIPCgdtZXNzYWdlGAIgASgJEg8KB2RldGFpbHMYAyABKAkyVAoIUGVlckxpbmsSSAoIRXhjaGFuZ2USGy5hbm5lYWwucGVlci52MS5MaW5rTWVzc2FnZRobLmFubmVhbC5wZWVyLnYxLkxpbmtNZXNzYWdlKAEwAWIGcHJvdG8z", [file_anneal_peer_v1_backup, file_anneal_peer_v1_consistent, file_anneal_peer_v1_overview, file_anneal_peer_v1_membership]);
 
 /**
  * At most 128 KiB, with exactly one of its fields.
@@ -728,6 +728,30 @@ export type Frame = Message<"anneal.peer.v1.Frame"> & {
      */
     value: AcceptLoss;
     case: "acceptLoss";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.CoordinateRead coordinate_read = 36;
+     */
+    value: CoordinateRead;
+    case: "coordinateRead";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.ReadCoordinated read_coordinated = 37;
+     */
+    value: ReadCoordinated;
+    case: "readCoordinated";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.SettleStamp settle_stamp = 38;
+     */
+    value: SettleStamp;
+    case: "settleStamp";
+  } | {
+    /**
+     * @generated from field: anneal.peer.v1.StampSettled stamp_settled = 39;
+     */
+    value: StampSettled;
+    case: "stampSettled";
   } | {
     /**
      * @generated from field: anneal.peer.v1.RedisState redis_state = 160;
@@ -1586,6 +1610,19 @@ export type Coordinate = Message<"anneal.peer.v1.Coordinate"> & {
   onlyStamp: boolean;
 
   /**
+   * The receiver stamps the write, and stores it if this replica has accepted the stamp under `write_id`. Otherwise it
+   * answers as to `only_stamp`.
+   *
+   * @generated from field: string witness = 21;
+   */
+  witness: string;
+
+  /**
+   * @generated from field: bytes write_id = 22;
+   */
+  writeId: Uint8Array;
+
+  /**
    * An absolute expiry, which replaces `ttl_ms`.
    *
    * @generated from field: uint64 expires_at_ms = 90;
@@ -1740,6 +1777,142 @@ export const CoordinatedSchema: GenMessage<Coordinated> = /*@__PURE__*/
   messageDesc(file_anneal_peer_v1_peer, 30);
 
 /**
+ * Proposes to a witness how a forwarded write goes on. The first proposal for a write stands.
+ *
+ * @generated from message anneal.peer.v1.SettleStamp
+ */
+export type SettleStamp = Message<"anneal.peer.v1.SettleStamp"> & {
+  /**
+   * @generated from field: bytes write_id = 1;
+   */
+  writeId: Uint8Array;
+
+  /**
+   * From the coordinator, a Frame with its answer to `only_stamp`. Empty from the forwarding node.
+   *
+   * @generated from field: bytes stamped = 2;
+   */
+  stamped: Uint8Array;
+
+  /**
+   * The timeout of the write.
+   *
+   * @generated from field: uint32 timeout_ms = 3;
+   */
+  timeoutMs: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.SettleStamp.
+ * Use `create(SettleStampSchema)` to create a new message.
+ */
+export const SettleStampSchema: GenMessage<SettleStamp> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 31);
+
+/**
+ * @generated from message anneal.peer.v1.StampSettled
+ */
+export type StampSettled = Message<"anneal.peer.v1.StampSettled"> & {
+  /**
+   * The first proposal.
+   *
+   * @generated from field: bytes stamped = 1;
+   */
+  stamped: Uint8Array;
+};
+
+/**
+ * Describes the message anneal.peer.v1.StampSettled.
+ * Use `create(StampSettledSchema)` to create a new message.
+ */
+export const StampSettledSchema: GenMessage<StampSettled> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 32);
+
+/**
+ * Forwards a read to a replica, which never forwards it again. It fails if the object is large.
+ *
+ * @generated from message anneal.peer.v1.CoordinateRead
+ */
+export type CoordinateRead = Message<"anneal.peer.v1.CoordinateRead"> & {
+  /**
+   * @generated from field: bytes bucket = 1;
+   */
+  bucket: Uint8Array;
+
+  /**
+   * @generated from field: bytes key = 2;
+   */
+  key: Uint8Array;
+
+  /**
+   * @generated from field: string read_quorum = 3;
+   */
+  readQuorum: string;
+
+  /**
+   * Fallbacks may answer for replicas that are down.
+   *
+   * @generated from field: bool sloppy = 4;
+   */
+  sloppy: boolean;
+
+  /**
+   * @generated from field: uint32 timeout_ms = 5;
+   */
+  timeoutMs: number;
+};
+
+/**
+ * Describes the message anneal.peer.v1.CoordinateRead.
+ * Use `create(CoordinateReadSchema)` to create a new message.
+ */
+export const CoordinateReadSchema: GenMessage<CoordinateRead> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 33);
+
+/**
+ * @generated from message anneal.peer.v1.ReadCoordinated
+ */
+export type ReadCoordinated = Message<"anneal.peer.v1.ReadCoordinated"> & {
+  /**
+   * The canonical merge of the answers, or empty if no replica has the key.
+   *
+   * @generated from field: bytes object = 1;
+   */
+  object: Uint8Array;
+
+  /**
+   * @generated from field: uint32 answered = 2;
+   */
+  answered: number;
+
+  /**
+   * @generated from field: uint32 asked = 3;
+   */
+  asked: number;
+
+  /**
+   * The number of fallbacks among `answered`.
+   *
+   * @generated from field: uint32 hinted = 4;
+   */
+  hinted: number;
+
+  /**
+   * The quorum was met only with fallbacks.
+   *
+   * @generated from field: bool is_sloppy = 5;
+   */
+  isSloppy: boolean;
+};
+
+/**
+ * Describes the message anneal.peer.v1.ReadCoordinated.
+ * Use `create(ReadCoordinatedSchema)` to create a new message.
+ */
+export const ReadCoordinatedSchema: GenMessage<ReadCoordinated> = /*@__PURE__*/
+  messageDesc(file_anneal_peer_v1_peer, 34);
+
+/**
  * @generated from message anneal.peer.v1.Inspect
  */
 export type Inspect = Message<"anneal.peer.v1.Inspect"> & {
@@ -1759,7 +1932,7 @@ export type Inspect = Message<"anneal.peer.v1.Inspect"> & {
  * Use `create(InspectSchema)` to create a new message.
  */
 export const InspectSchema: GenMessage<Inspect> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 31);
+  messageDesc(file_anneal_peer_v1_peer, 35);
 
 /**
  * @generated from message anneal.peer.v1.Inspected
@@ -1783,7 +1956,7 @@ export type Inspected = Message<"anneal.peer.v1.Inspected"> & {
  * Use `create(InspectedSchema)` to create a new message.
  */
 export const InspectedSchema: GenMessage<Inspected> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 32);
+  messageDesc(file_anneal_peer_v1_peer, 36);
 
 /**
  * Asks for the first keys of a range, from all partitions that the receiver may serve.
@@ -1851,7 +2024,7 @@ export type ListKeys = Message<"anneal.peer.v1.ListKeys"> & {
  * Use `create(ListKeysSchema)` to create a new message.
  */
 export const ListKeysSchema: GenMessage<ListKeys> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 33);
+  messageDesc(file_anneal_peer_v1_peer, 37);
 
 /**
  * @generated from message anneal.peer.v1.KeysListed
@@ -1884,7 +2057,7 @@ export type KeysListed = Message<"anneal.peer.v1.KeysListed"> & {
  * Use `create(KeysListedSchema)` to create a new message.
  */
 export const KeysListedSchema: GenMessage<KeysListed> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 34);
+  messageDesc(file_anneal_peer_v1_peer, 38);
 
 /**
  * @generated from message anneal.peer.v1.ListedKey
@@ -1927,7 +2100,7 @@ export type ListedKey = Message<"anneal.peer.v1.ListedKey"> & {
  * Use `create(ListedKeySchema)` to create a new message.
  */
 export const ListedKeySchema: GenMessage<ListedKey> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 35);
+  messageDesc(file_anneal_peer_v1_peer, 39);
 
 /**
  * The value of the record of the kind "cluster". Its key is empty, and the members are sorted by id.
@@ -1963,7 +2136,7 @@ export type ClusterMetadata = Message<"anneal.peer.v1.ClusterMetadata"> & {
  * Use `create(ClusterMetadataSchema)` to create a new message.
  */
 export const ClusterMetadataSchema: GenMessage<ClusterMetadata> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 36);
+  messageDesc(file_anneal_peer_v1_peer, 40);
 
 /**
  * @generated from message anneal.peer.v1.Member
@@ -2027,7 +2200,7 @@ export type Member = Message<"anneal.peer.v1.Member"> & {
  * Use `create(MemberSchema)` to create a new message.
  */
 export const MemberSchema: GenMessage<Member> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 37);
+  messageDesc(file_anneal_peer_v1_peer, 41);
 
 /**
  * The value of a record of the kind "bucket". Its key is the name of the bucket.
@@ -2096,7 +2269,7 @@ export type Bucket = Message<"anneal.peer.v1.Bucket"> & {
  * Use `create(BucketSchema)` to create a new message.
  */
 export const BucketSchema: GenMessage<Bucket> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 38);
+  messageDesc(file_anneal_peer_v1_peer, 42);
 
 /**
  * A ballot in the decision about the next generation of a bucket.
@@ -2125,7 +2298,7 @@ export type BucketBallot = Message<"anneal.peer.v1.BucketBallot"> & {
  * Use `create(BucketBallotSchema)` to create a new message.
  */
 export const BucketBallotSchema: GenMessage<BucketBallot> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 39);
+  messageDesc(file_anneal_peer_v1_peer, 43);
 
 /**
  * The latest change of one property of a bucket.
@@ -2156,7 +2329,7 @@ export type BucketSetting = Message<"anneal.peer.v1.BucketSetting"> & {
  * Use `create(BucketSettingSchema)` to create a new message.
  */
 export const BucketSettingSchema: GenMessage<BucketSetting> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 40);
+  messageDesc(file_anneal_peer_v1_peer, 44);
 
 /**
  * One record of the gossiped table. The value is a ClusterMetadata, a Bucket, an AccessToken, a HistoryEntry and so on, by the kind.
@@ -2185,7 +2358,7 @@ export type TableRecord = Message<"anneal.peer.v1.TableRecord"> & {
  * Use `create(TableRecordSchema)` to create a new message.
  */
 export const TableRecordSchema: GenMessage<TableRecord> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 41);
+  messageDesc(file_anneal_peer_v1_peer, 45);
 
 /**
  * Sends records of the gossiped table, or asks for a page of it. The response follows once the sent records are durable.
@@ -2231,7 +2404,7 @@ export type Gossip = Message<"anneal.peer.v1.Gossip"> & {
  * Use `create(GossipSchema)` to create a new message.
  */
 export const GossipSchema: GenMessage<Gossip> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 42);
+  messageDesc(file_anneal_peer_v1_peer, 46);
 
 /**
  * @generated from message anneal.peer.v1.Gossiped
@@ -2285,7 +2458,7 @@ export type Gossiped = Message<"anneal.peer.v1.Gossiped"> & {
  * Use `create(GossipedSchema)` to create a new message.
  */
 export const GossipedSchema: GenMessage<Gossiped> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 43);
+  messageDesc(file_anneal_peer_v1_peer, 47);
 
 /**
  * An access token, without its secret. Of two records with one id, a revoked one wins.
@@ -2356,7 +2529,7 @@ export type AccessToken = Message<"anneal.peer.v1.AccessToken"> & {
  * Use `create(AccessTokenSchema)` to create a new message.
  */
 export const AccessTokenSchema: GenMessage<AccessToken> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 44);
+  messageDesc(file_anneal_peer_v1_peer, 48);
 
 /**
  * Asks a replica to vote on versions that may be resurrected.
@@ -2394,7 +2567,7 @@ export type PeerCheckRequest = Message<"anneal.peer.v1.PeerCheckRequest"> & {
  * Use `create(PeerCheckRequestSchema)` to create a new message.
  */
 export const PeerCheckRequestSchema: GenMessage<PeerCheckRequest> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 45);
+  messageDesc(file_anneal_peer_v1_peer, 49);
 
 /**
  * @generated from message anneal.peer.v1.PeerCheckReply
@@ -2421,7 +2594,7 @@ export type PeerCheckReply = Message<"anneal.peer.v1.PeerCheckReply"> & {
  * Use `create(PeerCheckReplySchema)` to create a new message.
  */
 export const PeerCheckReplySchema: GenMessage<PeerCheckReply> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 46);
+  messageDesc(file_anneal_peer_v1_peer, 50);
 
 /**
  * Gossips reports and watermarks; docs/internals/watermarks.md explains both.
@@ -2497,7 +2670,7 @@ export type Report = Message<"anneal.peer.v1.Report"> & {
  * Use `create(ReportSchema)` to create a new message.
  */
 export const ReportSchema: GenMessage<Report> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 47);
+  messageDesc(file_anneal_peer_v1_peer, 51);
 
 /**
  * The receiver's state after merging a Report. Fields of the same name have the same meaning.
@@ -2557,7 +2730,7 @@ export type Reported = Message<"anneal.peer.v1.Reported"> & {
  * Use `create(ReportedSchema)` to create a new message.
  */
 export const ReportedSchema: GenMessage<Reported> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 48);
+  messageDesc(file_anneal_peer_v1_peer, 52);
 
 /**
  * The content of a `regions` fact in an anti-entropy session.
@@ -2583,7 +2756,7 @@ export type RegionStatement = Message<"anneal.peer.v1.RegionStatement"> & {
  * Use `create(RegionStatementSchema)` to create a new message.
  */
 export const RegionStatementSchema: GenMessage<RegionStatement> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 49);
+  messageDesc(file_anneal_peer_v1_peer, 53);
 
 /**
  * @generated from message anneal.peer.v1.RegionStatement.Region
@@ -2614,7 +2787,7 @@ export type RegionStatement_Region = Message<"anneal.peer.v1.RegionStatement.Reg
  * Use `create(RegionStatement_RegionSchema)` to create a new message.
  */
 export const RegionStatement_RegionSchema: GenMessage<RegionStatement_Region> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 49, 0);
+  messageDesc(file_anneal_peer_v1_peer, 53, 0);
 
 /**
  * The content of a `proofs` fact in an anti-entropy session.
@@ -2640,7 +2813,7 @@ export type RelayedProofs = Message<"anneal.peer.v1.RelayedProofs"> & {
  * Use `create(RelayedProofsSchema)` to create a new message.
  */
 export const RelayedProofsSchema: GenMessage<RelayedProofs> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 50);
+  messageDesc(file_anneal_peer_v1_peer, 54);
 
 /**
  * Nodes `a` and `b` were equal up to the counters of a table.
@@ -2669,7 +2842,7 @@ export type RelayedProofs_Proof = Message<"anneal.peer.v1.RelayedProofs.Proof"> 
  * Use `create(RelayedProofs_ProofSchema)` to create a new message.
  */
 export const RelayedProofs_ProofSchema: GenMessage<RelayedProofs_Proof> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 50, 0);
+  messageDesc(file_anneal_peer_v1_peer, 54, 0);
 
 /**
  * @generated from message anneal.peer.v1.Failure
@@ -2701,7 +2874,7 @@ export type Failure = Message<"anneal.peer.v1.Failure"> & {
  * Use `create(FailureSchema)` to create a new message.
  */
 export const FailureSchema: GenMessage<Failure> = /*@__PURE__*/
-  messageDesc(file_anneal_peer_v1_peer, 51);
+  messageDesc(file_anneal_peer_v1_peer, 55);
 
 /**
  * The peer protocol. After the handshake, requests and responses are frames, multiplexed by id. All frames of one

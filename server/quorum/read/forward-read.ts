@@ -1,0 +1,66 @@
+/** Both ends of the request that passes a whole read to a replica (docs/decisions/0099-one-message.md). */
+
+import { DecodeError } from '../../../core/errors.ts'
+import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
+import { noteWait } from '../../../core/trace.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
+import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
+import type { Body } from '../../peers/codec/frames.ts'
+import type { CoordinatorContext } from '../coordinator-context.ts'
+import { preferredFirst } from '../preferred-replicas.ts'
+import { parseQuorum } from '../quorum.ts'
+import type { KeyRead, KeyReadResult } from './key-read.ts'
+
+/** The least time that a replica gets before this node reads without it. */
+const patienceMsMin = 100
+
+/** Returns the replica of this region that should coordinate a read, or undefined if this node should. */
+export function chooseReader(context: CoordinatorContext, { key, atLeast }: KeyRead) {
+  const { selfId, cluster, peers, slowPeers } = context
+  const replicas = context.replicasOf(key)
+  if (replicas.includes(selfId) || atLeast !== null) return undefined
+  const isFit = (id: string) => peers.isUp(id) && !cluster.isFar(id) && !slowPeers.has(id)
+  return preferredFirst(context, replicas.filter(isFit))[0]
+}
+
+/** Lets a replica coordinate a read. Resolves with null if it fails or is slow, whatever the cause. */
+export async function forwardRead(
+  { peers, slowPeers, clock, deadlines }: CoordinatorContext,
+  reader: string,
+  { key, r, sloppy, timeoutMs, trace }: KeyRead
+): Promise<KeyReadResult | null> {
+  const request = {
+    kind: 'coordinateRead',
+    bucket: key.bucket,
+    key: key.key,
+    readQuorum: String(r),
+    sloppy,
+    timeoutMs: Math.ceil(timeoutMs)
+  } as const
+  const sentMs = clock.monotonic()
+  const reading = peers.ask(reader, 'small', request, timeoutMs, { trace }).then((outcome) => {
+    // Late answers count too. Otherwise the estimate could not follow a rising load.
+    if (outcome.kind === 'readCoordinated') slowPeers.reading.observe(clock.monotonic() - sentMs)
+    return outcome
+  })
+  const patienceMs = Math.min(timeoutMs / 3, Math.max(patienceMsMin, 2 * slowPeers.reading.boundMs))
+  noteWait(trace, reader)
+  const outcome = await withTimeLimit(deadlines, patienceMs, reading)
+  if (outcome === tooLate) slowPeers.add(reader)
+  if (outcome === tooLate || outcome.kind !== 'readCoordinated') return null
+  try {
+    return {
+      ...outcome,
+      versions: outcome.object.length === 0 ? [] : decodeForeignObject(outcome.object)
+    }
+  } catch (thrown) {
+    if (thrown instanceof DecodeError) return null
+    throw thrown
+  }
+}
+
+/** Decodes a forwarded read. Errors: `bad_parameter`. */
+export function acceptForwardedRead(request: Body<'coordinateRead'>): KeyRead {
+  const key = keyOf(request.bucket, request.key)
+  return { ...request, key, r: parseQuorum(request.readQuorum), atLeast: null, isForwarded: true }
+}
