@@ -31,10 +31,7 @@ const gibi = 1024 * mebi
 /** The program, its threads, the least young heap, the Merkle trees, and memory that malloc has not returned. */
 const fixedBytes = 160 * mebi
 const youngHeapBytesMin = 48 * mebi
-/**
- * From this budget on, the young heap is twice as large, so that fewer requests are in flight during a collection. The limit
- * of the old heap is at least this too, because V8 collects all garbage far more often under a tighter one (decision 0019).
- */
+/** From this budget on, the young heap is twice as large, so that fewer requests are in flight during a collection. */
 const largeBudgetBytes = 2 * gibi
 /** V8 ends a thread that reaches the limit, so a small budget does not lower it further. */
 const oldHeapBytesMin = 192 * mebi
@@ -44,8 +41,7 @@ const writeBufferBytesMax = 256 * mebi
 /** Divides `storage.memory` among its consumers. Memory is used only when the load needs it. */
 export function memoryBudget(storage: Config['storage']): MemoryBudget {
   const totalBytes = storage.memory ?? defaultMemory(totalmem(), process.constrainedMemory())
-  const isLarge = totalBytes >= largeBudgetBytes
-  const extraYoungBytes = isLarge ? youngHeapBytesMin : 0
+  const extraYoungBytes = totalBytes >= largeBudgetBytes ? youngHeapBytesMin : 0
   const divisible = Math.max(totalBytes - fixedBytes - extraYoungBytes, totalBytes / 4)
   const share = (percent: number, bytesMax: number) =>
     Math.min(Math.floor((divisible * percent) / 100), bytesMax)
@@ -53,7 +49,7 @@ export function memoryBudget(storage: Config['storage']): MemoryBudget {
   return {
     totalBytes,
     youngHeapBytes: youngHeapBytesMin + extraYoungBytes,
-    oldHeapBytes: Math.max(share(24, 4 * gibi), isLarge ? largeBudgetBytes : oldHeapBytesMin),
+    oldHeapBytes: Math.max(share(24, 4 * gibi), oldHeapBytesMin),
     requestBytes: share(15, gibi),
     stagedBytes: share(4, 32 * mebi),
     writeBufferBytes: storage.writeBufferBytes ?? share(26, writeBufferBytesMax),
