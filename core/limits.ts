@@ -55,7 +55,7 @@ export const leavesPerPartition = 1024
 export const treeFanOut = 16
 export const leavesPerNode = 4
 
-/** The most members of a cluster, including removed ones. */
+/** The most members of a cluster. Those that have left or were removed do not count. */
 export const membersMax = 1024
 
 /** The most replicas of a key, in total or in one region. */

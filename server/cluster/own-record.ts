@@ -1,5 +1,5 @@
 import { formatCounts } from '../../core/change-steps.ts'
-import { membersMax } from '../../core/limits.ts'
+import { membersMax, metadataMembersMax } from '../../core/limits.ts'
 import type { Log } from '../../core/ports.ts'
 import { compareMembers, type Member } from '../../ring/member.ts'
 import { unnamedRegion } from '../../ring/replication.ts'
@@ -17,6 +17,7 @@ interface Cluster {
   readonly metadata: ClusterMetadata
   readonly ring: Ring
   readonly self: Member | undefined
+  readonly others: readonly Member[]
   readonly isMisplaced: boolean
   putMember(member: Member): void
 }
@@ -58,7 +59,7 @@ export class OwnRecord {
     const isMember = ring.memberIds.includes(self.id)
     const { host, zone, region, weight } = known
     const fixed = isMember ? { host, zone, region, weight } : {}
-    const isBack = known.state === 'left' && !this.#wasMember
+    const isBack = known.state === 'left' && !this.#wasMember && this.#hasRoom()
     const state = isMember ? 'normal' : isBack ? 'joining' : known.state
     if (metadata.id !== null) this.#warnOfSettings(isMember)
     const wanted = { ...known, ...self, ...fixed, state }
@@ -69,14 +70,23 @@ export class OwnRecord {
   #create(): void {
     const { self, log } = this.#settings
     const { members, id } = this.#cluster.metadata
-    if (members.size >= membersMax) {
-      return this.#logOnce('error', 'cannot join: too many members, counting removed ones')
+    if (members.size >= metadataMembersMax) {
+      const problem = `cannot join: the cluster has used up its ${metadataMembersMax} node ids`
+      return this.#logOnce('error', `${problem}; reuse the id of a node that has left`)
     }
+    if (!this.#hasRoom()) return
     if (id !== null) {
       const advice = `run \`anneal node join ${self.id}\` and \`anneal node commit\`, or set cluster.autoJoin`
       log.info({ member: self.id }, `this node waits to join the cluster: ${advice}`)
     }
     this.#cluster.putMember({ ...self, state: 'joining', version: 0 })
+  }
+
+  /** Whether the cluster can take another member. Logs an error if not. */
+  #hasRoom(): boolean {
+    if (this.#cluster.others.length < membersMax) return true
+    this.#logOnce('error', `cannot join: the cluster has ${membersMax} members; remove one first`)
+    return false
   }
 
   #warnOfSettings(isMember: boolean): void {
