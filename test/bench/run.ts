@@ -1,5 +1,6 @@
 /** `npm run bench -- NAME`: the benchmarks that start their own clusters. docs/how-to/benchmark.md describes them. */
 import { Command } from 'commander'
+import { registerBackgroundBench } from './background.ts'
 import { registerCompareBench } from './compare/command.ts'
 import { registerFillBench } from './fill/command.ts'
 import { registerRegionsBench } from './regions/command.ts'
@@ -9,6 +10,7 @@ import { registerScaleBench } from './scale.ts'
 const bench = new Command('npm run bench --')
 registerCompareBench(bench)
 registerScaleBench(bench)
+registerBackgroundBench(bench)
 registerRepairBench(bench)
 registerFillBench(bench)
 registerRegionsBench(bench)
