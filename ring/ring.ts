@@ -1,6 +1,8 @@
 import { assert } from '../core/assert.ts'
 import { ByteWriter, toHex } from '../core/bytes.ts'
+import { getOrCreate } from '../core/get-or-create.ts'
 import { hash64 } from '../core/hash.ts'
+import { chooseFallbacks, smallRegionMembersMax } from './fallbacks.ts'
 import { hasReached, includesMember, type Layout, layoutsSince, type Placement } from './layout.ts'
 import type { Member } from './member.ts'
 import { countedRegion, type Replication } from './replication.ts'
@@ -35,7 +37,12 @@ export interface Ring {
   pending(partition: number): readonly string[]
   /** Whether the node is a replica or a pending one. */
   holds(partition: number, id: string): boolean
-  /** The members of the layouts in force: the replicas, then the fallbacks on other hosts, then those beside a replica. */
+  /** Whether the cluster is too large for every member to work with every other. See docs/decisions/0100-circles.md. */
+  readonly isLarge: boolean
+  /**
+   * The replicas, then the fallbacks on other hosts, then those beside a replica. Every member of the layouts in force is a
+   * fallback, unless the cluster is large.
+   */
   preferenceList(partition: number): readonly string[]
   /** The host of a member. A node outside the layouts is its own host. */
   readonly hostOf: (id: string) => string
@@ -115,9 +122,14 @@ function tablesOf(
   const members = [...inForce, filling ?? newest].flatMap((layout) => layout.members)
   const byId = new Map(members.map((member) => [member.id, member]))
   const hostOf = (id: string) => byId.get(id)?.host ?? id
+  const regionOf = (id: string) => countedRegion(newest.replication, byId.get(id))
+  const regions = [...Map.groupBy(fallbacks, regionOf).values()]
+  const isLarge = regions.some(({ length }) => length > smallRegionMembersMax)
+  const listsByReplicas = new Map<string, readonly string[]>()
   return {
     inForce,
     filling,
+    isLarge,
     replication: newest.replication,
     owners: replicas.flatMap((ids) => ids.slice(0, 1)),
     replicas: (partition: number) => replicas[partition] ?? [],
@@ -126,12 +138,18 @@ function tablesOf(
       replicas[partition]?.includes(id) === true || pending[partition]?.includes(id) === true,
     preferenceList: (partition: number) => {
       const first = replicas[partition] ?? []
+      if (isLarge) {
+        return getOrCreate(listsByReplicas, first.join(), () => [
+          ...first,
+          ...regions.flatMap((ids) => chooseFallbacks(ids, first, hostOf))
+        ])
+      }
       const taken = new Set(first.map(hostOf))
       const others = rotate(fallbacks, partition)
       return [...new Set([...first, ...others.filter((id) => !taken.has(hostOf(id))), ...others])]
     },
     hostOf,
-    regionOf: (id: string) => countedRegion(newest.replication, byId.get(id))
+    regionOf
   }
 }
 

@@ -31,10 +31,14 @@ const exactChangesMax = 64
 const roundingWrites = 4096
 const roundingMs = 1000
 
-/** The kind of these records in the gossiped table. The key is the slot, a decimal number. */
+/**
+ * The kind of these records in the gossiped table. The key is the slot, a decimal number. They are quiet, because each replica
+ * notes its own collections, and a watch that needs them fetches them from a quorum.
+ */
 export const collectedKind = {
   name: 'collected',
   recordsMax: slots,
+  isQuiet: true,
   encode({ dots, expiryMs, omittedMs }: Collected): Uint8Array {
     const writer = new ByteWriter().varint(expiryMs).varint(omittedMs)
     for (const [id, { counter, timeMs }] of sortedByKey(dots)) {
@@ -81,7 +85,8 @@ interface CollectedRecords {
 
 /**
  * Records which deletes have been collected, so that a watch can tell whether a scan still finds all changes since its
- * cursor. Every node holds the records, so they outlive the disks and the members that did the collecting.
+ * cursor. A node fetches the records when it links with a peer and during a membership change, so they outlive the disks and
+ * the members that did the collecting.
  */
 export class CollectedDeletes {
   readonly #records: CollectedRecords

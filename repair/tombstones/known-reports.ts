@@ -49,6 +49,11 @@ export class KnownReports {
     return this.archives.isArchivedIn(this.#table, id) ? ended : (this.#table.get(id)?.upTo ?? null)
   }
 
+  /** Whether a report says that a hint holds a write of the partition. */
+  hasHintsIn(partition: number): boolean {
+    return this.#vectorsOf(this.#table).lowered.has(partition)
+  }
+
   /** Merges reports into the table, except archives that this node has yet to fetch. */
   learn(reports: ReportTable): void {
     const before = this.#table

@@ -81,12 +81,12 @@ export class RemoteHints {
     }
   }
 
-  /** Whether all these members have answered about the incarnation since this node started. */
-  isKnownOf(id: Incarnation, members: readonly string[]): boolean {
-    return members.every((member) => this.#holder(member).answered.has(id))
+  /** Whether the member has answered about the incarnation since this node started. */
+  hasAnswered(member: string, id: Incarnation): boolean {
+    return this.#holder(member).answered.has(id)
   }
 
-  /** Makes `isKnownOf` wait for the answers to new questions. */
+  /** Makes `hasAnswered` wait for the answers to new questions. */
   forgetAnswers(id: Incarnation): void {
     for (const { answered, asked } of this.#holders.values()) {
       answered.delete(id)

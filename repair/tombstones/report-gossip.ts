@@ -13,6 +13,7 @@ import { Reporter } from './reporter.ts'
 
 export interface ReportGossipOptions extends ReportExchangeOptions {
   readonly isUp: (peer: string) => boolean
+  readonly isInCircle: (peer: string) => boolean
   readonly regionOf: (id: string) => string
   readonly clock: Pick<Clock, 'monotonic'>
   readonly timers: Timers
@@ -28,8 +29,8 @@ const gossipEveryMs = { updates: 30_000, idle: 900_000 }
 /**
  * Spreads reports, archives and watermarks. A node learns at its first contact that it is behind.
  *
- * Updates go to a node's *partners*: its own region, and one node of each other region. That node passes them on
- * within its region.
+ * Updates go to a node's *partners*: its circle and its successor within its region, and one node of each other region. They
+ * pass the updates on.
  */
 export class ReportGossip {
   readonly #options: ReportGossipOptions
@@ -127,28 +128,32 @@ export class ReportGossip {
     this.schedulePoll()
   }
 
-  /** The nodes of this region that are up, and the counterpart in each other region. The salt is this node's place in its own. */
+  /** The partners that are up. The salt for another region is this node's place in its own. The successors connect all circles. */
   #partners(): Set<string> {
-    const { selfId, members, isUp, regionOf } = this.#options
+    const { selfId, members, isUp, isInCircle, regionOf } = this.#options
     const regions = Map.groupBy([selfId, ...members().others].sort(), regionOf)
     const near = regions.get(regionOf(selfId)) ?? []
     regions.delete(regionOf(selfId))
     const far = [...regions.values()].flatMap(
       (ids) => counterpart(ids, near.indexOf(selfId), isUp) ?? []
     )
-    return new Set([...near.filter(isUp), ...far])
+    const successor = counterpart(near, near.indexOf(selfId), isUp)
+    return new Set([
+      ...near.filter((id) => id === successor || isInCircle(id)).filter(isUp),
+      ...far
+    ])
   }
 
   /** The members whose last contact is too old. */
   #due(ageMs: Record<'updates' | 'idle', number>, partners: ReadonlySet<string>): string[] {
-    const { members, watermarks, clock, isUp } = this.#options
-    const { awaitsAnswers } = this.#reporter
+    const { members, watermarks, clock, isUp, isInCircle } = this.#options
+    const { awaited } = this.#reporter
     return members().others.filter((peer) => {
       const contact = this.#contacts.get(peer)
       if (contact === undefined || !isUp(peer)) return true
       const sinceMs = clock.monotonic() - contact.atMs
-      if (awaitsAnswers) return sinceMs >= ageMs.updates
-      if (!partners.has(peer)) return sinceMs >= gossipEveryMs.idle
+      if (awaited.includes(peer)) return sinceMs >= ageMs.updates
+      if (!partners.has(peer)) return isInCircle(peer) && sinceMs >= gossipEveryMs.idle
       return sinceMs >= ageMs[contact.table === watermarks.reports.table ? 'idle' : 'updates']
     })
   }

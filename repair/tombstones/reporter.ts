@@ -18,6 +18,11 @@ export interface ReporterOptions {
   readonly remoteHints: RemoteHints
   /** `others` may hold hints. `removed` are the nodes that are dead or have left. */
   readonly members: () => Readonly<Record<'others' | 'removed', readonly string[]>>
+  /**
+   * The partitions in which a member that has not answered may hold hints: with this node's writes if `isOwn`, otherwise with
+   * any. Null if a report must wait for the answer.
+   */
+  readonly partitionsAwaiting: (member: string, isOwn: boolean) => readonly number[] | null
 }
 
 const archiveEntriesMin = 16
@@ -28,6 +33,8 @@ export class Reporter {
   readonly #options: ReporterOptions
   readonly #reports: KnownReports
   readonly #placeholders = new Map<string, Incarnation>()
+  /** The results of `#partitionsHeldBy`, by incarnation and member. */
+  readonly #held = new Map<string, number[] | null>()
 
   constructor(options: ReporterOptions, reports: KnownReports) {
     this.#options = options
@@ -60,13 +67,14 @@ export class Reporter {
     return found
   }
 
-  /** Whether answers of the other members could raise a report of this node. */
-  get awaitsAnswers(): boolean {
-    const { dotGenerator, remoteHints, members } = this.#options
-    const hinted = [...remoteHints.least(members().others).values()]
-    return this.unsettled()
-      .keys()
-      .some((id) => id !== dotGenerator.incarnation || hinted.some((dots) => dots.has(id)))
+  /** The members whose next answer could raise a report of this node. */
+  get awaited(): string[] {
+    const { remoteHints, members } = this.#options
+    const ids = [...this.unsettled().keys()]
+    return members().others.filter((peer) => {
+      const hinted = [...remoteHints.least([peer]).values()]
+      return ids.some((id) => this.#owesAnswer(peer, id) || hinted.some((dots) => dots.has(id)))
+    })
   }
 
   report(): void {
@@ -77,22 +85,23 @@ export class Reporter {
     const hints = local && meetHintedDots(local, remoteHints.least(others))
     const table = new Map([[this.#placeholderOf(selfId), plainReport(selfId, 0)]])
     for (const [id, member] of unsettled) {
-      const isRunning = id === dotGenerator.incarnation
-      // This node tracks the hints of its running incarnation. For the others it must ask.
-      const areHintsKnown = isRunning || remoteHints.isKnownOf(id, others)
+      const silent = others.filter((peer) => this.#owesAnswer(peer, id))
       if (this.#reports.orphans.has(id)) {
         // The first answers only show that no member runs the orphan. The next ones locate its hints.
-        if (areHintsKnown) table.set(id, plainReport(member, 0))
+        if (silent.length === 0) table.set(id, plainReport(member, 0))
         else mark('an orphan waits until its hints are located')
         continue
       }
-      const last = isRunning ? dotGenerator.counter : ended
-      const upTo = hints !== null && areHintsKnown ? remoteHints.settledUpTo(id, last) : 0
+      const last = id === dotGenerator.incarnation ? dotGenerator.counter : ended
+      const unknown = silent.flatMap((peer) => this.#partitionsHeldBy(peer, id))
+      const isBounded = unknown.every((partition) => partition !== null)
+      const upTo = hints !== null && isBounded ? remoteHints.settledUpTo(id, last) : 0
       const lower = new Map<number, number>()
       for (const [partition, counters] of hints ?? []) {
         const least = counters.get(id)
         if (least !== undefined && least <= upTo) lower.set(partition, least - 1)
       }
+      if (isBounded && upTo > 0) for (const partition of unknown) lower.set(partition, 0)
       table.set(id, { member, upTo, lower })
     }
     this.#reports.learn(table)
@@ -121,6 +130,28 @@ export class Reporter {
     }
     this.#reports.learn(created)
     return created.size > 0
+  }
+
+  /** This node tracks the hints of its running incarnation. For the others it must ask. */
+  #owesAnswer(peer: string, id: Incarnation): boolean {
+    const { dotGenerator, remoteHints } = this.#options
+    return id !== dotGenerator.incarnation && !remoteHints.hasAnswered(peer, id)
+  }
+
+  /**
+   * The partitions in which a member that has not answered may hold hints with the writes of an ended incarnation; null if that
+   * could be any. It may have been a fallback in an earlier ring, so the partitions that hints held down in the last report count
+   * too. The first result stays, because a later ring gives the member other partitions, but none of these writes.
+   */
+  #partitionsHeldBy(peer: string, id: Incarnation): number[] | null {
+    const { dotGenerator, partitionsAwaiting } = this.#options
+    const lowered = this.#reports.table.get(id)?.lower.keys() ?? []
+    const held =
+      this.#held.get(id + peer) ??
+      partitionsAwaiting(peer, dotGenerator.ended.includes(id))?.concat(...lowered) ??
+      null
+    this.#held.set(id + peer, held)
+    return held
   }
 
   /** The id of an entry that shows that the member reports, even if it never writes. */

@@ -24,6 +24,8 @@ import { CollectionWait, DueBacklog } from './due-backlog.ts'
 
 export interface TombstoneCollectorOptions extends CollectionRuleOptions {
   readonly store: Store
+  /** The partition's Merkle tree. */
+  readonly treeOf: (partition: number) => { changes: number }
   /** The cluster's time, or 0 while it is unconfirmed. */
   readonly agreedMs: () => number
   readonly partitions: number
@@ -240,6 +242,8 @@ export class TombstoneCollector {
     const wait = new CollectionWait()
     this.counters.visited++
     this.#isChangingRow = true
+    const tree = this.#options.treeOf(this.#partitionOf(entry))
+    const { changes } = tree
     try {
       const { row, result } = store.shrink(entry.key, (current) => {
         if (current === null || !belongsTo(entry, current)) return { next: null, result: false }
@@ -250,6 +254,8 @@ export class TombstoneCollector {
       return result
     } finally {
       this.#isChangingRow = false
+      // Every replica makes this change by itself, so it is no reason for a session.
+      tree.changes = changes
     }
   }
 

@@ -5,7 +5,7 @@ import { compareById } from '../../core/order.ts'
 import type { Log } from '../../core/ports.ts'
 import type { Layout } from '../../ring/layout.ts'
 import { hasFixedAddress, type Member, nextVersion } from '../../ring/member.ts'
-import { memberIn, type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
+import { allPartitions, memberIn, type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
 import { firstGeneration, type Generation, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { accessTokenKind, type TokenRecord } from './access/token-record.ts'
 import { Absentees } from './buckets/absentees.ts'
@@ -54,6 +54,8 @@ export class ClusterState {
   #ring: Ring
   /** The records as `memberIn` describes them. */
   #members: ReadonlyMap<string, Member>
+  /** See `isInCircle`. Null until it is needed in the current ring. */
+  #circle: ReadonlySet<string> | null = null
   readonly #ownRecord: OwnRecord
   readonly #epochListeners: ((next: Ring, layouts: readonly Layout[]) => void)[] = []
 
@@ -99,6 +101,14 @@ export class ClusterState {
   /** A hash of the metadata alone, as 32 hexadecimal digits. */
   get digest(): string {
     return toHex(hash128(this.#encoded.value))
+  }
+
+  /**
+   * The digest that heartbeats compare. Quiet records count only during a membership change, because the new replicas must
+   * have them before the former ones leave.
+   */
+  get heartbeatDigest(): Uint8Array {
+    return this.#ring.phase === 'settled' ? this.table.urgentDigest : this.table.digest
   }
 
   get ring(): Ring {
@@ -174,6 +184,20 @@ export class ClusterState {
   /** Whether the member is in another region. */
   isFar(id: string): boolean {
     return this.member(id)?.region !== this.self?.region
+  }
+
+  /**
+   * Whether this node does regular background work with the peer. In a large cluster, its *circle* has the replicas and the
+   * fallbacks of its own partitions. In a small one, it has every node.
+   */
+  readonly isInCircle = (id: string): boolean => {
+    const ring = this.#ring
+    this.#circle ??= new Set(
+      allPartitions(ring)
+        .filter((partition) => ring.holds(partition, this.#options.self.id))
+        .flatMap((partition) => [...ring.preferenceList(partition), ...ring.pending(partition)])
+    )
+    return !ring.isLarge || this.#circle.has(id)
   }
 
   propertiesOf(bucket: string): BucketProperties {
@@ -291,6 +315,7 @@ export class ClusterState {
     this.#metadata = metadata
     this.#encoded = this.#records.encode('', metadata)
     this.#ring = ring
+    this.#circle = null
     this.#members = this.#describeMembers()
   }
 

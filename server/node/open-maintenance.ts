@@ -15,12 +15,14 @@ export function openMaintenance(core: NodeCore, { replica, governor, requests }:
   const fromAll = { r: 'all', sloppy: false, atLeast: null, timeoutMs } as const
   const droppedRows = new DroppedRows({ ...core, quarantine: replica.quarantine })
   const readFromAll = (key: ObjectKey) => requests.reads.read(key, fromAll)
+  const hintSources = { ...core, watermarks: replica.watermarks }
   const tombstoneCollector = new TombstoneCollector({
     ...core,
     watermarks: replica.watermarks,
+    treeOf: (partition) => core.trees.of(partition),
     graceMs: config.tombstones.graceMs,
     endDocument: requests.endDocument,
-    mayHaveHints: (partition) => mayHaveHints(core, partition),
+    mayHaveHints: (partition) => mayHaveHints(hintSources, partition, 'lww'),
     onCollect: ({ bucket }, partition, version) =>
       replica.collected.note(bucket, version, replica.watermarks.vector(partition))
   })

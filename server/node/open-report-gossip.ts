@@ -1,6 +1,7 @@
 import { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import { undeliveredDots } from '../../repair/tombstones/undelivered-dots.ts'
 import type { Member } from '../../ring/member.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import type { NodeCore } from './open-core.ts'
 import type { HintedHandoff } from './open-hints.ts'
 import type { Replica } from './open-replica.ts'
@@ -33,6 +34,21 @@ export function openReportGossip(
       const departed = cluster.hasChangedMembers ? outside : []
       return { others: inside.map(({ id }) => id), removed: departed.map(({ id }) => id) }
     },
+    partitionsAwaiting(member, isOwn) {
+      const { ring } = cluster
+      if (
+        !ring.isLarge ||
+        core.isChanging() ||
+        peers.isUp(member) ||
+        peers.awaited.includes(member)
+      )
+        return null
+      return allPartitions(ring).filter((partition) => {
+        const list = ring.preferenceList(partition)
+        return list.includes(member) && (!isOwn || list.includes(selfId))
+      })
+    },
+    isInCircle: cluster.isInCircle,
     isShared: (partition, peer) => isHeldBy(partition, selfId) && isHeldBy(partition, peer),
     isUp: (peer) => peers.isUp(peer),
     regionOf: cluster.regionOf,

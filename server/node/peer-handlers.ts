@@ -43,7 +43,7 @@ export function peerHandlersOf(
       node.peers.receivePing(nodeId, request)
       return {
         kind: 'pong',
-        tableDigest: node.cluster.table.digest,
+        tableDigest: node.cluster.heartbeatDigest,
         clockMs: node.clock.monotonic(),
         ...node.clock.report,
         ...service.condition()

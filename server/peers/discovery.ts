@@ -155,7 +155,10 @@ export class Discovery {
         remote.clock.set(clockMs, clock.monotonic())
         this.#onReady(remote, peer)
       },
-      onHeard: () => remote.detector.heard(clock.monotonic()),
+      onHeard: () => {
+        remote.unansweredSinceMs = null
+        remote.detector.heard(clock.monotonic())
+      },
       onDown: (reason) => {
         remote.hasFailed = true
         const peer = this.#unlink(remote)

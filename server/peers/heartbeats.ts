@@ -24,6 +24,8 @@ interface HeartbeatsOptions {
 const inUseIntervals = 10
 /** An idle link is pinged this often, which finds a fault that affects only this link. */
 const idlePingMs = 30_000
+/** The links outside the circle share one ping in this time, however many they are. */
+const outerPingMs = 5000
 /** The first nodes of two regions ping each other once in this many intervals, because that traffic costs money. */
 const regionWatchIntervals = 3
 /** Alerts between two beats are gathered for this long, which bounds their rate. */
@@ -31,8 +33,11 @@ const alertDelayMs = 20
 
 /**
  * Pings the linked peers and records the replies. A link is pinged at each beat while it is in use, and otherwise every
- * 30 s. Each node also watches its successor, and sends an alert if it notices any change. An alert puts all links in
- * use, so an idle cluster notices a silent node within seconds (docs/decisions/0032-idle-cluster.md).
+ * 30 s. Each node also watches its successor, and sends an alert if it notices any change. An alert puts the links of the
+ * circle in use, so an idle cluster notices a silent node within seconds (docs/decisions/0032-idle-cluster.md).
+ *
+ * A peer outside the circle is pinged when it leaves a request unanswered, or when an alert names it
+ * (docs/decisions/0100-circles.md).
  */
 export class Heartbeats {
   readonly pauses = new PauseDetector()
@@ -43,8 +48,12 @@ export class Heartbeats {
   #beatMs = 0
   #usedAtMs = Number.NEGATIVE_INFINITY
   #regionUsedAtMs = Number.NEGATIVE_INFINITY
-  /** The responsive peers, the table digest and the node's condition at the last beat. A change causes an alert. */
+  /** The watched peers that are responsive, and the outline of the node's condition. A change alerts all peers. */
+  #outline = ''
+  /** The outline, the table digest and the whole condition at the last beat. A change alerts the circle. */
   #view = ''
+  /** The peers whose pong was late at the last beat. */
+  #silent: string[] = []
 
   constructor(options: HeartbeatsOptions) {
     this.#options = options
@@ -75,16 +84,21 @@ export class Heartbeats {
     if (remote !== null) remote.usedAtMs = this.#beatMs
   }
 
-  useAll(): void {
-    for (const remote of this.#options.linked.values()) this.use(remote)
+  /** Reacts to the alert of a peer. That peer, and those that it finds silent, are pinged at the next beat. */
+  alerted(sender: string, silent: readonly string[]): void {
+    const { linked, cluster } = this.#options
+    if (cluster.isInCircle(sender)) this.#useCircle()
+    for (const id of [sender, ...silent]) {
+      const remote = linked.get(id)
+      if (remote !== undefined) remote.pingedAtMs = Number.NEGATIVE_INFINITY
+    }
   }
 
-  /** Puts the links within the region in use, once for each beat. */
+  /** Puts the links of the circle within the region in use, once for each beat. */
   useRegion(): void {
     if (this.#regionUsedAtMs === this.#beatMs) return
     this.#regionUsedAtMs = this.#beatMs
-    const { linked, cluster } = this.#options
-    for (const [id, remote] of linked) if (!cluster.isFar(id)) this.use(remote)
+    this.#useCircle((id) => !this.#options.cluster.isFar(id))
     this.use(null)
   }
 
@@ -93,7 +107,9 @@ export class Heartbeats {
     const askedMs = clock.monotonic()
     remote.pingedAtMs = askedMs
     remote.awaitsPongSinceMs ??= askedMs
-    const body = { kind: 'ping', tableDigest: cluster.table.digest, ...condition(), alert } as const
+    const silent = alert ? this.#silent : []
+    const tableDigest = cluster.heartbeatDigest
+    const body = { kind: 'ping', tableDigest, ...condition(), alert, silent } as const
     remote.small.request(body, silenceMs, (outcome) => {
       done?.(outcome)
       if (outcome.kind !== 'pong') return
@@ -110,7 +126,7 @@ export class Heartbeats {
     const { linked, timers } = this.#options
     this.#alertTimer ??= timers.set(() => {
       this.#alertTimer = null
-      this.useAll()
+      this.#useCircle()
       for (const remote of linked.values()) this.ping(remote, undefined, true)
     }, alertDelayMs)
   }
@@ -129,26 +145,43 @@ export class Heartbeats {
     const responsive = [...linked].flatMap(([id, { awaitsPongSinceMs }]) =>
       nowMs - (awaitsPongSinceMs ?? nowMs) < lateMs(id) ? [id] : []
     )
-    const view = JSON.stringify([responsive.sort(), cluster.table.digest, condition()])
-    const alert = view !== this.#view
+    this.#silent = [...new Set(linked.keys()).difference(new Set(responsive))]
+    const { successor, otherRegions } = watchedPeers(cluster, responsive.sort())
+    const watched = [responsive.filter(cluster.isInCircle), successor, otherRegions]
+    const outline = JSON.stringify([watched, outlineOf(condition())])
+    const view = JSON.stringify([outline, cluster.heartbeatDigest, condition()])
+    const [alertsAll, alert] = [outline !== this.#outline, view !== this.#view]
+    this.#outline = outline
     this.#view = view
-    if (alert) this.useAll()
-    const { successor, otherRegions } = watchedPeers(cluster, responsive)
+    if (alert) this.#useCircle()
     for (const [id, remote] of linked) {
-      const isInUse =
-        this.#isRecent(remote.usedAtMs) || remote.owesResponse(previousBeatMs) || id === successor
-      const everyMs = otherRegions.includes(id) ? regionWatchIntervals * heartbeatMs : idlePingMs
+      // A request counts as a ping, so a peer that has not answered it is silent since then.
+      const heardMs = remote.unansweredSinceMs ?? nowMs
+      const isLate = remote.owesResponse(previousBeatMs) || nowMs - heardMs > heartbeatMs / 4
+      const isInUse = alertsAll || isLate || this.#isRecent(remote.usedAtMs) || id === successor
+      const idleMs = cluster.isInCircle(id) ? idlePingMs : outerPingMs * linked.size
+      const everyMs = otherRegions.includes(id) ? regionWatchIntervals * heartbeatMs : idleMs
       // Beats are jittered, so the beat that is nearest to the due time sends the ping.
       const isDue = nowMs + heartbeatMs / 2 >= remote.pingedAtMs + everyMs
       if (isInUse || isDue) this.ping(remote, undefined, alert)
       // A peer that was not pinged does not count as silent.
-      else remote.detector.heard(nowMs)
+      else remote.detector.heard(heardMs)
     }
+  }
+
+  #useCircle(isWanted = (_id: string) => true): void {
+    const { linked, cluster } = this.#options
+    for (const [id, remote] of linked) if (cluster.isInCircle(id) && isWanted(id)) this.use(remote)
   }
 
   #isRecent(usedAtMs: number): boolean {
     return this.#beatMs - usedAtMs <= inUseIntervals * this.#options.heartbeatMs
   }
+}
+
+/** The part of a node's condition that decides where any peer sends requests. It omits the counts, which change at every beat. */
+function outlineOf({ acceptsWrites, fullDisk, behind, stopping, hints }: NodeCondition) {
+  return [acceptsWrites, fullDisk?.acceptsDeletes, behind, stopping, hints.length > 0]
 }
 
 /** This node's successor in its region. The first node of a region also watches the first node of each other region. */

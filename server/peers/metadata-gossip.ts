@@ -57,7 +57,7 @@ export function gossipIfDifferent(cluster: ClusterState, remote: RemoteNode, dig
   if (remote.nextGossip !== null) return
   const isCurrent = remote.hasGossiped && cluster.table.hasCaughtUp && cluster.standing.isWhole
   const awaitsAdmission = cluster.absentees.has(remote.small.peer?.nodeId ?? '')
-  if (!isCurrent || awaitsAdmission || !equalBytes(digest, cluster.table.digest))
+  if (!isCurrent || awaitsAdmission || !equalBytes(digest, cluster.heartbeatDigest))
     gossip(cluster, remote)
 }
 

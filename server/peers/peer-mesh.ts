@@ -224,7 +224,8 @@ export class PeerMesh {
     }
     this.discovery.refresh()
     if (this.#wasEmpty && this.#cluster.id !== null) return this.#onEnteredCluster()
-    for (const remote of this.discovery.linked.values()) gossip(this.#cluster, remote)
+    for (const [id, remote] of this.discovery.linked)
+      if (this.#cluster.isInCircle(id)) gossip(this.#cluster, remote)
   }
 
   /** The node starts over as a member. It must hear from each peer again before it is ready. */

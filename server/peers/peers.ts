@@ -91,7 +91,10 @@ export class Peers {
     // waits for a response.
     const isForClients =
       keepsTimeout || options?.isAwaited || cluster.ring.replication.has(unnamedRegion)
-    this.#mesh.heartbeats.use(isForClients ? remote : null)
+    // Outside the circle, responses stand in for pings. Only a listing needs the hints of such a peer.
+    const needsPings = cluster.isInCircle(id) || body.kind === 'listKeys'
+    if (!needsPings) remote.unansweredSinceMs ??= this.#nowMs
+    this.#mesh.heartbeats.use(isForClients && needsPings ? remote : null)
     const extraMs = keepsTimeout ? 0 : this.roundTripTo(id).boundMs
     const done = 'bucket' in body ? this.#learningOfDrops(id, timeoutMs, callback) : callback
     remote[channel].request(body, timeoutMs + extraMs, done, options)
@@ -146,21 +149,21 @@ export class Peers {
     await Promise.all(announcements)
   }
 
-  /** Pings all peers shortly, and makes each of them ping all its peers. */
+  /** Pings all peers shortly, and makes each of them ping back. */
   alertAll(): void {
     this.#mesh.heartbeats.alertAll()
   }
 
   /** Records a peer's ping. If the peer has begun or ceased to stop, this node pings back, because an older pong may be in transit. */
-  receivePing(id: string, { stopping, hints, alert }: Ping): void {
-    if (alert) this.#mesh.heartbeats.useAll()
+  receivePing(id: string, { stopping, hints, alert, silent }: Ping): void {
+    if (alert) this.#mesh.heartbeats.alerted(id, silent)
     const remote = this.#linked.get(id)
     if (remote === undefined) return
     remote.hints.announced(hints, this.#nowMs)
     if (this.isStopping(id) !== stopping) this.#mesh.heartbeats.ping(remote)
   }
 
-  /** Notes a client request. Reads need recent heartbeats from the whole region. */
+  /** Notes a client request. Reads need recent heartbeats from the circle within the region. */
   noteClient(): void {
     this.#mesh.heartbeats.useRegion()
   }
@@ -251,8 +254,8 @@ export class Peers {
   }
 
   /**
-   * The peers that are up and may hold hints for the target in this partition. A peer must have reported its hints
-   * recently to be left out, unless it is one of `replicas`.
+   * The peers that are up and may hold hints for the target in this partition. A peer in the preference list must have
+   * reported its hints recently to be left out, unless it is one of `replicas`. Other peers get no new hints.
    */
   hintHolders(
     target: string,
@@ -260,8 +263,11 @@ export class Peers {
     replicas: readonly string[] = []
   ): readonly string[] {
     const recentMs = this.#nowMs - this.#mesh.silenceMs
+    const { ring } = this.#cluster
+    const listed = ring.isLarge ? ring.preferenceList(partition) : null
     return [...this.#linked].flatMap(([id, { hints }]) => {
-      const sinceMs = replicas.includes(id) ? Number.NEGATIVE_INFINITY : recentMs
+      const mayBeOld = replicas.includes(id) || listed?.includes(id) === false
+      const sinceMs = mayBeOld ? Number.NEGATIVE_INFINITY : recentMs
       return id !== target && hints.mayBeFor(target, partition, sinceMs) && this.isUp(id)
         ? [id]
         : []

@@ -21,6 +21,8 @@ export class RemoteNode {
   hasFailed = false
   /** When the oldest unanswered ping was sent. */
   awaitsPongSinceMs: number | null = null
+  /** For a peer outside the circle: when the first request was sent after the peer was last heard. */
+  unansweredSinceMs: number | null = null
   /** Monotonic times of the latest ping, and of the latest work that depended on this link. See `Heartbeats`. */
   pingedAtMs = Number.NEGATIVE_INFINITY
   usedAtMs = Number.NEGATIVE_INFINITY
@@ -49,6 +51,7 @@ export class RemoteNode {
   connected(nowMs: number): void {
     this.pong = null
     this.awaitsPongSinceMs = null
+    this.unansweredSinceMs = null
     this.hints = new ReportedHints()
     this.hasGossiped = false
     this.detector.connected(nowMs)

@@ -4,7 +4,9 @@
  */
 
 import type { ReplicaFilter } from '../../ring/quorum.ts'
+import type { Ring } from '../../ring/ring.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
+import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import type { CoordinatorContext } from './coordinator-context.ts'
 
 /** Where the nodes are. `regionOf` is the same for all nodes unless replicas are counted by region. */
@@ -70,6 +72,15 @@ export class Fallbacks {
     const { hostOf } = this.#places
     this.#unused = this.#unused.filter((id) => hostOf(id) !== hostOf(node))
   }
+}
+
+/**
+ * Whether a fallback may coordinate a write that reaches no replica. No replica knows of such a write. So the tombstones of
+ * `lww` keys and of documents, which also beat writes that they do not name, must wait while any fallback is down. A large
+ * cluster, in which some member is always down, refuses those writes instead.
+ */
+export function mayFallbackCoordinate({ isLarge }: Ring, type: BucketType): boolean {
+  return !isLarge || type === 'siblings'
 }
 
 /** The key's preference list without its replicas. */

@@ -5,7 +5,8 @@ import {
   meetWatermarks,
   noWatermark
 } from '../../repair/tombstones/watermark-vector.ts'
-import { allPartitions } from '../../ring/ring.ts'
+import { smallRegionMembersMax } from '../../ring/fallbacks.ts'
+import { allPartitions, type Ring } from '../../ring/ring.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { hasDot } from '../../storage/versions/version.ts'
@@ -42,7 +43,12 @@ interface Subscriber {
   lease: TimerHandle | null
 }
 
-/** A subscription that is not renewed for this long ends. */
+/** The seconds between two renewals. They grow with the members, so that a node sends about six renewals a second. */
+export function renewalSeconds({ isLarge, memberIds }: Ring): number {
+  return isLarge ? Math.ceil(memberIds.length / smallRegionMembersMax) : 1
+}
+
+/** A subscription ends if it is not renewed for this long, for each second between two renewals. */
 const leaseMs = 10_000
 const notifyTimeoutMs = 3000
 /** A subscription with a longer queue ends. Its node then scans for what it has missed. */
@@ -87,7 +93,10 @@ export class Notifier {
     const subscriber = this.#subscribers.get(node)
     if (subscriber?.feed !== request.feed) return unknownFeed
     timers.clear(subscriber.lease)
-    subscriber.lease = timers.set(() => this.#end(subscriber), leaseMs)
+    subscriber.lease = timers.set(
+      () => this.#end(subscriber),
+      leaseMs * renewalSeconds(cluster.ring)
+    )
     this.#change(subscriber, added, removed)
     if (!request.wantsCheckpoint) return { ...unknownFeed, isKnown: true }
     const { epoch } = cluster.ring

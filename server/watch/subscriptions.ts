@@ -18,7 +18,7 @@ import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { quorumOf } from '../quorum/quorum.ts'
 import { Bookmarks } from './bookmarks.ts'
 import { Feed, type FeedOwner, type FeedReport } from './feed.ts'
-import { Notifier } from './notifier.ts'
+import { Notifier, renewalSeconds } from './notifier.ts'
 import { SharedWork } from './shared-work.ts'
 import { keyIn, type Topic, TopicIndex } from './topics.ts'
 
@@ -83,6 +83,7 @@ export class Subscriptions {
   /** The watermark of the latest round. */
   #watermark = noWatermark
   #timer: TimerHandle | null = null
+  #ticks = 0
   #cutOffRounds = 0
   #isStopping = false
 
@@ -234,7 +235,23 @@ export class Subscriptions {
       if (this.#watchers.size > 0) this.#scheduleRound()
       else this.#feeds.clear()
     }
-    this.#timer ??= this.#context.timers.set(() => void this.round().then(scheduleNext), roundMs)
+    this.#timer ??= this.#context.timers.set(() => void this.#tick().then(scheduleNext), roundMs)
+  }
+
+  /**
+   * Runs a round if one is due. Between the rounds of a large cluster, only the feeds of nodes that are down or have just come up
+   * are renewed, because those are probably lost.
+   */
+  async #tick(): Promise<void> {
+    const { cluster, peers } = this.#context
+    if (++this.#ticks % renewalSeconds(cluster.ring) === 0) {
+      await this.round()
+      return
+    }
+    for (const [node, feed] of this.#feeds)
+      if (peers.upForMs(node) < 2 * roundMs) void feed.report()
+    if (this.#watchers.size > 0) this.#openFeeds()
+    for (const watcher of this.#watchers.keys()) watcher.onRound(null)
   }
 
   #detectCutOff(): void {

@@ -41,7 +41,7 @@ export class MerkleTree {
   readonly unconfirmed = new LeafSet()
   /** The number of rows. */
   keys = 0
-  /** Counts the changes since the start. */
+  /** Counts the changes since the start, except expiries and the collection of tombstones. */
   changes = 0
   /** Without a checkpoint the next start recounts all leaves, so neither marks nor journal entries are written. */
   hasCheckpoint = false

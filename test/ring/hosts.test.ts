@@ -34,12 +34,21 @@ test('the members outside a majority of hosts are no majority', () => {
 })
 
 test('the fallbacks on hosts without a replica come first', () => {
+  const ring = ringOf('a1 a2 b1 b2 c1 d1')
+  for (let partition = 0; partition < ring.partitions; partition++) {
+    const hosts = ring.preferenceList(partition).map(ring.hostOf)
+    assert.equal(hosts.length, 6)
+    assert.equal(new Set(hosts.slice(0, 4)).size, 4)
+  }
+})
+
+test('a partition of a large cluster has three fallbacks on three hosts, first the one without a replica', () => {
   const ring = ringOf('a1 a2 b1 b2 c1 c2 d1 d2')
   for (let partition = 0; partition < ring.partitions; partition++) {
     const hosts = ring.preferenceList(partition).map(ring.hostOf)
-    assert.equal(hosts.length, 8)
+    assert.equal(hosts.length, 6)
     assert.equal(new Set(hosts.slice(0, 4)).size, 4)
-    assert.equal(hosts[4], hosts[3])
+    assert.equal(new Set(hosts.slice(3)).size, 3)
   }
 })
 

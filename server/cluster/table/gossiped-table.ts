@@ -17,6 +17,8 @@ export interface TableStorage {
 
 /** This number and `groupOf` are part of the peer protocol. */
 const groupCount = 256
+/** The last group has the records of the quiet kinds. */
+const quietGroup = groupCount - 1
 /** A page ends with the record that takes it over this size. */
 const pageBytes = smallMessageBytesMax / 2
 const defaultValueBytesMax = smallMessageBytesMax / 2
@@ -32,11 +34,12 @@ export const metadataId = idOf(metadataKindName, '')
 export class GossipedTable {
   readonly #storage: TableStorage
   readonly #kinds = new Map<string, Records<unknown>>()
+  readonly #quietKinds = new Set<string>()
   readonly #groups = new Map<number, Group>()
   /** The stored rows of the kinds that are not registered yet. */
   readonly #unclaimed: Map<string, Uint8Array>
   readonly #unwritten = new Map<string, Uint8Array | null>()
-  #digests: { readonly groups: Uint8Array; readonly whole: Uint8Array } | null = null
+  #digests: Record<'groups' | 'whole' | 'urgent', Uint8Array> | null = null
   #persisted = Promise.resolve()
   #state: 'stored' | 'cleared' | 'caughtUp' = 'stored'
 
@@ -48,6 +51,7 @@ export class GossipedTable {
   /** Adds a kind, with its stored records. Every kind must be registered before the node listens to its peers. */
   register<Value>(kind: RecordKind<Value>): Records<Value> {
     assert(!this.#kinds.has(kind.name), 'a kind of record is registered once')
+    if (kind.isQuiet) this.#quietKinds.add(kind.name)
     const prefix = idOf(kind.name, '')
     const stored = new Map<string, Value>()
     for (const [id, value] of this.#unclaimed) {
@@ -88,6 +92,11 @@ export class GossipedTable {
     return this.#digested().whole
   }
 
+  /** The digest of all records but the quiet ones. */
+  get urgentDigest(): Uint8Array {
+    return this.#digested().urgent
+  }
+
   /** For each group that has records: its number in one byte, and its digest. */
   get groupDigests(): Uint8Array {
     return this.#digested().groups
@@ -111,7 +120,7 @@ export class GossipedTable {
   superseding(records: readonly EncodedRecord[]): EncodedRecord[] {
     const found = records.flatMap(({ kind, key, value }) => {
       const id = idOf(kind, key)
-      const ours = this.#groups.get(groupOf(id))?.get(id)
+      const ours = this.#groups.get(this.#groupOf(kind, id))?.get(id)
       return ours === undefined || equalBytes(ours.value, value) ? [] : [ours]
     })
     return [...new Set(found)]
@@ -170,12 +179,16 @@ export class GossipedTable {
 
   #index(kind: string, key: string, value: Uint8Array | null): void {
     const id = idOf(kind, key)
-    const number = groupOf(id)
+    const number = this.#groupOf(kind, id)
     const group = this.#groups.get(number) ?? new Group()
     group.set(id, value && { kind, key, value })
     if (group.isEmpty) this.#groups.delete(number)
     else this.#groups.set(number, group)
     this.#digests = null
+  }
+
+  #groupOf(kind: string, id: string): number {
+    return this.#quietKinds.has(kind) ? quietGroup : groupOf(id)
   }
 
   #sortedGroups(): [number, Group][] {
@@ -189,7 +202,10 @@ export class GossipedTable {
       digest
     ])
     const groups = Buffer.concat(parts)
-    this.#digests = { groups, whole: groups.length === 0 ? noBytes : hash128(groups) }
+    const urgent = hash128(
+      this.#groups.has(quietGroup) ? groups.subarray(0, -1 - digestBytes) : groups
+    )
+    this.#digests = { groups, urgent, whole: groups.length === 0 ? noBytes : hash128(groups) }
     return this.#digests
   }
 }
@@ -235,7 +251,7 @@ function groupOf(id: string): number {
   if (id === metadataId) return 0
   let hash = 0x811c9dc5
   for (let i = 0; i < id.length; i++) hash = Math.imul(hash ^ id.charCodeAt(i), 0x01000193)
-  return 1 + ((hash >>> 0) % (groupCount - 1))
+  return 1 + ((hash >>> 0) % (quietGroup - 1))
 }
 
 function decodeRecord<Value>(kind: RecordKind<Value>, { key, value }: EncodedRecord) {

@@ -22,6 +22,8 @@ export interface RecordKind<Value> {
   displaced?(records: ReadonlyMap<string, Value>): readonly string[]
   /** Whether a value stays in memory, so that a restart forgets it. */
   isTransient?(value: Value): boolean
+  /** A change of a quiet record starts no gossip. It travels with the next round that has another cause. */
+  readonly isQuiet?: boolean
 }
 
 /** A record as it is stored and sent. */

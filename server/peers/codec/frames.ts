@@ -76,4 +76,4 @@ export type Receiver = Plain<schema.Relay_Receiver>
 export type ListedKey = Plain<schema.ListedKey>
 
 /** The state that a node announces in every heartbeat. */
-export type NodeCondition = Omit<Ping, 'kind' | 'tableDigest' | 'alert'>
+export type NodeCondition = Omit<Ping, 'kind' | 'tableDigest' | 'alert' | 'silent'>

@@ -1,5 +1,7 @@
+import type { BucketType } from '../../../storage/rows/stored-bucket.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
+import { mayFallbackCoordinate } from '../sloppy-quorum.ts'
 
 /**
  * Maps each replica of a partition to the nodes that may hold hints for it. Reads and
@@ -26,15 +28,25 @@ export function hintHoldersOf(
   return found
 }
 
-/** Whether a node that is no replica may hold a write of the partition. The hints of a member that is down are unknown. */
+/**
+ * Whether a node that is no replica may hold a write of the partition, in a bucket of this type. The hints of a fallback that is
+ * down are unknown, unless they all come from replicas. The reports of those replicas then tell.
+ */
 export function mayHaveHints(
-  { selfId, cluster, peers }: Pick<CoordinatorContext, 'selfId' | 'cluster' | 'peers'>,
-  partition: number
+  context: Pick<CoordinatorContext, 'selfId' | 'cluster' | 'peers' | 'watermarks'>,
+  partition: number,
+  type: BucketType
 ): boolean {
-  const { memberIds } = cluster.ring
-  const replicas = cluster.ring.replicas(partition)
+  const { selfId, cluster, peers, watermarks } = context
+  const { ring } = cluster
+  const { memberIds } = ring
+  const replicas = ring.replicas(partition)
+  const listed = ring.isLarge ? ring.preferenceList(partition) : memberIds
   const isFallback = (id: string) => id !== selfId && !replicas.includes(id)
-  if (memberIds.some((id) => isFallback(id) && !peers.isUp(id))) return true
+  const mayBeOutOfReach = mayFallbackCoordinate(ring, type)
+    ? listed.some((id) => isFallback(id) && !peers.isUp(id))
+    : watermarks.reports.hasHintsIn(partition)
+  if (mayBeOutOfReach) return true
   // A fallback announces its first hint, so an old report will do.
   return replicas.some((id) => peers.hintHolders(id, partition, memberIds).some(isFallback))
 }

@@ -27,7 +27,7 @@ const uncrowdedMax = 32
 export function canReadAllCopies(context: CoordinatorContext, key: ObjectKey): boolean {
   const { cluster, replicasOf, partitionOf, isUp } = context
   if (cluster.ring.phase !== 'settled' || !replicasOf(key).every(isUp)) return false
-  return !mayHaveHints(context, partitionOf(key))
+  return !mayHaveHints(context, partitionOf(key), 'crdt')
 }
 
 /**

@@ -1,10 +1,11 @@
 import { peerBytesPerMsMin } from '../../../core/limits.ts'
 import { sum } from '../../../core/sum.ts'
+import { typeOf } from '../../../storage/rows/stored-bucket.ts'
 import { bytesOfWrite } from '../../../storage/versions/apply-write.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import { preferredFirst } from '../preferred-replicas.ts'
-import { fallbackCandidates } from '../sloppy-quorum.ts'
+import { fallbackCandidates, mayFallbackCoordinate } from '../sloppy-quorum.ts'
 import { mayCoordinate } from './fitness.ts'
 import type { KeyWrite } from './key-write.ts'
 import { isRepeatable } from './stamps.ts'
@@ -42,10 +43,11 @@ export class CoordinatorChoice {
   candidates(): string[] {
     const context = this.#context
     const write = this.#write
-    const { peers, selfId, hints } = context
+    const { peers, selfId, hints, cluster } = context
     const kind = kindOfWrite(write.change)
     let nodes = healthyReplicas(context, write)
-    if (nodes.length === 0 && write.sloppy && hints !== null && !isRepeatable(write)) {
+    const isSloppy = write.sloppy && mayFallbackCoordinate(cluster.ring, typeOf(write.key))
+    if (nodes.length === 0 && isSloppy && hints !== null && !isRepeatable(write)) {
       const accepts = (id: string) =>
         id === selfId ? context.accepts(kind) : peers.accepts(id, kind)
       nodes = fallbackCandidates(context, write.key).filter(accepts)

@@ -53,5 +53,5 @@ function mayOutliveHeads(
     ({ tombstone, timeMs, dot }) =>
       !tombstone && timeMs < change.contextTimeMs && !covers(change.context, dot)
   )
-  return hasOlderValue || mayHaveHints(context, context.partitionOf(key))
+  return hasOlderValue || mayHaveHints(context, context.partitionOf(key), 'siblings')
 }

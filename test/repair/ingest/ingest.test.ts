@@ -272,6 +272,7 @@ describe('collection', () => {
     const collection = new TombstoneCollector({
       endDocument: () => Promise.resolve(),
       mayHaveHints: () => false,
+      treeOf: () => ({ changes: 0 }),
       store: replica.store,
       watermarks: replica.watermarks,
       agreedMs: () => replica.clock.nowMs,

@@ -111,14 +111,14 @@ describe('remote hints', () => {
   it('are known of an incarnation once every member has answered about it', () => {
     const remoteHints = new RemoteHints()
     remoteHints.ask('b', [present])?.(new Map())
-    assert.equal(remoteHints.isKnownOf(present, ['b']), true)
-    assert.equal(remoteHints.isKnownOf(present, ['b', 'c']), false)
+    assert.equal(remoteHints.hasAnswered('b', present), true)
+    assert.equal(remoteHints.hasAnswered('c', present), false)
     remoteHints.ask('c', ['incarn.2'])?.(new Map())
-    assert.equal(remoteHints.isKnownOf(present, ['b', 'c']), false)
+    assert.equal(remoteHints.hasAnswered('c', present), false)
     remoteHints.ask('c', [present])?.(null)
-    assert.equal(remoteHints.isKnownOf(present, ['b', 'c']), false)
+    assert.equal(remoteHints.hasAnswered('c', present), false)
     remoteHints.ask('c', [present])?.(hints(1, 1))
-    assert.equal(remoteHints.isKnownOf(present, ['b', 'c']), true)
+    assert.equal(remoteHints.hasAnswered('c', present), true)
   })
 
   it('of two sources merge to the lesser counters', () => {

@@ -49,6 +49,8 @@ function openNode(selfId: string, peer: () => Node, monotonic = () => 0): Node {
     clock: { monotonic },
     isShared: () => true,
     isUp: () => true,
+    isInCircle: () => true,
+    partitionsAwaiting: () => null,
     regionOf: () => '',
     request: async (_peer, body) => {
       asked.push(body)

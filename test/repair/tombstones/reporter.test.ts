@@ -18,6 +18,7 @@ function open(options: Partial<ReporterOptions> = {}) {
     dotGenerator: { incarnation: 'running.', counter: 7, ended: ['previous'] },
     hinted: () => new Map(),
     remoteHints,
+    partitionsAwaiting: () => null,
     members: () => ({ others: ['n2', 'n3'], removed: ['n9'] })
   }
   const reporter = new Reporter({ ...defaults, ...options }, reports)
@@ -69,14 +70,29 @@ describe('a report', () => {
     assert.deepEqual([...reporter.unsettled().keys()], ['running.'])
   })
 
+  test('waits for a member that is down only where it is a fallback, or where hints were reported', () => {
+    const { reports, reporter, reportAfter, counter } = open({
+      partitionsAwaiting: (member) => (member === 'n3' ? [1] : null)
+    })
+    reports.learn(new Map([['previous', { ...reportOf('n1', 5), lower: new Map([[2, 3]]) }]]))
+    const counters = () => [0, 1, 2].map((partition) => counter('previous', partition))
+    reportAfter()
+    assert.deepEqual(counters(), [5, 5, 3])
+    reportAfter('n2')
+    assert.deepEqual(counters(), [ended, 5, 3])
+    assert.deepEqual(reporter.awaited, ['n3'])
+    reportAfter('n3')
+    assert.deepEqual(counters(), [ended, ended, ended])
+  })
+
   test('awaits no answer about an incarnation that another member has settled', () => {
     const dotGenerator = { incarnation: 'running.', counter: 7, ended: [] }
     const { reports, remoteHints, reporter } = open({ dotGenerator })
     reports.learn(new Map([['removed.', reportOf('n9', 3)]]))
     remoteHints.ask('n2', ['removed.'])?.(new Map([[0, new Map([['removed.', 2]])]]))
-    assert.equal(reporter.awaitsAnswers, true)
+    assert.deepEqual(reporter.awaited, ['n2', 'n3'])
     reports.learn(new Map([['removed.', reportOf('n9', ended)]]))
-    assert.equal(reporter.awaitsAnswers, false)
+    assert.deepEqual(reporter.awaited, [])
   })
 
   test('omits an incarnation that has not written', () => {

@@ -231,6 +231,7 @@ function collectionOf(
   return new TombstoneCollector({
     endDocument: () => Promise.resolve(),
     mayHaveHints: () => false,
+    treeOf: () => ({ changes: 0 }),
     store,
     watermarks: proving(() => false),
     agreedMs: () => Date.now(),

@@ -58,7 +58,7 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/peers/metadata-gossip.ts',
-        find: '!equalBytes(digest, cluster.table.digest)',
+        find: '!equalBytes(digest, cluster.heartbeatDigest)',
         replace: 'digest.length === 0'
       }
     ]

@@ -52,7 +52,7 @@ export class BucketChanges {
     const { cluster, violation } = this.#options
     if (this.#options.perMinute === 0) return
     const digests = () =>
-      new Set(cluster.present.map(({ node }) => String(node?.cluster.table.digest)))
+      new Set(cluster.present.map(({ node }) => String(node?.cluster.heartbeatDigest)))
     if (!(await cluster.time.runUntil(() => digests().size === 1, agreedLimitMs))) {
       return violation('buckets', `after ${agreedLimitMs} ms nodes do not agree on the buckets`)
     }

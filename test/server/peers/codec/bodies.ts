@@ -251,7 +251,7 @@ const tablePage = {
 
 /** The other bodies. */
 const controlBodies: fc.Arbitrary<Request | Response> = fc.oneof(
-  fc.record({ kind: kind('ping'), ...heartbeat, alert: bool }, plain),
+  fc.record({ kind: kind('ping'), ...heartbeat, alert: bool, silent: fc.array(text) }, plain),
   fc.record(
     {
       kind: kind('pong'),

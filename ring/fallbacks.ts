@@ -1,0 +1,26 @@
+import { toHex } from '../core/bytes.ts'
+import { hash64 } from '../core/hash.ts'
+
+/** A cluster is large if a region has more members than this. */
+export const smallRegionMembersMax = 6
+const fallbacksPerRegion = 3
+
+/**
+ * Chooses the few members of a region that may hold hints for these replicas in a large cluster. Rendezvous hashing on the
+ * least replica gives the partitions of a group the same fallbacks, and keeps most of them when other members come and go.
+ * A quorum counts hosts, so a host without a replica comes first, and a second fallback on one host comes last.
+ */
+export function chooseFallbacks(
+  region: readonly string[],
+  replicas: readonly string[],
+  hostOf: (id: string) => string
+): string[] {
+  const [least] = replicas.filter((id) => region.includes(id)).sort()
+  const ranked = region
+    .map((id) => [toHex(hash64(Buffer.from(`${least} ${id}`))), id] as const)
+    .sort()
+    .flatMap(([, id]) => (replicas.includes(id) ? [] : id))
+  const firstOfHosts = [...Map.groupBy(ranked, hostOf).values()].flatMap((ids) => ids.slice(0, 1))
+  const apart = firstOfHosts.filter((id) => !replicas.map(hostOf).includes(hostOf(id)))
+  return [...new Set([...apart, ...firstOfHosts, ...ranked])].slice(0, fallbacksPerRegion)
+}
