@@ -32,7 +32,8 @@ async def cancel_at_every_turn():
     accepted = []
     silent = await asyncio.start_server(lambda _, writer: accepted.append(writer), "127.0.0.1", 0)
     handshake = AsyncClient(f"https://127.0.0.1:{silent.sockets[0].getsockname()[1]}", timeout=60)
-    async with silent, handshake, AsyncClient(NODE, timeout=60) as client:
+    # Routing would keep further connections, for its requests in the background.
+    async with silent, handshake, AsyncClient(NODE, timeout=60, ring_aware=False) as client:
         await client.get("loops", "k")
         before = open_files()
         for turns in range(25):
@@ -47,7 +48,19 @@ async def cancel_at_every_turn():
         assert open_files() <= before, f"{open_files() - before} more open files"
 
 
+async def close_while_routing():
+    before = open_files()
+    for turns in range(25):
+        async with AsyncClient(NODE, timeout=60) as client:
+            await client.get("loops", "k")
+            await cancel_after(turns, client.get("loops", "k"), 1)
+    await asyncio.gather(*asyncio.all_tasks() - {asyncio.current_task()}, return_exceptions=True)
+    await asyncio.sleep(0)
+    assert open_files() <= before, f"{open_files() - before} more open files"
+
+
 asyncio.run(cancel_at_every_turn())
+asyncio.run(close_while_routing())
 
 
 def is_refused(call):

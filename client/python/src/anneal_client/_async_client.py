@@ -5,6 +5,7 @@ import functools
 import math
 import os
 import time
+from collections import defaultdict
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager
 from typing import Any, Concatenate, ParamSpec, cast
@@ -14,7 +15,7 @@ import httpx
 
 from . import _buckets, _httpx, _lease, _listing, _reads, _update, _watch, _writes
 from ._caller import Caller
-from ._effects import Effect, Emit, Receive, Response, Send, Sleep, Steps, Stream, T
+from ._effects import Effect, Emit, Receive, Response, Send, Sleep, Spawn, Steps, Stream, T
 from ._requests import Ttl
 from ._settings import BaseClient
 from .batch import run as run_batch
@@ -106,6 +107,8 @@ class AsyncClient(BaseClient):
     async def aclose(self) -> None:
         """Closes the connections, and ends the watches."""
         self._caller.is_closed = True
+        for task in self._tasks if self._is_at_home() else ():
+            task.cancel()
         while self._transports and self._is_at_home():
             await self._transports.pop().aclose()
 
@@ -118,7 +121,9 @@ class AsyncClient(BaseClient):
     def _reset(self) -> None:
         self._home: tuple[int, asyncio.AbstractEventLoop] | None = None
         self._transports: set[httpx.AsyncHTTPTransport] = set()
-        self._idle: list[httpx.AsyncHTTPTransport] = []
+        self._idle: defaultdict[bytes, list[httpx.AsyncHTTPTransport]] = defaultdict(list)
+        """By the address of the node, because a transport would reconnect for another one."""
+        self._tasks: set[asyncio.Task[None]] = set()
         self._turns: WeakValueDictionary[str, asyncio.Lock] = WeakValueDictionary()
 
     def _is_at_home(self) -> bool:
@@ -193,14 +198,19 @@ class _Driver:
             return await self._send(effect)
         if isinstance(effect, Sleep):
             await asyncio.sleep(effect.seconds)
+        elif isinstance(effect, Spawn):
+            task = asyncio.create_task(self._client._run(effect.steps))
+            self._client._tasks.add(task)
+            task.add_done_callback(self._client._tasks.discard)
         else:
             await self._turn.enter_async_context(self._client._turns.setdefault(effect.name, asyncio.Lock()))
         return None
 
     async def _send(self, send: Send) -> Response:
         deadline = time.monotonic() + send.timeout
-        transport = self._take_transport()
         request = _httpx.request_of(send)
+        idle = self._client._idle[request.url.netloc]
+        transport = self._take_transport(idle)
         request.extensions["trace"] = self._note_socket
         response = await transport.handle_async_request(request)
         self._chunks = response.aiter_raw()
@@ -212,15 +222,15 @@ class _Driver:
             if time.monotonic() > deadline:
                 raise TimeoutError
             chunks.append(chunk)
-        if len(self._client._idle) < _httpx.IDLE_CONNECTIONS_MAX and not self._client._caller.is_closed:
+        if len(idle) < _httpx.IDLE_CONNECTIONS_MAX and not self._client._caller.is_closed:
             self._connection.pop_all()
-            self._client._idle.append(transport)
+            idle.append(transport)
         return _httpx.response_of(response, b"".join(chunks))
 
-    def _take_transport(self) -> httpx.AsyncHTTPTransport:
+    def _take_transport(self, idle: list[httpx.AsyncHTTPTransport]) -> httpx.AsyncHTTPTransport:
         client = self._client
-        if client._idle:
-            transport = client._idle.pop()
+        if idle:
+            transport = idle.pop()
         else:
             transport = httpx.AsyncHTTPTransport(verify=client._tls, limits=_httpx.ONE_CONNECTION)
             client._transports.add(transport)

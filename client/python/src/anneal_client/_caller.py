@@ -8,12 +8,14 @@ from typing import Any
 
 from ._effects import NoResponseError, Response, Send, Steps
 from ._errors import AnnealError, error_of
+from ._router import RING_VERSION, Router
 
 # The client waits this much longer than the server, so that the server's error reaches the application.
 _GRACE_SECONDS = 5
 _TRANSIT_SECONDS = 1
 # The default of the server's `http.defaultTimeoutMs`.
 _SERVER_DEFAULT_SECONDS = 5
+_DUE_TO_NODE = ("quorum_unavailable", "unauthenticated", "unexpected_answer")
 
 
 @dataclass(frozen=True)
@@ -77,6 +79,8 @@ class Call:
     """Accepts responses other than 2xx."""
     remainder: Callable[[], "Call"] | None = None
     """For a call that waits: returns the call for the next node, with the time that is left."""
+    key: tuple[str, str] | None = None
+    """The bucket and the key of a call that any replica of the key serves best."""
 
     @property
     def is_write(self) -> bool:
@@ -86,19 +90,24 @@ class Call:
 class Caller:
     """The nodes of a cluster, and the rules for choosing among them. Threads may share it."""
 
-    def __init__(self, nodes: Sequence[str], timeout: float, token: Callable[[], str | None]) -> None:
+    def __init__(
+        self, nodes: Sequence[str], timeout: float, token: Callable[[], str | None], router: Router | None
+    ) -> None:
         self.nodes = tuple(nodes)
         """The base URLs, in the order in which calls try them. A node that fails moves to the end."""
         self.is_closed = False
         self._timeout = timeout
         self._token = token
+        self._router = router
 
     def within(self, seconds: float) -> "Caller":
         """Returns a caller for the same nodes whose calls take at most this long."""
-        return Caller(self.nodes, min(seconds, self._timeout), self._token)
+        return Caller(self.nodes, min(seconds, self._timeout), self._token, self._router)
 
     def avoid(self, node: str) -> None:
         """Makes later calls prefer another node."""
+        if self._router:
+            self._router.avoid(node)
         self.nodes = tuple(sorted(self.nodes, key=lambda other: other == node))
 
     def call(self, call: Call) -> Steps[Answer]:
@@ -117,14 +126,28 @@ class Caller:
         if call.server_timeout is not None:
             seconds = max(seconds, call.server_timeout + _GRACE_SECONDS)
         deadline = time.monotonic() + seconds
-        nodes = self.nodes
+        given = self.nodes
+        replicas: list[str] = []
+        others: list[str] = []
+        if self._router and call.key:
+            replicas = yield from self._router.choose_replicas(*call.key)
+            others = self._router.members
+        tried: list[str] = []
         errors: list[AnnealError] = []
-        for node in nodes:
+        while untried := [node for node in dict.fromkeys([*replicas, *given, *others]) if node not in tried]:
+            node = untried[0]
+            tried.append(node)
             try:
-                return (yield from self._ask(node, call, _attempt_seconds(call, seconds, node == nodes[-1])))
+                return (yield from self._ask(node, call, _attempt_seconds(call, seconds, len(untried) == 1)))
             except AnnealError as error:
-                if not is_node_unavailable(error):
+                # The router may have chosen a node that is cut off or has left. The user's nodes then decide.
+                if replicas and given[0] not in tried and error.code in _DUE_TO_NODE:
+                    replicas = []
+                elif not is_node_unavailable(error):
                     raise
+                # Other members are asked only while no node has answered, so a refusal is not multiplied.
+                if error.code != "unreachable":
+                    others = []
                 # Later calls avoid this node, even if this call cannot be sent again.
                 self.avoid(node)
                 if error.may_be_applied:
@@ -138,10 +161,13 @@ class Caller:
         raise ([error for error in errors if error.code != "unreachable"] or errors)[-1]
 
     def _ask(self, node: str, call: Call, seconds: float) -> Steps[Answer]:
+        token = self._token()
+        credentials = {} if token is None else {"authorization": f"Bearer {token}".encode()}
         # The node then refuses `if_none_match` in a bucket where several claims could win, also in a batch.
-        headers = {**call.headers, "prefer": b"handling=strict"}
-        if (token := self._token()) is not None:
-            headers["authorization"] = f"Bearer {token}".encode()
+        headers = {**call.headers, **credentials, "prefer": b"handling=strict"}
+        router = self._router if call.key else None
+        if router:
+            headers[RING_VERSION] = router.version.encode()
         try:
             response = yield Send(call.method, node + call.path, headers, call.body, seconds, call.is_stream)
         except BaseException:
@@ -150,6 +176,8 @@ class Caller:
             raise
         if isinstance(response, NoResponseError):
             raise unreachable(node, response, is_write=call.is_write)
+        if router:
+            yield from router.learn_from(node, response, credentials)
         answer = Answer(response.status, response.headers, response.body, node, call.is_write)
         if 200 <= answer.status < 300 or (call.accepts is not None and call.accepts(answer)):
             return answer

@@ -15,7 +15,7 @@ import httpx
 
 from . import _buckets, _httpx, _lease, _listing, _reads, _update, _watch, _writes
 from ._caller import Caller
-from ._effects import Effect, Emit, Receive, Response, Send, Sleep, Steps, Stream, T
+from ._effects import Effect, Emit, Receive, Response, Send, Sleep, Spawn, Steps, Stream, T
 from ._requests import Ttl
 from ._settings import BaseClient
 from .batch import run as run_batch
@@ -185,6 +185,11 @@ class _Driver:
         if isinstance(effect, Receive):
             return next(self._chunks, None)
         self._response.close()
+        if isinstance(effect, Spawn):
+            # No thread starts while the interpreter shuts down. That must not fail the call.
+            with suppress(RuntimeError):
+                threading.Thread(target=self._client._run, args=[effect.steps], daemon=True).start()
+            return None
         if isinstance(effect, Send):
             return self._send(effect)
         if isinstance(effect, Sleep):

@@ -44,6 +44,13 @@ class TakeTurn:
 
 
 @dataclass(frozen=True)
+class Spawn:
+    """Starts another operation in the background, and does not wait for it."""
+
+    steps: "Steps[None]"
+
+
+@dataclass(frozen=True)
 class Emit(Generic[T]):
     """Passes an item to the application's loop."""
 
@@ -66,7 +73,7 @@ class NoResponseError(Exception):
         self.was_sent = was_sent
 
 
-Effect: TypeAlias = Send | Receive | Sleep | TakeTurn
+Effect: TypeAlias = Send | Receive | Sleep | TakeTurn | Spawn
 Steps: TypeAlias = Generator[Effect, Any, T]
 """An operation with one result."""
 Stream: TypeAlias = Generator[Effect | Emit[T], Any, None]

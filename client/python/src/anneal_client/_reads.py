@@ -42,7 +42,9 @@ def get(
     """
     path = with_query(key_path(bucket, key), server_timeout, r=r, sloppy=sloppy)
     headers = headers_of({"causal-context": context})
-    answer = yield from caller.call(Call("GET", path, headers, None, server_timeout, accepts=_is_read))
+    answer = yield from caller.call(
+        Call("GET", path, headers, None, server_timeout, accepts=_is_read, key=(bucket, key))
+    )
     return read_of_answer(key, answer)
 
 
@@ -74,7 +76,9 @@ def get_range(
     path = with_query(key_path(bucket, key), server_timeout, r=r, sloppy=sloppy, sibling=sibling)
     quoted = None if if_range is None else f'"{if_range}"'
     headers = headers_of({"causal-context": context, "range": f"bytes={span}", "if-range": quoted})
-    answer = yield from caller.call(Call("GET", path, headers, None, server_timeout, accepts=_is_read))
+    answer = yield from caller.call(
+        Call("GET", path, headers, None, server_timeout, accepts=_is_read, key=(bucket, key))
+    )
     read = read_of_answer(key, answer)
     if not isinstance(read, Value):
         return read
@@ -101,7 +105,9 @@ def head(
 
     path = with_query(key_path(bucket, key), server_timeout, r=r, sloppy=sloppy)
     headers = headers_of({"causal-context": context})
-    answer = yield from caller.call(Call("HEAD", path, headers, None, server_timeout, accepts=accepts))
+    answer = yield from caller.call(
+        Call("HEAD", path, headers, None, server_timeout, accepts=accepts, key=(bucket, key))
+    )
     if answer.status == 404:
         return missing_of_answer(key, answer)
     if answer.status == 300:
@@ -124,7 +130,9 @@ def wait_for_change(
 
     def call_for(seconds: int) -> Call:
         path = with_query(key_path(bucket, key), r=r, wait=seconds)
-        return Call("GET", path, headers, None, seconds, accepts=accepts, remainder=remainder)
+        return Call(
+            "GET", path, headers, None, seconds, accepts=accepts, remainder=remainder, key=(bucket, key)
+        )
 
     def remainder() -> Call:
         return call_for(max(1, math.ceil(end - time.monotonic())))

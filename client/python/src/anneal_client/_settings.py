@@ -8,10 +8,11 @@ import time
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import TypeAlias
+from typing import Literal, TypeAlias
 from urllib.parse import urlsplit
 
 from ._caller import Caller
+from ._router import Router
 
 File: TypeAlias = str | os.PathLike[str]
 _REREAD_SECONDS = 1
@@ -33,6 +34,7 @@ class BaseClient:
         ca_file: File | None = None,
         cert_file: File | None = None,
         key_file: File | None = None,
+        ring_aware: bool | Literal["auto"] = "auto",
     ) -> None:
         """Creates a client without connecting. Raises ValueError if an argument is unusable.
 
@@ -45,6 +47,8 @@ class BaseClient:
             ca_file: The authorities to trust instead of the system's. The default is ANNEAL_CACERT.
             cert_file: A client certificate. The default is ANNEAL_CLIENT_CERT.
             key_file: The key of that certificate. The default is ANNEAL_CLIENT_KEY.
+            ring_aware: Whether a call on a key goes straight to one of its replicas. By default it does so
+                if members advertise every one of `nodes`, so never behind a proxy.
         """
         given = nodes.split(",") if isinstance(nodes, str) else nodes
         if not given:
@@ -55,7 +59,8 @@ class BaseClient:
         cert_file = cert_file or os.environ.get("ANNEAL_CLIENT_CERT")
         self._tls = _tls_context(ca_file, cert_file, key_file or os.environ.get("ANNEAL_CLIENT_KEY"))
         urls = [_base_url(node.strip(), "https" if ca_file or cert_file else "http") for node in given]
-        self._caller = Caller(urls, timeout, _token_source(token))
+        router = Router(urls, ring_aware is True) if ring_aware else None
+        self._caller = Caller(urls, timeout, _token_source(token), router)
         self._reset()
 
     def _reset(self) -> None:
@@ -64,7 +69,7 @@ class BaseClient:
 
     @property
     def nodes(self) -> Sequence[str]:
-        """The base URLs of the nodes, in the order in which the next call tries them."""
+        """The base URLs, in the order in which a call tries them after the replicas of its key."""
         return self._caller.nodes
 
 

@@ -49,7 +49,11 @@ def put(
     described["content-type"] = content_type or "application/octet-stream"
     headers = conditions(context, if_match, if_none_match) | headers_of(described)
     return written_of_answer(
-        (yield from caller.call(Call("PUT", path, headers, bytes_of(value), server_timeout)))
+        (
+            yield from caller.call(
+                Call("PUT", path, headers, bytes_of(value), server_timeout, key=(bucket, key))
+            )
+        )
     )
 
 
@@ -68,7 +72,9 @@ def delete(
     """Deletes the versions that `context` covers, or else all that a read finds. The key may be missing."""
     path = with_query(key_path(bucket, key), server_timeout, w=w, sloppy=sloppy)
     headers = conditions(context, if_match, if_none_match)
-    return written_of_answer((yield from caller.call(Call("DELETE", path, headers, None, server_timeout))))
+    return written_of_answer(
+        (yield from caller.call(Call("DELETE", path, headers, None, server_timeout, key=(bucket, key))))
+    )
 
 
 def patch(
@@ -93,7 +99,7 @@ def patch(
     path = with_query(key_path(bucket, key), server_timeout, w=w, sloppy=sloppy, ttl=seconds_of(ttl))
     headers = conditions(context, if_match, if_none_match) | JSON_HEADERS
     answer = yield from caller.call(
-        Call("PATCH", path, headers, json_body({"ops": list(ops)}), server_timeout)
+        Call("PATCH", path, headers, json_body({"ops": list(ops)}), server_timeout, key=(bucket, key))
     )
     return Patched(
         **vars(written_of_answer(answer)), document=None if answer.status == 204 else answer.json()
@@ -118,7 +124,7 @@ def increment(
     """
     path = with_query(f"{key_path(bucket, key)}/increment", server_timeout, by=by, ttl=seconds_of(ttl))
     headers = conditions(None, if_match, if_none_match)
-    answer = yield from caller.call(Call("POST", path, headers, None, server_timeout))
+    answer = yield from caller.call(Call("POST", path, headers, None, server_timeout, key=(bucket, key)))
     return Counted(**vars(written_of_answer(answer)), value=int(answer.body))
 
 
@@ -139,7 +145,13 @@ def touch(
     path = with_query(f"{key_path(bucket, key)}/touch", server_timeout, ttl=seconds_of(ttl))
     headers = conditions(None, if_match, if_none_match)
     call = Call(
-        "POST", path, headers, None, server_timeout, accepts=lambda answer: answer.code == "not_found"
+        "POST",
+        path,
+        headers,
+        None,
+        server_timeout,
+        accepts=lambda answer: answer.code == "not_found",
+        key=(bucket, key),
     )
     answer = yield from caller.call(call)
     return None if answer.status == 404 else written_of_answer(answer)

@@ -1,0 +1,8 @@
+"""Prints the partitions of the keys on the standard input, for ring-aware-python.slow.test.ts."""
+
+import json
+import sys
+
+from anneal_client._router import partition_of
+
+print(json.dumps([partition_of(bucket, key, 4096) for bucket, key in json.loads(sys.stdin.buffer.read())]))
