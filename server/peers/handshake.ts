@@ -195,14 +195,16 @@ function greet({ self, cluster, keys, random }: HandshakeOptions): Greeting {
 function agree(cluster: OwnCluster, self: Greeting, peer: Greeting): AgreedPeer | HandshakeOutcome {
   const version = agreedVersion(self, peer)
   if (version === null) return refuse('protocol', describeVersionGap(peer, self))
-  const fixed = 'is fixed when a cluster is created and must be the same everywhere'
   if (peer.clusterName !== self.clusterName) {
     const both = `node ${peer.nodeId} belongs to the cluster "${peer.clusterName}", node ${self.nodeId} to "${self.clusterName}"`
     return refuse('cluster_name', `${both}: check cluster.name and the seeds`)
   }
   if (peer.partitions !== self.partitions) {
     const both = `node ${peer.nodeId} has cluster.partitions ${peer.partitions}, node ${self.nodeId} has ${self.partitions}`
-    return refuse('partitions', `${both}: the number ${fixed}`)
+    return refuse(
+      'partitions',
+      `${both}: the number is fixed when a cluster is created, so start the new node with that of the cluster and an empty data directory`
+    )
   }
   // Only two empty nodes must agree, because a node that joins a cluster adopts the cluster's setting.
   const isOverruled = self.clusterId !== '' || peer.clusterId !== ''
