@@ -6,6 +6,9 @@ interface Hosted {
   readonly host: string
 }
 
+/** A table with more hosts than this leaves out those about which there is nothing to say. */
+export const shortListMax = 16
+
 /** Formats "3 members", or "3 hosts, 12 members" if a host has several. */
 export function countMembers(members: readonly Hosted[]): string {
   const hosts = new Set(members.map(({ host }) => host)).size

@@ -4,17 +4,18 @@ import { sumOf } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { printable, showCount, showDuration, table } from '../common/format.ts'
-import { linesByHost } from '../common/hosts.ts'
+import { type HostLine, linesByHost, shortListMax } from '../common/hosts.ts'
 import type { Paint } from '../common/terminal.ts'
 import { nodeCommand, showSteps, showWarnings } from './wording.ts'
 
-type Figure = Exclude<keyof ChangePlan['nodes'][number], 'id' | 'host' | 'zone' | 'freeBytes'>
+type PlannedNode = ChangePlan['nodes'][number]
+type Figure = Exclude<keyof PlannedNode, 'id' | 'host' | 'zone' | 'freeBytes'>
 
 export function registerPlan(node: CliCommand): void {
   addCommand(node, 'plan', {
     summary: 'show what the staged change would move',
     details:
-      'The plan lists partitions, rows and bytes by node, free disk space, the time and any dangers. Rows, bytes and time are estimates. The command changes nothing.',
+      'The plan says why partitions move. It lists partitions, rows and bytes by node, free disk space, the time and any dangers. Rows, bytes and time are estimates. The command changes nothing.',
     examples: ['node plan']
   }).clusterAction(async ({ client, options, print }) => {
     const plan = await client.planChange()
@@ -47,18 +48,32 @@ function formatPlan(plan: ChangePlan, options: Invocation['options'], paint: Pai
   const force = plan.warnings.length === 0 ? '' : ' --force'
   const commit = nodeCommand(`commit --digest ${plan.digest}${force}`, options)
   const next = force === '' ? `next: ${commit}\n` : `to accept the warnings: ${commit}\n`
+  // A new group takes a partition or two from every other, so most hosts of a large cluster only give up a little.
+  const lines = linesByHost(plan.nodes)
+  const listed = lines.filter(
+    ({ nodes }) =>
+      lines.length <= shortListMax ||
+      nodes.some(
+        (node) =>
+          node.partitionsAfter > node.partitionsBefore ||
+          node.rowsIn > 0 ||
+          node.partitionsAfter === 0
+      )
+  )
   const sections = [
-    planSummary(plan),
-    nodeTable(plan),
-    ...(plan.moves.length === 0 ? [] : [moveTable(plan)]),
+    planSummary(plan) + plan.reasons.map((reason) => `  ${printable(reason)}\n`).join(''),
+    nodeTable(plan, listed),
+    listed.length < lines.length
+      ? 'The other hosts receive nothing. --json lists all hosts and transfers.\n'
+      : plan.moves.length > 0 && moveTable(plan),
     showWarnings(plan.warnings, paint) + next
   ]
-  return sections.join('\n')
+  return sections.filter(Boolean).join('\n')
 }
 
-function nodeTable({ nodes }: ChangePlan): string {
+function nodeTable({ nodes }: ChangePlan, lines: HostLine<PlannedNode>[]): string {
   const { isShared } = new HostNames(nodes)
-  const rows = linesByHost(nodes).map(({ name, nodes: group, model }) => {
+  const rows = lines.map(({ name, nodes: group, model }) => {
     const total = (field: Figure) => sumOf(group, (node) => node[field])
     const holders = (field: Figure) => group.filter((node) => node[field] > 0).length
     const amount = (rows: Figure, bytes: Figure) =>

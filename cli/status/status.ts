@@ -4,10 +4,10 @@ import { asSentence } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
-import { countMembers } from '../common/hosts.ts'
+import { countMembers, shortListMax } from '../common/hosts.ts'
 import { isStyled, onStopSignal, type Paint, painter } from '../common/terminal.ts'
 import { fetchReport, isMember, type StatusReport } from './report.ts'
-import { memberTable, storageTable } from './tables.ts'
+import { groupTable, memberTable, needsAttention, storageTable } from './tables.ts'
 import {
   activityLines,
   historyShown,
@@ -19,6 +19,7 @@ import {
 interface StatusOptions {
   readonly watch?: boolean
   readonly history?: boolean
+  readonly all?: boolean
 }
 
 const tones = {
@@ -37,6 +38,7 @@ export function registerStatus(program: CliCommand): void {
     examples: ['status', 'status --watch', 'status --node http://127.0.0.1:8802 --json']
   })
     .option('--watch', 'keep showing the status until Ctrl-C')
+    .option('--all', `list every host, even if there are more than ${shortListMax}`)
     .option('--history', `show the whole history, not only the last ${historyShown} entries`)
     .clusterAction<StatusOptions>(async (invocation) => {
       const { client, options, print } = invocation
@@ -95,7 +97,8 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
   const heading = [
     `cluster ${printable(report.cluster)}${id}: ${facts.join(', ')}`,
     printable(asSentence(health.summary)),
-    printable(asSentence(showReplicaHealth(report.replicas)))
+    printable(asSentence(showReplicaHealth(report.replicas))),
+    printable(asSentence(report.tolerance.summary))
   ]
   const findings = report.findings.flatMap(({ severity, text, advice }) => [
     paint(
@@ -104,10 +107,16 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
     ),
     ...(advice === '' ? [] : [`  ${printable(advice)}`])
   ])
+  const isShort = options.all || new Set(members.map(({ host }) => host)).size <= shortListMax
+  const notable = new Set(members.filter(needsAttention).map(({ host }) => host))
+  const listed = members.filter(({ host }) => isShort || notable.has(host))
   const sections = [
     lines(heading),
-    memberTable(members, versions.size > 1, paint),
-    storageTable(members),
+    groupTable(report),
+    listed.length > 0 && memberTable(listed, versions.size > 1, paint),
+    isShort
+      ? storageTable(members)
+      : `${members.length - listed.length} members are ready and not listed; --all lists them\n`,
     hotKeyTable(report.hotKeys),
     lines([...activityLines(report), ...findings]),
     historyTable(options.history ? history : history.slice(0, historyShown), paint)

@@ -1,9 +1,10 @@
 import { showSize } from '../../core/show-size.ts'
 import { sum, sumOf } from '../../core/sum.ts'
+import { HostNames } from '../../ring/membership/host-names.ts'
 import { printable, showDuration, table } from '../common/format.ts'
 import { hostColumns, linesByHost } from '../common/hosts.ts'
 import type { Paint } from '../common/terminal.ts'
-import { isAnswering, type NodeOverview } from './report.ts'
+import { isAnswering, type NodeOverview, type StatusReport } from './report.ts'
 
 /** One line for each host, which adds up its processes. Its uptime is that of its youngest process. */
 export function memberTable(
@@ -61,6 +62,21 @@ export function storageTable(members: readonly NodeOverview[]): string {
   })
   const head = ['storage', 'live', 'dead', 'compaction debt', 'write amplification']
   return rows.length === 0 ? '' : table(head, rows)
+}
+
+/** One line for each group, if there are several. */
+export function groupTable({ tolerance: { groups }, members }: StatusReport): string {
+  const hosts = new HostNames(members)
+  const rows = groups.map((group, i) => [
+    `${i + 1}`,
+    `${group.spare}`,
+    printable(hosts.hostsOf(group.members).join(' '))
+  ])
+  return rows.length > 1 ? table(['group', 'may go down', 'hosts'], rows) : ''
+}
+
+export function needsAttention(node: NodeOverview): boolean {
+  return flawScoreOf(node) + node.downAsSeenBy.length > 0
 }
 
 /** Orders the processes of a host by their health. The healthiest has the lowest score. */

@@ -125,6 +125,25 @@ export interface ClusterStatus {
            */
           readonly keys: number | null
         }
+        readonly tolerance: {
+          /**
+           * Which members may go down together
+           */
+          readonly summary: string
+          /**
+           * In each region, one group holds all replicas of a partition. The first is group 1
+           */
+          readonly groups: readonly {
+            /**
+             * The members of the group
+             */
+            readonly members: readonly string[]
+            /**
+             * How many more of its hosts may go down without stopping a key
+             */
+            readonly spare: number
+          }[]
+        }
         /**
          * The most severe first
          */
@@ -1262,6 +1281,10 @@ export interface ChangePlan {
    * Items: A node that counts as dead: it hands nothing over, and its id can never return
    */
   readonly removed: readonly string[]
+  /**
+   * Items: Why some of the partitions move, and how many
+   */
+  readonly reasons: readonly string[]
   readonly moves: readonly {
     /**
      * null: no replica of these partitions is left

@@ -22,6 +22,9 @@ export function HealthCard({ snapshot }: { snapshot: ClusterSnapshot | null }) {
       <p aria-live="polite">
         <span id="health-state">{mark && <Mark {...mark} />}</span>{' '}
         <span id="health-summary">{health ? asSentence(health.summary) : <>&nbsp;</>}</span>
+        <small id="tolerance">
+          {snapshot ? asSentence(snapshot.summary.tolerance.summary) : <>&nbsp;</>}
+        </small>
       </p>
       <div id="health-facts">{snapshot && <Facts values={clusterFacts(snapshot)} />}</div>
     </section>

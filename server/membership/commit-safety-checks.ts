@@ -1,13 +1,14 @@
 import { isDeepStrictEqual } from 'node:util'
 import { showSize } from '../../core/show-size.ts'
 import { sum } from '../../core/sum.ts'
+import { partitionShortages } from '../../ring/groups.ts'
 import { includesMember, type Placement } from '../../ring/layout.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { holdsData } from '../../ring/membership/steps.ts'
 import type { Proposal } from '../../ring/membership/transitions.ts'
 import { isMetBy, majority, regionalMajorities } from '../../ring/quorum.ts'
 import { countedRegion, replicaCount, unnamedRegion } from '../../ring/replication.ts'
-import { type Ring, targetOf } from '../../ring/ring.ts'
+import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
 import { hostNamesOf, type MembershipParts } from './membership-parts.ts'
 import type { ProgressAnswers } from './progress.ts'
 import { withoutIntactMajority } from './recovery.ts'
@@ -40,7 +41,8 @@ export function dangersOf(
     ...byHost.flatMap((group) => receiverDangers(group, answers, hosts)),
     ...regionDangers(targetOf(ring), proposal, hosts),
     ...spreadDangers(targetOf(ring), proposal),
-    ...quorumDangers(parts, proposal)
+    ...quorumDangers(parts, proposal),
+    ...(proposal.members.length > targetOf(ring).members.length ? partitionShortages(proposal) : [])
   ]
 }
 
@@ -51,28 +53,30 @@ function lostMajorities(
   hosts: HostNames
 ): string[] {
   const dead = new Set([...ring.dead, ...proposal.dead])
-  const count = (test: (partition: number) => boolean) =>
-    proposal.replicas.filter((_, partition) => test(partition)).length
   const isLost = (partition: number) =>
     ring.inForce.some(
       (layout) => !isMetBy(regionalMajorities(layout, partition), (id) => !dead.has(id))
     )
   const isEmptied = (partition: number) => ring.replicas(partition).every((id) => dead.has(id))
-  const isBlocked = (partition: number) =>
-    !isMetBy(regionalMajorities(proposal, partition), (id) => answers.has(id)) ||
-    ring.inForce.some(
-      (layout) => !isMetBy(regionalMajorities(layout, partition, dead), (id) => answers.has(id))
-    )
-  const [lost, emptied, blocked] = [isLost, isEmptied, isBlocked].map(count)
-  const silent = [...new Set([...ring.memberIds, ...proposal.members.map(({ id }) => id)])].filter(
-    (id) => !answers.has(id) && !dead.has(id)
-  )
+  const missedMajorities = (partition: number) =>
+    [
+      ...regionalMajorities(proposal, partition),
+      ...ring.inForce.flatMap((layout) => regionalMajorities(layout, partition, dead))
+    ].filter((needed) => !isMetBy([needed], (id) => answers.has(id)))
+  const all = allPartitions(ring)
+  const [lost, emptied] = [isLost, isEmptied].map((test) => all.filter(test).length)
+  const blocked = all.map(missedMajorities).filter(({ length }) => length > 0)
+  // The change does not need the silent members of other groups.
+  const silent = blocked
+    .flat()
+    .flatMap(({ replicas }) => replicas.filter((id) => !answers.has(id)))
+    .sort()
   return [
     lost &&
       `without ${hosts.shorten([...dead]).join(', ')}, ${lost} partitions lose the majority of their replicas: confirmed writes that only those nodes hold are lost`,
     emptied && `${emptied} partitions lose all their replicas: all their keys are lost`,
-    blocked &&
-      `${blocked} partitions have no reachable majority, and the change waits until they have: bring back ${hosts.shorten(silent).join(', ')}, or remove them if they are dead`
+    blocked.length &&
+      `${blocked.length} partitions have no reachable majority, and the change waits until they have: bring back ${hosts.shorten(silent).join(', ')}, or remove them if they are dead`
   ].filter((danger) => typeof danger === 'string')
 }
 

@@ -7,6 +7,7 @@ import type { Proposal } from '../../ring/membership/transitions.ts'
 import type { Ring } from '../../ring/ring.ts'
 import { dangersOf } from './commit-safety-checks.ts'
 import type { MembershipParts } from './membership-parts.ts'
+import { reasonsForMoves } from './plan-reasons.ts'
 import { type ProgressAnswers, rowsIn } from './progress.ts'
 import { plannedSeconds } from './time-left.ts'
 
@@ -41,6 +42,7 @@ export function describePlan(parts: MembershipParts, proposal: Proposal, answers
     digest: toHex(hash128(Buffer.from(shown))),
     changes: steps,
     removed: dead,
+    reasons: reasonsForMoves(ring.inForce.at(-1) ?? proposal, proposal),
     moves: movesOf(ring, proposal, shifts, answers),
     nodes,
     partitions: shifts.map(({ id, before, after }) => ({ id, before, after })),

@@ -152,6 +152,7 @@ export const planSchema = Type.Object({
   removed: Type.Array(
     text('A node that counts as dead: it hands nothing over, and its id can never return')
   ),
+  reasons: Type.Array(text('Why some of the partitions move, and how many')),
   moves: Type.Array(
     Type.Object({
       from: nullable(text('null: no replica of these partitions is left')),

@@ -9,6 +9,7 @@ import { Liveness } from './assess/liveness.ts'
 import { nodeFindings } from './assess/node-findings.ts'
 import { assessReplicas } from './assess/replicas.ts'
 import { securityFindings } from './assess/security-findings.ts'
+import { assessTolerance } from './assess/tolerance.ts'
 import { assessVotes } from './assess/votes.ts'
 import type { ClusterView, MemberView } from './cluster-view.ts'
 import { mergeHotKeys } from './collect/hot-keys.ts'
@@ -49,6 +50,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
       liveness.hosts.hostsOf(catchingUp(liveness, laggingNodes))
     ),
     replicas,
+    tolerance: assessTolerance(view, liveness),
     // Several members may report the same finding.
     findings: [...new Map(findings.map((each) => [each.text, each])).values()],
     repairs: runningRepairs(liveness, backlogs),

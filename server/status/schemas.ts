@@ -50,6 +50,20 @@ const replicas = Type.Object({
   )
 })
 
+const tolerance = Type.Object({
+  summary: text('Which members may go down together'),
+  groups: Type.Array(
+    Type.Object({
+      members: ids('The members of the group'),
+      spare: count('How many more of its hosts may go down without stopping a key')
+    }),
+    {
+      description:
+        'In each region, one group holds all replicas of a partition. The first is group 1'
+    }
+  )
+})
+
 const finding = Type.Object({
   severity: Type.Enum(['problem', 'warning', 'info'], {
     description: 'A problem makes the cluster degraded'
@@ -184,6 +198,7 @@ export const overviewSchema = Type.Object(
   {
     health,
     replicas,
+    tolerance,
     findings: Type.Array(finding, { description: 'The most severe first' }),
     repairs: Type.Array(repair, { description: 'The repairs that run on any node' }),
     change: membershipSchema.properties.change,

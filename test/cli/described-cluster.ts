@@ -1,4 +1,5 @@
 import type { TestContext } from 'node:test'
+import type { RingOptions } from '../../ring/ring.ts'
 import type { ClusterView } from '../../server/status/cluster-view.ts'
 import { describeCluster } from '../../server/status/describe-cluster.ts'
 import { type FakeNode, fakeView } from '../server/status/fake-view.ts'
@@ -8,13 +9,14 @@ import { sendJson, startFakeNode } from './fake-node.ts'
 export function startDescribedCluster(
   t: TestContext,
   nodes: readonly FakeNode[],
-  more: Partial<ClusterView> = {}
+  more: Partial<ClusterView> = {},
+  shape?: RingOptions
 ) {
   return startFakeNode(t, (_, response) =>
     sendJson(response, 200, {
       node: { id: 'n1', version: '1.0.0', state: 'ready', uptimeSeconds: 61 },
       cluster: { name: 'c', epoch: 'e1', members: [] },
-      overview: describeCluster(fakeView(nodes, more)).overview
+      overview: describeCluster(fakeView(nodes, more, shape)).overview
     })
   )
 }

@@ -1,6 +1,7 @@
 import type { ClusterSnapshot } from '../../api-types.ts'
 import { ScrollCard } from '../components/card.tsx'
 import { HistoryCard } from '../components/history-card.tsx'
+import { DataTable, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
 import { groupByHost, type NodeGroup } from '../host-groups.ts'
 import { isUnusualNode, MemberTable } from './member-table.tsx'
@@ -11,6 +12,7 @@ const shortListMax = 16
 
 export function MembersView({ snapshot }: { snapshot: ClusterSnapshot }) {
   const { nodes, history } = snapshot
+  const { groups } = snapshot.summary.tolerance
   const isNotable = (group: NodeGroup) =>
     nodes.length <= shortListMax || group.nodes.some(isUnusualNode)
   const all = groupByHost(nodes)
@@ -25,6 +27,15 @@ export function MembersView({ snapshot }: { snapshot: ClusterSnapshot }) {
       >
         <MemberTable hosts={hosts} isListed={isNotable} />
       </ScrollCard>
+      {groups.length > 1 && (
+        <ScrollCard id="groups" heading="Groups">
+          <DataTable head={['Group', 'Members', 'May go down']}>
+            {groups.map(({ members, spare }, i) => (
+              <TableRow cells={[i + 1, members.join(', '), spare]} />
+            ))}
+          </DataTable>
+        </ScrollCard>
+      )}
       <StagingCard snapshot={snapshot} />
       <HistoryCard
         id="changes"

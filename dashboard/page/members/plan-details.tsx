@@ -33,6 +33,9 @@ export function PlanDetails({ plan, partitionCount }: { plan: PlanJson; partitio
       </div>
       <MovingRing moves={plan.partitions} partitionCount={partitionCount} colours={colours} />
       <div>
+        {plan.reasons.map((reason) => (
+          <p class="reason">{reason}.</p>
+        ))}
         <ScrollRegion aria-label="Nodes before and after">
           <HostTable hosts={hosts} />
         </ScrollRegion>

@@ -40,13 +40,17 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
   const canWrite = (id: string) => isUp(id) && !full.includes(id)
   const isMet = quorumCheck(view, liveness)
   const failing = { r: 0, w: 0 }
+  const needed = new Set<string>()
   const copies: CopyCount[] = []
   for (let partition = 0; partition < ring.partitions; partition++) {
     const replicas = ring.replicas(partition)
     const canRead = (id: string) => isUp(id) && behind.get(id)?.has(partition) !== true
     // Fallbacks have only the latest writes, so a read needs a replica too.
-    if (!replicas.some(canRead) || !isMet('r', partition, canRead)) failing.r++
-    if (replicas.length === 0 || !isMet('w', partition, canWrite)) failing.w++
+    const failsReads = !replicas.some(canRead) || !isMet('r', partition, canRead)
+    const failsWrites = replicas.length === 0 || !isMet('w', partition, canWrite)
+    if (failsReads) failing.r++
+    if (failsWrites) failing.w++
+    if (failsReads || failsWrites) for (const id of replicas) needed.add(id)
     copies.push({ running: replicas.filter(isUp).length, total: replicas.length })
   }
   const [unreadable, unwritable] = [failing.r / ring.partitions, failing.w / ring.partitions]
@@ -68,16 +72,23 @@ export function assessAvailability(view: ClusterView, liveness: Liveness): Avail
     describeLoss(unreadable, unwritable, sparesConsistentKeys) ??
     describeCopies(copiesMissing, copies)
   const text = causes.length === 0 ? effect : `${causes.join(', and ')}. ${capitalized(effect)}`
-  const advice = adviceFor(liveness, unwritable > 0 ? full : [], unreadable > 0 ? lagging : [])
+  // A member of another group may be down too, but its return would help no key.
+  const awaited = down.filter((id) => needed.has(id))
+  const advice = adviceFor(
+    liveness,
+    awaited,
+    unwritable > 0 ? full : [],
+    unreadable > 0 ? lagging : []
+  )
   return { unreadable, unwritable, copiesMissing, text, advice }
 }
 
 function adviceFor(
   liveness: Liveness,
+  down: readonly string[],
   full: readonly string[],
   lagging: readonly string[]
 ): string {
-  const { down } = liveness
   const steps = [
     down.length > 0 && `bring back ${liveness.names(down)}`,
     full.length > 0 && `delete keys, or free or add disk space on ${liveness.names(full)}`,

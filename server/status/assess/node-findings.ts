@@ -1,5 +1,7 @@
 import { amount, names, namesThat } from '../../../core/wording.ts'
+import { partitionShortages } from '../../../ring/groups.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
+import { targetOf } from '../../../ring/ring.ts'
 import type { ClusterView, MemberStatus } from '../cluster-view.ts'
 import { freeSpace, openFilesAdvice, openFilesWanted } from '../machine-limits.ts'
 import type { Finding } from '../schemas.ts'
@@ -117,11 +119,18 @@ function epochs({ ring, change }: ClusterView, liveness: Liveness): Finding[] {
 }
 
 function membership(
-  { members, change }: ClusterView,
+  { members, change, ring }: ClusterView,
   { isUp }: Liveness,
   hosts: HostNames
 ): Finding[] {
-  const found: Finding[] = []
+  const found = partitionShortages(targetOf(ring)).map((text) =>
+    finding(
+      'warning',
+      'members',
+      text,
+      'add larger members instead of more, or move to a new cluster'
+    )
+  )
   const waiting = members.filter((member) => member.waiting).map(({ id }) => id)
   const ready = hosts.shorten(waiting.filter(isUp))
   const gone = hosts.shorten(waiting.filter((id) => !isUp(id)))

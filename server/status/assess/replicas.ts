@@ -5,7 +5,7 @@ import { amount, names, roughDuration } from '../../../core/wording.ts'
 import { foundByDryRun } from '../../../repair/anti-entropy/session-outcome.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { CopyState, Finding, Overview, PartitionMap } from '../schemas.ts'
-import type { PartitionState } from './copies.ts'
+import { keysIn, type PartitionState } from './copies.ts'
 import { finding } from './finding.ts'
 import type { Liveness } from './liveness.ts'
 
@@ -43,13 +43,6 @@ export function assessReplicas(
     unverified > 0
       ? `, but ${of(unverified)} ${unverified === 1 ? 'is' : 'are'} not verified yet`
       : ''
-  const keysIn = (partition: number) =>
-    Math.max(
-      0,
-      ...(states[partition]?.copies ?? []).map(
-        ({ node }) => liveness.member(node)?.answer?.keys.counts[partition] ?? 0
-      )
-    )
   // The comparisons cover only the running replicas, and none of the writes that wait as hints.
   const isComplete =
     known.length === 0 &&
@@ -61,7 +54,11 @@ export function assessReplicas(
     differing: differences.partitions,
     unverified,
     verifiedAt: isVerified ? isoTime(oldestMs) : null,
-    keys: sum(states.map((_, partition) => keysIn(partition)))
+    keys: sum(
+      states.map(({ copies }, partition) =>
+        Math.max(0, ...copies.map(({ node }) => keysIn(liveness, node, partition)))
+      )
+    )
   }
   const findings = [
     ...unrepaired(view, liveness, states),

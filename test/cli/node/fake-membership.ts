@@ -29,6 +29,7 @@ export const plan: ChangePlan = {
   digest: 'd1',
   changes: joinN4,
   removed: [],
+  reasons: ['12 partitions: a new group takes its share'],
   moves: [{ from: 'n1', to: 'n4', partitions: 12, rows: 4000, bytes: 8192 }],
   nodes: [
     {

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict'
 import { test } from 'node:test'
+import { withoutRegions } from '../../../ring/replication.ts'
 import { startDescribedCluster } from '../described-cluster.ts'
 import { run } from '../fake-terminal.ts'
 import { filling } from '../node/fake-membership.ts'
@@ -130,4 +131,24 @@ test('status sums up routine comparisons, and does not count a node that has lef
   assert.deepEqual(stdout.match(/^running: .*/gm), [
     'running: 2 pairs of nodes are comparing in the background'
   ])
+})
+
+test('with 100 members, status lists the groups and the members that need attention', async (t) => {
+  const nodes = Array.from({ length: 100 }, (_, i) => ({ isDown: i === 6 }))
+  const { url } = await startDescribedCluster(
+    t,
+    nodes,
+    {},
+    { partitions: 512, replication: withoutRegions(3) }
+  )
+  const { stdout } = await run(['status', '--node', url])
+  assert.match(
+    stdout,
+    /\nAny 1 further member of each of the \d+ groups may go down at the same time/
+  )
+  assert.match(stdout, /^\d+ +0 +.*\bn7\b/m)
+  assert.deepEqual(stdout.match(/^n\d+ +(down|ready)/gm), ['n7    down'])
+  assert.match(stdout, /\n99 members are ready and not listed; --all lists them\n/)
+  const all = await run(['status', '--all', '--node', url])
+  assert.equal(all.stdout.match(/^n\d+ +(down|ready)/gm)?.length, 100)
 })

@@ -196,3 +196,25 @@ test('all nodes agree on the digest when a weight is staged before a zone', asyn
   const { digest } = await cluster.plan({ set: { n1: { zone: 'b' } } })
   assert.equal((await cluster.sim.settle(cluster.node('n2').membership.plan())).digest, digest)
 })
+
+test('a plan says why partitions move, and warns when the members outgrow them', async () => {
+  const cluster = await OperatedCluster.start({ initialMembers: 4, partitions: 8, keys: 0 })
+  await cluster.startNodes('n5', 'n6')
+  assert.equal(await warningsOf(cluster, { join: ['n5'] }), '')
+  const { warnings, reasons } = await cluster.plan({ join: ['n5', 'n6'] })
+  assert.match(warnings.join(), /^8 partitions are too few for 6 members/)
+  assert.match(reasons.join(), /splits, and a new group of/)
+})
+
+test('a change needs no member of another group that is down too', async () => {
+  const cluster = await OperatedCluster.start({ initialMembers: 6, partitions: 16, keys: 0 })
+  const { groups } = cluster.node('n1').overview.describeAlone().tolerance
+  const [own = [], other = []] = groups.map(({ members }) => members.filter((id) => id !== 'n1'))
+  const [a = '', b = '', c = ''] = [other[0], other[1], own[0]]
+  await cluster.kill(a, c)
+  assert.equal(await warningsOf(cluster, { remove: [a, c] }), '')
+  await cluster.kill(b)
+  await cluster.startNodes('n7')
+  const warnings = await warningsOf(cluster, { replace: { n1: 'n7' } })
+  assert.match(warnings, new RegExp(`no reachable majority.*bring back ${a}, ${b}, or`))
+})

@@ -1,5 +1,7 @@
 import type { Member } from '../../../ring/member.ts'
+import { votingQuorum } from '../../../ring/quorum.ts'
 import { withoutRegions } from '../../../ring/replication.ts'
+import type { RingOptions } from '../../../ring/ring.ts'
 import type {
   ClusterView,
   MemberStatus,
@@ -22,8 +24,12 @@ export interface FakeNode {
   readonly verifiedSeconds?: number | null
 }
 
-/** The view of n1 on the members n1, n2, …, each of which replicates all four partitions. */
-export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> = {}): ClusterView {
+/** The view of n1 on the members n1, n2, …. Unless `shape` is given, each replicates all four partitions. */
+export function fakeView(
+  nodes: readonly FakeNode[],
+  more: Partial<ClusterView> = {},
+  shape?: RingOptions
+): ClusterView {
   const nowMs = Date.now()
   const records = nodes.map(({ member }, i): Member & Partial<MemberView> => {
     const place = {
@@ -38,7 +44,9 @@ export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> 
     return { id: `n${i + 1}`, version: 1, state: 'normal', ...place, ...member }
   })
   const n = new Set(records.filter(({ state }) => state === 'normal').map(({ host }) => host)).size
-  const ring = foundedRing(records, { partitions: 4, replication: withoutRegions(Math.max(1, n)) })
+  const ring =
+    more.ring ??
+    foundedRing(records, shape ?? { partitions: 4, replication: withoutRegions(Math.max(1, n)) })
   const down = records.filter((_, i) => nodes[i]?.isDown).map(({ id }) => id)
   const answerOf = (
     id: string,
@@ -96,7 +104,10 @@ export function fakeView(nodes: readonly FakeNode[], more: Partial<ClusterView> 
   return {
     ...{ selfId: 'n1', nowMs, ring, members, hasAskedAll: true, hasFallbacks: true },
     ...{ shortage: null, change: null, pastChanges: [], history: [] },
-    quorumOf: (_, partition) => [{ replicas: ring.replicas(partition), needed: (n >> 1) + 1 }],
+    quorumOf: (_, partition) =>
+      shape
+        ? votingQuorum(ring, partition)
+        : [{ replicas: ring.replicas(partition), needed: (n >> 1) + 1 }],
     ...more
   }
 }

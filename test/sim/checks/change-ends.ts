@@ -50,8 +50,10 @@ async function join({ membership }: Node, id: string): Promise<boolean> {
   await membership.discard()
   await membership.stage({ join: [id] })
   const { digest, warnings } = await membership.plan()
-  if (warnings.length === 0) await membership.commit({ digest })
-  return warnings.length === 0
+  // A life has few partitions, which keeps it cheap.
+  const isSafe = warnings.every((warning) => warning.includes('partitions are too few'))
+  if (isSafe) await membership.commit({ digest, force: true })
+  return isSafe
 }
 
 /** Each member is alone in having room for a while, so that it holds writes that the others have refused. */

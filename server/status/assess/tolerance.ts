@@ -1,0 +1,59 @@
+import { amount, names } from '../../../core/wording.ts'
+import { regionalGroups } from '../../../ring/groups.ts'
+import { majority, regionalMajorities } from '../../../ring/quorum.ts'
+import { allPartitions } from '../../../ring/ring.ts'
+import type { ClusterView } from '../cluster-view.ts'
+import type { Overview } from '../schemas.ts'
+import type { Liveness } from './liveness.ts'
+
+/**
+ * Says which members may be down together. Every key must keep a majority in each region of each layout, and its default
+ * quorums. The answer counts hosts, because the replicas of a partition never share one.
+ *
+ * The layout that is being filled counts already, so that the answer stays true when it comes into force.
+ */
+export function assessTolerance(
+  { ring, quorumOf }: ClusterView,
+  liveness: Liveness
+): Overview['tolerance'] {
+  const { regionOf } = ring
+  const layouts = ring.inForce.concat(ring.filling ?? [])
+  const table = allPartitions(ring).map((one) => [...ring.replicas(one), ...ring.pending(one)])
+  const groups = regionalGroups(table, regionOf).map((members) => ({ members, spare: Infinity }))
+  const groupOf = new Map(groups.flatMap((group) => group.members.map((id) => [id, group])))
+  const impaired = new Map(
+    liveness.answered.map(({ id, answer: { facts } }) => [
+      id,
+      new Set([...facts.behind, ...(facts.votes?.abstentions ?? [])])
+    ])
+  )
+  for (const [partition, holders] of table.entries()) {
+    const serves = (id: string) =>
+      holders.includes(id) && liveness.isUp(id) && !impaired.get(id)?.has(partition)
+    const stricter = [...new Set(holders.map(regionOf))]
+      .flatMap((region) => [
+        ...quorumOf('r', partition, region),
+        ...quorumOf('w', partition, region)
+      ])
+      .filter(({ replicas, needed }) => needed > majority(replicas.length))
+    const majorities = layouts.flatMap((layout) => regionalMajorities(layout, partition))
+    for (const { replicas, needed } of [...majorities, ...stricter]) {
+      // The regions share the spare replicas of a quorum that spans them.
+      const spare = (replicas.filter(serves).length - needed) / new Set(replicas.map(regionOf)).size
+      for (const group of replicas.flatMap((id) => groupOf.get(id) ?? []))
+        group.spare = Math.min(group.spare, Math.max(0, Math.floor(spare)))
+    }
+  }
+  return { summary: summarize(groups, liveness), groups }
+}
+
+function summarize(groups: Overview['tolerance']['groups'], { hosts, down }: Liveness): string {
+  const noun = `${down.length > 0 ? 'further ' : ''}${hosts.isShared ? 'host' : 'member'}`
+  const spares = groups.flatMap(({ spare }) => spare || [])
+  if (spares.length === 0) return `no ${noun} may go down`
+  const any = `any ${amount(Math.min(...spares), noun)}`
+  if (groups.length === 1) return `${any} may go down without stopping a key`
+  const spent = groups.flatMap(({ spare }, i) => (spare === 0 ? `group ${i + 1}` : []))
+  const exception = spent.length === 0 ? '' : `, but none of ${names(spent)}`
+  return `${any} of each of the ${groups.length} groups may go down at the same time${exception}`
+}
