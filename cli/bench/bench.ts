@@ -6,9 +6,9 @@ import { addCommand, type CliCommand, type Invocation } from '../common/command.
 import { failedExit } from '../common/exit.ts'
 import { table } from '../common/format.ts'
 import { listOf, secondsFrom, wholeNumber } from '../common/options.ts'
-import { fillBucket, prepareBucket } from './fill-bucket.ts'
+
 import { type KeyDistribution, keyCountMax, keyDistributions } from './keys.ts'
-import { describeErrors, type LoadResult, runLoad } from './run-load.ts'
+import type { LoadResult } from './run-load.ts'
 
 /** Blind writes would pile up as siblings, so their bucket keeps only the last write. */
 const lww = { bucket: 'bench-put', type: 'lww', operation: 'put' } as const
@@ -65,6 +65,8 @@ export function registerBench(program: CliCommand): void {
 }
 
 async function bench(invocation: Invocation<BenchOptions>): Promise<void> {
+  const { fillBucket, prepareBucket } = await import('./fill-bucket.ts')
+  const { describeErrors, runLoad } = await import('./run-load.ts')
   const { client, connection, options, terminal, print } = invocation
   const progress = (step: string) => terminal.err(`${step}\n`)
   const load = {
@@ -91,13 +93,6 @@ async function bench(invocation: Invocation<BenchOptions>): Promise<void> {
     progress(`${workload}: measuring for ${options.seconds} s`)
     results.push({ workload, ...(await runLoad(plan)) })
   }
-  await print({ workloads: results }, () => resultTable(results))
-  if (results.some(({ errors }) => Object.keys(errors).length > 0)) {
-    throw failedExit('some operations failed')
-  }
-}
-
-function resultTable(results: readonly WorkloadResult[]): string {
   const head = ['workload', 'ops/s', 'p50 ms', 'p99 ms', 'p99.9 ms', 'max ms', 'errors']
   const rows = results.map(({ workload, opsPerSecond, p50Ms, p99Ms, p999Ms, maxMs, errors }) => [
     workload,
@@ -105,5 +100,8 @@ function resultTable(results: readonly WorkloadResult[]): string {
     ...[p50Ms, p99Ms, p999Ms, maxMs].map((ms) => ms.toFixed(2)),
     describeErrors(errors)
   ])
-  return table(head, rows)
+  await print({ workloads: results }, () => table(head, rows))
+  if (results.some(({ errors }) => Object.keys(errors).length > 0)) {
+    throw failedExit('some operations failed')
+  }
 }

@@ -1,31 +1,10 @@
-import { mkdtemp, readdir, rm } from 'node:fs/promises'
-import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
 import type { Command } from 'commander'
-import { messageOf } from '../../core/errors.ts'
-import { parseAddress } from '../../server/config/address.ts'
-import { commandName } from '../../server/process/package-root.ts'
-import { makeDirectory } from '../../storage/leveldb/level.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
-import { exitFor, failedExit } from '../common/exit.ts'
-import { showCount, table } from '../common/format.ts'
-import { requireFree } from '../common/free-ports.ts'
 import { directoryName, wholeNumber } from '../common/options.ts'
-import { onStopSignal, type Terminal } from '../common/terminal.ts'
-import { ClusterConnection } from '../connection/cluster-connection.ts'
+import type { Terminal } from '../common/terminal.ts'
 import { registerDemoCommands } from './commands.ts'
-import { controlPath, listenForCommands } from './control-socket.ts'
-import { DemoActions } from './demo-actions.ts'
-import { DemoCluster } from './demo-cluster.ts'
-import { divergedKeys, hasKeyboard, keysHelp, readKeys } from './keyboard.ts'
-import {
-  type DemoOptions,
-  defaultHttpPort,
-  defaultRedisPort,
-  planDemo,
-  portMax,
-  portOption
-} from './plan.ts'
+import { keysHelp } from './keyboard.ts'
+import { type DemoOptions, defaultHttpPort, defaultRedisPort, portMax } from './plan.ts'
 
 export function registerDemo(program: CliCommand): void {
   const port = wholeNumber(1, portMax)
@@ -44,7 +23,10 @@ export function registerDemo(program: CliCommand): void {
       port
     )
     .hook('preAction', (self) => rejectNpmOptions(self, program.terminal))
-    .action((options: DemoOptions) => runDemo(options, program.terminal))
+    .action(async (options: DemoOptions) => {
+      const { runDemo } = await import('./run-demo.ts')
+      await runDemo(options, program.terminal)
+    })
   registerDemoCommands(command)
 }
 
@@ -58,130 +40,4 @@ function rejectNpmOptions(command: Command, { env }: Terminal): void {
     const advice = `put -- before the options: npm start -- ${option.long} ...`
     command.error(`error: npm has kept ${option.long} for itself; ${advice}`)
   }
-}
-
-async function runDemo(options: DemoOptions, terminal: Terminal): Promise<void> {
-  const startedAt = performance.now()
-  await requireFreePorts(options)
-  const stopping = new AbortController()
-  const { signal } = stopping
-  const stop = () => stopping.abort()
-  // One Ctrl-C may arrive twice, from the terminal and from npm, so the handler stays until the cleanup is done.
-  const cleanups: (() => unknown)[] = [onStopSignal(stop)]
-  try {
-    const directory = resolve(options.data ?? (await mkdtemp(join(tmpdir(), 'anneal-demo-'))))
-    if (options.data !== undefined) await requireDirectory(directory)
-    else cleanups.push(() => rm(directory, { recursive: true, force: true, maxRetries: 5 }))
-    const cluster = new DemoCluster(options, directory, terminal, signal)
-    cleanups.push(() => cluster.stop())
-    await cluster.start(cluster.nodes)
-    await rememberMembers(options, terminal)
-    const actions = new DemoActions(cluster)
-    cleanups.push(await controlBySocket(actions, options.httpPort, terminal))
-    const hasKeys = hasKeyboard(terminal)
-    if (hasKeys) cleanups.push(controlByKeyboard(actions, stopping, terminal))
-    const seconds = (performance.now() - startedAt) / 1000
-    await terminal.out(welcome(cluster, { ...options, directory, seconds, hasKeys }))
-    await cluster.ended
-    signal.throwIfAborted()
-    throw failedExit('every node has ended; stopping the demo')
-  } catch (thrown) {
-    if (!signal.aborted) throw thrown
-    terminal.err('anneal: stopping\n')
-  } finally {
-    stop()
-    for (const cleanup of cleanups.reverse()) await cleanup()
-  }
-}
-
-async function requireFreePorts(options: DemoOptions): Promise<void> {
-  const nodes = planDemo(options, '')
-  const addresses = nodes.flatMap(({ id, http, peer }) => [
-    { ...parseAddress(http), purpose: `HTTP of ${id}` },
-    { ...parseAddress(peer), purpose: `the peers of ${id}` }
-  ])
-  await requireFree(addresses, 'free the ports, or choose others with --http-port and --peer-port')
-  const forRedis = nodes.flatMap(({ id, redis }) =>
-    redis ? { ...parseAddress(redis), purpose: `the Redis clients of ${id}` } : []
-  )
-  await requireFree(forRedis, 'free the ports, or choose others with --redis-port')
-}
-
-/**
- * Writes the cache of members, so that the user's first command finds the other nodes even if the first node is killed.
- */
-async function rememberMembers({ httpPort }: DemoOptions, terminal: Terminal): Promise<void> {
-  const connection = new ClusterConnection([`http://127.0.0.1:${httpPort}`], true, terminal)
-  await connection.open()
-  await connection.close()
-}
-
-/** Checks that the data directory is usable. Otherwise every node would report the same error. */
-async function requireDirectory(path: string): Promise<void> {
-  try {
-    await makeDirectory(path)
-    await readdir(path)
-  } catch (thrown) {
-    const problem = `cannot store data in ${path}: ${messageOf(thrown)}`
-    throw failedExit(`${problem}; choose another directory with --data`)
-  }
-}
-
-function controlBySocket(actions: DemoActions, httpPort: number, terminal: Terminal) {
-  const listening = listenForCommands(controlPath(httpPort), (command, say) =>
-    actions.run(command, (line) => {
-      // The demo's own terminal also shows why a node went down.
-      void terminal.out(`${line}\n`)
-      say(line)
-    })
-  )
-  return listening.catch((thrown) => {
-    terminal.err(`anneal: other terminals cannot control this demo: ${messageOf(thrown)}\n`)
-    return () => {}
-  })
-}
-
-function controlByKeyboard(actions: DemoActions, stopping: AbortController, terminal: Terminal) {
-  const say = (line: string): void => void terminal.out(`${line}\n`)
-  const report = (thrown: unknown) => {
-    if (!stopping.signal.aborted) terminal.err(`anneal: ${exitFor(thrown).message}\n`)
-  }
-  return readKeys(process.stdin, (command) => {
-    if (command.kind === 'stop') stopping.abort()
-    else if (command.kind === 'help') say(keysHelp)
-    else actions.run(command, say).catch(report)
-  })
-}
-
-/** Returns the text that the demo prints once all nodes are ready. */
-function welcome(
-  { nodes }: DemoCluster,
-  demo: DemoOptions & { directory: string; seconds: number; hasKeys: boolean }
-): string {
-  const { directory, data, seconds, httpPort, hasKeys } = demo
-  const [first, second = first] = nodes
-  const rows = nodes.map((node) => [
-    `  ${node.id}`,
-    node.url,
-    node.options.flags.peer,
-    `${node.pid}`
-  ])
-  const redisUrls = planDemo(demo, '').flatMap(({ redis }) => (redis ? `redis://${redis}` : []))
-  const path = 'kv/demo/greeting'
-  const port = portOption(httpPort)
-  return [
-    `Anneal runs on this machine: ${showCount(nodes.length, 'node')}, ready after ${seconds.toFixed(1)} s.\n\n`,
-    table(['  node', 'HTTP', 'peers', 'pid'], rows),
-    '\nWrite on one node, read on another:\n\n',
-    `  curl -X PUT -H 'Content-Type: text/plain' --data 'hello' ${first?.url}/${path}\n`,
-    `  curl ${second?.url}/${path}\n`,
-    '\nMake the replicas differ, and see them heal (from another terminal):\n\n',
-    `  ${commandName} demo diverge --keys ${divergedKeys}${port}\n`,
-    `  ${commandName} demo repair${port}\n`,
-    `\nDashboard: ${first?.url}/\n`,
-    `Redis:     ${redisUrls.join(' ') || 'off (turn it on with --redis-port)'}\n`,
-    `Data:      ${directory}${data === undefined ? ' (removed on exit)' : ''}\n`,
-    ...(hasKeys ? [`Keys:      ${keysHelp}\n`] : []),
-    'Stop:      Ctrl-C\n'
-  ].join('')
 }
