@@ -1,5 +1,3 @@
-import { hash64 } from '../../core/hash.ts'
-
 /** What the assignment of partitions needs to know about a member. */
 export interface Claimant {
   readonly id: string
@@ -14,10 +12,6 @@ export interface Claimant {
 /** Copies only the fields of a claimant, from a record that may have more. */
 export function claimantOf({ id, host, zone, region, weight }: Claimant): Claimant {
   return { id, host, zone, region, weight }
-}
-
-export function seedOf(name: string): number {
-  return Buffer.from(hash64(Buffer.from(name))).readInt32BE()
 }
 
 /** A pseudo-random 32-bit number that is the same on every node: the finalizer of MurmurHash3. */

@@ -1,6 +1,7 @@
 import { assert } from '../../core/assert.ts'
+import { hash64 } from '../../core/hash.ts'
 import { sumOf } from '../../core/sum.ts'
-import { seedOf, tieBreaker } from './claimant.ts'
+import { tieBreaker } from './claimant.ts'
 import type { MemberShare, SpreadRule } from './shares.ts'
 
 interface Holder extends MemberShare {
@@ -201,4 +202,8 @@ function follow(path: Path): void {
       end.quota--
     } else assign(partition, [...without(partition, rest.end), end])
   }
+}
+
+function seedOf(name: string): number {
+  return Buffer.from(hash64(Buffer.from(name))).readInt32BE()
 }
