@@ -715,18 +715,31 @@ export const consistentChanges: Situation = (drawn) => ({
 })
 
 /** Clients use every type of bucket while the members change. The load is light, because many nodes make a life expensive. */
-const changingWithAllTypes = ({ healing }: LifeParameters) => ({
+const changingWithAllTypes = ({ faults, healing }: LifeParameters) => ({
   durationMs: 60_000,
   replicas: [3],
   sharedHosts: 0,
-  changesPerMinute: 8,
+  changesPerMinute: 12,
   autoJoin: false,
   meetingsPerMinute: 0,
   clients: 8,
   pauseMs: 500,
   patchesPerMinute: 100,
   commandsPerMinute: 150,
-  healing: { ...healing, intervalMs: Math.max(healing.intervalMs, 15_000) }
+  // A change needs nearly all nodes. With the usual faults and limits, few would end before the faults do.
+  bytesAcrossRegionsMax: 16 * mebi,
+  latencyMaxMs: 10,
+  calm: 1,
+  heartbeatMs: 1000,
+  scarcePerMinute: 0,
+  regionCutsPerMinute: 0.5,
+  faults: { ...faults, crash: 1.5, cut: faults.cut / 2, split: faults.split / 2, diskFull: 0 },
+  healing: {
+    ...healing,
+    intervalMs: Math.max(healing.intervalMs, 15_000),
+    bytesPerSecondMax: 16 * mebi,
+    latencyTargetMs: 60_000
+  }
 })
 
 /** Copysets split, merge and dissolve among five to ten members. Most requests reach a member that is no replica. */
