@@ -9,7 +9,8 @@ import { runAnneal } from '../../support/run-anneal.ts'
 import { ServerProcess } from '../../support/server-process.ts'
 
 /** On a busy machine, repair would otherwise yield to the clients. */
-const settings = ['repair.latencyTargetMs=60000', 'cluster.partitions=64']
+const settings = ['repair.latencyTargetMs=60000']
+const partitions = 64
 
 async function anneal(node: ServerProcess, command: string): Promise<void> {
   const { exitCode, stdout, stderr } = await runAnneal([...command.split(' '), '--node', node.url])
@@ -24,7 +25,7 @@ async function groupSizes({ url }: ServerProcess): Promise<number[]> {
 test('a cluster grows from 3 to 24 members and shrinks to 6, under load and with kills', {
   timeout: 900_000
 }, async (t) => {
-  const cluster = await ClusterProcess.start({ set: settings })
+  const cluster = await ClusterProcess.start({ partitions, set: settings })
   const nodes = [...cluster.nodes]
   let serving = [...nodes]
   const load = await MixedLoad.start({ urls: () => serving.map(({ url }) => url), pauseMs: 100 })
@@ -37,7 +38,8 @@ test('a cluster grows from 3 to 24 members and shrinks to 6, under load and with
     const [http = '', peer = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`)
     const id = `n${nodes.length + 1}`
     const data = join(cluster.directory, id)
-    const node = new ServerProcess({ id, data, http, peer, seeds: cluster.seeds, set: settings })
+    const set = [...settings, `cluster.partitions=${partitions}`]
+    const node = new ServerProcess({ id, data, http, peer, seeds: cluster.seeds, set })
     nodes.push(node)
     await node.start()
     return node

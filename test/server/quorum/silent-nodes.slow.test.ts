@@ -8,6 +8,7 @@ import { failuresWhileSilent, silences } from '../../sim/faults/silent-node.ts'
 import { SimCluster } from '../../sim/world/sim-cluster.ts'
 import { atOnce } from '../../sim/world/sim-disk.ts'
 import type { SimNode } from '../../sim/world/sim-node.ts'
+import { expectMarks } from '../../support/expect-marks.ts'
 
 const putOf = (text: string) => ({ contentType: 'text/plain', meta: [], value: Buffer.from(text) })
 const nodeOf = (host: SimNode | undefined) => host?.node ?? assert.fail('the node is down')
@@ -46,7 +47,8 @@ function before(kind: PeerRequestKind, { peers }: Node, fault: () => void): void
 }
 
 for (const fault of ['pause', 'crash'] as const) {
-  it(`a write succeeds after a ${fault} of the replica that it is sent to`, async () => {
+  it(`a write succeeds after a ${fault} of the replica that it is sent to`, async (t) => {
+    expectMarks(t, 'a forwarding node asks the witness')
     const { cluster, first, outsider, values } = await fiveNodes()
     before('coordinate', outsider, () => first[fault]())
     await cluster.settle(outsider.data.put('b', 'k', putOf('one')))
