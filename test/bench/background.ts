@@ -19,7 +19,7 @@ type Rates = ReadonlyMap<string, Rate>
 interface BackgroundOptions {
   readonly members: number
   readonly partitions: number
-  /** The virtual time of each measurement. */
+  /** The virtual time of each measurement under load. */
   readonly seconds: number
   /** The virtual time between the start and the first measurement. */
   readonly settleSeconds: number
@@ -35,7 +35,7 @@ export function registerBackgroundBench(bench: Command): void {
     .description('count the background messages of one simulated member, among 12 and among more')
     .option('--members <n>', 'members of the larger cluster', wholeNumber(13, 250), 96)
     .option('--partitions <n>', 'partitions of both clusters', wholeNumber(16, 4096), 256)
-    .option('--seconds <n>', 'virtual seconds of each measurement', wholeNumber(1, 3600), 60)
+    .option('--seconds <n>', 'virtual seconds of each load', wholeNumber(1, 3600), 60)
     .option('--settle-seconds <n>', 'virtual seconds after the start', wholeNumber(10, 3600), 150)
     .action(async (options: BackgroundOptions) => {
       const small = await measureBackground({ ...options, members: 12 })
@@ -81,7 +81,7 @@ export async function measureBackground(options: BackgroundOptions) {
     return rates
   }
   // The rarest pings come once in five seconds for each member.
-  const idleSeconds = (seconds * members) / 12
+  const idleSeconds = 5 * Math.max(12, members)
   const idle = await measure(() => sim.time.advance(1000 * idleSeconds), idleSeconds)
   await load(warmupSeconds)
   const loaded = await measure(() => load(seconds))

@@ -87,19 +87,20 @@ describe('a large cluster', () => {
 
   it('keeps an lww tombstone while a fallback that is down holds an older write', async () => {
     const { cluster, replicas, fallbacks, keyIn } = await startLarge()
-    const [first = '', , last = ''] = replicas
-    const [holder = ''] = fallbacks
+    const { sim } = cluster
+    const [first = '', second = '', last = ''] = replicas
     const key = keyIn('l')
-    const { data } = cluster.node(first)
-    await cluster.kill(last)
-    await cluster.sim.settle(data.put('l', key, { ...value, w: 'all' }))
-    await cluster.kill(holder)
-    await cluster.startNodes(last)
-    // This replica has not seen the put, so its tombstone does not name it.
-    await cluster.sim.settle(cluster.node(last).data.delete('l', key, {}))
-    await cluster.sim.time.advance(90_000)
+    const { context } = await sim.settle(cluster.node(last).data.put('l', key, value))
+    for (const id of [second, last]) sim.network.cut(first, id)
+    await sim.time.advance(5000)
+    await sim.settle(cluster.node(first).data.put('l', key, { ...value, w: 'all' }))
+    await cluster.kill(...fallbacks)
+    // These replicas have not seen the second put, so their tombstone does not name it.
+    await sim.settle(cluster.node(last).data.delete('l', key, { context }))
+    sim.network.healAll()
+    await sim.time.advance(60_000)
     assert.equal(tombstonesOn(cluster.node(last)), 1)
-    await cluster.startNodes(holder)
+    await cluster.startNodes(...fallbacks)
     await cluster.until('the row is gone', () => replicas.every((id) => cluster.rowsOn(id) === 0))
   })
 
