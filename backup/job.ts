@@ -154,15 +154,15 @@ export type JobStatus = ReturnType<Job['status']>
 
 /** Calls `work` for each item, several at a time. After a failure it starts no more, and waits for the rest. */
 export async function forEachAtOnce<T>(
-  items: Iterable<T>,
+  items: IteratorObject<T>,
   concurrency: number,
   work: (item: T) => Promise<void>
 ): Promise<void> {
-  const iterator = items[Symbol.iterator]()
   const failures: unknown[] = []
   const worker = async () => {
-    for (let next = iterator.next(); !next.done && failures.length === 0; next = iterator.next()) {
-      await work(next.value).catch((thrown: unknown) => failures.push(thrown))
+    for (const item of items) {
+      if (failures.length > 0) return
+      await work(item).catch((thrown: unknown) => failures.push(thrown))
     }
   }
   await Promise.all(Array.from({ length: concurrency }, worker))

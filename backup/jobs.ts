@@ -4,15 +4,15 @@ import type { BackupChoices } from './create/backup-run.ts'
 import type { ClusterSource } from './create/cluster-source.ts'
 import { createBackup } from './create/create-backup.ts'
 import { checkKeepRule } from './create/retention-rule.ts'
-import type { Archive } from './format/pack.ts'
 import { type Action, Job } from './job.ts'
 import { checkHasKey, checkNotVanished } from './known-targets.ts'
 import type { ArchiveAccess } from './open-archive.ts'
 import { type ArchiveDefaults, openJobArchive } from './open-job-archive.ts'
-import type { Courtesy } from './read/backup-reader.ts'
+import type { BackupJobContext, Courtesy } from './read/backup-reader.ts'
 import type { Destination } from './read/destination.ts'
 import { type BackupList, listBackups } from './read/list-backups.ts'
-import { Restore, type RestoreRequest } from './read/restore.ts'
+import { restoreBackup } from './read/restore.ts'
+import type { RestoreRequest } from './read/restore-options.ts'
 import { verifyBackups } from './read/verify-backups.ts'
 import { backupFailed } from './target/target.ts'
 
@@ -75,30 +75,28 @@ export class Jobs {
   /** Starts a backup. Errors, also of `verify` and `restore`: `bad_parameter`, `overloaded`, `not_ready`. */
   create(request: CreateBackupRequest): Job {
     if (request.keep !== undefined) checkKeepRule(request.keep)
-    const { source, courtesy, knownTargets } = this.#options
-    return this.#start('create', request, (archive, job) =>
-      createBackup({ ...request, archive, job, courtesy, source, knownTargets })
+    const { source, knownTargets } = this.#options
+    return this.#start('create', request, (context) =>
+      createBackup({ ...request, ...context, source, knownTargets })
     )
   }
 
   verify(request: ReadBackupRequest & Pick<RestoreRequest, 'backup'>): Job {
-    const { courtesy } = this.#options
-    return this.#start('verify', request, (archive, job) =>
-      verifyBackups({ archive, job, courtesy }, request.backup)
-    )
+    return this.#start('verify', request, (context) => verifyBackups(context, request.backup))
   }
 
   restore(request: ReadBackupRequest & RestoreRequest): Job {
-    const { courtesy, destination, source } = this.#options
+    const { destination, source } = this.#options
     if (request.into !== undefined && request.bucket === undefined) {
       throw new AnnealError('bad_parameter', 'into needs bucket, the one bucket to restore')
     }
     const earlier = this.all.filter(({ action }) => action === 'restore')
-    return this.#start('restore', request, async (archive, job) => {
+    return this.#start('restore', request, async (context) => {
+      const { job } = context
       // Two restores at once could each give a key its siblings.
       job.reason = 'an earlier restore is still running on this node'
       while (earlier.some(({ state }) => state === 'running')) await job.sleep(100)
-      await new Restore({ archive, job, courtesy }, destination, source, request).run()
+      await restoreBackup({ ...context, destination, source, request })
     })
   }
 
@@ -138,9 +136,9 @@ export class Jobs {
   #start(
     action: Action,
     request: ReadBackupRequest & CreateBackupRequest,
-    work: (archive: Archive, job: Job) => Promise<void>
+    work: (context: BackupJobContext) => Promise<void>
   ) {
-    const { log, onChange, knownTargets } = this.#options
+    const { log, onChange, knownTargets, courtesy } = this.#options
     if (this.#isClosed) throw new AnnealError('not_ready', 'this node is stopping; use another one')
     if (this.all.filter(({ state }) => state === 'running').length >= runningMax) {
       throw new AnnealError(
@@ -162,7 +160,7 @@ export class Jobs {
       .run(async () => {
         const isWaived = request.unencrypted || request.startAfresh
         if (!isWaived) checkHasKey(archive, knownTargets.get(job.target))
-        await work(archive, job)
+        await work({ archive, job, courtesy })
       })
       .then(() => {
         const { id, target, backup, state, reason, counts } = job

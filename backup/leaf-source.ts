@@ -92,8 +92,7 @@ export class LeafSource {
     if (!isAscending || (leaves.at(-1) ?? leavesPerPartition) >= leavesPerPartition) {
       throw new DecodeError('the leaves must be ascending and exist')
     }
-    const writer = new ByteWriter()
-    const response = new ResponseBuilder(this.#options, leaves, writer)
+    const response = new ResponseBuilder(this.#options, leaves)
     const gapMax = (rowsSkippedMax * leavesPerPartition) / (trees.keysIn(partition) + 1)
     for (const { first, end } of leafRangesOf(leaves, gapMax)) {
       const { from, to } = trees.rangeOf(partition, first, end)
@@ -115,7 +114,7 @@ export class LeafSource {
       }
     }
     // The next request waits until these bytes are paid for.
-    void budget.take(writer.length, peer)
+    void budget.take(response.writer.length, peer)
     return response.finish()
   }
 }
@@ -124,7 +123,7 @@ export class LeafSource {
 class ResponseBuilder {
   readonly #options: LeafSourceOptions
   readonly #positions = new Int16Array(leavesPerPartition).fill(-1)
-  readonly #writer: ByteWriter
+  readonly writer = new ByteWriter()
   readonly #sums: LeafSums
   readonly #damaged = new Set<number>()
   /** The number of leaves in the response. */
@@ -133,11 +132,10 @@ class ResponseBuilder {
   #position = 0
   isFull = false
 
-  constructor(options: LeafSourceOptions, leaves: readonly number[], writer: ByteWriter) {
+  constructor(options: LeafSourceOptions, leaves: readonly number[]) {
     this.#options = options
     this.#sums = new LeafSums(leaves.length)
     this.#count = leaves.length
-    this.#writer = writer
     for (const [position, leaf] of leaves.entries()) this.#positions[leaf] = position
   }
 
@@ -163,7 +161,7 @@ class ResponseBuilder {
     if (generations.isDropped(key.bucket)) return
     const { partition, leaf } = trees.leafOf(key)
     const position = this.#positions[leaf] ?? 0
-    const before = this.#writer.length
+    const before = this.writer.length
     if (!this.isFull && position > this.#position && before >= responseBytes) {
       this.isFull = true
       this.#count = position
@@ -179,12 +177,12 @@ class ResponseBuilder {
       const message = `leaf ${leaf} of partition ${partition} is too large for a backup`
       throw new AnnealError('value_too_large', message)
     }
-    writeRow(this.#writer, key, object)
+    writeRow(this.writer, key, object)
     this.#sums.change(position, null, trees.entryDigest(key.row, row.objectHash))
   }
 
   async finish(): Promise<LeavesRead> {
-    const frame = await compress(this.#writer.finish())
+    const frame = await compress(this.writer.finish())
     const sums = this.#sums.toBytes(0, this.#count)
     return { kind: 'leavesRead', frame, sums, damaged: [...this.#damaged] }
   }

@@ -7,6 +7,6 @@ export interface NodeBackup {
   readonly leaves: LeafSource
   readonly jobs: Jobs
   readonly schedule: Schedule
-  start(): void
+
   stop(): Promise<void>
 }

@@ -20,7 +20,7 @@ import { TargetLock } from '../target/target-lock.ts'
 import type { BackupRun } from './backup-run.ts'
 import { cleanUp } from './clean-up.ts'
 import { PackWriter } from './pack-writer.ts'
-import { PartitionCopy } from './partition-copy.ts'
+import { copyPartition } from './partition-copy.ts'
 import { StoredLeaves } from './stored-leaves.ts'
 
 const partitionsAtOnce = 6
@@ -39,9 +39,11 @@ export async function createBackup(options: Omit<BackupRun, 'lock'>): Promise<vo
   const onWait = (node: string) => {
     job.reason = `node ${node} is writing a backup to this target, or was stopped while it did`
   }
-  const owner = { clusterId: source.describe().cluster.id, nodeId: source.selfId }
-  await TargetLock.hold(target, { ...owner, signal: job.signal, onWait }, (lock) =>
-    write({ ...options, lock })
+  const clusterId = source.describe().cluster.id
+  await TargetLock.hold(
+    target,
+    { clusterId, nodeId: source.selfId, signal: job.signal, onWait },
+    (lock) => write({ ...options, lock })
   )
 }
 
@@ -104,7 +106,7 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
   // overwrite this manifest, and then delete it.
   const id = backupId(backupNumber, job.nowMs())
   const stored = new StoredLeaves(partitions)
-  await stored.load(archive, run.full ? null : await previousOf(run, catalog), backupNumber, job)
+  await stored.load(run, run.full ? null : await previousOf(run, catalog), backupNumber)
   const packs = new PackWriter(run, stored, backupNumber)
   const missing = new Set<string>()
   let done = 0
@@ -112,7 +114,7 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
   const generations = new Map(source.describe().buckets.map((one) => [one.name, one.generation]))
   try {
     await forEachAtOnce(Array(partitions).keys(), partitionsAtOnce, async (partition) => {
-      await new PartitionCopy({ ...run, stored, packs, missingNodes: missing }, partition).run()
+      await copyPartition({ ...run, stored, packs, missingNodes: missing, partition })
       job.advance(++done / partitions)
       job.counts.rows = stored.rows
     })
@@ -136,14 +138,14 @@ async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
     content.packs.filter(({ name }) => numberOf(name) === backupNumber)
   )
   job.counts.rows = content.rows
-  const times = { startedMs: job.startedMs, finishedMs: job.nowMs() }
-  const missingNodes = [...missing].sort().slice(0, missingNodesMax)
+
   return {
     format: backupFormat,
     id,
     ...description,
-    ...times,
-    missingNodes,
+    startedMs: job.startedMs,
+    finishedMs: job.nowMs(),
+    missingNodes: [...missing].sort().slice(0, missingNodesMax),
     partitions,
     addedBytes,
     ...content

@@ -21,14 +21,14 @@ export class PartitionView {
   readonly partition: number
   /** The trees of the replicas that have answered. */
   readonly trees = new Map<string, LeafSums>()
+  /** Why each of the other replicas has not answered. */
+  readonly absences = new Map<string, string>()
   /** The keys for which a replica awaits hints, by leaf. */
   readonly hinted = new Map<number, ObjectKey[]>()
   readonly #source: ClusterSource
   readonly #job: Job
   readonly #ring: Ring
   readonly #unreachableFallbacks: readonly string[]
-  /** Why each of the other replicas has not answered. */
-  readonly #absences = new Map<string, string>()
 
   private constructor(source: ClusterSource, job: Job, partition: number) {
     this.partition = partition
@@ -49,16 +49,11 @@ export class PartitionView {
     }
     const replicas = view.#ring.replicas(partition)
     const ask = (node: string) =>
-      view.#sumLeaves(node).catch((thrown) => view.#absences.set(node, messageOf(thrown)))
+      view.#sumLeaves(node).catch((thrown) => view.absences.set(node, messageOf(thrown)))
     await Promise.all(replicas.map(ask))
     view.checkEpoch()
     if (view.trees.size > 0) return view
     throw new AnnealError('quorum_unavailable', `no replica answers (${view.explain(replicas)})`)
-  }
-
-  /** The replicas that have not answered. */
-  get absent(): readonly string[] {
-    return [...this.#absences.keys()]
   }
 
   /** The nodes that may hold acknowledged writes which these replicas and the hints lack. */
@@ -74,7 +69,7 @@ export class PartitionView {
   /** Says why each of these nodes was not read. */
   explain(nodes: readonly string[]): string {
     const reasonOf = (node: string) =>
-      this.#absences.get(node) ??
+      this.absences.get(node) ??
       (this.trees.has(node) ? 'a row is damaged' : 'it is down and may hold hints')
     return nodes
       .toSorted()

@@ -4,14 +4,14 @@ import { leavesPerPartition } from '../../core/limits.ts'
 import { LeafSums } from '../../storage/merkle/leaf-sums.ts'
 import { type BackupManifest, bytesOfPacks } from '../format/manifest.ts'
 import {
-  type Archive,
   numberOf,
   type PackFile,
   type PackIndex,
   packNamePattern,
   readIndex
 } from '../format/pack.ts'
-import { forEachAtOnce, type Job } from '../job.ts'
+import { forEachAtOnce } from '../job.ts'
+import type { BackupRun } from './backup-run.ts'
 
 /** The share of current rows below which a pack is not used again, so that retention can free it. */
 const liveShareMin = 0.5
@@ -42,10 +42,9 @@ export class StoredLeaves {
 
   /** Learns the leaves of the previous backup, then those of interrupted runs for backup `number`. */
   async load(
-    archive: Archive,
+    { archive, job }: BackupRun,
     previous: BackupManifest | null,
-    number: number,
-    job: Job
+    number: number
   ): Promise<void> {
     const files = await archive.target.list('packs')
     const damaged = await archive.target.list('damaged')

@@ -31,10 +31,8 @@ const badPacksMax = 20
 export async function readCatalog(archive: Archive): Promise<Catalog> {
   // The ids come first, so the listing of the packs is not older than any manifest.
   const ids = await listBackupIds(archive)
-  const [files, damaged] = [
-    await archive.target.list('packs'),
-    await archive.target.list('damaged')
-  ]
+  const files = await archive.target.list('packs')
+  const damaged = await archive.target.list('damaged')
   const backups: CatalogEntry[] = []
   const unreadable: Unreadable[] = []
   const unusedPacks = new Set(files.keys())

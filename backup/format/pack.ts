@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto'
 import { ByteReader, ByteWriter, ownBytes } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { leavesPerPartition, messageBytesMax } from '../../core/limits.ts'
+import { sumOf } from '../../core/sum.ts'
 import { leafBytes } from '../../storage/merkle/leaf-sums.ts'
 import type { Target } from '../target/target.ts'
 import { type Block, leavesIn } from './block.ts'
@@ -139,7 +140,7 @@ async function openIndex(
     throw new DecodeError('its index cannot be found')
   const frame = envelope.open(indexPlace(name), await read(end - length, length))
   const index = decodeIndex(await decompress(frame, indexBytesMax))
-  if (index.blocks.reduce((sum, block) => sum + block.length, length) === end) return index
+  if (sumOf(index.blocks, (block) => block.length) + length === end) return index
   throw new DecodeError('its size does not match its index')
 }
 

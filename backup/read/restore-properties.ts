@@ -1,17 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
 import { canHold } from '../../storage/rows/stored-bucket.ts'
 import type { SavedProperties } from '../format/manifest.ts'
-import type { Job } from '../job.ts'
 import { backupFailed } from '../target/target.ts'
-import { type Destination, retryTransient } from './destination.ts'
-
-/** The optional fields are those of `RestoreRequest`. */
-interface PropertiesOptions {
-  readonly job: Job
-  readonly destination: Destination
-  readonly prefix?: string
-  readonly properties?: boolean
-}
+import { retryTransient } from './destination.ts'
+import type { RestoreOptions } from './restore-options.ts'
 
 export const defaultSavedProperties: SavedProperties = {
   type: 'siblings',
@@ -34,7 +26,7 @@ export interface BucketPlan {
  * Errors: `backup_failed` if the bucket keeps a type that cannot hold the keys, or that the request has asked to change.
  */
 export async function planProperties(
-  { job, destination, prefix, properties: isAskedFor }: PropertiesOptions,
+  { job, destination, request: { prefix, properties: isAskedFor } }: RestoreOptions,
   name: string,
   saved: SavedProperties
 ): Promise<BucketPlan> {

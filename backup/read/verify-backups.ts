@@ -41,12 +41,13 @@ export async function verifyBackups(options: BackupJobContext, wanted?: string):
     // The target may be read-only. A mark that stays only makes the next backup store these leaves again.
     if (intactPacks.has(name)) await target.remove(`damaged/${name}`).catch(() => {})
   }
-  if (damaged.length === 0 && gapOfNewest === null) return
-  if (damaged.length === 0)
+  if (damaged.length > 0) {
+    throw backupFailed(
+      `${damaged.length} of ${ids.length} backups are damaged (${damaged.slice(0, 20).join(', ')}); \`anneal backup create\` writes an intact one`
+    )
+  }
+  if (gapOfNewest !== null)
     throw backupFailed(`${gapOfNewest}; \`anneal backup create\` writes a complete one`)
-  throw backupFailed(
-    `${damaged.length} of ${ids.length} backups are damaged (${damaged.slice(0, 20).join(', ')}); \`anneal backup create\` writes an intact one`
-  )
 }
 
 async function check(

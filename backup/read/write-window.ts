@@ -1,3 +1,4 @@
+import { sumOf } from '../../core/sum.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { type BackedUpKey, type BackupJobContext, pace } from './backup-reader.ts'
 
@@ -21,8 +22,6 @@ export class WriteWindow {
   /** Oldest first. The promises never reject. */
   readonly #inFlight: { readonly group: Group; readonly done: Promise<unknown> }[] = []
   readonly #failures: unknown[] = []
-  #keys = 0
-  #bytes = 0
 
   constructor(options: BackupJobContext, write: (key: BackedUpKey) => Promise<void>) {
     this.#options = options
@@ -33,35 +32,30 @@ export class WriteWindow {
   async add(keys: readonly BackedUpKey[]): Promise<void> {
     for (const group of groupsOf(keys)) {
       await pace(this.#options, group.bytes)
-      while (this.#inFlight.length > 0 && !this.#hasRoomFor(group)) await this.#waitForOldest()
+      while (this.#inFlight.length > 0 && !this.#hasRoomFor(group))
+        await this.#inFlight.shift()?.done
       this.#options.job.signal.throwIfAborted()
       if (this.#failures.length > 0) throw this.#failures[0]
       const writes = group.keys.map((key) =>
         this.#write(key).catch((thrown: unknown) => this.#failures.push(thrown))
       )
       this.#inFlight.push({ group, done: Promise.all(writes) })
-      this.#keys += group.keys.length
-      this.#bytes += group.bytes
     }
   }
 
   /** Waits for all writes in flight. Errors: as `add`. */
   async drain(): Promise<void> {
-    while (this.#inFlight.length > 0) await this.#waitForOldest()
+    while (this.#inFlight.length > 0) await this.#inFlight.shift()?.done
     if (this.#failures.length > 0) throw this.#failures[0]
   }
 
-  #hasRoomFor({ keys, bytes }: Group): boolean {
+  #hasRoomFor(next: Group): boolean {
     const keysMax = this.#options.courtesy.isBusy() ? keysInFlightMaxIfBusy : keysInFlightMax
-    return this.#keys + keys.length <= keysMax && this.#bytes + bytes <= bytesInFlightMax
-  }
-
-  async #waitForOldest(): Promise<void> {
-    const oldest = this.#inFlight.shift()
-    if (oldest === undefined) return
-    await oldest.done
-    this.#keys -= oldest.group.keys.length
-    this.#bytes -= oldest.group.bytes
+    const groups = [next, ...this.#inFlight.map(({ group }) => group)]
+    return (
+      sumOf(groups, ({ keys }) => keys.length) <= keysMax &&
+      sumOf(groups, ({ bytes }) => bytes) <= bytesInFlightMax
+    )
   }
 }
 

@@ -8,7 +8,7 @@ import {
   type S3Client
 } from '@aws-sdk/client-s3'
 import { asBuffer, noBytes } from '../../core/bytes.ts'
-import { type AnnealError, messageOf } from '../../core/errors.ts'
+import { messageOf } from '../../core/errors.ts'
 import type { S3Access } from './s3-access.ts'
 import { bytesPerMsMin, createS3Client, limitResponse } from './s3-client.ts'
 import {
@@ -44,6 +44,8 @@ const hashedAtOnceBytes = 512 * 1024
 const innermost = { step: 'deserialize', priority: 'low' } as const
 
 const notS3 = 'the endpoint does not answer like S3'
+const noCredentials =
+  'an S3 target needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the command or for the node, or give the node a role or a profile'
 const fullAdvice = 'the target is full; free some space and run the command again'
 const advice: Readonly<Record<string, string>> = {
   AccessDenied: 'the credentials need permission to list, get, put and delete objects there',
@@ -169,7 +171,7 @@ export class S3Target implements Target {
         return await send()
       } catch (thrown) {
         const failure = thrown as S3Failure
-        if (failure.name === 'CredentialsProviderError') throw missingCredentials()
+        if (failure.name === 'CredentialsProviderError') throw backupFailed(noCredentials)
         if (isStall(failure)) stalls++
         const status = failure.$metadata?.httpStatusCode
         const mayPass = status === undefined || passingStatuses.includes(status)
@@ -213,10 +215,4 @@ function describeNetworkError(failure: S3Failure): string {
   const hint = isDistrusted ? "; set AWS_CA_BUNDLE to a file with the store's CA" : ''
   // The error for a host with several addresses has no message.
   return (messageOf(failure).split('\n')[0] || code) + hint
-}
-
-function missingCredentials(): AnnealError {
-  return backupFailed(
-    'an S3 target needs credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY for the command or for the node, or give the node a role or a profile'
-  )
 }

@@ -53,7 +53,7 @@ export async function startNode(node: Node): Promise<void> {
   startRepair()
   node.requests.transitions.start()
   node.overview.start()
-  node.backup.start()
+  node.backup.schedule.start()
   node.reclaim.start()
   await founding.start()
 }

@@ -73,7 +73,7 @@ export function openNodeBackup(node: NodeParts): NodeBackup {
     leaves,
     jobs,
     schedule,
-    start: () => schedule.start(),
+
     stop(): Promise<void> {
       schedule.close()
       return jobs.close()
@@ -177,12 +177,8 @@ function sourceOf(node: NodeParts, leaves: LeafSource): ClusterSource {
         node.config.replication.w,
         ...[...cluster.buckets].map(([, { properties }]) => properties.w)
       ]
-      const countOf = (w: unknown) =>
-        w === 'one' ? 1 : typeof w === 'number' ? w : Number.POSITIVE_INFINITY
-      return specs.reduce<number>(
-        (least, w) => Math.min(least, countOf(w)),
-        Number.POSITIVE_INFINITY
-      )
+      const counts = specs.map((w) => (w === 'one' ? 1 : w)).filter((w) => typeof w === 'number')
+      return Math.min(...new Set(counts))
     },
     unreachableFallbacks: (partition) =>
       node.config.replication.sloppy
