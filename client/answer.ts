@@ -1,4 +1,4 @@
-import { AnnealClientError } from './client-error.ts'
+import { AnnealClientError, parseObject } from './client-error.ts'
 import type { HeaderMap, HttpResponse } from './transport.ts'
 
 /** The codes of errors that the client assigns to a response without a code. */
@@ -32,16 +32,13 @@ export class Answer {
 
   /** Parses the body as JSON. Checks only that the named fields exist. */
   json<T>(...fields: readonly (string & keyof T)[]): T {
-    try {
-      const parsed: unknown = JSON.parse(this.text())
-      if (isObject<T>(parsed) && fields.every((field) => field in parsed)) return parsed
-    } catch {
-      // The error is thrown below.
-    }
-    throw AnnealClientError.unexpected(this.node, this.status, this.text().slice(0, 200))
+    const parsed = parseObject(this.text())
+    if (parsed !== null && fields.every((field) => field in parsed)) return parsed as T
+    throw this.unexpected()
   }
-}
 
-function isObject<T>(value: unknown): value is T & object {
-  return typeof value === 'object' && value !== null
+  /** Returns the error for a response that no node would have sent. */
+  unexpected(): AnnealClientError {
+    return AnnealClientError.unexpected(this.node, this.status, this.text().slice(0, 200))
+  }
 }

@@ -150,10 +150,11 @@ function causesOf(thrown: unknown): readonly unknown[] {
   return cause instanceof AggregateError ? cause.errors : [cause]
 }
 
-function parseObject(body: string): Readonly<Record<string, unknown>> | null {
+/** Returns null unless the text is a JSON object or array. */
+export function parseObject(body: string): Readonly<Record<string, unknown>> | null {
   try {
-    const parsed: unknown = JSON.parse(body)
-    return typeof parsed === 'object' && parsed !== null ? { ...parsed } : null
+    const parsed = JSON.parse(body)
+    return typeof parsed === 'object' ? parsed : null
   } catch {
     return null
   }

@@ -27,6 +27,7 @@ import type {
   TokenOptions,
   TreeStatus
 } from './gen/admin-types.ts'
+import { Lease, type Lock, type LockOptions } from './lock.ts'
 import { call, callLimits, checkOptions, segment, withQuery } from './requests.ts'
 import type {
   BucketProperties,
@@ -35,6 +36,7 @@ import type {
   CallOptions,
   NodeIdentity
 } from './types.ts'
+import { type Merge, type UpdateOptions, type UpdateResult, updaterFor } from './update.ts'
 
 /**
  * A client for one cluster. If a node is unavailable, the client tries the next and keeps using it. It resends a write
@@ -43,6 +45,33 @@ import type {
  * Every method rejects with AnnealClientError.
  */
 export class AnnealClient extends DataClient {
+  readonly #update = updaterFor(this)
+
+  /**
+   * Reads a key, passes its values to `merge`, and writes the result in their place. It retries transient errors, and
+   * never applies a change twice. Updates of one key by this client run in order.
+   *
+   * In a consistent bucket it is a compare-and-set, and starts again if another client was first. After a write with an
+   * unknown outcome, it throws AnnealClientError with `mayBeApplied`.
+   */
+  update(
+    bucket: string,
+    key: string,
+    merge: Merge,
+    options: UpdateOptions = {}
+  ): Promise<UpdateResult> {
+    return this.#update(bucket, key, merge, options)
+  }
+
+  /**
+   * Takes a lock in a consistent bucket. Resolves with null if another client still holds it after `waitSeconds`. It retries
+   * transient errors, and finds out whether a write with a lost answer has taken the lock. If it fails or is aborted, it
+   * releases what it may have taken. Only if that fails too can the lock stay blocked, for at most one lease or five seconds.
+   */
+  async lock(bucket: string, key: string, options: LockOptions): Promise<Lock | null> {
+    return new Lease(this, bucket, key, options).take()
+  }
+
   /** Returns the buckets that have keys or properties, in the order of their names' bytes. */
   async buckets(): Promise<readonly BucketSummary[]> {
     type Page = { readonly buckets: readonly BucketSummary[]; readonly cursor?: string }
@@ -56,13 +85,13 @@ export class AnnealClient extends DataClient {
 
   /** Returns the size of a bucket from the cluster's counters. It is exact once the replicas are equal. */
   async bucketSize(bucket: string): Promise<BucketSize> {
-    const request = call('GET', `/buckets/${segment('bucket', bucket)}`)
+    const request = call('GET', bucketPath(bucket))
     const { keys, bytes } = await this.caller.json<BucketSize>(request, 'keys', 'bytes')
     return { keys, bytes }
   }
 
   async bucket(bucket: string): Promise<BucketProperties> {
-    return this.#bucket(call('GET', `/buckets/${segment('bucket', bucket)}`))
+    return this.#bucket(call('GET', bucketPath(bucket)))
   }
 
   /**
@@ -73,15 +102,14 @@ export class AnnealClient extends DataClient {
     bucket: string,
     properties: Partial<BucketProperties>
   ): Promise<BucketProperties> {
-    const path = `/buckets/${segment('bucket', bucket)}`
-    return this.#bucket(call('PATCH', path, properties))
+    return this.#bucket(call('PATCH', bucketPath(bucket), properties))
   }
 
   /** Deletes all keys and properties of a bucket, in a time that does not depend on its size. Needs the role `admin`. */
   async dropBucket(bucket: string, options: Pick<CallOptions, 'signal'> = {}): Promise<void> {
     checkOptions(options, 'signal')
     await this.caller.call({
-      ...call('DELETE', `/buckets/${segment('bucket', bucket)}`),
+      ...call('DELETE', bucketPath(bucket)),
       signal: options.signal
     })
   }
@@ -152,8 +180,7 @@ export class AnnealClient extends DataClient {
 
   /** Stages steps of a membership change, and returns all staged steps. Nothing moves before the commit. */
   async stageChange(request: ChangeRequest): Promise<readonly ChangeStep[]> {
-    const path = '/admin/topology/stage'
-    return this.caller.field(call('POST', path, request), 'staged')
+    return this.caller.field(call('POST', '/admin/topology/stage', request), 'staged')
   }
 
   /** Forgets all staged steps. */
@@ -190,8 +217,7 @@ export class AnnealClient extends DataClient {
   }
 
   async backupJob(id: string): Promise<BackupJob> {
-    const path = `/admin/backups/${segment('id', id)}`
-    return this.caller.json(call('GET', path), 'id', 'state')
+    return this.caller.json(call('GET', `/admin/backups/${segment('id', id)}`), 'id', 'state')
   }
 
   /** The recent jobs of the node, oldest first. */
@@ -201,13 +227,16 @@ export class AnnealClient extends DataClient {
 
   /** Asks a job to stop. Its `state` changes once it has stopped. */
   async cancelBackupJob(id: string): Promise<BackupJob> {
-    const path = `/admin/backups/${segment('id', id)}`
-    return this.caller.json(call('DELETE', path), 'id', 'state')
+    return this.caller.json(call('DELETE', `/admin/backups/${segment('id', id)}`), 'id', 'state')
   }
 
   async listBackups(access: BackupAccess = {}): Promise<BackupListing> {
-    const list = { ...call('POST', '/admin/backups/list', access), isRead: true }
-    return this.caller.json({ ...list, serverTimeoutMs: 120_000 }, 'backups', 'problems')
+    const list = call('POST', '/admin/backups/list', access)
+    return this.caller.json(
+      { ...list, isRead: true, serverTimeoutMs: 120_000 },
+      'backups',
+      'problems'
+    )
   }
 
   /** Starts a repair on the node and returns its id. */
@@ -275,14 +304,12 @@ export class AnnealClient extends DataClient {
 
   /** Stores a quarantined version again, as a new write. */
   async restoreQuarantined(id: string): Promise<void> {
-    const path = `/admin/quarantine/${segment('id', id)}/restore`
-    await this.caller.call(call('POST', path))
+    await this.caller.call(call('POST', `/admin/quarantine/${segment('id', id)}/restore`))
   }
 
   /** Deletes a version from the node's quarantine. */
   async dropQuarantined(id: string): Promise<void> {
-    const path = `/admin/quarantine/${segment('id', id)}`
-    await this.caller.call(call('DELETE', path))
+    await this.caller.call(call('DELETE', `/admin/quarantine/${segment('id', id)}`))
   }
 
   /** Returns the versions of a key on every replica, or with `local` on this node only. */
@@ -303,10 +330,19 @@ export class AnnealClient extends DataClient {
   }
 
   async #bucket(request: Call): Promise<BucketProperties> {
-    const answer = await this.caller.call(request)
-    const { type, ttl, r, w } = answer.json<BucketProperties>('type', 'ttl', 'r', 'w')
+    const { type, ttl, r, w } = await this.caller.json<BucketProperties>(
+      request,
+      'type',
+      'ttl',
+      'r',
+      'w'
+    )
     return { type, ttl, r, w }
   }
+}
+
+function bucketPath(bucket: string): string {
+  return `/buckets/${segment('bucket', bucket)}`
 }
 
 /** The largest page that a node returns. */

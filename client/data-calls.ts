@@ -55,8 +55,11 @@ export function readCall(
 ) {
   const read = keyCall(method, bucket, key, options, ['r', 'context', 'sibling', 'ifRange'])
   if (options.ifRange !== undefined) setHeader(read.headers, 'if-range', `"${options.ifRange}"`)
+  // An unknown route has the status 404 too. A HEAD response has no body, so a header decides.
+  const isMissing = (answer: Answer) =>
+    method === 'HEAD' ? answer.headers.has('x-replicas') : answer.code() === 'not_found'
   const isAccepted = (answer: Answer): boolean =>
-    answer.status === 300 || (answer.status === 404 && isMissing(method, answer))
+    answer.status === 300 || (answer.status === 404 && isMissing(answer))
   return { ...read, isAccepted }
 }
 
@@ -179,9 +182,4 @@ function setHeader(headers: Map<string, string>, name: string, text: string): vo
     throw AnnealClientError.misused(`invalid character in header ${shown}`)
   }
   headers.set(name.toLowerCase(), trimmed)
-}
-
-/** Distinguishes a missing key from an unknown route. A HEAD response has no body, so a header decides. */
-function isMissing(method: 'GET' | 'HEAD', answer: Answer): boolean {
-  return method === 'HEAD' ? answer.headers.has('x-replicas') : answer.code() === 'not_found'
 }

@@ -15,7 +15,6 @@ import {
   writeOptions
 } from './data-calls.ts'
 import { type AnnealClientOptions, HttpCaller, isUnavailable } from './http-caller.ts'
-import { Lease, type Lock, type LockOptions } from './lock.ts'
 import { checkOptions } from './requests.ts'
 import {
   type BatchResultJson,
@@ -51,16 +50,14 @@ import type {
   TouchOptions,
   WriteResult
 } from './types.ts'
-import { type Merge, type UpdateOptions, type UpdateResult, Updates } from './update.ts'
 import { bytesOf } from './values.ts'
 import { type WatchEvent, type WatchOptions, watch } from './watch.ts'
 
 const keysPerPage = 1000
 
-/** A client that only reads and writes keys. `AnnealClient` adds the calls for operators. */
+/** A client that only reads and writes keys. `AnnealClient` adds updates, locks and the calls for operators. */
 export class DataClient {
   protected readonly caller: HttpCaller
-  readonly #updates = new Updates(this)
 
   /**
    * Throws TypeError if `nodes` is empty or contains an invalid URL, or the token or a certificate is unusable.
@@ -128,22 +125,6 @@ export class DataClient {
     return { ...writeResultOf(answer), document }
   }
 
-  /**
-   * Reads a key, passes its values to `merge`, and writes the result in their place. It retries transient errors, and
-   * never applies a change twice. Updates of one key by this client run in order.
-   *
-   * In a consistent bucket it is a compare-and-set, and starts again if another client was first. After a write with an
-   * unknown outcome, it throws AnnealClientError with `mayBeApplied`.
-   */
-  update(
-    bucket: string,
-    key: string,
-    merge: Merge,
-    options: UpdateOptions = {}
-  ): Promise<UpdateResult> {
-    return this.#updates.run(bucket, key, merge, options)
-  }
-
   /** Adds to a number of 64 bits in a consistent bucket. After an error with `mayBeApplied`, a second call may count twice. */
   async increment(
     bucket: string,
@@ -167,15 +148,6 @@ export class DataClient {
       isAccepted
     })
     return answer.status === 404 ? null : writeResultOf(answer)
-  }
-
-  /**
-   * Takes a lock in a consistent bucket. Resolves with null if another client still holds it after `waitSeconds`. It retries
-   * transient errors, and finds out whether a write with a lost answer has taken the lock. If it fails or is aborted, it
-   * releases what it may have taken. Only if that fails too can the lock stay blocked, for at most one lease or five seconds.
-   */
-  async lock(bucket: string, key: string, options: LockOptions): Promise<Lock | null> {
-    return new Lease(this, bucket, key, options).take()
   }
 
   /** Deletes the versions that the context covers, or without a context all versions that a read finds. */
@@ -205,8 +177,7 @@ export class DataClient {
 
   /** Returns one page of the keys of a bucket, in order. A page may be short, or empty, although it has a cursor. */
   async list(bucket: string, options: ListOptions = {}): Promise<ListResult> {
-    const answer = await this.caller.call(listCall(bucket, options))
-    const page = answer.json<PageJson>('keys')
+    const page = await this.caller.json<PageJson>(listCall(bucket, options), 'keys')
     const result = { keys: page.keys, cursor: page.cursor ?? null }
     return page.items === undefined ? result : { ...result, items: page.items.map(itemOf) }
   }

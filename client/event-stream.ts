@@ -22,10 +22,10 @@ export async function* readEventStream(
       throw AnnealClientError.unexpected(node, answer.status, 'the response is not an event stream')
     }
     yield { node, fields: new Map<string, string>() }
-    const parser = new EventParser()
+    const parse = eventParser()
     for await (const chunk of chunks) {
       clearTimeout(timer)
-      for (const fields of parser.read(chunk)) yield { node, fields }
+      for (const fields of parse(chunk)) yield { node, fields }
       timer = watchSilence()
     }
     throw new Error('the stream has ended')
@@ -37,23 +37,22 @@ export async function* readEventStream(
   }
 }
 
-/** Splits a stream into events, each a map of its fields. A node sends each field on one line. */
-class EventParser {
-  readonly #decoder = new TextDecoder()
-  #line = ''
-  #fields = new Map<string, string>();
-
-  *read(chunk: Uint8Array): Generator<ReadonlyMap<string, string>> {
-    const [first = '', ...others] = this.#decoder.decode(chunk, { stream: true }).split('\n')
-    this.#line += first
+/** Returns a function that splits the chunks of a stream into events, each a map of its fields. A node sends each field on one line. */
+function eventParser(): (chunk: Uint8Array) => Generator<ReadonlyMap<string, string>> {
+  const decoder = new TextDecoder()
+  let line = ''
+  let fields = new Map<string, string>()
+  return function* (chunk) {
+    const [first = '', ...others] = decoder.decode(chunk, { stream: true }).split('\n')
+    line += first
     for (const next of others) {
-      const colon = this.#line.indexOf(': ')
-      if (colon > 0) this.#fields.set(this.#line.slice(0, colon), this.#line.slice(colon + 2))
-      if (this.#line === '') {
-        yield this.#fields
-        this.#fields = new Map()
+      const colon = line.indexOf(': ')
+      if (colon > 0) fields.set(line.slice(0, colon), line.slice(colon + 2))
+      if (line === '') {
+        yield fields
+        fields = new Map()
       }
-      this.#line = next
+      line = next
     }
   }
 }

@@ -4,7 +4,7 @@ import { AnnealClientError } from './client-error.ts'
 import { isBrowser } from './node-modules.ts'
 import { checkOptions, escapePath } from './requests.ts'
 import { RingRouter, ringVersionHeader } from './ring-router.ts'
-import { TickBatcher } from './tick-batcher.ts'
+import { batchedByTick, type SendAttempt } from './tick-batcher.ts'
 import { type TlsOptions, tlsFromEnvironment } from './tls.ts'
 import { credentialsFor, type TokenOption, tokenFromEnvironment } from './token.ts'
 import { type HeaderMap, type Transport, transportFor } from './transport.ts'
@@ -50,7 +50,7 @@ export class HttpCaller {
   readonly #moreNodes: AnnealClientOptions['moreNodes']
   readonly #credentials: () => Map<string, string>
   readonly #router: RingRouter | null
-  readonly #batcher: TickBatcher | null
+  readonly #batcher: SendAttempt | null
 
   constructor(options: AnnealClientOptions) {
     const { nodes, timeoutMs = 10_000, token = tokenFromEnvironment(), moreNodes } = options
@@ -78,7 +78,7 @@ export class HttpCaller {
     // A web page can reach only its own origin, because nodes send no CORS headers.
     const mayRoute = ringAware === 'auto' ? !isBrowser : ringAware
     this.#router = mayRoute ? this.#createRouter(ringAware === true) : null
-    this.#batcher = autoBatch ? new TickBatcher((attempt) => this.#fetch(attempt)) : null
+    this.#batcher = autoBatch ? batchedByTick((attempt) => this.#fetch(attempt)) : null
   }
 
   /** The base URLs, in the order in which calls try them. A node that fails moves to the end. */
@@ -105,9 +105,11 @@ export class HttpCaller {
   }
 
   async #failOver(call: Call): Promise<Answer> {
-    const deadlineMs = performance.now() + this.#totalTimeoutMs(call)
+    const { key, serverTimeoutMs } = call
+    // The time limit outlasts the server's timeout, so that the server's error reaches the caller.
+    const leastMs = serverTimeoutMs === undefined ? 0 : serverTimeoutMs + graceMs
+    const deadlineMs = performance.now() + Math.max(this.#timeoutMs, leastMs)
     const tried = new Set<string>()
-    const { key } = call
     let router = key === undefined ? null : this.#router
     const replicas = key === undefined ? undefined : router?.chooseReplicas(key.bucket, key.name)
     const isNew = (node: string) => !tried.has(node)
@@ -137,7 +139,8 @@ export class HttpCaller {
         if (thrown.code !== 'unreachable') refusal = thrown
         if (isUnavailable(thrown) && untried() === undefined) await this.#addNodes()
         // Later calls avoid this node, even if this call cannot be retried.
-        if (triesNext || wasAborted(thrown)) this.avoid(asked)
+        // An abort after the request was sent counts too, because callers often use a signal as a shorter timeout.
+        if (triesNext || (thrown.code === 'aborted' && thrown.sent)) this.avoid(asked)
         if (!triesNext || thrown.mayBeApplied) throw thrown
         const next = untried()
         // A refusal by a node is more informative than a connection error.
@@ -178,26 +181,17 @@ export class HttpCaller {
     node: string,
     call: Call,
     timeoutMs: number,
-    batcher: TickBatcher | null
+    batcher: SendAttempt | null
   ): Promise<Answer> {
     // The node then refuses `ifNoneMatch` in a bucket where several claims could win, also within a batch.
     const headers = this.#credentials().set('prefer', 'handling=strict')
     if (call.key !== undefined && this.#router !== null)
       headers.set(ringVersionHeader, this.#router.version)
     const attempt = { node, call, headers, deadlineMs: performance.now() + timeoutMs }
-    const answer = await (batcher?.send(attempt) ?? this.#fetch(attempt))
+    const answer = await (batcher?.(attempt) ?? this.#fetch(attempt))
     const isSuccess = answer.status >= 200 && answer.status < 300
     if (isSuccess || call.isAccepted?.(answer) === true) return answer
     throw AnnealClientError.fromAnswer(node, answer.status, answer.text())
-  }
-
-  /**
-   * Returns the time limit of a whole call. It outlasts the server's timeout, so that the server's error reaches the
-   * caller.
-   */
-  #totalTimeoutMs({ serverTimeoutMs }: Call): number {
-    if (serverTimeoutMs === undefined) return this.#timeoutMs
-    return Math.max(this.#timeoutMs, serverTimeoutMs + graceMs)
   }
 
   async #fetch({ node, call, headers, deadlineMs }: CallAttempt): Promise<Answer> {
@@ -253,14 +247,6 @@ export function isUnavailable({ code, status }: { code?: string; status: number 
 /** Whether the node may be cut off from its peers, or may have left the cluster. */
 function mayBeDueToNode({ code }: AnnealClientError): boolean {
   return ['quorum_unavailable', 'unauthenticated', 'unexpected_answer'].includes(code)
-}
-
-/**
- * Whether the caller aborted a request that was already sent. That counts against the node, because callers often use a
- * signal as a shorter timeout.
- */
-function wasAborted({ code, sent }: AnnealClientError): boolean {
-  return code === 'aborted' && sent
 }
 
 /**

@@ -1,16 +1,11 @@
 /** A lock with a lease and a fencing token, in one key of a consistent bucket. */
+
 import { AnnealClientError } from './client-error.ts'
+import { waitSecondsMax } from './data-calls.ts'
+import type { DataClient } from './data-client.ts'
 import { checkOptions } from './requests.ts'
 import { sleep } from './sleep.ts'
-import type {
-  CallOptions,
-  DeleteOptions,
-  GetResult,
-  PutOptions,
-  TouchOptions,
-  ValueInfo,
-  WriteResult
-} from './types.ts'
+import type { ValueInfo, WriteResult } from './types.ts'
 import { toBase64 } from './values.ts'
 
 export interface LockOptions {
@@ -42,21 +37,8 @@ export interface Lock {
   release(): Promise<boolean>
 }
 
-interface Keys {
-  get(bucket: string, key: string, options?: CallOptions): Promise<GetResult>
-  put(bucket: string, key: string, value: string, options: PutOptions): Promise<WriteResult>
-  touch(bucket: string, key: string, options: TouchOptions): Promise<WriteResult | null>
-  delete(bucket: string, key: string, options: DeleteOptions): Promise<WriteResult>
-  waitForChange(
-    bucket: string,
-    key: string,
-    etag: string,
-    options: CallOptions & { seconds: number }
-  ): Promise<unknown>
-}
-
 const ttlSecondsMax = 604_800
-const waitSecondsMax = 30
+
 const claimSeconds = 5
 const retryMs = 200
 /** The part of a lease that its holder relies on. The rest allows for late timers and for clocks that run at different rates. */
@@ -73,7 +55,7 @@ const trustedPart = 0.9
 export class Lease implements Lock {
   token = 0n
   readonly holder: string
-  readonly #keys: Keys
+  readonly #keys: DataClient
   readonly #at: readonly [bucket: string, key: string]
   readonly #options: LockOptions
   readonly #id = toBase64(crypto.getRandomValues(new Uint8Array(18)))
@@ -83,7 +65,7 @@ export class Lease implements Lock {
   #endMs = 0
   #timer: ReturnType<typeof setTimeout> | undefined
 
-  constructor(keys: Keys, bucket: string, key: string, options: LockOptions) {
+  constructor(keys: DataClient, bucket: string, key: string, options: LockOptions) {
     checkOptions(options, 'ttlSeconds', 'waitSeconds', 'holder', 'autoRenew', 'signal')
     if (!(options.ttlSeconds >= 1 && options.ttlSeconds <= ttlSecondsMax))
       throw AnnealClientError.misused(`a lock needs a ttlSeconds from 1 to ${ttlSecondsMax}`)
@@ -99,7 +81,7 @@ export class Lease implements Lock {
     return this.#ended.signal
   }
 
-  /** See `DataClient.lock`. */
+  /** See `AnnealClient.lock`. */
   async take(): Promise<Lock | null> {
     const deadlineMs = performance.now() + (this.#options.waitSeconds ?? 0) * 1000
     try {

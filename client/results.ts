@@ -1,7 +1,6 @@
 /** Reads the results of data calls from their answers. */
 
 import type { Answer } from './answer.ts'
-import { AnnealClientError } from './client-error.ts'
 import type {
   BatchResult,
   GetResult,
@@ -18,7 +17,6 @@ import {
   revisionField,
   type SiblingJson,
   siblingOf,
-  siblingsOf,
   valueInfo,
   withDecoders
 } from './values.ts'
@@ -47,7 +45,10 @@ export function itemOf(item: ItemJson): ListedItem {
 export function getResultOf(answer: Answer): GetResult {
   if (answer.status === 404) return missingResultOf(answer)
   const context = contextOf(answer)
-  if (answer.status === 300) return { kind: 'siblings', siblings: siblingsOf(answer), context }
+  if (answer.status === 300) {
+    const { siblings } = answer.json<{ readonly siblings: readonly SiblingJson[] }>('siblings')
+    return { kind: 'siblings', siblings: siblings.map(siblingOf), context }
+  }
   return withDecoders({ kind: 'value', value: answer.body, context, ...valueInfo(answer.headers) })
 }
 
@@ -120,5 +121,5 @@ function contextOf(answer: Answer): string {
   const context = answer.headers.get('causal-context')
   if (context !== undefined) return context
   if (answer.headers.has('x-revision')) return ''
-  throw AnnealClientError.unexpected(answer.node, answer.status, answer.text().slice(0, 200))
+  throw answer.unexpected()
 }

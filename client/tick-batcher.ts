@@ -24,77 +24,66 @@ const operationsMax = 32
 const atEndOfTick: (run: () => void) => void =
   Reflect.get(globalThis, 'setImmediate') ?? ((run) => queueMicrotask(run))
 
+/** Makes one attempt, and rejects with AnnealClientError if there is no response. */
+export type SendAttempt = (attempt: CallAttempt) => Promise<Answer>
+
 /**
- * Each call gets the answer or the error that it would have got alone. Failover and `mayBeApplied` are therefore decided
- * for each call, by the code that decides them without batches.
+ * Returns a function that is like `send`, but shares requests. Each call gets the answer or the error that it would have got
+ * alone. Failover and `mayBeApplied` are therefore decided for each call, by the code that decides them without batches.
  */
-export class TickBatcher {
-  readonly #send: (attempt: CallAttempt) => Promise<Answer>
-  #waiting: Waiting[] = []
-
-  /** `send` makes one request, and rejects with AnnealClientError if there is no response. */
-  constructor(send: (attempt: CallAttempt) => Promise<Answer>) {
-    this.#send = send
-  }
-
-  send(attempt: CallAttempt): Promise<Answer> {
-    return new Promise((settle) => {
-      if (this.#waiting.push({ attempt, settle }) === 1) atEndOfTick(() => this.#flush())
+export function batchedByTick(send: SendAttempt): SendAttempt {
+  const waiting: Waiting[] = []
+  return (attempt) =>
+    new Promise((settle) => {
+      if (waiting.push({ attempt, settle }) === 1) atEndOfTick(() => flush(send, waiting.splice(0)))
     })
-  }
+}
 
-  #flush(): void {
-    const waiting = this.#waiting
-    this.#waiting = []
-    const callsByKey = new Map<string, number>()
-    for (const one of waiting) callsByKey.set(keyOf(one), (callsByKey.get(keyOf(one)) ?? 0) + 1)
-    // Only a closed connection tells a node that a write was given up, so a batch has one signal.
-    const batchesBySignal = new Map<AbortSignal | undefined, Map<string, Batch>>()
-    const batches: Batch[] = []
-    for (const one of waiting) {
-      const { node, call, headers } = one.attempt
-      // A batch would run the calls on one key one after the other, and their times would add up.
-      const mayShare = waiting.length > 1 && callsByKey.get(keyOf(one)) === 1
-      const operation = mayShare ? operationOf(call) : null
-      if (operation === null) {
-        this.#sendAlone(one)
-        continue
-      }
-      const { query, json } = operation
-      const open = batchesBySignal.get(call.signal) ?? new Map<string, Batch>()
-      // Reads stay apart from writes, so that they never wait for a disk to sync.
-      const kind = [node, call.method === 'GET', query, headers.get('authorization')].join(' ')
-      let batch = open.get(kind)
-      if (batch === undefined || batch.calls.length === operationsMax) {
-        batch = { query, first: one.attempt, calls: [], operations: [] }
-        batches.push(batch)
-        batchesBySignal.set(call.signal, open.set(kind, batch))
-      }
-      batch.calls.push(one)
-      batch.operations.push(json)
+function flush(send: SendAttempt, waiting: readonly Waiting[]): void {
+  const callsByKey = new Map<string, number>()
+  for (const one of waiting) callsByKey.set(keyOf(one), (callsByKey.get(keyOf(one)) ?? 0) + 1)
+  // Only a closed connection tells a node that a write was given up, so a batch has one signal.
+  const batchesBySignal = new Map<AbortSignal | undefined, Map<string, Batch>>()
+  const batches: Batch[] = []
+  for (const one of waiting) {
+    const { node, call, headers } = one.attempt
+    // A batch would run the calls on one key one after the other, and their times would add up.
+    const mayShare = waiting.length > 1 && callsByKey.get(keyOf(one)) === 1
+    const operation = mayShare ? operationOf(call) : null
+    if (operation === null) {
+      one.settle(send(one.attempt))
+      continue
     }
-    for (const batch of batches) {
-      if (batch.calls.length > 1) this.#sendBatch(batch)
-      else for (const one of batch.calls) this.#sendAlone(one)
+    const { query, json } = operation
+    const open = batchesBySignal.get(call.signal) ?? new Map<string, Batch>()
+    // Reads stay apart from writes, so that they never wait for a disk to sync.
+    const kind = [node, call.method === 'GET', query, headers.get('authorization')].join(' ')
+    let batch = open.get(kind)
+    if (batch === undefined || batch.calls.length === operationsMax) {
+      batch = { query, first: one.attempt, calls: [], operations: [] }
+      batches.push(batch)
+      batchesBySignal.set(call.signal, open.set(kind, batch))
     }
+    batch.calls.push(one)
+    batch.operations.push(json)
   }
-
-  #sendAlone({ attempt, settle }: Waiting): void {
-    settle(this.#send(attempt))
+  for (const batch of batches) {
+    if (batch.calls.length > 1) sendBatch(send, batch)
+    else for (const { attempt, settle } of batch.calls) settle(send(attempt))
   }
+}
 
-  #sendBatch({ query, first, calls, operations }: Batch): void {
-    const path = query === '' ? '/kv/batch' : `/kv/batch?${query}`
-    const body = bytesOf(`{"ops":[${operations.join()}]}`)
-    const headers = new Map([['content-type', 'application/json']])
-    const call = { method: 'POST', path, headers, body, signal: first.call.signal } as const
-    const deadlineMs = Math.max(...calls.map(({ attempt }) => attempt.deadlineMs))
-    const answers = this.#send({ ...first, call, deadlineMs }).then((answer) =>
-      splitAnswer(answer, calls.length)
-    )
-    for (const [index, { attempt, settle }] of calls.entries()) {
-      settle(answers.then((all) => all[index] ?? this.#send(attempt), throwCopy))
-    }
+function sendBatch(send: SendAttempt, { query, first, calls, operations }: Batch): void {
+  const path = query === '' ? '/kv/batch' : `/kv/batch?${query}`
+  const body = bytesOf(`{"ops":[${operations.join()}]}`)
+  const headers = new Map([['content-type', 'application/json']])
+  const call = { method: 'POST', path, headers, body, signal: first.call.signal } as const
+  const deadlineMs = Math.max(...calls.map(({ attempt }) => attempt.deadlineMs))
+  const answers = send({ ...first, call, deadlineMs }).then((answer) =>
+    splitAnswer(answer, calls.length)
+  )
+  for (const [index, { attempt, settle }] of calls.entries()) {
+    settle(answers.then((all) => all[index] ?? send(attempt), throwCopy))
   }
 }
 
@@ -120,7 +109,7 @@ function splitAnswer(answer: Answer, count: number): readonly (Answer | null)[] 
   } catch {
     // The error is thrown below.
   }
-  throw AnnealClientError.unexpected(node, status, answer.text().slice(0, 200))
+  throw answer.unexpected()
 }
 
 /** A batch refuses the gets whose values do not fit into its response as `overloaded`. */

@@ -125,10 +125,8 @@ export type PatchOperation =
   | { readonly op: 'add' | 'remove' | 'set'; readonly path: string; readonly value: Json }
   | { readonly op: 'delete'; readonly path: string }
 
-export interface PatchOptions extends CallOptions, Conditions {
-  readonly w?: Quorum | undefined
-  /** The context of an earlier read. The patch then removes only what that read has seen. */
-  readonly context?: string | null | undefined
+/** With the `context` of an earlier read, the patch removes only what that read has seen. */
+export interface PatchOptions extends DeleteOptions {
   /** Seconds until the document expires; 0 means never. By default it keeps its expiry. */
   readonly ttlSeconds?: number | undefined
 }

@@ -1,6 +1,8 @@
 /** Updates a key by reading, merging and writing, with retries. Decision 0038 explains the rules. */
+
 import { AnnealClientError } from './client-error.ts'
 import { callOptions } from './data-calls.ts'
+import type { DataClient } from './data-client.ts'
 import { checkOptions } from './requests.ts'
 import { sleep } from './sleep.ts'
 import type { GetResult, PutOptions, ReadOptions, Sibling, WriteResult } from './types.ts'
@@ -30,56 +32,35 @@ export interface UpdateResult extends WriteResult {
   readonly value: Uint8Array
 }
 
-interface Keys {
-  get(bucket: string, key: string, options: ReadOptions): Promise<GetResult>
-  put(bucket: string, key: string, value: Uint8Array, options: PutOptions): Promise<WriteResult>
-}
-
-type Write = PutOptions & { readonly value: Uint8Array }
-
 const retryForMsDefault = 10_000
 const firstPauseMs = 50
 const longestPauseMs = 1000
 
 /**
- * Runs the updates of one client. Updates of the same key run in order, so that they do not become each other's
+ * Returns the `update` of a client. Its updates of the same key run in order, so that they do not become each other's
  * siblings.
  */
-export class Updates {
-  readonly #keys: Keys
-  readonly #lastByKey = new Map<string, Promise<unknown>>()
-
-  constructor(keys: Keys) {
-    this.#keys = keys
-  }
-
-  async run(
+export function updaterFor(keys: DataClient) {
+  const lastByKey = new Map<string, Promise<unknown>>()
+  return async (
     bucket: string,
     key: string,
     merge: Merge,
     options: UpdateOptions
-  ): Promise<UpdateResult> {
+  ): Promise<UpdateResult> => {
     const known = ['r', 'w', 'context', 'contentType', 'meta', 'ttlSeconds', 'retryForMs'] as const
     checkOptions(options, ...known, ...callOptions)
     const deadlineMs = performance.now() + (options.retryForMs ?? retryForMsDefault)
     const id = JSON.stringify([bucket, key])
-    const start = () => update(this.#keys, { bucket, key, merge, options, deadlineMs })
-    const running = this.#lastByKey.get(id)?.then(start, start) ?? start()
-    this.#lastByKey.set(id, running)
+    const start = () => update(keys, bucket, key, merge, options, deadlineMs)
+    const running = lastByKey.get(id)?.then(start, start) ?? start()
+    lastByKey.set(id, running)
     try {
       return await running
     } finally {
-      if (this.#lastByKey.get(id) === running) this.#lastByKey.delete(id)
+      if (lastByKey.get(id) === running) lastByKey.delete(id)
     }
   }
-}
-
-interface Update {
-  readonly bucket: string
-  readonly key: string
-  readonly merge: Merge
-  readonly options: UpdateOptions
-  readonly deadlineMs: number
 }
 
 /**
@@ -87,8 +68,12 @@ interface Update {
  * bring back a value that another client has since replaced, and a second merge would count twice.
  */
 async function update(
-  keys: Keys,
-  { bucket, key, merge, options, deadlineMs }: Update
+  keys: DataClient,
+  bucket: string,
+  key: string,
+  merge: Merge,
+  options: UpdateOptions,
+  deadlineMs: number
 ): Promise<UpdateResult> {
   const { r, context, retryForMs: _, w, contentType, meta, ttlSeconds, ...shared } = options
   let failures = 0
@@ -135,7 +120,7 @@ function valuesOf(read: GetResult): readonly Sibling[] {
   return read.kind === 'siblings' ? read.siblings : [read]
 }
 
-function writeOf(merged: Merged, options: PutOptions): Write {
+function writeOf(merged: Merged, options: PutOptions): PutOptions & { readonly value: Uint8Array } {
   const isBare = typeof merged !== 'object' || merged === null || merged instanceof Uint8Array
   if (isBare) return { ...options, value: bytesOf(merged) }
   const { contentType = options.contentType, meta = options.meta } = merged

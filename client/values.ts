@@ -1,4 +1,3 @@
-import type { Answer } from './answer.ts'
 import { AnnealClientError } from './client-error.ts'
 import type { HeaderMap } from './transport.ts'
 import type { Revised, Sibling, Value, ValueInfo } from './types.ts'
@@ -16,19 +15,22 @@ export function kindOf(argument: unknown): string {
   return argument === null ? 'null' : typeof argument
 }
 
-const decoders: ThisType<Value> & Omit<Value, 'value'> = {
-  text() {
-    return new TextDecoder().decode(this.value)
+const decoders: PropertyDescriptorMap = {
+  text: {
+    value(this: Value) {
+      return new TextDecoder().decode(this.value)
+    }
   },
-  json() {
-    return JSON.parse(this.text())
+  json: {
+    value(this: Value) {
+      return JSON.parse(this.text())
+    }
   }
 }
 
 /** Adds `text` and `json` to a result that has a value. */
 export function withDecoders<const T extends Pick<Value, 'value'>>(result: T): T & Value {
-  const methods = { text: { value: decoders.text }, json: { value: decoders.json } }
-  return Object.defineProperties(result, methods) as T & Value
+  return Object.defineProperties(result, decoders) as T & Value
 }
 
 /** The most arguments that are spread into one call. Many more would overflow the stack. */
@@ -97,11 +99,6 @@ export interface SiblingJson {
   readonly meta?: Readonly<Record<string, string>> | undefined
   readonly etag?: string
   readonly revision?: string
-}
-
-export function siblingsOf(answer: Answer): readonly Sibling[] {
-  const body = answer.json<{ readonly siblings: readonly SiblingJson[] }>('siblings')
-  return body.siblings.map(siblingOf)
 }
 
 export function siblingOf(sibling: SiblingJson): Sibling {

@@ -77,7 +77,8 @@ export async function* watch(
       }
     } catch (thrown) {
       if (signal?.aborted) return
-      if (!(thrown instanceof AnnealClientError) || !mayResume(thrown)) throw thrown
+      if (!(thrown instanceof AnnealClientError)) throw thrown
+      if (thrown.code !== 'unreachable' && ![502, 503, 504].includes(thrown.status)) throw thrown
       caller.avoid(thrown.node)
       onRetry?.(thrown, hasConnected)
     }
@@ -85,10 +86,6 @@ export async function* watch(
     retryMs = Math.min(Math.max(2 * retryMs, retryMsMin), retryMsMax)
     await sleep(retryMs * (0.5 + Math.random() / 2), signal)
   }
-}
-
-function mayResume({ code, status }: AnnealClientError): boolean {
-  return code === 'unreachable' || status === 502 || status === 503 || status === 504
 }
 
 /** Returns null for an event that only moves the cursor. Throws the problem of an `error` event. */
