@@ -27,7 +27,10 @@ export function registerCompact(program: CliCommand): void {
       let replies = await askDataHolders(invocation, (member) => member.compact())
       let shown = ''
       while (invocation.options.watch && replies.some(isRunning)) {
-        const line = showProgress(replies)
+        const parts = replies.flatMap(({ member, answer }) =>
+          answer === null ? [] : `${printable(member.id)} ${Math.floor(answer.progress * 100)} %`
+        )
+        const line = `compacting: ${parts.join(', ')}\n`
         if (line !== shown && !invocation.options.json) invocation.terminal.err(line)
         shown = line
         await sleep(watchMs)
@@ -38,8 +41,7 @@ export function registerCompact(program: CliCommand): void {
       )
       for (const { member, answer } of replies) {
         if (answer?.state !== 'failed') continue
-        const message = `${member.id} did not finish: ${answer.reason}`
-        throw failedExit(printable(message))
+        throw failedExit(printable(`${member.id} did not finish: ${answer.reason}`))
       }
       if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
     })
@@ -61,13 +63,6 @@ async function refresh(reply: MemberReply<Compaction>): Promise<MemberReply<Comp
     if (!(thrown instanceof AnnealClientError)) throw thrown
     return failed(`${member.id} does not answer: ${thrown.message}`)
   }
-}
-
-function showProgress(replies: readonly MemberReply<Compaction>[]): string {
-  const parts = replies.flatMap(({ member, answer }) =>
-    answer === null ? [] : `${printable(member.id)} ${Math.floor(answer.progress * 100)} %`
-  )
-  return `compacting: ${parts.join(', ')}\n`
 }
 
 function formatCompactions(replies: readonly MemberReply<Compaction>[], paint: Paint): string {

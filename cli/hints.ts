@@ -1,13 +1,10 @@
-import type { HintBacklog } from '../client/index.ts'
 import { showSize } from '../core/show-size.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { showDuration } from './common/format.ts'
-import type { Paint } from './common/terminal.ts'
 import {
   askDataHolders,
   isDegraded,
-  type MemberReply,
   repliesDocument,
   replyTable
 } from './connection/data-holders.ts'
@@ -19,23 +16,18 @@ export function registerHints(program: CliCommand): void {
     examples: ['hints', 'hints --json']
   }).clusterAction(async (invocation) => {
     const replies = await askDataHolders(invocation, (member) => member.hints())
-    await invocation.print(repliesDocument(replies, 'hints'), (paint) =>
-      formatHints(replies, paint)
+    const rows = replies.flatMap(({ member, answer }) =>
+      (answer ?? []).map(({ target, count, bytes, oldestSeconds }) => {
+        const age = oldestSeconds === null ? '-' : showDuration(oldestSeconds)
+        return [member.id, target, String(count), showSize(bytes), age]
+      })
+    )
+    const head = ['kept by', 'for', 'hints', 'bytes', 'oldest']
+    await invocation.print(
+      repliesDocument(replies, 'hints'),
+      (paint) =>
+        replyTable(head, rows, replies, paint) || 'no hints: no node keeps writes for another\n'
     )
     if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
   })
-}
-
-function formatHints(
-  replies: readonly MemberReply<readonly HintBacklog[]>[],
-  paint: Paint
-): string {
-  const rows = replies.flatMap(({ member, answer }) =>
-    (answer ?? []).map(({ target, count, bytes, oldestSeconds }) => {
-      const age = oldestSeconds === null ? '-' : showDuration(oldestSeconds)
-      return [member.id, target, String(count), showSize(bytes), age]
-    })
-  )
-  const head = ['kept by', 'for', 'hints', 'bytes', 'oldest']
-  return replyTable(head, rows, replies, paint) || 'no hints: no node keeps writes for another\n'
 }

@@ -1,4 +1,5 @@
-import type { AnnealClient, AnnealClientError, QuarantineEntry } from '../client/index.ts'
+import type { AnnealClient, QuarantineEntry } from '../client/index.ts'
+import { getOrCreate } from '../core/get-or-create.ts'
 import { showSize } from '../core/show-size.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes, failedExit, hasCode, usageExit } from './common/exit.ts'
@@ -98,7 +99,10 @@ async function apply(
       // One holder restores the version and the others drop their copies.
       for (const [index, holder] of holders.entries()) {
         if (name === 'restore' && index === 0) await holder.client.restoreQuarantined(id)
-        else await holder.client.dropQuarantined(id).catch(ignoreNotFound)
+        else
+          await holder.client.dropQuarantined(id).catch((thrown) => {
+            if (!hasCode(thrown, 'not_found')) throw thrown
+          })
       }
       versions.push({ id, nodes: holders.map((holder) => holder.id) })
       if (!options.json) await terminal.out(`${done} ${id}\n`)
@@ -116,19 +120,14 @@ async function apply(
   throw new CliExit(exitCode, `${problem}: ${laterStep}`)
 }
 
-function ignoreNotFound(error: AnnealClientError): void {
-  if (error.code !== 'not_found') throw error
-}
-
 /** Lists each version once, with the members that hold it. */
 function versionsOf(replies: readonly MemberReply<readonly QuarantineEntry[]>[]): Version[] {
   const versions = new Map<string, Version>()
   for (const reply of replies) {
     if (reply.failure !== null) continue
     for (const entry of reply.answer) {
-      const version: Version = versions.get(entry.id) ?? { ...entry, holders: [] }
+      const version = getOrCreate(versions, entry.id, () => ({ ...entry, holders: [] }))
       version.holders.push({ id: reply.member.id, client: reply.client })
-      versions.set(entry.id, version)
     }
   }
   return [...versions.values()]

@@ -1,4 +1,3 @@
-import { parseAddress } from '../server/config/address.ts'
 import type { ConfigFlags } from '../server/config/config-layers.ts'
 import type { Config } from '../server/config/schema.ts'
 import { readSmallFile } from '../server/config/small-file.ts'
@@ -70,20 +69,19 @@ async function requireFreePorts(
   { node, redis }: Config,
   processes: readonly Config['node'][]
 ): Promise<void> {
-  const wanted = (address: string, purpose: string) => ({ ...parseAddress(address), purpose })
   await requireFree(
     [
-      wanted(node.http, `HTTP of ${node.id}`),
-      ...processes.map(({ id, http }) => wanted(http, `the own HTTP port of ${id}`)),
-      ...(processes.length > 0 ? processes : [node]).map(({ id, peer }) =>
-        wanted(peer, `the peers of ${id}`)
+      [node.http, `HTTP of ${node.id}`],
+      ...processes.map(({ id, http }) => [http, `the own HTTP port of ${id}`] as const),
+      ...(processes.length > 0 ? processes : [node]).map(
+        ({ id, peer }) => [peer, `the peers of ${id}`] as const
       )
     ],
     'free the port, or choose another address with --http or --peer'
   )
   if (redis.listen === null) return
   await requireFree(
-    [wanted(redis.listen, `the Redis clients of ${node.id}`)],
+    [[redis.listen, `the Redis clients of ${node.id}`]],
     'free the port, or choose another address with --redis'
   )
 }

@@ -1,5 +1,5 @@
 import { InvalidArgumentError, Option } from 'commander'
-import type { Role, TokenInfo } from '../client/index.ts'
+import type { Role } from '../client/index.ts'
 import { roles } from '../server/cluster/access/permissions.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { printable, showIsoTime, table } from './common/format.ts'
@@ -70,7 +70,21 @@ async function create(invocation: Invocation<TokenFlags>, name: string): Promise
 
 async function list({ client, options, print }: Invocation<{ readonly all?: boolean }>) {
   const tokens = await client.tokens({ all: options.all })
-  await print({ tokens }, () => formatTokens(tokens))
+  const rows = tokens.map(({ name, id, role, buckets, state, expires, created, createdBy }) =>
+    [
+      name,
+      id,
+      role,
+      buckets.join(', '),
+      state,
+      showTime(expires),
+      showTime(created),
+      createdBy ?? '-'
+    ].map(printable)
+  )
+  const head = ['name', 'id', 'role', 'buckets', 'state', 'expires', 'created', 'by']
+  const none = 'there are no tokens; `anneal token create NAME` makes one\n'
+  await print({ tokens }, () => (tokens.length === 0 ? none : table(head, rows)))
 }
 
 async function revoke({ client, terminal, print }: Invocation, name: string): Promise<void> {
@@ -85,23 +99,6 @@ function warnOf(unreached: readonly string[], what: string, terminal: Terminal):
   if (unreached.length === 0) return
   const nodes = printable(unreached.join(', '))
   terminal.err(`anneal: ${nodes} could not be reached, and will learn of ${what} later\n`)
-}
-
-function formatTokens(tokens: readonly TokenInfo[]): string {
-  if (tokens.length === 0) return 'there are no tokens; `anneal token create NAME` makes one\n'
-  const rows = tokens.map(({ name, id, role, buckets, state, expires, created, createdBy }) =>
-    [
-      name,
-      id,
-      role,
-      buckets.join(', '),
-      state,
-      showTime(expires),
-      showTime(created),
-      createdBy ?? '-'
-    ].map(printable)
-  )
-  return table(['name', 'id', 'role', 'buckets', 'state', 'expires', 'created', 'by'], rows)
 }
 
 function showTime(time: string | null): string {

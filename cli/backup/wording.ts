@@ -49,23 +49,20 @@ export function showListing({ target, backups, problems }: BackupListing, paint:
   if (backups.length === 0) {
     return problems.length > 0 ? '' : `${printable(target)} holds no backup\n`
   }
-  const rows = backups.map(
-    ({ id, startedAt, cluster, clusterId, badPacks, missingNodes, ...sizes }) => [
-      printable(id),
-      showDuration(Math.max(0, Date.now() - Date.parse(startedAt)) / 1000),
-      printable(`${cluster} ${clusterId.slice(0, 8)}`),
-      String(sizes.rows),
-      showSize(sizes.bytes),
-      showSize(sizes.addedBytes),
-      showState(badPacks, missingNodes, paint)
-    ]
-  )
+  const rows = backups.map((backup) => [
+    printable(backup.id),
+    showDuration(Math.max(0, Date.now() - Date.parse(backup.startedAt)) / 1000),
+    printable(`${backup.cluster} ${backup.clusterId.slice(0, 8)}`),
+    String(backup.rows),
+    showSize(backup.bytes),
+    showSize(backup.addedBytes),
+    showState(backup, paint)
+  ])
   return table(['BACKUP', 'AGE', 'CLUSTER', 'ROWS', 'SIZE', 'ADDED', 'STATE'], rows)
 }
 
 function showState(
-  badPacks: readonly string[],
-  missingNodes: readonly string[],
+  { badPacks, missingNodes }: BackupListing['backups'][number],
   paint: Paint
 ): string {
   if (badPacks.length > 0) return paint('bad', showCount(badPacks.length, 'bad pack'))

@@ -7,8 +7,8 @@ import { failedExit } from '../common/exit.ts'
 import { table } from '../common/format.ts'
 import { listOf, secondsFrom, wholeNumber } from '../common/options.ts'
 
-import { type KeyDistribution, keyCountMax, keyDistributions } from './keys.ts'
-import type { LoadResult } from './run-load.ts'
+import { keyCountMax, keyDistributions } from './keys.ts'
+import type { LoadPlan, LoadResult } from './run-load.ts'
 
 /** Blind writes would pile up as siblings, so their bucket keeps only the last write. */
 const lww = { bucket: 'bench-put', type: 'lww', operation: 'put' } as const
@@ -26,17 +26,10 @@ const workloads = {
 } as const
 
 type WorkloadName = keyof typeof workloads
-type WorkloadResult = LoadResult & { readonly workload: WorkloadName }
 
-interface BenchOptions {
+interface BenchOptions extends Omit<LoadPlan, 'urls' | 'bucket' | 'operation'> {
   readonly workloads: readonly WorkloadName[]
-  readonly distribution: KeyDistribution
-  readonly keys: number
-  readonly valueBytes: number
-  readonly connections: number
-  readonly seconds: number
   readonly warmupSeconds: number
-  readonly rate?: number
 }
 
 export function registerBench(program: CliCommand): void {
@@ -84,7 +77,7 @@ async function bench(invocation: Invocation<BenchOptions>): Promise<void> {
     await fillBucket({ ...load, bucket, operation, onProgress })
   }
 
-  const results: WorkloadResult[] = []
+  const results: (LoadResult & { readonly workload: WorkloadName })[] = []
   for (const workload of options.workloads) {
     const { data, ...mix } = workloads[workload]
     const plan = { ...load, ...mix, bucket: data.bucket }

@@ -51,8 +51,7 @@ async function writeKey(connection: LoadConnection, plan: FillPlan, key: number)
     const failure = await connection.perform(plan.operation, key)
     if (failure === null) return
     if (!refusals.includes(failure) || retries === retriesMax) {
-      const message = `${keyName(key)} could not be written to bucket ${plan.bucket}: ${failure}`
-      throw failedExit(message)
+      throw failedExit(`${keyName(key)} could not be written to bucket ${plan.bucket}: ${failure}`)
     }
     await sleep(retryMs)
   }

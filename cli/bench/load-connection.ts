@@ -60,16 +60,13 @@ export class LoadConnection {
     const path = `/kv/${encodeURIComponent(this.#target.bucket)}/${keyName(key)}`
     try {
       if (operation === 'put') return await this.#put(path)
-      if (operation === 'increment') return failureOf(await this.#send('POST', `${path}/increment`))
-      const read = await this.#send('GET', path)
-      const failure = failureOf(read)
-      if (operation === 'upsert') {
-        if (failure !== null && read.status !== 404) return failure
-      } else {
-        if (failure !== null) return failure
-        if (read.status === 200 && read.bodyBytes !== this.#target.valueBytes) return 'wrong_length'
-      }
-      return operation === 'get' ? null : await this.#put(path, read.causalContext)
+      if (operation === 'increment') return (await this.#send('POST', `${path}/increment`)).failure
+      const { status, failure, bodyBytes, causalContext } = await this.#send('GET', path)
+      const isUpsert = operation === 'upsert'
+      if (failure !== null && !(isUpsert && status === 404)) return failure
+      if (!isUpsert && status === 200 && bodyBytes !== this.#target.valueBytes)
+        return 'wrong_length'
+      return operation === 'get' ? null : await this.#put(path, causalContext)
     } catch (thrown) {
       await sleep(reconnectMs)
       return codeOf(thrown) || messageOf(thrown)
@@ -80,7 +77,7 @@ export class LoadConnection {
     const headers = { 'content-type': 'application/octet-stream', 'causal-context': causalContext }
     // LevelDB compresses its blocks, so a repeated value would cost it almost nothing.
     const value = randomBytes(this.#target.valueBytes)
-    return failureOf(await this.#send('PUT', path, headers, value))
+    return (await this.#send('PUT', path, headers, value)).failure
   }
 
   async #send(method: string, path: string, headers = {}, body: Buffer | null = null) {
@@ -94,14 +91,11 @@ export class LoadConnection {
     })
     return {
       status: response.statusCode,
+      failure: response.statusCode < 400 ? null : String(response.statusCode),
       causalContext: response.headers['causal-context']?.toString(),
       bodyBytes: (await response.body.bytes()).length
     }
   }
-}
-
-function failureOf({ status }: { readonly status: number }): string | null {
-  return status < 400 ? null : String(status)
 }
 
 /** Opens the connections of a target, runs `work` on them, and closes them. */

@@ -53,24 +53,21 @@ export async function importRedis(invocation: RedisImport, address: string): Pro
 }
 
 async function copyDatabase(
-  { client, options, terminal }: RedisImport,
+  invocation: RedisImport,
   source: RedisSource,
   database: number,
   report: RedisImportReport
 ): Promise<void> {
+  const { client, options, terminal } = invocation
   const { into, ifAbsent = false } = options
   const bucket = into ?? bucketOf(database)
-  const type = await setTypeIfUnused({ client, terminal }, bucket, 'consistent')
+  const type = await setTypeIfUnused(invocation, bucket, 'consistent')
   if (into === undefined && database >= databaseCount) {
     terminal.err(
       `anneal: Redis clients can select only the databases 0 to ${databaseCount - 1}, so only HTTP serves ${bucket}\n`
     )
   }
-  const writer = new KeyWriter(client, {
-    ifAbsent,
-    w: undefined,
-    onResult: (line, result) => report.noteResult(line, result)
-  })
+  const writer = new KeyWriter(client, { ifAbsent, report })
   for await (const found of source.keysOf(database)) {
     const place = {
       number: ++report.counts.keys,

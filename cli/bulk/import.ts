@@ -4,7 +4,7 @@ import { messageOf } from '../../core/errors.ts'
 import { isoTime } from '../../core/iso-time.ts'
 import type { BucketType } from '../../storage/rows/stored-bucket.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
-import { CliExit, exitCodes, exitFor, failedExit, usageExit } from '../common/exit.ts'
+import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { quorumOption, reviveOption } from '../common/options.ts'
 import { clearLine, isStyled, type Terminal } from '../common/terminal.ts'
@@ -134,7 +134,7 @@ async function importKeys(invocation: ImportCommand, file?: string): Promise<voi
   const report = new ImportReport(terminal)
   const hasProgress = isStyled(terminal) && !options.json
   try {
-    await importLines(invocation, chunksOf(file ?? '-', terminal), report, hasProgress)
+    await importLines(invocation, file ?? '-', report, hasProgress)
   } catch (thrown) {
     if (report.counts.lines === 0) throw thrown
     const { exitCode, message } = exitFor(thrown)
@@ -148,24 +148,21 @@ async function importKeys(invocation: ImportCommand, file?: string): Promise<voi
   if (whyCutShort !== null && !options.partial) {
     throw failedExit(`${whyCutShort}; export again, or accept it with --partial`)
   }
-  if (counts.bad > 0) throw new CliExit(exitCodes.failed)
+  if (counts.bad > 0) throw failedExit()
 }
 
 async function importLines(
-  { client, options, terminal }: ImportCommand,
-  chunks: AsyncIterable<Uint8Array>,
+  invocation: ImportCommand,
+  file: string,
   report: ImportReport,
   hasProgress: boolean
 ): Promise<void> {
+  const { client, options, terminal } = invocation
   const { into, ifAbsent = false, w, revive } = options
-  const writer = new KeyWriter(client, {
-    ifAbsent,
-    w,
-    onResult: (line, result) => report.noteResult(line, result)
-  })
+  const writer = new KeyWriter(client, { ifAbsent, w, report })
   /** For each type in the input and each bucket, the type that the bucket has. */
   const heldTypes = new Map<string, BucketType>()
-  for await (const bytes of splitLines(chunks, lineMebibytesMax * 1024 * 1024)) {
+  for await (const bytes of splitLines(chunksOf(file, terminal), lineMebibytesMax * 1024 * 1024)) {
     const number = ++report.counts.lines
     try {
       if (bytes === null) throw new BadLine(`it is longer than ${lineMebibytesMax} MiB`)
@@ -174,7 +171,7 @@ async function importLines(
       const bucket = into ?? line?.bucket
       const typed = `${line?.type} ${bucket}`
       if (line?.type !== undefined && bucket !== undefined && !heldTypes.has(typed))
-        heldTypes.set(typed, await setTypeIfUnused({ client, terminal }, bucket, line.type))
+        heldTypes.set(typed, await setTypeIfUnused(invocation, bucket, line.type))
       if (line === null || line.entry === null) continue
       if (bucket === undefined) throw new BadLine('it names no bucket; add one, or use --into')
       const { key, siblings: given } = line.entry

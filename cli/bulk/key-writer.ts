@@ -24,9 +24,9 @@ export interface KeyLine {
 
 export interface KeyWriterOptions {
   readonly ifAbsent: boolean
-  readonly w: Quorum | undefined
+  readonly w?: Quorum | undefined
   /** Receives the outcome of each line, or a refusal that concerns only that line. */
-  onResult(line: KeyLine, result: BatchResult): void
+  readonly report: { noteResult(line: KeyLine, result: BatchResult): void }
 }
 
 const batchKeysMax = 250
@@ -107,7 +107,7 @@ export class KeyWriter {
         )
     for (const [index, line] of lines.entries()) {
       this.#unfinished.delete(idOf(line))
-      this.#options.onResult(line, results[index] ?? { status: 0 })
+      this.#options.report.noteResult(line, results[index] ?? { status: 0 })
     }
   }
 

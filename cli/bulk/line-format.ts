@@ -1,7 +1,7 @@
 /** The NDJSON form of export and import: one line for each key. docs/how-to/export-and-import.md describes it. */
 
 import { isUtf8 } from 'node:buffer'
-import type { NewSibling, Sibling } from '../../client/index.ts'
+import type { ListedItem, NewSibling } from '../../client/index.ts'
 import { asBuffer } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import { hasTooManyValues } from '../../core/json.ts'
@@ -31,7 +31,7 @@ type Fields = Readonly<Record<string, unknown>>
 
 export function formatLine(
   { bucket, type }: { readonly bucket: string; readonly type: BucketType },
-  entry: { readonly key: string; readonly siblings: readonly Sibling[] } | null,
+  entry: ListedItem | null,
   more: boolean
 ): string {
   const siblings = entry?.siblings.map(({ value, contentType, meta, expires, lastModified }) => ({

@@ -10,7 +10,7 @@ import { withRetries } from './retry.ts'
  * An import never drops a bucket. Errors: CliExit if the bucket keeps a type that cannot hold the keys.
  */
 export async function setTypeIfUnused(
-  { client, terminal }: Pick<Invocation<object>, 'client' | 'terminal'>,
+  { client, terminal }: Invocation,
   bucket: string,
   type: BucketType
 ): Promise<BucketType> {

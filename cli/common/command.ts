@@ -1,9 +1,7 @@
 import { Command } from 'commander'
 import type { AnnealClient } from '../../client/index.ts'
-import { agentFor, tlsFromEnvironment } from '../../client/tls.ts'
 import { capitalized } from '../../core/wording.ts'
 import { ClusterConnection, defaultNode } from '../connection/cluster-connection.ts'
-import { usageExit } from './exit.ts'
 import { type Paint, painter, showJson, type Terminal } from './terminal.ts'
 
 export interface CommandHelp {
@@ -73,7 +71,6 @@ export class CliCommand extends Command {
     if (hasJson) this.option('--json', 'print one JSON document')
     return this.action(async () => {
       const options = optionsWithParent<Options & ClusterOptions>(this)
-      checkTlsVariables(terminal)
       const nodes = nodeUrls(options, terminal)
       const connection = new ClusterConnection(
         nodes,
@@ -103,17 +100,4 @@ export function nodeUrls({ node }: ClusterOptions, { env }: Pick<Terminal, 'env'
   const isSecure = env['ANNEAL_CACERT'] || env['ANNEAL_CLIENT_CERT']
   const fallback = isSecure ? defaultNode.replace('http:', 'https:') : defaultNode
   return (node ?? (env['ANNEAL_NODE'] || fallback)).split(',').map((url) => url.trim())
-}
-
-/**
- * Checks the files that ANNEAL_CACERT, ANNEAL_CLIENT_CERT and ANNEAL_CLIENT_KEY name. Throws CliExit if one is
- * unusable.
- */
-function checkTlsVariables({ env }: Terminal): void {
-  try {
-    agentFor(tlsFromEnvironment(env))
-  } catch (thrown) {
-    if (thrown instanceof TypeError) throw usageExit(thrown.message)
-    throw thrown
-  }
 }

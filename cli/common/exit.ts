@@ -24,7 +24,7 @@ export function usageExit(message: string): CliExit {
 }
 
 /** Returns the error for a command that has failed. */
-export function failedExit(message: string): CliExit {
+export function failedExit(message = ''): CliExit {
   return new CliExit(exitCodes.failed, message)
 }
 
@@ -40,35 +40,29 @@ const refusedByClient = new Set(['bad_key', 'bad_parameter'])
 /** Converts any error of a command into an exit code and a message. */
 export function exitFor(thrown: unknown): CliExit {
   if (thrown instanceof CliExit) return thrown
-  if (thrown instanceof CommanderError) return commanderExit(thrown)
+  if (thrown instanceof CommanderError) {
+    // Commander also throws for --help and --version, with exit code 0.
+    if (thrown.exitCode === 0) return new CliExit(exitCodes.ok)
+    return usageExit(thrown.message.replace(/^error: /, ''))
+  }
   if (thrown instanceof ConfigError) return usageExit(thrown.message)
   if (thrown instanceof AnnealClientError) return clientExit(thrown)
   if (thrown instanceof AnnealError) return failedExit(thrown.message)
-  const unexpected = thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown)
-  return failedExit(unexpected)
+  return failedExit(thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown))
 }
 
-/** Converts an error of Commander, which also throws for --help and --version, with exit code 0. */
-function commanderExit({ exitCode, message }: CommanderError): CliExit {
-  if (exitCode === 0) return new CliExit(exitCodes.ok)
-  return usageExit(message.replace(/^error: /, ''))
-}
-
-function exitCodeOf({ status, code }: AnnealClientError): ExitCode {
-  if (degradedStatuses.has(status)) return exitCodes.degraded
-  return status === 400 || refusedByClient.has(code) ? exitCodes.usage : exitCodes.failed
-}
-
-function clientExit(error: AnnealClientError): CliExit {
-  if (error.code === 'unreachable') {
-    const advice = error.mayBeApplied
+function clientExit({ code, status, message, mayBeApplied }: AnnealClientError): CliExit {
+  if (code === 'unreachable') {
+    const advice = mayBeApplied
       ? 'the request may have been applied, so it was not sent to another node'
       : 'is a node running there? (--node URL or ANNEAL_NODE names others, with commas)'
-    return failedExit(`${error.message}; ${advice}`)
+    return failedExit(`${message}; ${advice}`)
   }
-  if (error.code === 'unauthenticated') {
+  const problem = `${message} (${code})`
+  if (code === 'unauthenticated') {
     const advice = 'this command takes its token from ANNEAL_TOKEN or ANNEAL_TOKEN_FILE'
-    return failedExit(`${error.message} (${error.code}); ${advice}`)
+    return failedExit(`${problem}; ${advice}`)
   }
-  return new CliExit(exitCodeOf(error), `${error.message} (${error.code})`)
+  if (degradedStatuses.has(status)) return new CliExit(exitCodes.degraded, problem)
+  return status === 400 || refusedByClient.has(code) ? usageExit(problem) : failedExit(problem)
 }

@@ -14,15 +14,9 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
   const widths = head.map((_, column) =>
     Math.max(...lines.map((line) => visibleLength(line[column] ?? '')))
   )
-  return lines.map((line) => `${row(line, widths)}\n`).join('')
-}
-
-function row(cells: readonly string[], widths: readonly number[]): string {
-  const padded = cells.map((cell, column) => {
-    const missing = (widths[column] ?? 0) - visibleLength(cell)
-    return cell + ' '.repeat(Math.max(missing, 0))
-  })
-  return padded.join('  ').trimEnd()
+  const pad = (cell: string, column: number) =>
+    cell + ' '.repeat(Math.max((widths[column] ?? 0) - visibleLength(cell), 0))
+  return lines.map((line) => `${line.map(pad).join('  ').trimEnd()}\n`).join('')
 }
 
 function visibleLength(cell: string): number {

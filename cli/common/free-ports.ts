@@ -1,13 +1,11 @@
 import { lookup } from 'node:dns/promises'
 import { createConnection } from 'node:net'
 import { codeOf } from '../../core/errors.ts'
-import { type Address, formatAddress } from '../../server/config/address.ts'
+import { type Address, formatAddress, parseAddress } from '../../server/config/address.ts'
 import { failedExit } from './exit.ts'
 
-interface PlannedAddress extends Address {
-  /** What the address is needed for, such as `HTTP of n1`. The error message quotes it. */
-  readonly purpose: string
-}
+/** An address as `host:port`, and what it is needed for, such as `HTTP of n1`. The error message quotes both. */
+export type PlannedAddress = readonly [address: string, purpose: string]
 
 /** Throws a CliExit that lists every address that cannot be bound. */
 export async function requireFree(
@@ -15,7 +13,8 @@ export async function requireFree(
   advice: string
 ): Promise<void> {
   const failures = await Promise.all(
-    addresses.map(async ({ purpose, ...address }) => {
+    addresses.map(async ([written, purpose]) => {
+      const address = parseAddress(written)
       const code = await bindErrorOf(address)
       if (code === null) return []
       const reason = reasons.get(code) ?? `cannot be listened on (${code})`

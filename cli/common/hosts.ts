@@ -1,10 +1,6 @@
-import { HostNames } from '../../ring/membership/host-names.ts'
+import { maxBy } from '../../core/order.ts'
+import { type Hosted, HostNames } from '../../ring/membership/host-names.ts'
 import { printable, showCount } from './format.ts'
-
-interface Hosted {
-  readonly id: string
-  readonly host: string
-}
 
 /** A table with more hosts than this leaves out those about which there is nothing to say. */
 export const shortListMax = 16
@@ -37,7 +33,7 @@ export function linesByHost<Node extends Hosted>(
 ): HostLine<Node>[] {
   const hosts = new HostNames(nodes)
   return [...Map.groupBy(nodes, ({ id }) => hosts.hostOf(id))].flatMap(([name, group]) => {
-    const model = group.reduce((best, node) => (rankOf(node) < rankOf(best) ? node : best))
+    const model = maxBy(group, (node) => -rankOf(node))
     const details = group
       .filter((node) => stateOf(node) !== stateOf(model))
       .map((node) => ({

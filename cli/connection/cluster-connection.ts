@@ -5,6 +5,7 @@ import {
   type TokenOption,
   tokenFromEnvironment
 } from '../../client/index.ts'
+import { agentFor, tlsFromEnvironment } from '../../client/tls.ts'
 import { messageOf } from '../../core/errors.ts'
 import { usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
@@ -44,11 +45,11 @@ export class ClusterConnection {
   /** The given addresses that answer, for `reach`. */
   #entries: Promise<Reached[]> | null = null
 
-  /** Errors: CliExit if an address is invalid. */
+  /** Errors: CliExit if an address, a certificate or the token is invalid. */
   constructor(nodes: readonly string[], mayLearn: boolean, terminal: Terminal) {
     this.#terminal = terminal
+    this.#token = checkCredentials(terminal)
     this.#given = parseNodes(nodes)
-    this.#token = tokenOf(terminal)
     this.#file = mayLearn ? fileOfKnownMembers(this.#given[0] ?? '', terminal.env) : null
     this.#known = this.#file === null ? null : readKnownMembers(this.#file)
   }
@@ -166,8 +167,10 @@ export class ClusterConnection {
   }
 }
 
-function tokenOf({ env }: Terminal): TokenOption {
+/** Checks the certificates and the token that the environment names, and returns the token. Errors: CliExit. */
+function checkCredentials({ env }: Terminal): TokenOption {
   try {
+    agentFor(tlsFromEnvironment(env))
     return tokenFromEnvironment(env)
   } catch (thrown) {
     throw usageExit(messageOf(thrown))

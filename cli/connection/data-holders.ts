@@ -17,7 +17,7 @@ export type MemberReply<T> = { readonly member: MemberStatus } & (
 
 /** Asks the members in parallel. A silent node that waits to join holds no data and is omitted. */
 export async function askDataHolders<T>(
-  { client: entry, connection }: Pick<Invocation, 'client' | 'connection'>,
+  { client: entry, connection }: Invocation<unknown>,
   ask: (client: AnnealClient) => Promise<T>
 ): Promise<MemberReply<T>[]> {
   const { node, cluster } = await entry.status()
@@ -26,8 +26,13 @@ export async function askDataHolders<T>(
     const reached = await connection.reach(member, cluster.id ?? null)
     const isEntry = async () => member.id === node.id && !(await entry.identify()).isSharedPort
     const url = reached ?? ((await isEntry()) ? entryUrl : undefined)
-    if (url === undefined)
-      return { member, answer: null, failure: whyNotReached(member), isOutOfReach: member.up }
+    if (url === undefined) {
+      const { id, http, up } = member
+      const failure = up
+        ? `${id} is up, but was not asked: ${http} does not lead to it from here; add an address that does to ANNEAL_NODE`
+        : `${id} does not answer: it is down`
+      return { member, answer: null, failure, isOutOfReach: up }
+    }
     const client = connection.clientFor({ nodes: [url] })
     try {
       return { member, answer: await ask(client), client, failure: null }
@@ -48,11 +53,6 @@ export async function askDataHolders<T>(
   return replies.filter(({ member, failure }) => failure === null || !member.waiting)
 }
 
-function whyNotReached({ id, http, up }: MemberStatus): string {
-  if (!up) return `${id} does not answer: it is down`
-  return `${id} is up, but was not asked: ${http} does not lead to it from here; add an address that does to ANNEAL_NODE`
-}
-
 /** Returns the `--json` document of the replies, with each answer under the name `field`. */
 export function repliesDocument(replies: readonly MemberReply<unknown>[], field: string): object {
   const nodes = replies.map(({ member, answer, failure }) => ({
@@ -70,11 +70,13 @@ export function isDegraded(replies: readonly MemberReply<unknown>[]): boolean {
 
 /** One line for each member that did not answer. */
 export function showFailures(replies: readonly MemberReply<unknown>[], paint: Paint): string {
-  const lineOf = (reply: MemberReply<unknown>) =>
-    reply.failure === null
-      ? ''
-      : `${paint(reply.isOutOfReach ? 'warning' : 'bad', printable(reply.failure))}\n`
-  return replies.map(lineOf).join('')
+  const failed = replies.filter((reply) => reply.failure !== null)
+  return failed
+    .map(
+      ({ failure, isOutOfReach }) =>
+        `${paint(isOutOfReach ? 'warning' : 'bad', printable(failure))}\n`
+    )
+    .join('')
 }
 
 /** Formats rows from several members, followed by the members that did not answer. Empty if there are neither. */

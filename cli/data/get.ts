@@ -2,7 +2,7 @@ import { isUtf8 } from 'node:buffer'
 import type { GetResult, ReadOptions, Sibling } from '../../client/index.ts'
 import { Collection } from '../../server/redis/commands/collection.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
-import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
+import { failedExit } from '../common/exit.ts'
 import { printable, showCount, table } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
 import { showJson, type Terminal } from '../common/terminal.ts'
@@ -28,7 +28,7 @@ export function registerGet(program: CliCommand): void {
       await terminal.out(
         showJson({ bucket, key, ...resultDocument(result), context: result.context })
       )
-      if (result.kind !== 'value') throw new CliExit(exitCodes.failed)
+      if (result.kind !== 'value') throw failedExit()
     })
 }
 

@@ -5,7 +5,7 @@ import { tmpdir, userInfo } from 'node:os'
 import { dirname, join } from 'node:path'
 import { createInterface } from 'node:readline'
 import { CliExit, type ExitCode, exitFor, failedExit } from '../common/exit.ts'
-import type { DemoCommand } from './demo-actions.ts'
+import type { DemoCommand, RunCommand } from './demo-actions.ts'
 import type { Say } from './demo-cluster.ts'
 
 /** The demo answers a command with any number of lines, then `done` or `failed`. */
@@ -13,8 +13,6 @@ type Answer =
   | { readonly kind: 'line'; readonly text: string }
   | { readonly kind: 'done'; readonly result: object }
   | { readonly kind: 'failed'; readonly message: string; readonly exitCode: ExitCode }
-
-type RunCommand = (command: DemoCommand, say: Say) => Promise<object>
 
 /** Returns the path of the socket of the demo with this first HTTP port. Only its user can connect. */
 export function controlPath(httpPort: number): string {

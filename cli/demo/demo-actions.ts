@@ -13,89 +13,77 @@ export type DemoCommand =
   | { readonly kind: 'diverge'; readonly node: string | null; readonly keys: number }
   | { readonly kind: 'repair' }
 
-/** Runs commands on a demo, one at a time. */
-export class DemoActions {
-  readonly #cluster: DemoCluster
+export type RunCommand = (command: DemoCommand, say: Say) => Promise<object>
+
+/**
+ * Returns a function that runs commands on a demo, one at a time, and returns the document for `--json`. It throws CliExit
+ * if the command is not possible now.
+ */
+export function demoActions(cluster: DemoCluster): RunCommand {
   /** Nodes that have diverged since the last successful repair. */
-  readonly #diverged = new Set<NodeProcess>()
-  #busyWith: string | null = null
-
-  constructor(cluster: DemoCluster) {
-    this.#cluster = cluster
-  }
-
-  /** Returns the document for `--json`. Throws CliExit if the command is not possible now. */
-  async run(command: DemoCommand, say: Say): Promise<object> {
-    if (this.#busyWith !== null) refuse(`the demo is still busy with ${this.#busyWith}; try later`)
-    this.#busyWith = command.kind
+  const diverged = new Set<NodeProcess>()
+  let busyWith: string | null = null
+  return async (command, say) => {
+    if (busyWith !== null) throw failedExit(`the demo is still busy with ${busyWith}; try later`)
+    busyWith = command.kind
     try {
-      if (command.kind === 'repair') return await this.#repair(say)
-      if (command.kind === 'diverge') return await this.#diverge(command.node, command.keys, say)
-      if (command.kind === 'kill') return await this.#kill(command.node, say)
-      return await this.#revive(command.node, say)
+      if (command.kind === 'repair') return await repairDemo(cluster, diverged, say)
+      if (command.kind === 'diverge') {
+        const node = nodeToDiverge(cluster, command.node)
+        const result = await diverge(cluster, node, command.keys, say)
+        diverged.add(node)
+        return result
+      }
+      if (command.kind === 'kill') return await kill(cluster, command.node, say)
+      return await revive(cluster, command.node, diverged.size === 0, say)
     } finally {
-      this.#busyWith = null
+      busyWith = null
     }
-  }
-
-  async #kill(id: string | null, say: Say) {
-    const node = this.#runningNode(id)
-    if (this.#cluster.running.length === 1) {
-      refuse(`${node.id} is the last running node; Ctrl-C stops the demo`)
-    }
-    await this.#cluster.kill(node)
-    say(`killed ${node.id} (SIGKILL); still running: ${showNodeIds(this.#cluster.running)}`)
-    return { killed: node.id }
-  }
-
-  async #revive(id: string | null, say: Say) {
-    const wanted = id === null ? this.#cluster.nodes : [this.#cluster.node(id)]
-    const nodes = wanted.filter((node) => !node.isRunning)
-    await this.#cluster.start(nodes)
-    // A node may have been down when the demo resumed background repair.
-    if (this.#diverged.size === 0) {
-      for (const { client } of nodes) await client.switchRepair('resume')
-    }
-    if (nodes.length === 0) say(`${id ?? 'every node'} is running`)
-    else say(`restarted ${showNodeIds(nodes)}; the other nodes deliver the missed writes`)
-    return { revived: nodes.map((node) => node.id) }
-  }
-
-  async #diverge(id: string | null, keys: number, say: Say) {
-    const [down] = this.#cluster.down
-    if (down) refuse(`all nodes must run for this; first: ${commandName} demo revive ${down.id}`)
-    if (this.#cluster.nodes.length === 1) refuse('this needs at least two nodes')
-    const node = this.#runningNode(id)
-    const result = await diverge(this.#cluster, node, keys, say)
-    this.#diverged.add(node)
-    return result
-  }
-
-  /** Repairs the diverged nodes. That is enough, because each of them compares itself with all other replicas. */
-  async #repair(say: Say) {
-    const nodes = this.#diverged.size === 0 ? this.#cluster.running : [...this.#diverged]
-    const result = await repairDemo(this.#cluster, nodes, say)
-    if (result.partitionsDiffering === 0) this.#diverged.clear()
-    return result
-  }
-
-  /**
-   * Returns the running node with this id. The default is the last one, because users copy the address of the first.
-   */
-  #runningNode(id: string | null): NodeProcess {
-    const node = id === null ? this.#cluster.running.at(-1) : this.#cluster.node(id)
-    if (!node?.isRunning)
-      refuse(`${id ?? 'the node'} is not running; see ${commandName} demo revive`)
-    return node
   }
 }
 
-function refuse(message: string): never {
-  throw failedExit(message)
+async function kill(cluster: DemoCluster, id: string | null, say: Say) {
+  const node = runningNode(cluster, id)
+  if (cluster.running.length === 1) {
+    throw failedExit(`${node.id} is the last running node; Ctrl-C stops the demo`)
+  }
+  await cluster.kill(node)
+  say(`killed ${node.id} (SIGKILL); still running: ${showNodeIds(cluster.running)}`)
+  return { killed: node.id }
 }
 
-/** Repairs the nodes one at a time, resumes background repair, and reports whether the replicas are equal. */
-async function repairDemo(cluster: DemoCluster, nodes: readonly NodeProcess[], say: Say) {
+async function revive(cluster: DemoCluster, id: string | null, resumesRepair: boolean, say: Say) {
+  const wanted = id === null ? cluster.nodes : [cluster.node(id)]
+  const nodes = wanted.filter((node) => !node.isRunning)
+  await cluster.start(nodes)
+  // A node may have been down when the demo resumed background repair.
+  if (resumesRepair) for (const { client } of nodes) await client.switchRepair('resume')
+  if (nodes.length === 0) say(`${id ?? 'every node'} is running`)
+  else say(`restarted ${showNodeIds(nodes)}; the other nodes deliver the missed writes`)
+  return { revived: nodes.map((node) => node.id) }
+}
+
+function nodeToDiverge(cluster: DemoCluster, id: string | null): NodeProcess {
+  const [down] = cluster.down
+  if (down)
+    throw failedExit(`all nodes must run for this; first: ${commandName} demo revive ${down.id}`)
+  if (cluster.nodes.length === 1) throw failedExit('this needs at least two nodes')
+  return runningNode(cluster, id)
+}
+
+/** Returns the running node with this id. The default is the last one, because users copy the address of the first. */
+function runningNode(cluster: DemoCluster, id: string | null): NodeProcess {
+  const node = id === null ? cluster.running.at(-1) : cluster.node(id)
+  if (node?.isRunning) return node
+  throw failedExit(`${id ?? 'the node'} is not running; see ${commandName} demo revive`)
+}
+
+/**
+ * Repairs the diverged nodes one at a time, resumes background repair, and reports whether the replicas are equal. That is
+ * enough, because each of them compares itself with all other replicas.
+ */
+async function repairDemo(cluster: DemoCluster, diverged: Set<NodeProcess>, say: Say) {
+  const nodes = diverged.size === 0 ? cluster.running : [...diverged]
   const repairs = []
   for (const { id, client } of nodes.filter((node) => node.isRunning)) {
     say(`${id} compares its partitions with the other replicas`)
@@ -116,5 +104,6 @@ async function repairDemo(cluster: DemoCluster, nodes: readonly NodeProcess[], s
       : `the running replicas are equal; down and not compared: ${showNodeIds(cluster.down)}`
   const result = differing === 0 ? equal : `${showCount(differing, 'partition')} of ${all} differ`
   say(`${result}; background repair resumed`)
+  if (differing === 0) diverged.clear()
   return { repairs, partitionsDiffering: differing }
 }

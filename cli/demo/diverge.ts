@@ -1,4 +1,5 @@
 import { cp, rename, rm } from 'node:fs/promises'
+import { forEachAtOnce } from '../../backup/job.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { showCount } from '../common/format.ts'
 import { waitFor } from '../common/wait-for.ts'
@@ -54,14 +55,9 @@ export async function diverge(cluster: DemoCluster, node: NodeProcess, keys: num
 async function writeKeys({ client }: NodeProcess, keys: number): Promise<string> {
   const prefix = Date.now().toString(36)
   const keyName = (number: number) => `${prefix}-${String(number).padStart(6, '0')}`
-  let next = 0
-  const writer = async () => {
-    while (next < keys) {
-      const number = next++
-      await client.put(bucket, keyName(number), `value ${number}`, { w: 'all' })
-    }
-  }
-  await Promise.all(Array.from({ length: writers }, writer))
+  await forEachAtOnce(Array(keys).keys(), writers, async (number) => {
+    await client.put(bucket, keyName(number), `value ${number}`, { w: 'all' })
+  })
   return keyName(0)
 }
 

@@ -1,4 +1,5 @@
 import { spawnSync } from 'node:child_process'
+import type { EventEmitter } from 'node:events'
 import { readFileSync } from 'node:fs'
 import type { Terminal } from '../common/terminal.ts'
 import type { DemoCommand } from './demo-actions.ts'
@@ -22,10 +23,8 @@ const bindings = new Map<string, KeyCommand>([
 ])
 
 /** The part of `process.stdin` that `readKeys` uses. */
-interface KeyInput {
+interface KeyInput extends EventEmitter {
   setRawMode(isRaw: boolean): unknown
-  on(event: 'data', listener: (bytes: Buffer) => void): unknown
-  off(event: 'data', listener: (bytes: Buffer) => void): unknown
   resume(): unknown
   pause(): unknown
 }

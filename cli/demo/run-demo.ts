@@ -2,16 +2,15 @@ import { mkdtemp, readdir, rm } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
 import { join, resolve } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
-import { parseAddress } from '../../server/config/address.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 import { exitFor, failedExit } from '../common/exit.ts'
 import { showCount, table } from '../common/format.ts'
-import { requireFree } from '../common/free-ports.ts'
+import { type PlannedAddress, requireFree } from '../common/free-ports.ts'
 import { onStopSignal, type Terminal } from '../common/terminal.ts'
 import { ClusterConnection } from '../connection/cluster-connection.ts'
 import { controlPath, listenForCommands } from './control-socket.ts'
-import { DemoActions } from './demo-actions.ts'
+import { demoActions, type RunCommand } from './demo-actions.ts'
 import { DemoCluster } from './demo-cluster.ts'
 import { divergedKeys, hasKeyboard, keysHelp, readKeys } from './keyboard.ts'
 import { type DemoOptions, planDemo, portOption } from './plan.ts'
@@ -32,11 +31,18 @@ export async function runDemo(options: DemoOptions, terminal: Terminal): Promise
     const cluster = new DemoCluster(options, directory, terminal, signal)
     cleanups.push(() => cluster.stop())
     await cluster.start(cluster.nodes)
-    await rememberMembers(options, terminal)
-    const actions = new DemoActions(cluster)
-    cleanups.push(await controlBySocket(actions, options.httpPort, terminal))
+    // This writes the cache of members, so that the user's first command finds the other nodes even if the first one is killed.
+    const connection = new ClusterConnection(
+      [`http://127.0.0.1:${options.httpPort}`],
+      true,
+      terminal
+    )
+    await connection.open()
+    await connection.close()
+    const run = demoActions(cluster)
+    cleanups.push(await controlBySocket(run, options.httpPort, terminal))
     const hasKeys = hasKeyboard(terminal)
-    if (hasKeys) cleanups.push(controlByKeyboard(actions, stopping, terminal))
+    if (hasKeys) cleanups.push(controlByKeyboard(run, stopping, terminal))
     const seconds = (performance.now() - startedAt) / 1000
     await terminal.out(welcome(cluster, { ...options, directory, seconds, hasKeys }))
     await cluster.ended
@@ -53,24 +59,15 @@ export async function runDemo(options: DemoOptions, terminal: Terminal): Promise
 
 async function requireFreePorts(options: DemoOptions): Promise<void> {
   const nodes = planDemo(options, '')
-  const addresses = nodes.flatMap(({ id, http, peer }) => [
-    { ...parseAddress(http), purpose: `HTTP of ${id}` },
-    { ...parseAddress(peer), purpose: `the peers of ${id}` }
+  const addresses = nodes.flatMap<PlannedAddress>(({ id, http, peer }) => [
+    [http, `HTTP of ${id}`],
+    [peer, `the peers of ${id}`]
   ])
   await requireFree(addresses, 'free the ports, or choose others with --http-port and --peer-port')
-  const forRedis = nodes.flatMap(({ id, redis }) =>
-    redis ? { ...parseAddress(redis), purpose: `the Redis clients of ${id}` } : []
+  const forRedis = nodes.flatMap<PlannedAddress>(({ id, redis }) =>
+    redis ? [[redis, `the Redis clients of ${id}`]] : []
   )
   await requireFree(forRedis, 'free the ports, or choose others with --redis-port')
-}
-
-/**
- * Writes the cache of members, so that the user's first command finds the other nodes even if the first node is killed.
- */
-async function rememberMembers({ httpPort }: DemoOptions, terminal: Terminal): Promise<void> {
-  const connection = new ClusterConnection([`http://127.0.0.1:${httpPort}`], true, terminal)
-  await connection.open()
-  await connection.close()
 }
 
 /** Checks that the data directory is usable. Otherwise every node would report the same error. */
@@ -84,9 +81,9 @@ async function requireDirectory(path: string): Promise<void> {
   }
 }
 
-function controlBySocket(actions: DemoActions, httpPort: number, terminal: Terminal) {
+function controlBySocket(run: RunCommand, httpPort: number, terminal: Terminal) {
   const listening = listenForCommands(controlPath(httpPort), (command, say) =>
-    actions.run(command, (line) => {
+    run(command, (line) => {
       // The demo's own terminal also shows why a node went down.
       void terminal.out(`${line}\n`)
       say(line)
@@ -98,7 +95,7 @@ function controlBySocket(actions: DemoActions, httpPort: number, terminal: Termi
   })
 }
 
-function controlByKeyboard(actions: DemoActions, stopping: AbortController, terminal: Terminal) {
+function controlByKeyboard(run: RunCommand, stopping: AbortController, terminal: Terminal) {
   const say = (line: string): void => void terminal.out(`${line}\n`)
   const report = (thrown: unknown) => {
     if (!stopping.signal.aborted) terminal.err(`anneal: ${exitFor(thrown).message}\n`)
@@ -106,7 +103,7 @@ function controlByKeyboard(actions: DemoActions, stopping: AbortController, term
   return readKeys(process.stdin, (command) => {
     if (command.kind === 'stop') stopping.abort()
     else if (command.kind === 'help') say(keysHelp)
-    else actions.run(command, say).catch(report)
+    else run(command, say).catch(report)
   })
 }
 

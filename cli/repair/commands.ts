@@ -2,7 +2,7 @@ import type { BackgroundRepair, ClusterStatus, RepairStatus } from '../../client
 import { showSize } from '../../core/show-size.ts'
 import { asSentence } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
-import { CliExit, exitCodes } from '../common/exit.ts'
+import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 import {
@@ -63,7 +63,7 @@ async function switchAll(invocation: Invocation, to: 'pause' | 'resume'): Promis
     return lines.join('') + showFailures(replies, paint)
   })
   if (isDegraded(replies)) throw new CliExit(exitCodes.degraded)
-  if (replies.some(({ failure }) => failure !== null)) throw new CliExit(exitCodes.failed)
+  if (replies.some(({ failure }) => failure !== null)) throw failedExit()
 }
 
 function formatBackground({ state, reason }: BackgroundRepair, paint: Paint): string {

@@ -25,7 +25,7 @@ export async function followRepair(
 }
 
 export function showRepairProgress(run: RepairRunStatus, rowsPerSecond: number): string {
-  const { etaSeconds: eta } = run
+  const eta = run.etaSeconds
   // The most useful figures come first, because a narrow terminal cuts off the end.
   const parts = [
     `${String(Math.floor(run.progress * 100)).padStart(3)} %`,

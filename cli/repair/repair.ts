@@ -54,7 +54,7 @@ async function repair(invocation: RepairCommand): Promise<void> {
     return summaries.join('') + showFailures(replies, paint)
   })
   const outcomes = runs.map(outcomeOf)
-  if (outcomes.includes('failed')) throw new CliExit(exitCodes.failed)
+  if (outcomes.includes('failed')) throw failedExit()
   if (outcomes.includes('degraded') || isDegraded(replies)) throw new CliExit(exitCodes.degraded)
   const left = replies.filter(({ failure }) => failure !== null).map(({ member }) => member.id)
   if (left.length > 0) throw failedExit(printable(`no repair ran on ${left.join(', ')}`))

@@ -1,6 +1,6 @@
 import { compareText } from '../../core/order.ts'
 
-interface Hosted {
+export interface Hosted {
   readonly id: string
   readonly host: string
 }

@@ -21,7 +21,7 @@ test('checking an address accepts no connections', async (t) => {
   const [port = 0] = await freePorts(1)
   assert.ok(listened > 0, 'the channel tells')
   listened = 0
-  await requireFree([{ host, port, purpose }], '')
+  await requireFree([[`${host}:${port}`, purpose]], '')
   assert.equal(listened, 0)
 })
 
@@ -31,8 +31,8 @@ test('addresses that are in use or not local are reported with their purpose', a
   t.after(() => server.close())
   const bound = server.address()
   const port = typeof bound === 'object' && bound !== null ? bound.port : 0
-  const elsewhere = { host: '203.0.113.1', port, purpose }
-  const taken = requireFree([{ host, port, purpose }, elsewhere], 'stop it')
+  const elsewhere = [`203.0.113.1:${port}`, purpose] as const
+  const taken = requireFree([[`${host}:${port}`, purpose], elsewhere], 'stop it')
   await assert.rejects(taken, ({ message }: Error) => {
     assert.match(message, new RegExp(`${host}:${port} is in use, needed for a test\\n`))
     assert.match(
