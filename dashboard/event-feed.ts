@@ -1,12 +1,12 @@
+import type { EventEmitter } from 'node:events'
 import { AnnealError } from '../core/errors.ts'
 
 /** The part of an HTTP response that the feed uses. */
-export interface EventSink {
+export interface EventSink extends EventEmitter {
   readonly writableLength: number
   write(text: string): unknown
   end(): unknown
   destroy(): unknown
-  once(event: 'close', listener: () => void): unknown
 }
 
 /** One line of JSON for each event name. */

@@ -27,15 +27,14 @@ const policy = [
 
 /** Serves the dashboard at `/` and its assets under `/dashboard/`. Files are read once. */
 export function registerPageRoutes(app: FastifyInstance): void {
-  for (const name of readdirSync(folder)) {
-    serve(app, name === 'index.html' ? '/' : `/dashboard/${name}`, join(folder, name))
-  }
+  for (const name of readdirSync(folder)) serve(app, name)
 }
 
-function serve(app: FastifyInstance, path: string, file: string): void {
-  const type = contentTypes.get(extname(file))
+function serve(app: FastifyInstance, name: string): void {
+  const type = contentTypes.get(extname(name))
   if (type === undefined) return
-  const bytes = readFileSync(file)
+  const path = name === 'index.html' ? '/' : `/dashboard/${name}`
+  const bytes = readFileSync(join(folder, name))
   const etag = `"${createHash('sha256').update(bytes).digest('hex').slice(0, 32)}"`
   app.get(path, { schema: { hide: true } }, (request, reply) => {
     reply.headers({

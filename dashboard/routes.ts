@@ -1,6 +1,6 @@
 import { overloaded } from '../server/gateway/admission-ticket.ts'
 import type { ExtraRoutes } from '../server/http/http-server.ts'
-import { DashboardState } from './dashboard-state.ts'
+import { pollDashboardState } from './dashboard-state.ts'
 import { EventFeed } from './event-feed.ts'
 import { eventResponses } from './event-schemas.ts'
 import { registerPageRoutes } from './page-routes.ts'
@@ -10,10 +10,7 @@ import { type EventName, visibleEvent } from './visible-event.ts'
 export const registerDashboard: ExtraRoutes = (app, http) => {
   const { node, gateway } = http
   const feed = new EventFeed({
-    open: (publish) => {
-      const state = new DashboardState(node, publish)
-      return () => state.poll()
-    },
+    open: (publish) => pollDashboardState(node, publish),
     isStopping: () => node.lifecycle.isStopping
   })
   app.addHook('preClose', async () => feed.close())

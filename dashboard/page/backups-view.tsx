@@ -1,5 +1,5 @@
+import type { BackupJob, BackupListing } from '../../client/gen/admin-types.ts'
 import { showSize } from '../../core/show-size.ts'
-import type { BackupJobJson, BackupListJson } from '../api-types.ts'
 import { callMembers } from './api/call-members.ts'
 import { ScrollCard } from './components/card.tsx'
 import { ConfirmButton } from './components/confirm-button.tsx'
@@ -12,12 +12,12 @@ import { type Polling, usePolled } from './hooks/use-polled.ts'
 
 interface MemberBackups {
   schedule: { intervalMs: number; at: string } | null
-  jobs: BackupJobJson[]
+  jobs: BackupJob[]
 }
 
 interface BackupActivity {
   /** The jobs of all members, the newest first. */
-  readonly jobs: (BackupJobJson & { node: string })[]
+  readonly jobs: (BackupJob & { node: string })[]
   /** The first member that has a `backup.target`. */
   readonly scheduler: { node: string; intervalMs: number; at: string } | undefined
   readonly failure: string
@@ -94,7 +94,7 @@ function StoredBackups({ activity, polling }: { activity: BackupActivity; pollin
 
   const { data: listing, error } = usePolled(
     async () =>
-      (await callMembers<BackupListJson>('GET', `backups/stored?node=${node}`)).answers[0]?.result,
+      (await callMembers<BackupListing>('GET', `backups/stored?node=${node}`)).answers[0]?.result,
     { isEnabled: polling.isEnabled && node !== undefined, intervalMs: listingMs, reloadOn: version }
   )
 
@@ -121,7 +121,7 @@ function StoredBackups({ activity, polling }: { activity: BackupActivity; pollin
   )
 }
 
-function BackupTable({ backups }: { backups: BackupListJson['backups'] }) {
+function BackupTable({ backups }: { backups: BackupListing['backups'] }) {
   return (
     <DataTable
       head={['Backup', 'State', 'Started', 'Took', 'Rows', 'Size', 'Added']}
@@ -132,7 +132,7 @@ function BackupTable({ backups }: { backups: BackupListJson['backups'] }) {
           key={backup.id}
           cells={[
             <code>{backup.id}</code>,
-            <BackupMark backup={backup} />,
+            backupMark(backup),
             timeText(backup.startedAt),
             tookText(backup),
             countText(backup.rows),
@@ -145,10 +145,10 @@ function BackupTable({ backups }: { backups: BackupListJson['backups'] }) {
   )
 }
 
-function BackupMark({ backup }: { backup: BackupListJson['backups'][number] }) {
-  if (backup.badPacks.length > 0) return <Mark tone="bad" text="damaged" />
-  if (backup.complete) return <Mark tone="good" text="complete" />
-  return <Mark tone="warn" text={`without ${nodesText(backup.missingNodes)}`} />
+function backupMark({ badPacks, complete, missingNodes }: BackupListing['backups'][number]) {
+  if (badPacks.length > 0) return <Mark tone="bad" text="damaged" />
+  if (complete) return <Mark tone="good" text="complete" />
+  return <Mark tone="warn" text={`without ${nodesText(missingNodes)}`} />
 }
 
 function JobTable({ jobs }: { jobs: BackupActivity['jobs'] }) {

@@ -28,7 +28,34 @@ export function BucketsView({ polling }: { polling: Polling }) {
     <>
       <ViewError text={error} />
       <ScrollCard id="bucket-table" kind="tall" heading="Buckets" aside={note}>
-        {page ? <BucketTable buckets={page.buckets} /> : <EmptyNote text="Loading…" />}
+        {page ? (
+          <DataTable
+            head={head}
+            emptyText="There are no buckets yet. The first write to a bucket creates it."
+          >
+            {page.buckets.map(({ bucket, type, ttl, r, w, keys, bytes }) => (
+              <TableRow
+                key={bucket}
+                cells={[
+                  <DataLink bucket={bucket} />,
+                  <span class="tag">{type}</span>,
+                  countText(keys),
+                  showSize(bytes),
+                  ttl ? durationText(ttl) : <span class="unset">none</span>,
+                  r ?? <span class="unset">default</span>,
+                  w ?? <span class="unset">default</span>,
+                  <div class="row-buttons" data-needs="bucket-admin">
+                    <ConfirmButton name="Drop…" confirmation={dropBucket(bucket)}>
+                      Drop…
+                    </ConfirmButton>
+                  </div>
+                ]}
+              />
+            ))}
+          </DataTable>
+        ) : (
+          <EmptyNote text="Loading…" />
+        )}
       </ScrollCard>
     </>
   )
@@ -39,35 +66,6 @@ function noteOn({ buckets, cursor, isEstimate }: BucketPageJson): string {
     ? 'The sizes are estimates at the moment.'
     : 'A size counts one copy of each value.'
   return cursor ? `These are the first ${amount(buckets.length, 'bucket')}. ${sizes}` : sizes
-}
-
-function BucketTable({ buckets }: { buckets: BucketPageJson['buckets'] }) {
-  return (
-    <DataTable
-      head={head}
-      emptyText="There are no buckets yet. The first write to a bucket creates it."
-    >
-      {buckets.map(({ bucket, type, ttl, r, w, keys, bytes }) => (
-        <TableRow
-          key={bucket}
-          cells={[
-            <DataLink bucket={bucket} />,
-            <span class="tag">{type}</span>,
-            countText(keys),
-            showSize(bytes),
-            ttl ? durationText(ttl) : <span class="unset">none</span>,
-            r ?? <span class="unset">default</span>,
-            w ?? <span class="unset">default</span>,
-            <div class="row-buttons" data-needs="bucket-admin">
-              <ConfirmButton name="Drop…" confirmation={dropBucket(bucket)}>
-                Drop…
-              </ConfirmButton>
-            </div>
-          ]}
-        />
-      ))}
-    </DataTable>
-  )
 }
 
 function dropBucket(bucket: string): ActionToConfirm {

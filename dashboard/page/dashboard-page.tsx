@@ -1,5 +1,6 @@
 import { useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { ClusterSnapshot, OwnTokenJson } from '../api-types.ts'
+import type { Permissions } from '../../client/gen/admin-types.ts'
+import type { ClusterSnapshot } from '../api-types.ts'
 import { accessLevel } from './api/session.ts'
 import { BackupsView } from './backups-view.tsx'
 import { BucketsView } from './buckets-view.tsx'
@@ -20,11 +21,11 @@ const timeZone = new Intl.DateTimeFormat().resolvedOptions().timeZone
 
 /** The whole page: the sign-in until the node accepts this tab, and then the dashboard. */
 export function DashboardPage() {
-  const [token, setToken] = useState<OwnTokenJson | null>(null)
+  const [token, setToken] = useState<Permissions | null>(null)
   return token === null ? <SignIn onSignedIn={setToken} /> : <Dashboard token={token} />
 }
 
-function Dashboard({ token }: { token: OwnTokenJson }) {
+function Dashboard({ token }: { token: Permissions }) {
   const route = useRoute()
   const { status, snapshot } = useConnection()
   const main = useRef<HTMLElement>(null)
@@ -65,8 +66,15 @@ function Dashboard({ token }: { token: OwnTokenJson }) {
 }
 
 /** A hidden view stays mounted, so that it keeps what the user has entered. */
-function Views(props: { token: OwnTokenJson; route: PageRoute; snapshot: ClusterSnapshot | null }) {
-  const { token, route, snapshot } = props
+function Views({
+  token,
+  route,
+  snapshot
+}: {
+  token: Permissions
+  route: PageRoute
+  snapshot: ClusterSnapshot | null
+}) {
   const [seconds, onChange] = useState(900)
   const range = { seconds, onChange }
   const intervalMs = 1000 * Math.max(pollSecondsMin, snapshot?.state.refreshSeconds ?? 0)

@@ -1,6 +1,7 @@
 import { Fragment } from 'preact'
+import type { Permissions } from '../../client/gen/admin-types.ts'
 import { capitalized } from '../../core/wording.ts'
-import type { ClusterSnapshot, OwnTokenJson } from '../api-types.ts'
+import type { ClusterSnapshot } from '../api-types.ts'
 import { isLimitedToBuckets, signOut } from './api/session.ts'
 import { timeText } from './format.ts'
 import type { ConnectionStatus } from './hooks/use-connection.ts'
@@ -12,7 +13,7 @@ const statusTexts = { connecting: 'Connecting…', live: 'Live', lost: 'Connecti
 const otherNodesShown = 3
 
 interface HeaderProps {
-  token: OwnTokenJson
+  token: Permissions
   view: ViewName
   status: ConnectionStatus
   snapshot: ClusterSnapshot | null

@@ -1,12 +1,8 @@
 /** Groups nodes by host, under the names that the command line uses. */
 
 import { sum } from '../../core/sum.ts'
+import type { Hosted } from '../../ring/membership/host-names.ts'
 import type { NodeJson } from '../api-types.ts'
-
-interface Hosted {
-  readonly id: string
-  readonly host: string
-}
 
 /** A host with all its processes, or a single process. */
 export interface NodeGroup<T = NodeJson> {

@@ -1,5 +1,5 @@
+import type { QuarantineEntry } from '../../client/gen/admin-types.ts'
 import { showSize } from '../../core/show-size.ts'
-import type { QuarantinedJson } from '../api-types.ts'
 import { callMembers, type MemberAnswers } from './api/call-members.ts'
 import { ScrollCard } from './components/card.tsx'
 import { ConfirmButton } from './components/confirm-button.tsx'
@@ -15,7 +15,7 @@ const head = ['Key', 'Value', 'Written', 'Quarantined', 'Came from', 'Kept on', 
 
 export function QuarantineView({ polling }: { polling: Polling }) {
   const { data, error } = usePolled(
-    () => callMembers<QuarantinedJson[]>('GET', 'quarantine'),
+    () => callMembers<QuarantineEntry[]>('GET', 'quarantine'),
     polling
   )
   return (
@@ -33,7 +33,7 @@ export function QuarantineView({ polling }: { polling: Polling }) {
 }
 
 /** Several members may hold the same version, which is then listed once. */
-function VersionList({ answers, failure }: MemberAnswers<QuarantinedJson[]>) {
+function VersionList({ answers, failure }: MemberAnswers<QuarantineEntry[]>) {
   const newestFirst = answers
     .flatMap(({ result }) => result)
     .sort((a, b) => b.since.localeCompare(a.since))
@@ -53,7 +53,7 @@ function VersionList({ answers, failure }: MemberAnswers<QuarantinedJson[]>) {
   )
 }
 
-function VersionRow({ copies }: { copies: QuarantinedJson[] }) {
+function VersionRow({ copies }: { copies: QuarantineEntry[] }) {
   const oldest = copies.at(-1)
   if (oldest === undefined) return null
   return (
@@ -78,7 +78,7 @@ function VersionRow({ copies }: { copies: QuarantinedJson[] }) {
   )
 }
 
-function restoreVersion(version: QuarantinedJson): ActionToConfirm {
+function restoreVersion(version: QuarantineEntry): ActionToConfirm {
   return {
     title: 'Restore this version?',
     text: `This writes ${versionText(version)} again, and removes it from the quarantine of every member.`,
@@ -91,7 +91,7 @@ function restoreVersion(version: QuarantinedJson): ActionToConfirm {
   }
 }
 
-function dropVersion(version: QuarantinedJson): ActionToConfirm {
+function dropVersion(version: QuarantineEntry): ActionToConfirm {
   return {
     title: 'Drop this version?',
     text: `This deletes ${versionText(version)} from the quarantine of every member. It cannot be undone.`,
@@ -100,10 +100,10 @@ function dropVersion(version: QuarantinedJson): ActionToConfirm {
   }
 }
 
-function dropEverywhere({ id }: QuarantinedJson): Promise<MemberAnswers<unknown>> {
+function dropEverywhere({ id }: QuarantineEntry): Promise<MemberAnswers<unknown>> {
   return callMembers('DELETE', `quarantine/${id}`, 'not_found')
 }
 
-function versionText({ bucket, key, lastModified }: QuarantinedJson): string {
+function versionText({ bucket, key, lastModified }: QuarantineEntry): string {
   return `the version of "${printableName(`${bucket}/${key}`)}" from ${timeText(lastModified)}`
 }

@@ -1,10 +1,10 @@
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { OwnTokenJson } from '../api-types.ts'
+import type { Permissions } from '../../client/gen/admin-types.ts'
 import { resumeSession, type SignInResult, signIn } from './api/session.ts'
 import { Brand } from './header.tsx'
 
 /** Tries the stored access token, and asks for another one for as long as the node refuses. */
-export function SignIn({ onSignedIn }: { onSignedIn: (token: OwnTokenJson) => void }) {
+export function SignIn({ onSignedIn }: { onSignedIn: (token: Permissions) => void }) {
   const [refusal, setRefusal] = useState<{ reason: string } | null>(null)
   const [problem, setProblem] = useState('')
 

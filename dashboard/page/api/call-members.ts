@@ -9,7 +9,7 @@ interface MemberAnswer<T> {
 }
 
 export interface MemberAnswers<T> {
-  answers: { node: string; result: T }[]
+  answers: MemberAnswer<T>[]
   /** A sentence about the members that failed, or empty. */
   failure: string
 }

@@ -3,12 +3,12 @@
  * header: a URL would leak it, and a cookie would let other sites use it.
  */
 
+import { AnnealClient } from '../../../client/client.ts'
 import { AnnealClientError } from '../../../client/client-error.ts'
-import { type AnnealClientOptions, HttpCaller } from '../../../client/http-caller.ts'
-import { call } from '../../../client/requests.ts'
+import type { Permissions } from '../../../client/gen/admin-types.ts'
+import type { AnnealClientOptions } from '../../../client/http-caller.ts'
 import { sleep } from '../../../client/sleep.ts'
 import { messageOf } from '../../../core/errors.ts'
-import type { OwnTokenJson } from '../../api-types.ts'
 
 const secretKey = 'anneal-token'
 const reasonKey = 'anneal-signed-out'
@@ -17,7 +17,7 @@ const retryMs = 1500
 const timeoutMs = 300_000
 
 /** What the token allows, or the reason for which the node refused it. */
-export type SignInResult = { token: OwnTokenJson } | { reason: string }
+export type SignInResult = { token: Permissions } | { reason: string }
 
 /** The options of a client that calls the page's own node with the token of this tab. */
 export function clientOptions(): AnnealClientOptions {
@@ -39,10 +39,10 @@ export async function signIn(
   secret: string | null,
   onRetry: (problem: string) => void
 ): Promise<SignInResult> {
-  const caller = new HttpCaller({ ...clientOptions(), token: secret })
+  const client = new AnnealClient({ ...clientOptions(), token: secret })
   for (;;) {
     try {
-      const token = await caller.json<OwnTokenJson>(call('GET', '/admin/whoami'))
+      const token = await client.whoami()
       if (secret !== null && token.name !== null) sessionStorage.setItem(secretKey, secret)
       return { token }
     } catch (thrown) {
@@ -67,11 +67,11 @@ export function isTokenRefusal(thrown: unknown): boolean {
   return thrown instanceof AnnealClientError && thrown.status === 401
 }
 
-export function isLimitedToBuckets(token: OwnTokenJson): boolean {
+export function isLimitedToBuckets(token: Permissions): boolean {
   return !token.buckets.includes('*')
 }
 
 /** The style sheet hides each element whose `data-needs` is above this level. */
-export function accessLevel(token: OwnTokenJson): OwnTokenJson['role'] | 'bucket-admin' {
+export function accessLevel(token: Permissions): Permissions['role'] | 'bucket-admin' {
   return token.role === 'admin' && isLimitedToBuckets(token) ? 'bucket-admin' : token.role
 }

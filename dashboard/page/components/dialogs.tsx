@@ -65,8 +65,13 @@ export function DialogProvider({ children }: { children: ComponentChildren }) {
 }
 
 /** Opens for each new confirmation. The confirmation is also the key of the form, so that each one starts with a fresh form. */
-function ConfirmDialog(props: { confirmation: ActionToConfirm; onClose: () => void }) {
-  const { confirmation, onClose } = props
+function ConfirmDialog({
+  confirmation,
+  onClose
+}: {
+  confirmation: ActionToConfirm
+  onClose: () => void
+}) {
   const dialog = useRef<HTMLDialogElement>(null)
 
   useLayoutEffect(() => {

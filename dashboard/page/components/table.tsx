@@ -2,12 +2,15 @@ import { type ComponentChildren, type HTMLAttributes, toChildArray } from 'preac
 import { EmptyNote } from './text.tsx'
 
 /** A table whose children are its rows. Without rows, it shows the `emptyText` if there is one. */
-export function DataTable(props: {
+export function DataTable({
+  head,
+  emptyText,
+  children
+}: {
   head: string[]
   emptyText?: string
   children: ComponentChildren
 }) {
-  const { head, emptyText, children } = props
   if (emptyText && toChildArray(children).length === 0) return <EmptyNote text={emptyText} />
   return (
     <table>
@@ -38,7 +41,9 @@ export function TableRow({ cells: [subject, ...values] }: { cells: ComponentChil
 export type ScrollKind = 'tall' | 'events' | undefined
 
 /** A region that the keyboard can scroll. It needs a label. */
-export function ScrollRegion(props: HTMLAttributes<HTMLDivElement> & { kind?: ScrollKind }) {
-  const { kind = '', ...attributes } = props
-  return <div class={`scroll ${kind}`} tabIndex={0} role="region" {...attributes} />
+export function ScrollRegion({
+  kind,
+  ...attributes
+}: HTMLAttributes<HTMLDivElement> & { kind?: ScrollKind }) {
+  return <div class={`scroll ${kind ?? ''}`} tabIndex={0} role="region" {...attributes} />
 }

@@ -1,7 +1,7 @@
 import type { Ref } from 'preact'
 import { printableName } from '../format.ts'
 
-interface ChoiceListProps {
+export interface ChoiceListProps {
   id: string
   choices: readonly { name: string; detail?: string }[]
   current: string | undefined

@@ -6,11 +6,11 @@ import { fetchBucketPage } from '../buckets-view.tsx'
 import { Card } from '../components/card.tsx'
 import { type Polling, usePolled } from '../hooks/use-polled.ts'
 import type { PageRoute } from '../hooks/use-route.ts'
-import { ChoiceList } from './choice-list.tsx'
+import { ChoiceList, type ChoiceListProps } from './choice-list.tsx'
 import { type FindEntry, FindForm } from './find-form.tsx'
 import { KeyCard } from './key-card.tsx'
+import type { KeySelection } from './key-page.ts'
 import { KeysCard } from './keys-card.tsx'
-import type { KeySelection } from './live-key-list.ts'
 import { useOpenKey } from './use-open-key.ts'
 
 /** The browser for data: the buckets, the keys of one bucket, and one key. */
@@ -83,13 +83,10 @@ function recordInUrl({ bucket, prefix }: KeySelection, key?: string): void {
   if (location.hash !== `#data?${query}`) history.pushState(null, '', `#data?${query}`)
 }
 
-interface BucketChoicesProps {
-  polling: Polling
-  current: string | undefined
-  onChoose: (bucket: string) => void
-}
-
-function BucketChoices({ polling, current, onChoose }: BucketChoicesProps) {
+function BucketChoices({
+  polling,
+  ...list
+}: { polling: Polling } & Pick<ChoiceListProps, 'current' | 'onChoose'>) {
   const { data: page, error } = usePolled(fetchBucketPage, polling)
   const about = page?.isEstimate ? 'about ' : ''
   const choices = (page?.buckets ?? []).map(({ bucket, type, keys, bytes }) => ({
@@ -98,7 +95,7 @@ function BucketChoices({ polling, current, onChoose }: BucketChoicesProps) {
   }))
   return (
     <Card heading="Buckets">
-      <ChoiceList id="buckets" choices={choices} current={current} onChoose={onChoose} />
+      <ChoiceList id="buckets" choices={choices} {...list} />
       <p id="buckets-note" class="quiet">
         {error || noteOn(page)}
       </p>

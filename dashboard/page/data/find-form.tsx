@@ -1,4 +1,5 @@
 import type { TargetedMouseEvent } from 'preact'
+import { NameInput } from '../components/name-input.tsx'
 
 /** What the user has entered. `key` is a whole key or a prefix. */
 export interface FindEntry {
@@ -32,27 +33,19 @@ export function FindForm({ entry: { bucket, key }, onChange, onList, onOpen }: F
       aria-label="Find a key"
       onSubmit={submit}
     >
-      <label>
-        Bucket{' '}
-        <input
-          id="inspect-bucket"
-          required
-          spellcheck={false}
-          autocapitalize="off"
-          value={bucket}
-          onInput={(event) => onChange({ bucket: event.currentTarget.value, key })}
-        />
-      </label>
-      <label>
-        Key, or the start of one{' '}
-        <input
-          id="inspect-key"
-          spellcheck={false}
-          autocapitalize="off"
-          value={key}
-          onInput={(event) => onChange({ bucket, key: event.currentTarget.value })}
-        />
-      </label>
+      <NameInput
+        label="Bucket"
+        id="inspect-bucket"
+        required
+        value={bucket}
+        onText={(bucket) => onChange({ bucket, key })}
+      />
+      <NameInput
+        label="Key, or the start of one"
+        id="inspect-key"
+        value={key}
+        onText={(key) => onChange({ bucket, key })}
+      />
       <button type="submit" class="primary">
         Open
       </button>

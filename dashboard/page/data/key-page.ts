@@ -2,6 +2,11 @@ import { nodeClient } from '../api/call-node.ts'
 
 export const keysPerPage = 100
 
+export interface KeySelection {
+  readonly bucket: string
+  readonly prefix: string
+}
+
 /** The keys of a bucket from `start` on and before `next`, in the order of their bytes. */
 export interface ShownKeyPage {
   readonly start: string
@@ -11,7 +16,7 @@ export interface ShownKeyPage {
 }
 
 export async function fetchKeyPage(
-  { bucket, prefix }: { bucket: string; prefix: string },
+  { bucket, prefix }: KeySelection,
   start: string,
   signal: AbortSignal
 ): Promise<ShownKeyPage> {

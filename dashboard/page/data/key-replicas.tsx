@@ -1,15 +1,15 @@
+import type { KeyStatus } from '../../../client/gen/admin-types.ts'
 import { showSize } from '../../../core/show-size.ts'
 import { amount } from '../../../core/wording.ts'
-import type { InspectionJson } from '../../api-types.ts'
 import { Mark, type MarkProps } from '../components/mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note } from '../components/text.tsx'
 import { shortEtag, timeText } from '../format.ts'
 
-type ReplicaJson = InspectionJson['replicas'][number]
+type ReplicaJson = KeyStatus['replicas'][number]
 
 /** Shows which versions of a key each replica holds. */
-export function KeyReplicas(props: { inspection: InspectionJson; isDocument: boolean }) {
+export function KeyReplicas(props: { inspection: KeyStatus; isDocument: boolean }) {
   const { partition, leaf, replicas } = props.inspection
   const etags = new Set(replicas.flatMap(({ versions }) => versions.map(({ etag }) => etag)))
   // Revisions differ in their last digits, so they are shown whole.

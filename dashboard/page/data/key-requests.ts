@@ -3,6 +3,7 @@
  * so it never replaces a value that the user has not seen.
  */
 
+import type { KeyStatus } from '../../../client/gen/admin-types.ts'
 import { segment } from '../../../client/requests.ts'
 import type {
   BatchOperation,
@@ -10,7 +11,6 @@ import type {
   BucketProperties,
   Sibling
 } from '../../../client/types.ts'
-import type { InspectionJson } from '../../api-types.ts'
 import { callNode, nodeClient } from '../api/call-node.ts'
 
 export interface KeyAddress {
@@ -45,12 +45,8 @@ export function fetchBucketType(bucket: string): Promise<KnownBucketType> {
     )
 }
 
-export async function fetchInspection(name: KeyAddress): Promise<InspectionJson> {
-  return callNode('GET', `/admin/keys/${pathOf(name)}`)
-}
-
-export async function requestKeyRepair(name: KeyAddress): Promise<InspectionJson> {
-  return callNode('POST', `/admin/keys/${pathOf(name)}/repair`)
+export async function requestKeyRepair({ bucket, key }: KeyAddress): Promise<KeyStatus> {
+  return callNode('POST', `/admin/keys/${segment('bucket', bucket)}/${segment('key', key)}/repair`)
 }
 
 export async function fetchKeyContent({ bucket, key }: KeyAddress): Promise<KeyContent> {
@@ -102,8 +98,4 @@ async function runInBatch(operation: BatchOperation): Promise<BatchResult> {
 
 function hasValue(result: BatchResult): result is BatchResult & Sibling {
   return result.value !== undefined
-}
-
-function pathOf({ bucket, key }: KeyAddress): string {
-  return `${segment('bucket', bucket)}/${segment('key', key)}`
 }

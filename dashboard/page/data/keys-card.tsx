@@ -5,8 +5,9 @@ import { Note } from '../components/text.tsx'
 import { printableName } from '../format.ts'
 import { useTabVisible } from '../hooks/use-tab-visible.ts'
 import { ChoiceList } from './choice-list.tsx'
+import type { KeySelection } from './key-page.ts'
 import type { KeyAddress } from './key-requests.ts'
-import { type KeyListState, type KeySelection, LiveKeyList } from './live-key-list.ts'
+import { type KeyListState, LiveKeyList } from './live-key-list.ts'
 
 const watchMarks = {
   live: { tone: 'good', text: 'Live' },

@@ -3,12 +3,13 @@ import { AnnealClientError } from '../../../client/client-error.ts'
 import { sleep } from '../../../client/sleep.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { clientOptions } from '../api/session.ts'
-import { fetchKeyPage, keysPerPage, type ShownKeyPage, withKeyChange } from './key-page.ts'
-
-export interface KeySelection {
-  readonly bucket: string
-  readonly prefix: string
-}
+import {
+  fetchKeyPage,
+  type KeySelection,
+  keysPerPage,
+  type ShownKeyPage,
+  withKeyChange
+} from './key-page.ts'
 
 export interface KeyListState {
   /** Null until the first listing has arrived. */

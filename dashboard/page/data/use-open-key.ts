@@ -1,10 +1,10 @@
 import { useState } from 'preact/hooks'
+import type { KeyStatus } from '../../../client/gen/admin-types.ts'
 import type { Sibling } from '../../../client/types.ts'
 import { messageOf } from '../../../core/errors.ts'
-import type { InspectionJson } from '../../api-types.ts'
+import { nodeClient } from '../api/call-node.ts'
 import {
   fetchBucketType,
-  fetchInspection,
   fetchKeyContent,
   type KeyAddress,
   type KeyContent,
@@ -16,7 +16,7 @@ export interface ShownKey {
   /** A new object for each read, so that the late responses of an earlier read can be told apart. */
   readonly name: KeyAddress
   readonly bucketType?: KnownBucketType
-  readonly inspection?: InspectionJson
+  readonly inspection?: KeyStatus
   readonly inspectionError?: string
   readonly content?: KeyContent
   readonly contentError?: string
@@ -47,10 +47,12 @@ export function useOpenKey(onListChange: () => void): KeyController {
     // A read repairs the replicas, so they are inspected first.
     const [bucketType, inspected] = await Promise.all([
       fetchBucketType(name.bucket),
-      fetchInspection(name).then(
-        (inspection) => ({ inspection }),
-        (thrown) => ({ inspectionError: messageOf(thrown) })
-      )
+      nodeClient()
+        .key(name.bucket, name.key)
+        .then(
+          (inspection) => ({ inspection }),
+          (thrown) => ({ inspectionError: messageOf(thrown) })
+        )
     ])
     updateIf(name, { bucketType, ...inspected })
     try {

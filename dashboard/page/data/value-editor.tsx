@@ -1,6 +1,7 @@
 import { useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks'
 import type { Sibling } from '../../../client/types.ts'
 import { messageOf } from '../../../core/errors.ts'
+import { NameInput } from '../components/name-input.tsx'
 import type { NewValue } from './key-requests.ts'
 import { textOfBytes } from './text-of-bytes.ts'
 
@@ -16,9 +17,7 @@ export function ValueEditor({ basedOn, hasSiblings, onSave, onDiscard }: ValueEd
   const original = useMemo(() => originalOf(basedOn), [basedOn])
   const [text, setText] = useState(original.text)
   const [file, setFile] = useState<File | undefined>()
-  const [contentType, setContentType] = useState(
-    basedOn?.contentType ?? 'text/plain; charset=utf-8'
-  )
+  const [type, setType] = useState(basedOn?.contentType ?? 'text/plain; charset=utf-8')
   const [isSaving, setSaving] = useState(false)
   const [error, setError] = useState('')
   const form = useRef<HTMLFormElement>(null)
@@ -27,7 +26,7 @@ export function ValueEditor({ basedOn, hasSiblings, onSave, onDiscard }: ValueEd
 
   function chooseFile(chosen: File | undefined): void {
     setFile(chosen)
-    if (chosen?.type) setContentType(chosen.type)
+    if (chosen?.type) setType(chosen.type)
   }
 
   async function submit(event: Event): Promise<void> {
@@ -37,7 +36,7 @@ export function ValueEditor({ basedOn, hasSiblings, onSave, onDiscard }: ValueEd
     try {
       const typed = text === original.text ? original.bytes : text
       const body = file ? new Uint8Array(await file.arrayBuffer()) : typed
-      await onSave({ body, contentType, basedOn })
+      await onSave({ body, contentType: type, basedOn })
     } catch (thrown) {
       setError(messageOf(thrown))
     }
@@ -55,7 +54,7 @@ export function ValueEditor({ basedOn, hasSiblings, onSave, onDiscard }: ValueEd
           onChange={(event) => chooseFile(event.currentTarget.files?.[0])}
         />
       </label>
-      <TypeField contentType={contentType} onInput={setContentType} />
+      <NameInput label="Content type" id="edit-type" required value={type} onText={setType} />
       <button type="submit" id="edit-save" class="primary" disabled={isSaving}>
         Save
       </button>
@@ -90,22 +89,6 @@ function TextField(props: { text: string; isDisabled: boolean; onInput: (text: s
         autocapitalize="off"
         disabled={props.isDisabled}
         value={props.text}
-        onInput={(event) => props.onInput(event.currentTarget.value)}
-      />
-    </label>
-  )
-}
-
-function TypeField(props: { contentType: string; onInput: (contentType: string) => void }) {
-  return (
-    <label>
-      Content type{' '}
-      <input
-        id="edit-type"
-        required
-        spellcheck={false}
-        autocapitalize="off"
-        value={props.contentType}
         onInput={(event) => props.onInput(event.currentTarget.value)}
       />
     </label>

@@ -1,7 +1,6 @@
-import type { NodeJson } from '../../api-types.ts'
 import { Card } from '../components/card.tsx'
 import { usePolled } from '../hooks/use-polled.ts'
-import { fetchLoadHistory, type LoadHistory } from './load-history.ts'
+import { fetchLoadHistory, type LoadHistory, type LoadQuery } from './load-history.ts'
 import { LoadPlot, type PlotKind } from './load-plot.tsx'
 
 /** The time that the plots show. The user's choice applies to all views. */
@@ -10,11 +9,7 @@ export interface LoadRange {
   onChange(seconds: number): void
 }
 
-interface LoadCardProps {
-  /** A host or a process, or empty for the whole cluster. */
-  name: string
-  nodes: readonly NodeJson[]
-  nowMs: number
+interface LoadCardProps extends Omit<LoadQuery, 'rangeSeconds'> {
   range: LoadRange
   isShown: boolean
 }

@@ -15,7 +15,7 @@ export interface LoadHistory {
   readonly note: string
 }
 
-interface LoadQuery {
+export interface LoadQuery {
   /** A host or a process, or empty for the whole cluster. */
   readonly name: string
   readonly nodes: readonly NodeJson[]
