@@ -1,5 +1,5 @@
-import { join } from 'node:path'
 import { bundleServer } from './bundle.ts'
+import { root } from './release/manifest.ts'
 
 // `npm run build`: creates `dist`, which `bin/anneal.js` runs.
-await bundleServer(join(import.meta.dirname, '..'))
+await bundleServer(root)

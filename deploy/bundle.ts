@@ -3,8 +3,8 @@ import { mkdir, readdir, rename, rm, writeFile } from 'node:fs/promises'
 import { basename, join } from 'node:path'
 import { decode, encode, type SourceMapSegment } from '@jridgewell/sourcemap-codec'
 import { build, type OutputFile, type Plugin } from 'esbuild'
+import { root } from './release/manifest.ts'
 
-const root = join(import.meta.dirname, '..')
 const programs = [
   'cli/main.ts',
   'storage/leveldb/salvage/salvage-process.ts',

@@ -2,6 +2,7 @@
  * A step of `npm run generate`: writes the client's types for the admin API, from the schemas of the server's routes.
  * The optional argument is a directory that takes the place of the project's root.
  */
+
 import { mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { compile, type JSONSchema } from 'json-schema-to-typescript'
@@ -12,6 +13,7 @@ import * as repair from '../server/http/schemas/repair.ts'
 import * as tokens from '../server/http/schemas/tokens.ts'
 import * as membership from '../server/membership/schemas.ts'
 import * as status from '../server/status/schemas.ts'
+import { root } from './release/manifest.ts'
 
 const { cluster, node } = admin.statusSchema.properties
 const { members, staged, change, history } = membership.membershipSchema.properties
@@ -72,9 +74,9 @@ function normalize(schema: JSONSchema): void {
 }
 
 // The generator always declares a type for the root, so the root must be one of the client's types.
-const root = { ...admin.statusSchema, $defs } as JSONSchema
-normalize(root)
-const types = await compile(root, 'ClusterStatus', {
+const rootSchema = { ...admin.statusSchema, $defs } as JSONSchema
+normalize(rootSchema)
+const types = await compile(rootSchema, 'ClusterStatus', {
   bannerComment:
     "// `npm run generate` writes this file from the server's schemas. Do not edit it.",
   unreachableDefinitions: true,
@@ -84,6 +86,6 @@ const types = await compile(root, 'ClusterStatus', {
   undefinedOptionalProperties: true,
   style: { semi: false, singleQuote: true }
 })
-const folder = join(process.argv[2] ?? join(import.meta.dirname, '..'), 'client/gen')
+const folder = join(process.argv[2] ?? root, 'client/gen')
 await mkdir(folder, { recursive: true })
 await writeFile(join(folder, 'admin-types.ts'), types)

@@ -12,9 +12,7 @@ const unusedFile = /\.(map|d\.[cm]?ts)$|\/classic-level\/deps$/
 /** Writes the server's package with the libraries that it needs, so that installing it downloads nothing. */
 export async function writePackage(folder: string): Promise<void> {
   await bundleServer(folder)
-  for (const name of ['bin', 'LICENSE', 'README.md', 'CHANGELOG.md']) {
-    await cp(join(root, name), join(folder, name), { recursive: true })
-  }
+  await copyAll(root, folder, ['bin', 'LICENSE', 'README.md', 'CHANGELOG.md'])
   await writeFile(join(folder, 'THIRD-PARTY-LICENSES'), thirdPartyLicences())
   const needed = new Set(external)
   const dependencies: Record<string, string> = {}
@@ -34,17 +32,16 @@ export async function writePackage(folder: string): Promise<void> {
 /** Writes the compiled client's package with its libraries, which `npm pack` cannot bundle from a workspace. */
 export async function writeClientPackage(folder: string): Promise<void> {
   const client = join(root, 'client')
-  for (const name of ['dist', 'LICENSE', 'README.md']) {
-    await cp(join(client, name), join(folder, name), { recursive: true })
-  }
+  await copyAll(client, folder, ['dist', 'LICENSE', 'README.md'])
   const { scripts, ...kept } = readManifest(client)
   const bundleDependencies = Object.keys(kept.dependencies ?? {})
-  for (const name of bundleDependencies) {
-    const path = join('node_modules', name)
-    await cp(join(root, path), join(folder, path), { recursive: true })
-  }
+  await copyAll(join(root, 'node_modules'), join(folder, 'node_modules'), bundleDependencies)
   const manifest = { ...kept, bundleDependencies }
   await writeFile(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`)
+}
+
+async function copyAll(from: string, to: string, names: readonly string[]): Promise<void> {
+  for (const name of names) await cp(join(from, name), join(to, name), { recursive: true })
 }
 
 /** Writes the content of the Linux archive: the package, the pinned Node.js, and the command that joins them. */

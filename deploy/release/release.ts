@@ -3,7 +3,7 @@ import { createHash } from 'node:crypto'
 import { existsSync } from 'node:fs'
 import { cp, mkdir, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises'
 import { tmpdir } from 'node:os'
-import { join, resolve } from 'node:path'
+import { dirname, join, resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 import { writeClientPackage, writePackage, writeStandalone } from './installed-tree.ts'
 import { fileNames, root, version } from './manifest.ts'
@@ -38,14 +38,14 @@ const artifacts: Record<keyof typeof fileNames, Artifact> = {
   server: {
     async build(file, scratch) {
       await writePackage(scratch)
-      run('npm', 'pack', scratch, '--pack-destination', join(file, '..'))
+      run('npm', 'pack', scratch, '--pack-destination', dirname(file))
     }
   },
   client: {
     async build(file, scratch) {
       run('npm', 'run', 'prepack', '--workspace=client')
       await writeClientPackage(scratch)
-      run('npm', 'pack', scratch, '--pack-destination', join(file, '..'))
+      run('npm', 'pack', scratch, '--pack-destination', dirname(file))
     }
   },
   wheel: {
@@ -62,7 +62,7 @@ const artifacts: Record<keyof typeof fileNames, Artifact> = {
         '-q',
         '--no-deps',
         '-w',
-        join(file, '..'),
+        dirname(file),
         './client/python'
       )
   },
