@@ -1,19 +1,16 @@
 import { assert } from '../../core/assert.ts'
-import type { Log, RandomSource } from '../../core/ports.ts'
+import type { Log } from '../../core/ports.ts'
 import type { BallotRow, BallotStore } from '../../storage/rows/ballot-store.ts'
 import { checkedBallot } from '../../storage/versions/acceptance.ts'
+import type { StartCountersOptions } from './start-counters.ts'
 import { StartCounters } from './start-counters.ts'
 
-interface BallotsOptions {
-  readonly selfId: string
+interface BallotsOptions extends StartCountersOptions {
   readonly partitions: number
-  readonly random: RandomSource
   readonly log: Log
   readonly store: BallotStore
   /** Whether this node knows of a consistent bucket. */
   readonly isInUse: () => boolean
-  /** Called when a peer knows a start of this node that its disk does not. */
-  readonly onOldDisk: () => void
 }
 
 /** No version has a lower ballot, so this low bound holds for every disk, and the first term has nothing to catch up with. */
@@ -40,15 +37,14 @@ export class Ballots {
   #isMarkedAsCopy = false
 
   constructor(options: BallotsOptions, stored: Awaited<ReturnType<BallotStore['load']>>) {
-    const { selfId, random, store, partitions } = options
     this.#options = options
     this.#rows = stored.rows
-    this.#tenures = new Uint32Array(partitions)
+    this.#tenures = new Uint32Array(options.partitions)
     const onOldDisk = () => {
       this.markCopied()
       options.onOldDisk()
     }
-    this.starts = new StartCounters({ selfId, random, store, onOldDisk }, stored.starts)
+    this.starts = new StartCounters({ ...options, onOldDisk }, stored.starts)
   }
 
   get isInUse(): boolean {

@@ -153,7 +153,11 @@ export class CommandRouter {
               peer: chosen,
               attempt: forwards++,
               lostPeers,
-              passOver: () => this.#passOver(partition, chosen)
+              passOver: () =>
+                getOrCreate(this.#declined, partition, () => new Map()).set(
+                  chosen,
+                  clock.monotonic() + declinedMs
+                )
             }))
         if (outcome !== 'declined') return outcome
       }
@@ -182,13 +186,6 @@ export class CommandRouter {
       lastResort ??= id
     }
     return lastResort
-  }
-
-  #passOver(partition: number, peer: string): void {
-    getOrCreate(this.#declined, partition, () => new Map<string, number>()).set(
-      peer,
-      this.#context.clock.monotonic() + declinedMs
-    )
   }
 }
 

@@ -6,6 +6,7 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { decodeDetails } from '../peers/codec/failure-details.ts'
 import type { Body } from '../peers/codec/frames.ts'
 import { transferMs } from '../process/request-memory.ts'
+import { mergeMetadataWith } from '../quorum/peer-outcome.ts'
 import { type Command, type CommandOutcome, notApplied, outcomeUnknown } from './command.ts'
 import type { PaxosContext } from './paxos-context.ts'
 import { reservedBytesOf } from './reserved-read.ts'
@@ -105,15 +106,13 @@ async function judgeFailure(
   { peer, passOver }: ForwardTarget,
   failure: Body<'failure'>
 ): Promise<CommandOutcome> {
-  const { peers, cluster, clock } = context
+  const { cluster, clock } = context
   const { code, message } = failure
   const details = decodeDetails(failure.details)
   if (code === 'epoch') {
     const { ring } = cluster
     const leftMs = routed.deadlineMs - clock.monotonic()
-    await new Promise<void>((done) =>
-      peers.gossipMetadata(peer, Math.min(leftMs, readPatienceMs), done)
-    )
+    await mergeMetadataWith(context, peer, Math.min(leftMs, readPatienceMs))
     // Either the peer has learned this node's ring, or the gossip has failed.
     if (ring === cluster.ring) await pause(context.timers, pauseMs)
   } else if ('applied' in details) return new AnnealError(code, message, details)

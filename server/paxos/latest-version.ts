@@ -19,7 +19,7 @@ export async function latestVersion(
 ): Promise<Version | null | 'undecided'> {
   const copies = [...found]
     .flatMap(([holder, version]) => (version === null ? [] : { holder, version }))
-    .sort((a, b) => latestFirst(a.version, b.version))
+    .sort((a, b) => Number(isLater(b.version, a.version)) - Number(isLater(a.version, b.version)))
   for (const { holder, version } of copies) {
     if (own !== null && !isLater(version, own)) return own
     const { kind } = await context.local.receive(key, [version], holder)
@@ -27,11 +27,6 @@ export async function latestVersion(
   }
   if (own === null || !isLive(own, context.clock.now())) return own
   return (await checkLoneValue(context, key, own, found)) ? own : 'undecided'
-}
-
-function latestFirst(a: Version, b: Version): number {
-  if (isLater(a, b)) return -1
-  return isLater(b, a) ? 1 : 0
 }
 
 /**

@@ -1,7 +1,8 @@
 import type { Row } from '../../storage/rows/row-codec.ts'
 import type { Version } from '../../storage/versions/version.ts'
 import { readAccepted } from './acceptor.ts'
-import { lacksRoom } from './reserved-read.ts'
+import { lacksRoom, withholdFrom } from './reserved-read.ts'
+import { endTermIfOvertaken } from './round-checks.ts'
 import { hasRoom, makeRoom } from './round-memory.ts'
 import type { Round } from './round-state.ts'
 import { unanswered } from './submission.ts'
@@ -24,7 +25,10 @@ export async function withOwnVersion<T>(
     own && mayLoad(own) ? store.withValues(key, [own])[0] : own
   return await store.withRows(key, { row: true, values }, () => {
     const own = readAccepted(store, key, load) ?? null
-    if (own === null || mayLoad(own) || !isWanted(own)) return use(own)
-    return makeRoom(round, own.size).then(() => withOwnVersion(round, use))
+    if (own !== null && !mayLoad(own) && isWanted(own))
+      return makeRoom(round, own.size).then(() => withOwnVersion(round, use))
+    withholdFrom(round, own?.size ?? 0)
+    endTermIfOvertaken(round, own)
+    return use(own)
   })
 }

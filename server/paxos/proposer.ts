@@ -7,7 +7,6 @@ import type { Trace } from '../../core/trace.ts'
 import { isVotingMajority } from '../../ring/quorum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { thisNode } from '../process/request-memory.ts'
-import type { Terms } from './catch-up/partition-catch-up.ts'
 import { type Command, type CommandOutcome, outcomeUnknown } from './command.ts'
 import { gatherVotes } from './gather-votes.ts'
 import type { PaxosContext } from './paxos-context.ts'
@@ -40,7 +39,7 @@ const prepareMs = 2000
 const rivalry = { minMs: 50, maxMs: 500 }
 
 /** Proposes the commands that are routed to this node. It takes partitions over, and runs one round at a time for each key. */
-export class Proposer implements Terms {
+export class Proposer {
   /** Since the node started. */
   readonly counters = { takeovers: 0, rounds: 0, commands: 0 }
   readonly #context: PaxosContext
@@ -52,10 +51,10 @@ export class Proposer implements Terms {
 
   /** Whether this node knows the cluster's time, votes in the partition, and reaches a majority of its replicas. */
   mayPropose(partition: number): boolean {
-    const { selfId, ballots, cluster, isUp } = this.#context
+    const { selfId, ballots, cluster, clock, isUp } = this.#context
     const { ring } = cluster
     return (
-      this.#context.clock.isAgreed &&
+      clock.isAgreed &&
       ballots.votes(partition) &&
       ring.replicas(partition).includes(selfId) &&
       isVotingMajority(ring, partition, isUp)
@@ -74,11 +73,6 @@ export class Proposer implements Terms {
     return term?.state === 'active' && term.lasts() ? term : null
   }
 
-  /** Begins a term without a command, unless this node has one. */
-  lead(partition: number): void {
-    this.#ensureLeadership(partition)
-  }
-
   /** Resolves with the outcome of the command, by `deadlineMs` of the monotonic clock. */
   async submit(
     key: ObjectKey,
@@ -87,7 +81,7 @@ export class Proposer implements Terms {
     trace?: Trace
   ): Promise<CommandOutcome> {
     const { clock, timers, partitionOf } = this.#context
-    const leadership = this.#ensureLeadership(partitionOf(key))
+    const leadership = this.lead(partitionOf(key))
     if (leadership === null) return 'declined'
     const submission = new Submission(command, deadlineMs, trace)
     const timeOut = () => {
@@ -117,7 +111,7 @@ export class Proposer implements Terms {
   }
 
   /** Returns the leadership with a term that takes commands. Begins one if necessary, and returns null if it may not. */
-  #ensureLeadership(partition: number): Leadership | null {
+  lead(partition: number): Leadership | null {
     const former = this.#leaderships.get(partition)
     if (former?.term.state === 'active' && former.term.isSpent) former.term.resign()
     if (former !== undefined && this.proposes(partition)) return former

@@ -27,10 +27,6 @@ export function endTermIfOvertaken({ context, term }: Round, own: Version | null
   term.end()
 }
 
-export function declineLateCommands(round: Round): void {
-  for (const command of round.commands) if (!isInTime(round, command)) command.answer('declined')
-}
-
 /** Refuses a value, or a tombstone, that the replicas would refuse. */
 export function checkWrite({ context, term, key }: Round, next: Value | null): void {
   const { selfId, config, cluster, peers, accepts } = context
@@ -70,6 +66,6 @@ export function areResultsVoid(
 }
 
 /** Whether the command's deadline is ahead, and this node knows the cluster's time. */
-function isInTime({ context: { clock } }: Round, { deadlineMs }: Submission): boolean {
+export function isInTime({ context: { clock } }: Round, { deadlineMs }: Submission): boolean {
   return clock.monotonic() < deadlineMs && clock.isAgreed
 }

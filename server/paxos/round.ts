@@ -2,6 +2,7 @@
  * One round of CASPaxos: read the key from the replicas, apply the commands, have a majority accept the new version, and
  * answer. The term has done the prepare phase for all its rounds. The rules are those of docs/internals/consistent.md.
  */
+
 import { assert } from '../../core/assert.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
@@ -18,13 +19,7 @@ import { gatherVotes, type VoteRequest } from './gather-votes.ts'
 import { isChosen, latestVersion } from './latest-version.ts'
 import { withOwnVersion } from './own-version.ts'
 import { withholdFrom } from './reserved-read.ts'
-import {
-  areResultsVoid,
-  checkWrite,
-  declineLateCommands,
-  endTermIfOvertaken,
-  mayGoOn
-} from './round-checks.ts'
+import { areResultsVoid, checkWrite, isInTime, mayGoOn } from './round-checks.ts'
 import { hasRoom, makeRoom } from './round-memory.ts'
 import type { Round, RoundRead, VotedVersion } from './round-state.ts'
 import { unanswered } from './submission.ts'
@@ -49,11 +44,7 @@ export async function runRound(round: Round): Promise<void> {
 /** If a step fails, the commands stay unanswered. */
 async function decide(round: Round): Promise<void> {
   // 1. Read. A command that has no room for this node's value gets only its size.
-  const latest = await withOwnVersion(round, (own) => {
-    withholdFrom(round, own?.size ?? 0)
-    endTermIfOvertaken(round, own)
-    return mayGoOn(round) ? read(round, own) : null
-  })
+  const latest = await withOwnVersion(round, (own) => (mayGoOn(round) ? read(round, own) : null))
   // Null: the term has ended, no command waits, or the replicas could not tell the latest version.
   if (latest === null || !round.term.lasts()) return
 
@@ -62,8 +53,6 @@ async function decide(round: Round): Promise<void> {
 
   // 3. Accept. No other change of this node's row comes between the checks and the new version.
   const chosen = await withOwnVersion(round, (own) => {
-    withholdFrom(round, own?.size ?? 0)
-    endTermIfOvertaken(round, own)
     if (!mayGoOn(round) || areResultsVoid(round, latest.version, applied, own)) return null
     // Rule 3: a round without a write skips the accept phase, unless a later round could still miss the version.
     if (applied.writes === 0 && isChosen(round, latest, own)) return latest
@@ -101,7 +90,7 @@ async function apply(round: Round, version: Version | null): Promise<AppliedComm
   const { context, term, key, commands, memory } = round
   const { clock } = context
   const untilMs = clock.monotonic() + applyingMsMax
-  declineLateCommands(round)
+  for (const command of commands) if (!isInTime(round, command)) command.answer('declined')
   const applied = await applyCommands(version, unanswered(commands), {
     key: key.key,
     nowMs: clock.now(),

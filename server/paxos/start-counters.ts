@@ -4,7 +4,7 @@ import { DecodeError } from '../../core/errors.ts'
 import type { RandomSource } from '../../core/ports.ts'
 import type { BallotStore } from '../../storage/rows/ballot-store.ts'
 
-interface StartCountersOptions {
+export interface StartCountersOptions {
   readonly selfId: string
   readonly random: RandomSource
   readonly store: Pick<BallotStore, 'writeStart' | 'unsynced'>

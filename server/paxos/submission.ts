@@ -10,6 +10,7 @@ export class Submission implements Command {
   readonly deadlineMs: number
   readonly trace: Trace | undefined
   readonly #outcome = Promise.withResolvers<CommandOutcome>()
+  readonly outcome = this.#outcome.promise
   #state: 'waiting' | 'proposed' | 'answered' = 'waiting'
 
   constructor({ change, argument }: Command, deadlineMs: number, trace: Trace | undefined) {
@@ -21,10 +22,6 @@ export class Submission implements Command {
 
   get state() {
     return this.#state
-  }
-
-  get outcome(): Promise<CommandOutcome> {
-    return this.#outcome.promise
   }
 
   /** Records that the command's change is part of a version, which may take effect even if its round fails. */

@@ -9,6 +9,7 @@ import {
   type WantedCatchUp
 } from '../../../repair/schedule/catch-up-driver.ts'
 import type { Ring } from '../../../ring/ring.ts'
+import { allPartitions } from '../../../ring/ring.ts'
 import type { BallotExchange } from './ballot-exchange.ts'
 import {
   type CatchUpAttempt,
@@ -267,7 +268,7 @@ export class BallotCatchUps implements CatchUpGoals {
     if (ring === this.#ring) return this.#partitions
     this.#ring = ring
     this.#partitions = new Map()
-    for (let partition = 0; partition < ring.partitions; partition++) {
+    for (const partition of allPartitions(ring)) {
       if (!ring.holds(partition, this.#options.selfId)) continue
       this.#partitions.set(partition, new PartitionCatchUp(this.#options, ring, partition))
     }

@@ -60,11 +60,6 @@ export function isSourceFor(goal: BallotGoal, view: ReplicaView, peer: string): 
   }
 }
 
-/** Whether the peer may have a consistent row. */
-export function mayHaveRows({ isInUse, promise, isSound }: PeerBallots): boolean {
-  return isInUse && (promise > 0 || !isSound)
-}
-
 /**
  * Rule 10: in each layout, this node has caught up with a majority of intact disks beside its own, or with all others.
  *

@@ -3,8 +3,6 @@ import type { Proposer } from '../proposer.ts'
 import { BallotCatchUps } from './ballot-catch-ups.ts'
 import { BallotExchange } from './ballot-exchange.ts'
 
-const exchangeTimeoutMs = 3000
-
 /** Connects the catch-ups of consistent buckets to the peers and the proposer. `onQueued` wakes the session queue. */
 export function openBallotCatchUps(
   core: Pick<PaxosContext, 'selfId' | 'log' | 'cluster' | 'peers' | 'clock' | 'random' | 'eras'> & {
@@ -14,25 +12,10 @@ export function openBallotCatchUps(
   proposer: Proposer,
   onQueued: () => void
 ) {
-  const { selfId, log, cluster, peers } = core
+  const { selfId, cluster, peers } = core
   const { ballots } = replica
   const ring = () => cluster.ring
-  const exchange = new BallotExchange({
-    selfId,
-    log,
-    ballots,
-    ring,
-    proposes: (partition) => proposer.proposes(partition),
-    async request(peer, question) {
-      const outcome = await peers.ask(
-        peer,
-        'small',
-        { kind: 'askBallots', ...question },
-        exchangeTimeoutMs
-      )
-      return outcome.kind === 'ballots' ? outcome : null
-    }
-  })
+  const exchange = new BallotExchange({ ...core, ballots }, proposer)
   const catchUps = new BallotCatchUps({
     ...core,
     ballots,

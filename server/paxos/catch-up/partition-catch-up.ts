@@ -1,6 +1,7 @@
 import type { Standings } from '../../../repair/standings.ts'
 import { isMoving, type Ring, targetOf } from '../../../ring/ring.ts'
 import type { Ballots } from '../ballots.ts'
+import type { Proposer } from '../proposer.ts'
 import {
   areAllRestored,
   type BallotGoal,
@@ -8,27 +9,16 @@ import {
   hasCompleted,
   isInLostMajority,
   isSourceFor,
-  mayHaveRows,
   mayVoteOnTrust,
   mustLead,
   type PeerBallots,
   type ReplicaView
 } from './ballot-goals.ts'
 
-/** The terms of this node, as the catch-ups see them. */
-export interface Terms {
-  /** The term that a majority has promised, while it lasts. */
-  activeIn(partition: number): { readonly ballot: number } | null
-  /** Whether this node has a term, or is preparing one. */
-  proposes(partition: number): boolean
-  /** Begins a term, unless this node has one. */
-  lead(partition: number): void
-}
-
 export interface PartitionCatchUpOptions {
   readonly selfId: string
   readonly ballots: Ballots
-  readonly terms: Terms
+  readonly terms: Pick<Proposer, 'activeIn' | 'proposes' | 'lead'>
   readonly standings: Pick<Standings, 'may'>
   /** False for a peer that is down or stopping. */
   readonly isUp: (id: string) => boolean
@@ -103,9 +93,13 @@ export class PartitionCatchUp {
   /** Acts on what the answers and sessions so far have shown, and begins the next attempt. `hasWaited` is the wait of rule 11. */
   step(hasWaited: boolean): void {
     this.#renewAttempt()
-    if (this.#attempt === null) return
-    this.#skipEmptySources(this.#attempt)
-    this.#conclude(this.#attempt, hasWaited)
+    const attempt = this.#attempt
+    if (attempt === null) return
+    for (const peer of openSources(attempt.goal, this.#viewOf(attempt))) {
+      const theirs = attempt.heard.get(peer)
+      if (theirs !== undefined && this.maySkip(theirs)) attempt.caughtUp.set(peer, theirs)
+    }
+    this.#conclude(attempt, hasWaited)
     this.#renewAttempt()
   }
 
@@ -133,56 +127,45 @@ export class PartitionCatchUp {
    * Whether the answer of a source is as good as a session, because it has no rows. A replica that is behind still needs the
    * source's watermark, or it could not be a source itself.
    */
-  maySkip(theirs: PeerBallots): boolean {
-    const needsWatermark = theirs.isInUse && !this.#options.standings.may('fill', this.partition)
-    return !mayHaveRows(theirs) && !needsWatermark
-  }
-
-  #skipEmptySources(attempt: CatchUpAttempt): void {
-    for (const peer of openSources(attempt.goal, this.#viewOf(attempt))) {
-      const theirs = attempt.heard.get(peer)
-      if (theirs !== undefined && this.maySkip(theirs)) attempt.caughtUp.set(peer, theirs)
-    }
+  maySkip({ isInUse, promise, isSound }: PeerBallots): boolean {
+    const needsWatermark = isInUse && !this.#options.standings.may('fill', this.partition)
+    // Whether the peer may have a consistent row.
+    const mayHaveRows = isInUse && (promise > 0 || !isSound)
+    return !mayHaveRows && !needsWatermark
   }
 
   #conclude(attempt: CatchUpAttempt, hasWaited: boolean): void {
-    const { ballots, terms, standings } = this.#options
+    const { ballots, terms, standings, onLoss } = this.#options
     const { partition } = this
     const view = this.#viewOf(attempt)
     if (areAllRestored(view)) {
-      this.#options.onLoss(view.row.promise)
+      onLoss(view.row.promise)
       ballots.markRestored(partition)
     }
     switch (attempt.goal) {
       case 'vote': {
         const isTrusted = hasWaited && standings.may('serve', partition) && mayVoteOnTrust(view)
-        if (isTrusted || hasCaughtUpToVote(view)) this.#beginVoting(view)
+        if (isTrusted || hasCaughtUpToVote(view)) {
+          if (isInLostMajority(view)) onLoss(view.row.promise)
+          ballots.beginVoting(partition)
+        }
         break
       }
       case 'complete':
         if (hasCompleted(view)) this.#completedInTenure = ballots.tenureIn(partition)
         break
-      case 'term':
-        this.#concludeTerm(view)
+      case 'term': {
+        // Rule 8: the proposer sets its low bound when it has caught up with all replicas.
+        const term = terms.activeIn(partition)
+        const counts = (id: string) => id === view.selfId || view.caughtUp.has(id)
+        if (term !== null && view.ring.replicas(partition).every(counts))
+          ballots.raiseLowBound(partition, term.ballot)
         break
+      }
       case 'adopt':
         if (mustLead(view)) terms.lead(partition)
         // A source may raise its low bound again, and then needs another session.
         else attempt.caughtUp.clear()
-    }
-  }
-
-  #beginVoting(view: ReplicaView): void {
-    if (isInLostMajority(view)) this.#options.onLoss(view.row.promise)
-    this.#options.ballots.beginVoting(this.partition)
-  }
-
-  /** Rule 8: the proposer sets its low bound when it has caught up with all replicas. */
-  #concludeTerm({ selfId, ring, partition, caughtUp }: ReplicaView): void {
-    const term = this.#options.terms.activeIn(partition)
-    const counts = (id: string) => id === selfId || caughtUp.has(id)
-    if (term !== null && ring.replicas(partition).every(counts)) {
-      this.#options.ballots.raiseLowBound(partition, term.ballot)
     }
   }
 

@@ -199,7 +199,7 @@ export const consistentMutants: readonly Mutant[] = [
     rule: 'Rule 8: a proposer sets the low bound after it has caught up with all replicas.',
     caughtBy: ['script'],
     script: 'the low bound waits for all of five replicas',
-    edits: [{ file: catchUp, find: 'ring.replicas(partition).every(counts)', replace: 'true' }]
+    edits: [{ file: catchUp, find: 'view.ring.replicas(partition).every(counts)', replace: 'true' }]
   },
   {
     name: 'proof-without-low-bound',
