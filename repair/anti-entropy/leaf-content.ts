@@ -1,5 +1,6 @@
 import { asBuffer } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
+import { sumOf } from '../../core/sum.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import {
   hashObject,
@@ -94,5 +95,5 @@ export function youngMsOf(versions: Versions, nowMs: number): number {
 /** Estimates the size of these versions in a message. */
 export function estimateBytes(key: ObjectKey, versions: readonly Pick<Version, 'size'>[]): number {
   const versionOverheadBytes = 96
-  return versions.reduce((bytes, { size }) => bytes + size + versionOverheadBytes, key.row.length)
+  return key.row.length + sumOf(versions, ({ size }) => size + versionOverheadBytes)
 }

@@ -40,7 +40,14 @@ export class PeerFacts {
   /** Records the peer's clock and offers. `nowMs` is this node's wall clock. Errors: DecodeError. */
   opened(open: OpenRequest | OpenResponse, nowMs: number): void {
     checkMessage(open.nowMs <= Number.MAX_SAFE_INTEGER, 'the clock is out of range')
-    this.#offers = mergeOffers(this.#offers, decodeOffers(open.offers))
+    const newer = decodeOffers(open.offers)
+    // Merges two lists of offers. A newer offer replaces all older ones for its partitions: a peer that has found damage
+    // since the last pass offers no floor and no statement, and its former ones do not hold for the new snapshot.
+    const replaced = new Set(newer.flatMap(({ partitions }) => partitions))
+    this.#offers = [
+      ...filterOffers(this.#offers, (partition) => !replaced.has(partition)),
+      ...newer
+    ]
     for (const { kind, name, partitions } of this.#offers) {
       if (kind !== 'watermark' && kind !== 'doubt') continue
       const names = kind === 'watermark' ? this.#watermarkOf : this.#doubtOf
@@ -131,16 +138,6 @@ export function filterOffers(
   return offers
     .map((offer) => ({ ...offer, partitions: offer.partitions.filter(keeps) }))
     .filter(({ partitions }) => partitions.length > 0)
-}
-
-/**
- * Merges two lists of offers. A newer offer replaces all older ones for its partitions: a peer that has found damage
- * since the last pass offers no floor and no statement, and its former ones do not hold for the new snapshot.
- */
-function mergeOffers(older: readonly FactOffer[], newer: readonly FactOffer[]) {
-  if (older.length === 0) return newer
-  const replaced = new Set(newer.flatMap(({ partitions }) => partitions))
-  return [...filterOffers(older, (partition) => !replaced.has(partition)), ...newer]
 }
 
 /** Encodes the offers up to the first one that exceeds the limit of a message. */

@@ -7,10 +7,8 @@ type Headers = readonly VersionHeader[]
 
 /** Returns exactly the versions that two replicas must ship and fetch so that both hold the merge of a row. */
 export function differenceOf(ours: Versions, theirs: Headers, mode: ConflictMode) {
-  if (mode !== 'lww') {
-    return { ship: missingFrom(theirs, ours), fetch: missingFrom(ours, theirs) }
-  }
-  return { ship: winnerMissingFrom(theirs, ours), fetch: winnerMissingFrom(ours, theirs) }
+  const missing = mode === 'lww' ? winnerMissingFrom : missingFrom
+  return { ship: missing(theirs, ours), fetch: missing(ours, theirs) }
 }
 
 function missingFrom(held: Headers, offered: Headers): Dot[] {
@@ -20,14 +18,15 @@ function missingFrom(held: Headers, offered: Headers): Dot[] {
 }
 
 function winnerMissingFrom(held: Headers, offered: Headers): Dot[] {
-  const [current, candidate] = [latest(held), latest(offered)]
-  if (candidate === null) return []
-  if (current === null) return [candidate.dot]
+  if (offered.length === 0) return []
+  const candidate = latest(offered)
+  if (held.length === 0) return [candidate.dot]
+  const current = latest(held)
   return !sameDot(current.dot, candidate.dot) && isLater(candidate, current) ? [candidate.dot] : []
 }
 
-function latest(versions: Headers): VersionHeader | null {
-  return versions.length === 0 ? null : versions.reduce((a, b) => (isLater(b, a) ? b : a))
+function latest(versions: Headers): VersionHeader {
+  return versions.reduce((a, b) => (isLater(b, a) ? b : a))
 }
 
 /**

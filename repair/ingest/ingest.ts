@@ -26,10 +26,12 @@ import { nameOfWatermark, type WatermarkVector } from '../tombstones/watermark-v
 import type { PeerCheck } from './peer-check.ts'
 import {
   type Conclusions,
+  conclude,
+  concludeAccepted,
+  concludeInDoubt,
   decideIngest,
   type IngestDecision,
-  noConclusions,
-  tallyFor
+  noConclusions
 } from './resurrection-rule.ts'
 import { Witness, type WitnessOptions } from './witness.ts'
 
@@ -161,9 +163,13 @@ export class Ingest {
     firstWatermark: WatermarkVector,
     isWanted = () => true
   ): Promise<ReceiveOutcome> {
-    const { peerCheck, store } = this.#options
+    const { peerCheck, store, clock } = this.#options
     const ballot = ballotOf(key, incoming.versions)
-    const mayBeCollected = ballot > 0 && this.#mayBeCollected(key, firstSuspects)
+    // Whether a live value arrives for a key without a row. The row must be loaded.
+    const mayBeCollected =
+      ballot > 0 &&
+      unlessDamaged(() => store.read(key)) === null &&
+      firstSuspects.some((version) => isLive(version, clock.now()))
     let suspects = firstSuspects
     let watermark = firstWatermark
     let isUnsure = false
@@ -172,7 +178,8 @@ export class Ingest {
       this.counters.peerChecks++
       const dots = suspects.map(({ dot }) => dot)
       const inDoubt = this.#isInDoubt(key)
-      const decide = tallyFor(ballot, inDoubt, mayBeCollected)
+      const plainRule = inDoubt ? concludeInDoubt : conclude
+      const decide = ballot > 0 ? concludeAccepted(inDoubt, mayBeCollected) : plainRule
       const own = isUnsure ? dots.map(() => 'unsure' as const) : null
       const answers = await peerCheck.ask(
         key,
@@ -216,13 +223,6 @@ export class Ingest {
     return this.#refuse('undecided')
   }
 
-  /** Whether a live value arrives for a key without a row. The row must be loaded. */
-  #mayBeCollected(key: ObjectKey, arriving: Versions): boolean {
-    const { store, clock } = this.#options
-    const hasRow = unlessDamaged(() => store.read(key)) !== null
-    return !hasRow && arriving.some((version) => isLive(version, clock.now()))
-  }
-
   #refuse(why: keyof typeof refusals): ReceiveOutcome {
     this.counters.refused++
     return { kind: 'refused', reason: refusals[why] }
@@ -235,7 +235,7 @@ export class Ingest {
     watermark: WatermarkVector,
     conclusions: Conclusions = noConclusions
   ): Mutation<Judged> {
-    const { store, quarantine, agreedMs, graceMs } = this.#options
+    const { store, quarantine, agreedMs, graceMs, generations, watermarks, ballots } = this.#options
     const mode = modeOf(key)
     const nowMs = agreedMs()
     const ballot = ballotOf(key, arriving.versions)
@@ -249,7 +249,7 @@ export class Ingest {
       isBelowLowBound
     }
     const change = (current: Row | null): Change<Judged> => {
-      if (this.#options.generations.isDropped(key.bucket)) return { next: null, result: discarded }
+      if (generations.isDropped(key.bucket)) return { next: null, result: discarded }
       const held = current?.versions ?? []
       const judged = decideIngest(held, arriving.versions, rules, conclusions)
       if (judged.kind !== 'take') return { next: null, result: judged }
@@ -260,9 +260,11 @@ export class Ingest {
       const versions = merge(held, judged.versions, mode)
       if (current !== null && sameVersions(versions, held)) return { next: null, result: judged }
       // Two sessions may run in a partition, one of them for votes, and neither sees what the other brings.
-      if (arriving.isOutsideSession || ballot > 0) this.#noteUnchecked(key, versions, held)
-      if (ballot > 0)
-        this.#options.ballots.noteVersion(this.#partitionOf(key), ballot, arriving.sender)
+      if (arriving.isOutsideSession || ballot > 0) {
+        for (const { dot } of versions)
+          if (!hasDot(held, dot)) watermarks.noteUnchecked(this.#partitionOf(key), dot)
+      }
+      if (ballot > 0) ballots.noteVersion(this.#partitionOf(key), ballot, arriving.sender)
       const objectBytes = bytesOf(versions, arriving)
       const localActor = current?.localActor ?? null
       return { next: { versions, localActor, objectBytes }, result: judged }
@@ -272,12 +274,6 @@ export class Ingest {
         ? this.#quarantineRows(key, result.quarantined, arriving.sender ?? '')
         : []
     )
-  }
-
-  #noteUnchecked(key: ObjectKey, merged: Versions, held: Versions): void {
-    for (const { dot } of merged) {
-      if (!hasDot(held, dot)) this.#options.watermarks.noteUnchecked(this.#partitionOf(key), dot)
-    }
   }
 
   /** Returns the rows that put versions into the quarantine. A version that is already there raises no second alarm. */

@@ -141,16 +141,6 @@ export function voteOn(
   return isReplaced ? 'unsure' : 'lacks'
 }
 
-/** Chooses the tally of an ingest's peer check. `ballot` is 0 unless the key is consistent. */
-export function tallyFor(
-  ballot: number,
-  inDoubt: boolean,
-  mayBeCollected: boolean
-): typeof conclude {
-  if (ballot > 0) return concludeAccepted(inDoubt, mayBeCollected)
-  return inDoubt ? concludeInDoubt : conclude
-}
-
 /**
  * Tallies the votes of the replicas other than the receiver and the sender. `sender` is null if the sender is not a
  * replica.
@@ -209,7 +199,7 @@ export function concludeInDoubt(
  *
  * The exception is a live value for which an undamaged receiver has no row (`mayBeCollected`). The sender's row may have reverted.
  */
-function concludeAccepted(inDoubt: boolean, mayBeCollected: boolean): typeof conclude {
+export function concludeAccepted(inDoubt: boolean, mayBeCollected: boolean): typeof conclude {
   return (votes, sender = null) => {
     if (sender === 'has' || sender === 'damaged')
       return mayBeCollected && !inDoubt ? concludeLone([...votes, 'lacks']) : 'take'

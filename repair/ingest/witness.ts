@@ -1,7 +1,7 @@
 import { mark } from '../../core/coverage-marks.ts'
 import { partitionOf } from '../../ring/ring-position.ts'
 import type { BallotRow } from '../../storage/rows/ballot-store.ts'
-import { DamagedRowError } from '../../storage/rows/damage.ts'
+import { unlessDamaged } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { rowOnly } from '../../storage/rows/row-loader.ts'
 import type { Store } from '../../storage/rows/store.ts'
@@ -96,7 +96,7 @@ export class Witness {
     if (ballot > 0 && ballots.rowOf(partition).disk === 'unsound') return all('unfilled')
     // A dropped row is missing without having been deleted.
     if (generations.isDropped(key.bucket)) return all('unknown')
-    try {
+    const judged = unlessDamaged(() => {
       const held = store.read(key)?.versions ?? []
       const behind = !standings.may('serve', partition)
       const isOld = this.isBelowLowBound(key, ballot)
@@ -106,10 +106,8 @@ export class Witness {
         floor,
         votes: votes.map((one) => (ballot > 0 && one === 'unsure' ? 'unknown' : one))
       }
-    } catch (thrown) {
-      if (thrown instanceof DamagedRowError) return all('unknown')
-      throw thrown
-    }
+    })
+    return judged ?? all('unknown')
   }
 
   #standingsFor(ballot: number) {

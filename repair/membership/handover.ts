@@ -10,7 +10,7 @@ import { allPartitions } from '../../ring/ring.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { TreeKeeper } from '../../storage/merkle/tree-keeper.ts'
-import { DamagedRowError } from '../../storage/rows/damage.ts'
+import { unlessDamaged } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { lacksValues, type Row } from '../../storage/rows/row-codec.ts'
 import { rowUncached, wholeRowUncached } from '../../storage/rows/row-loader.ts'
@@ -189,28 +189,22 @@ export class Handover {
       ? rowUncached
       : { ...wholeRowUncached, systemRows: () => hints.rowsOf([selfId], key) }
     await store.withRows(key, needs, () => {
-      if (ring === this.#options.ring()) this.#delete(key, isSafe)
-    })
-  }
-
-  #delete(key: ObjectKey, isSafe: boolean): void {
-    const { selfId, store, hints } = this.#options
-    if (!isSafe) mark('a leftover row is handed over before it is deleted')
-    const remove = (row: Row | null) => ({
-      next: { versions: [], localActor: null },
-      result: isSafe || row === null ? null : store.withValues(key, row.versions)
-    })
-    try {
-      store.shrink(key, remove, ({ result }) => {
-        // The hint replaces a row of the same size, so the size limit of hints does not apply.
-        const hint = result && hints.change(selfId, key, result, Number.POSITIVE_INFINITY)
-        return hint ?? []
+      if (ring !== this.#options.ring()) return
+      if (!isSafe) mark('a leftover row is handed over before it is deleted')
+      const remove = (row: Row | null) => ({
+        next: { versions: [], localActor: null },
+        result: isSafe || row === null ? null : store.withValues(key, row.versions)
       })
-      this.rowsDeleted++
-    } catch (thrown) {
-      // The row counts as damaged from now on, and the next pass deletes it.
-      if (!(thrown instanceof DamagedRowError)) throw thrown
-    }
+      // A damaged row counts as such from now on, and the next pass deletes it.
+      unlessDamaged(() => {
+        store.shrink(key, remove, ({ result }) => {
+          // The hint replaces a row of the same size, so the size limit of hints does not apply.
+          const hint = result && hints.change(selfId, key, result, Number.POSITIVE_INFINITY)
+          return hint ?? []
+        })
+        this.rowsDeleted++
+      })
+    })
   }
 }
 

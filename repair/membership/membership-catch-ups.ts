@@ -1,6 +1,6 @@
 import { firstFilledFor, sourcesFor } from '../../ring/membership/sources.ts'
 import { isMetBy, regionalMajorities } from '../../ring/quorum.ts'
-import { isMoving, type Ring, targetOf } from '../../ring/ring.ts'
+import { allPartitions, isMoving, type Ring, targetOf } from '../../ring/ring.ts'
 import {
   peerIsBehind,
   peerIsUnfilled,
@@ -140,7 +140,7 @@ export class MembershipCatchUps implements CatchUpGoals {
     this.#ring = ring
     this.#findings = new Map()
     this.#lastProblem = ''
-    for (let partition = 0; partition < ring.partitions; partition++) {
+    for (const partition of allPartitions(ring)) {
       const found = new Findings()
       if (!this.#isDone(partition, found)) this.#findings.set(partition, found)
     }

@@ -1,7 +1,7 @@
 import { assert } from '../../core/assert.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { Clock } from '../../core/ports.ts'
-import type { RunningSession } from '../anti-entropy/initiator/initiator.ts'
+import type { InitiatorSession } from '../anti-entropy/initiator/initiator.ts'
 import type { SessionSpec } from '../anti-entropy/initiator/session-context.ts'
 import { noCounters, noProgress, type SessionOutcome } from '../anti-entropy/session-outcome.ts'
 import type { Ledger } from './ledger.ts'
@@ -17,8 +17,8 @@ export interface OutgoingSessionsOptions {
   readonly onSessionEnd: (session: EndedSession) => void
 }
 
-type Session = Pick<RunningSession, 'counters' | 'cancel' | 'ended'> &
-  Partial<Pick<RunningSession, 'progress'>>
+type Session = Pick<InitiatorSession, 'counters' | 'cancel' | 'ended'> &
+  Partial<Pick<InitiatorSession, 'progress'>>
 
 export type EndedSession = Pick<Entry, 'run' | 'request' | 'startedAtMs'> & SessionOutcome
 

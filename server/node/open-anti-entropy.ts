@@ -1,5 +1,5 @@
 import { increaseCount } from '../../core/increase-count.ts'
-import { initiateSession } from '../../repair/anti-entropy/initiator/initiator.ts'
+import { InitiatorSession } from '../../repair/anti-entropy/initiator/initiator.ts'
 import type { InitiatorOptions } from '../../repair/anti-entropy/initiator/request-retry.ts'
 import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder, type ResponderOptions } from '../../repair/anti-entropy/responder/responder.ts'
@@ -80,7 +80,7 @@ function openSessions(
     createResponder: (onOpen: ResponderOptions['onOpen']) =>
       new Responder({ ...ports, concurrency: config.repair.concurrency, onOpen }),
     startSession: (request: SessionRequest) =>
-      initiateSession(ports, {
+      new InitiatorSession(ports, {
         ...request,
         partitions: request.partitions.toSorted((a, b) => copiesOf(core, a) - copiesOf(core, b)),
         table: facts.offers([], '')[0]?.name ?? '',

@@ -21,17 +21,8 @@ const busyHere: PartitionOutcome = {
   reason: 'this node is comparing the partition with another node'
 }
 
-/** Starts an anti-entropy session with another node. */
-export function initiateSession(options: InitiatorOptions, spec: SessionSpec): RunningSession {
-  const session = new InitiatorSession(options, spec)
-  void session.run()
-  return session
-}
-
-export type RunningSession = Omit<InitiatorSession, 'run'>
-
-/** Holds the locks of one session, keeps it alive at the responder, and reports its outcome. */
-class InitiatorSession {
+/** An anti-entropy session with another node, which starts at once. It holds the locks, keeps the responder alive, and reports the outcome. */
+export class InitiatorSession {
   readonly #options: InitiatorOptions
   readonly #context: SessionContext
   readonly #outcome = Promise.withResolvers<SessionOutcome>()
@@ -46,6 +37,7 @@ class InitiatorSession {
       spec,
       options.locks.take(spec.partitions, this, claim)
     )
+    void this.#run()
   }
 
   get counters(): SessionCounters {
@@ -61,14 +53,18 @@ class InitiatorSession {
     }
   }
 
-  async run(): Promise<void> {
+  async #run(): Promise<void> {
     this.#keepAlive()
     try {
       await runPasses(this.#context)
-      if (this.#context.spec.catchesUp) this.#reserveBusy()
-      const outcomes = [...this.#outcomes().values()]
-      const busy = outcomes.every(({ verdict }) => verdict === 'busy') ? outcomes[0] : undefined
-      this.#end(busy ? 'busy' : 'done', busy?.reason ?? '')
+      const { locks, clock } = this.#options
+      const outcomes = this.#outcomes()
+      const busy = new Map(outcomes.entries().filter(([, { verdict }]) => verdict === 'busy'))
+      // Reserves the busy partitions on this node too, because the retry needs the locks of both nodes at once.
+      if (this.#context.spec.catchesUp) locks.reserve([...busy.keys()], clock.monotonic())
+      const [first] = busy.values()
+      if (first && busy.size === outcomes.size) this.#end('busy', first.reason)
+      else this.#end('done', '')
     } catch (thrown) {
       const { code, message } = AnnealError.from(thrown)
       this.#abort(code === 'overloaded' ? 'busy' : 'failed', message)
@@ -78,13 +74,6 @@ class InitiatorSession {
   /** Ends the session at once. Rows that it has already transferred stay. */
   cancel(reason: string): void {
     this.#abort('cancelled', reason)
-  }
-
-  /** Reserves the busy partitions on this node too, because the retry needs the locks of both nodes at once. */
-  #reserveBusy(): void {
-    const { locks, clock } = this.#options
-    const busy = [...this.#outcomes()].flatMap(([p, { verdict }]) => (verdict === 'busy' ? p : []))
-    locks.reserve(busy, clock.monotonic())
   }
 
   #abort(end: SessionOutcome['end'], reason: string): void {
@@ -110,15 +99,11 @@ class InitiatorSession {
       this.#keepAlive()
       // On the bulk channel, a large row could delay this message beyond the idle timeout.
       this.#notify('small', 'keepAlive')
-      this.#releaseFinished()
+      // Frees finished partitions for other sessions, because the rest can take hours.
+      const finished = this.#context.inPhase('over').map(({ partition }) => partition)
+      const released = this.#options.locks.release(finished, this)
+      if (released.length > 0) this.#context.spec.onReleased?.(this.#outcomes(released))
     }, keepAliveMs)
-  }
-
-  /** Frees finished partitions for other sessions, because the rest can take hours. */
-  #releaseFinished(): void {
-    const finished = this.#context.inPhase('over').map(({ partition }) => partition)
-    const released = this.#options.locks.release(finished, this)
-    if (released.length > 0) this.#context.spec.onReleased?.(this.#outcomes(released))
   }
 
   /** Sends a request once and ignores the response. */

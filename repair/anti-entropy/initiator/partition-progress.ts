@@ -78,8 +78,7 @@ export class PartitionProgress {
    * Whether all differences are handled, so that only the confirmation and the proof remain. Only the status uses this.
    */
   get isHandled(): boolean {
-    if (this.phase === 'over') return this.#verdict === 'equal' || this.#hasHandledAll
-    return this.phase === 'equal' || this.#hasHandledAll
+    return this.#hasHandledAll || (this.phase === 'over' ? this.#verdict : this.phase) === 'equal'
   }
 
   expectLeaves(leaves: number): void {

@@ -22,7 +22,14 @@ const shortPassMax = 1000
  */
 export async function runPasses(context: SessionContext): Promise<void> {
   await context.worker.resume()
-  await recomputeTrees(context)
+  for (const partition of context.spec.recompute ?? []) {
+    if (!context.partitions.has(partition)) continue
+    const [, response] = await Promise.all([
+      context.worker.run(() => context.replica.verify([partition])),
+      context.request({ case: 'verify', value: partition })
+    ])
+    if (response !== null) context.recomputed.push(partition)
+  }
   let deferred: readonly number[] = []
   for (;;) {
     for (const progress of context.inPhase('again'))
@@ -34,17 +41,6 @@ export async function runPasses(context: SessionContext): Promise<void> {
   // The responder has already released the proven partitions.
   const isProven = context.partitions.values().every(({ outcome }) => outcome.verdict === 'equal')
   if (!isProven || context.spec.dryRun) await context.request({ case: 'end', value: true })
-}
-
-async function recomputeTrees(context: SessionContext): Promise<void> {
-  for (const partition of context.spec.recompute ?? []) {
-    if (!context.partitions.has(partition)) continue
-    const [, response] = await Promise.all([
-      context.worker.run(() => context.replica.verify([partition])),
-      context.request({ case: 'verify', value: partition })
-    ])
-    if (response !== null) context.recomputed.push(partition)
-  }
 }
 
 /**

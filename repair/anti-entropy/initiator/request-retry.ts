@@ -51,7 +51,9 @@ const timedOut = { kind: 'noResponse', reason: 'timeout' } as const
 export async function sendWithRetries(
   { clock, random, request }: InitiatorOptions,
   worker: SessionWorker,
-  { peer, frame, isSlow }: { peer: string; frame: RequestFrame; isSlow: boolean }
+  peer: string,
+  frame: RequestFrame,
+  isSlow: boolean
 ): Promise<ResponseFrame> {
   const answered = Promise.withResolvers<ResponseFrame>()
   const slowUntilMs = isSlow ? clock.monotonic() + slowResponseMs : 0

@@ -1,7 +1,7 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Clock } from '../../../core/ports.ts'
-import { sum } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/sum.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import type { Dot } from '../../../storage/versions/version-vector.ts'
@@ -145,12 +145,11 @@ export class SessionContext {
     const charged = isFree ? 0 : frame.payload.length
     if (charged > 0 || fetchesRows(step)) await worker.reserve(charged)
     const isSlow = step.case === 'verify' || fetchesRows(step)
-    const reply = await sendWithRetries(this.#options, worker, { peer: spec.peer, frame, isSlow })
+    const reply = await sendWithRetries(this.#options, worker, spec.peer, frame, isSlow)
     if (reply.payload.length > freeBytesMax) worker.charge(reply.payload.length)
 
     const response = decodeResponse(reply)
-    const dataBytes =
-      dataBytesOf(response) + (step.case === 'transfer' ? sum(rows.map(rowBytes)) : 0)
+    const dataBytes = dataBytesOf(response) + (step.case === 'transfer' ? sumOf(rows, rowBytes) : 0)
     counters.roundTrips++
     counters.indexBytes += frame.payload.length + reply.payload.length + 2 * frameBytes - dataBytes
     facts.learn(response.facts)

@@ -106,7 +106,11 @@ export class ResponderLeaves {
     const found: RowToShip[][] = []
     let bytes = 0
     for (const { leaf, prefix, dots } of fetches) {
-      const described = this.#described.get(leaf) ?? (await this.#listAgain(leaf))
+      const described =
+        this.#described.get(leaf) ??
+        (await this.#session.worker.list([leaf])).flatMap((listing) =>
+          this.#describe(listing, this.#contentOf(listing, 0).rows)
+        )
       const matches = described.filter(({ keyDigest }) => prefixOf(keyDigest) === prefix)
       const rows = matches.map(({ key, versions }) => {
         const wanted = dots.length > 0 ? dots : versions.map(({ dot }) => dot)
@@ -129,11 +133,6 @@ export class ResponderLeaves {
       const dots = supersedingDots(stored.versions, decodeForeignObject(object), mode)
       return dots.length > 0 ? { key, dots } : []
     })
-  }
-
-  async #listAgain(leaf: number): Promise<DescribedRow[]> {
-    const listings = await this.#session.worker.list([leaf])
-    return listings.flatMap((listing) => this.#describe(listing, this.#contentOf(listing, 0).rows))
   }
 
   #contentOf(listing: ComparedLeaf, elapsedMs: number) {

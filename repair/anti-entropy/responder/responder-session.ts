@@ -1,6 +1,6 @@
 import { asBuffer, equalBytes, noBytes, toHex } from '../../../core/bytes.ts'
 import { leavesPerPartition } from '../../../core/limits.ts'
-import { sum } from '../../../core/sum.ts'
+import { sumOf } from '../../../core/sum.ts'
 import {
   type CloseRequest,
   type OpenRequest,
@@ -86,6 +86,7 @@ export class ResponderSession {
     step,
     rows
   }: AntiEntropyRequest): Promise<ResponseFields> {
+    const { replica } = this.#ports
     const trees = new Map<number, PartitionSnapshot>()
     for (const [i, partition] of partitions.entries()) {
       const open = this.#partitions.get(partition)
@@ -107,15 +108,10 @@ export class ResponderSession {
         return this.#close(step.value, rows)
       default:
         checkMessage(step.case === 'verify', 'the step is unknown')
-        return this.#verify(step.value)
+        checkMessage(step.value < replica.partitionCount, 'a partition is out of range')
+        await this.worker.run(() => replica.verify([step.value]))
+        return { step: { case: 'verify', value: true } }
     }
-  }
-
-  async #verify(partition: number): Promise<ResponseFields> {
-    const { replica } = this.#ports
-    checkMessage(partition < replica.partitionCount, 'a partition is out of range')
-    await this.worker.run(() => replica.verify([partition]))
-    return { step: { case: 'verify', value: true } }
   }
 
   async #open(request: OpenRequest): Promise<ResponseFields> {
@@ -183,7 +179,7 @@ export class ResponderSession {
       checkMessage(trees.has(this.#partitionOf(row)), 'a row is in no open partition')
     const outcomes = shipped.length === 0 ? [] : await this.worker.ingest(shipped, this.#isOneWay)
     this.report.rowsReceived += shipped.length
-    this.report.bytesReceived += sum(shipped.map(rowBytes))
+    this.report.bytesReceived += sumOf(shipped, rowBytes)
 
     const taken = shipped.filter((_, i) => outcomes[i]?.kind === 'taken')
     const superseding = this.#countSent(await this.worker.read(this.#leaves.supersedingRows(taken)))
@@ -216,7 +212,7 @@ export class ResponderSession {
       const read = this.#countSent(await this.worker.read(found.flat()))
       rows.push(...read)
       handled += found.length
-      room -= sum(read.map(rowBytes))
+      room -= sumOf(read, rowBytes)
     }
     return { handled, rows }
   }
@@ -239,7 +235,7 @@ export class ResponderSession {
   /** Counts and returns the rows that could be read. */
   #countSent(read: readonly (ShippedRow | null)[]): ShippedRow[] {
     const rows = read.filter((row) => row !== null)
-    const bytes = sum(rows.map(rowBytes))
+    const bytes = sumOf(rows, rowBytes)
     this.report.rowsSent += rows.length
     this.report.bytesSent += bytes
     if (bytes > 0) this.worker.charge(bytes)

@@ -1,8 +1,5 @@
 import type { Channel, Clock, TimerHandle, Timers } from '../../../core/ports.ts'
-import {
-  initiateSession,
-  type RunningSession
-} from '../../../repair/anti-entropy/initiator/initiator.ts'
+import { InitiatorSession } from '../../../repair/anti-entropy/initiator/initiator.ts'
 import type {
   InitiatorOptions,
   RequestOutcome
@@ -176,8 +173,10 @@ export class Pair {
     }
   }
 
-  start(order: Partial<SessionSpec> & { readonly partitions: readonly number[] }): RunningSession {
-    return initiateSession(this.#initiator, {
+  start(
+    order: Partial<SessionSpec> & { readonly partitions: readonly number[] }
+  ): InitiatorSession {
+    return new InitiatorSession(this.#initiator, {
       peer: 'n2',
       table: tableName,
       connectedSinceMs: 0,
