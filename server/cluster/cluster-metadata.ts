@@ -88,7 +88,7 @@ function decodeMetadata(bytes: Uint8Array): ClusterMetadata {
   const wire = decodeMessage(schema.ClusterMetadataSchema, bytes)
   const metadata = {
     members: new Map(wire.members.map((member) => [member.id, memberFrom(member)])),
-    id: wire.id === '' ? null : wire.id,
+    id: wire.id || null,
     layouts: decodeLayouts(wire.layouts),
     staged: wire.staged ? decodeStaged(wire.staged) : nothingStaged
   }

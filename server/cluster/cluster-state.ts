@@ -2,10 +2,9 @@ import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
 import { compareById } from '../../core/order.ts'
-import type { Log } from '../../core/ports.ts'
 import type { Layout } from '../../ring/layout.ts'
 import { hasFixedAddress, type Member, nextVersion } from '../../ring/member.ts'
-import { allPartitions, memberIn, type Ring, type RingOptions, ringOf } from '../../ring/ring.ts'
+import { allPartitions, memberIn, type Ring, ringOf } from '../../ring/ring.ts'
 import { firstGeneration, type Generation, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import { accessTokenKind, type TokenRecord } from './access/token-record.ts'
 import { Absentees } from './buckets/absentees.ts'
@@ -21,17 +20,11 @@ import {
 } from './buckets/bucket-record.ts'
 import { KnownGenerations } from './buckets/known-generations.ts'
 import { type ClusterMetadata, emptyMetadata, metadataKind } from './cluster-metadata.ts'
+import type { OwnSettings } from './own-record.ts'
 import { OwnRecord } from './own-record.ts'
 import type { GossipedTable } from './table/gossiped-table.ts'
 import { type EncodedRecord, isMetadata, type Records } from './table/records.ts'
 import { TableStanding } from './table/table-standing.ts'
-
-interface ClusterStateOptions {
-  readonly self: Omit<Member, 'version' | 'state'>
-  /** The settings of this node. The replication counts only until the cluster is founded. */
-  readonly ring: RingOptions
-  readonly log: Log
-}
 
 /** A node that gossips with this one. `clusterId` is the empty string if it belongs to no cluster. */
 interface Sender {
@@ -47,7 +40,7 @@ export class ClusterState {
   readonly buckets: Records<BucketRecord>
   readonly generations: KnownGenerations
   readonly tokens: Records<TokenRecord>
-  readonly #options: ClusterStateOptions
+  readonly #options: OwnSettings
   readonly #records: Records<ClusterMetadata>
   #metadata: ClusterMetadata
   #encoded: EncodedRecord
@@ -59,7 +52,7 @@ export class ClusterState {
   readonly #ownRecord: OwnRecord
   readonly #epochListeners: ((next: Ring, layouts: readonly Layout[]) => void)[] = []
 
-  constructor(options: ClusterStateOptions, table: GossipedTable) {
+  constructor(options: OwnSettings, table: GossipedTable) {
     this.table = table
     this.buckets = table.register(bucketKind)
     this.generations = new KnownGenerations(this.buckets)

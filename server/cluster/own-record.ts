@@ -7,8 +7,9 @@ import { type Ring, type RingOptions, targetOf } from '../../ring/ring.ts'
 import { describeReplication } from '../config/replicas-setting.ts'
 import type { ClusterMetadata } from './cluster-metadata.ts'
 
-interface Settings {
+export interface OwnSettings {
   readonly self: Omit<Member, 'version' | 'state'>
+  /** The replication counts only until the cluster is founded. */
   readonly ring: RingOptions
   readonly log: Log
 }
@@ -27,7 +28,7 @@ export const removedNotice =
 
 /** Keeps this node's member record in line with its settings, and warns of settings that the cluster overrules. */
 export class OwnRecord {
-  readonly #settings: Settings
+  readonly #settings: OwnSettings
   readonly #cluster: Cluster
   readonly #logged = new Set<string>()
   /** False for the first call, whose metadata comes from the disk and may be outdated. */
@@ -37,7 +38,7 @@ export class OwnRecord {
   /** Two empty nodes with one id would otherwise take the record from each other for ever. */
   #hasTakenRecord = false
 
-  constructor(settings: Settings, cluster: Cluster) {
+  constructor(settings: OwnSettings, cluster: Cluster) {
     this.#settings = settings
     this.#cluster = cluster
   }

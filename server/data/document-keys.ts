@@ -11,7 +11,6 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import { latestTimeOf, liveVersions, type Versions } from '../../storage/versions/version.ts'
 import { covers, incarnationOf, makeActor } from '../../storage/versions/version-vector.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { ReplicaCounts } from '../quorum/quorum.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
@@ -25,48 +24,23 @@ import {
   type PatchRequest,
   type RequestOptions,
   type SetRequest,
-  type StableView,
   type WriteReceipt,
   type WriteRequest
 } from './data-request.ts'
-import {
-  asShownAt,
-  checkConditions,
-  etagOfAll,
-  type QuorumAccess,
-  tombstone,
-  writeOf
-} from './quorum-access.ts'
+import { asShownAt, checkConditions, etagOfAll, tombstone, writeOf } from './quorum-access.ts'
+import { QuorumKeys } from './quorum-keys.ts'
 
 type ShownKey = Omit<KeyView, keyof ReplicaCounts>
 
 const noDocument: ShownKey = { state: 'none', siblings: [], context: null, etag: '' }
 
 /** Serves the documents of `crdt` buckets. */
-export class DocumentKeys implements KeyService {
-  readonly #context: CoordinatorContext
-  readonly #quorum: QuorumAccess
+export class DocumentKeys extends QuorumKeys implements KeyService {
   /**
    * Up to 256 patches share one version, and each gets the merged object, from this node or from a peer. Without this
    * memory, each of them would join the whole document again.
    */
   #lastShown: { readonly id: string; readonly shown: Promise<ShownKey> } | null = null
-
-  constructor(context: CoordinatorContext, quorum: QuorumAccess) {
-    this.#context = context
-    this.#quorum = quorum
-  }
-
-  async get(bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyView> {
-    const atLeast = this.#quorum.decodeContext(key, request)
-    return this.#viewOf(key, await this.#quorum.read(bucket, key, request, atLeast), request)
-  }
-
-  async getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView> {
-    const result = await this.#quorum.readStable(key, r, sloppy)
-    const view = await this.#viewOf(key, result, {})
-    return { view, versions: result.versions, isSloppy: result.isSloppy }
-  }
 
   put(bucket: string): Promise<WriteReceipt> {
     return Promise.reject(notADocument(bucket))
@@ -78,12 +52,12 @@ export class DocumentKeys implements KeyService {
 
   /** Imports a document as a patch. Two documents cannot be siblings, so `add` keeps a present one. */
   async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
-    const { clock, cluster } = this.#context
+    const { clock, cluster } = this.context
     const { siblings, ifPresent } = request
     if (siblings.some(({ contentType }) => contentType !== stateContentType))
       throw notADocument(bucket)
     const startedMs = clock.monotonic()
-    const found = await this.#quorum.readBeforeSet(bucket, key, request)
+    const found = await this.quorum.readBeforeSet(bucket, key, request)
     const nowMs = clock.now()
     const isPresent = liveVersions(found, nowMs).length > 0
     if (isPresent && ifPresent !== 'replace') return { outcome: 'kept', written: 0 }
@@ -98,22 +72,22 @@ export class DocumentKeys implements KeyService {
       imported: importOf(given, found, expiresAtMs)
     }))
     const terms = { ...request, returnObject: true }
-    await this.#quorum.coordinate(bucket, key, writeOfPatch(patch, found), terms, startedMs)
+    await this.quorum.coordinate(bucket, key, writeOfPatch(patch, found), terms, startedMs)
     return { outcome: 'written', written: 1 }
   }
 
   async patch(bucket: string, key: ObjectKey, request: PatchRequest): Promise<WriteReceipt> {
-    const { clock, cluster } = this.#context
+    const { clock, cluster } = this.context
     const { operations, ttlSeconds } = request
     const startedMs = clock.monotonic()
-    const seen = this.#quorum.decodeContext(key, request)
+    const seen = this.quorum.decodeContext(key, request)
     const found = await this.#readBeforePatch(bucket, key, request, seen)
     const removes = operations.some(isRemoval)
     // The state that was read is complete, and the context may have had no room for all of it.
     const isUnchanged =
       seen === null
         ? replacesChecked(request.conditions)
-        : found.length > 0 && sameHeads(seen, found)
+        : found.length > 0 && found.every(({ dot }) => covers(seen.context, dot))
     const observed =
       removes && isUnchanged
         ? await this.#inTurn(valueBytesOf(found), request, () =>
@@ -128,9 +102,9 @@ export class DocumentKeys implements KeyService {
     }
     const write = writeOfPatch(patch, found)
     const terms = { ...request, returnObject: true }
-    const result = await this.#quorum.coordinate(bucket, key, write, terms, startedMs)
+    const result = await this.quorum.coordinate(bucket, key, write, terms, startedMs)
     const { answered, asked, hinted, coordinator, expiresAtMs } = result
-    const view = await this.#viewOf(key, { ...result, versions: result.versions ?? [] }, request)
+    const view = await this.viewOf(key, { ...result, versions: result.versions ?? [] }, request)
     return {
       context: view.context ?? '',
       etag: view.etag || etagOf(result),
@@ -156,28 +130,27 @@ export class DocumentKeys implements KeyService {
     const { conditions, operations } = request
     if (conditions === undefined && !operations.some(isRemoval)) return []
     const read = (r: QuorumSpec | undefined) =>
-      this.#quorum.read(bucket, key, { ...request, r }, seen)
+      this.quorum.read(bucket, key, { ...request, r }, seen)
     try {
       const found = await read(request.r).catch((thrown: unknown) => {
         const isShort = AnnealError.from(thrown).code === 'quorum_unavailable'
         if (!isShort || request.r !== undefined || conditions !== undefined) throw thrown
-        return read(this.#quorum.writeQuorum(bucket, request))
+        return read(this.quorum.writeQuorum(bucket, request))
       })
-      if (conditions !== undefined)
-        checkConditions(request, await this.#viewOf(key, found, request))
+      if (conditions !== undefined) checkConditions(request, await this.viewOf(key, found, request))
       return found.versions
     } catch (thrown) {
       throw AnnealError.from(thrown).code === 'precondition_failed' ? thrown : notStored(thrown)
     }
   }
 
-  async #viewOf(
+  protected async viewOf(
     key: ObjectKey,
     { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy'>,
     request: RequestOptions
   ): Promise<KeyView> {
     const { asState = false } = request
-    const atMs = this.#context.clock.now()
+    const atMs = this.context.clock.now()
     const id = `${asState} ${versions.map(etagOf)} ${liveVersions(versions, atMs).length} ${key.id}`
     if (this.#lastShown?.id !== id) {
       const show = () => this.#show(key, versions, atMs, asState)
@@ -188,7 +161,7 @@ export class DocumentKeys implements KeyService {
 
   /** Runs work on states of `bytes` in its turn. They count as memory of the request meanwhile, so further reads wait. */
   async #inTurn<T>(bytes: number, request: RequestOptions, work: () => T): Promise<T> {
-    const { memory, documentTurns } = this.#context
+    const { memory, documentTurns } = this.context
     const waiting = memory.partOf(request.memory)
     waiting.resize(bytes)
     return documentTurns.run(bytes, () => {
@@ -204,7 +177,7 @@ export class DocumentKeys implements KeyService {
     const siblings = (version === null ? [] : [version])
       .map(asShownAt(atMs))
       .map((one) => (asState ? asExported(one, state) : one))
-    const context = encodeContext(this.#context.keys, key, {
+    const context = encodeContext(this.context.keys, key, {
       ...headsOf(versions),
       observed: observationOf(state)
     })
@@ -237,10 +210,6 @@ function headsOf(versions: Versions): ClientContext {
     dots.map(({ actor, counter }) => [makeActor(incarnationOf(actor), counter), counter])
   )
   return { context, headsOnly: true, timeMs: latestTimeOf(versions) }
-}
-
-function sameHeads({ context }: ClientContext, versions: Versions): boolean {
-  return versions.every(({ dot }) => covers(context, dot))
 }
 
 function notADocument(bucket: string): AnnealError {

@@ -3,10 +3,11 @@ import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Ballots } from '../paxos/ballots.ts'
 import { CommandRouter } from '../paxos/command-router.ts'
 import { OpenReads } from '../paxos/open-reads.ts'
-import type { CountBucketsRequest } from '../peers/codec/frames.ts'
+import type { CountBucketsRequest, ListKeysRequest } from '../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { countBuckets, type IsLacking, sumBucketSizes } from '../quorum/list/bucket-sizes.ts'
 import { Listings } from '../quorum/list/listings.ts'
+import { scanLocal } from '../quorum/list/local-scan.ts'
 import { quorumOf } from '../quorum/quorum.ts'
 import { isCutOff, memberShortage } from '../quorum/quorum-errors.ts'
 import { hintHoldersOf } from '../quorum/read/hint-holders.ts'
@@ -24,7 +25,6 @@ export type Requests = ReturnType<typeof openRequests>
 
 /** Assembles the parts that serve gets, puts, deletes and listings. */
 export function openRequests(context: CoordinatorContext, ballots: Ballots) {
-  const { config, cluster } = context
   const reads = new ReadCoordinator(context)
   const writes = new WriteCoordinator(context, reads)
   const commands = new CommandRouter({ ...context, ballots, openReads: new OpenReads() })
@@ -42,14 +42,13 @@ export function openRequests(context: CoordinatorContext, ballots: Ballots) {
     redisState: new RedisState(context),
     bucketSizes: (names: NameRange, isLacking: IsLacking) =>
       sumBucketSizes(context, names, isLacking),
+    listKeys: (request: ListKeysRequest, peer: string) => scanLocal(context, request, peer),
     countBuckets: (request: CountBucketsRequest, peer: string) =>
       countBuckets(context, request, peer),
     endDocument: (key: ObjectKey) => endDocument(context, quorum, key),
     inspectKey: (key: ObjectKey, localOnly: boolean) => inspectKey(context, key, localOnly),
-    defaultQuorum(name: 'r' | 'w', partition: number, region: string) {
-      const replicas = cluster.ring.replicas(partition)
-      return quorumOf(context, config.replication[name], partition, replicas, region)
-    },
+    defaultQuorum: (name: 'r' | 'w', partition: number, region: string) =>
+      quorumOf(context, context.config.replication[name], partition, region),
     hintHoldersOf: (partition: number) => hintHoldersOf(context, partition),
     isCutOff: () => isCutOff(context),
     shortage: () => memberShortage(context)

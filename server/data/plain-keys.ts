@@ -10,10 +10,8 @@ import {
   liveVersions,
   type Versions
 } from '../../storage/versions/version.ts'
-import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
-import type { WriteResult } from '../quorum/write/key-write.ts'
 import { type SetReceipt, siblingsToWrite } from '../quorum/write/set-siblings.ts'
 import { replacesChecked } from './conditions.ts'
 import {
@@ -23,7 +21,6 @@ import {
   type PutRequest,
   type RequestOptions,
   type SetRequest,
-  type StableView,
   type WriteReceipt,
   type WriteRequest
 } from './data-request.ts'
@@ -31,48 +28,30 @@ import {
   asShownAt,
   checkConditions,
   etagOfAll,
-  type QuorumAccess,
   superseding,
   tombstone,
   writeOf
 } from './quorum-access.ts'
+import { QuorumKeys } from './quorum-keys.ts'
 
 /** Serves the keys of `siblings` and `lww` buckets. */
-export class PlainKeys implements KeyService {
-  readonly #context: CoordinatorContext
-  readonly #quorum: QuorumAccess
-
-  constructor(context: CoordinatorContext, quorum: QuorumAccess) {
-    this.#context = context
-    this.#quorum = quorum
-  }
-
-  async get(bucket: string, key: ObjectKey, request: RequestOptions): Promise<KeyView> {
-    const atLeast = this.#quorum.decodeContext(key, request)
-    return this.#viewOf(key, await this.#quorum.read(bucket, key, request, atLeast))
-  }
-
-  async getStable(key: ObjectKey, r: QuorumSpec, sloppy: boolean): Promise<StableView> {
-    const result = await this.#quorum.readStable(key, r, sloppy)
-    return { view: this.#viewOf(key, result), versions: result.versions, isSloppy: result.isSloppy }
-  }
-
+export class PlainKeys extends QuorumKeys implements KeyService {
   put(bucket: string, key: ObjectKey, request: PutRequest): Promise<WriteReceipt> {
-    const seen = this.#quorum.decodeContext(key, request)
+    const seen = this.quorum.decodeContext(key, request)
     const ttlSeconds =
-      request.ttlSeconds ?? this.#context.cluster.propertiesOf(bucket).ttlSeconds ?? 0
+      request.ttlSeconds ?? this.context.cluster.propertiesOf(bucket).ttlSeconds ?? 0
     return this.#write(bucket, key, writeOf(request, ttlSeconds * 1000, seen), request)
   }
 
   delete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<WriteReceipt> {
-    const write = writeOf(tombstone, 0, this.#quorum.decodeContext(key, request))
+    const write = writeOf(tombstone, 0, this.quorum.decodeContext(key, request))
     return this.#write(bucket, key, write, request)
   }
 
   async set(bucket: string, key: ObjectKey, request: SetRequest): Promise<SetReceipt> {
-    const { cluster, clock } = this.#context
+    const { cluster, clock } = this.context
     const startedMs = clock.monotonic()
-    const versions = await this.#quorum.readBeforeSet(bucket, key, request)
+    const versions = await this.quorum.readBeforeSet(bucket, key, request)
     const nowMs = clock.now()
     const held = liveVersions(versions, nowMs)
     const { ttlSeconds } = cluster.propertiesOf(bucket)
@@ -93,12 +72,17 @@ export class PlainKeys implements KeyService {
       siblings,
       coversAllHeld: isReplacing
     }
-    await this.#quorum.coordinate(bucket, key, superseding(write, seen), request, startedMs)
+    await this.quorum.coordinate(bucket, key, superseding(write, seen), request, startedMs)
     return { outcome: 'written', written: 1 + siblings.length }
   }
 
-  async #write(bucket: string, key: ObjectKey, given: Write, request: WriteRequest) {
-    const startedMs = this.#context.clock.monotonic()
+  async #write(
+    bucket: string,
+    key: ObjectKey,
+    given: Write,
+    request: WriteRequest
+  ): Promise<WriteReceipt> {
+    const startedMs = this.context.clock.monotonic()
     let write = given
     if (request.conditions !== undefined) {
       write = await this.#checkPrecondition(bucket, key, given, request)
@@ -106,16 +90,19 @@ export class PlainKeys implements KeyService {
       const found = await this.#readForDelete(bucket, key, request)
       write = { ...superseding(given, found), coversAllHeld: true }
     }
-    return this.#receiptOf(
-      key,
-      await this.#quorum.coordinate(bucket, key, write, request, startedMs)
-    )
+    const result = await this.quorum.coordinate(bucket, key, write, request, startedMs)
+    const { answered, asked, hinted, coordinator, versions, expiresAtMs } = result
+    const { context, headsOnly, contextTimeMs: timeMs } = result
+    const token = this.#encodeContext(key, { context, headsOnly, timeMs })
+    const view = versions && this.viewOf(key, { versions, answered, asked, hinted })
+    const etag = etagOf(result)
+    return { context: token, etag, expiresAtMs, coordinator, answered, asked, hinted, view }
   }
 
   /** Returns the write to apply, or throws if the precondition fails. */
   async #checkPrecondition(bucket: string, key: ObjectKey, write: Write, request: WriteRequest) {
-    const found = await this.#quorum.readBeforeWrite(bucket, key, request)
-    checkConditions(request, this.#viewOf(key, found))
+    const found = await this.quorum.readBeforeWrite(bucket, key, request)
+    checkConditions(request, this.viewOf(key, found))
     const replaces = replacesChecked(request.conditions)
     if (request.context !== undefined || (write.value !== null && !replaces)) return write
     // A delete that names a version must not remove versions that the check did not see.
@@ -129,7 +116,7 @@ export class PlainKeys implements KeyService {
    */
   async #readForDelete(bucket: string, key: ObjectKey, request: WriteRequest): Promise<Versions> {
     const r = this.#deleteReadQuorum(bucket, request)
-    const found = await this.#quorum.readBeforeWrite(bucket, key, { ...request, r })
+    const found = await this.quorum.readBeforeWrite(bucket, key, { ...request, r })
     const { versions, isSloppy, answered, hinted, asked } = found
     if (versions.length > 0 || !isSloppy || modeOf(key) === 'lww') return versions
     const message =
@@ -140,10 +127,10 @@ export class PlainKeys implements KeyService {
 
   /** A read of one replica may be answered by the coordinator alone. The write needs `w` replicas anyway. */
   #deleteReadQuorum(bucket: string, request: RequestOptions): QuorumSpec {
-    const r = this.#quorum.readQuorum(bucket, request)
+    const r = this.quorum.readQuorum(bucket, request)
     if (r !== 1 && r !== 'one') return r
-    const w = this.#quorum.writeQuorum(bucket, request)
-    const replicas = replicaCount(this.#context.cluster.ring.replication)
+    const w = this.quorum.writeQuorum(bucket, request)
+    const replicas = replicaCount(this.context.cluster.ring.replication)
     // The write reports a `w` that is out of range.
     return typeof w === 'number' && (w < 1 || w > replicas) ? r : w
   }
@@ -153,25 +140,16 @@ export class PlainKeys implements KeyService {
    * by an unconfirmed time is excluded: the client never saw it, and the time may be wrong.
    */
   #seenByClient(versions: Versions): Versions {
-    const { clock } = this.#context
+    const { clock } = this.context
     if (clock.isAgreed) return versions
     return versions.filter((version) => version.tombstone || isLive(version, clock.now()))
   }
 
-  #receiptOf(key: ObjectKey, result: WriteResult): WriteReceipt {
-    const { answered, asked, hinted, coordinator, versions, expiresAtMs } = result
-    const { context, headsOnly, contextTimeMs: timeMs } = result
-    const token = this.#encodeContext(key, { context, headsOnly, timeMs })
-    const view = versions && this.#viewOf(key, { versions, answered, asked, hinted })
-    const etag = etagOf(result)
-    return { context: token, etag, expiresAtMs, coordinator, answered, asked, hinted, view }
-  }
-
-  #viewOf(
+  protected viewOf(
     key: ObjectKey,
     { versions, answered, asked, hinted }: Omit<KeyReadResult, 'isSloppy'>
   ): KeyView {
-    const { clock, contextEntriesMax } = this.#context
+    const { clock, contextEntriesMax } = this.context
     const nowMs = clock.now()
     const siblings = liveVersions(versions, nowMs).map(asShownAt(nowMs))
     const state = siblings.length > 0 ? 'found' : versions.length > 0 ? 'deleted' : 'none'
@@ -190,7 +168,7 @@ export class PlainKeys implements KeyService {
   #encodeContext(key: ObjectKey, seen: ClientContext): string {
     const dropsHistory = seen.headsOnly && modeOf(key) === 'lww'
     return encodeContext(
-      this.#context.keys,
+      this.context.keys,
       key,
       dropsHistory ? { ...seen, headsOnly: false } : seen
     )

@@ -18,7 +18,7 @@ import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
 import { type ClientContext, decodeContext } from '../quorum/signed-context.ts'
 import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
-import { isStartedTooLate, notStored, timedOutBeforeStart } from '../quorum/write/write-errors.ts'
+import { isRefusal, notStored, timedOutBeforeStart } from '../quorum/write/write-errors.ts'
 import { unmetCondition } from './conditions.ts'
 import {
   etagOf,
@@ -60,7 +60,7 @@ export class QuorumAccess {
     const { http, replication } = this.#context.config
     const { timeoutMs = http.defaultTimeoutMs, sloppy = replication.sloppy } = request
     const r = this.readQuorum(bucket, request)
-    const { memory, caller } = request
+    const { memory, caller, trace } = request
     const isDefaultTimeout = request.timeoutMs === undefined
     return this.#reads.read(key, {
       r,
@@ -70,7 +70,7 @@ export class QuorumAccess {
       atLeast,
       memory,
       caller,
-      trace: request.trace
+      trace
     })
   }
 
@@ -115,7 +115,8 @@ export class QuorumAccess {
       } catch (thrown) {
         // Most clients are still waiting after a process pause, so check again and retry once.
         const hasTime = clock.monotonic() - startedMs < timeoutMs
-        if (isRetry || !hasTime || !isStartedTooLate(thrown)) throw thrown
+        const isTooLate = isRefusal(thrown) && AnnealError.from(thrown).code === 'overloaded'
+        if (isRetry || !hasTime || !isTooLate) throw thrown
       }
     }
   }

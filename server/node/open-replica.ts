@@ -55,7 +55,7 @@ export async function openReplica(core: NodeCore) {
     checkRows: (key) => core.keeper.check(key)
   })
   const facts = new WatermarkFacts(watermarks, standings)
-  const local = new LocalReplica({ store: core.store, ingest })
+  const local = new LocalReplica(core.store, ingest)
   return {
     watermarks,
     ballots,

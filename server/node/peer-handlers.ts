@@ -72,7 +72,7 @@ export function peerHandlersOf(
     settleStamp: (request) => node.requests.writes.witness.answer(request),
     storeHint: (request) => afterBacklog(node, request, () => replica.storeHint(request)),
     inspect: ({ bucket, key }) => node.replica.local.inspect(keyOf(bucket, key)),
-    listKeys: (request, { nodeId }) => node.requests.listings.answer(request, nodeId),
+    listKeys: (request, { nodeId }) => node.requests.listKeys(request, nodeId),
     redisState: (request) => node.requests.redisState.answer(request),
     countBuckets: (request, { nodeId }) => node.requests.countBuckets(request, nodeId),
     ...watchHandlersOf(node),

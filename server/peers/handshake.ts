@@ -116,7 +116,7 @@ export class DialerHandshake {
     const agreed = agree(cluster, self, peer)
     if ('kind' in agreed) return agreed
     if (!equalDigests(theirProof, prove(keys, 'acceptor', self, peer)))
-      return wrongSecret(self, peer)
+      return wrongSecret(peer, `node ${self.nodeId}`)
     const misplaced = wrongAddressReason(cluster, peer)
     if (misplaced !== null) return refuse('address', misplaced)
     const foreign = foreignSeedReason(cluster, self, peer)
@@ -171,7 +171,8 @@ export class AcceptorHandshake {
   #onProof({ peer, version }: AgreedPeer, theirProof: Uint8Array): HandshakeOutcome {
     const { keys, clock } = this.#options
     const self = this.greeting
-    if (!equalDigests(theirProof, prove(keys, 'dialer', peer, self))) return wrongSecret(self, peer)
+    if (!equalDigests(theirProof, prove(keys, 'dialer', peer, self)))
+      return wrongSecret(peer, `node ${self.nodeId}`)
     const clockMs = clock.monotonic()
     const send = encodeHandshake({ case: 'accepted', value: { clockMs } })
     return { kind: 'ready', send, peer, version, acceptorClockMs: clockMs }
@@ -240,12 +241,11 @@ function refuseStranger(self: Greeting, peer: Greeting): Refusal {
     const problem = `${describeVersions(peer)}, and the node that it dialed does not`
     return refuse('protocol', `${problem}: run the same release on both`)
   }
-  const problem = `the secret of node ${peer.nodeId} is not the secret of the node that it dialed`
-  return refuse('secret', `${problem}: give both the same cluster.secret`)
+  return wrongSecret(peer, 'the node that it dialed')
 }
 
-function wrongSecret(self: Greeting, peer: Greeting): HandshakeOutcome {
-  const problem = `the secret of node ${peer.nodeId} is not the secret of node ${self.nodeId}`
+function wrongSecret(peer: Greeting, other: string): Refusal {
+  const problem = `the secret of node ${peer.nodeId} is not the secret of ${other}`
   return refuse('secret', `${problem}: give both the same cluster.secret`)
 }
 

@@ -17,11 +17,6 @@ export function quorumTimeout(
   return new AnnealError('timeout', message, { ...numbers })
 }
 
-export function readOverloaded(numbers: QuorumNumbers): AnnealError {
-  const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the read needs answered, because a node is overloaded or short of memory; try again in a second`
-  return new AnnealError('overloaded', message, { ...numbers })
-}
-
 /**
  * Builds the error of a read that cannot reach its quorum. It names the replicas that are down, and the replicas in
  * `behind`, which refuse reads.
@@ -118,7 +113,7 @@ export function isCutOff(context: CoordinatorContext): boolean {
   const { ring } = context.cluster
   const spec = context.config.replication.w === 'local_quorum' ? 'local_quorum' : 'quorum'
   const served = allPartitions(ring).filter((partition) =>
-    isMetBy(quorumOf(context, spec, partition, ring.replicas(partition)), context.isUp)
+    isMetBy(quorumOf(context, spec, partition), context.isUp)
   )
   return served.length < ring.partitions / 2
 }
@@ -128,9 +123,8 @@ export function memberShortage(context: CoordinatorContext): string | null {
   const { config, cluster } = context
   if (cluster.id === null) return null
   // Every partition has the same number of replicas.
-  const holders = cluster.ring.replicas(0)
   const missed = (['r', 'w'] as const)
-    .flatMap((name) => quorumOf(context, config.replication[name], 0, holders))
+    .flatMap((name) => quorumOf(context, config.replication[name], 0))
     .find(({ replicas, needed }) => replicas.length < needed)
   if (missed === undefined) return null
   const { replicas, needed } = missed

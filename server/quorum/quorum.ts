@@ -1,7 +1,7 @@
 import { AnnealError } from '../../core/errors.ts'
 import { type Placement, regionIn } from '../../ring/layout.ts'
 import { majority, type Quorum, type ReplicaFilter } from '../../ring/quorum.ts'
-import { type QuorumSpec, type Replication, replicaCount } from '../../ring/replication.ts'
+import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import { isQuorumSpec } from '../cluster/buckets/bucket-record.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 
@@ -37,11 +37,16 @@ export function resolveQuorum(
   parameter: 'r' | 'w',
   spec: QuorumSpec,
   partition: number,
-  replicas: readonly string[],
   localRegion?: string
 ): Quorum {
-  checkQuorum(parameter, spec, context.cluster.ring.replication)
-  return quorumOf(context, spec, partition, replicas, localRegion)
+  if (typeof spec === 'number') {
+    const total = replicaCount(context.cluster.ring.replication)
+    if (!(spec >= 1 && spec <= total)) {
+      const message = `${parameter} is ${spec}, and a key has ${total} replicas: give a number from 1 to ${total}`
+      throw new AnnealError('bad_parameter', message, { parameter })
+    }
+  }
+  return quorumOf(context, spec, partition, localRegion)
 }
 
 /** Like `resolveQuorum`, but a number above N gives a quorum that cannot be met. A membership change can lower N. */
@@ -49,10 +54,10 @@ export function quorumOf(
   context: QuorumContext,
   spec: QuorumSpec,
   partition: number,
-  replicas: readonly string[],
   localRegion = context.regionOf(context.selfId)
 ): Quorum {
   const { inForce } = context.cluster.ring
+  const replicas = context.cluster.ring.replicas(partition)
   const [oldest, next] = inForce
   if (oldest && !next) return groupsOf(oldest, spec, replicas, localRegion)
   return inForce.flatMap((layout, i) => {
@@ -73,15 +78,6 @@ export function parseQuorum(text: string): QuorumSpec {
   const spec = /^\d+$/.test(text) ? Number(text) : text
   if (isQuorumSpec(spec)) return spec
   throw new AnnealError('bad_parameter', `"${text}" is not a quorum`)
-}
-
-/** Checks a quorum against the number of replicas. Errors: `bad_parameter` for a number outside 1 to N. */
-function checkQuorum(parameter: 'r' | 'w', spec: QuorumSpec, replication: Replication): void {
-  if (typeof spec !== 'number') return
-  const total = replicaCount(replication)
-  if (spec >= 1 && spec <= total) return
-  const message = `${parameter} is ${spec}, and a key has ${total} replicas: give a number from 1 to ${total}`
-  throw new AnnealError('bad_parameter', message, { parameter })
 }
 
 /** The quorum over the replicas of one layout. In a region that has none of them, `local_quorum` is `quorum`. */
@@ -118,4 +114,8 @@ export function shortfall(
   }))
   const [first = { needed: 0, answered: 0, asked: 0 }] = numbers
   return numbers.find((group) => group.answered < group.needed) ?? first
+}
+
+export function isInQuorum(quorum: Quorum, id: string): boolean {
+  return quorum.some(({ replicas }) => replicas.includes(id))
 }

@@ -46,6 +46,7 @@ export interface AntiEntropyReplicaOptions {
   readonly standings: Pick<Standings, 'standingOf' | 'may'>
   /** Returns the error for writes of this kind, or null if the node accepts them. */
   readonly writesRefused: (kind: WriteKind) => AnnealError | null
+  /** Ends a wait if the disk is full. A session that waited for space would keep the peer's partitions locked. */
   readonly disk: Pick<DiskWatch, 'unlessFull'>
   /** See `SessionReplica`. */
   readonly graceMs: number
@@ -200,20 +201,15 @@ export class AntiEntropyReplica implements SessionReplica {
     const { store } = this.options
     if (store.throttle?.isSlowing) await store.throttle.yieldToClients(sumOf(rows, rowBytes))
     if (store.pendingBytes > pendingBytesMax || !store.hasRoom)
-      await this.#unlessFull(store.written())
+      await this.options.disk.unlessFull(store.written())
   }
 
   quarantine(key: ObjectKey, dots: readonly Dot[]): Promise<void> {
-    return this.#unlessFull(this.options.ingest.quarantine(key, dots))
+    return this.options.disk.unlessFull(this.options.ingest.quarantine(key, dots))
   }
 
   sync(): Promise<void> {
-    return this.#unlessFull(this.options.store.sync())
-  }
-
-  /** Rejects if the disk is full. A session that waited for space would keep the peer's partitions locked. */
-  #unlessFull(written: Promise<void>): Promise<void> {
-    return this.options.disk.unlessFull(written)
+    return this.options.disk.unlessFull(this.options.store.sync())
   }
 
   offers(partitions: readonly number[], peer: string): readonly FactOffer[] {

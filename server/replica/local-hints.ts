@@ -1,5 +1,6 @@
 import { mark } from '../../core/coverage-marks.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import type { Log } from '../../core/ports.ts'
 import type { HintPeriod } from '../../storage/hints/hint-places.ts'
 import type { HintStore } from '../../storage/hints/hint-store.ts'
@@ -94,8 +95,7 @@ export class LocalHints {
       const period = hints.places.periodOf(target, partitionOf(key))
       if (period === null) return null
       mark('a hint is announced before it counts')
-      if (!this.#announcements.has(period)) this.#announcements.set(period, announce())
-      return this.#announcements.get(period)
+      return getOrCreate(this.#announcements, period, announce)
     })
     await durable
     await Promise.all(announcements)

@@ -3,7 +3,7 @@ import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import type { ShippedRow } from '../../repair/anti-entropy/session-replica.ts'
 import type { Ingest } from '../../repair/ingest/ingest.ts'
-import { DamagedRowError } from '../../storage/rows/damage.ts'
+import { DamagedRowError, unlessDamaged } from '../../storage/rows/damage.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import type { Row } from '../../storage/rows/row-codec.ts'
 import { type Needs, rowOnly } from '../../storage/rows/row-loader.ts'
@@ -18,11 +18,6 @@ import type { Versions } from '../../storage/versions/version.ts'
 import { kindOfIngest, type WriteKind } from '../../storage/versions/write-kind.ts'
 import type { Inspected } from '../peers/codec/frames.ts'
 
-interface LocalReplicaOptions {
-  readonly store: Store
-  readonly ingest: Ingest
-}
-
 /** A client's write that its coordinator has applied and queued for the disk. */
 export interface StagedWrite {
   readonly result: AppliedWrite
@@ -36,10 +31,12 @@ export type CreateVersion = (held: Held) => AppliedWrite
 
 /** Applies client writes and incoming objects to this node's rows. */
 export class LocalReplica {
-  readonly #options: LocalReplicaOptions
+  readonly #store: Store
+  readonly #ingest: Ingest
 
-  constructor(options: LocalReplicaOptions) {
-    this.#options = options
+  constructor(store: Store, ingest: Ingest) {
+    this.#store = store
+    this.#ingest = ingest
   }
 
   /**
@@ -53,7 +50,7 @@ export class LocalReplica {
     create: CreateVersion,
     hintsFor?: (merged: Versions) => readonly SystemRowChange[]
   ): StagedWrite {
-    const { store } = this.#options
+    const store = this.#store
     const apply = (row: Pick<Row, 'versions' | 'localActor'> | null): Change<AppliedWrite> => {
       // Large values are loaded first, so that a damaged one throws before a dot is generated.
       const held = row && {
@@ -77,10 +74,9 @@ export class LocalReplica {
    * Errors: throws or rejects with `overloaded` or the store's failure.
    */
   receive(key: ObjectKey, versions: Versions, sender: string | null, encoded?: Uint8Array) {
-    const { store, ingest } = this.#options
-    beforeIngest(store, versions)
-    return store.withRows(key, needsToReceive(versions), () =>
-      ingest.receive(key, versions, sender, encoded)
+    beforeIngest(this.#store, versions)
+    return this.#store.withRows(key, needsToReceive(versions), () =>
+      this.#ingest.receive(key, versions, sender, encoded)
     )
   }
 
@@ -96,8 +92,8 @@ export class LocalReplica {
   /** As `receive`, but for a loaded row, and returns as soon as the object is staged. Errors: also DecodeError. */
   takeBytes({ key, object, isStreamed }: ShippedRow, sender: string, isWanted: () => boolean) {
     const versions = decodeForeignObject(object, isStreamed)
-    beforeIngest(this.#options.store, versions)
-    return this.#options.ingest.take(key, versions, sender, object, isWanted)
+    beforeIngest(this.#store, versions)
+    return this.#ingest.take(key, versions, sender, object, isWanted)
   }
 
   /** Whether a peer's object would add a value or only delete. The row must be loaded. Errors: DecodeError. */
@@ -108,7 +104,7 @@ export class LocalReplica {
   }
 
   inspect(key: ObjectKey): Inspected | Promise<Inspected> {
-    return this.#options.store.withRows(key, rowOnly, (): Inspected => {
+    return this.#store.withRows(key, rowOnly, (): Inspected => {
       const row = this.#row(key)
       if (typeof row === 'string') return { kind: 'inspected', state: row, object: noBytes }
       return { kind: 'inspected', state: 'ok', object: row.objectBytes }
@@ -118,18 +114,13 @@ export class LocalReplica {
   /** Quarantines the versions that a peer's acknowledgement reported as resurrected. */
   quarantine(key: ObjectKey, encodedDots: Uint8Array): void {
     if (encodedDots.length === 0) return
-    const quarantine = async () => this.#options.ingest.quarantine(key, decodeDots(encodedDots))
+    const quarantine = async () => this.#ingest.quarantine(key, decodeDots(encodedDots))
     // After a failure, the next anti-entropy session finds the same versions again.
     quarantine().catch(() => {})
   }
 
   #row(key: ObjectKey): Row | 'missing' | 'damaged' {
-    try {
-      return this.#options.store.read(key) ?? 'missing'
-    } catch (thrown) {
-      if (thrown instanceof DamagedRowError) return 'damaged'
-      throw thrown
-    }
+    return unlessDamaged(() => this.#store.read(key) ?? 'missing') ?? 'damaged'
   }
 }
 

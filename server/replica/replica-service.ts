@@ -123,9 +123,8 @@ export class ReplicaService {
 
   /** Votes in a peer check. */
   async vote(request: PeerCheckRequest): Promise<Response> {
-    const { ingest } = this.#parts
     const key = keyOf(request.bucket, request.key)
-    const { votes, floor } = await ingest.witness.votesForPeer(
+    const { votes, floor } = await this.#parts.ingest.witness.votesForPeer(
       key,
       decodeDots(request.dots),
       request.ballot

@@ -174,9 +174,7 @@ export class Subscriptions {
     this.#ring = ring
     const name = nodes.toSorted().join(' ')
     const isMetIn = (partition: number) =>
-      isMetBy(quorumOf(context, watchQuorum, partition, ring.replicas(partition)), (id) =>
-        nodes.includes(id)
-      )
+      isMetBy(quorumOf(context, watchQuorum, partition), (id) => nodes.includes(id))
     return getOrCreate(this.#quorums, name, () => allPartitions(ring).every(isMetIn))
   }
 

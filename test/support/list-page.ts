@@ -1,5 +1,5 @@
 import type { Node } from '../../server/node/node.ts'
-import type { ListingOptions } from '../../server/quorum/list/listings.ts'
+import type { ListingOptions } from '../../server/quorum/list/listing-round.ts'
 import { afterPrefix, keysAfter } from '../../storage/rows/key-index.ts'
 
 /** The parameters of `GET /kv/{bucket}`. `after` is the `last` of the previous page. */

@@ -3,7 +3,6 @@ import {
   bucketNameOf,
   bucketTypes,
   compareGenerations,
-  type Generation,
   type Generations,
   parseStoredBucket
 } from '../../../storage/rows/stored-bucket.ts'
@@ -43,7 +42,11 @@ export class KnownGenerations implements Generations {
     // A generation with the same number and a later type drops its rival, so the type counts too.
     this.#dropVersion ??= this.#records
       .values()
-      .reduce((sum, record) => sum + ordinalOf(generationIn(record)), 0)
+      .map(generationIn)
+      .reduce(
+        (sum, { number, type }) => sum + number * bucketTypes.length + bucketTypes.indexOf(type),
+        0
+      )
     return this.#dropVersion
   }
 
@@ -65,8 +68,4 @@ export class KnownGenerations implements Generations {
       throw thrown
     }
   }
-}
-
-function ordinalOf({ number, type }: Generation): number {
-  return number * bucketTypes.length + bucketTypes.indexOf(type)
 }

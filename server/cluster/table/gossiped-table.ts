@@ -3,7 +3,7 @@ import { ByteWriter, equalBytes, noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { digestBytes, hash128 } from '../../../core/hash.ts'
 import { keyBytesCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
-import { compareByKey } from '../../../core/order.ts'
+import { sortedByKey } from '../../../core/order.ts'
 import { type EncodedRecord, metadataKindName, type RecordKind, Records } from './records.ts'
 
 /** Where the table keeps its rows. The id of a row is `kind/key`. */
@@ -34,7 +34,6 @@ export const metadataId = idOf(metadataKindName, '')
 export class GossipedTable {
   readonly #storage: TableStorage
   readonly #kinds = new Map<string, Records<unknown>>()
-  readonly #quietKinds = new Set<string>()
   readonly #groups = new Map<number, Group>()
   /** The stored rows of the kinds that are not registered yet. */
   readonly #unclaimed: Map<string, Uint8Array>
@@ -51,9 +50,12 @@ export class GossipedTable {
   /** Adds a kind, with its stored records. Every kind must be registered before the node listens to its peers. */
   register<Value>(kind: RecordKind<Value>): Records<Value> {
     assert(!this.#kinds.has(kind.name), 'a kind of record is registered once')
-    if (kind.isQuiet) this.#quietKinds.add(kind.name)
     const prefix = idOf(kind.name, '')
     const stored = new Map<string, Value>()
+    const records: Records<Value> = new Records(kind, stored, (changes) =>
+      this.#commit(records, changes)
+    )
+    this.#kinds.set(kind.name, records)
     for (const [id, value] of this.#unclaimed) {
       if (!id.startsWith(prefix)) continue
       const key = id.slice(prefix.length)
@@ -61,10 +63,6 @@ export class GossipedTable {
       this.#index(kind.name, key, value)
       this.#unclaimed.delete(id)
     }
-    const records: Records<Value> = new Records(kind, stored, (changes) =>
-      this.#commit(records, changes)
-    )
-    this.#kinds.set(kind.name, records)
     return records
   }
 
@@ -136,7 +134,7 @@ export class GossipedTable {
     const theirs = decodeGroupDigests(groupDigests)
     const records: EncodedRecord[] = []
     let room = pageBytes
-    for (const [number, group] of this.#sortedGroups()) {
+    for (const [number, group] of sortedByKey(this.#groups)) {
       const prefix = number.toString(16).padStart(2, '0')
       if (prefix < after.slice(0, 2)) continue
       if (equalBytes(group.digest, theirs.get(number) ?? noBytes)) continue
@@ -188,16 +186,12 @@ export class GossipedTable {
   }
 
   #groupOf(kind: string, id: string): number {
-    return this.#quietKinds.has(kind) ? quietGroup : groupOf(id)
-  }
-
-  #sortedGroups(): [number, Group][] {
-    return [...this.#groups].sort(([a], [b]) => a - b)
+    return this.#kinds.get(kind)?.kind.isQuiet ? quietGroup : groupOf(id)
   }
 
   #digested() {
     if (this.#digests !== null) return this.#digests
-    const parts = this.#sortedGroups().flatMap(([number, { digest }]) => [
+    const parts = sortedByKey(this.#groups).flatMap(([number, { digest }]) => [
       Uint8Array.of(number),
       digest
     ])
@@ -238,7 +232,7 @@ class Group {
   }
 
   sorted(): [string, EncodedRecord][] {
-    return [...this.#records].sort(compareByKey)
+    return sortedByKey(this.#records)
   }
 }
 

@@ -1,5 +1,5 @@
 import { equalBytes } from '../../../core/bytes.ts'
-import { compareByKey } from '../../../core/order.ts'
+import { sortedByKey } from '../../../core/order.ts'
 
 /** Describes one kind of record to the gossiped table: its limits, its encoding and its merge. */
 export interface RecordKind<Value> {
@@ -81,7 +81,7 @@ export class Records<Value> implements Iterable<readonly [string, Value]> {
   }
 
   [Symbol.iterator](): Iterator<readonly [string, Value]> {
-    this.#sorted ??= [...this.#values].sort(compareByKey)
+    this.#sorted ??= sortedByKey(this.#values)
     return this.#sorted.values()
   }
 

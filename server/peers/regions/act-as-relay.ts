@@ -30,30 +30,34 @@ export function actAsRelay(
   handleHere: RequestHandler
 ): Promise<Relayed> {
   const { bucket, key, object, synced, receivers, lingerMs } = request
-  checkReceivers(request)
+  const { size } = new Set(receivers.map(({ node }) => node))
+  if (size === 0 || size > receiversMax || size < receivers.length)
+    throw new DecodeError(`a relay needs 1 to ${receiversMax} distinct receivers`)
   // The receivers must know the original sender, because a peer check does not count its vote as a witness.
   const write = { kind: 'replicate', bucket, key, object, synced, sender: origin.nodeId } as const
   const timeoutMs = Math.min(request.timeoutMs, timeoutMsMax)
   const startedMs = clock.monotonic()
   const { promise, resolve } = Promise.withResolvers<Relayed>()
-  const tally = { stored: 0, acknowledged: 0, answered: 0 }
+  let stored = 0
+  let acknowledged = 0
+  let answered = 0
   let timer: TimerHandle | null = null
   const cancellation = new Cancellation()
   const stragglers = origin.memory.part()
   const answer = () => {
     timers.clear(timer)
-    stragglers.resize(tally.answered < receivers.length ? object.length : 0)
+    stragglers.resize(answered < receivers.length ? object.length : 0)
     stragglers.waitForClient(() => cancellation.cancel())
-    resolve({ kind: 'relayed', stored: tally.stored })
+    resolve({ kind: 'relayed', stored })
   }
   const count = (index: number, outcome: Outcome) => {
     // The sender must hear of quarantined versions, so it has to ask that receiver itself.
     if (outcome.kind === 'acknowledged' && outcome.quarantined.length === 0) {
-      tally.stored |= 1 << index
-      tally.acknowledged++
+      stored |= 1 << index
+      acknowledged++
     }
-    if (++tally.answered === receivers.length) answer()
-    else if (request.awaited && 2 * tally.acknowledged > receivers.length) {
+    if (++answered === receivers.length) answer()
+    else if (request.awaited && 2 * acknowledged > receivers.length) {
       timer ??= timers.set(answer, Math.max(stragglerMsMin, clock.monotonic() - startedMs))
     }
   }
@@ -70,10 +74,4 @@ export function actAsRelay(
       })
   })
   return promise
-}
-
-function checkReceivers({ receivers }: RelayRequest): void {
-  const { size } = new Set(receivers.map(({ node }) => node))
-  if (size > 0 && size <= receiversMax && size === receivers.length) return
-  throw new DecodeError(`a relay needs 1 to ${receiversMax} distinct receivers`)
 }

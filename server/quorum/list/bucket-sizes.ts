@@ -1,6 +1,7 @@
 import { asBuffer, compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
 import { listLimitMax } from '../../../core/limits.ts'
 import { logIfBug } from '../../../core/log-if-bug.ts'
+import { allPartitions } from '../../../ring/ring.ts'
 import type { NameRange } from '../../../storage/counts/bucket-counts.ts'
 import { addCount, type Count, noCount } from '../../../storage/counts/count-table.ts'
 import { bucketNameOf, nameBytesOf } from '../../../storage/rows/stored-bucket.ts'
@@ -35,7 +36,7 @@ export async function sumBucketSizes(
   const failed = new Set<string>()
   /** For each partition that is not counted yet, the replicas that were not asked. */
   const spares = new Map<number, string[]>()
-  for (let partition = 0; partition < ring.partitions; partition++) {
+  for (const partition of allPartitions(ring)) {
     const costOf = (id: string) => 2 * Number(slowPeers.has(id)) + Number(isLacking(id, partition))
     const running = ring.replicas(partition).filter(isUp)
     spares.set(

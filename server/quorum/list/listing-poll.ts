@@ -3,6 +3,7 @@
 import { isMetBy, type Quorum, type ReplicaFilter } from '../../../ring/quorum.ts'
 import type { KeysListed } from '../../peers/codec/frames.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
+import { isInQuorum } from '../quorum.ts'
 import { servedAfterLoss } from './local-scan.ts'
 
 /** The nodes that a round of a listing asks for one partition. */
@@ -69,10 +70,6 @@ export function quorumAnswersOf(part: PartitionPlan, poll: ListingPoll): KeysLis
   return (suffices && !hasLoss ? listed.filter(isInformed) : listed).flatMap(
     (id) => listedBy(poll, id, part) ?? []
   )
-}
-
-export function isInQuorum(quorum: Quorum, id: string): boolean {
-  return quorum.some(({ replicas }) => replicas.includes(id))
 }
 
 /** Returns a node's answer, or null if the node has not listed the partition. */

@@ -12,30 +12,41 @@ import type { KeyRange } from '../../../storage/rows/key-index.ts'
 import type { KeysListed, ListKeysRequest } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { mergeMetadataWith, type ReadFailure, readFailureOf } from '../peer-outcome.ts'
-import { resolveQuorum, shortfall } from '../quorum.ts'
+import { isInQuorum, resolveQuorum, shortfall } from '../quorum.ts'
 import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
 import { hintHoldersOf, maySkipHolder, patienceMsFor } from '../read/hint-holders.ts'
 import { Fallbacks } from '../sloppy-quorum.ts'
 import {
   awaitsIntact,
-  isInQuorum,
   isPollMet,
   type ListingPoll,
   listedBy,
   type PartitionPlan,
   quorumAnswersOf
 } from './listing-poll.ts'
+
 import { isInRange, scanLocal } from './local-scan.ts'
 
-export interface ListingRoundRequest {
-  readonly range: KeyRange
-  /** The number of keys that the page still lacks. */
-  readonly limit: number
-  readonly withDead: boolean
+export interface ListingOptions {
   readonly r: QuorumSpec
-  /** Nodes that count as unreachable. */
-  readonly without?: readonly string[]
+  /** Whether fallbacks may count for unreachable replicas. */
+  readonly sloppy: boolean
+  /** The time limit of one page. */
   readonly timeoutMs: number
+  /** Nodes that do not count towards the quorum. */
+  readonly without?: readonly string[]
+}
+
+export interface PageRequest extends ListingOptions {
+  readonly range: KeyRange
+  /** From 1 to `listLimitMax`. */
+  readonly limit: number
+  /** Includes the keys that have only tombstones or expired values, and fills in the `versions` of all keys. */
+  readonly withDead: boolean
+}
+
+/** `limit` is the number of keys that the page still lacks. */
+export interface ListingRoundRequest extends PageRequest {
   /** The monotonic time at which the page's `timeoutMs` ends. */
   readonly deadlineMs: number
 }
@@ -113,24 +124,19 @@ export class ListingRound {
   #plan(partition: number): PartitionPlan {
     const context = this.#context
     const replicas = context.cluster.ring.replicas(partition)
-    const quorum = resolveQuorum(context, 'r', this.#request.r, partition, replicas)
-    const fallbacks = this.#usesFallbacks
-      ? this.#assignFallbacks(partition, replicas)
-      : new Map<string, string>()
+    const quorum = resolveQuorum(context, 'r', this.#request.r, partition)
+    const fallbacks = new Map<string, string>()
+    if (this.#usesFallbacks) {
+      const unused = Fallbacks.ofPartition(context, partition, this.#isUp)
+      for (const replica of replicas.filter((id) => !this.#isUp(id))) {
+        const node = unused.take(replica)
+        if (node !== null) fallbacks.set(replica, node)
+      }
+    }
     const all = hintHoldersOf(context, partition)
     const counts = ([replica]: [string, unknown]) => this.#isUp(replica) || fallbacks.has(replica)
     const holders = new Map([...all].filter(counts))
     return { partition, replicas, quorum, holders, fallbacks }
-  }
-
-  #assignFallbacks(partition: number, replicas: readonly string[]): Map<string, string> {
-    const unused = Fallbacks.ofPartition(this.#context, partition, this.#isUp)
-    const fallbacks = new Map<string, string>()
-    for (const replica of replicas.filter((id) => !this.#isUp(id))) {
-      const node = unused.take(replica)
-      if (node !== null) fallbacks.set(replica, node)
-    }
-    return fallbacks
   }
 
   /** Maps each holder and fallback to the replicas whose hints it must list. */
@@ -190,8 +196,11 @@ export class ListingRound {
       const lost = unmet.find((part) => !isPollMet(part, poll, this.#hints, true))
       if (unmet.length > 0 && lost === undefined) return
       this.#openPolls--
-      if (lost === undefined) this.#result.resolve(this.#resultOf(poll))
-      else this.#onLost(lost, poll)
+      if (lost === undefined) {
+        const quorums = this.#parts.map((part) => quorumAnswersOf(part, poll))
+        const hints = [...this.#hints.values()].filter((answer) => answer !== null)
+        this.#result.resolve({ rows: [...new Set(quorums.flat())], hints, quorums })
+      } else this.#onLost(lost, poll)
       poll.pending.clear()
     }
     this.#openPolls++
@@ -203,12 +212,6 @@ export class ListingRound {
         decide()
       })
     }
-  }
-
-  #resultOf(poll: ListingPoll): ListingRoundResult {
-    const quorums = this.#parts.map((part) => quorumAnswersOf(part, poll))
-    const hints = [...this.#hints.values()].filter((answer) => answer !== null)
-    return { rows: [...new Set(quorums.flat())], hints, quorums }
   }
 
   /** A poll cannot reach the quorum of a partition. The round fails unless another poll still may. */

@@ -2,36 +2,18 @@ import { asBuffer, equalBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
 import { listLimitMax } from '../../../core/limits.ts'
-import type { QuorumSpec } from '../../../ring/replication.ts'
 import { type KeyRange, keysAfter, keysWithPrefix } from '../../../storage/rows/key-index.ts'
 import { keyOf } from '../../../storage/rows/object-key.ts'
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import { merge } from '../../../storage/versions/merge.ts'
 import { decodeObject, valueBytesOf } from '../../../storage/versions/object-codec.ts'
 import { liveVersions, type Versions } from '../../../storage/versions/version.ts'
-import type { KeysListed, ListedKey, ListKeysRequest } from '../../peers/codec/frames.ts'
+import type { KeysListed, ListedKey } from '../../peers/codec/frames.ts'
 import { type CoordinatorContext, epochRetriesMax } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
+import type { ListingOptions, ListingRoundRequest, PageRequest } from './listing-round.ts'
 import { ListingRound, type ListingRoundResult } from './listing-round.ts'
-import { headersOf, isInRange, listBytesMax, orderOf, scanLocal } from './local-scan.ts'
-
-export interface ListingOptions {
-  readonly r: QuorumSpec
-  /** Whether fallbacks may count for unreachable replicas. */
-  readonly sloppy: boolean
-  /** The time limit of one page. */
-  readonly timeoutMs: number
-  /** Nodes that do not count towards the quorum. */
-  readonly without?: readonly string[]
-}
-
-export interface PageRequest extends ListingOptions {
-  readonly range: KeyRange
-  /** From 1 to `listLimitMax`. */
-  readonly limit: number
-  /** Includes the keys that have only tombstones or expired values, and fills in the `versions` of all keys. */
-  readonly withDead: boolean
-}
+import { headersOf, isInRange, listBytesMax, orderOf } from './local-scan.ts'
 
 export interface PageEntry {
   readonly key: Buffer
@@ -56,8 +38,6 @@ interface Candidate {
   /** The rows of the quorum, if they differ. */
   readonly rows?: readonly (ListedKey | undefined)[]
 }
-
-type Paging = PageRequest & { readonly deadlineMs: number }
 
 /** The most keys that are read at once because their replicas differ. */
 const readsAtOnce = 32
@@ -131,22 +111,17 @@ export class Listings {
     }
   }
 
-  /** Answers a peer's round. Errors: as `scanLocal`. */
-  answer(request: ListKeysRequest, peer: string): Promise<KeysListed> {
-    return scanLocal(this.#context, request, peer)
-  }
-
-  #leftMs({ deadlineMs }: Paging): number {
+  #leftMs({ deadlineMs }: ListingRoundRequest): number {
     return Math.max(0, deadlineMs - this.#context.clock.monotonic())
   }
 
   /** Whether half of the page's time is used up. The page then starts no new work. */
-  #isLate(paging: Paging): boolean {
+  #isLate(paging: ListingRoundRequest): boolean {
     return this.#leftMs(paging) < paging.timeoutMs / 2
   }
 
   /** Runs a round, and repeats it if the ring has changed meanwhile. Answers from two ring epochs do not form a quorum. */
-  async #round(paging: Paging): Promise<ListingRoundResult> {
+  async #round(paging: ListingRoundRequest): Promise<ListingRoundResult> {
     const { cluster } = this.#context
     for (let retries = 0; retries <= epochRetriesMax; retries++) {
       const { ring } = cluster
@@ -160,7 +135,7 @@ export class Listings {
     throw new AnnealError('not_ready', 'the membership changed during the listing; retry')
   }
 
-  async #strictOrSloppy(request: Paging): Promise<ListingRoundResult> {
+  async #strictOrSloppy(request: ListingRoundRequest): Promise<ListingRoundResult> {
     const context = this.#context
     const strict = new ListingRound(context, request, null)
     try {
@@ -205,7 +180,10 @@ export class Listings {
   }
 
   /** Returns the entry of a key, or null if the page omits it. */
-  async #decide(paging: Paging, { key, agreed, rows = [] }: Candidate): Promise<PageEntry | null> {
+  async #decide(
+    paging: ListingRoundRequest,
+    { key, agreed, rows = [] }: Candidate
+  ): Promise<PageEntry | null> {
     const { range, r, sloppy, withDead } = paging
     if (agreed !== null) {
       const versions = withDead ? decodeObject(agreed.headers) : []

@@ -3,12 +3,9 @@
 import { DecodeError } from '../../../core/errors.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { noteWait } from '../../../core/trace.ts'
-import { keyOf } from '../../../storage/rows/object-key.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
-import type { Body } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { preferredFirst } from '../preferred-replicas.ts'
-import { parseQuorum } from '../quorum.ts'
 import type { KeyRead, KeyReadResult } from './key-read.ts'
 
 /** The least time that a replica gets before this node reads without it. */
@@ -57,10 +54,4 @@ export async function forwardRead(
     if (thrown instanceof DecodeError) return null
     throw thrown
   }
-}
-
-/** Decodes a forwarded read. Errors: `bad_parameter`. */
-export function acceptForwardedRead(request: Body<'coordinateRead'>): KeyRead {
-  const key = keyOf(request.bucket, request.key)
-  return { ...request, key, r: parseQuorum(request.readQuorum), atLeast: null, isForwarded: true }
 }

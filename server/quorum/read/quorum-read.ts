@@ -1,10 +1,10 @@
-import type { AnnealError } from '../../../core/errors.ts'
+import { AnnealError } from '../../../core/errors.ts'
 import { logIfBug } from '../../../core/log-if-bug.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { modeOf } from '../../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../../storage/versions/version.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
-import { quorumTimeout, quorumUnavailable, readOverloaded } from '../quorum-errors.ts'
+import { quorumTimeout, quorumUnavailable } from '../quorum-errors.ts'
 import { TaskSet } from '../task-set.ts'
 import { HintReads } from './hint-reads.ts'
 import { NodeReads } from './node-reads.ts'
@@ -12,7 +12,6 @@ import type { ReadAttempt } from './read-attempt.ts'
 import type { ReadPlan } from './read-plan.ts'
 import { type ReadAnswer, ReadTally } from './read-tally.ts'
 import type { ReplicaReader } from './replica-reader.ts'
-import { Speculation } from './speculation.ts'
 
 /**
  * Which replicas a read asks at first.
@@ -26,6 +25,9 @@ interface Reply {
   readonly answer: ReadAnswer
 }
 
+const never = Number.POSITIVE_INFINITY
+const memoryRecheckMs = 250
+
 /** Asks the replicas of one key, and passes their answers to a tally until that has a quorum. */
 export class QuorumRead {
   readonly tally: ReadTally
@@ -34,9 +36,11 @@ export class QuorumRead {
   readonly #plan: ReadPlan
   readonly #nodes: NodeReads
   readonly #hints: HintReads
-  readonly #speculation: Speculation
+  readonly #reader: ReplicaReader
   /** Has one task for each replica that the tally awaits. */
   readonly #replies: TaskSet<Reply>
+  /** The time at which the read asks one more replica, because the others take longer than usual. */
+  #speculateAtMs = never
 
   constructor(
     context: CoordinatorContext,
@@ -51,7 +55,7 @@ export class QuorumRead {
     this.#plan = plan
     this.#nodes = new NodeReads(context, reader, attempt)
     this.#hints = new HintReads(context, attempt.deadline, plan, this.#nodes, this.tally)
-    this.#speculation = new Speculation(context, reader, plan, this.#nodes, this.tally)
+    this.#reader = reader
     this.#replies = new TaskSet(context.deadlines)
   }
 
@@ -66,10 +70,9 @@ export class QuorumRead {
    */
   async awaitQuorum(): Promise<Versions> {
     for (;;) {
-      const reply = await this.#replies.next(this.#speculation.leftMs)
+      const reply = await this.#replies.next(this.#speculateAtMs - this.#context.clock.monotonic())
       if (reply === tooLate) {
-        const more = this.#speculation.chooseReplicas()
-        if (more.length > 0) this.#ask(more)
+        this.#speculate()
         continue
       }
       if (this.#tryFallback(reply)) continue
@@ -108,12 +111,29 @@ export class QuorumRead {
   }
 
   #ask(replicas: readonly string[]): void {
-    const { selfId } = this.#context
+    const { selfId, clock } = this.#context
     // The local row comes first, so that peers can compare theirs with its hash.
     const localFirst = replicas.includes(selfId) ? new Set([selfId, ...replicas]) : replicas
     for (const replica of localFirst)
       this.#replies.add(this.#readReplica(replica).then((answer) => ({ replica, answer })))
-    this.#speculation.schedule(replicas)
+    if (this.#speculateAtMs === never)
+      this.#speculateAtMs = clock.monotonic() + this.#reader.speculationDelayMs(replicas)
+  }
+
+  /** Asks at most one more replica. */
+  #speculate(): void {
+    const { clock, metrics } = this.#context
+    // While this node is short of memory, one more copy would only add to the shortage.
+    if (this.#nodes.waitsForMemory) {
+      this.#speculateAtMs = clock.monotonic() + memoryRecheckMs
+      return
+    }
+    this.#speculateAtMs = never
+    // A fallback lacks the writes from before the outage, so it must not overtake a slow replica.
+    const more = this.tally.speculate((replica) => !this.#plan.hasFallback(replica))
+    if (more.length === 0) return
+    metrics.speculations.inc()
+    this.#ask(more)
   }
 
   #askIfInTime(replicas: readonly string[]): void {
@@ -148,8 +168,12 @@ export class QuorumRead {
 
   #missedQuorum(timedOut: boolean): AnnealError {
     const { tally } = this
-    if (tally.replicasWith('overloaded').length > 0) return readOverloaded(tally.shortfall)
-    if (timedOut) return quorumTimeout('read', tally.shortfall, this.#attempt.deadline.timeoutMs)
+    const numbers = tally.shortfall
+    if (tally.replicasWith('overloaded').length > 0) {
+      const message = `only ${numbers.answered} of the ${numbers.needed} replicas that the read needs answered, because a node is overloaded or short of memory; try again in a second`
+      return new AnnealError('overloaded', message, { ...numbers })
+    }
+    if (timedOut) return quorumTimeout('read', numbers, this.#attempt.deadline.timeoutMs)
     const behind = tally.replicasWith('not_ready')
     const { replicas } = this.#plan
     return quorumUnavailable(this.#context, 'read', replicas, tally.shortfallAtBest, behind)

@@ -46,3 +46,13 @@ export class ReadDeadline {
     return new AnnealError('timeout', message, { ...numbers })
   }
 }
+
+/** Ends an attempt to read, because answers from two ring epochs do not form a quorum. */
+export class EpochMismatch extends Error {
+  readonly node: string
+
+  constructor(node: string) {
+    super(`node ${node} answered in another ring epoch`)
+    this.node = node
+  }
+}

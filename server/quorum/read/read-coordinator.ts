@@ -1,17 +1,21 @@
 import { noBytes } from '../../../core/bytes.ts'
+import { AnnealError } from '../../../core/errors.ts'
 import type { Trace } from '../../../core/trace.ts'
 import type { ReadRepair } from '../../../repair/read-repair.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
+import { keyOf } from '../../../storage/rows/object-key.ts'
 import { encodeObject } from '../../../storage/versions/object-codec.ts'
 import type { Body } from '../../peers/codec/frames.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
+import { epochRetriesMax } from '../coordinator-context.ts'
+import { mergeMetadataWith } from '../peer-outcome.ts'
+import { parseQuorum } from '../quorum.ts'
 import { mergeAtLeast } from './at-least.ts'
-import { restartOnEpochMismatch } from './epoch-restart.ts'
-import { acceptForwardedRead, chooseReader, forwardRead } from './forward-read.ts'
+import { chooseReader, forwardRead } from './forward-read.ts'
 import type { KeyRead, KeyReadOptions, KeyReadResult } from './key-read.ts'
 import { openReadRepair, repairTimeoutMs } from './open-read-repair.ts'
 import { QuorumRead } from './quorum-read.ts'
-import { type ReadAttempt, ReadDeadline } from './read-attempt.ts'
+import { EpochMismatch, type ReadAttempt, ReadDeadline } from './read-attempt.ts'
 import { ReadPlan } from './read-plan.ts'
 import { ReplicaReader } from './replica-reader.ts'
 import { ResurrectionFilter } from './resurrection-filter.ts'
@@ -48,7 +52,9 @@ export class ReadCoordinator {
     request: Body<'coordinateRead'>,
     trace?: Trace
   ): Promise<Body<'readCoordinated'>> {
-    const read = { ...acceptForwardedRead(request), trace }
+    const key = keyOf(request.bucket, request.key)
+    const r = parseQuorum(request.readQuorum)
+    const read = { ...request, key, r, atLeast: null, isForwarded: true, trace }
     this.#context.peers.noteClient()
     const { versions, ...counts } = await this.#run(read, this.#readRepair)
     const object = versions.length === 0 ? noBytes : encodeObject(versions, 'whole')
@@ -79,10 +85,10 @@ export class ReadCoordinator {
           : await mergeAtLeast(atLeast, merged, quorumRead, resurrections)
 
       // 5. Answer.
-      const result = { versions, ...quorumRead.tally.summary }
+      const { asked, answered, hinted, isSloppy } = quorumRead.tally
       if (isStable) await stale.stabilize(versions)
       else if (readRepair.policy.mode === 'sync') await stale.repairBeforeAnswer()
-      return result
+      return { versions, asked, answered, hinted, isSloppy }
     } finally {
       // 6. Read repair, also after a failure: wait for the remaining answers, and send the merged object to the stale replicas.
       quorumRead.close()
@@ -119,13 +125,22 @@ export class ReadCoordinator {
     )
   }
 
-  #run(
+  /** Runs a read. After an `EpochMismatch`, it merges cluster metadata with that node and reads again on the newer ring. */
+  async #run(
     read: KeyRead,
     readRepair: ReadRepair,
     deadline = new ReadDeadline(this.#context.clock, read)
   ): Promise<KeyReadResult> {
-    return restartOnEpochMismatch(this.#context, read, deadline, (attempt) =>
-      this.#get(attempt, readRepair)
-    )
+    const { cluster } = this.#context
+    for (let restarts = 0; ; restarts++) {
+      const { ring } = cluster
+      try {
+        return await this.#get({ read, deadline, isLast: restarts === epochRetriesMax }, readRepair)
+      } catch (thrown) {
+        if (!(thrown instanceof EpochMismatch)) throw AnnealError.from(thrown)
+        if (cluster.ring === ring)
+          await mergeMetadataWith(this.#context, thrown.node, deadline.leftMs)
+      }
+    }
   }
 }

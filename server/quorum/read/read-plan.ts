@@ -33,7 +33,7 @@ export class ReadPlan {
     this.hintHolders = hintHoldersOf(context, partition)
     const replicas = context.cluster.ring.replicas(partition)
     this.replicas = replicas.toSorted((a, b) => this.#costOf(a) - this.#costOf(b))
-    this.quorum = resolveQuorum(context, 'r', r, partition, replicas)
+    this.quorum = resolveQuorum(context, 'r', r, partition)
     for (const replica of replicas) if (!context.isUp(replica)) this.assignFallback(replica)
     const canAnswer = (id: string) => context.isUp(id) || this.hasFallback(id)
     if (isMetBy(this.quorum, canAnswer)) return

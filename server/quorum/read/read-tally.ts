@@ -9,7 +9,7 @@ import {
   type Versions
 } from '../../../storage/versions/version.ts'
 import type { ReadFailure } from '../peer-outcome.ts'
-import { type QuorumNumbers, shortfall } from '../quorum.ts'
+import { isInQuorum, type QuorumNumbers, shortfall } from '../quorum.ts'
 
 /** One node's answer to a read. `damaged`: the replica cannot read its row and needs a copy. */
 export type ReadAnswer = VersionsAnswer | { readonly kind: 'damaged' | ReadFailure }
@@ -90,11 +90,6 @@ export class ReadTally {
     return this.#replaced.size > 0 && !isMetBy(this.#quorum, this.#countsItself)
   }
 
-  get summary() {
-    const { asked, answered, hinted, isSloppy } = this
-    return { asked, answered, hinted, isSloppy }
-  }
-
   /** Whether no answer is outstanding. */
   get isComplete(): boolean {
     return !this.#replicas.some((id) => this.#stateOf(id) === 'awaited')
@@ -146,9 +141,8 @@ export class ReadTally {
   /** The replicas that were not asked yet and whose group still lacks answers. */
   unasked(): string[] {
     const unmet = this.#quorum.filter((group) => !isMetBy([group], this.#counts))
-    const helps = (id: string) => unmet.some(({ replicas }) => replicas.includes(id))
     return this.#replicas.filter(
-      (id) => this.#stateOf(id) === 'unasked' && (unmet.length === 0 || helps(id))
+      (id) => this.#stateOf(id) === 'unasked' && (unmet.length === 0 || isInQuorum(unmet, id))
     )
   }
 
@@ -235,9 +229,7 @@ export class ReadTally {
     return kind === 'versions' || (this.#countsDamaged && kind === 'damaged')
   }
 
-  get #countsItself(): ReplicaFilter {
-    return (id) => this.#counts(id) && !this.#replaced.has(id)
-  }
+  readonly #countsItself: ReplicaFilter = (id) => this.#counts(id) && !this.#replaced.has(id)
 
   readonly #mayCount: ReplicaFilter = (id) => {
     const state = this.#stateOf(id)
@@ -259,16 +251,14 @@ export class ReadTally {
    */
   #answer(): ReadDecision {
     const needsFallbacks = this.isSloppy
-    const pending = needsFallbacks ? this.#askOrWait(this.#unaskedInQuorum()) : null
+    const pending = needsFallbacks
+      ? this.#askOrWait(this.unasked().filter((id) => isInQuorum(this.#quorum, id)))
+      : null
     if (pending !== null) return pending
     const versions = this.merged()
     const onlyFallbacks = needsFallbacks && this.hinted === this.answered
     if (versions.length > 0 || !onlyFallbacks) return { kind: 'answer', versions }
     return this.#askOrWait(this.unasked().slice(0, 1)) ?? this.#fail()
-  }
-
-  #unaskedInQuorum(): string[] {
-    return this.unasked().filter((id) => this.#quorum.some(({ replicas }) => replicas.includes(id)))
   }
 
   #fail(): ReadDecision {

@@ -59,7 +59,14 @@ export class ReplicaReader {
 
   /** Reads from one node. It answers at once from this node's cache, and otherwise by the deadline. */
   read(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
-    return read.node === this.#context.selfId ? this.#loadAndRead(read) : this.#readPeer(read)
+    const { selfId, store, hintStore } = this.#context
+    if (read.node !== selfId) return this.#readPeer(read)
+    const use = () => this.#readLocal(read)
+    const values = (row: Row) => reservedVersions(row, read.reservedBytes)
+    const answer = read.fallback
+      ? hintStore.withHints(null, read.key, use)
+      : store.withRows(read.key, { row: true, values }, use)
+    return answer instanceof Promise ? this.#awaitDisk(read, answer) : answer
   }
 
   async #readPeer(read: NodeRead): Promise<NodeAnswer> {
@@ -94,16 +101,6 @@ export class ReplicaReader {
     if (this.#replies < percentileEvery || this.#replies % percentileEvery === 0) {
       this.#slowMs = this.latency.percentileMs(speculationPercentile)
     }
-  }
-
-  #loadAndRead(read: NodeRead): NodeAnswer | Promise<NodeAnswer> {
-    const { store, hintStore } = this.#context
-    const use = () => this.#readLocal(read)
-    const values = (row: Row) => reservedVersions(row, read.reservedBytes)
-    const answer = read.fallback
-      ? hintStore.withHints(null, read.key, use)
-      : store.withRows(read.key, { row: true, values }, use)
-    return answer instanceof Promise ? this.#awaitDisk(read, answer) : answer
   }
 
   async #awaitDisk(read: NodeRead, answer: Promise<NodeAnswer>): Promise<NodeAnswer> {

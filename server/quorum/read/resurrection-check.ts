@@ -37,92 +37,100 @@ type Context = Pick<
   'selfId' | 'watermarks' | 'ingest' | 'peerCheck' | 'partitionOf' | 'replicasOf'
 >
 
+// These functions apply the resurrection rule to reads. If one replica returns a version that another once had and now
+// lacks, a peer check decides whether the version was lost there or resurrected from an old disk.
+
 /**
- * Applies the resurrection rule to reads. If one replica returns a version that another once had and now
- * lacks, a peer check decides whether the version was lost there or resurrected from an old disk.
+ * Finds the suspects among the copies. A version above a replica's watermark is not suspect, because it may not have
+ * arrived yet.
  */
-export class ResurrectionCheck {
-  readonly #context: Context
-
-  constructor(context: Context) {
-    this.#context = context
-  }
-
-  /**
-   * Finds the suspects among the copies. A version above a replica's watermark is not suspect, because it may not have
-   * arrived yet.
-   */
-  find(copies: readonly ReplicaCopy[], mode: ConflictMode): Suspect[] {
-    const suspects: Suspect[] = []
-    for (const { replica: denier, versions: held, watermark: name } of copies) {
-      if (name.length === 0) continue
-      const watermark = this.#context.watermarks.vectorNamed(toHex(name))
-      for (const { replica: holder, versions } of copies) {
-        for (const version of versions) {
-          if (isKnown(held, version, mode)) continue
-          if (watermark !== null && !isAtOrBelow(watermark, version.dot)) continue
-          suspects.push({ version, holder, denier, watermark })
-        }
+export function findSuspects(
+  context: Context,
+  copies: readonly ReplicaCopy[],
+  mode: ConflictMode
+): Suspect[] {
+  const suspects: Suspect[] = []
+  for (const { replica: denier, versions: held, watermark: name } of copies) {
+    if (name.length === 0) continue
+    const watermark = context.watermarks.vectorNamed(toHex(name))
+    for (const { replica: holder, versions } of copies) {
+      for (const version of versions) {
+        if (isKnown(held, version, mode)) continue
+        if (watermark !== null && !isAtOrBelow(watermark, version.dot)) continue
+        suspects.push({ version, holder, denier, watermark })
       }
     }
-    return suspects
   }
+  return suspects
+}
 
-  /** Returns a conclusion for every suspect. */
-  async check(key: ObjectKey, suspects: readonly Suspect[]): Promise<Conclusions> {
-    const cleared = suspects.map(({ version }) => [formatDot(version.dot), 'take'] as const)
-    const denied = await this.#confirmDenials(key, suspects)
-    // The only holder of a version must not vote on it, or it would confirm its own resurrection.
-    const soleHolder = ({ version, holder }: Suspect) =>
-      denied.some((other) => other.holder !== holder && sameDot(other.version.dot, version.dot))
-        ? null
-        : holder
-    const checks = [...Map.groupBy(denied, soleHolder)].map(async ([sender, group]) => {
-      const dots = new Map(group.map(({ version: { dot } }) => [formatDot(dot), dot]))
-      const required = group.findLast(({ watermark }) => watermark !== null)?.watermark ?? null
-      return [...(await this.#askReplicas(key, [...dots.values()], sender, required, conclude))]
-    })
-    return new Map([...cleared, ...(await Promise.all(checks)).flat()])
-  }
+/** Returns a conclusion for every suspect. */
+export async function checkSuspects(
+  context: Context,
+  key: ObjectKey,
+  suspects: readonly Suspect[]
+): Promise<Conclusions> {
+  const cleared = suspects.map(({ version }) => [formatDot(version.dot), 'take'] as const)
+  const denied = await confirmDenials(context, key, suspects)
+  // The only holder of a version must not vote on it, or it would confirm its own resurrection.
+  const soleHolder = ({ version, holder }: Suspect) =>
+    denied.some((other) => other.holder !== holder && sameDot(other.version.dot, version.dot))
+      ? null
+      : holder
+  const checks = [...Map.groupBy(denied, soleHolder)].map(async ([sender, group]) => {
+    const dots = new Map(group.map(({ version: { dot } }) => [formatDot(dot), dot]))
+    const required = group.findLast(({ watermark }) => watermark !== null)?.watermark ?? null
+    return [...(await askReplicas(context, key, [...dots.values()], sender, required, conclude))]
+  })
+  return new Map([...cleared, ...(await Promise.all(checks)).flat()])
+}
 
-  /** Whether all replicas once had these versions and have since deleted them. */
-  async areDeleted(key: ObjectKey, dots: readonly Dot[]): Promise<boolean> {
-    // After a restore, a client may name an incarnation that no node remembers. Once that has ended, its versions count as deleted.
-    for (const dot of dots)
-      this.#context.watermarks.reports.noteOrphans({ dot, causalContext: emptyVector })
-    const conclusions = await this.#askReplicas(key, dots, null, null, concludeUnheld)
-    return dots.every((dot) => conclusions.get(formatDot(dot)) === 'quarantine')
-  }
+/** Whether all replicas once had these versions and have since deleted them. */
+export async function areVersionsDeleted(
+  context: Context,
+  key: ObjectKey,
+  dots: readonly Dot[]
+): Promise<boolean> {
+  // After a restore, a client may name an incarnation that no node remembers. Once that has ended, its versions count as deleted.
+  for (const dot of dots)
+    context.watermarks.reports.noteOrphans({ dot, causalContext: emptyVector })
+  const conclusions = await askReplicas(context, key, dots, null, null, concludeUnheld)
+  return dots.every((dot) => conclusions.get(formatDot(dot)) === 'quarantine')
+}
 
-  /** Collects the votes of all replicas except `sender`. `required` defaults to the local watermark. */
-  async #askReplicas(
-    key: ObjectKey,
-    dots: readonly Dot[],
-    sender: string | null,
-    required: WatermarkVector | null,
-    decide: typeof conclude
-  ): Promise<Conclusions> {
-    const { selfId, partitionOf, peerCheck, ingest, replicasOf, watermarks } = this.#context
-    const votesHere = sender !== selfId && replicasOf(key).includes(selfId)
-    const own = votesHere ? (await ingest.witness.votes(key, dots)).votes : null
-    const watermark = required ?? watermarks.vector(partitionOf(key))
-    return peerCheck.ask(key, dots, sender, watermark, own, decide)
-  }
+/** Collects the votes of all replicas except `sender`. `required` defaults to the local watermark. */
+async function askReplicas(
+  context: Context,
+  key: ObjectKey,
+  dots: readonly Dot[],
+  sender: string | null,
+  required: WatermarkVector | null,
+  decide: typeof conclude
+): Promise<Conclusions> {
+  const { selfId, partitionOf, peerCheck, ingest, replicasOf, watermarks } = context
+  const votesHere = sender !== selfId && replicasOf(key).includes(selfId)
+  const own = votesHere ? (await ingest.witness.votes(key, dots)).votes : null
+  const watermark = required ?? watermarks.vector(partitionOf(key))
+  return peerCheck.ask(key, dots, sender, watermark, own, decide)
+}
 
-  /** Asks each denier with an unknown watermark, and drops the suspects that it does not deny. */
-  async #confirmDenials(key: ObjectKey, suspects: readonly Suspect[]): Promise<Suspect[]> {
-    const denied = suspects.filter(({ watermark }) => watermark !== null)
-    const unconfirmed = suspects.filter(({ watermark }) => watermark === null)
-    const ask = async ([denier, own]: [string, Suspect[]]) => {
-      const dots = own.map(({ version }) => version.dot)
-      const reply = await this.#context.peerCheck.askOne(denier, key, dots)
-      for (const [i, suspect] of own.entries()) {
-        const vote = reply?.votes[i] ?? 'lacks'
-        if (vote !== 'lacks' && vote !== 'unsure') continue
-        denied.push({ ...suspect, watermark: reply?.floor ?? null })
-      }
+/** Asks each denier with an unknown watermark, and drops the suspects that it does not deny. */
+async function confirmDenials(
+  context: Context,
+  key: ObjectKey,
+  suspects: readonly Suspect[]
+): Promise<Suspect[]> {
+  const denied = suspects.filter(({ watermark }) => watermark !== null)
+  const unconfirmed = suspects.filter(({ watermark }) => watermark === null)
+  const ask = async ([denier, own]: [string, Suspect[]]) => {
+    const dots = own.map(({ version }) => version.dot)
+    const reply = await context.peerCheck.askOne(denier, key, dots)
+    for (const [i, suspect] of own.entries()) {
+      const vote = reply?.votes[i] ?? 'lacks'
+      if (vote !== 'lacks' && vote !== 'unsure') continue
+      denied.push({ ...suspect, watermark: reply?.floor ?? null })
     }
-    await Promise.all([...Map.groupBy(unconfirmed, ({ denier }) => denier)].map(ask))
-    return denied
   }
+  await Promise.all([...Map.groupBy(unconfirmed, ({ denier }) => denier)].map(ask))
+  return denied
 }

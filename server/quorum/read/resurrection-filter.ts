@@ -10,21 +10,20 @@ import { type Dot, formatDot } from '../../../storage/versions/version-vector.ts
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadAttempt } from './read-attempt.ts'
 import type { ReadTally } from './read-tally.ts'
-import { ResurrectionCheck, type Suspect } from './resurrection-check.ts'
+import type { Suspect } from './resurrection-check.ts'
+import { areVersionsDeleted, checkSuspects, findSuspects } from './resurrection-check.ts'
 
 /** Keeps resurrected versions out of the result and the repair of one read, and remembers what its peer checks concluded. */
 export class ResurrectionFilter {
   readonly #context: CoordinatorContext
   readonly #attempt: ReadAttempt
   readonly #tally: ReadTally
-  readonly #check: ResurrectionCheck
   #conclusions: Conclusions = new Map()
 
   constructor(context: CoordinatorContext, attempt: ReadAttempt, tally: ReadTally) {
     this.#context = context
     this.#attempt = attempt
     this.#tally = tally
-    this.#check = new ResurrectionCheck(context)
   }
 
   /** Returns the merge of the tally's copies without the resurrected versions. Errors: `not_ready`, `timeout`. */
@@ -63,7 +62,7 @@ export class ResurrectionFilter {
   /** Whether all replicas once had these versions and have since deleted them. Errors: `timeout`. */
   areDeleted(dots: readonly Dot[]): Promise<boolean> {
     const unexplained = dots.filter((dot) => this.#conclusionOf(dot) !== 'quarantine')
-    return this.#byDeadline(this.#check.areDeleted(this.#attempt.read.key, unexplained))
+    return this.#byDeadline(areVersionsDeleted(this.#context, this.#attempt.read.key, unexplained))
   }
 
   /** Call this before the read waits for another replica, whose answer can change a conclusion. */
@@ -80,7 +79,7 @@ export class ResurrectionFilter {
       const { versions } = answer
       return { replica, versions, watermark: isHint ? noBytes : (answer.watermark ?? own) }
     })
-    return this.#check.find(copies, modeOf(key))
+    return findSuspects(this.#context, copies, modeOf(key))
   }
 
   /**
@@ -97,7 +96,7 @@ export class ResurrectionFilter {
   }
 
   async #checkWithPeers(suspects: readonly Suspect[]): Promise<void> {
-    const conclusions = await this.#check.check(this.#attempt.read.key, suspects)
+    const conclusions = await checkSuspects(this.#context, this.#attempt.read.key, suspects)
     this.#conclusions = new Map([...this.#conclusions, ...conclusions])
   }
 

@@ -104,14 +104,7 @@ function patienceMsOf(
   { key, w, localRegion, timeoutMs }: KeyWrite,
   held: Versions
 ): number {
-  const quorum = resolveQuorum(
-    context,
-    'w',
-    w,
-    context.partitionOf(key),
-    context.replicasOf(key),
-    localRegion
-  )
+  const quorum = resolveQuorum(context, 'w', w, context.partitionOf(key), localRegion)
   const isHasty = held.length <= uncrowdedMax && isMetBy(quorum, (id) => id === context.selfId)
   return Math.min(timeoutMs * waitShare, isHasty ? hastyWaitMs : timeoutMs)
 }

@@ -1,9 +1,7 @@
-import type { AnnealError } from '../../../core/errors.ts'
 import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { KeyWrite } from './key-write.ts'
-import { cannotCoordinate, ringChanged, startedTooLate } from './write-errors.ts'
 
 /** A `replica` stores the write in its row. A `fallback` is no replica of the key, and keeps the write as hints. */
 export type CoordinatorRole = 'replica' | 'fallback'
@@ -38,15 +36,4 @@ export function isFit(
 ): boolean {
   const hasRole = roleFor(context, write.key) === role
   return hasRole && context.store.hasRoom && mayCoordinate(context, write)
-}
-
-/** The refusal of a node for which `isFit` is false. */
-export function whyUnfit(
-  context: CoordinatorContext,
-  write: KeyWrite,
-  role: CoordinatorRole
-): AnnealError {
-  const { selfId } = context
-  if (roleFor(context, write.key) !== role) return ringChanged(selfId)
-  return mayCoordinate(context, write) ? startedTooLate(selfId) : cannotCoordinate(selfId)
 }

@@ -211,7 +211,7 @@ export class Forwarding {
     const context = this.#context
     const { key, change, w } = this.#write
     const replicas = context.replicasOf(key)
-    const quorum = resolveQuorum(context, 'w', w, context.partitionOf(key), replicas)
+    const quorum = resolveQuorum(context, 'w', w, context.partitionOf(key))
     const kind = kindOfWrite(change)
     return notStored(writeUnavailable(context, { kind, replicas, quorum, counts: () => false }))
   }

@@ -87,8 +87,11 @@ export class ReplicationAttempt {
       sent.map(async ([{ node, hintFor }, pending]) => {
         const outcome = await pending
         this.#sender.noteWait(node)
-        if (hintFor !== '') await this.#onFallback(hintFor, node, outcome)
-        else if (this.tally.replicas.includes(node)) await this.#onReplica(node, outcome)
+        if (hintFor !== '') {
+          this.#handoff.noteOutcome(node, outcome)
+          if (outcome.kind !== 'acknowledged') await this.#handOff(hintFor, outcome)
+          else this.#owner.decide(this.tally.addFallback(hintFor, node))
+        } else if (this.tally.replicas.includes(node)) await this.#onReplica(node, outcome)
       })
     )
   }
@@ -113,12 +116,6 @@ export class ReplicationAttempt {
     this.#epochRetries.set(replica, retries + 1)
     await mergeMetadataWith(this.#context, replica, this.#sender.leftMs)
     return this.#isOutdated ? this.#owner.restart() : this.#sendNow([replicaReceiver(replica)])
-  }
-
-  async #onFallback(replica: string, fallback: string, outcome: Outcome): Promise<void> {
-    this.#handoff.noteOutcome(fallback, outcome)
-    if (outcome.kind !== 'acknowledged') return this.#handOff(replica, outcome)
-    this.#owner.decide(this.tally.addFallback(replica, fallback))
   }
 
   /** Leaves a hint for a replica that has missed the write: on a fallback if possible, otherwise here. */

@@ -28,7 +28,7 @@ export function routeWrite(
   const { ring } = context.cluster
   const partition = context.partitionOf(key)
   const replicas = ring.replicas(partition)
-  const quorum = resolveQuorum(context, 'w', w, partition, replicas, localRegion)
+  const quorum = resolveQuorum(context, 'w', w, partition, localRegion)
   const role = roleFor(context, key)
   const kind = kindOfWrite(change)
   const acceptsWrites = (id: string) => id === selfId || peers.accepts(id, kind)

@@ -38,14 +38,6 @@ export function issueStamp(context: CoordinatorContext, write: KeyWrite): WriteR
   return { ...result, ...counts, contentHash, expiresAtMs, coordinator: selfId, versions: null }
 }
 
-/** Forgets the key's stamps below the watermark. Each of them has reached this row, or will never be stored. */
-export function closeProvenStamps(
-  { store, watermarks, partitionOf }: CoordinatorContext,
-  key: ObjectKey
-): void {
-  store.dotGenerator.closeStamps(key, ({ dot }) => watermarks.atOrBelow(partitionOf(key), dot))
-}
-
 /**
  * Whether a row may store a stamped write. Once a report covers the stamp, a proof may have passed it: an earlier attempt
  * may be deleted and collected, and this one would bring the value back.

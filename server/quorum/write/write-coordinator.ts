@@ -91,15 +91,21 @@ export class WriteCoordinator {
       const staged = stageWrite(context, write, route)
 
       // 5. Send the merged object to the other replicas, and as a hint to the fallbacks.
-      return WriteReplication.start(context, write, route, staged, memory)
+      return new WriteReplication(context, write, route, staged, memory)
     })
 
     // 6. Wait until W nodes have stored it. The replicas that fail after that get their hints in the background.
     const counts = await replication.awaitQuorum()
 
     // 7. Answer.
-    const { version, versions, headsOnly, contextTimeMs, context: seen } = replication.staged.result
-    await outlastTimestamp(context, request, version.timeMs, replication.deadlineMs)
+    const {
+      version,
+      versions,
+      headsOnly,
+      contextTimeMs,
+      context: seen
+    } = replication.sender.staged.result
+    await outlastTimestamp(context, request, version.timeMs, replication.sender.deadlineMs)
     return {
       ...counts,
       context: seen,

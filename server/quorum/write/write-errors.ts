@@ -31,9 +31,5 @@ export function isRefusal(thrown: unknown): boolean {
   return thrown instanceof AnnealError && thrown.details['stored'] === false
 }
 
-export function isStartedTooLate(thrown: unknown): boolean {
-  return thrown instanceof AnnealError && thrown.code === 'overloaded' && isRefusal(thrown)
-}
-
 export const unknownOutcome =
   'the write may or may not take effect; repeat it only if applying it twice does no harm'

@@ -9,10 +9,15 @@ import type { CoordinatorContext } from '../coordinator-context.ts'
 import type { ReadCoordinator } from '../read/read-coordinator.ts'
 import { confirmDocument } from './confirm-document.ts'
 import { fetchHeads } from './fetch-heads.ts'
-import { type CoordinatorRole, isFit, whyUnfit } from './fitness.ts'
+import { type CoordinatorRole, isFit, mayCoordinate, roleFor } from './fitness.ts'
 import type { KeyWrite } from './key-write.ts'
-import { closeProvenStamps } from './stamps.ts'
-import { notStored, ringChanged, timedOutBeforeStart } from './write-errors.ts'
+import {
+  cannotCoordinate,
+  notStored,
+  ringChanged,
+  startedTooLate,
+  timedOutBeforeStart
+} from './write-errors.ts'
 import { WriteRoom } from './write-room.ts'
 
 /** Starts a write, without an `await`. It gets the write with the time that is left, and must release `memory` in the end. */
@@ -60,7 +65,10 @@ export class WritePreparation {
       return loading instanceof Promise ? this.#waitForRows(loading) : loading
     }
     try {
-      if (isPatch && this.#role === 'replica') await this.#confirmPatch()
+      if (isPatch && this.#role === 'replica') {
+        const confirmation = await confirmDocument(this.#context, this.#reads, this.#write)
+        this.#write = { ...this.#write, confirmation }
+      }
       for (;;) {
         const running = documentTurns.run(isPatch ? this.#room.objectBytes : 0, attempt)
         const progress = running instanceof Promise ? await running : running
@@ -82,17 +90,22 @@ export class WritePreparation {
     const role = this.#role
     const write = this.#withTimeLeft()
     const { key, change } = write
+    const { selfId, store, watermarks, partitionOf } = context
     const { generations } = context.cluster
     if (generations.isDropped(key.bucket) || generations.isFenced(key.bucket, 'newWrites'))
       throw notStored(bucketDropped(bucketNameOf(key.bucket)))
-    if (this.#hasWaited && !isFit(context, write, role)) throw whyUnfit(context, write, role)
+    if (this.#hasWaited && !isFit(context, write, role)) {
+      if (roleFor(context, key) !== role) throw ringChanged(selfId)
+      throw mayCoordinate(context, write) ? startedTooLate(selfId) : cannotCoordinate(selfId)
+    }
     if (role === 'fallback') {
       // A fallback can neither stamp a write nor tell whether a stamp is still valid.
-      if (write.onlyStamp || change.stamp) throw ringChanged(context.selfId)
+      if (write.onlyStamp || change.stamp) throw ringChanged(selfId)
       this.#room.noteHeld(context.hintStore.heldFor(key))
     }
     if (!this.#room.tryTake()) return 'lacks room'
-    closeProvenStamps(context, key)
+    // Forgets the key's stamps below the watermark. Each of them has reached this row, or will never be stored.
+    store.dotGenerator.closeStamps(key, ({ dot }) => watermarks.atOrBelow(partitionOf(key), dot))
     try {
       return { started: start(write, this.#room.memory) }
     } catch (thrown) {
@@ -136,11 +149,6 @@ export class WritePreparation {
     } finally {
       timer.cancel()
     }
-  }
-
-  async #confirmPatch(): Promise<void> {
-    const confirmation = await confirmDocument(this.#context, this.#reads, this.#write)
-    this.#write = { ...this.#write, confirmation }
   }
 
   async #fetchHeads(): Promise<void> {

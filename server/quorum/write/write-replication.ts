@@ -22,38 +22,24 @@ interface Verdict {
  */
 export class WriteReplication {
   readonly #context: CoordinatorContext
-  readonly #sender: ObjectSender
+  readonly sender: ObjectSender
   /** The first decision of the current attempt. */
   readonly #verdict = Promise.withResolvers<Verdict>()
   /** Only this attempt counts, because acknowledgements from two ring epochs do not form a quorum. */
   #attempt: ReplicationAttempt
 
   /** Call this without an `await` after the write was staged. The replication releases `memory` when it ends. */
-  static start(
+  constructor(
     context: CoordinatorContext,
     write: KeyWrite,
     route: WriteRoute,
     staged: StagedWrite,
     memory: Hold
-  ): WriteReplication {
-    const sender = new ObjectSender(context, write, staged, memory)
-    const replication = new WriteReplication(context, sender, route)
-    void replication.#run(route, memory)
-    return replication
-  }
-
-  private constructor(context: CoordinatorContext, sender: ObjectSender, route: WriteRoute) {
+  ) {
     this.#context = context
-    this.#sender = sender
+    this.sender = new ObjectSender(context, write, staged, memory)
     this.#attempt = this.#newAttempt(route)
-  }
-
-  get staged(): StagedWrite {
-    return this.#sender.staged
-  }
-
-  get deadlineMs(): number {
-    return this.#sender.deadlineMs
+    void this.#run(route, memory)
   }
 
   /**
@@ -62,7 +48,7 @@ export class WriteReplication {
    * Errors: `timeout`, `quorum_unavailable`, `overloaded`, `disk_full`, `bucket_dropped`.
    */
   async awaitQuorum(): Promise<ReplicaCounts> {
-    const sender = this.#sender
+    const { sender } = this
     // Peer requests time out by themselves, but the local disk does not.
     const inTime = await withTimeLimit(
       this.#context.deadlines,
@@ -81,7 +67,7 @@ export class WriteReplication {
 
   async #run(route: WriteRoute, memory: Hold): Promise<void> {
     const { remoteHints, cluster } = this.#context
-    const { dot } = this.staged.result.version
+    const { dot } = this.sender.staged.result.version
     assert(route.ring === cluster.ring, 'a write is routed, staged and sent on one ring')
     // While the write may still become a hint, this node's watermark reports stay below its dot.
     remoteHints.beginWrite(dot)
@@ -89,7 +75,7 @@ export class WriteReplication {
       await this.#attempt.runFirst(route.role)
     } catch (thrown) {
       // Only a bug gets here. It fails the request if there still is one, and not the node.
-      if (this.#sender.isAnswered) throw thrown
+      if (this.sender.isAnswered) throw thrown
       this.#verdict.reject(thrown)
     } finally {
       memory.release()
@@ -100,16 +86,16 @@ export class WriteReplication {
   /** Replaces the current attempt by one on the current ring, and resolves when that has finished. */
   #restart(): Promise<void> {
     const { cluster, partitionOf } = this.#context
-    const { key, w, localRegion } = this.#sender.write
+    const { key, w, localRegion } = this.sender.write
     const { ring } = cluster
     const replicas = ring.replicas(partitionOf(key))
-    const quorum = quorumOf(this.#context, w, partitionOf(key), replicas, localRegion)
+    const quorum = quorumOf(this.#context, w, partitionOf(key), localRegion)
     this.#attempt = this.#newAttempt({ ring, replicas, quorum, handoff: null })
     return this.#attempt.runAgain()
   }
 
   #newAttempt(route: Omit<WriteRoute, 'role'>): ReplicationAttempt {
-    const attempt: ReplicationAttempt = new ReplicationAttempt(this.#context, this.#sender, route, {
+    const attempt: ReplicationAttempt = new ReplicationAttempt(this.#context, this.sender, route, {
       decide: (decision) => {
         if (attempt === this.#attempt && decision !== 'wait')
           this.#verdict.resolve(this.#verdictOf(decision))

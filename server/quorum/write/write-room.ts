@@ -54,9 +54,13 @@ export class WriteRoom {
   async wait(timeoutMs: number): Promise<void> {
     const lacking = this.#lackingBytes
     const waitMs = timeoutMs * waitShare
-    const hasRoom = await (lacking > 0
-      ? this.memory.reserve(lacking, waitMs)
-      : this.#waitForDisk(waitMs))
+    const { store, deadlines } = this.#context
+    // After a failure of the disk, the next attempt reports it.
+    const hasRoom =
+      lacking > 0
+        ? await this.memory.reserve(lacking, waitMs)
+        : (await withTimeLimit(deadlines, waitMs, Promise.allSettled([store.written()]))) !==
+          tooLate
     this.#lacksValues = false
     if (!hasRoom) throw outOfMemory(this.#objectBytes)
   }
@@ -64,12 +68,5 @@ export class WriteRoom {
   /** The limit on requests in flight bounds the objects that fit into a row. */
   get #lackingBytes(): number {
     return this.#objectBytes <= inlineValueBytesMax ? 0 : this.#objectBytes - this.memory.amount
-  }
-
-  async #waitForDisk(waitMs: number): Promise<boolean> {
-    const { store, deadlines } = this.#context
-    // After a failure of the disk, the next attempt reports it.
-    const written = store.written().catch(() => {})
-    return (await withTimeLimit(deadlines, waitMs, written)) !== tooLate
   }
 }

@@ -32,10 +32,10 @@ export class WriteTally {
 
   /** Whether the replica or its fallback has acknowledged. */
   readonly counts: ReplicaFilter = (replica) =>
-    this.#answerOf(replica) === 'acknowledged' || this.#isHinted(replica)
+    this.#answers.get(replica) === 'acknowledged' || this.#isHinted(replica)
 
   mayCount(replica: string): boolean {
-    return this.#answerOf(replica) === null || this.counts(replica)
+    return !this.#answers.has(replica) || this.counts(replica)
   }
 
   add(replica: string, answer: WriteAnswer): WriteDecision {
@@ -58,25 +58,17 @@ export class WriteTally {
 
   #decide(): WriteDecision {
     if (isMetBy(this.quorum, this.counts)) {
-      if (this.#isOnReplicaOrCoordinator()) return 'acknowledged'
-      if (this.replicas.some((id) => this.#answerOf(id) === null && !this.#isHinted(id)))
-        return 'wait'
+      // Whether a replica or the coordinator has the write. Hints on peers alone must not acknowledge it. If the
+      // coordinator then died, the watermark would pass all dots of its incarnation, and the late hint would be quarantined
+      // as resurrected.
+      const isSafe =
+        this.#hints.length === 0 ||
+        this.#isOnCoordinator ||
+        this.#answers.values().some((answer) => answer === 'acknowledged')
+      if (isSafe) return 'acknowledged'
+      if (this.replicas.some((id) => !this.#answers.has(id) && !this.#isHinted(id))) return 'wait'
     } else if (isMetBy(this.quorum, (id) => this.mayCount(id))) return 'wait'
     return [...this.#answers.values()].includes('timeout') ? 'timeout' : 'failed'
-  }
-
-  /**
-   * Whether a replica or the coordinator has the write. Hints on peers alone must not acknowledge it. If the
-   * coordinator then died, the watermark would pass all dots of its incarnation, and the late hint would be quarantined
-   * as resurrected.
-   */
-  #isOnReplicaOrCoordinator(): boolean {
-    if (this.#hints.length === 0 || this.#isOnCoordinator) return true
-    return this.replicas.some((id) => this.#answerOf(id) === 'acknowledged')
-  }
-
-  #answerOf(replica: string): WriteAnswer | null {
-    return this.#answers.get(replica) ?? null
   }
 
   #isHinted(replica: string): boolean {

@@ -35,10 +35,7 @@ async function openSide(more: Partial<AntiEntropyReplicaOptions> = {}) {
     store,
     trees: new MemoryReplica(1).trees,
     keeper: { isReady: notAsked, verify: notAsked, listAll: notAsked },
-    local: new LocalReplica({
-      store,
-      ingest
-    }),
+    local: new LocalReplica(store, ingest),
     ingest,
     facts: new WatermarkFacts(replica.watermarks, standingsOf(replica.watermarks)),
     standings: standingsOf(replica.watermarks),

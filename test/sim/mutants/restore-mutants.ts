@@ -105,7 +105,7 @@ export const restoreMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/quorum/read/resurrection-check.ts',
-        find: 'this.#context.watermarks.reports.noteOrphans',
+        find: 'context.watermarks.reports.noteOrphans',
         replace: 'void '
       }
     ]

@@ -360,6 +360,11 @@ export const serverMutants: readonly Mutant[] = [
         replace: 'context.replicasOf(key)'
       },
       {
+        file: 'server/quorum/quorum.ts',
+        find: 'ring.replicas(partition)',
+        replace: 'ring.preferenceList(partition).filter(context.isUp).slice(0, 3)'
+      },
+      {
         file: 'server/quorum/read/read-plan.ts',
         find: 'context.cluster.ring.replicas(partition)',
         replace: 'context.replicasOf(key)'
@@ -466,9 +471,9 @@ export const serverMutants: readonly Mutant[] = [
     edits: [
       {
         file: 'server/data/plain-keys.ts',
-        find: 'const found = await this.#quorum.readBeforeWrite(bucket, key, request)',
+        find: 'const found = await this.quorum.readBeforeWrite(bucket, key, request)',
         replace:
-          'const found = await this.#quorum.readBeforeWrite(bucket, key, { ...request, r: 1 })'
+          'const found = await this.quorum.readBeforeWrite(bucket, key, { ...request, r: 1 })'
       }
     ]
   },

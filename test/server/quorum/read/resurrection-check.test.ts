@@ -5,8 +5,9 @@ import {
   type WatermarkVector
 } from '../../../../repair/tombstones/watermark-vector.ts'
 import {
-  type ReplicaCopy,
-  ResurrectionCheck
+  checkSuspects,
+  findSuspects,
+  type ReplicaCopy
 } from '../../../../server/quorum/read/resurrection-check.ts'
 import { formatDot, incarnationOf } from '../../../../storage/versions/version-vector.ts'
 import { openReplica, scriptedPeerCheck } from '../../../repair/open-replica.ts'
@@ -24,23 +25,23 @@ async function denied({ isNamed }: { isNamed: boolean }) {
   const watermark: WatermarkVector = new Map([[incarnationOf(version.dot.actor), 1 << 20]])
   if (isNamed) replica.watermarks.ofPeers.hear(0, watermark)
   const replicas = ['n2', 'n3', 'n4']
-  const resurrections = new ResurrectionCheck({
+  const context = {
     selfId: 'n1',
     partitionOf: () => 0,
     watermarks: replica.watermarks,
     ingest: replica.ingest,
     peerCheck: scriptedPeerCheck(replicas, replica.answers, replica.asked),
     replicasOf: () => replicas
-  })
+  }
   const answers: ReplicaCopy[] = [
     { replica: 'n2', versions: [], watermark: Buffer.from(nameOfWatermark(watermark), 'hex') },
     { replica: 'n3', versions, watermark: Buffer.alloc(0) }
   ]
   const conclude = async () => {
-    const found = resurrections.find(answers, 'siblings')
+    const found = findSuspects(context, answers, 'siblings')
     return found.length === 0
       ? null
-      : (await resurrections.check(key, found)).get(formatDot(version.dot))
+      : (await checkSuspects(context, key, found)).get(formatDot(version.dot))
   }
   return { replica, watermark, conclude }
 }
