@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { compareBytes, latin1Of, noBytes } from '../../core/bytes.ts'
+import { compareBytes, latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
 import { leavesPerPartition, sliceRowsMax } from '../../core/limits.ts'
 import type { MerkleTrees, RowFollower } from '../merkle/merkle-trees.ts'
@@ -181,7 +181,7 @@ export class BucketCounts implements RowFollower {
       })
       const counts = [...sums]
         .filter(([, { keys }]) => keys !== 0)
-        .map(([id, count]) => ({ bucket: Buffer.from(id, 'latin1'), ...count }))
+        .map(([id, count]) => ({ bucket: latin1Bytes(id), ...count }))
         .sort((a, b) => compareBytes(nameBytesOf(a.bucket), nameBytesOf(b.bucket)))
       return { counts, next }
     })
@@ -236,7 +236,7 @@ export class BucketCounts implements RowFollower {
         { from, to },
         Math.min(left, sliceRowsMax)
       )
-      for (const { content } of slice.rows) visitTable(this.#decode(content), () => true)
+      for (const { content } of slice.rows) visitTable(CountTable.decode(content), () => true)
       from = slice.next
     }
     const next = from?.subarray(1) ?? null
@@ -244,11 +244,6 @@ export class BucketCounts implements RowFollower {
     const isInRange = (bucket: string) => nameOf(bucket) >= first && nameOf(bucket) < end
     for (const table of [this.#pending, this.#open]) visitTable(table, isInRange)
     return next
-  }
-
-  /** A damaged row counts as empty. `check` then finds the partitions that it had counts for. */
-  #decode(content: Buffer | null): CountTable {
-    return CountTable.decode(content ?? noBytes)
   }
 
   #replace(partition: number, buckets: ReadonlyMap<string, Count>): void {
@@ -285,7 +280,7 @@ export class BucketCounts implements RowFollower {
       const changes: SystemRowChange[] = []
       for (let at = 0; at < names.length; at += sliceRowsMax) {
         const rows = names.slice(at, at + sliceRowsMax).map(async ([name, generations]) => {
-          const key = countRowKey(Buffer.from(name, 'latin1'))
+          const key = countRowKey(latin1Bytes(name))
           const table = new CountTable().addTable(await this.#fetch(key), this.#stamps)
           for (const [bucket, cells] of generations) table.addCells(bucket, cells, this.#stamps)
           const content = table.encode()
@@ -309,7 +304,7 @@ export class BucketCounts implements RowFollower {
     // The loader queues its operations by object. No client can name this one, because its key is empty.
     const queue = makeObjectKey(Buffer.alloc(8), rowKey, noBytes)
     const needs = { row: false, systemRows: () => [{ key: rowKey, bytes: 0 }] }
-    return this.#decode(
+    return CountTable.decode(
       await this.#store.withRows(queue, needs, () => this.#store.readSystemRow(rowKey))
     )
   }
@@ -343,7 +338,7 @@ function countOf(row: Row | null): Readonly<Count> {
 }
 
 function nameOf(bucket: string): string {
-  return latin1Of(nameBytesOf(Buffer.from(bucket, 'latin1')))
+  return latin1Of(nameBytesOf(latin1Bytes(bucket)))
 }
 
 function addToBucket(sums: Map<string, Count>, bucket: string, count: Count): void {

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter, latin1Of } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, latin1Of, noBytes } from '../../core/bytes.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
 
 /** Live keys and the bytes of their values, or a change of both. */
@@ -73,10 +73,13 @@ export class CountTable {
     return writer.finish()
   }
 
-  /** Errors: DecodeError. */
-  static decode(content: Uint8Array): CountTable {
+  /**
+   * The content of a damaged row is null, and counts as empty. `BucketCounts.check` then finds the partitions that it had
+   * counts for. Errors: DecodeError.
+   */
+  static decode(content: Uint8Array | null): CountTable {
     const table = new CountTable()
-    const reader = new ByteReader(content)
+    const reader = new ByteReader(content ?? noBytes)
     const figure = () => unzigzag(reader.varint())
     while (reader.remaining > 0) {
       const bucket = latin1Of(reader.bytes(reader.varint()))

@@ -36,9 +36,7 @@ export function valueOfCounter(counter: Counter | null): bigint {
 }
 
 function sumOf({ shares, base }: Increments): bigint {
-  let sum = base
-  for (const share of shares.values()) sum += share.sum
-  return sum
+  return shares.values().reduce((sum, share) => sum + share.sum, base)
 }
 
 export function incremented(counter: Counter | null, tag: Tag, by: bigint): Counter {

@@ -72,7 +72,7 @@ function encodeTag(out: ByteWriter, { writer, timeMs, closedIn }: Tag, positions
 }
 
 /** Errors: DecodeError, also if the state has more than `fieldsMax` fields. */
-export function decodeDocument(bytes: Uint8Array, fieldsMax = Number.POSITIVE_INFINITY): Document {
+export function decodeDocument(bytes: Uint8Array, fieldsMax = Infinity): Document {
   const reader = new ByteReader(bytes)
   const { deletedCounters: _, ...head } = decodeStateHead(reader)
   const shortened = reader.lengthPrefixed()

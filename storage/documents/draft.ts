@@ -154,7 +154,7 @@ export class Draft {
       ),
       writers: new Map([...state.writers].filter(([writer]) => own.has(writer))),
       founders: state.founders,
-      shortened: this.#hasShortened ? observationOf(state, Number.POSITIVE_INFINITY) : null
+      shortened: this.#hasShortened ? observationOf(state, Infinity) : null
     }
   }
 }

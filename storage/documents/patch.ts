@@ -1,5 +1,5 @@
 /** The operations on a document: their JSON, their limits, and their form between nodes. */
-import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { documentDepthMax, patchOperationsMax } from '../../core/limits.ts'
 import { decodeActor } from '../versions/version-vector.ts'
@@ -130,7 +130,7 @@ export function encodePatch({
 }: Patch): Buffer {
   const out = new ByteWriter()
   out.varint(ttlMs === null ? 0 : ttlMs + 1).varint(defaultTtlMs)
-  out.lengthPrefixed(observed ?? new Uint8Array()).varint(operations.length)
+  out.lengthPrefixed(observed ?? noBytes).varint(operations.length)
   for (const { op, path, argument } of operations) {
     out.uint8(operationNames.indexOf(op)).string(argument).varint(path.length)
     for (const name of path) out.string(name)

@@ -58,9 +58,7 @@ export class HintIndex {
       totals.bytes -= hint.bytes
       totals.stored.remove(hint.storedMs)
       const group = groupOf(hint.partition)
-      const left = (totals.groups.get(group) ?? 0) - 1
-      if (left > 0) totals.groups.set(group, left)
-      else totals.groups.delete(group)
+      if (increaseCount(totals.groups, group, -1) <= 0) totals.groups.delete(group)
       if (totals.count <= 0) this.#targets.delete(hint.target)
     }
     const dots = this.#dots.get(hint.partition)

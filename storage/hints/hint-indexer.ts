@@ -1,4 +1,4 @@
-import { compareBytes } from '../../core/bytes.ts'
+import { compareBytes, latin1Of } from '../../core/bytes.ts'
 import type { RowRange } from '../rows/keys.ts'
 import type { Slice } from '../rows/staged-rows.ts'
 import type { SystemRow } from '../rows/system-rows.ts'
@@ -44,7 +44,7 @@ export class HintIndexer {
   noteChange(row: Buffer, before: IndexedHint | null, after: IndexedHint | null): void {
     if (after !== null) this.places.add(after.target, after.partition)
     if (!this.#isIndexed(row)) {
-      this.#touched.set(row.toString('latin1'), [row, after])
+      this.#touched.set(latin1Of(row), [row, after])
       return
     }
     if (before !== null) this.index.remove(before)
@@ -99,7 +99,7 @@ export class HintIndexer {
   /** Indexes the rows before `end`. It is synchronous, so that the slice and the touched rows describe one moment. */
   #addSlice(rows: readonly SystemRow[], end: Buffer): void {
     for (const row of rows) {
-      if (this.#touched.has(row.key.toString('latin1'))) continue
+      if (this.#touched.has(latin1Of(row.key))) continue
       const hint = this.#reader.decode(row)
       if (hint !== null) this.index.add(hint)
     }

@@ -28,9 +28,8 @@ export class HintPlaces {
   }
 
   add(target: string, partition: number): void {
-    const periods = getOrCreate(this.#periods, target, () => new Map<number, HintPeriod>())
-    const group = groupOf(partition)
-    if (!periods.has(group)) periods.set(group, new HintPeriod())
+    const periods = getOrCreate(this.#periods, target, () => new Map())
+    getOrCreate(periods, groupOf(partition), () => new HintPeriod())
   }
 
   /** Assumes hints in all partitions, for a target whose hints are not indexed yet. */

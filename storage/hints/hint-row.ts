@@ -38,8 +38,7 @@ export interface HintContent {
 }
 
 export function hintRowKey(target: string, key: ObjectKey): Buffer {
-  const prefix = targetPrefix(target)
-  return Buffer.concat([prefix, key.row.subarray(1)])
+  return Buffer.concat([targetPrefix(target), key.row.subarray(1)])
 }
 
 export function hintEntryKey(target: string, names: ObjectNames): Buffer {

@@ -121,7 +121,7 @@ export class HintStore {
   /** The rows to load for a key's hints, as `Needs.systemRows`. */
   rowsOf(targets: readonly string[], key: ObjectKey): WantedRow[] {
     // Until the scan has seen all hints, any of them may be huge.
-    const bytes = this.isReady ? this.#largestBytes : Number.POSITIVE_INFINITY
+    const bytes = this.isReady ? this.#largestBytes : Infinity
     return targets.map((target) => ({ key: hintRowKey(target, key), bytes }))
   }
 
@@ -300,8 +300,7 @@ export class HintStore {
   }
 
   #indexed(hint: Hint): IndexedHint {
-    const { target, bytes, storedMs, versions } = hint
-    return { target, partition: this.#options.partitionOf(hint.key), bytes, storedMs, versions }
+    return { ...hint, partition: this.#options.partitionOf(hint.key) }
   }
 
   #read({ key, content }: SystemRow): Hint | null {

@@ -1,4 +1,4 @@
-import { ByteReader, ByteWriter } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, latin1Of } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { checksum64 } from '../../core/hash.ts'
 import type { Log } from '../../core/ports.ts'
@@ -143,7 +143,7 @@ class RecordDigest {
   note(operation: DatabaseOperation): void {
     const { key } = operation
     if (!recordPrefixes.has(key[0])) return
-    const id = key.toString('latin1')
+    const id = latin1Of(key)
     const before = this.#checksums.get(id) ?? 0
     const after =
       operation.type === 'put' ? new ByteReader(checksum64(key, operation.value)).uint32() : 0

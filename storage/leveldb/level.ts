@@ -1,7 +1,7 @@
 import { existsSync } from 'node:fs'
 import { mkdir, readdir } from 'node:fs/promises'
 import { dirname } from 'node:path'
-import type { AbstractLevel } from 'abstract-level'
+import type { AbstractIterator, AbstractLevel } from 'abstract-level'
 import { Level } from 'level'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
@@ -25,11 +25,7 @@ export interface LevelDb extends Level<Buffer, Buffer> {
   approximateSize(start: Buffer, end: Buffer): Promise<number>
   getProperty(name: string): string
 }
-interface RowIterator {
-  next(): Promise<[Buffer, Buffer] | undefined>
-  nextv(size: number): Promise<[Buffer, Buffer][]>
-  seek(key: Buffer): void
-}
+type RowIterator = AbstractIterator<unknown, Buffer, Buffer>
 type AnyLevel = AbstractLevel<string | Buffer | Uint8Array, Buffer, Buffer>
 
 /** Twice LevelDB's default. It halves the index of a table, and the system calls that write one. */

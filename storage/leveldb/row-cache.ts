@@ -136,10 +136,6 @@ export class RowCache {
     return (hashOfRowKey(bytes, start) % this.#sets) * ways
   }
 
-  #isInUse(at: number): boolean {
-    return ((this.#ring[at] ?? 0) & inUse) !== 0
-  }
-
   #lengthAt(at: number): number {
     return this.#ring.readUInt32LE(at) & ~inUse
   }
@@ -166,7 +162,7 @@ export class RowCache {
   /** Evicts the oldest entry or gives it a second chance. Returns whether it was kept. */
   #passOldest(mayMove: boolean): boolean {
     const at = this.#oldest
-    const isInUse = this.#isInUse(at)
+    const isInUse = ((this.#ring[at] ?? 0) & inUse) !== 0
     const length = this.#lengthAt(at)
     this.#oldest += length
     const slot = this.#slotOfEntry(at)

@@ -56,9 +56,7 @@ export class SpaceCounters {
 
   /** The dead bytes of the areas [first, end). */
   deadIn(first: number, end: number): number {
-    let sum = 0
-    for (let area = first; area < end; area++) sum += this.#dead[area] ?? 0
-    return sum
+    return this.#dead.subarray(first, end).reduce((sum, bytes) => sum + bytes, 0)
   }
 
   /** Counts the replacement of an object's row. A missing row is null. */

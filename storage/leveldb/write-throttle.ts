@@ -57,15 +57,15 @@ export class WriteThrottle implements Throttle {
   readonly #memoryBytesMax: number
   readonly #clock: Clock
   #stats: LevelStats | null = null
-  #sampledMs = Number.NEGATIVE_INFINITY
+  #sampledMs = -Infinity
   #measuredFrom: LevelStats | null = null
   #speed = assumedSpeed
-  #bytesPerMs = Number.POSITIVE_INFINITY
+  #bytesPerMs = Infinity
   /** The time up to which earlier batches have used the allowance. */
-  #usedUntilMs = Number.NEGATIVE_INFINITY
+  #usedUntilMs = -Infinity
   /** The time up to which background writers have used their share. */
-  #backgroundUntilMs = Number.NEGATIVE_INFINITY
-  #slowsUntilMs = Number.NEGATIVE_INFINITY
+  #backgroundUntilMs = -Infinity
+  #slowsUntilMs = -Infinity
   #writingSinceMs: number | null = null
   /** Whether the previous batch was written beyond the limit of the memory. */
   #lackedMemory = false
@@ -88,7 +88,7 @@ export class WriteThrottle implements Throttle {
   }
 
   get pendingBytesMax(): number {
-    if (this.#disk.levels === null) return Number.POSITIVE_INFINITY
+    if (this.#disk.levels === null) return Infinity
     const nowMs = this.#sample()
     const isStalled = nowMs - (this.#writingSinceMs ?? nowMs) >= stalledMs
     return isStalled ? 0 : this.#bytesPerMs * waitMsMax
@@ -133,7 +133,7 @@ export class WriteThrottle implements Throttle {
     if (this.#bytesPerMs === 0) return 0
     const fromMs = Math.max(this.#usedUntilMs, nowMs - burstMs)
     this.#usedUntilMs = Math.min(fromMs + bytes / this.#bytesPerMs, nowMs + waitMsMax)
-    return this.#bytesPerMs === Number.POSITIVE_INFINITY ? 0 : this.#usedUntilMs - nowMs
+    return this.#bytesPerMs === Infinity ? 0 : this.#usedUntilMs - nowMs
   }
 
   get #lacksMemory(): boolean {
@@ -173,7 +173,7 @@ export class WriteThrottle implements Throttle {
     const roomTables = Math.max(0, levelZeroTablesMax - stats.levelZeroTables)
     this.#bytesPerMs =
       debtMs < harmlessMs
-        ? Number.POSITIVE_INFINITY
+        ? Infinity
         : (roomTables * stats.writeBufferBytes) / (debtMs * safetyFactor)
     return nowMs
   }

@@ -1,8 +1,8 @@
-import { ByteReader, ByteWriter, equalBytes } from '../../core/bytes.ts'
+import { ByteReader, ByteWriter, equalBytes, totalLength } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import type { Hasher } from '../../core/hash.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
-import { sum } from '../../core/sum.ts'
+import { sumOf } from '../../core/sum.ts'
 import { filterRowKey, filtersRange, hashOfRowKey, pieceOf } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import { deletionsOf, type SystemRow } from '../rows/system-rows.ts'
@@ -40,7 +40,7 @@ class KeyFilter {
   }
 
   get bytes(): number {
-    return sum(this.#layers.map(({ length }) => length))
+    return totalLength(this.#layers)
   }
 
   get isFull(): boolean {
@@ -221,7 +221,7 @@ export class KeyFilters {
 
   /** Divides the memory in proportion to the partitions' keys. */
   #shareOf(partition: number): number {
-    const total = sum(this.#trees.map(({ keys }) => keys))
+    const total = sumOf(this.#trees, ({ keys }) => keys)
     return (this.#bytesMax * this.#keysIn(partition)) / Math.max(1, total)
   }
 

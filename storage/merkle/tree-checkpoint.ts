@@ -6,6 +6,7 @@ import { checkpointRowKey, checkpointsRange, dirtyRange, dirtyRowKey } from '../
 import type { Store } from '../rows/store.ts'
 import { deletionsOf, type SystemRowChange } from '../rows/system-rows.ts'
 import { LeafSums, leafBytes } from './leaf-sums.ts'
+import type { MerkleTree } from './merkle-tree.ts'
 import type { MerkleTrees } from './merkle-trees.ts'
 import { type JournalEntry, recordNumberBytes } from './tree-journal.ts'
 
@@ -54,8 +55,8 @@ export class TreeCheckpoints {
       trees.of(partition).isInJournal = true
     }
     const nextMin = checkpoints.values().reduce((most, one) => Math.max(most, one.nextRecord), 0)
-    const replay = await trees.journal.replay(store, nextMin, apply)
-    if (replay.kind === 'gap') {
+    const emptying = await trees.journal.replay(store, nextMin, apply)
+    if (emptying !== null) {
       const reason = 'a batch of writes is missing, after a power cut or damage to the disk'
       log.warn({ partitions: checkpoints.size, reason }, 'rebuilding Merkle trees')
       unusable.push(...checkpoints.keys().map(checkpointRowKey))
@@ -65,18 +66,15 @@ export class TreeCheckpoints {
       this.#restore(partition, checkpoints.get(partition))
     }
     // The journal omits these partitions from now on, so a checkpoint would be stale if it became usable again.
-    const emptying = replay.kind === 'gap' ? replay.emptying : []
-    const changes = [...deletionsOf(unusable), ...emptying]
+    const changes = deletionsOf(unusable).concat(emptying ?? [])
     if (changes.length > 0) void store.changeSystemRows(changes)
   }
 
   /** Checkpoints every changed partition, and truncates the journal. Resolves with these partitions once durable. */
-  async writeAll(): Promise<number[]> {
-    const written: number[] = []
-    await this.#trees.journal.truncateAfter(this.#store, async () => {
-      written.push(...(await this.#writeEach(({ isInJournal }) => isInJournal)))
-    })
-    return written
+  writeAll(): Promise<number[]> {
+    return this.#trees.journal.truncateAfter(this.#store, () =>
+      this.#writeEach(({ isInJournal }) => isInJournal)
+    )
   }
 
   /** Checkpoints only the partitions that the next start would otherwise recount, wholly or in part. */
@@ -84,7 +82,7 @@ export class TreeCheckpoints {
     return this.#writeEach(() => false)
   }
 
-  async #writeEach(isWanted: (tree: { readonly isInJournal: boolean }) => boolean) {
+  async #writeEach(isWanted: (tree: MerkleTree) => boolean) {
     const written: number[] = []
     let durable = Promise.resolve()
     for (let partition = 0; partition < this.#trees.partitions; partition++) {

@@ -16,11 +16,6 @@ export interface JournalEntry {
   readonly sums: Buffer
 }
 
-/** `gap` means that a record is missing or damaged. The caller then stages the changes that empty the journal. */
-type JournalReplay =
-  | { readonly kind: 'complete' }
-  | { readonly kind: 'gap'; readonly emptying: readonly SystemRowChange[] }
-
 export const recordNumberBytes = 6
 const entryBytes = 4 + leafBytes
 /** Reading a record at the start takes about as long as applying this many entries. */
@@ -83,12 +78,15 @@ export class TreeJournal {
     return { type: 'put', key: journalRowKey(this.#next++), content }
   }
 
-  /** Passes all entries to `apply`, oldest first. They are worthless if the journal turns out to have a gap. */
+  /**
+   * Passes all entries to `apply`, oldest first, and returns null. If a record is missing or damaged, the entries are
+   * worthless. It then returns the changes that empty the journal, which the caller stages.
+   */
   async replay(
     store: Store,
     nextMin: number,
     apply: (entry: JournalEntry) => void
-  ): Promise<JournalReplay> {
+  ): Promise<SystemRowChange[] | null> {
     const [head] = (await store.scanSystemRows(journalRange, 1)).rows
     const stored = head?.key.equals(journalHeadKey) ? head.content : null
     const first = stored?.length === recordNumberBytes ? stored.readUIntBE(0, recordNumberBytes) : 0
@@ -109,18 +107,18 @@ export class TreeJournal {
     this.#first = first
     if (!isComplete || first + keys.length < nextMin) {
       this.#next = first
-      return { kind: 'gap', emptying: [...deletionsOf(keys), headAt(first)] }
+      return [...deletionsOf(keys), headAt(first)]
     }
     this.#next = first + keys.length
     this.#cost = cost
-    return { kind: 'complete' }
+    return null
   }
 
   /** Runs `checkpointAll`, and then deletes the records that preceded it. */
-  async truncateAfter(store: Store, checkpointAll: () => Promise<void>): Promise<void> {
+  async truncateAfter<T>(store: Store, checkpointAll: () => Promise<T>): Promise<T> {
     const [end, cost] = [this.#next, this.#cost]
     assert(this.#first <= end, 'the journal does not begin after its next record')
-    await checkpointAll()
+    const result = await checkpointAll()
     this.#cost = Math.max(0, this.#cost - cost)
     while (this.#first < end) {
       const from = this.#first
@@ -129,6 +127,7 @@ export class TreeJournal {
       // The batch is a write barrier. Otherwise a power cut could keep a later head and leave these records behind it for ever.
       await store.changeSystemRows([...deletionsOf(keys), headAt(this.#first)], true)
     }
+    return result
   }
 }
 

@@ -1,5 +1,8 @@
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { leavesPerPartition } from '../../core/limits.ts'
 import type { Clock, Log, Timers } from '../../core/ports.ts'
+import { sumOf } from '../../core/sum.ts'
+import { allPartitions } from '../../ring/ring.ts'
 import { type ObjectKey, valuesOfRange } from '../rows/keys.ts'
 import type { Store } from '../rows/store.ts'
 import { KeyFilters } from './key-filters.ts'
@@ -60,11 +63,10 @@ export class TreeKeeper {
     this.#trees = options.trees
     this.checkpoints = new TreeCheckpoints(options.store, options.trees)
     this.#context = {
-      store: options.store,
-      trees: options.trees,
+      ...options,
       onDiffering: (partition, leaves) => this.#noteMismatch(partition, leaves)
     }
-    this.#restorer = new TreeRestorer(this.#context, options)
+    this.#restorer = new TreeRestorer(this.#context, options.timers, options.log)
   }
 
   /** Loads the checkpoints and key filters, and starts to recount the leaves that they do not cover. */
@@ -117,11 +119,8 @@ export class TreeKeeper {
 
   /** Scrubs a whole partition, corrects its tree, and returns the faulty leaves. Concurrent calls share the result. */
   verify(partition: number): Promise<readonly number[]> {
-    const running = this.#verifying.get(partition)
-    if (running !== undefined) return running
-    const begun = this.#verify(partition).finally(() => this.#verifying.delete(partition))
-    this.#verifying.set(partition, begun)
-    return begun
+    const begin = () => this.#verify(partition).finally(() => this.#verifying.delete(partition))
+    return getOrCreate(this.#verifying, partition, begin)
   }
 
   /** Rereads the rows of some leaves for the trees' followers, without their large values. */
@@ -160,7 +159,7 @@ export class TreeKeeper {
     if (changes !== this.#lastChange.changes) this.#lastChange = { changes, atMs: nowMs }
     const hasCalmedDown = nowMs - this.#lastChange.atMs >= calmMs
     if (hasCalmedDown || journal.cost > Math.max(journalCostMin, partitions * leavesPerPartition)) {
-      this.#lastChange.atMs = Number.POSITIVE_INFINITY
+      this.#lastChange.atMs = Infinity
       await this.checkpoints.writeAll()
     } else if (nowMs >= this.#recountedDueMs) {
       this.#recountedDueMs = nowMs + recountedEveryMs
@@ -201,9 +200,7 @@ export class TreeKeeper {
   async #checkTables(rows: number, leaves: number, passes: number): Promise<number> {
     const { checkTables, trees } = this.#options
     if (checkTables === undefined) return 0
-    let allRows = 0
-    for (let partition = 0; partition < trees.partitions; partition++)
-      allRows += trees.keysIn(partition)
+    const allRows = sumOf(allPartitions(trees), (partition) => trees.keysIn(partition))
     const share = allRows > 0 ? rows / allRows : leaves / (trees.partitions * leavesPerPartition)
     return checkTables(passes * Math.min(share, 1))
   }

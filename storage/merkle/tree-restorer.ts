@@ -1,15 +1,11 @@
 import { AnnealError, messageOf } from '../../core/errors.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import type { Log, Timers } from '../../core/ports.ts'
 import { createSleeper, type Sleeper } from '../../core/sleeper.ts'
 import { isTransient } from '../rows/damage.ts'
 import { type RecountContext, recountLeaves } from './leaf-recount.ts'
 
 const retryMs = 1000
-
-interface RestorerPorts {
-  readonly timers: Timers
-  readonly log: Log
-}
 
 /** Recounts distrusted leaves in the background, one partition at a time. Partitions that a caller waits for go first. */
 export class TreeRestorer {
@@ -21,9 +17,9 @@ export class TreeRestorer {
   #running: Promise<void> | null = null
   #stopped: AnnealError | null = null
 
-  constructor(context: RecountContext, ports: RestorerPorts) {
-    this.#log = ports.log
-    this.#sleeper = createSleeper(ports.timers)
+  constructor(context: RecountContext, timers: Timers, log: Log) {
+    this.#log = log
+    this.#sleeper = createSleeper(timers)
     this.#context = context
     context.trees.onDistrust = (partition) => this.#enqueue(partition)
   }
@@ -32,8 +28,7 @@ export class TreeRestorer {
   async ready(partition: number): Promise<void> {
     if (this.#context.trees.isTrusted(partition)) return
     if (this.#stopped !== null) throw this.#stopped
-    const waiting = this.#waiting.get(partition) ?? Promise.withResolvers<void>()
-    this.#waiting.set(partition, waiting)
+    const waiting = getOrCreate(this.#waiting, partition, () => Promise.withResolvers())
     this.#enqueue(partition)
     return waiting.promise
   }

@@ -1,3 +1,4 @@
+import { latin1Of } from '../../core/bytes.ts'
 import type { DamageList } from './damage.ts'
 import { type ObjectKey, type RowRange, rowAfter } from './keys.ts'
 import type { RowLoader } from './row-loader.ts'
@@ -19,7 +20,7 @@ export function absentRowsOf(scan: Scan, loader: RowLoader, damage: DamageList) 
     if (first === undefined || last === undefined || first.id > last.id) return
     const to = rowAfter(last.row)
     await scan({ from: first.row, to }, ({ rows, next }) => {
-      const held = new Set(rows.map(([key]) => key.toString('latin1')))
+      const held = new Set(rows.map(([key]) => latin1Of(key)))
       // Ids sort like row keys.
       const endId = (next ?? to).toString('latin1')
       for (const [index, item] of items.entries()) {

@@ -43,7 +43,12 @@ export class BallotStore {
       if (content === null) continue
       const reader = new ByteReader(content)
       if (key[1] === startKind) starts.set(key.toString('utf8', 2), reader.varint())
-      else rows.set(key.readUInt16BE(2), decodeBallotRow(reader))
+      else
+        rows.set(key.readUInt16BE(2), {
+          promise: reader.varint(),
+          lowBound: reader.varint(),
+          disk: diskStates[reader.uint8()] ?? 'unsound'
+        })
     }
     return { rows, starts }
   }
@@ -70,10 +75,4 @@ export class BallotStore {
     }
     written.then(onSynced, () => {})
   }
-}
-
-function decodeBallotRow(reader: ByteReader): BallotRow {
-  const promise = reader.varint()
-  const lowBound = reader.varint()
-  return { promise, lowBound, disk: diskStates[reader.uint8()] ?? 'unsound' }
 }

@@ -69,8 +69,7 @@ export class DamageList {
   }
 
   hasIn(from: string, to: string): boolean {
-    for (const id of this.#keys.keys()) if (id >= from && id < to) return true
-    return false
+    return this.#keys.keys().some((id) => id >= from && id < to)
   }
 
   /** Returns whether the damage is new. */

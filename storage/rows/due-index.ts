@@ -27,14 +27,14 @@ export function dueTimeOf(kind: DueKind, row: Row | null): number | null {
     if (version.tombstone) earliestMs = Math.min(earliestMs, deadSinceMs(version))
     else if (version.expiresAtMs > 0) earliestMs = Math.min(earliestMs, version.expiresAtMs)
   }
-  return earliestMs === Number.POSITIVE_INFINITY ? null : Math.min(earliestMs, timeMsMax)
+  return earliestMs === Infinity ? null : Math.min(earliestMs, timeMsMax)
 }
 
 /** The time at which the last state of a document expires, or at which the document was deleted. Otherwise infinite. */
 export function documentDueMs(kind: DueKind, versions: Versions): number {
-  if (!versions.some(isState)) return Number.POSITIVE_INFINITY
+  if (!versions.some(isState)) return Infinity
   const expiries = [...sharedExpiries(versions).values()].map(expiryOf)
-  if (expiries.length > 0 !== (kind === 'expiry')) return Number.POSITIVE_INFINITY
+  if (expiries.length > 0 !== (kind === 'expiry')) return Infinity
   return kind === 'expiry' ? Math.max(...expiries) : Math.floor(latestTimeOf(versions))
 }
 

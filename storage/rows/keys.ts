@@ -1,4 +1,4 @@
-import { asBuffer, ByteReader, compareBytes } from '../../core/bytes.ts'
+import { asBuffer, ByteReader, compareBytes, latin1Of } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { type Dot, incarnationLength } from '../versions/version-vector.ts'
 
@@ -91,7 +91,7 @@ export function makeObjectKey(
   row.writeUInt16BE(bucket.length, bucketLengthOffset)
   row.set(bucket, bucketOffset)
   row.set(key, bucketOffset + bucket.length)
-  return { bucket, key, ringPosition, row, id: row.toString('latin1') }
+  return { bucket, key, ringPosition, row, id: latin1Of(row) }
 }
 
 export function isObjectRowKey(row: Uint8Array): boolean {
@@ -105,7 +105,7 @@ export function parseObjectKey(row: Uint8Array): ObjectKey {
   const key = reader.bytes(reader.remaining)
   const bytes = asBuffer(row)
   const ringPosition = bytes.subarray(positionOffset, bucketLengthOffset)
-  return { bucket, key, ringPosition, row: bytes, id: bytes.toString('latin1') }
+  return { bucket, key, ringPosition, row: bytes, id: latin1Of(bytes) }
 }
 
 export function valueRowKey(key: ObjectKey, dot: Dot): Buffer {
@@ -132,9 +132,8 @@ export function valuesOfKey(key: ObjectKey): RowRange {
 
 /** The large values of a range of objects. */
 export function valuesOfRange({ from, to }: RowRange): RowRange {
-  const [first, end] = [Buffer.from(from), Buffer.from(to)]
-  for (const row of [first, end]) row[0] = (row[0] ?? 0) + valuePrefix - objectPrefix
-  return { from: first, to: end }
+  const shifted = (row: Buffer) => withPrefix((row[0] ?? 0) + valuePrefix - objectPrefix, row)
+  return { from: shifted(from), to: shifted(to) }
 }
 
 export type DueKind = 'expiry' | 'tombstone'
@@ -171,12 +170,8 @@ export function parseDueRowKey(rowKey: Buffer): DueEntry {
 /** The entries of an index with a time in [fromMs, toMs). Without `toMs`, the range ends with the index. */
 export function dueRange(kind: DueKind, fromMs = 0, toMs?: number): RowRange {
   const prefix = kind === 'expiry' ? expiryPrefix : tombstonePrefix
-  const at = (timeMs: number) => {
-    const row = Buffer.alloc(1 + timeLength, prefix)
-    row.writeUIntBE(timeMs, 1, timeLength)
-    return row
-  }
-  return { from: at(fromMs), to: toMs === undefined ? Buffer.of(prefix + 1) : at(toMs) }
+  const to = toMs === undefined ? Buffer.of(prefix + 1) : numberedRowKey(prefix, toMs)
+  return { from: numberedRowKey(prefix, fromMs), to }
 }
 
 export function checkpointRowKey(partition: number): Buffer {

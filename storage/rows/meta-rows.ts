@@ -1,3 +1,4 @@
+import { latin1Of } from '../../core/bytes.ts'
 import type { Log } from '../../core/ports.ts'
 import { decodeIdentity, type Identity } from '../versions/dot-generator.ts'
 import { isDamage, throwIfTransient } from './damage.ts'
@@ -28,14 +29,14 @@ export class MetaRows {
         return database.sliceReadable(...range)
       })
     for await (const rows of slicesOf({ slice }, metaRange)) {
-      for (const [key, bytes] of rows) meta.#rows.set(key.toString('latin1'), bytes)
+      for (const [key, bytes] of rows) meta.#rows.set(latin1Of(key), bytes)
     }
     return meta
   }
 
   /** Returns the content of a row, or null if it is missing or damaged. */
   read(key: Buffer): Buffer | null {
-    const bytes = this.#rows.get(key.toString('latin1')) ?? null
+    const bytes = this.#rows.get(latin1Of(key)) ?? null
     try {
       return bytes && decodeSealed(key, bytes)
     } catch (error) {
@@ -59,7 +60,7 @@ export class MetaRows {
   noteWrites(operations: readonly DatabaseOperation[]): void {
     for (const operation of operations) {
       if (!isMetaRowKey(operation.key)) continue
-      const id = operation.key.toString('latin1')
+      const id = latin1Of(operation.key)
       if (operation.type === 'put') this.#rows.set(id, operation.value)
       else this.#rows.delete(id)
     }

@@ -1,9 +1,10 @@
 import { ByteReader, ByteWriter, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { hash128 } from '../../core/hash.ts'
+import { encodeDots } from '../versions/dots-codec.ts'
 import { decodeObject, encodeObject } from '../versions/object-codec.ts'
 import type { Version } from '../versions/version.ts'
-import { type Dot, encodeDot } from '../versions/version-vector.ts'
+import type { Dot } from '../versions/version-vector.ts'
 import { kindRange, type ObjectKey, parseObjectKey, quarantinePrefix, rowAfter } from './keys.ts'
 import type { Store } from './store.ts'
 import type { SystemRowChange } from './system-rows.ts'
@@ -30,9 +31,7 @@ export interface Quarantined {
 export type ToQuarantine = Omit<Quarantined, 'id'>
 
 function quarantineId(key: ObjectKey, dot: Dot): string {
-  const writer = new ByteWriter(32)
-  encodeDot(writer, dot)
-  return toHex(hash128(key.row, writer.finish()))
+  return toHex(hash128(key.row, encodeDots([dot])))
 }
 
 /** Stores the quarantined versions, and never evicts one. If a version does not fit, ingest refuses it and the sender retries. */

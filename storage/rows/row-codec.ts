@@ -36,7 +36,9 @@ export function encodeRow(rowKey: Uint8Array, row: Row): Buffer {
   writer.uint8(format).uint8(row.localActor === null ? 0 : localActorFlag)
   if (row.localActor !== null) writer.latin1(row.localActor)
   writer.bytes(row.objectHash).bytes(row.objectBytes)
-  return seal(rowKey, writer.finish())
+  const bytes = writer.finish()
+  bytes.set(checksum64(rowKey, bytes.subarray(checksumBytes)))
+  return bytes
 }
 
 /**
@@ -90,11 +92,6 @@ export function encodeSealed(rowKey: Uint8Array, content: Uint8Array): Buffer {
 export function decodeSealed(rowKey: Uint8Array, bytes: Buffer): Buffer {
   const reader = open(rowKey, bytes)
   return reader.bytes(reader.remaining)
-}
-
-function seal(rowKey: Uint8Array, bytes: Buffer): Buffer {
-  bytes.set(checksum64(rowKey, bytes.subarray(checksumBytes)))
-  return bytes
 }
 
 function open(rowKey: Uint8Array, bytes: Buffer): ByteReader {

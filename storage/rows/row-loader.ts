@@ -1,4 +1,5 @@
 import { assert } from '../../core/assert.ts'
+import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { batchBytesMax } from '../../core/limits.ts'
 import type { Versions } from '../versions/version.ts'
@@ -33,11 +34,7 @@ export const wholeRow: Needs = { row: true, values: (row) => row.versions }
 /** Like `rowOnly`, for background work. */
 export const rowUncached: Needs = { row: true, skipsCache: true }
 /** Like `wholeRow`, for background work. */
-export const wholeRowUncached: Needs = {
-  row: true,
-  values: (row) => row.versions,
-  skipsCache: true
-}
+export const wholeRowUncached: Needs = { ...wholeRow, skipsCache: true }
 
 /** A row in memory, in its disk format. Its readers share the decoded form. */
 export interface LoadedRow {
@@ -170,7 +167,7 @@ export class RowLoader {
   /** Discards the fetches of rows that are being staged. */
   noteWrites(operations: readonly DatabaseOperation[]): void {
     if (this.#fetches.size === 0) return
-    for (const { key } of operations) this.#fetches.delete(key.toString('latin1'))
+    for (const { key } of operations) this.#fetches.delete(latin1Of(key))
   }
 
   /** Drops all rows that were read before damage was found, except those of the running operation. */
@@ -228,7 +225,7 @@ export class RowLoader {
 
   #fetch(queue: KeyQueue, { key, bytes }: WantedRow, needs: Needs): void {
     const { skipsCache = false } = needs
-    const id = key.toString('latin1')
+    const id = latin1Of(key)
     if (this.#fetches.get(id)?.queue === queue) return
     const fetch: Fetch = { queue, loaded: null }
     this.#fetches.set(id, fetch)

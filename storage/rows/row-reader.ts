@@ -1,3 +1,4 @@
+import { latin1Of } from '../../core/bytes.ts'
 import { AnnealError, DecodeError, messageOf } from '../../core/errors.ts'
 import { hasLargeValue, isLargeValue, isPlainObject } from '../versions/object-codec.ts'
 import { lacksValue, type Version, type Versions } from '../versions/version.ts'
@@ -55,7 +56,7 @@ export class RowReader {
     return (versions ?? [])
       .filter(lacksValue)
       .map(({ dot, size }) => ({ key: valueRowKey(key, dot), bytes: size }))
-      .filter((value) => loader.find(value.key, value.key.toString('latin1')) === undefined)
+      .filter((value) => loader.find(value.key, latin1Of(value.key)) === undefined)
   }
 
   /** Returns null if the row is missing. Errors: DamagedRowError if the row or one of its large values is damaged. */
@@ -109,15 +110,14 @@ export class RowReader {
       if (isWanted?.(rowKey) === false) continue
       const key = parseObjectKey(rowKey)
       if (this.#hasDamagedValue(key)) rows.push({ key, row: null })
-      else if (Buffer.isBuffer(found)) rows.push({ key, row: this.#decodeScanned(key, found) })
+      else if (Buffer.isBuffer(found))
+        rows.push({
+          key,
+          row: unlessDamaged(() => this.#verify(key, () => decodeRow(key.row, found)))
+        })
       else if (found.row !== null) rows.push({ key, row: found.row })
     }
     return { rows, next: slice.next }
-  }
-
-  /** Returns null if the row is damaged. */
-  #decodeScanned(key: ObjectKey, bytes: Buffer): Row | null {
-    return unlessDamaged(() => this.#verify(key, () => decodeRow(key.row, bytes)))
   }
 
   #hasDamagedValue(key: ObjectKey): boolean {
@@ -134,7 +134,7 @@ export class RowReader {
   /** Returns a loaded large value, or the reason why it is unreadable. */
   #valueOf(key: ObjectKey, version: Version): Buffer | Error {
     const rowKey = valueRowKey(key, version.dot)
-    const loaded = this.#options.loader.get(rowKey, rowKey.toString('latin1'))
+    const loaded = this.#options.loader.get(rowKey, latin1Of(rowKey))
     const { result } = loaded
     if (!Buffer.isBuffer(result)) return result ?? new DecodeError('a large value is missing')
     try {

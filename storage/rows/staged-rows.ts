@@ -1,5 +1,5 @@
 import { assert } from '../../core/assert.ts'
-import { compareBytes, noBytes } from '../../core/bytes.ts'
+import { compareBytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import { type DamageList, isDamage, throwIfTransient } from './damage.ts'
 import { type Database, isCutShort } from './database.ts'
@@ -30,7 +30,7 @@ export interface StagedRow {
 
 interface StagedBatch {
   readonly durable: Promise<void>
-  /** By `rowKey.toString('latin1')`. */
+  /** By `latin1Of(rowKey)`. */
   readonly rows: Map<string, StagedRow>
 }
 
@@ -94,7 +94,7 @@ export class StagedRows {
     const changed = new Map<string, StagedRow>()
     const read = () => {
       // Ids sort like row keys, and are faster to compare.
-      const [from, to] = [range.from.toString('latin1'), range.to.toString('latin1')]
+      const [from, to] = [latin1Of(range.from), latin1Of(range.to)]
       for (const { rows } of this.#batches) {
         for (const [id, staged] of rows) if (id >= from && id < to) changed.set(id, staged)
       }
@@ -141,9 +141,7 @@ export class StagedRows {
   #suspects(stored: readonly StoredEntry[], checked: ReadonlySet<Buffer>): StoredEntry[] {
     const { damage } = this.#options
     if (damage.isEmpty) return []
-    return stored.filter(
-      ([key]) => !checked.has(key) && damage.get(key.toString('latin1')) === 'row'
-    )
+    return stored.filter(([key]) => !checked.has(key) && damage.get(latin1Of(key)) === 'row')
   }
 
   /** Empties the entries whose bytes a lookup does not confirm. They then fail their checksum. */
@@ -175,7 +173,7 @@ function overlay(
   const covered = reverse ? { from: cut ?? from, to } : { from, to: cut ?? to }
   let rows: FoundRow[] = stored
   if (changed.size > 0) {
-    rows = stored.filter(([key]) => !changed.has(key.toString('latin1')))
+    rows = stored.filter(([key]) => !changed.has(latin1Of(key)))
     for (const staged of changed.values()) {
       if (contains(covered, staged.rowKey)) rows.push([staged.rowKey, staged])
     }

@@ -71,3 +71,6 @@ export interface Mutation<T> {
   /** Resolves once the row and the accompanying system rows are durable. */
   readonly durable: Promise<void>
 }
+
+/** Returns the changes of system rows that go into the same batch as a mutation. */
+export type Alongside<T> = (outcome: Omit<Mutation<T>, 'durable'>) => readonly SystemRowChange[]

@@ -1,3 +1,4 @@
+import { latin1Bytes, latin1Of, toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { batchBytesMax, sliceRowsMax } from '../../core/limits.ts'
 import { DotGenerator, type Identity } from '../versions/dot-generator.ts'
@@ -6,7 +7,7 @@ import { lacksValue, type Versions } from '../versions/version.ts'
 import { absentRowsOf } from './absent-rows.ts'
 import { DamageList } from './damage.ts'
 import { respondToDamage } from './damage-response.ts'
-import { type Database, isEmptyDatabase, type Throttle } from './database.ts'
+import { isEmptyDatabase, type Throttle } from './database.ts'
 import { DiskReads } from './disk-reads.ts'
 import { DueIndex, tombstoneCountName } from './due-index.ts'
 import type { GroupCommit } from './group-commit.ts'
@@ -26,8 +27,8 @@ import { makeRow, removalsOfDamage, rowOperations, withIntact } from './row-oper
 import { RowReader, type ScannedRow } from './row-reader.ts'
 import { RowWriter } from './row-writer.ts'
 import { type FoundRow, type ScanRange, type Slice, StagedRows } from './staged-rows.ts'
-import type { Change, Mutation, StoreEvents, StoreOptions } from './store-options.ts'
-import { StrayValues } from './stray-values.ts'
+import type { Alongside, Change, Mutation, StoreEvents, StoreOptions } from './store-options.ts'
+import { strayValueSweeper } from './stray-values.ts'
 import { type SystemRow, type SystemRowChange, SystemRows } from './system-rows.ts'
 
 const written = Promise.resolve()
@@ -43,7 +44,6 @@ const written = Promise.resolve()
  */
 export class Store {
   readonly #options: StoreOptions
-  readonly #database: Database
   readonly #commit: GroupCommit
   readonly #staged: StagedRows
   readonly #damage = new DamageList()
@@ -52,7 +52,8 @@ export class Store {
   readonly #reader: RowReader
   readonly #systemRows: SystemRows
   readonly #writer: RowWriter
-  readonly #strayValues: StrayValues
+  /** Deletes, in the background, the large values that damaged or lost rows in this range have left behind. */
+  readonly deleteStrayValues: (range: RowRange) => void
   readonly dotGenerator: DotGenerator
   readonly dueIndex: DueIndex
   readonly withAbsentRows: ReturnType<typeof absentRowsOf>
@@ -72,7 +73,6 @@ export class Store {
     const { database } = options
     this.#options = options
     this.isNew = isNew
-    this.#database = database
     this.#meta = meta
     this.dotGenerator = new DotGenerator(options.random, last)
     this.dueIndex = new DueIndex(this.readMeta(tombstoneCountName))
@@ -114,7 +114,7 @@ export class Store {
     const scan = <T>(range: ScanRange, visit: (found: Slice<FoundRow>) => T) =>
       this.#slice(range, sliceRowsMax, visit)
     this.withAbsentRows = absentRowsOf(scan, loader, damage)
-    this.#strayValues = new StrayValues({
+    this.deleteStrayValues = strayValueSweeper({
       store: this,
       scan: (range) => scan(range, (found) => found),
       isStray: (key, rowKey) => {
@@ -134,7 +134,7 @@ export class Store {
     const { incarnation } = store.dotGenerator
     const kept = last?.clean === true
     options.log.info(
-      { incarnation: Buffer.from(incarnation, 'latin1').toString('hex'), afterCleanStop: kept },
+      { incarnation: toHex(latin1Bytes(incarnation)), afterCleanStop: kept },
       kept ? 'storage opened after a clean stop' : 'storage opened'
     )
     return store
@@ -152,7 +152,7 @@ export class Store {
   }
 
   /** Whether `read` can return the object's row now. */
-  isLoaded({ row, id }: ObjectKey): boolean {
+  isLoaded({ row, id }: Pick<ObjectKey, 'row' | 'id'>): boolean {
     return this.#staged.get(id) !== undefined || this.#loader.find(row, id) !== undefined
   }
 
@@ -164,12 +164,12 @@ export class Store {
 
   /** Returns the keys of damaged rows, round-robin. */
   damagedKeys(countMax: number): ObjectKey[] {
-    return this.#damage.take(countMax).map((id) => parseObjectKey(Buffer.from(id, 'latin1')))
+    return this.#damage.take(countMax).map((id) => parseObjectKey(latin1Bytes(id)))
   }
 
   /** Whether a row in the range is known to be damaged. */
   hasDamage({ from, to }: RowRange): boolean {
-    return this.#damage.hasIn(from.toString('latin1'), to.toString('latin1'))
+    return this.#damage.hasIn(latin1Of(from), latin1Of(to))
   }
 
   /** Fills in the large values, which must be loaded. Errors: DamagedRowError. */
@@ -194,7 +194,7 @@ export class Store {
   mutate<T>(
     key: ObjectKey,
     change: (current: Row | null) => Change<T>,
-    alongside?: (outcome: Omit<Mutation<T>, 'durable'>) => readonly SystemRowChange[]
+    alongside?: Alongside<T>
   ): Mutation<T> {
     this.#checkOpen()
     this.#commit.checkRoom()
@@ -208,7 +208,7 @@ export class Store {
   shrink<T>(
     key: ObjectKey,
     change: (current: Row | null) => Change<T>,
-    alongside?: (outcome: Omit<Mutation<T>, 'durable'>) => readonly SystemRowChange[]
+    alongside?: Alongside<T>
   ): Mutation<T> {
     this.#checkOpen()
     const { stored, current, intact } = this.#reader.readForChange(key)
@@ -294,11 +294,6 @@ export class Store {
     return this.#slice(range, sliceRowsMax, decode)
   }
 
-  /** Deletes, in the background, the large values that damaged or lost rows in this range have left behind. */
-  deleteStrayValues(range: RowRange): void {
-    this.#strayValues.sweep(range)
-  }
-
   /** Starts a new incarnation, because the data on disk is in doubt. */
   renewIncarnation(reason: string): void {
     this.#loader.forget()
@@ -320,7 +315,7 @@ export class Store {
 
   /** Null if the database never holds batches back. */
   get throttle(): Throttle | null {
-    return this.#database.throttle
+    return this.#options.database.throttle
   }
 
   /** Whether a write of this size should wait for `written`. Large writes wait for the disk instead of being refused. */
@@ -361,10 +356,10 @@ export class Store {
     try {
       if (this.#commit.failure === null) {
         await this.#commit.drained()
-        await this.#database.batch([this.#writer.identityOperation(true)], { sync: true })
+        await this.#options.database.batch([this.#writer.identityOperation(true)], { sync: true })
       }
     } finally {
-      await this.#database.close()
+      await this.#options.database.close()
     }
   }
 
@@ -379,7 +374,10 @@ export class Store {
     if (this.#closing || this.#commit.failure !== null) return []
     const ofObject = needs.row ? this.#reader.missing(key, needs) : []
     const ofSystem = needs.systemRows?.() ?? []
-    return [...ofObject, ...ofSystem.filter((row) => !this.#systemRows.isLoaded(row.key))]
+    return [
+      ...ofObject,
+      ...ofSystem.filter(({ key: row }) => !this.isLoaded({ row, id: latin1Of(row) }))
+    ]
   }
 
   async #slice<T>(

@@ -14,30 +14,26 @@ interface StrayValuesOptions {
   readonly isStray: (key: ObjectKey, rowKey: Buffer) => boolean
 }
 
-/** Deletes the large values that no row refers to. A damaged or lost row cannot name its values, so they stay behind. */
-export class StrayValues {
-  readonly #options: StrayValuesOptions
-  #lastSweep = Promise.resolve()
+/**
+ * Returns a function that deletes the large values of a range that no row refers to. A damaged or lost row cannot name its
+ * values, so they stay behind. The sweeps run in the background, one after another. A failed sweep only wastes space.
+ */
+export function strayValueSweeper({
+  store,
+  scan,
+  isStray
+}: StrayValuesOptions): (range: RowRange) => void {
+  let lastSweep = Promise.resolve()
 
-  constructor(options: StrayValuesOptions) {
-    this.#options = options
-  }
-
-  /** Sweeps a range of large values in the background, after the earlier sweeps. A failed sweep only wastes space. */
-  sweep(range: RowRange): void {
-    this.#lastSweep = this.#lastSweep.then(() => this.#sweep(range)).catch(() => {})
-  }
-
-  async #sweep(range: RowRange): Promise<void> {
+  async function sweep(range: RowRange): Promise<void> {
     for (let from: Buffer | null = range.from; from !== null; ) {
-      const { rows, next } = await this.#options.scan({ from, to: range.to })
-      await Promise.all(rows.map(([rowKey]) => this.#deleteIfStray(rowKey)))
+      const { rows, next } = await scan({ from, to: range.to })
+      await Promise.all(rows.map(([rowKey]) => deleteIfStray(rowKey)))
       from = next
     }
   }
 
-  async #deleteIfStray(rowKey: Buffer): Promise<void> {
-    const { store, isStray } = this.#options
+  async function deleteIfStray(rowKey: Buffer): Promise<void> {
     try {
       const key = parseValueRowKey(rowKey)
       await store.withRows(key, rowOnly, () => {
@@ -47,5 +43,9 @@ export class StrayValues {
     } catch (thrown) {
       if (!(thrown instanceof DecodeError)) throw thrown
     }
+  }
+
+  return (range) => {
+    lastSweep = lastSweep.then(() => sweep(range)).catch(() => {})
   }
 }

@@ -1,3 +1,4 @@
+import { latin1Of } from '../../core/bytes.ts'
 import { messageOf } from '../../core/errors.ts'
 import { DamageList, throwIfTransient } from './damage.ts'
 import type { DatabaseOperation } from './database.ts'
@@ -32,16 +33,10 @@ export class SystemRows {
     this.#options = options
   }
 
-  isLoaded(key: Buffer): boolean {
-    const { staged, loader } = this.#options
-    const id = key.toString('latin1')
-    return staged.get(id) !== undefined || loader.find(key, id) !== undefined
-  }
-
   /** Returns null if the row is missing or damaged. The row must be loaded. */
   read(key: Buffer): Buffer | null {
     const { staged, loader } = this.#options
-    const id = key.toString('latin1')
+    const id = latin1Of(key)
     const change = staged.get(id)
     if (change !== undefined) return change.content
     return this.#decode(key, loader.get(key, id).result)
@@ -61,14 +56,14 @@ export class SystemRows {
       return result && decodeSealed(key, result)
     } catch (error) {
       throwIfTransient(error)
-      const isNew = this.#damage.addRow(key.toString('latin1'))
+      const isNew = this.#damage.addRow(latin1Of(key))
       if (isNew) this.#options.onDamage(key, messageOf(error))
       return null
     }
   }
 
   stage(change: SystemRowChange): void {
-    const id = change.key.toString('latin1')
+    const id = latin1Of(change.key)
     const content = change.type === 'put' ? Buffer.from(change.content) : null
     this.#options.staged.add(id, { rowKey: change.key, row: null, content })
     this.#damage.healed(id)

@@ -1,4 +1,4 @@
-import { toHex } from '../../core/bytes.ts'
+import { latin1Bytes, latin1Of, toHex } from '../../core/bytes.ts'
 import { hash64 } from '../../core/hash.ts'
 import type { RowRange } from './keys.ts'
 import type { Store } from './store.ts'
@@ -60,7 +60,7 @@ export class WatermarkStore {
       const list = key.toString('latin1', 2, key.length - 3)
       const first = key.readUInt16BE(key.length - 2) * chunkPartitions
       const names = toHex(row).match(/.{16}/g) ?? []
-      this.#chunks.set(key.toString('latin1'), names)
+      this.#chunks.set(latin1Of(key), names)
       for (const [i, name] of names.entries()) {
         const content = contents.get(name)
         if (content !== undefined) entries.push({ list, partition: first + i, content })
@@ -100,7 +100,7 @@ export class WatermarkStore {
       }
       this.#chunks.set(id, names)
       const content = Buffer.from(names.join(''), 'hex')
-      rows.push({ type: 'put', key: Buffer.from(id, 'latin1'), content })
+      rows.push({ type: 'put', key: latin1Bytes(id), content })
     }
     const unused = new Set(this.#contents)
     for (const names of this.#chunks.values()) for (const name of names) unused.delete(name)

@@ -333,7 +333,7 @@ function contextOfWriter(
   const own = { actor: makeActor(incarnationOf(dot.actor), dot.counter), counter: dot.counter }
   const hasSeen = (version: Version) => merged.includes(version) || covers(context, version.dot)
   const isWhole = headsOnly !== true && held.every(hasSeen)
-  if (isWhole || entriesMax === Number.POSITIVE_INFINITY) {
+  if (isWhole || entriesMax === Infinity) {
     const seen = new Map(isWhole ? context : causalContext)
     addDot(seen, own)
     if (seen.size <= entriesMax) return { context: seen, headsOnly: false }

@@ -242,8 +242,7 @@ export function encodeIdentity(identity: Identity): Buffer {
   const writer = new ByteWriter()
   writer.uint8(format).uint8(identity.clean ? 1 : 0)
   writer.latin1(identity.incarnation).varint(identity.writers.length)
-  for (const incarnation of identity.writers) writer.latin1(incarnation)
-  return writer.finish()
+  return writer.latin1(identity.writers.join('')).finish()
 }
 
 export function decodeIdentity(bytes: Uint8Array): Identity {

@@ -34,7 +34,7 @@ export function isState<V extends Header>(version: V): version is WithLifetime<V
 }
 
 export function expiryOf({ expiresAtMs }: Pick<Header, 'expiresAtMs'>): number {
-  return expiresAtMs || Number.POSITIVE_INFINITY
+  return expiresAtMs || Infinity
 }
 
 /**

@@ -26,7 +26,7 @@ const comparedEachMax = 16
 /** Keeps the greatest (time, dot). Times follow causality, so `lww` needs no causal contexts. */
 function greatest(versions: Versions): Versions {
   if (versions.length < 2) return versions
-  return [versions.reduce((a, b) => greaterOf(a, b))]
+  return [versions.reduce(greaterOf)]
 }
 
 function greaterOf(a: Version, b: Version): Version {

@@ -12,6 +12,7 @@ import { decodeAcceptance, encodeAcceptance } from './acceptance.ts'
 import { decodeLifetime, encodeLifetime } from './lifetime.ts'
 import { logicalPartOf, timestampOf } from './timestamp.ts'
 import {
+  encodeMeta,
   hashContent,
   isExpiredRemnant,
   isOrderedByDot,
@@ -111,11 +112,6 @@ function encodeVersion(writer: ByteWriter, version: Version, form: ObjectForm): 
   if (omitted) return
   if (version.value === null) throw new DecodeError('a value was not read before it was encoded')
   writer.bytes(version.value)
-}
-
-function encodeMeta(writer: ByteWriter, meta: Meta): void {
-  writer.varint(meta.length)
-  for (const [name, value] of meta) writer.string(name).string(value)
 }
 
 /** Decodes either form; values share memory with the input. Errors: DecodeError. */

@@ -4,7 +4,7 @@
  * siblings, if the vector of neither covers the dot of the other.
  */
 
-import { type ByteReader, type ByteWriter, toHex } from '../../core/bytes.ts'
+import { type ByteReader, type ByteWriter, latin1Bytes, latin1Of, toHex } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
 import { sortedByKey } from '../../core/order.ts'
 
@@ -41,7 +41,7 @@ export const emptyVector: VersionVector = new Map()
 export function makeActor(incarnation: Incarnation, epoch: number): Actor {
   const bytes = Buffer.allocUnsafe(6)
   bytes.writeUIntBE(epoch, 0, 6)
-  return incarnation + bytes.toString('latin1')
+  return incarnation + latin1Of(bytes)
 }
 
 export function incarnationOf(actor: Actor): Incarnation {
@@ -60,7 +60,7 @@ export function isOfIncarnation(actor: Actor, incarnation: string): boolean {
 
 /** Formats as incarnation/epoch:counter, for example `1f00d5a2c3b4e697/12:15`. */
 export function formatDot({ actor, counter }: Dot): string {
-  return `${toHex(Buffer.from(incarnationOf(actor), 'latin1'))}/${epochOf(actor)}:${counter}`
+  return `${toHex(latin1Bytes(incarnationOf(actor)))}/${epochOf(actor)}:${counter}`
 }
 
 export function compareDots(a: Dot, b: Dot): number {

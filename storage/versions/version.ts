@@ -83,8 +83,7 @@ export function hashContent(dot: Dot, payload: Payload): Uint8Array {
   writer.varint(Math.floor(payload.timeMs))
   if (logical > 0) writer.varint(logical)
   writer.varint(payload.expiresAtMs)
-  writer.string(payload.contentType).varint(payload.meta.length)
-  for (const [name, value] of payload.meta) writer.string(name).string(value)
+  encodeMeta(writer.string(payload.contentType), payload.meta)
   writer.varint(payload.size)
   if (payload.value === null) {
     assert(payload.size === 0, 'a value is loaded before its version is hashed')
@@ -139,7 +138,7 @@ export function liveVersions(versions: Versions, nowMs: number): Versions {
  * that hold it.
  */
 export function deadSinceMs({ tombstone, timeMs, expiresAtMs, lifetime }: Version): number {
-  if (lifetime !== undefined || (!tombstone && expiresAtMs === 0)) return Number.POSITIVE_INFINITY
+  if (lifetime !== undefined || (!tombstone && expiresAtMs === 0)) return Infinity
   return Math.max(Math.floor(timeMs), expiresAtMs)
 }
 
@@ -192,4 +191,9 @@ export function withoutCollectable(
   isCollectable: (version: Version) => boolean
 ): Versions {
   return versions.some(isCollectable) ? versions.filter((one) => !isCollectable(one)) : versions
+}
+
+export function encodeMeta(writer: ByteWriter, meta: Meta): void {
+  writer.varint(meta.length)
+  for (const [name, value] of meta) writer.string(name).string(value)
 }

@@ -20,20 +20,18 @@ export class TableScrub {
     let bytes = 0
     this.#owedPasses += passes
     while (this.#owedPasses > 0) {
-      if (this.#queue.length === 0) await this.#beginPass()
+      if (this.#queue.length === 0) {
+        const tables = [...(await readLevelManifest(this.#directory)).tables]
+        // With a fixed start, a node that restarts often would never reach some tables.
+        const start = randomInt(tables.length + 1)
+        this.#queue = [...tables.slice(start), ...tables.slice(0, start)]
+        this.#tablesInPass = tables.length
+      }
       this.#owedPasses -= 1 / Math.max(1, this.#tablesInPass)
       const table = this.#queue.pop()
       if (table !== undefined) bytes += await this.#checkUnlessCompacted(...table)
     }
     return bytes
-  }
-
-  async #beginPass(): Promise<void> {
-    const tables = [...(await readLevelManifest(this.#directory)).tables]
-    // With a fixed start, a node that restarts often would never reach some tables.
-    const start = randomInt(tables.length + 1)
-    this.#queue = [...tables.slice(start), ...tables.slice(0, start)]
-    this.#tablesInPass = tables.length
   }
 
   async #checkUnlessCompacted(name: string, size: number): Promise<number> {

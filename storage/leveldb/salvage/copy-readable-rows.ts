@@ -28,8 +28,8 @@ export async function salvageLevel(
   leftOut: readonly string[] = []
 ): Promise<number> {
   const tables = `${into}.tables`
-  await rm(into, { recursive: true, force: true })
-  await rm(tables, { recursive: true, force: true })
+  await removeAll(into)
+  await removeAll(tables)
   try {
     if (way === 'tables') await gatherTables(directory, tables, leftOut)
     else await refuseOutdatedManifest(directory)
@@ -42,7 +42,7 @@ export async function salvageLevel(
       await target.close()
     }
   } finally {
-    await rm(tables, { recursive: true, force: true })
+    await removeAll(tables)
   }
 }
 
@@ -128,3 +128,6 @@ async function* readableEntries(
     }
   }
 }
+
+/** Deletes a file or a whole directory, if it exists. */
+export const removeAll = (path: string) => rm(path, { recursive: true, force: true })

@@ -1,7 +1,7 @@
 import { fork } from 'node:child_process'
 import { once } from 'node:events'
 import { existsSync } from 'node:fs'
-import { rename, rm, writeFile } from 'node:fs/promises'
+import { rename, writeFile } from 'node:fs/promises'
 import { extname, join } from 'node:path'
 import { AnnealError } from '../../../core/errors.ts'
 import type { Log } from '../../../core/ports.ts'
@@ -12,6 +12,7 @@ import { openSyncedFile } from '../files/synced-file.ts'
 import { dataFiles, openLevel } from '../level.ts'
 import type { LevelOptions } from '../level-options.ts'
 import type { SalvageWay } from './copy-readable-rows.ts'
+import { removeAll } from './copy-readable-rows.ts'
 import type { SalvageRequest } from './salvage-process.ts'
 
 /** A node's LevelDB directory, and the marker file beside it that lets a salvage resume after a crash. */
@@ -45,9 +46,8 @@ export class DatabaseDirectory {
 
   /** Schedules a salvage of the closed database. */
   async markCorrupt(damage: AnnealError): Promise<void> {
-    const { directory } = this
     this.#log.error(
-      { directory, reason: rootMessage(damage) },
+      { directory: this.directory, reason: rootMessage(damage) },
       'files of the database are damaged: copying the readable rows and fetching the rest from the other replicas'
     )
     await writeFile(this.#corruptMark, '', { flush: true })
@@ -68,11 +68,11 @@ export class DatabaseDirectory {
     const hasOriginal = await holdsRows(directory)
     if (hasOriginal) {
       if (!hasCopy) await this.#copyTo(salvaged, signal)
-      await remove(damaged)
+      await removeAll(damaged)
       await rename(directory, damaged)
     }
     // A database without tables and logs starts empty.
-    await remove(directory)
+    await removeAll(directory)
     if (hasOriginal || hasCopy) {
       await rename(salvaged, directory)
       const seconds = Math.round(performance.now() - beganMs) / 1000
@@ -81,7 +81,7 @@ export class DatabaseDirectory {
         'the database was salvaged; the damaged one beside it can be deleted'
       )
     }
-    await remove(this.#corruptMark)
+    await removeAll(this.#corruptMark)
     return hasOriginal || hasCopy
   }
 
@@ -93,7 +93,7 @@ export class DatabaseDirectory {
       const failure = await this.#inChild({ way, into, leftOut }, signal)
       if (failure === null) return true
       failures.push(failure)
-      await remove(into)
+      await removeAll(into)
       if (!failure.includes('No space left')) return false
       throw new AnnealError(
         'disk_full',
@@ -103,8 +103,8 @@ export class DatabaseDirectory {
     if ((await copy('levels')) || (await copy('tables'))) return rename(into, salvaged)
     const crashing = failures.at(-1) === crashed ? await this.#crashingFiles(into, signal) : []
     if (crashing.length > 0 && (await copy('tables', crashing))) return rename(into, salvaged)
-    await remove(into)
-    await remove(this.#corruptMark)
+    await removeAll(into)
+    await removeAll(this.#corruptMark)
     throw new AnnealError(
       'internal',
       `the damaged database in ${directory} could not be salvaged: ${failures.join('; ')}. Move the directory away and start again: the node fetches its data from the other replicas.`
@@ -152,5 +152,4 @@ export class DatabaseDirectory {
 }
 
 const crashed = 'LevelDB crashed the process'
-const remove = (path: string) => rm(path, { recursive: true, force: true })
 const holdsRows = async (directory: string) => (await dataFiles(directory)).length > 0
