@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../core/get-or-create.ts'
 import type { TimerHandle, Timers } from '../../core/ports.ts'
 import { sumOf } from '../../core/sum.ts'
 import { type Deadlines, withTimeLimit } from '../../core/time-limit.ts'
@@ -93,11 +94,8 @@ export class HintDelivery {
   #queueOf(target: string): TargetQueue {
     const { clock, otherRegionOf } = this.#options
     const isFar = otherRegionOf(target) !== null
-    const queue =
-      this.#queues.get(target) ??
-      new TargetQueue({ target, isFar, clock, isClosed: () => this.#closed })
-    this.#queues.set(target, queue)
-    return queue
+    const options = { target, isFar, clock, isClosed: () => this.#closed }
+    return getOrCreate(this.#queues, target, () => new TargetQueue(options))
   }
 
   /** Starts a pass if some hint may be deliverable: the target is back, the ring has changed, a bucket was dropped, or a hint has expired. */

@@ -8,12 +8,7 @@ type HintsSource = Pick<HintStore, 'backlog'>
 export function hintsReport(source: HintsSource) {
   return source
     .backlog()
-    .map(({ target, count, bytes, oldestMs }) => ({
-      target,
-      count,
-      bytes,
-      oldestSeconds: Math.round(oldestMs / 1000)
-    }))
+    .map(({ oldestMs, ...backlog }) => ({ ...backlog, oldestSeconds: Math.round(oldestMs / 1000) }))
     .sort((a, b) => compareText(a.target, b.target))
 }
 

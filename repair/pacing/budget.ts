@@ -52,7 +52,7 @@ export class Budget {
   #sleepUntilMs = 0
   /** How much later than planned the last sleep ended. */
   #lateMs = 0
-  #streamedMs = Number.NEGATIVE_INFINITY
+  #streamedMs = -Infinity
 
   constructor(options: BudgetOptions, owner: BudgetOwner) {
     this.#options = options

@@ -75,7 +75,7 @@ export class Governor {
     this.#load = this.#sample()
     const pace = this.#control.step(this.#load)
     this.budget.setRate(pace.bytesPerSecond, this.#control.fraction)
-    if (pace.state !== before.state) log.info({ ...pace }, `repair is ${pace.state}`)
+    if (pace.state !== before.state) log.info(pace, `repair is ${pace.state}`)
     if (!this.#control.isIdle || this.#load.foregroundP99Ms !== null) this.#schedule()
   }
 

@@ -85,7 +85,7 @@ export class PeriodicScrub {
     if (takenMs >= this.#recordedMs + recordEveryMs) await this.#record(takenMs)
     const requiredRate = this.#rowsLeft() / Math.max(1, periodMs * plannedShare - takenMs)
     const byPeriodMs = rows / Math.max(rowsPerMsMin, requiredRate)
-    const byBudgetMs = (1000 * bytes) / (governor.pace.bytesPerSecond || Number.POSITIVE_INFINITY)
+    const byBudgetMs = (1000 * bytes) / (governor.pace.bytesPerSecond || Infinity)
     return Math.max(0, Math.max(byPeriodMs, byBudgetMs) - (nowMs - stepBeganMs))
   }
 

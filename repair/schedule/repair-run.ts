@@ -90,7 +90,7 @@ export class RepairRun {
     const { id, mode, dryRun, skipped, peers } = this.#options
     const total = sumOf(this.#work, (work) => work.total)
     const left = sumOf(this.#work, ({ remaining }) => remaining.size)
-    const inSessions = this.unfinished.map(({ session }) => session?.partitions ?? 0)
+    const inSessions = sumOf(this.unfinished, ({ session }) => session?.partitions ?? 0)
     const handled = sumOf(this.unfinished, (work) => work.handled)
     const reasons = this.#work
       .filter(({ remaining, reason }) => remaining.size > 0 && reason !== '')
@@ -110,7 +110,7 @@ export class RepairRun {
       /** Counts pairs of a partition and a peer. */
       partitions,
       progress: this.#state === 'done' ? 1 : this.#fraction,
-      underWay: sum(inSessions) - handled,
+      underWay: inSessions - handled,
       counters: this.#counters,
       peers: peers.map((peer) => peer.id),
       skipped: [...skipped],

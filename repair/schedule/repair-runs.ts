@@ -103,7 +103,7 @@ export class RepairRuns {
 
   /** The longest time that may pass between two calls of `queued`, which samples the progress. */
   get sampleEveryMs(): number {
-    return this.#running.length === 0 ? Number.POSITIVE_INFINITY : progressEveryMs
+    return this.#running.length === 0 ? Infinity : progressEveryMs
   }
 
   /** Updates the runs, and returns their entries for the session queue. */

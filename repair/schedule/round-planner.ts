@@ -55,7 +55,7 @@ export class RoundPlanner {
   /** By peer and partition: `changesIn` when they were last equal; -1 if the peer has been down since. */
   readonly #equalAt = new Map<string, Map<number, number>>()
   #lastChange = { changes: -1, atMs: 0 }
-  #repairedMs = Number.NEGATIVE_INFINITY
+  #repairedMs = -Infinity
   #hintsDelivered = 0
 
   constructor(options: RoundPlannerOptions, ledger: Pick<Ledger, 'entry'>) {
@@ -87,7 +87,7 @@ export class RoundPlanner {
   }
 
   foundEqual(peer: string, partition: number): void {
-    getOrCreate(this.#equalAt, peer, () => new Map<number, number>()).set(
+    getOrCreate(this.#equalAt, peer, () => new Map()).set(
       partition,
       this.#options.changesIn(partition)
     )
@@ -146,8 +146,7 @@ export class RoundPlanner {
    */
   awaitsDelegates(peer: string, partition: number): boolean {
     if (this.#isRegular(peer, partition)) return false
-    const { selfId, ring, intervalMs, upForMs } = this.#options
-    const { isBehind, isPeerRepairing, facts } = this.#options
+    const { selfId, ring, intervalMs, upForMs, isBehind, isPeerRepairing, facts } = this.#options
     const intervals = upForMs(peer) / intervalMs
     // The delegates need some time to begin.
     if (intervals < 1 && this.stageWith(peer) < 3) return true

@@ -24,25 +24,19 @@ interface RoundPrecedenceOptions {
  * Decides which work goes before a background round with a peer. Hints and the catch-ups of consistent keys ship rows
  * that the round would ship again. A node that is behind waits for neither, because it needs the round to serve reads.
  */
-export class RoundPrecedence {
-  readonly #options: RoundPrecedenceOptions
+export function roundPrecedence({ selfId, hints, replica, peers }: RoundPrecedenceOptions) {
+  return {
+    /** The number of hints that any node holds for this node or the peer, and that the round waits for. */
+    hintsBetween(peer: string): number {
+      if (replica.standings.isBehindAnywhere || peers.isBehind(peer)) return 0
+      const hintsFor = (id: string) => hints.countFor(id) + peers.hintsFor(id)
+      return hintsFor(peer) + (peers.isUp(peer) ? hintsFor(selfId) : 0)
+    },
 
-  constructor(options: RoundPrecedenceOptions) {
-    this.#options = options
-  }
-
-  /** The number of hints that any node holds for this node or the peer, and that the round waits for. */
-  hintsBetween(peer: string): number {
-    const { selfId, hints, replica, peers } = this.#options
-    if (replica.standings.isBehindAnywhere || peers.isBehind(peer)) return 0
-    const hintsFor = (id: string) => hints.countFor(id) + peers.hintsFor(id)
-    return hintsFor(peer) + (peers.isUp(peer) ? hintsFor(selfId) : 0)
-  }
-
-  /** Whether the round waits for this node or the peer to regain its votes on consistent keys. */
-  awaitsVotes(peer: string): boolean {
-    const { replica, peers } = this.#options
-    if (!replica.ballots.isInUse || replica.standings.isBehindAnywhere) return false
-    return peers.isBehind(peer) || replica.needsRepair()
+    /** Whether the round waits for this node or the peer to regain its votes on consistent keys. */
+    awaitsVotes(peer: string): boolean {
+      if (!replica.ballots.isInUse || replica.standings.isBehindAnywhere) return false
+      return peers.isBehind(peer) || replica.needsRepair()
+    }
   }
 }

@@ -221,15 +221,13 @@ export class Scheduler {
     }
     const holdMs = peer.isFar ? Math.min(farHoldMsMax, this.#options.intervalMs / 10) : 0
     const earliestMs = Math.max(state.backoff.untilMs, nowMs - peer.upForMs + holdMs)
-    return [...state.dueMs].map(([reason, atMs]) => {
-      return {
-        partitions,
-        peer: peer.id,
-        dueMs: Math.max(atMs, earliestMs, this.#yieldsUntilMs),
-        reason,
-        start
-      }
-    })
+    return [...state.dueMs].map(([reason, atMs]) => ({
+      partitions,
+      peer: peer.id,
+      dueMs: Math.max(atMs, earliestMs, this.#yieldsUntilMs),
+      reason,
+      start
+    }))
   }
 
   #scheduleRound(peer: string, { dueMs }: PeerState, nowMs: number): void {

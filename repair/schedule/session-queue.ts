@@ -40,7 +40,7 @@ export function startDueSessions(
 ): number {
   const reasonOrderOf = ({ reason }: QueueEntry) => reasons.indexOf(reason)
   const fewestCopiesIn = ({ partitions }: QueueEntry) => Math.min(...partitions.map(copiesOf))
-  let waitMs = Number.POSITIVE_INFINITY
+  let waitMs = Infinity
   for (const entry of queue.toSorted(
     (a, b) =>
       reasonOrderOf(a) - reasonOrderOf(b) ||

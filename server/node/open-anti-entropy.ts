@@ -5,7 +5,7 @@ import { PartitionLocks } from '../../repair/anti-entropy/partition-locks.ts'
 import { Responder, type ResponderOptions } from '../../repair/anti-entropy/responder/responder.ts'
 import type { SessionRequest } from '../../repair/schedule/outgoing-sessions.ts'
 import { RepairService } from '../../repair/schedule/repair-service.ts'
-import { RoundPrecedence } from '../../repair/schedule/round-precedence.ts'
+import { roundPrecedence } from '../../repair/schedule/round-precedence.ts'
 import type { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import type { WatermarkFacts } from '../../repair/tombstones/watermark-facts.ts'
 import type { BallotCatchUps } from '../paxos/catch-up/ballot-catch-ups.ts'
@@ -26,7 +26,6 @@ export function openAntiEntropy(
 ) {
   const { config, peers } = core
   const { replica, governor, handoff } = parts
-  const precedence = new RoundPrecedence({ ...core, replica, hints: handoff.store })
   const { request, requestFailures } = countedRequests(core)
   const open = (
     Replica: typeof AntiEntropyReplica,
@@ -43,7 +42,7 @@ export function openAntiEntropy(
     ...open(AntiEntropyReplica, replica),
     forVotes: open(ConsistentReplica, replica.forVotes),
     ballotCatchUps: ballots,
-    awaitsVotes: (peer) => precedence.awaitsVotes(peer),
+    ...roundPrecedence({ ...core, replica, hints: handoff.store }),
     timers: peers.polls,
     filled: replica.filled,
     newestLayout: () => core.cluster.newestLayout,
@@ -53,7 +52,6 @@ export function openAntiEntropy(
     incompatibility: (peer) => incompatibility(core, peer),
     keysOf: (peer) => keysOf(core, peer),
     pace: () => governor.pace,
-    hintsBetween: (peer) => precedence.hintsBetween(peer),
     refreshReports: (isBackground, peer) =>
       reports.refresh(isBackground ? config.repair.intervalMs : 0, peer),
     upForMs: (peer) => peers.upForMs(peer),
