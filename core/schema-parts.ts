@@ -3,6 +3,7 @@ import { type ErrorCode, errorStatus } from './errors.ts'
 
 export const text = (description: string) => Type.String({ description })
 export const count = (description: string) => Type.Integer({ description })
+export const yesOrNo = (description: string) => Type.Boolean({ description })
 export const dateTime = Type.String({ format: 'date-time' })
 
 export function nullable<Schema extends TSchema>(schema: Schema, options: TSchemaOptions = {}) {
@@ -28,8 +29,9 @@ export function operation(
   return { tags: [tag], summary, response: all }
 }
 
-export function json(description: string, schema: TSchema): object {
-  return { description, content: { 'application/json': { schema } } }
+/** The successful response of a route that answers with JSON. */
+export function jsonResponse(description: string, schema: TSchema, status = 200): Responses {
+  return { [status]: { description, content: { 'application/json': { schema } } } }
 }
 
 export function empty(description: string, headers = {}): object {

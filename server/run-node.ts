@@ -7,6 +7,7 @@ import { contextEntriesMax, linkMessageBytesMax } from '../core/limits.ts'
 import type { Log } from '../core/ports.ts'
 import { registerSecret } from '../core/redaction.ts'
 import { type ClusterKeys, deriveKeys } from '../core/secrets.ts'
+import type { OpenedDatabase } from '../storage/leveldb/batch-chain.ts'
 import { type LevelOptions, levelOptionsWithin } from '../storage/leveldb/level-options.ts'
 import { runWithDatabase } from '../storage/leveldb/salvage/open-or-salvage.ts'
 import { areFilesDamaged, hasMetFullDisk } from '../storage/rows/damage.ts'
@@ -28,6 +29,7 @@ import { reserveBytesMin } from './process/disk-watch.ts'
 import { createLog, rateLimitedLog } from './process/log.ts'
 import { linkOfThread } from './process/node-thread.ts'
 import { connectionsWithin } from './process/open-file-limit.ts'
+import type { OpenTelemetry } from './process/open-telemetry.ts'
 import { descriptors } from './process/output.ts'
 import { packageVersion } from './process/package-root.ts'
 import { createProcessMetrics, watchEventLoop } from './process/process-metrics.ts'
@@ -35,7 +37,7 @@ import { readAheadOf } from './process/read-ahead.ts'
 import { onReloadSignal, stopOnSignals } from './process/signals.ts'
 import type { SupervisorLink } from './process/supervisor-link.ts'
 import { systemBoot, systemClock, systemRandom, systemTimers } from './process/system-ports.ts'
-import { openTracing, type Tracing } from './process/tracing.ts'
+import { openTracing } from './process/tracing.ts'
 import { usageProbe } from './process/usage.ts'
 import { redisChanges } from './redis/commands/command-list.ts'
 import { RedisListener } from './redis/redis-listener.ts'
@@ -63,10 +65,8 @@ interface ProcessParts
   readonly supervisor: SupervisorLink | null
   readonly processMetrics: readonly Metric[]
   readonly extraRoutes: ExtraRoutes
-  readonly tracer: Tracing | null
+  readonly tracer: OpenTelemetry | null
 }
-
-type OpenedDatabase = Pick<NodePorts, 'database' | 'isSalvaged'>
 
 /**
  * Runs one node until SIGTERM, SIGINT or a storage failure.
@@ -104,7 +104,9 @@ export async function runNode(config: Config, extraRoutes: ExtraRoutes): Promise
       tracer,
       eventLoopDelayMs: watchEventLoop()
     }
-    await logReadAhead(data, log)
+    const readAhead = await readAheadOf(data)
+    if (readAhead?.isLarge)
+      log.info({ reason: readAhead.advice }, `the read-ahead of ${readAhead.device} is large`)
     const database = {
       data,
       level: await levelOptionsFor(config, log),
@@ -217,7 +219,7 @@ async function levelOptionsFor(config: Config, log: Log): Promise<LevelOptions> 
     ...budget,
     // The processes of a host share the disk, and may all compact at once.
     workingBytes: workingBytes / processCount(config),
-    openFiles: connectionsWithin(tablesShare, Number.POSITIVE_INFINITY)
+    openFiles: connectionsWithin(tablesShare, Infinity)
   })
   const { writeBufferBytes, tableBytes, maxOpenTables } = options
   log.info(
@@ -225,12 +227,6 @@ async function levelOptionsFor(config: Config, log: Log): Promise<LevelOptions> 
     'sized the database'
   )
   return options
-}
-
-async function logReadAhead(directory: string, log: Log): Promise<void> {
-  const found = await readAheadOf(directory)
-  if (found?.isLarge !== true) return
-  log.info({ reason: found.advice }, `the read-ahead of ${found.device} is large`)
 }
 
 /** The client connections that the settings, the memory budget and the open-file limit allow. */

@@ -104,13 +104,11 @@ export class Ticket implements Trace {
 
   /** Errors: `not_ready`. */
   checkReady(): void {
-    const { node } = this.#gateway
-    const why =
-      !requestTreatments[this.#operation].needsReadyNode || node.lifecycle.servesData
-        ? ''
-        : node.lifecycle.unreadiness
+    const { id, lifecycle } = this.#gateway.node
+    if (!requestTreatments[this.#operation].needsReadyNode || lifecycle.servesData) return
+    const why = lifecycle.unreadiness
     if (why === '') return
-    const detail = `node ${node.id} does not serve data yet (${why}); try again in a second, or use another node`
+    const detail = `node ${id} does not serve data yet (${why}); try again in a second, or use another node`
     throw new AnnealError('not_ready', detail)
   }
 

@@ -15,7 +15,7 @@ const pausedUploadBytes = 128 * 1024
 const pausedUploadsMin = 64
 /** The uncounted memory of a key that a Redis command waits for: its job, its promises and its reply. */
 const pipelinedKeyBytes = 2048
-const never = Number.POSITIVE_INFINITY
+const never = Infinity
 
 /**
  * The entrance of a node for all clients, whatever their protocol. It holds what the requests share: the access tokens,

@@ -15,7 +15,7 @@ const retryMs = 20
 export class ResumeGate {
   readonly #node: Node
   /** The monotonic time at which the latest successful fetch began. */
-  #fetchedMs = Number.NEGATIVE_INFINITY
+  #fetchedMs = -Infinity
   #opened: Promise<void> | null = null
 
   constructor(node: Node) {

@@ -53,21 +53,7 @@ export class SlicedWriter {
   }
 
   #writeSlice(): void {
-    const { slice, finished } = this.#takeSlice()
-    this.#isWriting = true
-    this.#stream.write(slice, (error) => {
-      if (error) return
-      this.#pendingBytes -= slice.length
-      this.#onProgress(slice.length)
-      for (const { onWritten } of finished) onWritten?.()
-      if (this.#queue.length > 0) return this.#writeSlice()
-      this.#isWriting = false
-      for (const listener of this.#onFlushed.splice(0)) listener()
-    })
-  }
-
-  /** Takes up to `progressBytes` from the queue. `finished` has the parts that end within the slice. */
-  #takeSlice(): { slice: Uint8Array; finished: QueuedPart[] } {
+    // Takes up to `progressBytes` from the queue. `finished` has the parts that end within the slice.
     const pieces: Uint8Array[] = []
     let room = progressBytes
     let finishedCount = 0
@@ -79,6 +65,18 @@ export class SlicedWriter {
       if (part.rest.length === 0) finishedCount++
       if (room === 0) break
     }
-    return { slice: Buffer.concat(pieces), finished: this.#queue.splice(0, finishedCount) }
+    const slice = Buffer.concat(pieces)
+    const finished = this.#queue.splice(0, finishedCount)
+
+    this.#isWriting = true
+    this.#stream.write(slice, (error) => {
+      if (error) return
+      this.#pendingBytes -= slice.length
+      this.#onProgress(slice.length)
+      for (const { onWritten } of finished) onWritten?.()
+      if (this.#queue.length > 0) return this.#writeSlice()
+      this.#isWriting = false
+      for (const listener of this.#onFlushed.splice(0)) listener()
+    })
   }
 }

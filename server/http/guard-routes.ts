@@ -5,7 +5,7 @@ import { everyBucket, noBucket, type Scope } from '../gateway/admission-ticket.t
 import { HttpCall, largeBodyBytes } from './http-call.ts'
 import type { App, HttpContext } from './http-context.ts'
 import { sendError } from './problem.ts'
-import { refusalOf, strangerRefusal } from './request-checks.ts'
+import { checkRequest, refusalOf } from './request-checks.ts'
 import { sendLargeBody } from './response.ts'
 import { accessOfRoute, type RouteAccess } from './schemas/route-roles.ts'
 
@@ -56,9 +56,10 @@ export function guardRoutes(app: App, http: HttpContext): void {
     request.call = call
     const isAction = role === 'admin' && request.method !== 'GET' && request.method !== 'HEAD'
     const scope = scopeOf(request, buckets)
-    if (isAction && call.ticket.refusal(role, scope) === null) auditWhenClosed(http, request)
-    const refusal = refusalOf(http, call, role, scope)
+    if (isAction && call.ticket.refusal(role, scope) === null) auditWhenClosed(request)
+    const refusal = refusalOf(call, role, scope)
     if (refusal !== null) throw refusal
+    checkRequest(call)
     if (role !== 'none') request.grant = call.ticket.grant
     const showsRecords = request.method === 'GET' && recordRoutes.test(url)
     if (showsRecords && node.requests.isCutOff()) reply.header('X-Cut-Off', 'true')
@@ -78,7 +79,7 @@ export function guardRoutes(app: App, http: HttpContext): void {
     call.finish(reply.statusCode)
     done(null, payload)
   })
-  app.setErrorHandler((thrown, _request, reply) => sendError(http, reply, thrown))
+  app.setErrorHandler((thrown, _request, reply) => sendError(reply, thrown))
 }
 
 /** Answers a request that the router rejects before any hook runs. Only an authenticated client learns the reason. */
@@ -87,7 +88,7 @@ export function refuseUnrouted(http: HttpContext, reply: FastifyReply, error: Er
   request.call = new HttpCall(http, request.id, reply.raw, 'other')
   // The path may be that of a consistent key.
   const saysApplied = request.url.startsWith('/kv/')
-  sendError(http, reply, strangerRefusal(http, request.call) ?? error, { saysApplied })
+  sendError(reply, refusalOf(request.call, 'read', noBucket) ?? error, { saysApplied })
 }
 
 function admit({ call }: FastifyRequest): Promise<void> {
@@ -101,13 +102,13 @@ function scopeOf({ params }: FastifyRequest, buckets: RouteAccess['buckets']): S
 }
 
 /** Logs an administrative action when it ends, with the fields that its route has added by then. */
-function auditWhenClosed({ gateway }: HttpContext, request: FastifyRequest): void {
+function auditWhenClosed(request: FastifyRequest): void {
   const { call } = request
   const { response } = call
   request.audited = {}
   const write = () => {
     const status = response.headersSent ? response.statusCode : null
-    gateway.audit.action(call, call.ticket.tokenName, status, request.audited)
+    call.http.gateway.audit.action(call, call.ticket.tokenName, status, request.audited)
   }
   if (response.closed) write()
   else response.once('close', write)

@@ -29,7 +29,7 @@ export class HttpCall implements Caller, WatchClient {
   readonly address: string
   readonly credential: Credential | null
   readonly ticket: Ticket
-  readonly #http: HttpContext
+  readonly http: HttpContext
   readonly #connection: HttpConnection
   #body: Hold | null = null
   #answer: Hold | null = null
@@ -44,7 +44,7 @@ export class HttpCall implements Caller, WatchClient {
     this.id = id
     this.request = request
     this.response = response
-    this.#http = http
+    this.http = http
     this.#connection = connectionOf(request.socket)
     this.address = this.#connection.slot.party.address
     this.credential = bearerCredential(request.headers.authorization)
@@ -102,7 +102,7 @@ export class HttpCall implements Caller, WatchClient {
    */
   readBody(bytesMax: number, waitMs?: number): Promise<Buffer> {
     this.#body = this.ticket.memory.part()
-    return receiveBody(this.#http.gateway, this.request, this.#body, bytesMax, waitMs)
+    return receiveBody(this.http.gateway, this.request, this.#body, bytesMax, waitMs)
   }
 
   /** Counts a large response before it is built, until the client has read it. Errors: `overloaded`. */
@@ -117,7 +117,7 @@ export class HttpCall implements Caller, WatchClient {
     const answer = this.#answerHold()
     if (answer === null) throw new AnnealError('overloaded', 'the client has disconnected')
     if (bytes === 0) return
-    const { rules, used } = this.#http.gateway.memory
+    const { rules, used } = this.http.gateway.memory
     const isTooLong = answer.amount > 0 && answer.amount + bytes > rules.limit
     if (isTooLong || !answer.tryKeep(bytes)) throw overloaded(`requests hold ${used} bytes`)
   }
@@ -131,7 +131,7 @@ export class HttpCall implements Caller, WatchClient {
 
   /** Returns the headers that every response has, unless its route sets them. */
   commonHeaders(): Record<string, string> {
-    const { id, cluster } = this.#http.node
+    const { id, cluster } = this.http.node
     const headers: Record<string, string> = { 'request-id': this.id, 'x-coordinator': id }
     const ringVersion = otherRingVersion(cluster, this.request)
     if (ringVersion !== null) headers['x-ring-version'] = ringVersion

@@ -134,7 +134,7 @@ async function registerRoutes(app: App, http: HttpContext): Promise<void> {
   const { node } = http
   await registerOpenApi(app, node)
   registerKeyRoutes(app, http)
-  registerListRoutes(app, http)
+  registerListRoutes(app)
   registerBatchRoute(app, http)
   registerWatchRoute(app, http)
   registerClientRingRoute(app, node)

@@ -1,5 +1,6 @@
 import type { FastifyReply } from 'fastify'
 import { AnnealError, type ErrorCode, type ErrorDetails, errorStatus } from '../../core/errors.ts'
+import { capitalized } from '../../core/wording.ts'
 import type { Config } from '../config/schema.ts'
 import { discardBody } from './connections/unread-body.ts'
 import type { HttpCall } from './http-call.ts'
@@ -17,10 +18,9 @@ export interface RequestFailure {
 
 /** The body of an error response (RFC 9457). */
 export function problemOf({ code, message, details }: RequestFailure) {
-  const title = code.charAt(0).toUpperCase() + code.slice(1).replaceAll('_', ' ')
   return {
     type: 'about:blank',
-    title,
+    title: capitalized(code.replaceAll('_', ' ')),
     status: errorStatus[code],
     code,
     detail: message,
@@ -42,12 +42,12 @@ export function withApplied({ code, message, details }: RequestFailure): Request
 
 /** Builds an error response with the given headers, and counts the error. */
 export function problemResponse(
-  { node }: HttpContext,
+  { http }: HttpCall,
   failure: RequestFailure,
   given: ResponseHeaders = {}
 ) {
   const problem = problemOf(failure)
-  node.metrics.countProblem(failure.code)
+  http.node.metrics.countProblem(failure.code)
   const headers: ResponseHeaders = { ...given, 'content-type': `${problemType}; charset=utf-8` }
   if (problem.status === 401) headers['www-authenticate'] = 'Bearer'
   if (problem.status === 503) headers['retry-after'] = '1'
@@ -59,17 +59,16 @@ export function problemResponse(
  * of the failed response are not sent. `saysApplied` completes the error as `withApplied` does.
  */
 export function sendError(
-  http: HttpContext,
   reply: FastifyReply,
   thrown: unknown,
   { saysApplied = false } = {}
 ): void {
   const { call } = reply.hijack().request
-  const plain = toFailure(thrown, http.node.config.limits)
+  const plain = toFailure(thrown, call.http.node.config.limits)
   const failure = saysApplied ? withApplied(plain) : plain
   // The rest of the body may take long to arrive, and must not keep the request in flight.
   call.finish(errorStatus[failure.code])
-  logFailure(http, call, failure, thrown)
+  logFailure(call.http, call, failure, thrown)
   void discardBody(call.response, call.isLast).then(() => {
     if (call.response.headersSent) {
       call.response.destroy()
@@ -79,7 +78,7 @@ export function sendError(
       status,
       headers,
       body: [json]
-    } = problemResponse(http, failure)
+    } = problemResponse(call, failure)
     call.writeHead(status, { ...headers, 'content-length': json.length })
     call.response.end(json)
   })
@@ -127,4 +126,9 @@ function toFailure(thrown: unknown, { maxKeyBytes }: Config['limits']): RequestF
 
 function isPlainFailure(thrown: unknown): thrown is RequestFailure {
   return !(thrown instanceof Error) && Object.hasOwn(errorStatus, Object(thrown).code)
+}
+
+/** The error for a query parameter or a header that has an unusable value. */
+export function badParameter(parameter: string, message: string): AnnealError {
+  return new AnnealError('bad_parameter', message, { parameter })
 }

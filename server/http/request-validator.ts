@@ -2,6 +2,7 @@ import type { FastifyInstance } from 'fastify'
 import { Check, Compile } from 'typebox/schema'
 import { AnnealError } from '../../core/errors.ts'
 import { optionalFields } from '../../core/schema-parts.ts'
+import { badParameter } from './problem.ts'
 import { withReplicas } from './schemas/data.ts'
 import { keyPath } from './schemas/keys.ts'
 
@@ -81,7 +82,7 @@ function coerceQuery({ properties }: Schema, query: Record<string, unknown>): vo
 
 /** Finds the first violation. TypeBox's own error list visits every entry of an oversized array, which takes seconds. */
 function findViolation(schema: Schema, value: unknown, path: string): Violation | null {
-  const { items, minItems = 0, maxItems = Number.POSITIVE_INFINITY, properties } = schema
+  const { items, minItems = 0, maxItems = Infinity, properties } = schema
   if (Array.isArray(value)) {
     const fits = value.length >= minItems && value.length <= maxItems
     if (items === undefined || !fits) return { path, value, schema }
@@ -109,7 +110,7 @@ function findInFields(schema: Schema, value: object, prefix: string): Violation 
 }
 
 function parameterError({ path, value, schema, isUnknown }: Violation): AnnealError {
-  const error = (message: string) => new AnnealError('bad_parameter', message, { parameter: path })
+  const error = (message: string) => badParameter(path, message)
   if (isUnknown) return error(`${show(path)} is not a parameter of this call: ${takes(schema)}`)
   if (Array.isArray(value)) return error(`${path} is given ${value.length} times: give it once`)
   return error(`${path} is ${show(value)}: it must be ${allowed(schema)}`)
@@ -123,10 +124,7 @@ function bodyError({ path, value, schema, isUnknown }: Violation): AnnealError {
   return new AnnealError('bad_body', `${field || '""'} is ${problem}`, { field })
 }
 
-function excess(
-  value: unknown,
-  { maxProperties = Number.POSITIVE_INFINITY }: Schema
-): string | null {
+function excess(value: unknown, { maxProperties = Infinity }: Schema): string | null {
   const entries = typeof value === 'object' && value !== null ? Object.keys(value).length : 0
   return entries > maxProperties
     ? `a JSON object of ${entries} entries: it may have ${maxProperties}`

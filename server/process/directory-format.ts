@@ -49,8 +49,16 @@ async function formatProblem(directory: string): Promise<string | null> {
 /** Writes the format files that are missing or damaged. */
 async function mendFormatFiles(directory: string): Promise<void> {
   for (const name of formatFiles) {
-    const text = await readUnlessLost(join(directory, name))
-    if (text !== formatText(directoryFormat)) await recordFormat(directory, name)
+    const path = join(directory, name)
+    const text = await readUnlessLost(path)
+    if (text === formatText(directoryFormat)) continue
+    // The file is durable before the database exists. Otherwise a crash could leave a directory that looks like
+    // an earlier format.
+    const partial = `${path}.part`
+    await writeFile(partial, formatText(directoryFormat), { flush: true, mode: 0o600 })
+    await rename(partial, path)
+    const handle = await open(directory, 'r')
+    await handle.sync().finally(() => handle.close())
   }
 }
 
@@ -72,16 +80,4 @@ function parseFormat(text: string): number | null {
 function formatText(format: number): string {
   const line = `anneal data format ${format}\n`
   return `${line}checksum ${crc32(line)}\n`
-}
-
-/**
- * Writes a format file durably, before the database exists. Otherwise a crash could leave a directory that looks like
- * an earlier format.
- */
-async function recordFormat(directory: string, name: string): Promise<void> {
-  const partial = join(directory, `${name}.part`)
-  await writeFile(partial, formatText(directoryFormat), { flush: true, mode: 0o600 })
-  await rename(partial, join(directory, name))
-  const handle = await open(directory, 'r')
-  await handle.sync().finally(() => handle.close())
 }

@@ -28,7 +28,9 @@ export async function lockDirectory(directory: string): Promise<DirectoryLock> {
   await makePrivate(directory)
   try {
     const level = await openLock(path)
-    return { mark: await markOf(path), release: () => level.close() }
+    // The inode and the birth time differ in a copy, but not when the disk is mounted elsewhere.
+    const { ino, birthtimeNs } = await stat(path, { bigint: true })
+    return { mark: `${ino}:${birthtimeNs}`, release: () => level.close() }
   } catch (thrown) {
     if (!isLocked(thrown)) return { mark: '', release: async () => {} }
     throw new AnnealError(
@@ -49,12 +51,6 @@ async function openLock(path: string) {
     for (const name of await readdir(path)) if (name !== 'LOCK') await rm(join(path, name))
     return openFiles(path, smallest)
   }
-}
-
-/** Returns the inode and the birth time of a path. They differ in a copy, but not when the disk is mounted elsewhere. */
-async function markOf(path: string): Promise<string> {
-  const { ino, birthtimeNs } = await stat(path, { bigint: true })
-  return `${ino}:${birthtimeNs}`
 }
 
 /**

@@ -1,4 +1,5 @@
 import type { Clock, TimerHandle, Timers } from '../../core/ports.ts'
+import type { Evictable } from './party-usage.ts'
 import { type Party, PartyUsage, type ShareRules } from './party-usage.ts'
 
 /** The clients of a node without access tokens. */
@@ -43,7 +44,7 @@ export class FairShare {
   readonly rules: ShareRules
   readonly clock: Clock
   readonly #timers: Timers
-  readonly #usage: PartyUsage<Hold>
+  readonly #usage: PartyUsage
   /** In the order of their arrival. */
   readonly #waiters = new Set<Waiter>()
   /** The request that may exceed the limit, until it has ended or everything fits again. */
@@ -53,7 +54,7 @@ export class FairShare {
   #retry: TimerHandle | null = null
   #retryDueMs = 0
   /** No hold is evicted before this time. */
-  #lenientUntilMs = Number.NEGATIVE_INFINITY
+  #lenientUntilMs = -Infinity
 
   constructor(rules: ShareRules, clock: Clock, timers: Timers) {
     this.rules = rules
@@ -192,14 +193,14 @@ export class FairShare {
   }
 
   /** Records a change of a party's use, and returns its holds that wait for their client. */
-  book(party: Party, change: number): Set<Hold> {
+  book(party: Party, change: number): Set<Evictable> {
     this.#used += change
     if (change < 0) this.#scheduleWake()
     return this.#usage.add(party, change)
   }
 
   /** Returns undefined if no hold may be evicted now. */
-  #findStalled(hold: Hold, amount: number): Hold | undefined {
+  #findStalled(hold: Hold, amount: number): Evictable | undefined {
     const nowMs = this.clock.monotonic()
     this.#noteBlock(nowMs)
     return nowMs < this.#lenientUntilMs ? undefined : this.#usage.findStalled(hold, amount, nowMs)
@@ -225,7 +226,7 @@ export class Hold {
   waitsSinceMs = 0
   readonly #share: FairShare
   /** The holds of the party that wait for their client. Null while this hold is empty. */
-  #waitingHolds: Set<Hold> | null = null
+  #waitingHolds: Set<Evictable> | null = null
   #onEvicted: (() => void) | null = null
   #movedBytes = 0
   #hasWaited = false
@@ -242,7 +243,7 @@ export class Hold {
   }
 
   /** Returns false, and takes nothing, if there is no room. */
-  tryGrow(amount: number, message = this.#share.message(Number.POSITIVE_INFINITY)): boolean {
+  tryGrow(amount: number, message = this.#share.message(Infinity)): boolean {
     return this.#growIf(this.#share.makeRoom(this, amount, message), amount)
   }
 

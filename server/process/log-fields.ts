@@ -3,6 +3,7 @@
  * escapes. Credentials are redacted.
  */
 
+import { toHex } from '../../core/bytes.ts'
 import { redact, redacted } from '../../core/redaction.ts'
 
 const logStringCharsMax = 512
@@ -32,11 +33,7 @@ function escaped(character: string): string {
 }
 
 /** Copies the fields of an event with limited size and depth, and without secrets. */
-export function logFields(fields: object): Record<string, unknown> {
-  return boundedEntries(fields, 0)
-}
-
-function boundedEntries(fields: object, depth: number): Record<string, unknown> {
+export function logFields(fields: object, depth = 0): Record<string, unknown> {
   const all = Object.entries(fields)
   const kept = all.slice(0, entriesMax).map(([name, value]): [string, unknown] => {
     const hidden = secretName.test(name) && value !== undefined && value !== null
@@ -64,18 +61,17 @@ function bounded(value: unknown, depth: number): unknown {
 
 function boundedObject(value: object, depth: number): unknown {
   if (value instanceof Uint8Array) return boundedBytes(value)
-  if (value instanceof Date)
-    return Number.isNaN(value.getTime()) ? 'an invalid date' : value.toISOString()
+  if (value instanceof Date) return value.toJSON() ?? 'an invalid date'
   if (depth > depthMax) return '[deeper]'
   if (value instanceof Error) return boundedError(value, depth)
   if (value instanceof Map || value instanceof Set) return bounded([...value], depth)
-  if (!Array.isArray(value)) return boundedEntries(value, depth)
+  if (!Array.isArray(value)) return logFields(value, depth)
   const kept = value.slice(0, entriesMax).map((entry) => bounded(entry, depth + 1))
   return value.length > entriesMax ? [...kept, `${value.length - entriesMax} more`] : kept
 }
 
 function boundedBytes(bytes: Uint8Array): string {
-  const hex = Buffer.from(bytes.subarray(0, logStringCharsMax / 2)).toString('hex')
+  const hex = toHex(bytes.subarray(0, logStringCharsMax / 2))
   return bytes.length <= logStringCharsMax / 2 ? hex : `${hex}… (${bytes.length} bytes)`
 }
 
@@ -84,7 +80,7 @@ function boundedError(error: Error, depth: number): Record<string, unknown> {
   return {
     name: logText(error.name),
     message: logText(error.message),
-    ...boundedEntries(error, depth),
+    ...logFields(error, depth),
     stack: frames.slice(0, stackFramesMax).map((frame) => logText(frame.trim())),
     ...(error.cause === undefined ? {} : { cause: bounded(error.cause, depth + 1) })
   }

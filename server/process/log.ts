@@ -79,7 +79,7 @@ interface EventTally {
  */
 export function rateLimitedLog(log: Log, clock: Clock, perMinute: number): Log {
   const tallies = new Map<string, EventTally>()
-  let minuteEndMs = Number.NEGATIVE_INFINITY
+  let minuteEndMs = -Infinity
 
   const endMinute = () => {
     for (const { level, message, count } of tallies.values()) {

@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs'
 export function openFileLimit(): number | null {
   // Node.js has raised the soft limit to the hard one.
   const soft = fromProc() ?? fromReport()
-  if (soft === 'unlimited') return Number.POSITIVE_INFINITY
+  if (soft === 'unlimited') return Infinity
   const limit = Number(soft)
   return Number.isInteger(limit) ? limit : null
 }
@@ -30,6 +30,6 @@ function fromReport(): unknown {
  * open a file.
  */
 export function connectionsWithin(share: number, wanted: number): number {
-  const limit = openFileLimit() ?? Number.POSITIVE_INFINITY
+  const limit = openFileLimit() ?? Infinity
   return Math.min(wanted, Math.floor(limit * share))
 }

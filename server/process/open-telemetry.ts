@@ -64,6 +64,7 @@ export class OpenTelemetry {
     return this.#start(name, traceparent, { 'anneal.peer': peer })
   }
 
+  /** Sends the remaining spans. It waits for a second at most, and never rejects. */
   async close(): Promise<void> {
     const timeout = setTimeout(closeMs, undefined, { ref: false })
     await Promise.race([this.#provider.shutdown().catch(() => {}), timeout])

@@ -16,30 +16,31 @@ export interface ShareRules {
 }
 
 /** The part of a resource that one request or connection has. */
-interface Held {
+export interface Evictable {
   readonly party: Party
   readonly amount: number
   readonly waitsSinceMs: number
+  evict(): void
 }
 
 /** Each of these amounts adds the patience once more, because a large transfer is costly to repeat. */
 const amountPerPatience = 8 * 1024 * 1024
 
-interface GroupUsage<Hold> {
+interface GroupUsage {
   used: number
-  readonly addresses: Map<string, AddressUsage<Hold>>
+  readonly addresses: Map<string, AddressUsage>
 }
 
-interface AddressUsage<Hold> {
+interface AddressUsage {
   used: number
   /** The holds that wait for their client, the longest wait first. */
-  readonly waiting: Set<Hold>
+  readonly waiting: Set<Evictable>
 }
 
 /** Records how much of a `FairShare` each group and each of its addresses uses. It forgets a party that uses nothing. */
-export class PartyUsage<Hold extends Held> {
+export class PartyUsage {
   readonly #rules: ShareRules
-  readonly #groups = new Map<string, GroupUsage<Hold>>()
+  readonly #groups = new Map<string, GroupUsage>()
 
   constructor(rules: ShareRules) {
     this.#rules = rules
@@ -52,14 +53,14 @@ export class PartyUsage<Hold extends Held> {
   }
 
   /** Records a change of a party's use, and returns its holds that wait for their client. */
-  add(party: Party, change: number): Set<Hold> {
-    const group: GroupUsage<Hold> = this.#groups.get(party.group) ?? {
+  add(party: Party, change: number): Set<Evictable> {
+    const group: GroupUsage = this.#groups.get(party.group) ?? {
       used: 0,
       addresses: new Map()
     }
     const address = group.addresses.get(party.address) ?? {
       used: 0,
-      waiting: new Set<Hold>()
+      waiting: new Set<Evictable>()
     }
     group.used += change
     address.used += change
@@ -88,9 +89,9 @@ export class PartyUsage<Hold extends Held> {
    * Finds a stalled hold that must give way if `hold` is to grow by `amount`. It looks in the larger groups first, then at
    * the larger addresses of the hold's own group, and last at its own address.
    */
-  findStalled(hold: Hold, amount: number, nowMs: number): Hold | undefined {
+  findStalled(hold: Evictable, amount: number, nowMs: number): Evictable | undefined {
     const { patienceMs, ownPatienceMs } = this.#rules
-    const stalledAt = (address: AddressUsage<Hold> | undefined, waitedMs: number) => {
+    const stalledAt = (address: AddressUsage | undefined, waitedMs: number) => {
       for (const other of address?.waiting ?? []) {
         if (other === hold) continue
         const factor = 1 + Math.floor(other.amount / amountPerPatience)
@@ -98,9 +99,8 @@ export class PartyUsage<Hold extends Held> {
       }
       return undefined
     }
-    const atAddress = (address: AddressUsage<Hold>) => stalledAt(address, patienceMs)
-    const inGroup = ({ addresses }: GroupUsage<Hold>) =>
-      fromLargest(addresses.values(), 0, atAddress)
+    const atAddress = (address: AddressUsage) => stalledAt(address, patienceMs)
+    const inGroup = ({ addresses }: GroupUsage) => fromLargest(addresses.values(), 0, atAddress)
     const group = this.#groups.get(hold.party.group)
     const own = group?.addresses.get(hold.party.address)
     return (
@@ -112,12 +112,12 @@ export class PartyUsage<Hold extends Held> {
 }
 
 /** Returns what `find` yields for the largest user that has at least `usedMin` and yields anything. */
-function fromLargest<Hold, User extends { readonly used: number }>(
+function fromLargest<User extends { readonly used: number }>(
   users: Iterable<User>,
   usedMin: number,
-  find: (user: User) => Hold | undefined
-): Hold | undefined {
-  let found: Hold | undefined
+  find: (user: User) => Evictable | undefined
+): Evictable | undefined {
+  let found: Evictable | undefined
   let needed = usedMin
   for (const user of users) {
     const hold = user.used >= needed ? find(user) : undefined

@@ -1,14 +1,9 @@
 import type { Log } from '../../core/ports.ts'
-import type { Tracer } from '../../core/trace.ts'
 import type { Config } from '../config/schema.ts'
-
-export interface Tracing extends Tracer {
-  /** Sends the remaining spans. It waits for a second at most, and never rejects. */
-  close(): Promise<void>
-}
+import type { OpenTelemetry } from './open-telemetry.ts'
 
 /** Loads OpenTelemetry if a setting or a standard variable names a collector. Returns null if tracing is off. */
-export async function openTracing(config: Config, log: Log): Promise<Tracing | null> {
+export async function openTracing(config: Config, log: Log): Promise<OpenTelemetry | null> {
   const { env } = process
   const endpoint =
     config.tracing.endpoint ??

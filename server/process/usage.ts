@@ -1,5 +1,6 @@
 import { readdir, stat } from 'node:fs/promises'
 import { join } from 'node:path'
+import { setTimeout } from 'node:timers/promises'
 import { processOfDirectory } from '../config/processes.ts'
 import { openFileLimit } from './open-file-limit.ts'
 
@@ -18,7 +19,7 @@ export function usageProbe(directory: string) {
   const counted = { dataBytes: 0, openFiles: 0, openFilesMax: Number.isFinite(limit) ? limit : 0 }
   let dueMs = 0
   const count = async () => {
-    dueMs = Number.POSITIVE_INFINITY
+    dueMs = Infinity
     const files = await readdir(directory, { recursive: true }).catch(() => [])
     let bytes = 0
     // A compaction may delete a file meanwhile.
@@ -35,7 +36,7 @@ export function usageProbe(directory: string) {
     },
     async read() {
       if (performance.now() >= dueMs) {
-        await Promise.race([count(), new Promise((done) => setTimeout(done, waitMs).unref())])
+        await Promise.race([count(), setTimeout(waitMs, null, { ref: false })])
       }
       return { ...counted, memoryBytes: process.memoryUsage.rss() }
     }

@@ -1,4 +1,4 @@
-import { latin1Of, noBytes } from '../../core/bytes.ts'
+import { latin1Bytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
 import { pause } from '../../core/pause.ts'
 import type { Count } from '../../storage/counts/count-table.ts'
@@ -47,13 +47,6 @@ export interface KeysPage {
   readonly last: Buffer | null
 }
 
-export interface KeysQuery {
-  readonly prefix: string
-  /** The `last` of the previous page. */
-  readonly after: Buffer | null
-  readonly limit: number
-}
-
 /** The consistent buckets behind the numbered databases. Keys are byte strings. Any use by a client that may write creates a missing bucket. */
 export class Databases {
   readonly #node: Node
@@ -74,11 +67,16 @@ export class Databases {
     )
   }
 
-  /** Lists keys in the order of their bytes. Errors: `wrong_type`, and those of `Listings.page`. */
+  /**
+   * Lists keys in the order of their bytes. `after` is the `last` of the previous page.
+   * Errors: `wrong_type`, and those of `Listings.page`.
+   */
   async list(
     client: Client,
     database: number,
-    { prefix, after, limit }: KeysQuery
+    prefix: string,
+    after: Buffer | null,
+    limit: number
   ): Promise<KeysPage> {
     const { requests, config } = this.#node
     const { entries, last } = await this.#inBucket(
@@ -87,7 +85,7 @@ export class Databases {
       'listInCurrentGeneration',
       async (bucket) => {
         if (bucket === null) return { entries: [], last: null }
-        const whole = keysWithPrefix(bucket, Buffer.from(prefix, 'latin1'))
+        const whole = keysWithPrefix(bucket, latin1Bytes(prefix))
         const range =
           after === null || after.compare(whole.start) < 0 ? whole : keysAfter(whole, after)
         return requests.listings.page({

@@ -25,7 +25,7 @@ export class RedisListener {
   /** The processes of a host open this port instead of calling `listen`. Null without `redis.listen`. */
   readonly sharedPort: SharedPort | null
   readonly #server: RedisServer
-  readonly #listener = createServer(socketOptions)
+  readonly #listener = createServer(socketOptions, (socket) => this.#accept(socket))
   /** The connection is null during a TLS handshake. */
   readonly #sockets = new Map<Socket, RedisConnection | null>()
 
@@ -44,7 +44,6 @@ export class RedisListener {
       databases: new Databases(node),
       sessions: new Set()
     }
-    this.#listener.on('connection', (socket) => this.#accept(socket))
     const address = node.config.redis.listen
     this.sharedPort =
       address === null

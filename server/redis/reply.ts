@@ -1,3 +1,4 @@
+import { latin1Bytes } from '../../core/bytes.ts'
 import { formatDouble } from './commands/format-double.ts'
 
 export type Protocol = 2 | 3
@@ -35,7 +36,7 @@ export const ok = status('OK')
 export class ReplyError extends Error {}
 
 export function encodeReply(reply: Reply, protocol: Protocol): Buffer {
-  return Buffer.from(encode(reply, protocol), 'latin1')
+  return latin1Bytes(encode(reply, protocol))
 }
 
 export function isErrorReply(encoded: Uint8Array): boolean {
@@ -52,7 +53,7 @@ function encode(reply: Reply, protocol: Protocol): string {
   return protocol === 2 ? encodeResp2(reply) : encodeResp3(reply)
 }
 
-export type Resp3Reply = Extract<Reply, { kind: 'double' | 'set' | 'map' | 'pairs' }>
+type Resp3Reply = Extract<Reply, { kind: 'double' | 'set' | 'map' | 'pairs' }>
 
 /** Returns the string or the array that stands for a reply in RESP2. */
 export function flattened(reply: Resp3Reply): Reply {

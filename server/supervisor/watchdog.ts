@@ -24,14 +24,15 @@ export class Watchdog {
   check(readActivity: () => ProcStat): boolean {
     // A healthy process never gets beyond the first check, which therefore does not ask the kernel.
     if (this.#silentMs === 0) this.#silentMs = heartbeatMs
-    else this.#countSilence(readActivity())
+    else {
+      const { isRunnable, cpuMs } = readActivity()
+      const usedMs = cpuMs - (this.#cpuMs ?? cpuMs)
+      this.#cpuMs = cpuMs
+      this.#silentMs += isRunnable
+        ? Math.min(Math.max(usedMs, checkMsMin), heartbeatMs)
+        : heartbeatMs
+    }
     return this.#silentMs >= missedHeartbeatsMax * heartbeatMs
-  }
-
-  #countSilence({ isRunnable, cpuMs }: ProcStat): void {
-    const usedMs = cpuMs - (this.#cpuMs ?? cpuMs)
-    this.#cpuMs = cpuMs
-    this.#silentMs += isRunnable ? Math.min(Math.max(usedMs, checkMsMin), heartbeatMs) : heartbeatMs
   }
 }
 

@@ -111,7 +111,7 @@ export class CredentialFiles {
   #judgeAgainIfEnded(): void {
     const { endMs } = this.path.expiry
     if (Date.now() < endMs) return
-    this.#current.path = pathOf(this.#options, this.#current)
+    this.#current.path = judgePath({ ...this.#options, ...this.#current }, Date.now())
     if (this.path.expiry.endMs !== endMs) warnOfIgnored(this.#options, this.path)
   }
 
@@ -143,7 +143,7 @@ async function check(
 ): Promise<CheckedCredentials> {
   const { files, isMutual, host } = options
   const credentials = parseCredentials(files, texts)
-  const path = pathOf(options, credentials)
+  const path = judgePath({ ...options, ...credentials }, Date.now())
   const { asServer, asClient } = await trialHandshake(credentials)
   // If OpenSSL has found a valid path, its verdict stands.
   if (asServer !== null && path.outOfDate !== null) throw new TlsFileError(path.outOfDate)
@@ -162,10 +162,6 @@ async function check(
   }
   const coversHost = checkServerIdentity(host, credentials.leaf.toLegacyObject()) === undefined
   return { ...credentials, distrust, coversHost, path }
-}
-
-function pathOf({ verifiesClients }: CredentialFilesOptions, { chain, authorities }: Credentials) {
-  return judgePath({ chain, authorities, verifiesClients }, Date.now())
 }
 
 function warnOfIgnored({ listener, log }: CredentialFilesOptions, { ignored }: PathReport): void {

@@ -1,4 +1,4 @@
-import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
+import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { createSecureContext, type SecureContext, type SecureContextOptions } from 'node:tls'
 import { pollSmallFile } from '../config/small-file.ts'
 import type { TlsFiles } from '../config/tls-settings.ts'
@@ -55,7 +55,11 @@ export async function readTexts({ cert, key, ca }: TlsFiles): Promise<PemTexts> 
 export function parseCredentials(files: TlsFiles, texts: PemTexts): Credentials {
   const chain = certificatesIn(files.cert, texts.cert)
   const authorities = texts.ca === null ? [] : certificatesIn(files.ca ?? '', texts.ca)
-  const privateKey = keyIn(files.key, texts.key)
+  const keyProblem = `${files.key} has no complete, unencrypted private key in PEM format; check the path, or convert the key with \`openssl pkey\``
+  // Without a passphrase, OpenSSL would ask for one on the terminal.
+  const privateKey = orRefuse(keyProblem, () =>
+    createPrivateKey({ key: texts.key, passphrase: '' })
+  )
   const owner = chain.find(({ certificate }) => certificate.checkPrivateKey(privateKey))
   if (owner !== chain[0]) {
     const advice =
@@ -100,12 +104,6 @@ function certificatesIn(path: string, text: string): Chain {
     throw new TlsFileError(`${path} has no certificate in PEM format; ${advice}`)
   }
   return [first, ...rest]
-}
-
-function keyIn(path: string, text: string): KeyObject {
-  const problem = `${path} has no complete, unencrypted private key in PEM format; check the path, or convert the key with \`openssl pkey\``
-  // Without a passphrase, OpenSSL would ask for one on the terminal.
-  return orRefuse(problem, () => createPrivateKey({ key: text, passphrase: '' }))
 }
 
 function orRefuse<T>(problem: string, parse: () => T): T {

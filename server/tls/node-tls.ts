@@ -11,8 +11,6 @@ import { TlsEndpoint } from './endpoint.ts'
 /** The endpoints of a node. Null for a listener without TLS. */
 export type NodeTls = Readonly<Record<TlsListener, TlsEndpoint | null>>
 
-export const noTls: NodeTls = { http: null, peer: null }
-
 /**
  * How often the files are read. Polling works where file events do not: on network mounts, and when Kubernetes swaps a
  * link to a parent folder.
@@ -58,8 +56,8 @@ export async function openTls(
 }
 
 /** Reads the files now, and logs the outcome even if nothing has changed. */
-export function reloadTls({ http, peer }: NodeTls): void {
-  for (const endpoint of [http, peer]) void endpoint?.options.files.reload(true)
+export function reloadTls(tls: NodeTls): void {
+  for (const endpoint of endpointsOf(tls)) void endpoint.options.files.reload(true)
 }
 
 export function endpointsOf({ http, peer }: NodeTls): readonly TlsEndpoint[] {

@@ -19,7 +19,7 @@ export function receiveBody(
   request: IncomingMessage,
   hold: Hold,
   bytesMax: number,
-  waitMs = Number.POSITIVE_INFINITY
+  waitMs = Infinity
 ): Promise<Buffer> {
   const isChunked = request.headers['transfer-encoding'] !== undefined
   const announced = isChunked ? bytesMax : Number(request.headers['content-length'] ?? 0)

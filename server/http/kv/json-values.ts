@@ -12,15 +12,14 @@ export function siblingOfJson(sibling: SiblingJson): GivenSibling {
     value: decodeValue(value, 'a sibling'),
     contentType: contentType ?? defaultContentType,
     meta: metaOfJson(meta),
-    // An expiry of 0 would mean never.
-    expiresAtMs:
-      expires === null ? 0 : optional(expires, (text) => Math.max(1, timeOf('expires', text))),
-    timeMs: optional(lastModified, (text) => timeOf('lastModified', text))
+    expiresAtMs: expires === undefined ? undefined : expiryOf(expires),
+    timeMs: lastModified === undefined ? undefined : timeOf('lastModified', lastModified)
   }
 }
 
-function optional<T>(text: string | undefined, parse: (text: string) => T): T | undefined {
-  return text === undefined ? undefined : parse(text)
+function expiryOf(expires: string | null): number {
+  // An expiry of 0 would mean never.
+  return expires === null ? 0 : Math.max(1, timeOf('expires', expires))
 }
 
 const timeWithZone = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d{1,9})?(Z|[+-]\d\d:\d\d)$/

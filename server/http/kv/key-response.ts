@@ -11,7 +11,6 @@ import {
 } from '../../data/data-request.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import type { HttpCall } from '../http-call.ts'
-import type { HttpContext } from '../http-context.ts'
 import { problemResponse, type RequestFailure } from '../problem.ts'
 import type { HttpResponse, ResponseHeaders } from '../response.ts'
 import { metaHeaders } from './meta-headers.ts'
@@ -23,30 +22,29 @@ const sharedBytesMax = 16 * 1024
 
 /** The response to a read. `sibling` selects one sibling by its ETag. Errors: `overloaded`. */
 export function readResponse(
-  http: HttpContext,
   call: HttpCall,
   view: KeyView,
   sibling: string | undefined,
   ifNoneMatch: string | undefined
 ): HttpResponse {
   const headers = readHeaders(view)
-  if (view.state !== 'found') return viewResponse(http, call, view, headers)
+  if (view.state !== 'found') return viewResponse(call, view, headers)
   const selected = sibling === undefined ? view : selectSibling(view, sibling.replaceAll('"', ''))
   if (selected.siblings.length === 0) {
     const etags = view.siblings.map(etagOf).join(', ')
     const message = `the key has no sibling with this ETag; it has ${etags}`
-    return problemResponse(http, failureOf(view, 'not_found', message), headers)
+    return problemResponse(call, failureOf(view, 'not_found', message), headers)
   }
   const ifMatch = call.request.headers['if-match']
   if (ifMatch !== undefined && !listsEtag(ifMatch, selected.etag)) {
     const message = `If-Match does not hold: the ETag is "${selected.etag}"`
-    return problemResponse(http, failureOf(view, 'precondition_failed', message), headers)
+    return problemResponse(call, failureOf(view, 'precondition_failed', message), headers)
   }
   if (ifNoneMatch !== undefined && listsEtag(ifNoneMatch, selected.etag)) {
     addCacheHeaders(headers, selected)
     return { status: 304, headers, body: null }
   }
-  return viewResponse(http, call, selected, headers)
+  return viewResponse(call, selected, headers)
 }
 
 /** The 304 of a get whose `wait` has run out. It needs no values. */
@@ -58,7 +56,6 @@ export function unchangedResponse(view: KeyView): HttpResponse {
 
 /** The response to a put or a delete: 204, or the state of the key for `?return=body`. */
 export function writeResponse(
-  http: HttpContext,
   call: HttpCall,
   receipt: WriteReceipt | IncrementReceipt
 ): HttpResponse {
@@ -67,7 +64,7 @@ export function writeResponse(
   if (view !== null && (view.state === 'found' || call.request.method !== 'PATCH')) {
     try {
       const headers = { ...readHeaders(view), 'x-coordinator': coordinator }
-      return viewResponse(http, call, view, headers)
+      return viewResponse(call, view, headers)
     } catch (thrown) {
       // The write is applied. Omit the body, since a 503 would make the client write again.
       if (AnnealError.from(thrown).code !== 'overloaded') throw thrown
@@ -102,16 +99,11 @@ function selectSibling(view: KeyView, etag: string): KeyView {
   return { ...view, etag, siblings: view.siblings.filter((version) => etagOf(version) === etag) }
 }
 
-function viewResponse(
-  http: HttpContext,
-  call: HttpCall,
-  view: KeyView,
-  headers: ResponseHeaders
-): HttpResponse {
+function viewResponse(call: HttpCall, view: KeyView, headers: ResponseHeaders): HttpResponse {
   const [version] = view.siblings
   if (version === undefined) {
     if (view.state === 'deleted') headers['x-deleted'] = 'true'
-    return problemResponse(http, notFound(view), headers)
+    return problemResponse(call, notFound(view), headers)
   }
   addCacheHeaders(headers, view)
   if (view.siblings.length > 1) return siblingsResponse(call, view.siblings, headers)
@@ -121,7 +113,7 @@ function viewResponse(
   if (range === 'unsatisfiable') {
     headers['content-range'] = `bytes */${size}`
     const message = `the range selects none of the ${size} bytes of the value; ask for a range within them`
-    return problemResponse(http, failureOf(view, 'range_not_satisfiable', message), headers)
+    return problemResponse(call, failureOf(view, 'range_not_satisfiable', message), headers)
   }
   const value = valueBytes(version)
   const part = range === 'whole' ? value : value.subarray(range.start, range.end)

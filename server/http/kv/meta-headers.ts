@@ -4,6 +4,7 @@ import { metaBytesMax, metaEntriesMax } from '../../../core/limits.ts'
 import { compareByKey } from '../../../core/order.ts'
 import type { Meta } from '../../../storage/versions/version.ts'
 import { headerValue } from '../../quorum/write/value-limits.ts'
+import { badParameter } from '../problem.ts'
 import type { ResponseHeaders } from '../response.ts'
 
 const prefix = 'x-meta-'
@@ -18,7 +19,7 @@ export function metaOfJson(fields: Readonly<Record<string, string>>): Meta {
     const bytes = Buffer.from(text).toString('latin1')
     if (!headerName.test(name) || header in headers || (text !== '' && !headerValue.test(bytes))) {
       const message = `the meta entry ${JSON.stringify(name.slice(0, 64))} cannot be an X-Meta header: use each name once, with letters, digits and dashes, and no control characters in its text`
-      throw new AnnealError('bad_parameter', message, { parameter: 'X-Meta' })
+      throw badParameter('X-Meta', message)
     }
     headers[header] = bytes
   }
@@ -32,7 +33,8 @@ export function metaOf(headers: IncomingHttpHeaders): Meta {
   for (const name in headers) {
     if (!name.startsWith(prefix)) continue
     const text = String(headers[name])
-    bytes += lineBytes(name, text)
+    // The whole header line counts.
+    bytes += `${name}: ${text}\r\n`.length
     meta.push([name.slice(prefix.length), text])
   }
   if (meta.length > metaEntriesMax || bytes > metaBytesMax) {
@@ -43,16 +45,11 @@ export function metaOf(headers: IncomingHttpHeaders): Meta {
     )
   }
   if (meta.some(([name]) => name === '')) {
-    throw new AnnealError('bad_parameter', 'an X-Meta- header has no name', { parameter: 'X-Meta' })
+    throw badParameter('X-Meta', 'an X-Meta- header has no name')
   }
   return meta.sort(compareByKey)
 }
 
 export function metaHeaders(meta: Meta): ResponseHeaders {
   return Object.fromEntries(meta.map(([name, text]) => [prefix + name, text]))
-}
-
-/** The size of a header line, including `: ` and CRLF. */
-function lineBytes(name: string, text: string): number {
-  return name.length + text.length + 4
 }

@@ -12,7 +12,11 @@ const itemsMax = 100_000
 
 /** Reads a patch from its request. The body is JSON, whatever its content type says. Errors: `bad_body`. */
 export function patchRequestOf(call: HttpCall, query: DataQuery, body: Uint8Array): PatchRequest {
-  const { ops, ttl = query.ttl, ...others } = parseObject(body)
+  const parsed = parseJsonBody(body, itemsMax)
+  if (typeof parsed !== 'object' || parsed === null || Array.isArray(parsed)) {
+    throw new AnnealError('bad_body', 'the body must be a JSON object with the list ops')
+  }
+  const { ops, ttl = query.ttl, ...others }: Record<string, unknown> = { ...parsed }
   if (Object.keys(others).length > 0) {
     throw new AnnealError('bad_body', 'a patch has only the fields ops and ttl')
   }
@@ -24,10 +28,4 @@ export function patchRequestOf(call: HttpCall, query: DataQuery, body: Uint8Arra
     operations: parseOperations(ops),
     ttlSeconds: ttl
   }
-}
-
-function parseObject(body: Uint8Array): Readonly<Record<string, unknown>> {
-  const parsed = parseJsonBody(body, itemsMax)
-  if (typeof parsed === 'object' && parsed !== null && !Array.isArray(parsed)) return { ...parsed }
-  throw new AnnealError('bad_body', 'the body must be a JSON object with the list ops')
 }

@@ -1,7 +1,7 @@
 import type { IncomingHttpHeaders } from 'node:http'
-import { AnnealError } from '../../../core/errors.ts'
 import type { PutRequest } from '../../data/data-request.ts'
 import type { HttpCall } from '../http-call.ts'
+import { badParameter } from '../problem.ts'
 import { metaOf } from './meta-headers.ts'
 import { type DataQuery, writeRequestOf } from './request-options.ts'
 import { defaultContentType } from './value-formats.ts'
@@ -24,10 +24,10 @@ function checkWholeValue(headers: IncomingHttpHeaders): void {
   const { 'content-range': range, 'content-encoding': coding } = headers
   if (range !== undefined) {
     const detail = 'a part of a value cannot be written: send all of it, without Content-Range'
-    throw new AnnealError('bad_parameter', detail, { parameter: 'Content-Range' })
+    throw badParameter('Content-Range', detail)
   }
   if (coding !== undefined && coding.toLowerCase() !== 'identity') {
     const detail = `Content-Encoding is not stored, so readers would not decode ${coding}: send the value unencoded, or name the encoding in Content-Type or X-Meta-*`
-    throw new AnnealError('bad_parameter', detail, { parameter: 'Content-Encoding' })
+    throw badParameter('Content-Encoding', detail)
   }
 }

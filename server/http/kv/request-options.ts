@@ -1,21 +1,17 @@
+import type { Static } from 'typebox'
 import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { RequestOptions, TouchRequest } from '../../data/data-request.ts'
 import { extendSocketTimeout } from '../connections/socket-timeout.ts'
 import type { HttpCall } from '../http-call.ts'
+import type { getSchema, incrementSchema, putSchema } from '../schemas/keys.ts'
 import { conditionsOf } from './preconditions.ts'
 
 /** The validated query of a data request. */
-export interface DataQuery {
-  readonly r?: string
-  readonly w?: string
-  readonly timeout?: number
-  readonly sloppy?: boolean
-  readonly sibling?: string
-  readonly ttl?: number
-  readonly by?: string
-  readonly wait?: number
-  readonly return?: 'body'
-}
+export type DataQuery = Readonly<
+  Static<typeof getSchema.querystring> &
+    Static<typeof putSchema.querystring> &
+    Static<typeof incrementSchema.querystring>
+>
 
 /** Reads the options that all data requests share. An empty `Causal-Context` means none. */
 export function optionsOf(call: HttpCall, query: DataQuery): RequestOptions {

@@ -1,5 +1,6 @@
 import { isUtf8 } from 'node:buffer'
 import { assert } from '../../../core/assert.ts'
+import { asBuffer, latin1Bytes } from '../../../core/bytes.ts'
 import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
 import type { Version } from '../../../storage/versions/version.ts'
 import { etagOf } from '../../data/data-request.ts'
@@ -15,7 +16,7 @@ const comma = Buffer.from(',')
 
 export function valueBytes({ value }: Version): Buffer {
   assert(value !== null, 'the value of a sibling is loaded')
-  return Buffer.from(value.buffer, value.byteOffset, value.length)
+  return asBuffer(value)
 }
 
 /**
@@ -46,7 +47,7 @@ function attributesAsJson(version: Version) {
 
 /** Decodes a header as UTF-8. Node.js decodes headers as Latin-1, but clients usually mean UTF-8. */
 function decodeHeader(header: string): string {
-  const bytes = Buffer.from(header, 'latin1')
+  const bytes = latin1Bytes(header)
   return isUtf8(bytes) ? bytes.toString() : header
 }
 

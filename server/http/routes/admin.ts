@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { json, optionalFields, text } from '../../../core/schema-parts.ts'
+import { jsonResponse, optionalFields, text, yesOrNo } from '../../../core/schema-parts.ts'
 import { summarizeHints } from '../../../repair/hinted-handoff/hints-report.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import { hasAllBuckets } from '../../cluster/access/permissions.ts'
@@ -18,17 +18,17 @@ import { adminRoute } from './admin-route.ts'
 
 const status = adminRoute(
   'Show this node and the whole cluster',
-  { 200: json('The status', statusSchema) },
+  jsonResponse('The status', statusSchema),
   [],
   {
     querystring: optionalFields({
-      local: Type.Boolean({ description: 'Ask no other node, and omit the overview' })
+      local: yesOrNo('Ask no other node, and omit the overview')
     })
   }
 )
 const load = adminRoute(
   'Show the load of the whole cluster over time',
-  { 200: json('The load', loadSchema) },
+  jsonResponse('The load', loadSchema),
   [],
   {
     querystring: optionalFields({
@@ -38,13 +38,14 @@ const load = adminRoute(
     })
   }
 )
-const showRing = adminRoute('List the partitions and their replicas', {
-  200: json('The ring', ringSchema)
-})
-const replicas = { 200: json('The replicas side by side', inspectionSchema) }
+const showRing = adminRoute(
+  'List the partitions and their replicas',
+  jsonResponse('The ring', ringSchema)
+)
+const replicas = jsonResponse('The replicas side by side', inspectionSchema)
 const inspect = adminRoute('Show what each replica holds for a key', replicas, [], {
   params: keyParams,
-  querystring: optionalFields({ local: Type.Boolean({ description: 'Ask only this node' }) })
+  querystring: optionalFields({ local: yesOrNo('Ask only this node') })
 })
 const repairKey = adminRoute(
   'Repair one key and show its replicas',
@@ -58,13 +59,14 @@ export function registerAdminRoutes(app: App, node: Node): void {
   app.get('/admin/status', status, async ({ query, grant }) => {
     const collected = query.local === true ? null : await node.overview.collect()
     if (collected === null) return describeStatus(node)
-    const hotKeys = visibleHotKeys(collected.overview.hotKeys, grant)
-    const overview = { ...collected.overview, hotKeys }
-    if (hasAllBuckets(grant)) return { ...describeStatus(node), overview }
-    const replicas = limitedView.replicas(overview.replicas)
-    const nodes = limitedView.nodes(overview.nodes)
-    const history = limitedView.history(overview.history)
-    return { ...describeStatus(node), overview: { ...overview, replicas, nodes, history } }
+    const { overview } = collected
+    const limited = !hasAllBuckets(grant) && {
+      replicas: limitedView.replicas(overview.replicas),
+      nodes: limitedView.nodes(overview.nodes),
+      history: limitedView.history(overview.history)
+    }
+    const hotKeys = visibleHotKeys(overview.hotKeys, grant)
+    return { ...describeStatus(node), overview: { ...overview, hotKeys, ...limited } }
   })
 
   app.get('/admin/load', load, ({ query }) => {
@@ -99,27 +101,24 @@ function describeStatus(node: Node) {
   const { cluster, peers, config, release, repair, clock } = node
   const members = cluster.members
     .filter((member) => member.id === node.id || isPresent(member))
-    .map(({ id, host, http, peer, zone, region, weight, state }) => {
-      const up = id === node.id || peers.isUp(id)
-      return {
-        id,
-        host,
-        http,
-        peer,
-        zone,
-        region,
-        weight,
-        state,
-        waiting: cluster.isWaiting(id),
-        up
-      }
-    })
+    .map(({ id, host, http, peer, zone, region, weight, state }) => ({
+      id,
+      host,
+      http,
+      peer,
+      zone,
+      region,
+      weight,
+      state,
+      waiting: cluster.isWaiting(id),
+      up: id === node.id || peers.isUp(id)
+    }))
   return {
     node: {
       id: node.id,
       version: release,
       state: node.lifecycle.state,
-      reason: node.lifecycle.unreadiness === '' ? null : node.lifecycle.unreadiness,
+      reason: node.lifecycle.unreadiness || null,
       uptimeSeconds: Math.floor(node.lifecycle.uptimeMs / 1000),
       behind: node.replica.standings.partitionsBehind,
       diskFull: node.disk.refusal('value')?.message ?? null,

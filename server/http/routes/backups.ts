@@ -2,25 +2,25 @@ import type { FastifyReply, FastifyRequest } from 'fastify'
 import { Type } from 'typebox'
 import type { Job } from '../../../backup/job.ts'
 import { AnnealError } from '../../../core/errors.ts'
-import { json, text } from '../../../core/schema-parts.ts'
+import { jsonResponse, text } from '../../../core/schema-parts.ts'
 import type { App, HttpContext } from '../http-context.ts'
 import * as schemas from '../schemas/backup.ts'
 import { adminRoute, allowNoBody } from './admin-route.ts'
 
 const params = Type.Object({ id: text('From the request that started the job') })
-const job = { 200: json('The job', schemas.jobSchema) }
-const all = { 200: json('Oldest first', Type.Object({ jobs: Type.Array(schemas.jobSchema) })) }
-const backups = { 200: json('The backups', schemas.listSchema) }
+const job = jsonResponse('The job', schemas.jobSchema)
+const all = jsonResponse('Oldest first', Type.Object({ jobs: Type.Array(schemas.jobSchema) }))
+const backups = jsonResponse('The backups', schemas.listSchema)
 
 function starting<Body>(summary: string, body: Body) {
-  const accepted = { 202: json('The job has started', schemas.jobSchema) }
+  const accepted = jsonResponse('The job has started', schemas.jobSchema, 202)
   const route = adminRoute(summary, accepted, ['overloaded', 'not_ready'], { body })
   return { ...route, preValidation: allowNoBody }
 }
 
 /** Answers with a job that has started. The audit line names the target as the job does, without its secrets. */
 function started(reply: FastifyReply, job: Job): FastifyReply {
-  Object.assign(reply.request.audited, { subject: { job: job.id, target: job.target } })
+  reply.request.audited = { subject: { job: job.id, target: job.target } }
   return reply.code(202).send(job.status())
 }
 

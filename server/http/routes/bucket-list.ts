@@ -1,11 +1,11 @@
 import { compareBytes, noBytes } from '../../../core/bytes.ts'
-import { AnnealError } from '../../../core/errors.ts'
 import { type Count, noCount } from '../../../storage/counts/count-table.ts'
 import { rowAfter } from '../../../storage/rows/keys.ts'
 import { type Grant, hasBucket } from '../../cluster/access/permissions.ts'
 import { isDefault } from '../../cluster/buckets/bucket-record.ts'
 import type { Node } from '../../node/node.ts'
 import { lackingIn } from '../../status/assess/replicas.ts'
+import { badParameter } from '../problem.ts'
 
 /** A page ends once its names have this many bytes. */
 const nameBytesMax = 4 * 1024 * 1024
@@ -26,7 +26,7 @@ export async function listBuckets(node: Node, grant: Grant, limit: number, curso
   const after = Buffer.from(cursor, 'base64url')
   if (after.toString('base64url') !== cursor) {
     const message = 'cursor is not from a list of buckets: omit it to start over'
-    throw new AnnealError('bad_parameter', message, { parameter: 'cursor' })
+    throw badParameter('cursor', message)
   }
   const isLacking = lackingIn((await node.overview.collect()).map)
   const configured = [...node.cluster.buckets].flatMap(([name, { properties }]) =>

@@ -2,7 +2,7 @@ import type { FastifyRequest } from 'fastify'
 import { type Static, Type } from 'typebox'
 import {
   empty,
-  json,
+  jsonResponse,
   nullable,
   operation,
   optionalFields,
@@ -24,9 +24,9 @@ import {
 import { bucketParams as params } from '../schemas/data.ts'
 import { listBuckets, sizeOfBucket } from './bucket-list.ts'
 
-const one = { 200: json('The properties', Type.Object(bucketPropertyFields)) }
-const withSize = { 200: json('The properties and the size', bucketSchema) }
-const all = { 200: json('The buckets, in the order of their bytes', bucketPageSchema) }
+const one = jsonResponse('The properties', Type.Object(bucketPropertyFields))
+const withSize = jsonResponse('The properties and the size', bucketSchema)
+const all = jsonResponse('The buckets, in the order of their bytes', bucketPageSchema)
 /** All buckets with properties fit on one page. */
 const pageBucketsMax = 20_000
 const catchUpMs = 500
@@ -93,7 +93,7 @@ export function registerBucketRoutes(app: App, node: Node): void {
   const change = async (request: FastifyRequest, bucket: string, given: GivenProperties) => {
     node.data.checkName('bucket', bucket)
     const named = namedIn(given)
-    Object.assign(request.audited, { subject: named })
+    request.audited = { subject: named }
     await request.call.ticket.checkStillWanted()
     return describe(bucket, (await changeBucket(node, bucket, named)).properties)
   }

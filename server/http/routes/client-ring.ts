@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { json, operation, text } from '../../../core/schema-parts.ts'
+import { jsonResponse, operation, text } from '../../../core/schema-parts.ts'
 import type { Node } from '../../node/node.ts'
 import { clientRingOf } from '../client-ring.ts'
 import type { App } from '../http-context.ts'
@@ -18,9 +18,11 @@ const ring = Type.Object({
     description: 'For each partition, its replicas as indexes into members'
   })
 })
-const schema = operation('data', 'Show where a client finds the replicas of a key', {
-  200: json('The ring', ring)
-})
+const schema = operation(
+  'data',
+  'Show where a client finds the replicas of a key',
+  jsonResponse('The ring', ring)
+)
 
 /** `GET /ring`. */
 export function registerClientRingRoute(app: App, { cluster }: Node): void {

@@ -1,7 +1,7 @@
 import type { FastifySchema } from 'fastify'
 import { Type } from 'typebox'
 import { AnnealError } from '../../../core/errors.ts'
-import { json, nullable, optionalFields, text } from '../../../core/schema-parts.ts'
+import { jsonResponse, nullable, optionalFields, text } from '../../../core/schema-parts.ts'
 import { actOn, type MemberAction } from '../../node/member-actions.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../http-context.ts'
@@ -12,9 +12,10 @@ const outcome = Type.Object({
   result: Type.Unknown({ description: 'What the member has answered; null after an error' }),
   error: nullable(Type.Object({ code: Type.String(), detail: Type.String() }))
 })
-const outcomes = {
-  200: json('One entry for each member', Type.Object({ nodes: Type.Array(outcome) }))
-}
+const outcomes = jsonResponse(
+  'One entry for each member',
+  Type.Object({ nodes: Type.Array(outcome) })
+)
 const params = Type.Object({ id: text('From the list of quarantined versions') })
 const onAll = optionalFields({ node: text('Ask only this member') })
 const onOne = Type.Object({ node: text('The id of a member') }, { additionalProperties: false })

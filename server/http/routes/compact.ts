@@ -1,4 +1,4 @@
-import { json } from '../../../core/schema-parts.ts'
+import { jsonResponse } from '../../../core/schema-parts.ts'
 import { combineCompactions } from '../../node/host-reports.ts'
 import { compactionReport } from '../../node/storage-report.ts'
 import { compactionSchema } from '../../status/schemas.ts'
@@ -6,12 +6,15 @@ import { ofAllProcesses } from '../host-processes.ts'
 import type { App, HttpContext } from '../http-context.ts'
 import { adminRoute } from './admin-route.ts'
 
-const compaction = json(
-  'The compaction that was requested last, and the storage of this node',
-  compactionSchema
+const description = 'The compaction that was requested last, and the storage of this node'
+const show = adminRoute(
+  'Show the requested compaction',
+  jsonResponse(description, compactionSchema)
 )
-const show = adminRoute('Show the requested compaction', { 200: compaction })
-const start = adminRoute('Give the space of dead rows back now', { 202: compaction })
+const start = adminRoute(
+  'Give the space of dead rows back now',
+  jsonResponse(description, compactionSchema, 202)
+)
 
 /** `/admin/compact`. */
 export function registerCompactRoutes(app: App, { node, host }: HttpContext): void {

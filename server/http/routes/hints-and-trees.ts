@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { json, optionalFields } from '../../../core/schema-parts.ts'
+import { jsonResponse, optionalFields, yesOrNo } from '../../../core/schema-parts.ts'
 import { hintsReport } from '../../../repair/hinted-handoff/hints-report.ts'
 import { treesReport } from '../../../storage/merkle/trees-report.ts'
 import type { Node } from '../../node/node.ts'
@@ -7,11 +7,11 @@ import type { App } from '../http-context.ts'
 import { hintsSchema, treeSchema } from '../schemas/repair.ts'
 import { adminRoute } from './admin-route.ts'
 
-const hints = { 200: json('The hints stored on this node, by target', hintsSchema) }
+const hints = jsonResponse('The hints stored on this node, by target', hintsSchema)
 const list = adminRoute('Show the hint backlog', hints)
 const flush = adminRoute('Deliver hints to reachable targets now; show the rest', hints)
-const roots = { 200: json('One tree per partition of this node', Type.Array(treeSchema)) }
-const verify = Type.Boolean({ description: 'Recompute the trees from the rows; slow' })
+const roots = jsonResponse('One tree per partition of this node', Type.Array(treeSchema))
+const verify = yesOrNo('Recompute the trees from the rows; slow')
 const trees = adminRoute('Show the Merkle trees', roots, ['not_ready'], {
   querystring: optionalFields({ verify })
 })

@@ -37,18 +37,17 @@ type KeyWriter = (
 /** `/kv/{bucket}/{key}`: the calls that read or write one key. */
 export function registerKeyRoutes(app: App, http: HttpContext): void {
   const { data } = http.node
-  const options = keyRouteOptions(http)
 
   const get = async (request: KeyRequest, reply: FastifyReply) =>
-    sendResponse(reply, await readKey(http, request))
-  app.get(keyPath, { ...options, schema: getSchema, exposeHeadRoute: false }, get)
+    sendResponse(reply, await readKey(request))
+  app.get(keyPath, { ...keyRouteOptions, schema: getSchema, exposeHeadRoute: false }, get)
   // The HEAD route that Fastify derives would add `Content-Length: 0` to a 304.
-  const config = { ...options.config, swagger: { exposeHeadRoute: true } }
-  app.head(keyPath, { ...options, schema: getSchema, config }, get)
+  const config = { ...keyRouteOptions.config, swagger: { exposeHeadRoute: true } }
+  app.head(keyPath, { ...keyRouteOptions, schema: getSchema, config }, get)
 
   const addWrite = (method: string, url: string, schema: FastifySchema, write: KeyWriter) =>
     app.route({
-      ...options,
+      ...keyRouteOptions,
       method,
       url,
       schema,
@@ -58,7 +57,7 @@ export function registerKeyRoutes(app: App, http: HttpContext): void {
         await call.start(body.length)
         http.node.overview.hotKeys.observe(params.bucket, params.key, false)
         const receipt = await write(params, call, query, body)
-        return sendResponse(reply, writeResponse(http, call, receipt))
+        return sendResponse(reply, writeResponse(call, receipt))
       }
     })
   addWrite('PUT', keyPath, putSchema, ({ bucket, key }, ...request) =>
@@ -78,45 +77,39 @@ export function registerKeyRoutes(app: App, http: HttpContext): void {
   )
 }
 
-function keyRouteOptions(http: HttpContext) {
-  return {
-    config: { startsInHandler: true },
-    // A value may have any `Content-Type`, but Fastify refuses one that it cannot parse. `request.raw` keeps the header.
-    onRequest: (request, _reply, done) => {
-      request.headers = { 'content-type': undefined }
-      done()
-    },
-    errorHandler: (thrown, request, reply) =>
-      sendError(http, reply, thrown, { saysApplied: mayBeConsistent(http, request) })
-  } satisfies RouteShorthandOptions
-}
+const keyRouteOptions = {
+  config: { startsInHandler: true },
+  // A value may have any `Content-Type`, but Fastify refuses one that it cannot parse. `request.raw` keeps the header.
+  onRequest: (request, _reply, done) => {
+    request.headers = { 'content-type': undefined }
+    done()
+  },
+  errorHandler: (thrown, request, reply) =>
+    sendError(reply, thrown, { saysApplied: mayBeConsistent(request) })
+} satisfies RouteShorthandOptions
 
 /** Whether the error of a request must say if it was applied, as the errors of consistent keys do. */
-function mayBeConsistent(
-  { node }: HttpContext,
-  { grant, method, params }: FastifyRequest
-): boolean {
+function mayBeConsistent({ call, grant, method, params }: FastifyRequest): boolean {
   // A client without access must not learn the type of the bucket, and a node that is not ready may not know it.
   if (grant === undefined) return true
   const { bucket } = params as KeyRequest['params']
-  return method === 'POST' || node.cluster.generationOf(bucket).type === 'consistent'
+  return method === 'POST' || call.http.node.cluster.generationOf(bucket).type === 'consistent'
 }
 
-async function readKey(http: HttpContext, request: KeyRequest): Promise<HttpResponse> {
+async function readKey(request: KeyRequest): Promise<HttpResponse> {
   const { call, params, query } = request
   const ifNoneMatch = call.request.headers['if-none-match']
   const waits = query.wait !== undefined && ifNoneMatch !== undefined
   if (waits) call.ticket.expectWait()
   await call.start(0)
-  http.node.overview.hotKeys.observe(params.bucket, params.key, true)
-  if (waits) return waitForKey(http, request, ifNoneMatch)
-  const view = await http.node.data.get(params.bucket, params.key, optionsOf(call, query))
-  return readResponse(http, call, view, query.sibling, ifNoneMatch)
+  call.http.node.overview.hotKeys.observe(params.bucket, params.key, true)
+  if (waits) return waitForKey(request, ifNoneMatch)
+  const view = await call.http.node.data.get(params.bucket, params.key, optionsOf(call, query))
+  return readResponse(call, view, query.sibling, ifNoneMatch)
 }
 
 /** Serves a get with `wait`. It waits until the key has another ETag or no value; with `*`, until it has a value. */
 async function waitForKey(
-  http: HttpContext,
   { call, params, query }: KeyRequest,
   ifNoneMatch: string
 ): Promise<HttpResponse> {
@@ -125,7 +118,7 @@ async function waitForKey(
   const awaitsValue = ifNoneMatch.trim() === '*'
   extendSocketTimeout(call.request, waitMs + (query.timeout ?? 0))
   call.becomeIdle()
-  const { view, hasTimedOut } = await http.node.watches.waitForKey({
+  const { view, hasTimedOut } = await call.http.node.watches.waitForKey({
     bucket: params.bucket,
     key: params.key,
     options,
@@ -135,5 +128,5 @@ async function waitForKey(
     client: call
   })
   if (hasTimedOut) return unchangedResponse(view)
-  return readResponse(http, call, view, query.sibling, undefined)
+  return readResponse(call, view, query.sibling, undefined)
 }

@@ -12,7 +12,7 @@ import type { KeyPage } from '../../quorum/list/listings.ts'
 import { isInRange } from '../../quorum/list/local-scan.ts'
 import { prefersOverJson } from '../content-negotiation.ts'
 import type { HttpCall } from '../http-call.ts'
-import type { App, HttpContext } from '../http-context.ts'
+import type { App } from '../http-context.ts'
 import { readResult } from '../kv/read-result.ts'
 import { optionsOf } from '../kv/request-options.ts'
 import { jsonWithList } from '../kv/value-formats.ts'
@@ -39,26 +39,21 @@ const readsAtOnce = 32
 const newline = Buffer.from('\n')
 
 /** `GET /kv/{bucket}`: one page of the keys of a bucket. */
-export function registerListRoutes(app: App, context: HttpContext): void {
+export function registerListRoutes(app: App): void {
   const schema = { ...listKeysSchema, params: bucketParams }
   app.get('/kv/:bucket', { schema }, ({ params, query }, reply) =>
-    listKeys(context, params.bucket, query, reply)
+    listKeys(params.bucket, query, reply)
   )
   // In OpenAPI, the path of `POST /kv/batch` shadows the route above.
   const summary = 'List the keys of the bucket named "batch"'
   app.get('/kv/batch', { schema: { ...listKeysSchema, summary } }, ({ query }, reply) =>
-    listKeys(context, 'batch', query, reply)
+    listKeys('batch', query, reply)
   )
 }
 
-async function listKeys(
-  context: HttpContext,
-  bucket: string,
-  query: ListQuery,
-  reply: FastifyReply
-) {
-  const { node } = context
+async function listKeys(bucket: string, query: ListQuery, reply: FastifyReply) {
   const { raw, call } = reply.request
+  const { node } = call.http
   const options = { ...optionsOf(call, query), asState: query.state }
   const prefix = Buffer.from(query.prefix ?? '')
   const { listing, after, shown } = await node.data.listInCurrentGeneration(bucket, async () => {
@@ -78,7 +73,7 @@ async function listKeys(
       timeoutMs: options.timeoutMs ?? node.config.http.defaultTimeoutMs
     })
     const shown = query.values
-      ? await readValues(context, call, bucket, page, options)
+      ? await readValues(call, bucket, page, options)
       : { keys: page.entries.map(({ key }) => keyText(key)), items: null, last: page.last }
     return { listing, after, shown }
   })
@@ -118,12 +113,12 @@ function restOf(range: KeyRange, last: Buffer): KeyRange {
  * large, if memory is short, or if a read fails. Errors: those of its first key.
  */
 async function readValues(
-  { node, gateway }: HttpContext,
   call: HttpCall,
   bucket: string,
   page: KeyPage,
   options: RequestOptions
 ): Promise<ShownPage> {
+  const { node, gateway } = call.http
   let valueBytes = 0
   const entries = page.entries.filter(({ bytes }, i) => {
     valueBytes += bytes

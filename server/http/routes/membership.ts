@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { json, optionalFields } from '../../../core/schema-parts.ts'
+import { jsonResponse, optionalFields, yesOrNo } from '../../../core/schema-parts.ts'
 import {
   announcedSchema,
   commitSchema,
@@ -14,22 +14,23 @@ import type { App } from '../http-context.ts'
 import { adminRoute } from './admin-route.ts'
 
 const errors = ['impossible_change', 'not_ready', 'disk_full'] as const
-const staged = { 200: json('All staged steps', stagedSchema) }
-const announced = { 202: json('The layout is announced', announcedSchema) }
+const staged = jsonResponse('All staged steps', stagedSchema)
+const announced = jsonResponse('The layout is announced', announcedSchema, 202)
 
 const init = adminRoute(
   'Found a cluster from the empty nodes that have met',
-  { 202: json('The cluster is founded', Type.Object({ members: Type.Array(Type.String()) })) },
+  jsonResponse('The cluster is founded', Type.Object({ members: Type.Array(Type.String()) }), 202),
   ['cluster_exists', ...errors]
 )
-const show = adminRoute('Show the members, the running change and the history', {
-  200: json('The membership', membershipSchema)
-})
+const show = adminRoute(
+  'Show the members, the running change and the history',
+  jsonResponse('The membership', membershipSchema)
+)
 const stage = adminRoute('Stage steps of a membership change', staged, errors, {
   body: stageSchema
 })
 const discard = adminRoute('Forget the staged steps', staged, errors)
-const planned = { 200: json('The plan', planSchema) }
+const planned = jsonResponse('The plan', planSchema)
 const plan = adminRoute('Show what the staged steps would move', planned, errors)
 const commit = adminRoute(
   'Carry out a plan',
@@ -38,13 +39,13 @@ const commit = adminRoute(
   { body: commitSchema }
 )
 const cancel = adminRoute('Go back to the members before the running change', announced, errors)
-const recovery = { 200: json('What may be lost', recoverySchema) }
+const recovery = jsonResponse('What may be lost', recoverySchema)
 const planRecovery = adminRoute('Show what a recovery would give up', recovery, ['not_ready'])
 const recover = adminRoute(
   'Serve again after a majority has lost its disks',
   recovery,
   ['not_ready', 'plan_has_warnings', 'quorum_unavailable'],
-  { querystring: optionalFields({ force: Type.Boolean({ description: 'Accepts the loss' }) }) }
+  { querystring: optionalFields({ force: yesOrNo('Accepts the loss') }) }
 )
 
 /** `/admin/init`, `/admin/topology` and `/admin/recover`: founding, membership changes, and the recovery of a lost majority. */
@@ -56,7 +57,7 @@ export function registerMembershipRoutes(app: App, { founding, membership }: Nod
   app.get('/admin/topology', show, () => membership.status())
 
   app.post('/admin/topology/stage', stage, async (request) => {
-    Object.assign(request.audited, { subject: request.body })
+    request.audited = { subject: request.body }
     return { staged: await membership.stage(request.body) }
   })
 
@@ -79,7 +80,7 @@ export function registerMembershipRoutes(app: App, { founding, membership }: Nod
 
   app.post('/admin/recover', recover, async (request) => {
     const done = await membership.recover(request.query.force === true)
-    Object.assign(request.audited, { subject: { down: done.down, lost: done.lost } })
+    request.audited = { subject: { down: done.down, lost: done.lost } }
     return done
   })
 }

@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { empty, json, optionalFields, text } from '../../../core/schema-parts.ts'
+import { empty, jsonResponse, optionalFields, text } from '../../../core/schema-parts.ts'
 import { hasBucket } from '../../cluster/access/permissions.ts'
 import type { Node } from '../../node/node.ts'
 import type { App } from '../http-context.ts'
@@ -7,7 +7,7 @@ import { quarantinedSchema } from '../schemas/repair.ts'
 import { adminRoute } from './admin-route.ts'
 
 const limitMax = 1000
-const page = { 200: json('Up to `limit` versions, ordered by id', Type.Array(quarantinedSchema)) }
+const page = jsonResponse('Up to `limit` versions, ordered by id', Type.Array(quarantinedSchema))
 const list = adminRoute('List the quarantined versions of this node', page, [], {
   querystring: optionalFields({
     limit: Type.Integer({ minimum: 1, maximum: limitMax }),

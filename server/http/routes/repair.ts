@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { json, text } from '../../../core/schema-parts.ts'
+import { jsonResponse, text } from '../../../core/schema-parts.ts'
 import { capitalized } from '../../../core/wording.ts'
 import { backgroundReport, repairReport } from '../../node/repair-report.ts'
 import { watermarkReport } from '../../node/watermark-report.ts'
@@ -14,14 +14,14 @@ import {
 import { adminRoute, allowNoBody } from './admin-route.ts'
 import { requestedRepairs } from './requested-repairs.ts'
 
-const report = { 200: json('Repair on this node', repairSchema) }
+const report = jsonResponse('Repair on this node', repairSchema)
 const show = adminRoute('Show repair by partition and peer', report)
-const run = { 200: json('The repair', runSchema) }
+const run = jsonResponse('The repair', runSchema)
 const params = Type.Object({ id: text('From POST /admin/repair') })
 const progress = adminRoute('Show the progress of a repair', run, ['not_found'], { params })
 const cancel = adminRoute('Cancel a repair; it writes nothing more', run, ['not_found'], { params })
-const background = { 200: json('The state of background repair', backgroundSchema) }
-const started = { 202: json('The repair has started', Type.Object({ id: Type.String() })) }
+const background = jsonResponse('The state of background repair', backgroundSchema)
+const started = jsonResponse('The repair has started', Type.Object({ id: Type.String() }), 202)
 
 /** `/admin/repair`: background repair, and repairs on demand. */
 export function registerRepairRoutes(app: App, http: HttpContext): void {

@@ -58,7 +58,7 @@ export function registerTokenRoutes(app: App, node: Node): void {
     const origin = { createdBy: request.grant.name ?? '', createdAtMs, revokedAtMs: 0 }
     const record = { id, name, role, buckets, expiresAtMs, hash: hashOfToken(token), ...origin }
     const subject = { id, name, role, buckets, expires: optionalIsoTime(expiresAtMs) }
-    Object.assign(request.audited, { subject })
+    request.audited = { subject }
     const unreached = await addToken(node, record)
     // The majority that has stored the token may have told this node that its creator was revoked.
     const rejection = request.call.ticket.reauthenticate()
@@ -80,7 +80,7 @@ export function registerTokenRoutes(app: App, node: Node): void {
     // token, because an unknown name may be a secret.
     const { revoked, unreached } = await revokeTokens(node, name).finally(() => {
       const token = node.cluster.tokens.all.find((one) => [one.id, one.name].includes(name))
-      if (token !== undefined) Object.assign(request.audited, { subject: { name: token.name } })
+      if (token !== undefined) request.audited = { subject: { name: token.name } }
     })
     return { tokens: revoked.map(describe), unreached }
   })

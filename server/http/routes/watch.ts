@@ -1,12 +1,11 @@
-import { type Static, Type } from 'typebox'
 import { AnnealError } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
-import { operation, optionalFields, text } from '../../../core/schema-parts.ts'
+import { operation, optionalFields, text, yesOrNo } from '../../../core/schema-parts.ts'
 import type { KeyView } from '../../data/data-request.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
 import { SlicedWriter } from '../../gateway/sliced-writer.ts'
 import type { Hold } from '../../process/fair-share.ts'
-import type { StreamClient, StreamRequest, WatchEvent } from '../../watch/stream-request.ts'
+import type { StreamClient, WatchEvent } from '../../watch/stream-request.ts'
 import type { HttpCall } from '../http-call.ts'
 import type { App, HttpContext } from '../http-context.ts'
 import { readResult } from '../kv/read-result.ts'
@@ -33,10 +32,8 @@ const schema = {
   params: bucketParams,
   querystring: optionalFields({
     prefix: text('Only keys with this prefix'),
-    values: Type.Boolean({
-      description: 'true: a put has the fields of the result of a batch get'
-    }),
-    initial: Type.Boolean({ description: 'false: leave out the present keys' }),
+    values: yesOrNo('true: a put has the fields of the result of a batch get'),
+    initial: yesOrNo('false: leave out the present keys'),
     since: text('Continue after the event with this id, which may come from any node')
   }),
   headers: optionalFields({ 'Last-Event-ID': text('As `since`, which it overrides') })
@@ -54,8 +51,11 @@ const encodedViews = new WeakMap<KeyView, Buffer[]>()
 export function registerWatchRoute(app: App, http: HttpContext): void {
   app.get('/watch/:bucket', { schema, exposeHeadRoute: false }, async (request, reply) => {
     const { params, query, call } = request
-    const client = new EventStream(http, call, query.values === true, () => reply.hijack())
-    const from = startOf(call, query)
+    const client = new EventStream(call, query.values === true, () => reply.hijack())
+    // A browser repeats the first URL when it reconnects, so the header is newer than the query.
+    const cursor = request.headers['last-event-id']?.toString() || query.since
+    const withoutCursor = query.initial === false ? 'now' : 'present'
+    const from = cursor ? { cursor } : withoutCursor
     await http.node.watches
       .stream({ bucket: params.bucket, prefix: query.prefix ?? '', from, client })
       .catch((thrown: unknown) => {
@@ -65,17 +65,9 @@ export function registerWatchRoute(app: App, http: HttpContext): void {
   })
 }
 
-/** A browser repeats the first URL when it reconnects, so the header is newer than the query. */
-function startOf(call: HttpCall, query: Static<typeof schema.querystring>): StreamRequest['from'] {
-  const cursor = call.request.headers['last-event-id']?.toString() || query.since
-  if (cursor) return { cursor }
-  return query.initial === false ? 'now' : 'present'
-}
-
 /** Writes the events of one stream, and counts the bytes that its client has not taken yet. */
 class EventStream implements StreamClient {
   readonly memory: Hold
-  readonly #http: HttpContext
   readonly #call: HttpCall
   readonly #hasValues: boolean
   readonly #takeOver: () => void
@@ -83,8 +75,7 @@ class EventStream implements StreamClient {
   readonly #writer: SlicedWriter
   #stalledMs = 0
 
-  constructor(http: HttpContext, call: HttpCall, hasValues: boolean, takeOver: () => void) {
-    this.#http = http
+  constructor(call: HttpCall, hasValues: boolean, takeOver: () => void) {
     this.#call = call
     this.#hasValues = hasValues
     this.#takeOver = takeOver
@@ -141,7 +132,8 @@ class EventStream implements StreamClient {
     this.#stalledMs = 0
     const timer = setInterval(() => {
       this.#stalledMs += readerCheckMs
-      if (this.#stalledMs >= stalledMsMax || this.#http.node.lifecycle.isStopping) socket.destroy()
+      if (this.#stalledMs >= stalledMsMax || this.#call.http.node.lifecycle.isStopping)
+        socket.destroy()
     }, readerCheckMs)
     const { promise, resolve } = Promise.withResolvers<void>()
     this.#writer.whenFlushed(resolve)
@@ -154,7 +146,7 @@ class EventStream implements StreamClient {
 
   /** Ends the response with an `error` event. It has no id, so the client keeps its cursor. */
   end(error: AnnealError): void {
-    const { node } = this.#http
+    const { node } = this.#call.http
     const call = this.#call
     if (error.code === 'internal') node.log.error({ ...call.describe(), error }, 'a watch failed')
     if (!call.isConnected) return

@@ -1,18 +1,18 @@
 import { Type } from 'typebox'
-import { count, dateTime, nullable, text } from '../../../core/schema-parts.ts'
+import { count, dateTime, nullable, text, yesOrNo } from '../../../core/schema-parts.ts'
 import { overviewSchema } from '../../status/schemas.ts'
 
 const member = Type.Object({
   id: Type.String(),
-  host: Type.String({ description: 'The machine. It is the id of a node that runs alone.' }),
+  host: text('The machine. It is the id of a node that runs alone.'),
   http: Type.String(),
   peer: Type.String(),
   zone: Type.String(),
   region: Type.String(),
   weight: Type.Number(),
   state: Type.String(),
-  waiting: Type.Boolean({ description: 'The node is in no layout and waits for a join' }),
-  up: Type.Boolean({ description: 'As this node sees it' })
+  waiting: yesOrNo('The node is in no layout and waits for a join'),
+  up: yesOrNo('As this node sees it')
 })
 
 const tls = Type.Object({
@@ -75,10 +75,8 @@ export const ringSchema = Type.Object({ epoch: Type.String(), partitions: Type.A
 const version = Type.Object({
   etag: Type.String(),
   dot: Type.String(),
-  ballot: Type.Optional(
-    Type.Integer({ description: 'In a consistent bucket: the term that wrote this version' })
-  ),
-  revision: Type.Optional(Type.String({ description: 'In a consistent bucket: as X-Revision' })),
+  ballot: Type.Optional(count('In a consistent bucket: the term that wrote this version')),
+  revision: Type.Optional(text('In a consistent bucket: as X-Revision')),
   tombstone: Type.Boolean(),
   lastModified: dateTime,
   expires: nullable(dateTime),

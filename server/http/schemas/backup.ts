@@ -1,9 +1,14 @@
 import { Type } from 'typebox'
 import { keepWords } from '../../../backup/create/retention-rule.ts'
-import { count, dateTime, nullable, optionalFields, text } from '../../../core/schema-parts.ts'
+import {
+  count,
+  dateTime,
+  nullable,
+  optionalFields,
+  text,
+  yesOrNo
+} from '../../../core/schema-parts.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
-
-const flag = (description: string) => Type.Boolean({ description })
 
 /**
  * The fields that give access to a target. The secrets have no pattern, because a validation error would quote them.
@@ -27,19 +32,19 @@ const access = {
 }
 const job = { ...access, maxBytesPerSecond: Type.Integer({ minimum: 1024, maximum: 2 ** 40 }) }
 
-const unencrypted = flag('Read backups that were made without a key, although there is one')
+const unencrypted = yesOrNo('Read backups that were made without a key, although there is one')
 
 export const listBody = optionalFields({ ...access, unencrypted })
 
 export const createBody = optionalFields({
   ...job,
   keep: text(`The backups to keep: ${keepWords}. Default: all`),
-  full: flag('Use no pack of an earlier backup'),
-  verify: flag('Read the backup back before it counts and older ones are deleted'),
-  allowIncomplete: flag(
+  full: yesOrNo('Use no pack of an earlier backup'),
+  verify: yesOrNo('Read the backup back before it counts and older ones are deleted'),
+  allowIncomplete: yesOrNo(
     'If nodes that it needs cannot be read, save the rest as an incomplete backup. The job still fails'
   ),
-  startAfresh: flag('Accept a target from which the earlier backups have vanished')
+  startAfresh: yesOrNo('Accept a target from which the earlier backups have vanished')
 })
 
 export const verifyBody = optionalFields({
@@ -55,11 +60,11 @@ export const restoreBody = optionalFields({
   bucket: text('Restore only this bucket'),
   prefix: text('Restore only the keys with this prefix'),
   into: text('Write to this bucket instead. Needs bucket'),
-  ifAbsent: flag('Leave keys alone that have a value'),
-  dryRun: flag('Check and count, but write nothing'),
-  skipDamaged: flag('Restore the intact part of a damaged backup'),
-  allowIncomplete: flag('Restore a backup that may lack acknowledged writes'),
-  properties: flag('Give the saved properties also to buckets that are in use'),
+  ifAbsent: yesOrNo('Leave keys alone that have a value'),
+  dryRun: yesOrNo('Check and count, but write nothing'),
+  skipDamaged: yesOrNo('Restore the intact part of a damaged backup'),
+  allowIncomplete: yesOrNo('Restore a backup that may lack acknowledged writes'),
+  properties: yesOrNo('Give the saved properties also to buckets that are in use'),
   reviveSeconds: Type.Integer({
     minimum: 0,
     maximum: ttlSecondsMax,
@@ -106,7 +111,7 @@ export const listSchema = Type.Object({
       rows: count('Includes tombstones'),
       bytes: count('The size of all its packs'),
       addedBytes: count('The size of the packs that were written for it'),
-      complete: flag('False if it may lack acknowledged writes'),
+      complete: yesOrNo('False if it may lack acknowledged writes'),
       missingNodes: Type.Array(text('A node that may hold such writes. At most 16')),
       badPacks: Type.Array(text('A pack that is missing or known to be damaged. At most 20'))
     }),

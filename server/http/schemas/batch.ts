@@ -2,11 +2,12 @@ import { type Static, Type } from 'typebox'
 import { batchOperationsMax, siblingsCeiling } from '../../../core/limits.ts'
 import {
   count,
-  json,
+  jsonResponse,
   nullable,
   operation,
   optionalFields,
-  text
+  text,
+  yesOrNo
 } from '../../../core/schema-parts.ts'
 import { bucketTypes } from '../../../storage/rows/stored-bucket.ts'
 import { dataErrors, dataQuery, int64Amount, smallAmount, ttlSchema } from './data.ts'
@@ -14,14 +15,14 @@ import { dataErrors, dataQuery, int64Amount, smallAmount, ttlSchema } from './da
 const givenSibling = Type.Object(
   {
     value: text('base64'),
-    contentType: Type.Optional(Type.String()),
-    meta: Type.Optional(
-      Type.Record(Type.String(), Type.String(), { 'x-takes': 'a JSON object of strings' })
-    ),
-    expires: Type.Optional(nullable(text("ISO 8601; null: never; absent: the bucket's ttl"))),
-    lastModified: Type.Optional(text('ISO 8601; only selects the winner for an lww bucket')),
-    etag: Type.Optional(text('Ignored, so that the siblings of a read can be sent back unchanged')),
-    revision: Type.Optional(text('Ignored, like etag'))
+    ...optionalFields({
+      contentType: Type.String(),
+      meta: Type.Record(Type.String(), Type.String(), { 'x-takes': 'a JSON object of strings' }),
+      expires: nullable(text("ISO 8601; null: never; absent: the bucket's ttl")),
+      lastModified: text('ISO 8601; only selects the winner for an lww bucket'),
+      etag: text('Ignored, so that the siblings of a read can be sent back unchanged'),
+      revision: text('Ignored, like etag')
+    }).properties
   },
   { additionalProperties: false }
 )
@@ -40,23 +41,21 @@ const batchOperation = Type.Object(
     op: Type.Enum(['get', 'put', 'patch', 'delete', 'set', 'increment', 'touch']),
     bucket: Type.String(),
     key: Type.String(),
-    value: Type.Optional(text('base64')),
-    context: Type.Optional(nullable(text('From an earlier result; null or empty: none'))),
-    contentType: Type.Optional(Type.String()),
-    ttl: Type.Optional(nullable(ttlSchema)),
-    ifMatch: Type.Optional(etags('If-Match')),
-    ifNoneMatch: Type.Optional(etags('If-None-Match')),
-    by: Type.Optional(Type.Union([smallAmount, int64Amount])),
-    siblings: Type.Optional(Type.Array(givenSibling, { maxItems: siblingsCeiling })),
-    ops: Type.Optional(Type.Array(Type.Unknown(), { description: 'For a patch: as in PATCH' })),
-    state: Type.Optional(
-      Type.Boolean({
-        description: 'For a get: return a document as its state, which a set accepts'
-      })
-    ),
-    ifPresent: Type.Optional(Type.Enum(['replace', 'keep', 'add'])),
-    type: Type.Optional(Type.Enum(bucketTypes)),
-    copies: Type.Optional(Type.Integer({ minimum: 1, maximum: siblingsCeiling }))
+    ...optionalFields({
+      value: text('base64'),
+      context: nullable(text('From an earlier result; null or empty: none')),
+      contentType: Type.String(),
+      ttl: nullable(ttlSchema),
+      ifMatch: etags('If-Match'),
+      ifNoneMatch: etags('If-None-Match'),
+      by: Type.Union([smallAmount, int64Amount]),
+      siblings: Type.Array(givenSibling, { maxItems: siblingsCeiling }),
+      ops: Type.Array(Type.Unknown(), { description: 'For a patch: as in PATCH' }),
+      state: yesOrNo('For a get: return a document as its state, which a set accepts'),
+      ifPresent: Type.Enum(['replace', 'keep', 'add']),
+      type: Type.Enum(bucketTypes),
+      copies: Type.Integer({ minimum: 1, maximum: siblingsCeiling })
+    }).properties
   },
   { additionalProperties: false }
 )
@@ -72,7 +71,7 @@ const batchResult = Type.Object(
 )
 
 const results = Type.Object({ atomic: Type.Literal(false), results: Type.Array(batchResult) })
-const batchResponses = { 200: json('One result per operation, in order', results) }
+const batchResponses = jsonResponse('One result per operation, in order', results)
 const ops = Type.Array(batchOperation, { maxItems: batchOperationsMax })
 
 export const batchSchema = {

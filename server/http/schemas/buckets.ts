@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { count, nullable, text } from '../../../core/schema-parts.ts'
+import { count, nullable, text, yesOrNo } from '../../../core/schema-parts.ts'
 import { bucketTypes } from '../../../storage/rows/stored-bucket.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 import { quorumMark } from './data.ts'
@@ -27,6 +27,6 @@ export const bucketPageSchema = Type.Object({
   buckets: Type.Array(bucketSchema),
   cursor: Type.Optional(text('Absent on the last page')),
   isEstimate: Type.Optional(
-    Type.Boolean({ description: 'Present if a partition is unreachable or is being counted again' })
+    yesOrNo('Present if a partition is unreachable or is being counted again')
   )
 })

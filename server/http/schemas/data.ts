@@ -1,5 +1,5 @@
 import { Type } from 'typebox'
-import { text } from '../../../core/schema-parts.ts'
+import { text, yesOrNo } from '../../../core/schema-parts.ts'
 import { quorumNames } from '../../../ring/replication.ts'
 import { ttlSecondsMax } from '../../cluster/buckets/bucket-record.ts'
 
@@ -32,7 +32,7 @@ export function withReplicas<Schema>(schema: Schema, replicas: number): Schema {
 export const dataQuery = {
   r: Type.String({ ...quorumMark, description: `The read quorum: ${quorumMark['x-takes']}` }),
   w: Type.String({ ...quorumMark, description: `The write quorum: ${quorumMark['x-takes']}` }),
-  sloppy: Type.Boolean({ description: 'false: fallbacks do not count towards the quorum' }),
+  sloppy: yesOrNo('false: fallbacks do not count towards the quorum'),
   timeout: Type.Integer({ minimum: 1, maximum: 600_000, description: 'Milliseconds' })
 }
 

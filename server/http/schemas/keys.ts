@@ -41,13 +41,15 @@ const quorumHeaders = {
 }
 const keyHeaders = { ...quorumHeaders, ETag: text('Identifies the write, or the set of siblings') }
 const deletedHeader = { 'X-Deleted': text('true if the key was deleted, or has expired') }
-const expires = { 'X-Expires': text('When the value expires; absent if it never does') }
+const valueHeaders = {
+  ...keyHeaders,
+  'X-Expires': text('When the value expires; absent if it never does')
+}
 
 const oneValue = {
   description: 'The value, with its Content-Type',
   headers: {
-    ...keyHeaders,
-    ...expires,
+    ...valueHeaders,
     'Last-Modified': text('When the value was written'),
     'Accept-Ranges': text('bytes'),
     'X-Meta-*': text('The metadata that was written with the value')
@@ -84,12 +86,12 @@ const getResponses = {
     headers: { ...oneValue.headers, 'Content-Range': text('bytes FIRST-LAST/SIZE') }
   },
   300: siblings,
-  304: empty('Not modified', { ...keyHeaders, ...expires }),
+  304: empty('Not modified', valueHeaders),
   404: { ...problems('not_found')[404], headers: { ...quorumHeaders, ...deletedHeader } },
   412: { ...problems('precondition_failed')[412], headers: quorumHeaders },
   416: {
     ...problems('range_not_satisfiable')[416],
-    headers: { ...keyHeaders, ...expires, 'Content-Range': text('bytes */SIZE') }
+    headers: { ...valueHeaders, 'Content-Range': text('bytes */SIZE') }
   }
 }
 
@@ -112,9 +114,15 @@ export const getSchema = {
   })
 }
 
+const writeParts = {
+  params: keyParams,
+  querystring: optionalFields({ ...dataQuery, ttl: ttlSchema }),
+  headers: optionalFields(writeConditions)
+}
+
 const putResponses = {
   200: { ...oneValue, description: 'With ?return=body: the current value' },
-  204: empty('Written', { ...keyHeaders, ...expires }),
+  204: empty('Written', valueHeaders),
   300: { ...siblings, description: 'With ?return=body: the current siblings' }
 }
 const returnBody = Type.Literal('body', { description: 'Respond as to a GET, with 200 or 300' })
@@ -151,7 +159,7 @@ const documentOperation = Type.Union([
 const patchResponses = {
   200: {
     description: 'The document after the patch',
-    headers: { ...keyHeaders, ...expires, 'Last-Modified': text('When it was last patched') },
+    headers: { ...valueHeaders, 'Last-Modified': text('When it was last patched') },
     content: { 'application/json': { schema: Type.Record(Type.String(), Type.Unknown()) } }
   },
   204: empty('Applied, but the node has no memory left to send the document', keyHeaders)
@@ -168,9 +176,7 @@ export const patchSchema = {
     'value_too_large',
     'wrong_type'
   ),
-  params: keyParams,
-  querystring: optionalFields({ ...dataQuery, ttl: ttlSchema }),
-  headers: optionalFields(writeConditions),
+  ...writeParts,
   body: Type.Object({
     ops: Type.Array(documentOperation, { minItems: 1, maxItems: patchOperationsMax }),
     ttl: Type.Optional(ttlSchema)
@@ -181,14 +187,13 @@ const deleted = empty('Deleted, or the key had no value', keyHeaders)
 
 export const deleteSchema = {
   ...operation('data', 'Delete a key', { 204: deleted }, ...writeErrors),
-  params: keyParams,
-  querystring: optionalFields(dataQuery),
-  headers: optionalFields(writeConditions)
+  ...writeParts,
+  querystring: optionalFields(dataQuery)
 }
 
 const sum = {
   description: 'The new number',
-  headers: { ...keyHeaders, ...expires },
+  headers: valueHeaders,
   content: { 'text/plain': { schema: Type.String() } }
 }
 const commandErrors = [
@@ -206,15 +211,11 @@ export const incrementSchema = {
     { 200: sum },
     ...commandErrors
   ),
-  params: keyParams,
-  querystring: optionalFields({ ...dataQuery, by: int64Amount, ttl: ttlSchema }),
-  headers: optionalFields(writeConditions)
+  ...writeParts,
+  querystring: optionalFields({ ...dataQuery, by: int64Amount, ttl: ttlSchema })
 }
 
-const touched = empty('The key has the new expiry, and a new revision', {
-  ...keyHeaders,
-  ...expires
-})
+const touched = empty('The key has the new expiry, and a new revision', valueHeaders)
 
 export const touchSchema = {
   ...operation(
@@ -224,7 +225,5 @@ export const touchSchema = {
     ...commandErrors,
     'not_found'
   ),
-  params: keyParams,
-  querystring: optionalFields({ ...dataQuery, ttl: ttlSchema }),
-  headers: optionalFields(writeConditions)
+  ...writeParts
 }

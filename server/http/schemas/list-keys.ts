@@ -1,6 +1,13 @@
 import { Type } from 'typebox'
 import { listLimitMax } from '../../../core/limits.ts'
-import { count, nullable, operation, optionalFields, text } from '../../../core/schema-parts.ts'
+import {
+  count,
+  nullable,
+  operation,
+  optionalFields,
+  text,
+  yesOrNo
+} from '../../../core/schema-parts.ts'
 import { dataQuery, quorumErrors } from './data.ts'
 
 export const listLimitDefault = 1000
@@ -43,11 +50,9 @@ export const listKeysSchema = {
     prefix: text('Only keys with this prefix'),
     start: text('Only keys from this one on, in either direction'),
     end: text('Only keys before this one, in either direction'),
-    reverse: Type.Boolean({ description: 'true: the greatest key comes first' }),
-    values: Type.Boolean({ description: 'true: adds the values, as `items`' }),
-    state: Type.Boolean({
-      description: 'true: a document comes as its state, which a set accepts'
-    }),
+    reverse: yesOrNo('true: the greatest key comes first'),
+    values: yesOrNo('true: adds the values, as `items`'),
+    state: yesOrNo('true: a document comes as its state, which a set accepts'),
     limit: Type.Integer({
       minimum: 1,
       maximum: listLimitMax,

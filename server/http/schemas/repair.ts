@@ -1,5 +1,12 @@
 import { Type } from 'typebox'
-import { count, dateTime, nullable, optionalFields, text } from '../../../core/schema-parts.ts'
+import {
+  count,
+  dateTime,
+  nullable,
+  optionalFields,
+  text,
+  yesOrNo
+} from '../../../core/schema-parts.ts'
 
 const time = nullable(dateTime)
 const reason = nullable(text('A human-readable explanation of the state'))
@@ -27,7 +34,7 @@ export function repairOptionsSchema(partitions: number) {
     mode: Type.Enum(['incremental', 'full'], {
       description: 'With full, both sides first recompute their trees from the rows'
     }),
-    dryRun: Type.Boolean({ description: 'Count the differences, but transfer no rows' }),
+    dryRun: yesOrNo('Count the differences, but transfer no rows'),
     partitions: Type.Array(Type.Integer({ minimum: 0, maximum: partitions - 1 }), {
       maxItems: partitions,
       description: 'Default: all'
@@ -97,10 +104,9 @@ const watermarksSchema = Type.Object({
     }),
     { description: 'The pairs of replicas that hold watermarks up, with their partition counts' }
   ),
-  awaitingBallots: Type.Integer({
-    description:
-      'Partitions whose watermark waits until the replicas have caught up on consistent keys'
-  }),
+  awaitingBallots: count(
+    'Partitions whose watermark waits until the replicas have caught up on consistent keys'
+  ),
   membersUnreported: Type.Array(text('A member that has never sent a report'))
 })
 

@@ -1,11 +1,12 @@
 import { Type } from 'typebox'
 import {
   dateTime,
-  json,
+  jsonResponse,
   nullable,
   operation,
   optionalFields,
-  text
+  text,
+  yesOrNo
 } from '../../../core/schema-parts.ts'
 import { roles } from '../../cluster/access/permissions.ts'
 import {
@@ -68,21 +69,25 @@ export const createdTokenSchema = Type.Object({
   ...tokenFields,
   unreached
 })
-const created = json('The token. Its secret is shown only this once', createdTokenSchema)
+const created = jsonResponse(
+  'The token. Its secret is shown only this once',
+  createdTokenSchema,
+  201
+)
 
 export const createTokenSchema = {
-  ...operation('tokens', 'Create a token', { 201: created }, 'token_exists', ...errors),
+  ...operation('tokens', 'Create a token', created, 'token_exists', ...errors),
   body: newToken
 }
 
-const listed = { 200: json('The tokens, by name', Type.Object({ tokens })) }
+const listed = jsonResponse('The tokens, by name', Type.Object({ tokens }))
 export const listTokensSchema = {
   ...operation('tokens', 'List the tokens, without their secrets', listed),
-  querystring: optionalFields({ all: Type.Boolean({ description: 'Include revoked tokens' }) })
+  querystring: optionalFields({ all: yesOrNo('Include revoked tokens') })
 }
 
 export const revocationSchema = Type.Object({ tokens, unreached })
-const revoked = { 200: json('The revoked tokens', revocationSchema) }
+const revoked = jsonResponse('The revoked tokens', revocationSchema)
 export const revokeTokenSchema = {
   ...operation('tokens', 'Revoke a token for ever', revoked, 'not_found', ...errors),
   params: Type.Object({ name: text('The name or the id of the token') })
@@ -90,6 +95,8 @@ export const revokeTokenSchema = {
 
 const name = nullable(text('Null on a node without authentication'))
 export const ownTokenSchema = Type.Object({ name, role, buckets, expires })
-export const whoamiSchema = operation('tokens', 'Show what the token of this request allows', {
-  200: json('The token', ownTokenSchema)
-})
+export const whoamiSchema = operation(
+  'tokens',
+  'Show what the token of this request allows',
+  jsonResponse('The token', ownTokenSchema)
+)

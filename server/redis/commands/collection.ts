@@ -5,7 +5,7 @@
 
 import { isUtf8 } from 'node:buffer'
 import { assert } from '../../../core/assert.ts'
-import { asBuffer } from '../../../core/bytes.ts'
+import { asBuffer, latin1Bytes } from '../../../core/bytes.ts'
 import { collectionMembersMax } from '../../../core/limits.ts'
 import { compareText } from '../../../core/order.ts'
 
@@ -160,7 +160,7 @@ const printableAscii = /^[ -~]*$/
 
 function bytesToJson(text: string): unknown {
   if (printableAscii.test(text)) return text
-  const bytes = Buffer.from(text, 'latin1')
+  const bytes = latin1Bytes(text)
   // JSON would spend six bytes on each zero byte.
   return isUtf8(bytes) && !bytes.includes(0)
     ? bytes.toString()

@@ -1,7 +1,9 @@
 /** The change functions that run a list of Redis commands on one key, in order and within one round. */
+
 import { setImmediate } from 'node:timers/promises'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../../core/errors.ts'
+import { increaseCount } from '../../../core/increase-count.ts'
 import { inlineValueBytesMax, redisWordsMax, valueBytesCeiling } from '../../../core/limits.ts'
 import type { ChangeFunction, Command } from '../../paxos/command.ts'
 import { encodeReply, type Protocol } from '../reply.ts'
@@ -113,7 +115,7 @@ function listFunction(name: string, isReadOnly: boolean): ChangeFunction {
     const replies = new ByteWriter().uint8(resultKind.replies)
     let scriptMs = 0
     while (reader.remaining > 0) {
-      const words = readWords(reader)
+      const words = reader.list(() => reader.latin1(reader.varint()), redisWordsMax)
       if (isReadOnly && !isReadOnlyCommand(words))
         throw new DecodeError('a list of reads has a Redis command that writes')
       if (isScript(words)) {
@@ -148,7 +150,7 @@ function tooLarge(replyBytes: number) {
 function countSteps({ connection }: ScriptSender, steps: number): void {
   if (steps < countedStepsMin || connection === '') return
   if (stepsInTick.size === 0) void setImmediate().then(() => stepsInTick.clear())
-  stepsInTick.set(connection, (stepsInTick.get(connection) ?? 0) + steps)
+  increaseCount(stepsInTick, connection, steps)
 }
 
 function readOptions(reader: ByteReader) {
@@ -160,10 +162,6 @@ function readOptions(reader: ByteReader) {
     watched: reader.string(),
     sender: { token: reader.string(), connection: reader.string() }
   } as const
-}
-
-function readWords(reader: ByteReader): string[] {
-  return reader.list(() => reader.latin1(reader.varint()), redisWordsMax)
 }
 
 function runCommand(key: OpenKey, words: readonly string[], protocol: Protocol): Uint8Array {

@@ -1,3 +1,4 @@
+import { sumOf } from '../../../core/sum.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import { error, type Reply, ReplyError } from '../reply.ts'
 import type { OpenKey } from './open-key.ts'
@@ -59,7 +60,7 @@ function weigh(reply: Reply, key: OpenKey): number {
   key.steps += itemSteps + (typeof reply === 'string' ? reply.length >> 2 : 0)
   if (typeof reply === 'string') return reply.length
   if (typeof reply !== 'object' || reply === null) return 0
-  if (Array.isArray(reply)) return reply.reduce<number>((sum, item) => sum + weigh(item, key), 0)
+  if (Array.isArray(reply)) return sumOf(reply, (item) => weigh(item, key))
   if ('entries' in reply) return weigh(reply.entries, key)
   if ('value' in reply && !Number.isSafeInteger(reply.value)) key.steps += commandSteps
   return 'items' in reply ? weigh(reply.items, key) : 0

@@ -41,14 +41,6 @@ export function countOf(text: string): number {
   return count < 0n ? fail('value is out of range, must be positive') : Number(count)
 }
 
-/** Reads an integer that can be negated. */
-function symmetricIntegerOf(text: string): bigint {
-  const value = integerOf(text)
-  return value < -int64Max
-    ? fail(`value is out of range, value must between ${-int64Max} and ${int64Max}`)
-    : value
-}
-
 /** Chooses `count` different items in their order, or `-count` items that may repeat. */
 export function sample<T>(items: readonly T[], count: number): T[] {
   if (count >= 0 || items.length === 0) {
@@ -65,7 +57,10 @@ export function randomMembers(type: CollectionType, withOption?: string): KeyCom
   return (key, [countText, option, ...extra]) => {
     if (countText === undefined) return sample(key.entries(type), 1)[0]?.[0] ?? null
     if (option !== undefined && withOption === undefined) failSyntax()
-    const count = symmetricIntegerOf(countText)
+    const count = integerOf(countText)
+    // The count must have a negation in 64 bits.
+    if (count < -int64Max)
+      fail(`value is out of range, value must between ${-int64Max} and ${int64Max}`)
     if (option === undefined) return membersOf(sample(key.entries(type), Number(count)))
     if (extra.length > 0 || optionOf(option) !== withOption) failSyntax()
     if (count > int64Max / 2n || count < -int64Max / 2n) fail('value is out of range')

@@ -1,4 +1,4 @@
-import { asBuffer, latin1Of } from '../../../core/bytes.ts'
+import { asBuffer, latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { collectionMembersMax } from '../../../core/limits.ts'
 import { parseInt64 } from '../../data/key-changes.ts'
 import type { Value } from '../../paxos/command.ts'
@@ -199,7 +199,7 @@ function decode({ contentType, bytes }: Value): string | Collection {
 }
 
 function encode(content: string | Collection, contentType = 'application/octet-stream') {
-  if (typeof content === 'string') return { bytes: Buffer.from(content, 'latin1'), contentType }
+  if (typeof content === 'string') return { bytes: latin1Bytes(content), contentType }
   return { bytes: content.encode(), contentType: content.contentType }
 }
 

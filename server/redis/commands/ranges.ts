@@ -75,13 +75,10 @@ export function readRange(fixed: RangeOptions): KeyCommand['run'] {
     if (kind === 'lex' && hasScores)
       fail('syntax error, WITHSCORES not supported in combination with BYLEX')
     const inRange = parseSortedSetRange(kind, min, max, isReversed)(key.entries('zset'))
-    const found = kind === 'rank' ? inRange : page(inRange, offset, limit)
+    const page = offset < 0 ? [] : inRange.slice(offset, limit < 0 ? undefined : offset + limit)
+    const found = kind === 'rank' ? inRange : page
     return hasScores ? pairsOf(found) : membersOf(found)
   }
-}
-
-function page(entries: Scored[], offset: number, limit: number): Scored[] {
-  return offset < 0 ? [] : entries.slice(offset, limit < 0 ? undefined : offset + limit)
 }
 
 function rangeOptions(fixed: RangeOptions, words: readonly string[]): RangeOptions {

@@ -1,6 +1,7 @@
 /** The commands on a whole database. */
+
 import { setImmediate } from 'node:timers/promises'
-import { asBuffer } from '../../../core/bytes.ts'
+import { asBuffer, latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { overloaded } from '../../gateway/admission-ticket.ts'
 import { matchesGlob } from '../commands/glob.ts'
@@ -47,7 +48,7 @@ async function matchingPage(
   if (pattern.length > 4 * config.limits.maxKeyBytes)
     fail('the pattern is much longer than any key: use a shorter one')
   const [prefix = ''] = pattern.slice(0, config.limits.maxKeyBytes).split(/[*?[\\]/, 1)
-  const page = await server.databases.list(session, database, { prefix, after, limit })
+  const page = await server.databases.list(session, database, prefix, after, limit)
   if (pattern === `${prefix}*`)
     return { keys: page.keys.filter((key) => key.startsWith(prefix)), last: page.last }
   const keys: string[] = []
@@ -91,13 +92,13 @@ async function scan(call: CommandCall, [given = '', ...args]: readonly string[])
     const { keys, last } = await matchingPage(
       session,
       pattern,
-      after === null ? null : Buffer.from(after, 'latin1'),
+      after === null ? null : latin1Bytes(after),
       count
     )
     if (last === null) return { keys, cursor: 0n }
     const cursor =
       asBuffer(secrets.cursor(Buffer.from('redis'), last)).readBigUInt64BE() >> 11n || 1n
-    await requests.redisState.share(session.table('cursors'), idOf(cursor), last.toString('latin1'))
+    await requests.redisState.share(session.table('cursors'), idOf(cursor), latin1Of(last))
     return { keys, cursor }
   })
   if (type === '') return [String(cursor), keys]

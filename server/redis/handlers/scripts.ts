@@ -1,5 +1,5 @@
 import { hash } from 'node:crypto'
-import { asBuffer } from '../../../core/bytes.ts'
+import { asBuffer, latin1Bytes } from '../../../core/bytes.ts'
 import { tableBytesMax } from '../../data/redis-state.ts'
 import { fail, optionOf, scriptKeyCountOf } from '../commands/key-command.ts'
 import { needsSeveralKeys } from '../commands/refused.ts'
@@ -150,7 +150,7 @@ function sourceOf(session: Session, sha = ''): string | null {
 }
 
 function shaOf(source: string): string {
-  return hash('sha1', Buffer.from(source, 'latin1'))
+  return hash('sha1', latin1Bytes(source))
 }
 
 function failMissing(): never {

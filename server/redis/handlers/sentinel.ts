@@ -61,16 +61,14 @@ function ownAddress(session: Session): Address {
 
 function describeMaster(session: Session, name: string): Reply {
   const { id, cluster } = session.server.node
-  const counts = {
-    'num-slaves': '0',
-    'num-other-sentinels': String(cluster.others.length),
-    quorum: '1'
-  }
+
   return describe(id, ownAddress(session), {
     name,
     flags: 'master',
     'role-reported': 'master',
-    ...counts
+    'num-slaves': '0',
+    'num-other-sentinels': String(cluster.others.length),
+    quorum: '1'
   })
 }
 

@@ -3,16 +3,7 @@
 import type { ReplyValue } from 'lua-redis-wasm'
 import { latin1Bytes, latin1Of } from '../../../core/bytes.ts'
 import { beforeZeroByte, inPairs } from '../commands/key-command.ts'
-import {
-  double,
-  error,
-  flattened,
-  map,
-  type Protocol,
-  type Reply,
-  type Resp3Reply,
-  set
-} from '../reply.ts'
+import { double, error, flattened, map, type Protocol, type Reply, set } from '../reply.ts'
 
 /** Converts the reply of a command for the script that has called it. */
 export function toLua(reply: Reply, protocol: Protocol): ReplyValue {
@@ -25,16 +16,10 @@ export function toLua(reply: Reply, protocol: Protocol): ReplyValue {
     return reply.kind === 'error'
       ? { err: latin1Bytes(reply.text) }
       : { ok: latin1Bytes(reply.text) }
-  return protocol === 2 ? convert(flattened(reply)) : typed(reply)
-}
-
-function typed(reply: Resp3Reply): ReplyValue {
+  if (protocol === 2) return convert(flattened(reply))
   if (reply.kind === 'double') return { double: reply.value }
-  if (reply.kind === 'set') return { set: reply.items.map((item) => toLua(item, 3)) }
-  const entries = reply.entries.map(([name, value]): [ReplyValue, ReplyValue] => [
-    toLua(name, 3),
-    toLua(value, 3)
-  ])
+  if (reply.kind === 'set') return { set: reply.items.map(convert) }
+  const entries = inPairs(reply.entries.flat().map(convert))
   return reply.kind === 'map' ? { map: entries } : entries
 }
 

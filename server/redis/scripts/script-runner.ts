@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { extname } from 'node:path'
 import { Worker } from 'node:worker_threads'
 import { LRUCache } from 'lru-cache'
-import { AnnealError } from '../../../core/errors.ts'
+import { AnnealError, codeOf } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
 import { type ScriptJob, type ScriptResult, stoppedResult } from './script-job.ts'
 
@@ -76,7 +76,7 @@ class ScriptRunner {
       await worker.terminate()
       if (deadline.signal.aborted)
         return stoppedResult(`it has run for more than ${scriptMsMax} ms`)
-      if ((thrown as NodeJS.ErrnoException).code === 'ERR_WORKER_OUT_OF_MEMORY')
+      if (codeOf(thrown) === 'ERR_WORKER_OUT_OF_MEMORY')
         return stoppedResult('its arguments or its replies need too much memory')
       throw thrown
     } finally {

@@ -5,7 +5,6 @@ import type { Config } from '../../../server/config/schema.ts'
 import { createNode } from '../../../server/node/create-node.ts'
 import { type Node, startNode, stopNode } from '../../../server/node/node.ts'
 import { redisChanges } from '../../../server/redis/commands/command-list.ts'
-import { noTls } from '../../../server/tls/node-tls.ts'
 import { openBatchChain } from '../../../storage/leveldb/batch-chain.ts'
 import { NodeTime } from './node-time.ts'
 import type { SeededRandom } from './seeded-random.ts'
@@ -109,7 +108,7 @@ export class SimNode {
       )
       const node = await createNode({
         keys: simulatedKeys,
-        tls: noTls,
+        tls: { http: null, peer: null },
         clock: nodeTime.clock,
         boot: { id: `${this.host}/${this.#boots}`, uptimeMs: nodeTime.startMs },
         timers: nodeTime.timers,
