@@ -19,10 +19,10 @@ export interface ReporterOptions {
   /** `others` may hold hints. `removed` are the nodes that are dead or have left. */
   readonly members: () => Readonly<Record<'others' | 'removed', readonly string[]>>
   /**
-   * The partitions in which a member that has not answered may hold hints: with this node's writes if `isOwn`, otherwise with
-   * any. Null if a report must wait for the answer.
+   * The partitions in which a member that has not answered may hold hints: with this node's writes.
+   * Null if a report must wait for the answer.
    */
-  readonly partitionsAwaiting: (member: string, isOwn: boolean) => readonly number[] | null
+  readonly partitionsAwaiting: (member: string) => readonly number[] | null
 }
 
 const archiveEntriesMin = 16
@@ -145,11 +145,10 @@ export class Reporter {
    */
   #partitionsHeldBy(peer: string, id: Incarnation): number[] | null {
     const { dotGenerator, partitionsAwaiting } = this.#options
+    // Without the coordinator's disk, a hint in any partition may be the last copy of a write.
+    if (!dotGenerator.ended.includes(id)) return null
     const lowered = this.#reports.table.get(id)?.lower.keys() ?? []
-    const held =
-      this.#held.get(id + peer) ??
-      partitionsAwaiting(peer, dotGenerator.ended.includes(id))?.concat(...lowered) ??
-      null
+    const held = this.#held.get(id + peer) ?? partitionsAwaiting(peer)?.concat(...lowered) ?? null
     this.#held.set(id + peer, held)
     return held
   }

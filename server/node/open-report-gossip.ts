@@ -34,7 +34,7 @@ export function openReportGossip(
       const departed = cluster.hasChangedMembers ? outside : []
       return { others: inside.map(({ id }) => id), removed: departed.map(({ id }) => id) }
     },
-    partitionsAwaiting(member, isOwn) {
+    partitionsAwaiting(member) {
       const { ring } = cluster
       if (
         !ring.isLarge ||
@@ -45,7 +45,7 @@ export function openReportGossip(
         return null
       return allPartitions(ring).filter((partition) => {
         const list = ring.preferenceList(partition)
-        return list.includes(member) && (!isOwn || list.includes(selfId))
+        return list.includes(member) && list.includes(selfId)
       })
     },
     isInCircle: cluster.isInCircle,

@@ -85,6 +85,18 @@ describe('a report', () => {
     assert.deepEqual(counters(), [ended, ended, ended])
   })
 
+  test('waits everywhere for a member that is down if the disk of the incarnation is lost', () => {
+    const { reports, reportAfter, counter } = open({
+      dotGenerator: { incarnation: 'running.', counter: 7, ended: [] },
+      partitionsAwaiting: () => [1]
+    })
+    reports.learn(new Map([['previous', reportOf('n1', 5)]]))
+    reportAfter('n2')
+    assert.equal(counter('previous', 0), 5)
+    reportAfter('n3')
+    assert.equal(counter('previous', 0), ended)
+  })
+
   test('awaits no answer about an incarnation that another member has settled', () => {
     const dotGenerator = { incarnation: 'running.', counter: 7, ended: [] }
     const { reports, remoteHints, reporter } = open({ dotGenerator })
