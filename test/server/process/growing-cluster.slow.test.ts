@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { test } from 'node:test'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { MembershipStatus } from '../../../client/index.ts'
 import { copysetsOf } from '../../../ring/claim/copysets.ts'
 import type { clientRingOf } from '../../../server/http/client-ring.ts'
 import { ClusterProcess, freePorts } from '../../support/cluster-process.ts'
@@ -15,6 +17,13 @@ const partitions = 64
 async function anneal(node: ServerProcess, command: string): Promise<void> {
   const { exitCode, stdout, stderr } = await runAnneal([...command.split(' '), '--node', node.url])
   assert.equal(exitCode, 0, `anneal ${command}: ${stdout}${stderr}`)
+}
+
+/** A node may answer late while 24 processes share a few cores, so this has no time limit of its own. */
+async function untilSettled({ url }: ServerProcess): Promise<void> {
+  const status = async () =>
+    (await (await fetch(`${url}/admin/topology`)).json()) as MembershipStatus
+  while ((await status()).change !== null) await sleep(2000)
 }
 
 async function groupSizes({ url }: ServerProcess): Promise<number[]> {
@@ -54,7 +63,7 @@ test('a cluster grows from 3 to 24 members and shrinks to 6, under load and with
     await anneal(first, 'node commit')
     await victim?.end('SIGKILL')
     await victim?.start()
-    await anneal(first, 'node status --watch')
+    await untilSettled(first)
   }
 
   await load.progress(50)
