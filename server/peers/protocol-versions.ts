@@ -1,7 +1,7 @@
 import type { Greeting } from './codec/handshake-codec.ts'
 
 /** The range of peer protocol versions that this program speaks. See docs/internals/peer-protocol.md. */
-export const spokenVersions = { protocolVersion: 11, latestProtocolVersion: 11 } as const
+export const spokenVersions = { protocolVersion: 12, latestProtocolVersion: 12 } as const
 
 export type VersionRange = Pick<Greeting, 'protocolVersion' | 'latestProtocolVersion'>
 

@@ -5,7 +5,7 @@ import { AnnealError, messageOf } from '../../core/errors.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 
 /** Raise this number whenever a stored row or file changes its meaning. Format 1 had no format file. */
-const directoryFormat = 7
+const directoryFormat = 8
 
 /** Either file is enough, so that damage to one does not keep the node from starting. */
 const formatFiles = ['format', 'format.copy']
