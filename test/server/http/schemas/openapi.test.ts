@@ -18,6 +18,10 @@ interface Shape {
   readonly maximum?: number
   readonly minLength?: number
   readonly minItems?: number
+  readonly minProperties?: number
+  readonly propertyNames?: Shape
+  readonly patternProperties?: Readonly<Record<string, Shape>>
+  readonly additionalProperties?: Shape
   readonly maxItems?: number
   readonly anyOf?: readonly Shape[]
   readonly items?: Shape
@@ -224,6 +228,13 @@ function valueFor(schema: Shape): fc.Arbitrary<unknown> {
     return fc.array(valueFor(schema.items ?? {}), { minLength: schema.minItems ?? 0, maxLength: 5 })
   if (pattern !== undefined) return fc.stringMatching(new RegExp(pattern))
   if (type !== 'object') return fc.string({ minLength: schema.minLength ?? 0 })
+  if (schema.minProperties) {
+    const [shape = schema.additionalProperties ?? {}] = Object.values(
+      schema.patternProperties ?? {}
+    )
+    const names = valueFor(schema.propertyNames ?? {}).map(String)
+    return fc.dictionary(names, valueFor(shape), { minKeys: schema.minProperties, maxKeys: 5 })
+  }
   const fields = Object.entries(properties).map(([name, shape]) => {
     const field = valueFor(shape)
     return [name, required.includes(name) ? field : fc.option(field, { nil: undefined })] as const
