@@ -1,5 +1,6 @@
 import { toHex } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
+import { distinct, splitBy } from '../core/lists.ts'
 
 /** A cluster is large if a region has more members than this. */
 export const smallRegionMembersMax = 6
@@ -20,7 +21,7 @@ export function chooseFallbacks(
     .map((id) => [toHex(hash64(Buffer.from(`${least} ${id}`))), id] as const)
     .sort()
     .flatMap(([, id]) => (replicas.includes(id) ? [] : id))
-  const firstOfHosts = [...Map.groupBy(ranked, hostOf).values()].flatMap((ids) => ids.slice(0, 1))
+  const firstOfHosts = splitBy(ranked, hostOf).flatMap((ids) => ids.slice(0, 1))
   const apart = firstOfHosts.filter((id) => !replicas.map(hostOf).includes(hostOf(id)))
-  return [...new Set([...apart, ...firstOfHosts, ...ranked])].slice(0, fallbacksPerRegion)
+  return distinct([...apart, ...firstOfHosts, ...ranked]).slice(0, fallbacksPerRegion)
 }

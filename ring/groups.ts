@@ -1,3 +1,4 @@
+import { splitBy } from '../core/lists.ts'
 import { copysetsOf, type ReplicaTable } from './claim/copysets.ts'
 import type { Placement } from './layout.ts'
 import { countedRegion } from './replication.ts'
@@ -9,7 +10,7 @@ const smallClusterMax = 5
 
 /** Returns the groups of a table. A group lies within one region, although a partition links the groups of several. */
 export function regionalGroups(table: ReplicaTable, regionOf: (id: string) => string): string[][] {
-  return copysetsOf(table.flatMap((ids) => [...Map.groupBy(ids, regionOf).values()]))
+  return copysetsOf(table.flatMap((ids) => splitBy(ids, regionOf)))
 }
 
 /** Warns of each region whose members are about to outgrow the partitions. */

@@ -1,3 +1,4 @@
+import { splitBy } from '../core/lists.ts'
 import { isMetBy, majorityOf } from './quorum.ts'
 import type { Ring } from './ring.ts'
 
@@ -17,7 +18,7 @@ export function countHosts(
   members: readonly string[],
   passes: (id: string) => boolean
 ): HostCount {
-  const hosts = [...Map.groupBy(members, ring.hostOf).values()]
+  const hosts = splitBy(members, ring.hostOf)
   const passing = hosts.filter((ids) => isMetBy(majorityOf(ids), passes))
   return { hosts: hosts.length, passing: passing.length }
 }

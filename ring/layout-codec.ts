@@ -2,6 +2,7 @@ import { create } from '@bufbuild/protobuf'
 import { asBuffer } from '../core/bytes.ts'
 import { DecodeError } from '../core/errors.ts'
 import { layoutsMax, membersMax, replicasMax } from '../core/limits.ts'
+import { idsOf } from '../core/lists.ts'
 import * as schema from '../proto/gen/anneal/peer/v1/membership_pb.ts'
 import { claimantOf } from './claim/claimant.ts'
 import {
@@ -36,7 +37,7 @@ export function encodeLayout(layout: Layout): schema.Layout {
 export function decodeLayouts(wire: readonly schema.Layout[]): readonly Layout[] {
   check(wire.length <= 2 * layoutsMax, 'too many layouts')
   const layouts = wire.map(decodeLayout).sort(compareLayouts)
-  check(new Set(layouts.map(({ id }) => id)).size === layouts.length, 'a layout is listed twice')
+  check(new Set(idsOf(layouts)).size === layouts.length, 'a layout is listed twice')
   const current = layoutsSince(layouts, 'settled')
   check((current[0]?.state ?? 'settled') === 'settled', 'no layout is settled')
   for (const { replicas } of current) check(replicas.length > 0, 'a layout lacks its replicas')

@@ -1,3 +1,4 @@
+import { mapById } from '../core/lists.ts'
 import { compareById } from '../core/order.ts'
 import type { Claimant } from './claim/claimant.ts'
 import { type ReplicaRequest, type Replication, unnamedRegion } from './replication.ts'
@@ -98,7 +99,7 @@ export function mergeLayouts(
   ours: readonly Layout[],
   theirs: readonly Layout[]
 ): readonly Layout[] {
-  const byId = new Map(ours.map((layout) => [layout.id, layout]))
+  const byId = mapById(ours)
   for (const layout of theirs) {
     const known = byId.get(layout.id)
     byId.set(layout.id, known === undefined ? layout : mergeFacts(known, layout))

@@ -38,9 +38,8 @@ export function hasFixedAddress({ state, peer }: Member): boolean {
  * an id never returns.
  */
 export function compareMembers(a: Member, b: Member): number {
-  if (a.state === 'removed' && b.state !== 'removed') return 1
-  if (b.state === 'removed' && a.state !== 'removed') return -1
   return (
+    Number(a.state === 'removed') - Number(b.state === 'removed') ||
     a.version - b.version ||
     memberStates.indexOf(a.state) - memberStates.indexOf(b.state) ||
     compareBytes(memberBytes(a), memberBytes(b))

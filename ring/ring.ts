@@ -2,6 +2,7 @@ import { assert } from '../core/assert.ts'
 import { ByteWriter, toHex } from '../core/bytes.ts'
 import { getOrCreate } from '../core/get-or-create.ts'
 import { hash64 } from '../core/hash.ts'
+import { distinct, idsOf, mapById, splitBy } from '../core/lists.ts'
 import { chooseFallbacks, smallRegionMembersMax } from './fallbacks.ts'
 import { hasReached, includesMember, type Layout, layoutsSince, type Placement } from './layout.ts'
 import type { Member } from './member.ts'
@@ -73,7 +74,7 @@ export function ringOf(
   const current = layoutsSince(layouts, 'complete')
   const inForce = current.filter((layout) => hasReached(layout, 'inForce'))
   const filling = current.at(-1)?.state === 'announced' ? current.slice(-1) : []
-  const named = new Set([...inForce, ...filling].flatMap(idsOf))
+  const named = new Set([...inForce, ...filling].flatMap((layout) => idsOf(layout.members)))
   const dead = new Set([...named].filter((id) => members.get(id)?.state === 'removed').sort())
   const phase = phaseOf(inForce, filling)
   const writer = new ByteWriter().string(phase)
@@ -92,10 +93,6 @@ function emptyRing({ partitions, replication }: RingOptions): Ring {
   const facts = { dead: new Set<string>(), partitions }
   const tables = tablesOf([{ members: [], replication, replicas }], null, facts)
   return { epoch: '0'.repeat(16), phase: 'settled', memberIds: [], ...facts, ...tables }
-}
-
-function idsOf({ members }: Placement): string[] {
-  return members.map(({ id }) => id)
 }
 
 function phaseOf(inForce: readonly Layout[], filling: readonly Layout[]): Ring['phase'] {
@@ -118,12 +115,12 @@ function tablesOf(
   const pending = replicas.map((counted, partition) =>
     living(filling?.replicas[partition] ?? []).filter((id) => !counted.includes(id))
   )
-  const fallbacks = living(inForce.flatMap(idsOf))
+  const fallbacks = living(inForce.flatMap((layout) => idsOf(layout.members)))
   const members = [...inForce, filling ?? newest].flatMap((layout) => layout.members)
-  const byId = new Map(members.map((member) => [member.id, member]))
+  const byId = mapById(members)
   const hostOf = (id: string) => byId.get(id)?.host ?? id
   const regionOf = (id: string) => countedRegion(newest.replication, byId.get(id))
-  const regions = [...Map.groupBy(fallbacks, regionOf).values()]
+  const regions = splitBy(fallbacks, regionOf)
   const isLarge = regions.some(({ length }) => length > smallRegionMembersMax)
   const listsByReplicas = new Map<string, readonly string[]>()
   return {
@@ -146,7 +143,7 @@ function tablesOf(
       }
       const taken = new Set(first.map(hostOf))
       const others = rotate(fallbacks, partition)
-      return [...new Set([...first, ...others.filter((id) => !taken.has(hostOf(id))), ...others])]
+      return distinct([...first, ...others.filter((id) => !taken.has(hostOf(id))), ...others])
     },
     hostOf,
     regionOf

@@ -1,3 +1,4 @@
+import { idsOf } from '../core/lists.ts'
 import { countHosts } from './hosts.ts'
 import type { Placement } from './layout.ts'
 import { isMetBy, majority, type ReplicaFilter, regionalMajorities } from './quorum.ts'
@@ -25,7 +26,7 @@ export const isFencingQuorum: TableQuorum = (ring, passes) =>
 
 /** Whether the members that pass the filter are a majority of the living hosts of a layout. */
 export function isHostMajority(ring: Ring, layout: Placement, passes: ReplicaFilter): boolean {
-  const living = layout.members.map(({ id }) => id).filter((id) => !ring.dead.has(id))
+  const living = idsOf(layout.members).filter((id) => !ring.dead.has(id))
   const { hosts, passing } = countHosts(ring, living, passes)
   return passing >= majority(hosts)
 }

@@ -17,13 +17,13 @@ export function pastChangesOf(layouts: readonly Layout[]): PastChange[] {
     if (layout.number === 0) break
     const isAncestor = child === null || child.parent === layout.id
     const endedMs = Math.max(layout.startedMs, layout.finishedMs, child?.startedMs ?? 0)
-    if (!isAncestor) history.push({ layout, outcome: 'superseded', finishedMs: endedMs })
-    else if (child !== null && isCancel(child)) {
-      history.push({ layout, outcome: 'cancelled', finishedMs: endedMs })
-    } else if (hasReached(layout, 'complete')) {
-      history.push({ layout, outcome: 'completed', finishedMs: layout.finishedMs })
-    } else if (child === null) history.push({ layout, outcome: 'running', finishedMs: null })
-    else history.push({ layout, outcome: 'superseded', finishedMs: endedMs })
+    const add = (outcome: PastChange['outcome'], finishedMs: number | null = endedMs) =>
+      history.push({ layout, outcome, finishedMs })
+    if (!isAncestor) add('superseded')
+    else if (child !== null && isCancel(child)) add('cancelled')
+    else if (hasReached(layout, 'complete')) add('completed', layout.finishedMs)
+    else if (child === null) add('running', null)
+    else add('superseded')
     if (isAncestor) child = layout
   }
   return history.reverse()

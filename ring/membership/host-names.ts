@@ -1,3 +1,4 @@
+import { distinct, idsOf, mapById } from '../../core/lists.ts'
 import { compareText } from '../../core/order.ts'
 
 export interface Hosted {
@@ -16,7 +17,7 @@ export class HostNames {
   readonly #byHost: ReadonlyMap<string, readonly Hosted[]>
 
   constructor(nodes: Iterable<Hosted>) {
-    this.#byId = new Map([...nodes].map((node) => [node.id, node]))
+    this.#byId = mapById([...nodes])
     const sorted = [...this.#byId.values()].sort((a, b) => compareIds(a.id, b.id))
     this.#byHost = Map.groupBy(sorted, ({ host }) => host)
   }
@@ -29,7 +30,7 @@ export class HostNames {
   /** The ids that a name means, the first process first. An unknown name is returned as it is. */
   idsOf(name: string): string[] {
     const hosted = this.#byHost.get(name)
-    if (hosted !== undefined) return hosted.map(({ id }) => id)
+    if (hosted !== undefined) return idsOf(hosted)
     const first = name.replace(/\.1$/, '')
     return [!this.#byId.has(name) && this.#byId.has(first) ? first : name]
   }
@@ -47,14 +48,14 @@ export class HostNames {
 
   /** The names of the hosts that have any of the nodes. */
   hostsOf(ids: readonly string[]): string[] {
-    return [...new Set(ids.map((id) => this.hostOf(id)))]
+    return distinct(ids.map((id) => this.hostOf(id)))
   }
 
   /** The fewest names that mean exactly these nodes. */
   shorten(ids: readonly string[]): string[] {
     const given = new Set(ids)
     const isWhole = (id: string) => this.idsOf(this.hostOf(id)).every((one) => given.has(one))
-    return [...new Set(ids.map((id) => (isWhole(id) ? this.hostOf(id) : this.processOf(id))))]
+    return distinct(ids.map((id) => (isWhole(id) ? this.hostOf(id) : this.processOf(id))))
   }
 
   /** The name under which a node is awaited: its host, unless the node is down while its host runs. */

@@ -8,11 +8,6 @@ export function soleRegionOf(members: readonly Claimant[]): string {
   return other === undefined ? region : ''
 }
 
-/** Counts the replicas of a cluster without regions in this region. Named regions stay as they are. */
-export function withRegionName(replication: Replication, region: string): Replication {
-  return new Map(replication.entries().map(([name, copies]) => [name || region, copies]))
-}
-
 /**
  * Applies the step `replicas`. A number applies to every region. Otherwise zero retires a region, and a region that is not
  * listed keeps its number.

@@ -1,18 +1,13 @@
 import { formatCounts } from '../../core/change-steps.ts'
+import { idsOf, mapById } from '../../core/lists.ts'
 import { compareById } from '../../core/order.ts'
 import { type Claimant, claimantOf } from '../claim/claimant.ts'
 import { type ChangeStep, includesMember, type Placement, setStep } from '../layout.ts'
 import type { Member } from '../member.ts'
 import { countedRegion, type Replication, unnamedRegion } from '../replication.ts'
 import { HostNames, isFurtherProcess } from './host-names.ts'
-import { stepsByNode } from './host-steps.ts'
-import {
-  checkRegions,
-  refuseChange,
-  soleRegionOf,
-  withCopies,
-  withRegionName
-} from './region-steps.ts'
+import { type HostContext, stepsByNode } from './host-steps.ts'
+import { checkRegions, refuseChange, soleRegionOf, withCopies } from './region-steps.ts'
 
 /** The members that some steps lead to. */
 export interface AppliedSteps extends Pick<Placement, 'members' | 'replication'> {
@@ -20,11 +15,6 @@ export interface AppliedSteps extends Pick<Placement, 'members' | 'replication'>
   readonly dead: readonly string[]
   /** The steps as they were applied, each about one node. */
   readonly steps: readonly ChangeStep[]
-}
-
-export interface StepContext {
-  readonly records: ReadonlyMap<string, Member>
-  readonly isUp: (id: string) => boolean
 }
 
 /** Appends steps. A later step replaces an earlier one about the same thing; attributes add up. */
@@ -58,10 +48,10 @@ function subjectsOf(step: ChangeStep): string[] {
 export function applySteps(
   before: Placement,
   steps: readonly ChangeStep[],
-  { records, isUp }: StepContext
+  { records, isUp }: Pick<HostContext, 'records' | 'isUp'>
 ): AppliedSteps {
   const living = before.members.filter(({ id }) => records.get(id)?.state !== 'removed')
-  const members = new Map(living.map((member) => [member.id, member]))
+  const members = mapById(living)
   const context = { hosts: new HostNames(records.values()), records, members, isUp }
   const applied: ChangeStep[] = []
   // Attributes come last, so that they also apply to the nodes that join.
@@ -107,9 +97,9 @@ function withRegions(
     refuseChange(`the members are one region, which cannot be both ${name} and ${other}`)
   const copies = steps.find((step) => step.action === 'replicas')?.replicas ?? {}
   const isByRegion = Object.keys(copies).length > 0
-  const named = withRegionName(
-    before.replication,
-    name ?? (isByRegion ? soleRegionOf(before.members) : unnamedRegion)
+  const soleRegion = name ?? (isByRegion ? soleRegionOf(before.members) : unnamedRegion)
+  const named = new Map(
+    before.replication.entries().map(([region, count]) => [region || soleRegion, count])
   )
   const replication = withCopies(named, copies)
   checkRegions(named, replication)
@@ -123,7 +113,7 @@ function applyStep(
   step: ChangeStep,
   before: Placement,
   members: Map<string, Claimant>,
-  records: StepContext['records']
+  records: HostContext['records']
 ): void {
   if (!('node' in step)) return
   const { id } = recordOf(step.node, records)
@@ -169,7 +159,7 @@ function checkHosts(before: readonly Claimant[], after: readonly Claimant[]): vo
     if (group.every((member) => unchanged.has(member))) continue
     for (const level of ['region', 'zone'] as const) {
       const places = [...Map.groupBy(group, (member) => member[level])].map(
-        ([place, members]) => `"${place}" (${members.map(({ id }) => id).join(', ')})`
+        ([place, members]) => `"${place}" (${idsOf(members).join(', ')})`
       )
       if (places.length === 1) continue
       refuseChange(
@@ -201,7 +191,7 @@ export function holdsData(replication: Replication, member: Claimant): boolean {
   return replication.has(countedRegion(replication, member))
 }
 
-function recordOf(id: string, records: StepContext['records']): Member {
+function recordOf(id: string, records: HostContext['records']): Member {
   const record = records.get(id)
   if (record !== undefined) return record
   const living = [...records.values()].filter(({ state }) => state !== 'removed')
@@ -211,7 +201,7 @@ function recordOf(id: string, records: StepContext['records']): Member {
   )
 }
 
-function newcomer(id: string, records: StepContext['records']): Claimant {
+function newcomer(id: string, records: HostContext['records']): Claimant {
   const record = recordOf(id, records)
   if (record.state === 'removed') {
     refuseChange(

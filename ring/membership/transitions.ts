@@ -1,4 +1,5 @@
 import { layoutsMax } from '../../core/limits.ts'
+import { distinct, idsOf } from '../../core/lists.ts'
 import type { Claimant } from '../claim/claimant.ts'
 import { rebalance } from '../claim/rebalance.ts'
 import {
@@ -54,7 +55,7 @@ export function propose(
   // A new step decides again whether its node is dead.
   const isRestaged = (id: string) => next.steps.some((step) => 'node' in step && step.node === id)
   const stillDead = unfinished?.dead.filter((id) => !isRestaged(id)) ?? []
-  const named = [...new Set([...stillDead, ...next.dead])].sort()
+  const named = distinct([...stillDead, ...next.dead]).sort()
   const proposal = { ...next, replicas, steps: all }
   return { ...proposal, dead: named.filter((id) => !includesMember(proposal, id)) }
 }
@@ -66,7 +67,7 @@ function successorsOf(
   after: readonly Claimant[]
 ): Map<string, string> {
   const onlyIn = (members: readonly Claimant[], others: readonly Claimant[]) => {
-    const kept = new Set(others.map(({ id }) => id))
+    const kept = new Set(idsOf(others))
     return new HostNames(members.filter(({ id }) => !kept.has(id)))
   }
   const [departing, arriving] = [onlyIn(before, after), onlyIn(after, before)]

@@ -1,0 +1,20 @@
+export function idsOf(items: readonly { readonly id: string }[]): string[] {
+  return items.map(({ id }) => id)
+}
+
+/** Of the items that have the same id, the map keeps the last. */
+export function mapById<Item extends { readonly id: string }>(
+  items: readonly Item[]
+): Map<string, Item> {
+  return new Map(items.map((item) => [item.id, item]))
+}
+
+/** Removes the repetitions, and keeps the order. */
+export function distinct<Item>(items: readonly Item[]): Item[] {
+  return [...new Set(items)]
+}
+
+/** Splits the items into groups with equal keys, in the order in which the keys first appear. */
+export function splitBy<Item>(items: readonly Item[], keyOf: (item: Item) => string): Item[][] {
+  return [...Map.groupBy(items, keyOf).values()]
+}
