@@ -1,4 +1,5 @@
-import { sum } from '../../core/sum.ts'
+import { distinct, idsOf } from '../../core/lists.ts'
+import { sum, sumOf } from '../../core/sum.ts'
 import { namesThat } from '../../core/wording.ts'
 import { clusterHistory, runningRepairs, waitsOf } from './assess/activity.ts'
 import { type Availability, assessAvailability } from './assess/availability.ts'
@@ -62,7 +63,7 @@ export function describeCluster(view: ClusterView): ClusterDescription {
       partitionsOwned: owned.get(member.id)?.length ?? 0
     })),
     // These keys come from all buckets, so a route must filter them with `visibleHotKeys`.
-    hotKeys: mergeHotKeys(liveness.answered.map(({ answer }) => answer.figures.hotKeys)),
+    hotKeys: mergeHotKeys(liveness.answered.map(({ figures }) => figures.hotKeys)),
     history: clusterHistory(view, liveness)
   }
   return { overview, map }
@@ -74,9 +75,9 @@ export function describeCluster(view: ClusterView): ClusterDescription {
  */
 function catchingUp({ answered }: Liveness, laggingNodes: readonly string[]): string[] {
   const impaired = answered.filter(
-    ({ answer: { facts } }) => facts.unrepaired > 0 || (facts.votes?.abstentions.length ?? 0) > 0
+    ({ facts }) => facts.unrepaired > 0 || (facts.votes?.abstentions.length ?? 0) > 0
   )
-  return [...new Set([...laggingNodes, ...impaired.map(({ id }) => id)])].sort()
+  return distinct([...laggingNodes, ...idsOf(impaired)]).sort()
 }
 
 function healthOf(
@@ -141,7 +142,7 @@ function describeNode(
     answer?.ledger.peers.length === 0 ? 0 : verifiedAt.filter((at) => at === 0).length
   const oldest = verifiedAt.reduce((oldest, at) => Math.min(oldest, at), Infinity)
   const hintsSum = (field: 'count' | 'bytes') =>
-    sum(figures?.hints.map((hints) => hints[field]) ?? [])
+    sumOf(figures?.hints ?? [], (hints) => hints[field])
   return {
     id,
     host,

@@ -1,5 +1,6 @@
 import { formatChangeSteps } from '../../../core/change-steps.ts'
 import { isoTime, optionalIsoTime } from '../../../core/iso-time.ts'
+import { distinct } from '../../../core/lists.ts'
 import { showSize } from '../../../core/show-size.ts'
 import { amount, names, repairName } from '../../../core/wording.ts'
 import type { ClusterView, RunningRepair } from '../cluster-view.ts'
@@ -16,8 +17,8 @@ export function runningRepairs(
   { answered }: Liveness,
   backlogs: readonly NodeBacklog[]
 ): Overview['repairs'] {
-  return answered.flatMap(({ id: node, answer }) =>
-    answer.repairs
+  return answered.flatMap(({ id: node, repairs }) =>
+    repairs
       .filter(({ kind }) => kind !== 'move')
       .map((repair) => ({
         id: repair.id || null,
@@ -49,7 +50,7 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
   const add = (what: string, waitsFor: string, verb = 'is') =>
     waits.push({ what, waitsFor, summary: `${what} ${verb} waiting for ${waitsFor}` })
   const hints = hintsByTarget(liveness, (id) => hosts.awaitedAs(id, liveness.isUp))
-  for (const [target, { count, isUp, holders }] of hints) {
+  for (const { target, count, isUp, holders } of hints) {
     const waitsFor = isUp ? `delivery to ${target}` : `${target} to come back`
     add(
       `${amount(count, 'hint')} on ${names(hosts.hostsOf(holders))}`,
@@ -57,30 +58,26 @@ export function waitsOf({ change }: ClusterView, liveness: Liveness): Overview['
       count === 1 ? 'is' : 'are'
     )
   }
-  for (const { id, answer } of answered) {
-    for (const { kind, reason } of answer.repairs) {
+  for (const { id, repairs } of answered) {
+    for (const { kind, reason } of repairs) {
       if (reason === '') continue
       const what = `the ${repairName(kind)} on ${id}`
       waits.push({ what, waitsFor: reason, summary: `${what} is held up: ${reason}` })
     }
   }
   for (const [reason, group] of Map.groupBy(change?.waitingFor ?? [], ({ reason }) => reason)) {
-    const nodes = [...new Set(group.map(({ node, name = node }) => name))].sort()
+    const nodes = distinct(group.map(({ node, name = node }) => name)).sort()
     const waitsFor = `${names(nodes)}${nodes.length > 1 ? '. Each of these nodes' : ', which'} ${reason}`
     add('the membership change', waitsFor)
   }
-  const unreported = answered.flatMap(({ answer }) => answer.facts.unreported)
-  const awaited = [...new Set([...down, ...unreported])].sort()
-  const unsettled = answered.flatMap(({ id, answer }) => (answer.facts.votes?.unsettled ? id : []))
-  if (change !== null || awaited.length > 0) {
-    const waitsFor = change === null ? liveness.names(awaited) : 'the membership change to end'
-    add('the collection of new tombstones', waitsFor)
-  } else if (unsettled.length > 0) {
-    add(
-      'the collection of new tombstones',
-      `${liveness.names(unsettled)} to catch up on consistent keys`
-    )
-  }
+  const unreported = answered.flatMap(({ facts }) => facts.unreported)
+  const awaited = distinct([...down, ...unreported]).sort()
+  const unsettled = answered.flatMap(({ id, facts }) => (facts.votes?.unsettled ? id : []))
+  const collection = 'the collection of new tombstones'
+  if (change !== null) add(collection, 'the membership change to end')
+  else if (awaited.length > 0) add(collection, liveness.names(awaited))
+  else if (unsettled.length > 0)
+    add(collection, `${liveness.names(unsettled)} to catch up on consistent keys`)
   return waits
 }
 

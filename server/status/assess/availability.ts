@@ -1,3 +1,5 @@
+import { distinct, idsOf } from '../../../core/lists.ts'
+import { maxBy } from '../../../core/order.ts'
 import { capitalized } from '../../../core/wording.ts'
 import { isMetBy, isVotingMajority } from '../../../ring/quorum.ts'
 import { allPartitions } from '../../../ring/ring.ts'
@@ -31,12 +33,12 @@ const numberWords = ['none', 'one', 'two', 'three', 'four', 'five', 'six', 'seve
 export function assessAvailability(view: ClusterView, liveness: Liveness): Availability {
   const { ring } = view
   const { isUp, members, answered, down } = liveness
-  const behind = new Map(answered.map(({ id, answer }) => [id, new Set(answer.facts.behind)]))
-  const full = members
-    .filter(({ answer, isReachable, acceptsWrites }) =>
+  const behind = new Map(answered.map(({ id, facts }) => [id, new Set(facts.behind)]))
+  const full = idsOf(
+    members.filter(({ answer, isReachable, acceptsWrites }) =>
       answer ? answer.facts.diskRefusal !== '' : isReachable && !acceptsWrites
     )
-    .map(({ id }) => id)
+  )
   const canWrite = (id: string) => isUp(id) && !full.includes(id)
   const isMet = quorumCheck(view, liveness)
   const failing = { r: 0, w: 0 }
@@ -101,7 +103,7 @@ function adviceFor(
 /** Returns a function that tells whether a coordinator in each region with a running node can reach a partition's quorum. */
 function quorumCheck({ ring, quorumOf, hasFallbacks }: ClusterView, liveness: Liveness) {
   const running = ring.memberIds.filter(liveness.isUp)
-  const regions = [...new Set(running.map(ring.regionOf))]
+  const regions = distinct(running.map(ring.regionOf))
   return (operation: 'r' | 'w', partition: number, serves: (id: string) => boolean): boolean => {
     const replicas = ring.replicas(partition)
     const counted = new Set(replicas.filter(serves))
@@ -121,7 +123,7 @@ function servesConsistentKeys(
   liveness: Liveness,
   canWrite: (id: string) => boolean
 ): boolean {
-  if (!liveness.answered.some(({ answer }) => answer.facts.votes)) return false
+  if (!liveness.answered.some(({ facts }) => facts.votes)) return false
   const abstains = (id: string, partition: number) =>
     liveness.member(id)?.answer?.facts.votes?.abstentions.includes(partition)
   return allPartitions(ring).some((partition) =>
@@ -148,7 +150,7 @@ function describeLoss(
 
 function describeCopies(copiesMissing: number, copies: readonly CopyCount[]): string {
   if (copiesMissing === 0) return 'all data can be read and written'
-  const worst = copies.reduce((a, b) => (b.running < a.running ? b : a))
+  const worst = maxBy(copies, ({ running }) => -running)
   const bound = copies.every(({ running }) => running === worst.running) ? '' : 'at least '
   const word = (number: number) => numberWords[number] ?? number
   return `every key still has ${bound}${word(worst.running)} of its ${word(worst.total)} copies`

@@ -1,3 +1,4 @@
+import { sumOf } from '../../../core/sum.ts'
 import type { ClusterView } from '../cluster-view.ts'
 import type { CopyState } from '../schemas.ts'
 import type { AnsweredMember, Liveness } from './liveness.ts'
@@ -38,7 +39,7 @@ export function assessCopies({ ring }: ClusterView, liveness: Liveness): Partiti
   const pairs = Array.from({ length: ring.partitions }, (): ReplicaPair[] => [])
   for (const member of liveness.answered) addPairs(pairs, member, liveness)
   const listed = (name: 'behind' | 'unfilled') =>
-    new Map(liveness.answered.map(({ id, answer }) => [id, new Set(answer.facts[name])]))
+    new Map(liveness.answered.map(({ id, facts }) => [id, new Set(facts[name])]))
   const [behind, unfilled] = [listed('behind'), listed('unfilled')]
   return pairs.map((all, partition) => {
     const holders = [...ring.replicas(partition), ...ring.pending(partition)]
@@ -66,20 +67,20 @@ export function assessCopies({ ring }: ClusterView, liveness: Liveness): Partiti
 
 function addPairs(
   pairs: readonly ReplicaPair[][],
-  { id: a, answer }: AnsweredMember,
+  { id: a, ledger, repairs }: AnsweredMember,
   liveness: Liveness
 ): void {
-  for (const { peer: b, partitions, equalMs, differsMs } of answer.ledger.peers) {
+  for (const { peer: b, partitions, equalMs, differsMs } of ledger.peers) {
     for (const [i, partition] of partitions.entries()) {
       const times = { equalMs: equalMs[i] ?? 0, differsMs: differsMs[i] ?? 0 }
       pairs[partition]?.push({ a, b, ...times, now: null })
     }
   }
-  for (const { kind, sessions } of answer.repairs) {
+  for (const { kind, sessions } of repairs) {
     for (const { peer: b, differing, copied, receiver } of sessions) {
-      const surplus = [...differing, ...copied].reduce(
-        (sum, id) => sum + keysIn(liveness, b, id) - keysIn(liveness, a, id),
-        0
+      const surplus = sumOf(
+        [...differing, ...copied],
+        (id) => keysIn(liveness, b, id) - keysIn(liveness, a, id)
       )
       const mark = (partition: number, now: ReplicaPair['now']) => {
         const pair = pairs[partition]?.find((each) => each.a === a && each.b === b)

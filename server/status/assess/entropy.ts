@@ -1,3 +1,4 @@
+import { idsOf } from '../../../core/lists.ts'
 import { compareByKey } from '../../../core/order.ts'
 import { secondsLeft } from '../../../core/recent-rate.ts'
 import { sumOf } from '../../../core/sum.ts'
@@ -24,7 +25,7 @@ export function backlogsOf(
   liveness: Liveness,
   states: readonly PartitionState[]
 ) {
-  const all = liveness.answered.flatMap(({ answer }) => answer.figures.entropy)
+  const all = liveness.answered.flatMap(({ figures }) => figures.entropy)
   const lacking = states.flatMap(({ copies }, partition) => {
     const most = Math.max(...copies.map(({ node }) => keysIn(liveness, node, partition)))
     // The counts of equal replicas differ too, by writes in transit and by tombstones that are being collected.
@@ -90,7 +91,7 @@ export function divergenceFindings(
   const growing = backlogs.filter(({ isGrowing }) => isGrowing)
   if (growing.length === 0) return []
   const { divergingPerSecond, convergingPerSecond } = totalsOf(growing)
-  const ids = growing.map(({ id }) => id)
+  const ids = idsOf(growing)
   const text = `divergence grows faster than repair removes it: ${liveness.namesThat(ids, 'misses', 'miss')} ${divergingPerSecond} writes a second, and repair delivers ${convergingPerSecond}`
   const advice = ids.every(liveness.isUp)
     ? 'check the disks and links of these nodes, lower the rate of writes, or raise `repair.maxBytesPerSecond`'

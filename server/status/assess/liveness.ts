@@ -1,8 +1,10 @@
+import { idsOf, mapById } from '../../../core/lists.ts'
 import { names, namesThat } from '../../../core/wording.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import type { ClusterView, MemberStatus, MemberView } from '../cluster-view.ts'
 
-export type AnsweredMember = MemberView & { readonly answer: MemberStatus }
+/** A member together with the status that it has reported. */
+export type AnsweredMember = MemberView & MemberStatus
 
 /** Decides which members are up, from the statuses received. Ignores nodes that wait to join. */
 export class Liveness {
@@ -18,23 +20,23 @@ export class Liveness {
   readonly #downAsSeenBy = new Map<string, string[]>()
 
   constructor({ members, ring }: ClusterView) {
-    this.#byId = new Map(members.map((member) => [member.id, member]))
+    this.#byId = mapById(members)
     this.members = members.filter(({ waiting, state }) => !waiting && state !== 'left')
     this.hosts = new HostNames(this.members)
-    this.answered = this.members.filter(hasAnswered)
-    for (const { id, answer } of this.answered) {
-      for (const other of answer.facts.down) {
+    this.answered = answeredOf(this.members)
+    for (const { id, facts } of this.answered) {
+      for (const other of facts.down) {
         this.#downAsSeenBy.set(other, [...this.downAsSeenBy(other), id])
       }
     }
     // A node of another epoch may not know the member at all.
-    const witnesses = this.answered.filter(({ answer }) => answer.facts.epoch === ring.epoch)
+    const witnesses = this.answered.filter(({ facts }) => facts.epoch === ring.epoch)
     for (const { id, isReachable, waiting, answer } of members) {
       const cutOff = new Set(this.downAsSeenBy(id))
       const isSeen = !waiting && witnesses.some((witness) => !cutOff.has(witness.id))
       if (answer !== null || isReachable || isSeen) this.#up.add(id)
     }
-    this.down = this.members.filter(({ id }) => !this.isUp(id)).map(({ id }) => id)
+    this.down = idsOf(this.members.filter(({ id }) => !this.isUp(id)))
   }
 
   readonly isUp = (id: string): boolean => this.#up.has(id)
@@ -71,6 +73,6 @@ export class Liveness {
   }
 }
 
-export function hasAnswered(member: MemberView): member is AnsweredMember {
-  return member.answer !== null
+export function answeredOf(members: readonly MemberView[]): AnsweredMember[] {
+  return members.flatMap((member) => (member.answer ? { ...member, ...member.answer } : []))
 }

@@ -1,12 +1,14 @@
+import { distinct, idsOf } from '../../../core/lists.ts'
+import { maxBy } from '../../../core/order.ts'
 import { amount, names, namesThat } from '../../../core/wording.ts'
 import { partitionShortages } from '../../../ring/groups.ts'
 import { HostNames } from '../../../ring/membership/host-names.ts'
 import { targetOf } from '../../../ring/ring.ts'
-import type { ClusterView, MemberStatus } from '../cluster-view.ts'
+import type { ClusterView } from '../cluster-view.ts'
 import { freeSpace, openFilesAdvice, openFilesWanted } from '../machine-limits.ts'
 import type { Finding } from '../schemas.ts'
 import { findByHost, finding } from './finding.ts'
-import { type AnsweredMember, hasAnswered, type Liveness } from './liveness.ts'
+import { type AnsweredMember, answeredOf, type Liveness } from './liveness.ts'
 
 /** Above this share of the open-file limit, few descriptors are left for connections. */
 const openFilesShareMax = 0.8
@@ -24,7 +26,7 @@ export function nodeFindings(view: ClusterView, liveness: Liveness): Finding[] {
   const all = new HostNames(view.members)
   return [
     ...reachability(view, liveness),
-    ...findByHost(view.members.filter(hasAnswered), all, ownProblems),
+    ...findByHost(answeredOf(view.members), all, ownProblems),
     ...epochs(view, liveness),
     ...membership(view, liveness, all),
     ...versions(view),
@@ -46,13 +48,12 @@ function reachability({ hasAskedAll }: ClusterView, liveness: Liveness): Finding
   for (const [observers, group] of Map.groupBy(cutOff, ({ id }) =>
     liveness.names(liveness.downAsSeenBy(id))
   )) {
-    const text = `${observers} cannot reach ${liveness.names(group.map(({ id }) => id))}`
+    const text = `${observers} cannot reach ${liveness.names(idsOf(group))}`
     found.push(finding('problem', 'reachability', text, lookAtLogs))
   }
   const silent = running.filter(({ isReachable, answer }) => isReachable && answer === null)
   if (hasAskedAll && silent.length > 0) {
-    const ids = silent.map(({ id }) => id)
-    const text = `${liveness.namesThat(ids, 'has', 'have')} not answered in time`
+    const text = `${liveness.namesThat(idsOf(silent), 'has', 'have')} not answered in time`
     found.push(finding('problem', 'reachability', text, 'look for a paused or overloaded process'))
   }
   return found
@@ -62,7 +63,7 @@ function reachability({ hasAskedAll }: ClusterView, liveness: Liveness): Finding
  * Lists the problems that a node reports about itself. A node that waits to join holds no data, so its problems do not
  * degrade the cluster.
  */
-function ownProblems({ waiting, state, answer: { facts } }: AnsweredMember, id: string): Finding[] {
+function ownProblems({ waiting, state, facts }: AnsweredMember, id: string): Finding[] {
   const severity = waiting ? 'warning' : 'problem'
   const found = facts.refusals.map((text) => finding(severity, 'reachability', text, lookAtLogs))
   if (facts.unreadiness !== '') {
@@ -98,15 +99,10 @@ function ownProblems({ waiting, state, answer: { facts } }: AnsweredMember, id: 
  * several epochs while the members answer.
  */
 function epochs({ ring, change }: ClusterView, liveness: Liveness): Finding[] {
-  const groups = [...Map.groupBy(liveness.answered, ({ answer }) => answer.facts.epoch)]
+  const groups = [...Map.groupBy(liveness.answered, ({ facts }) => facts.epoch)]
   if (groups.length < 2 || change !== null || ring.phase !== 'settled') return []
   const views = groups.map(
-    ([epoch, group]) =>
-      `${liveness.namesThat(
-        group.map(({ id }) => id),
-        'has',
-        'have'
-      )} ${epoch}`
+    ([epoch, group]) => `${liveness.namesThat(idsOf(group), 'has', 'have')} ${epoch}`
   )
   return [
     finding(
@@ -131,7 +127,7 @@ function membership(
       'add larger members instead of more, or move to a new cluster'
     )
   )
-  const waiting = members.filter((member) => member.waiting).map(({ id }) => id)
+  const waiting = idsOf(members.filter((member) => member.waiting))
   const ready = hosts.shorten(waiting.filter(isUp))
   const gone = hosts.shorten(waiting.filter((id) => !isUp(id)))
   if (waiting.length === members.length) {
@@ -161,7 +157,7 @@ function membership(
   const awaited =
     change?.waitingFor.flatMap(({ node, name = node }) => (isUp(node) ? [] : name)) ?? []
   if (awaited.length > 0) {
-    const text = `the membership change is waiting for ${names([...new Set(awaited)])}`
+    const text = `the membership change is waiting for ${names(distinct(awaited))}`
     const advice =
       'start the node. If it is gone for good, use `anneal node remove` or `anneal node cancel`'
     found.push(finding('warning', 'members', text, advice))
@@ -180,14 +176,14 @@ function versions({ members }: ClusterView): Finding[] {
 function clocks(machines: readonly Machine[]): Finding[] {
   const advice = 'synchronize the clocks (chrony, systemd-timesyncd)'
   const unsure = machines.filter(([, nodes]) =>
-    nodes.every(({ answer }) => answer.figures.agreedMs === 0)
+    nodes.every(({ figures }) => figures.agreedMs === 0)
   )
   if (unsure.length > 1 && unsure.length === machines.length) {
     const text = `the clocks of ${unsure.map(([id]) => id).join(' and ')} disagree, so consistent keys are unavailable`
     return [finding('problem', 'clocks', text, `${advice}, or start another member`)]
   }
   return machines.flatMap(([id, nodes]) => {
-    const { offsetMs, errorMs } = least(nodes, ({ clock }) => clock.errorMs).clock
+    const { offsetMs, errorMs } = maxBy(nodes, ({ clock }) => -clock.errorMs).clock
     const apartMs = Math.abs(offsetMs)
     if (apartMs - errorMs <= skewMs.warning) return []
     const text = `the clock of ${id} is ${Math.round(apartMs / 1000)} s ${offsetMs > 0 ? 'ahead' : 'behind'}`
@@ -205,34 +201,24 @@ function clocks(machines: readonly Machine[]): Finding[] {
 function disk([name, nodes]: Machine): Finding[] {
   const advice =
     'free or add disk space there, or delete keys. A node with less free space than `limits.minFreeDiskBytes` refuses new values, but still serves reads and most deletes'
-  const refusal = nodes.map(({ answer }) => answer.facts.diskRefusal).find((text) => text !== '')
+  const refusal = nodes.map(({ facts }) => facts.diskRefusal).find((text) => text !== '')
   if (refusal !== undefined) return [finding('problem', 'disks', refusal, advice)]
-  const { diskFreeBytes, diskBytes } = least(nodes, ({ figures }) => figures.diskFreeBytes).figures
-  const { isLow, shown } = freeSpace(diskFreeBytes, diskBytes)
+  const { figures } = maxBy(nodes, ({ figures }) => -figures.diskFreeBytes)
+  const { isLow, shown } = freeSpace(figures.diskFreeBytes, figures.diskBytes)
   return isLow ? [finding('warning', 'disks', `the disk of ${name} has ${shown}`, advice)] : []
 }
 
-function least(
-  nodes: readonly AnsweredMember[],
-  figureOf: (answer: MemberStatus) => number
-): MemberStatus {
-  return nodes.map(({ answer }) => answer).reduce((a, b) => (figureOf(b) < figureOf(a) ? b : a))
-}
-
 function files(liveness: Liveness): Finding[] {
-  const limited = liveness.answered
-    .map(({ id, answer }) => ({ id, figures: answer.figures }))
-    .filter(({ figures }) => figures.openFilesMax > 0)
+  const limited = liveness.answered.filter(({ figures }) => figures.openFilesMax > 0)
   const found = limited
     .filter(({ figures }) => figures.openFiles > figures.openFilesMax * openFilesShareMax)
-    .map(
-      ({ id, figures }) =>
-        `${liveness.names([id])} has ${figures.openFiles} files open, and its limit is ${figures.openFilesMax}`
-    )
-    .map((text) => finding('problem', 'files', text, openFilesAdvice))
+    .map(({ id, figures }) => {
+      const text = `${liveness.names([id])} has ${figures.openFiles} files open, and its limit is ${figures.openFilesMax}`
+      return finding('problem', 'files', text, openFilesAdvice)
+    })
   const few = limited.filter(({ figures }) => figures.openFilesMax < openFilesWanted)
   for (const [limit, group] of Map.groupBy(few, ({ figures }) => figures.openFilesMax)) {
-    const text = `${liveness.names(group.map(({ id }) => id))} may open only ${limit} files`
+    const text = `${liveness.names(idsOf(group))} may open only ${limit} files`
     found.push(finding('warning', 'files', text, openFilesAdvice))
   }
   return found

@@ -1,4 +1,5 @@
 import { isoTime } from '../../../core/iso-time.ts'
+import { distinct, idsOf, mapById, splitBy } from '../../../core/lists.ts'
 import { compareByKey } from '../../../core/order.ts'
 import { sum, sumOf } from '../../../core/sum.ts'
 import { amount, names, roughDuration } from '../../../core/wording.ts'
@@ -20,9 +21,10 @@ export function assessReplicas(
   states: readonly PartitionState[]
 ) {
   const differences = differencesOf(view, states, lacking)
-  const hints = hintsByTarget(liveness)
-  const hinted = [...hints.keys()].filter((id) => liveness.member(id) !== undefined)
-  const writes = sum(hinted.map((id) => hints.get(id)?.count ?? 0))
+  const hints = hintsByTarget(liveness).filter(({ target }) => liveness.member(target))
+  const hinted = hints.map(({ target }) => target)
+  const awaited = distinct(hinted.map((id) => liveness.hosts.awaitedAs(id, liveness.isUp)))
+  const writes = sumOf(hints, ({ count }) => count)
   const unverified = states.filter(({ verifiedMs }) => verifiedMs === 0).length
   const oldestMs = states.reduce((oldest, { verifiedMs }) => Math.min(oldest, verifiedMs), Infinity)
   const of = (partitions: number) => `${partitions} of ${amount(states.length, 'partition')}`
@@ -36,7 +38,7 @@ export function assessReplicas(
     differences.partitions > 0 &&
       `${liveness.namesThat(differences.nodes, 'differs', 'differ')} from the other replicas in ${of(differences.partitions)}${confirming}`,
     hinted.length > 0 &&
-      `${amount(writes, 'hint')} ${writes === 1 ? 'is' : 'are'} waiting for ${names(awaited(hinted, liveness))}`
+      `${amount(writes, 'hint')} ${writes === 1 ? 'is' : 'are'} waiting for ${names(awaited)}`
   ].filter((text) => text !== false)
   const among = liveness.down.length > 0 ? ' among the running replicas' : ''
   const rest =
@@ -66,17 +68,13 @@ export function assessReplicas(
     ...pausedRepair(liveness),
     ...overdueHints(liveness)
   ]
-  const laggingNodes = [...new Set([...differences.nodes, ...hinted.filter(liveness.isUp)])].sort()
+  const laggingNodes = distinct([...differences.nodes, ...hinted.filter(liveness.isUp)]).sort()
   return { replicas, findings, laggingNodes }
-}
-
-function awaited(ids: readonly string[], { hosts, isUp }: Liveness): string[] {
-  return [...new Set(ids.map((id) => hosts.awaitedAs(id, isUp)))]
 }
 
 /** Returns a function that tells whether a copy is known to lack rows. */
 export function lackingIn(map: PartitionMap) {
-  const byId = new Map(map.nodes.map((node) => [node.id, node]))
+  const byId = mapById(map.nodes)
   return (id: string, partition: number): boolean => {
     const node = byId.get(id)
     return lacking.includes(node?.states[node.partitions.indexOf(partition)] ?? 'unverified')
@@ -85,23 +83,16 @@ export function lackingIn(map: PartitionMap) {
 
 /** Adds up the hints of all nodes by target. */
 export function hintsByTarget({ answered, isUp }: Liveness, nameOf = (id: string) => id) {
-  const all = answered.flatMap(({ id, answer }) =>
-    answer.figures.hints.map((hints) => ({ ...hints, holder: id }))
+  const all = answered.flatMap(({ id, figures }) =>
+    figures.hints.map((hints) => ({ ...hints, holder: id }))
   )
   const targets = [...Map.groupBy(all, ({ target }) => nameOf(target))].sort(compareByKey)
-  return new Map(
-    targets.map(([target, group]) => {
-      const count = sumOf(group, (hints) => hints.count)
-      return [
-        target,
-        {
-          count,
-          isUp: group.some((hints) => isUp(hints.target)),
-          holders: group.map(({ holder }) => holder)
-        }
-      ]
-    })
-  )
+  return targets.map(([target, group]) => ({
+    target,
+    count: sumOf(group, ({ count }) => count),
+    isUp: group.some((hints) => isUp(hints.target)),
+    holders: group.map(({ holder }) => holder)
+  }))
 }
 
 /**
@@ -119,17 +110,17 @@ function differencesOf(
       ({ state }) => wanted.includes(state) && !(isBeingFilled && state !== 'differs')
     )
   })
-  const nodes = [...new Set(found.flat().map(({ node }) => node))].sort()
+  const nodes = distinct(found.flat().map(({ node }) => node)).sort()
   return { nodes, partitions: found.filter(({ length }) => length > 0).length }
 }
 
 function unrepaired(view: ClusterView, liveness: Liveness, states: readonly PartitionState[]) {
   const { answered, hosts } = liveness
-  const behind = answered.filter(({ answer }) => answer.facts.behind.length > 0)
-  const found = [...Map.groupBy(behind, ({ host }) => host).values()].map((group) => {
-    const shown = hosts.shorten(group.map(({ id }) => id))
+  const behind = answered.filter(({ facts }) => facts.behind.length > 0)
+  const found = splitBy(behind, ({ host }) => host).map((group) => {
+    const shown = hosts.shorten(idsOf(group))
     const partitions = amount(
-      sumOf(group, ({ answer }) => answer.facts.behind.length),
+      sumOf(group, ({ facts }) => facts.behind.length),
       'partition'
     )
     const text = `${names(shown)} cannot serve reads of ${partitions} until ${shown.length === 1 ? 'it has' : 'they have'} caught up`
@@ -138,16 +129,14 @@ function unrepaired(view: ClusterView, liveness: Liveness, states: readonly Part
   })
   const { nodes, partitions } = differencesOf(view, states, ['differs'])
   if (partitions === 0) return found
-  const reasons = answered.flatMap(({ answer }) => answer.ledger.peers.map(({ reason }) => reason))
+  const reasons = answered.flatMap(({ ledger }) => ledger.peers.map(({ reason }) => reason))
   const reason = reasons.find((each) => each !== '' && each !== foundByDryRun)
   const text = `${liveness.namesThat(nodes, 'differs', 'differ')} from the other replicas in ${amount(partitions, 'partition')} that no repair is working on${reason ? ` (${reason})` : ''}`
   return [...found, finding('problem', 'differences', text, 'run `anneal repair --all`')]
 }
 
 function overdueMsOf({ answered }: Liveness): number {
-  return (
-    overdueIntervals * Math.max(0, ...answered.map(({ answer }) => answer.facts.repairIntervalMs))
-  )
+  return overdueIntervals * Math.max(0, ...answered.map(({ facts }) => facts.repairIntervalMs))
 }
 
 /**
@@ -164,8 +153,8 @@ function overdue(
   const isKnown = members.every(({ id, answer }) => !isUp(id) || answer !== null)
   if (!hasAskedAll || !isKnown) return []
   const changedMs = pastChanges.map(({ finishedMs }) => finishedMs ?? nowMs)
-  const sinceMs = Math.max(...changedMs, ...answered.map(({ answer }) => answer.facts.startedMs))
-  const isPaused = answered.every(({ answer }) => answer.facts.repairState === 'paused')
+  const sinceMs = Math.max(...changedMs, ...answered.map(({ facts }) => facts.startedMs))
+  const isPaused = answered.every(({ facts }) => facts.repairState === 'paused')
   const ageMs = nowMs - (unverified > 0 ? sinceMs : oldestMs)
   if (ageMs <= overdueMsOf(liveness) && !(unverified > 0 && isPaused)) return []
   const text =
@@ -178,23 +167,21 @@ function overdue(
 }
 
 function pausedRepair(liveness: Liveness): Finding[] {
-  const held = liveness.answered.filter(({ answer }) => answer.facts.repairState === 'paused')
-  return [...Map.groupBy(held, ({ answer }) => answer.facts.repairReason)].map(
-    ([reason, group]) => {
-      const ids = liveness.names(group.map(({ id }) => id))
-      const advice = group.some(({ answer }) => answer.facts.isPausedByOperator)
-        ? 'run `anneal repair resume --all`'
-        : reason.includes('repair.enabled')
-          ? 'set `repair.enabled` to true, or run `anneal repair --all` regularly'
-          : 'repair pauses while the requests of clients are slow. Find out why they are slow'
-      return finding(
-        'warning',
-        'repair',
-        `no background repair runs on ${ids}: ${reason.replace(/^background repair is |^paused: /, '')}`,
-        advice
-      )
-    }
-  )
+  const held = liveness.answered.filter(({ facts }) => facts.repairState === 'paused')
+  return [...Map.groupBy(held, ({ facts }) => facts.repairReason)].map(([reason, group]) => {
+    const ids = liveness.names(idsOf(group))
+    const advice = group.some(({ facts }) => facts.isPausedByOperator)
+      ? 'run `anneal repair resume --all`'
+      : reason.includes('repair.enabled')
+        ? 'set `repair.enabled` to true, or run `anneal repair --all` regularly'
+        : 'repair pauses while the requests of clients are slow. Find out why they are slow'
+    return finding(
+      'warning',
+      'repair',
+      `no background repair runs on ${ids}: ${reason.replace(/^background repair is |^paused: /, '')}`,
+      advice
+    )
+  })
 }
 
 /** Warns of old hints whose target is up. Old hints are normal if their holder cannot reach the target. */
@@ -203,7 +190,7 @@ function overdueHints(liveness: Liveness): Finding[] {
   const advice =
     'call `POST /admin/hints/flush` on the node that keeps the hints, to send them again now. The log of the receiving node shows why it refuses them'
   const { answered, hosts, isUp } = liveness
-  const old = answered.flatMap(({ id, answer: { figures, facts } }) =>
+  const old = answered.flatMap(({ id, figures, facts }) =>
     figures.hints
       .filter(
         ({ target, oldestSeconds }) =>

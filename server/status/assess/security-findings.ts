@@ -1,3 +1,4 @@
+import { idsOf } from '../../../core/lists.ts'
 import { amount } from '../../../core/wording.ts'
 import type { NodeFacts } from '../cluster-view.ts'
 import type { Finding } from '../schemas.ts'
@@ -19,7 +20,7 @@ export function securityFindings(liveness: Liveness, nowMs: number): Finding[] {
   return [...findByHost(liveness.answered, liveness.hosts, ofNode), ...transitions(liveness)]
 }
 
-function certificates({ answer }: AnsweredMember, id: string, nowMs: number): Finding[] {
+function certificates({ facts }: AnsweredMember, id: string, nowMs: number): Finding[] {
   // Both listeners usually have the same files.
   const found = new Map<string, Finding>()
   const add = (severity: Finding['severity'], text: string, advice: string) =>
@@ -32,7 +33,7 @@ function certificates({ answer }: AnsweredMember, id: string, nowMs: number): Fi
     const text = `the ${what} of ${id} ${when}: ${name}, valid until ${end}`
     add(days <= 0 ? 'problem' : 'warning', text, renewals[what])
   }
-  for (const tls of answer.facts.tls) {
+  for (const tls of facts.tls) {
     if (tls.reloadFailure !== '') {
       const advice = 'put valid TLS files in place. The node loads them without a restart'
       add('warning', `${id} still uses its earlier TLS files: ${tls.reloadFailure}`, advice)
@@ -47,8 +48,8 @@ function certificates({ answer }: AnsweredMember, id: string, nowMs: number): Fi
 
 function transitions(liveness: Liveness): Finding[] {
   const { answered } = liveness
-  const listeners = Math.max(...answered.map(({ answer }) => answer.facts.tls.length))
-  const hasTokens = answered.some(({ answer }) => answer.facts.needsTokens)
+  const listeners = Math.max(...answered.map(({ facts }) => facts.tls.length))
+  const hasTokens = answered.some(({ facts }) => facts.needsTokens)
   const cases: readonly [applies: (facts: NodeFacts) => boolean, text: string, advice: string][] = [
     [
       ({ tls }) => tls.length < listeners,
@@ -72,7 +73,7 @@ function transitions(liveness: Liveness): Finding[] {
     ]
   ]
   return cases.flatMap(([applies, text, advice]) => {
-    const ids = answered.filter(({ answer }) => applies(answer.facts)).map(({ id }) => id)
+    const ids = idsOf(answered.filter(({ facts }) => applies(facts)))
     return ids.length === 0
       ? []
       : finding('warning', 'transitions', `${text} ${liveness.names(ids)}`, advice)

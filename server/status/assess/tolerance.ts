@@ -1,3 +1,4 @@
+import { distinct } from '../../../core/lists.ts'
 import { amount, names } from '../../../core/wording.ts'
 import { regionalGroups } from '../../../ring/groups.ts'
 import { majority, regionalMajorities } from '../../../ring/quorum.ts'
@@ -22,7 +23,7 @@ export function assessTolerance(
   const groups = regionalGroups(table, regionOf).map((members) => ({ members, spare: Infinity }))
   const groupOf = new Map(groups.flatMap((group) => group.members.map((id) => [id, group])))
   const impaired = new Map(
-    liveness.answered.map(({ id, answer: { facts } }) => [
+    liveness.answered.map(({ id, facts }) => [
       id,
       new Set([...facts.behind, ...(facts.votes?.abstentions ?? [])])
     ])
@@ -30,7 +31,7 @@ export function assessTolerance(
   for (const [partition, holders] of table.entries()) {
     const serves = (id: string) =>
       holders.includes(id) && liveness.isUp(id) && !impaired.get(id)?.has(partition)
-    const stricter = [...new Set(holders.map(regionOf))]
+    const stricter = distinct(holders.map(regionOf))
       .flatMap((region) => [
         ...quorumOf('r', partition, region),
         ...quorumOf('w', partition, region)

@@ -1,3 +1,4 @@
+import { distinct } from '../../../core/lists.ts'
 import { amount, names } from '../../../core/wording.ts'
 import { isVotingMajority } from '../../../ring/quorum.ts'
 import { allPartitions } from '../../../ring/ring.ts'
@@ -16,8 +17,8 @@ type Obstacle = 'down' | 'unsound' | 'starting'
 export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding | null {
   const { answered, isUp } = liveness
   const reports = new Map<string, Record<'abstentions' | 'unsound', ReadonlySet<number>>>()
-  for (const { id, answer } of answered) {
-    const { votes } = answer.facts
+  for (const { id, facts } of answered) {
+    const { votes } = facts
     if (votes)
       reports.set(id, { abstentions: new Set(votes.abstentions), unsound: new Set(votes.unsound) })
   }
@@ -28,30 +29,22 @@ export function assessVotes({ ring }: ClusterView, liveness: Liveness): Finding 
     if (!report?.abstentions.has(partition)) return null
     return report.unsound.has(partition) ? 'unsound' : 'starting'
   }
-  const nodesWith = (obstacle: Obstacle, partitions: readonly number[]) => {
-    const ids = partitions.flatMap((one) =>
-      ring.replicas(one).filter((id) => obstacleOf(id, one) === obstacle)
-    )
-    return [...new Set(ids)].sort()
-  }
   const all = allPartitions(ring)
   const blocked = all.filter(
     (one) => !isVotingMajority(ring, one, (id) => obstacleOf(id, one) === null)
   )
-  if (blocked.length > 0)
-    return describeBlocked(liveness, blocked, (obstacle) => nodesWith(obstacle, blocked))
-  const unsound = nodesWith('unsound', all)
-  if (unsound.length === 0) return null
-  const text = `${liveness.namesThat(unsound, 'has', 'have')} lost data, and must catch up before voting on some consistent keys again`
-  return finding('warning', 'votes', text, 'keep the other nodes running until then')
-}
-
-function describeBlocked(
-  liveness: Liveness,
-  blocked: readonly number[],
-  nodesWith: (obstacle: Obstacle) => string[]
-): Finding {
+  const nodesWith = (obstacle: Obstacle) => {
+    const ids = (blocked.length > 0 ? blocked : all).flatMap((one) =>
+      ring.replicas(one).filter((id) => obstacleOf(id, one) === obstacle)
+    )
+    return distinct(ids).sort()
+  }
   const [down, unsound, starting] = [nodesWith('down'), nodesWith('unsound'), nodesWith('starting')]
+  if (blocked.length === 0) {
+    if (unsound.length === 0) return null
+    const text = `${liveness.namesThat(unsound, 'has', 'have')} lost data, and must catch up before voting on some consistent keys again`
+    return finding('warning', 'votes', text, 'keep the other nodes running until then')
+  }
   const causes = [
     down.length > 0 && liveness.sayDown(down),
     unsound.length > 0 && `${liveness.namesThat(unsound, 'has', 'have')} lost data`,

@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../../core/get-or-create.ts'
 import { keyBytes, keyText } from '../../../core/key-text.ts'
 import type { Clock, RandomSource } from '../../../core/ports.ts'
 import { type Grant, hasBucket } from '../../cluster/access/permissions.ts'
@@ -134,10 +135,14 @@ export function mergeHotKeys(reports: readonly NodeFigures['hotKeys'][]): Overvi
   for (const report of reports.flatMap((each) => each.slice(0, reportedMax))) {
     const [bucket, key] = [keyText(report.bucket), keyText(report.key)]
     const id = `${bucket.length} ${bucket}${key}`
-    const sum = merged.get(id) ?? { bucket, key, readsPerSecond: 0, writesPerSecond: 0 }
+    const sum = getOrCreate(merged, id, () => ({
+      bucket,
+      key,
+      readsPerSecond: 0,
+      writesPerSecond: 0
+    }))
     sum.readsPerSecond = Number((sum.readsPerSecond + report.readsPerSecond).toFixed(2))
     sum.writesPerSecond = Number((sum.writesPerSecond + report.writesPerSecond).toFixed(2))
-    merged.set(id, sum)
   }
   return [...merged.values()].sort(
     (a, b) => b.readsPerSecond + b.writesPerSecond - a.readsPerSecond - a.writesPerSecond

@@ -1,3 +1,4 @@
+import { getOrCreate } from '../../../core/get-or-create.ts'
 import { sum } from '../../../core/sum.ts'
 import type { LoadStep } from '../cluster-view.ts'
 import type { ClusterLoad } from '../schemas.ts'
@@ -101,8 +102,7 @@ function noSums(startMs: number): LoadSums {
 
 function addTo(steps: Map<number, LoadSums>, sample: LoadStep, stepSeconds: number): void {
   const startMs = sample.startMs - (sample.startMs % (stepSeconds * 1000))
-  const sums = steps.get(startMs) ?? noSums(startMs)
-  steps.set(startMs, sums)
+  const sums = getOrCreate(steps, startMs, () => noSums(startMs))
   for (const name of sumNames) sums[name] += sample[name]
   sums.latencies = sums.latencies.map((count, i) => count + (sample.latencies[i] ?? 0))
 }

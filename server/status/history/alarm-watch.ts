@@ -43,9 +43,9 @@ export class AlarmWatch {
     const isUp = (id: string) => vitals.members.includes(id) && !vitals.down.includes(id)
     const isReporter = vitals.members.find(isUp) === selfId
     const own = ownAlarms(selfId, vitals)
-    const shared = this.#clusterAlarms(vitals)
+    const all = [...this.#clusterAlarms(vitals), ...own]
     const open = history.entries.filter(({ outcome }) => outcome === 'raised')
-    for (const subject of isReporter ? [...shared, ...own] : own) {
+    for (const subject of isReporter ? all : own) {
       if (open.every((alarm) => alarm.subject !== subject)) {
         history.record({ kind: 'alarm', subject, outcome: 'raised' })
       }
@@ -56,8 +56,7 @@ export class AlarmWatch {
       const isOurs = alarm.node === selfId || (isReporter && !isUp(alarm.node))
       // A node that is down cannot tell whether an alarm about itself still holds.
       const isUnknown = vitals.down.includes(alarm.node) && isAbout(alarm.node, alarm.subject)
-      if (isOurs && !isUnknown && ![...shared, ...own].includes(alarm.subject))
-        history.resolve(alarm)
+      if (isOurs && !isUnknown && !all.includes(alarm.subject)) history.resolve(alarm)
     }
   }
 
