@@ -1,7 +1,8 @@
 import { assert } from '../../core/assert.ts'
 import { toHex } from '../../core/bytes.ts'
 import { formatChangeSteps } from '../../core/change-steps.ts'
-import { sum } from '../../core/sum.ts'
+import { idsOf } from '../../core/lists.ts'
+import { sumOf } from '../../core/sum.ts'
 import { type ChangeStep, includesMember, layoutStates } from '../../ring/layout.ts'
 import {
   advance,
@@ -138,10 +139,7 @@ export class ChangeDriver {
   async #autoJoin(): Promise<void> {
     const { cluster, peers, clock } = this.#parts
     const waiting = cluster.others.filter(({ id }) => cluster.isWaiting(id) && peers.isUp(id))
-    const answers = await askProgress(
-      this.#parts,
-      waiting.map(({ id }) => id)
-    )
+    const answers = await askProgress(this.#parts, idsOf(waiting))
     const ids = [...answers].flatMap(([id, { autoJoin }]) => (autoJoin ? [id] : []))
     const nowMs = clock.monotonic()
     if (ids.join() !== this.#joiners.ids) {
@@ -228,7 +226,7 @@ function describeWorkLeft(
 ): string {
   const byNode = [...holdups].map(([id, partitions]) => {
     const rows = phase === 'handover' ? (answers.get(id)?.rows ?? []) : []
-    return `${id} ${partitions.length} ${sum(partitions.map((one) => rows[one] ?? 0))}`
+    return `${id} ${partitions.length} ${sumOf(partitions, (one) => rows[one] ?? 0)}`
   })
   return `${epoch} ${phase === 'filling' ? moved.rowsMoved : 0} ${byNode}`
 }

@@ -1,6 +1,7 @@
 import { isDeepStrictEqual } from 'node:util'
+import { distinct, idsOf, splitBy } from '../../core/lists.ts'
 import { showSize } from '../../core/show-size.ts'
-import { sum } from '../../core/sum.ts'
+import { sumOf } from '../../core/sum.ts'
 import { partitionShortages } from '../../ring/groups.ts'
 import { includesMember, type Placement } from '../../ring/layout.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
@@ -33,10 +34,12 @@ export function dangersOf(
 ): string[] {
   const { ring } = parts.cluster
   const hosts = hostNamesOf(parts)
-  const byHost = [...Map.groupBy(nodes, ({ host }) => host).values()]
+  const byHost = splitBy(nodes, ({ host }) => host)
+  const atRisk = lostByRemoval(parts, proposal, answers).length
+  const lostVotes = `without ${hosts.shorten(proposal.dead).join(', ')}, consistent keys have no majority of intact disks: in ${atRisk} partitions, confirmed writes may be lost`
   return [
     ...lostMajorities(ring, proposal, answers, hosts),
-    ...lostVotes(parts, proposal, answers, hosts),
+    ...(atRisk === 0 ? [] : [lostVotes]),
     ...nodeDangers(parts, proposal, answers, hosts),
     ...byHost.flatMap((group) => receiverDangers(group, answers, hosts)),
     ...regionDangers(targetOf(ring), proposal, hosts),
@@ -93,19 +96,6 @@ export function lostByRemoval(
   )
 }
 
-function lostVotes(
-  parts: MembershipParts,
-  proposal: Proposal,
-  answers: ProgressAnswers,
-  hosts: HostNames
-): string[] {
-  const atRisk = lostByRemoval(parts, proposal, answers)
-  if (atRisk.length === 0) return []
-  return [
-    `without ${hosts.shorten(proposal.dead).join(', ')}, consistent keys have no majority of intact disks: in ${atRisk.length} partitions, confirmed writes may be lost`
-  ]
-}
-
 function nodeDangers(
   { cluster }: MembershipParts,
   proposal: Proposal,
@@ -159,7 +149,7 @@ function regionDangers(before: Placement, after: Placement, hosts: HostNames): s
     replication.size === 1 ||
     isDeepStrictEqual(before.replication, replication)
   )
-    return [...new Set(misplaced)]
+    return distinct(misplaced)
   return [
     ...new Set(misplaced),
     `consistent keys need ${needed.length > 1 ? 'both regions,' : 'the region'} ${needed.join(' and ')}: they and all requests with \`quorum\` need ${majority(total)} of the ${total} replicas, and stop everywhere while such a region is down or cut off`
@@ -172,15 +162,15 @@ function receiverDangers(
   answers: ProgressAnswers,
   hosts: HostNames
 ): string[] {
-  const silent = nodes
-    .filter((node) => !answers.has(node.id) && node.partitionsAfter > node.partitionsBefore)
-    .map(({ id }) => id)
+  const silent = idsOf(
+    nodes.filter((node) => !answers.has(node.id) && node.partitionsAfter > node.partitionsBefore)
+  )
   const dangers = hosts
     .shorten(silent)
     .map((name) => `${name} would get partitions, but does not answer`)
   const disks = nodes.flatMap(({ id }) => answers.get(id) ?? [])
   const freeBytes = Math.min(...disks.map((disk) => disk.freeBytes ?? Number.POSITIVE_INFINITY))
-  const bytesIn = sum(nodes.map((node) => node.bytesIn))
+  const bytesIn = sumOf(nodes, (node) => node.bytesIn)
   const neededBytes =
     bytesIn * diskHeadroom + Math.max(0, ...disks.map((disk) => disk.reservedBytes))
   if (bytesIn === 0 || neededBytes <= freeBytes) return dangers
@@ -215,10 +205,8 @@ function spreadDangers(before: Placement, after: Placement): string[] {
 
 /** Checks the quorums that are given as numbers against a new number of replicas. */
 function quorumDangers({ cluster, config }: MembershipParts, { replication }: Proposal): string[] {
-  const [before, after] = [
-    replicaCount(targetOf(cluster.ring).replication),
-    replicaCount(replication)
-  ]
+  const before = replicaCount(targetOf(cluster.ring).replication)
+  const after = replicaCount(replication)
   if (before === after) return []
   const buckets = [...cluster.buckets].map(([name, { properties }]) => ({
     ...properties,

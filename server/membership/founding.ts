@@ -1,5 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { idsOf, mapById } from '../../core/lists.ts'
 import { pause } from '../../core/pause.ts'
 import type { TimerHandle } from '../../core/ports.ts'
 import type { Member } from '../../ring/member.ts'
@@ -171,7 +172,7 @@ export class Founding {
   /** Resolves with the ids of the initial members. */
   async #attempt(origin: Origin): Promise<string[]> {
     const met = this.#checkedNodes(origin)
-    const ids = met.map(({ id }) => id)
+    const ids = idsOf(met)
     const [lowest = ''] = ids
     if (lowest === this.#parts.selfId) await this.#found(met, origin)
     else await this.#ask(lowest, met, origin, foundTimeoutMs)
@@ -192,7 +193,7 @@ export class Founding {
       const metadata = {
         ...cluster.metadata,
         id,
-        members: new Map(met.map((one) => [one.id, one]))
+        members: mapById(met)
       }
       const steps = met.map(({ id: node }) => ({ action: 'join', node }) as const)
       const proposal = propose(metadata, cluster.ring, steps, () => true)

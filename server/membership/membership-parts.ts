@@ -1,3 +1,4 @@
+import { idsOf } from '../../core/lists.ts'
 import type { Clock, Log, RandomSource, Timers } from '../../core/ports.ts'
 import type { EntropyBudget } from '../../repair/entropy-budget.ts'
 import type { Handover } from '../../repair/membership/handover.ts'
@@ -42,9 +43,9 @@ export interface MembershipParts {
 
 /** This node and all peers that are up, whether or not they are members. */
 export function reachableNodes({ cluster, peers }: MembershipParts): string[] {
-  return cluster.members
-    .filter(({ id, state }) => state !== 'removed' && peers.isRunning(id))
-    .map(({ id }) => id)
+  return idsOf(
+    cluster.members.filter(({ id, state }) => state !== 'removed' && peers.isRunning(id))
+  )
 }
 
 /** The names of the nodes that have neither left nor been removed. */

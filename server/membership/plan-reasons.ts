@@ -1,3 +1,4 @@
+import { mapById } from '../../core/lists.ts'
 import { maxBy } from '../../core/order.ts'
 import { amount, names } from '../../core/wording.ts'
 import { regionalGroups } from '../../ring/groups.ts'
@@ -14,7 +15,7 @@ type Group = readonly string[]
  * to the other.
  */
 export function reasonsForMoves(before: Placement, after: Placement): string[] {
-  const members = new Map([...before.members, ...after.members].map((one) => [one.id, one]))
+  const members = mapById([...before.members, ...after.members])
   const regionOf = (id: string) => countedRegion(after.replication, members.get(id))
   const hosts = new HostNames(members.values())
   const [olds = [], news = []] = [before, after].map(({ replicas }) =>

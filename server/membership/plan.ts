@@ -1,5 +1,6 @@
 import { toHex } from '../../core/bytes.ts'
 import { hash128 } from '../../core/hash.ts'
+import { mapById } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
 import { copiesOn } from '../../ring/layout.ts'
 import { firstFilledFor, sourcesFor } from '../../ring/membership/sources.ts'
@@ -102,7 +103,7 @@ function nodesOf(
   answers: ProgressAnswers
 ) {
   const current = ring.inForce.at(-1) ?? proposal
-  const members = new Map([...current.members, ...proposal.members].map((one) => [one.id, one]))
+  const members = mapById([...current.members, ...proposal.members])
 
   return [...members.keys()].sort().map((id) => {
     const [gained, lost] = [shifts.filter(gains(id)), shifts.filter(loses(id))]

@@ -1,3 +1,4 @@
+import { distinct } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
 import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
 import { isDecidingQuorum } from '../../ring/table-quorums.ts'
@@ -19,7 +20,7 @@ const fetchedIn = new WeakSet<Ring>()
 
 /** Describes how far this node is in the present ring epoch. Resolves once those facts are on disk. */
 export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): Promise<Progress> {
-  const { cluster, membershipCatchUps, handover, trees, disk } = parts
+  const { selfId, cluster, membershipCatchUps, handover, trees, disk, entropy } = parts
   const { ring } = cluster
   const { phase } = ring
   const { rows: rowsMoved, bytes: bytesMoved } = membershipCatchUps.moved
@@ -28,19 +29,29 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
   const lacksTable = phase === 'joint' && !fetchedIn.has(ring)
   if (lacksTable) void fetchTable(parts)
   const tableHoldups = lacksTable
-    ? [...ring.owners.keys()].filter((one) => ring.holds(one, parts.selfId))
+    ? [...ring.owners.keys()].filter((one) => ring.holds(one, selfId))
     : []
-  const waiting = [
-    ...new Set([...membershipCatchUps.waiting, ...parts.ballotCatchUps.holdups, ...tableHoldups])
-  ]
+  const waiting = distinct([
+    ...membershipCatchUps.waiting,
+    ...parts.ballotCatchUps.holdups,
+    ...tableHoldups
+  ])
+  const work =
+    phase === 'handover'
+      ? {
+          waiting: handover.leftovers,
+          reason: handoverProblem(parts),
+          rowsPerSecond: handover.deletionRate.perSecond
+        }
+      : {
+          waiting,
+          reason: membershipCatchUps.problem || ballotProblem(parts),
+          rowsPerSecond: sumOf(entropy.accounts(), (one) =>
+            one.node === selfId ? one.convergingPerSecond : 0
+          )
+        }
   const facts = {
-    waiting: phase === 'handover' ? handover.leftovers : waiting,
-    reason:
-      phase === 'handover'
-        ? handoverProblem(parts)
-        : membershipCatchUps.problem || ballotProblem(parts),
-    rowsPerSecond:
-      phase === 'handover' ? handover.deletionRate.perSecond : receivedPerSecond(parts),
+    ...work,
     unsound: parts.ballotCatchUps.unsound,
     lacksRecords: !cluster.standing.isWhole,
     hasHandedOver: hasHandedOver(parts),
@@ -54,10 +65,6 @@ export async function ownProgress(parts: MembershipParts, wantsSizes: boolean): 
   // A node that forgot the epoch in a crash would confirm writes by the old layout again.
   if (phase !== 'settled') await disk.unlessFull(parts.store.sync())
   return { kind: 'progress', ...facts, rowsMoved, bytesMoved, rows, rowBytes }
-}
-
-function receivedPerSecond({ selfId, entropy }: MembershipParts): number {
-  return sumOf(entropy.accounts(), (one) => (one.node === selfId ? one.convergingPerSecond : 0))
 }
 
 /**
@@ -152,7 +159,7 @@ export function rowsIn(answers: ProgressAnswers, partition: number): number {
 /** Adds up what the nodes have received for the newest layout. */
 export function totalMoved(answers: ProgressAnswers): { rowsMoved: number; bytesMoved: number } {
   const sum = (field: 'rowsMoved' | 'bytesMoved') => {
-    const total = answers.values().reduce((sum, progress) => sum + progress[field], 0)
+    const total = sumOf([...answers.values()], (progress) => progress[field])
     return Number.isSafeInteger(total) && total > 0 ? Math.min(total, 2 ** 52) : 0
   }
   return { rowsMoved: sum('rowsMoved'), bytesMoved: sum('bytesMoved') }

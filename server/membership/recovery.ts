@@ -1,4 +1,5 @@
 import { AnnealError } from '../../core/errors.ts'
+import { distinct } from '../../core/lists.ts'
 import { amount, names } from '../../core/wording.ts'
 import { isMetBy, isVotingMajority, layoutMajority } from '../../ring/quorum.ts'
 import { allPartitions } from '../../ring/ring.ts'
@@ -47,7 +48,7 @@ export function planRecovery(parts: MembershipParts, answers: ProgressAnswers) {
         ? 'partitions'
         : 'unreachable'
   )
-  const replicas = [...new Set(partitions.flatMap((one) => ring.replicas(one)))].sort()
+  const replicas = distinct(partitions.flatMap((one) => ring.replicas(one))).sort()
   const down = replicas.filter((id) => !isUp(id))
   const lost = replicas.filter(
     (id) => answers.get(id)?.unsound.length || answers.get(id)?.lacksRecords

@@ -4,7 +4,6 @@ import { pastChangesOf } from '../../ring/membership/history.ts'
 import { replicaCount } from '../../ring/replication.ts'
 import { isMoving, targetOf } from '../../ring/ring.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
-import type { Progress } from '../peers/codec/frames.ts'
 import { hostNamesOf, type MembershipParts } from './membership-parts.ts'
 import type { Survey } from './phase-conditions.ts'
 import { estimateChange } from './time-left.ts'
@@ -76,18 +75,11 @@ function waitsOf(parts: MembershipParts, { holdups, answers }: Survey, doing: st
   const { isRunning } = parts.peers
   return [...holdups].map(([node, partitions]) => {
     const name = hosts.awaitedAs(node, isRunning)
-    const reason = reasonFor(answers.get(node), isRunning(node), name, doing)
+    const answer = answers.get(node)
+    const silence = isRunning(node)
+      ? 'has not answered yet'
+      : `is down: start it, or run \`anneal node remove ${name}\` if that id will never return`
+    const reason = answer ? doing + (answer.reason && `; ${answer.reason}`) : silence
     return { node, ...(name !== node && { name }), partitions: partitions.length, reason }
   })
-}
-
-function reasonFor(
-  answer: Progress | undefined,
-  isUp: boolean,
-  name: string,
-  doing: string
-): string {
-  if (answer !== undefined) return answer.reason === '' ? doing : `${doing}; ${answer.reason}`
-  if (isUp) return 'has not answered yet'
-  return `is down: start it, or run \`anneal node remove ${name}\` if that id will never return`
 }

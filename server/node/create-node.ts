@@ -15,7 +15,7 @@ import { entropyMetrics } from './metrics/entropy-metrics.ts'
 import { hintMetrics } from './metrics/hint-metrics.ts'
 import { membershipMetrics } from './metrics/membership-metrics.ts'
 import { type MetricTable, NodeMetrics } from './metrics/node-metrics.ts'
-import { peerMetrics, sharedHostOf, trafficMetrics } from './metrics/peer-metrics.ts'
+import { peerMetrics, sharedHostOf } from './metrics/peer-metrics.ts'
 import { governorMetrics, ledgerMetrics, sessionMetrics } from './metrics/repair-metrics.ts'
 import { storageMetrics } from './metrics/storage-metrics.ts'
 import { tlsMetrics } from './metrics/tls-metrics.ts'
@@ -37,7 +37,6 @@ const metricTables = [
   backupMetrics,
   storageMetrics,
   peerMetrics,
-  trafficMetrics,
   clusterMetrics,
   tlsMetrics,
   consistentMetrics,

@@ -1,6 +1,8 @@
 /** Combines the reports of a host's processes into one of the same shape. A single report stays as it is. */
 
-import { sum } from '../../core/sum.ts'
+import { distinct } from '../../core/lists.ts'
+import { maxBy } from '../../core/order.ts'
+import { sum, sumOf } from '../../core/sum.ts'
 import type { runReport } from './repair-report.ts'
 import type { compactionReport } from './storage-report.ts'
 
@@ -10,12 +12,13 @@ type Several<Report> = readonly [Report, ...Report[]]
 
 /** The host has the first of these states that one of its processes has. */
 const statesByRank = ['running', 'failed', 'cancelled', 'none', 'done']
+const urgencyOf = ({ state }: Run | Compaction) => -statesByRank.indexOf(state)
 
 export function combineCompactions(parts: Several<Compaction>): Compaction {
   const storages = parts.map(({ storage }) => storage)
   const writeAmplification = mean(storages.map((storage) => storage.writeAmplification))
   return {
-    ...decisive(parts),
+    ...maxBy(parts, urgencyOf),
     progress: mean(parts.map(({ progress }) => progress)),
     storage: { ...totals(parts[0].storage, storages), writeAmplification }
   }
@@ -23,7 +26,7 @@ export function combineCompactions(parts: Several<Compaction>): Compaction {
 
 /** `absent` names the processes that have no part in the repair, because they were down or have restarted since. */
 export function combineRuns(id: string, parts: Several<Run>, absent: readonly string[]): Run {
-  const first = decisive(parts)
+  const first = maxBy(parts, urgencyOf)
   const times = parts.flatMap(({ startedAt, finishedAt }) => [startedAt, finishedAt ?? startedAt])
   const etas = parts.flatMap(({ etaSeconds }) => etaSeconds ?? [])
   times.sort()
@@ -35,16 +38,11 @@ export function combineRuns(id: string, parts: Several<Run>, absent: readonly st
       parts.map(({ partitions }) => partitions)
     ),
     progress: mean(parts.map(({ progress }) => progress)),
-    skipped: [...new Set([...parts.flatMap(({ skipped }) => skipped), ...absent])].sort(),
+    skipped: distinct([...parts.flatMap(({ skipped }) => skipped), ...absent]).sort(),
     startedAt: times[0] ?? null,
     finishedAt: first.finishedAt && (times.at(-1) ?? null),
     etaSeconds: first.etaSeconds === null ? null : Math.max(...etas)
   }
-}
-
-function decisive<Report extends { readonly state: string }>(parts: Several<Report>): Report {
-  const rank = ({ state }: Report) => statesByRank.indexOf(state)
-  return parts.reduce((best, part) => (rank(part) < rank(best) ? part : best))
 }
 
 /** Returns `base` with each of its numbers replaced by the sum over all parts. */
@@ -52,7 +50,7 @@ function totals<Report extends object>(base: Report, parts: readonly Report[]): 
   const names = Object.keys(base) as (keyof Report)[]
   const sums = names
     .filter((name) => typeof base[name] === 'number')
-    .map((name) => [name, sum(parts.map((part) => Number(part[name])))])
+    .map((name) => [name, sumOf(parts, (part) => Number(part[name]))])
   return { ...base, ...Object.fromEntries(sums) }
 }
 

@@ -49,8 +49,15 @@ export function openAntiEntropy(
     refusal: () => core.writesRefused('value')?.message ?? null,
     flushWatermarks: () => replica.watermarks.flush(),
     isUp: (peer) => peers.isUp(peer),
-    incompatibility: (peer) => incompatibility(core, peer),
-    keysOf: (peer) => keysOf(core, peer),
+    incompatibility: (peer) =>
+      peers.hasOtherSecret(peer)
+        ? `${peer} has another cluster.secret; finish the change of the secret to resume anti-entropy`
+        : null,
+    async keysOf(peer) {
+      const body = { kind: 'askProgress', wantsSizes: false } as const
+      const outcome = await peers.ask(peer, 'small', body, progressTimeoutMs)
+      return outcome.kind === 'progress' ? outcome.rows : []
+    },
     pace: () => governor.pace,
     refreshReports: (isBackground, peer) =>
       reports.refresh(isBackground ? config.repair.intervalMs : 0, peer),
@@ -102,16 +109,4 @@ function countedRequests({ peers }: NodeCore) {
 /** Counts the replicas of a partition that are running. */
 function copiesOf({ cluster, peers }: NodeCore, partition: number): number {
   return cluster.ring.replicas(partition).filter(peers.isRunning).length
-}
-
-async function keysOf({ peers }: NodeCore, peer: string): Promise<readonly number[]> {
-  const body = { kind: 'askProgress', wantsSizes: false } as const
-  const outcome = await peers.ask(peer, 'small', body, progressTimeoutMs)
-  return outcome.kind === 'progress' ? outcome.rows : []
-}
-
-/** Says why this node cannot compare Merkle trees with the peer; null if it can. */
-function incompatibility({ peers }: NodeCore, peer: string): string | null {
-  if (!peers.hasOtherSecret(peer)) return null
-  return `${peer} has another cluster.secret; finish the change of the secret to resume anti-entropy`
 }

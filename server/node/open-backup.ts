@@ -12,6 +12,7 @@ import type { Destination } from '../../backup/read/destination.ts'
 import { type BackupTimes, Schedule } from '../../backup/schedule.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError } from '../../core/errors.ts'
+import { idsOf } from '../../core/lists.ts'
 import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import { modeOf, storedBucket } from '../../storage/rows/stored-bucket.ts'
 import type { Versions } from '../../storage/versions/version.ts'
@@ -104,7 +105,7 @@ function openSchedule(node: NodeParts, jobs: Jobs): Schedule {
       })
       return (await jobs.ended(job)).state === 'done'
     },
-    peers: () => cluster.others.map(({ id }) => id),
+    peers: () => idsOf(cluster.others),
     async ask(peer) {
       const outcome = await peers.ask(peer, 'small', { kind: 'askSchedule' }, exchangeTimeoutMs)
       return outcome.kind === 'scheduleState' ? outcome : null
@@ -165,7 +166,7 @@ function sourceOf(node: NodeParts, leaves: LeafSource): ClusterSource {
     catchUp: () => spread(node, [], { until: 'majority', timeoutMs: exchangeTimeoutMs }),
     describe: () => ({
       release,
-      cluster: clusterOf(node),
+      cluster: { name: node.config.cluster.name, id: cluster.id ?? '' },
       buckets: [...cluster.buckets].map(([name, { generation, properties }]) => ({
         name,
         generation,
@@ -219,7 +220,7 @@ function destinationOf(node: NodeParts): Destination {
   const { cluster, config } = node
   const { data } = node.requests
   return {
-    clusterId: () => clusterOf(node).id,
+    clusterId: () => cluster.id ?? '',
     nowMs: () => node.clock.now(),
     replicaCount: () => replicaCount(cluster.ring.replication),
     checkReady() {
@@ -274,8 +275,4 @@ function siblingsOf(versions: Versions) {
   return versions.map(({ value, contentType, meta, expiresAtMs, timeMs }) => {
     return { value: value ?? noBytes, contentType, meta, expiresAtMs, timeMs }
   })
-}
-
-function clusterOf({ config, cluster }: NodeParts) {
-  return { name: config.cluster.name, id: cluster.id ?? '' }
 }

@@ -1,3 +1,4 @@
+import { idsOf, splitBy } from '../../core/lists.ts'
 import type { Store } from '../../storage/rows/store.ts'
 import { ClusterClock } from '../cluster/cluster-clock.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
@@ -31,8 +32,7 @@ export function openClock(
     isOnlyHost: () => cluster.id !== null && cluster.ring.memberIds.every(isHere),
     otherHosts() {
       const up = cluster.others.filter(({ id }) => !isHere(id) && peers.isUp(id))
-      const hosts = Map.groupBy(up, ({ host }) => host)
-      return [...hosts.values()].map((members) => members.map(({ id }) => id))
+      return splitBy(up, ({ host }) => host).map(idsOf)
     },
     askPeers: () => peers.alertAll()
   })

@@ -2,7 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import { peerBytesPerMsMin } from '../../core/limits.ts'
 import { deadlinesOf } from '../../core/time-limit.ts'
 import { HintDelivery } from '../../repair/hinted-handoff/hint-delivery.ts'
-import type { DeliveryOutcome, DeliveryVerdict } from '../../repair/hinted-handoff/send-window.ts'
+import type { DeliveryOutcome } from '../../repair/hinted-handoff/send-window.ts'
 import type { Budget } from '../../repair/pacing/budget.ts'
 import { RemoteHints } from '../../repair/tombstones/remote-hints.ts'
 import { handoverQuorum, isMetBy } from '../../ring/quorum.ts'
@@ -110,8 +110,7 @@ function classify(outcome: Outcome): DeliveryOutcome {
   if (outcome.kind === 'noResponse') return { verdict: 'backpressure', reason: outcome.reason }
   if (outcome.kind !== 'failure') return { verdict: 'refused', reason: 'unexpected' }
   const isBackpressure = ['overloaded', 'disk_full', 'epoch'].includes(outcome.code)
-  const verdict: DeliveryVerdict = isBackpressure ? 'backpressure' : 'refused'
-  return { verdict, reason: outcome.code }
+  return { verdict: isBackpressure ? 'backpressure' : 'refused', reason: outcome.code }
 }
 
 /**

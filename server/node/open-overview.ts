@@ -1,7 +1,7 @@
+import { idsOf } from '../../core/lists.ts'
 import { pastChangesOf } from '../../ring/membership/history.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
 import { spread } from '../peers/spread-records.ts'
-import type { AskPeer } from '../status/collect/status-exchange.ts'
 import { History } from '../status/history/history.ts'
 import { OverviewService, type OverviewSources } from '../status/overview-service.ts'
 import type { NodeParts } from './node.ts'
@@ -40,14 +40,14 @@ export function openOverview(node: NodeParts): OverviewService {
     shortage: node.requests.shortage(),
     pastChanges: pastChangesOf(cluster.metadata.layouts)
   })
-  const others = () => cluster.others.map(({ id }) => id)
-  const ask: AskPeer = async (id, request) => {
-    const outcome = await peers.ask(id, 'small', request, askTimeoutMs)
-    return outcome.kind === 'noResponse' ? null : outcome
-  }
+  const others = () => idsOf(cluster.others)
+
   return new OverviewService({
     ...node,
-    ask,
+    async ask(id, request) {
+      const outcome = await peers.ask(id, 'small', request, askTimeoutMs)
+      return outcome.kind === 'noResponse' ? null : outcome
+    },
     others,
     peers: () => others().filter((id) => peers.isUp(id)),
     timers: peers.polls,

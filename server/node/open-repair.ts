@@ -1,3 +1,4 @@
+import { idsOf } from '../../core/lists.ts'
 import { EntropyBudget } from '../../repair/entropy-budget.ts'
 import { BackgroundTasks } from '../../repair/schedule/background-tasks.ts'
 import type { RepairService } from '../../repair/schedule/repair-service.ts'
@@ -79,7 +80,7 @@ function openEntropy(core: NodeCore, handoff: HintedHandoff, service: RepairServ
   return new EntropyBudget({
     ...core,
     regionOf: core.cluster.regionOf,
-    peers: () => core.cluster.others.map(({ id }) => id),
+    peers: () => idsOf(core.cluster.others),
     hints: handoff.store,
     delivery: handoff.delivery,
     service

@@ -23,7 +23,7 @@ import { ReadRounds } from '../../storage/rows/read-rounds.ts'
 import { Store } from '../../storage/rows/store.ts'
 import type { StoreEvents } from '../../storage/rows/store-options.ts'
 import type { WriteKind } from '../../storage/versions/write-kind.ts'
-import { type MemoryBudget, memoryBudget } from '../config/memory-budget.ts'
+import { memoryBudget } from '../config/memory-budget.ts'
 import { processCount } from '../config/processes.ts'
 import { DiskWatch } from '../process/disk-watch.ts'
 import { checkFixedSettings } from './fixed-settings.ts'
@@ -65,7 +65,8 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
     filterBytes: budget.keyFilterBytes
   })
   const space = new SpaceCounters()
-  const throttle = createThrottle(ports, budget)
+  const memoryBytesMax = budget.writeBufferBytes + budget.flushOverlapBytes + budget.blockCacheBytes
+  const throttle = new WriteThrottle({ ...ports, disk: ports.database, memoryBytesMax })
   let opened: Store | null = null
   const disk = watchDisk(ports, () => opened?.pendingBytes ?? 0)
   const counts = new BucketCounts(trees)
@@ -115,6 +116,8 @@ export async function openNodeStorage(ports: StoragePorts, observers: Observers)
 /**
  * Loads the counts and the trees, and closes the store if that fails. Loading starts writes in the background. If the
  * caller closed the database under them, their failure would look like a broken disk and end the process.
+ *
+ * After a salvage, every partition is marked for repair first.
  */
 async function loadOrClose(
   ports: StoragePorts,
@@ -125,7 +128,21 @@ async function loadOrClose(
   try {
     await checkFixedSettings(store, ports.config)
     await counts.load(store)
-    return await openTreeKeeper(ports, store, trees, marks)
+    if (ports.isSalvaged) {
+      for (let partition = 0; partition < trees.partitions; partition++) marks.salvaged(partition)
+      store.deleteStrayValues(valuesOfRange(objectsRange))
+    }
+    // The check must exist before the trees are loaded, because it learns from them that rows may be lost.
+    const ready = (partition: number): Promise<void> => keeper.ready(partition)
+    const indexCheck = new IndexCheck({ store, trees, log: ports.log, ready })
+    const keeper = await TreeKeeper.open({
+      ...ports,
+      store,
+      trees,
+      checkTables: tableCheck(ports),
+      events: { onLeafMismatch: (partition) => marks.damaged(partition) }
+    })
+    return { keeper, indexCheck }
   } catch (thrown) {
     await store.close().catch(() => {})
     throw thrown
@@ -136,35 +153,6 @@ async function loadOrClose(
 function doubtDerivedRows([kind]: Buffer, counts: BucketCounts, indexCheck: IndexCheck): void {
   if (kind === indexPrefix) indexCheck.noteDamagedEntry()
   else if (kind === countsRange.from[0]) counts.doubtAll()
-}
-
-function createThrottle({ database, clock, timers }: StoragePorts, budget: MemoryBudget) {
-  const memoryBytesMax = budget.writeBufferBytes + budget.flushOverlapBytes + budget.blockCacheBytes
-  return new WriteThrottle({ disk: database, memoryBytesMax, clock, timers })
-}
-
-/** Restores the Merkle trees. After a salvage, every partition is marked for repair first. */
-async function openTreeKeeper(
-  ports: StoragePorts,
-  store: Store,
-  trees: MerkleTrees,
-  marks: PriorityMarks
-) {
-  if (ports.isSalvaged) {
-    for (let partition = 0; partition < trees.partitions; partition++) marks.salvaged(partition)
-    store.deleteStrayValues(valuesOfRange(objectsRange))
-  }
-  // The check must exist before the trees are loaded, because it learns from them that rows may be lost.
-  const ready = (partition: number): Promise<void> => keeper.ready(partition)
-  const indexCheck = new IndexCheck({ store, trees, log: ports.log, ready })
-  const keeper = await TreeKeeper.open({
-    ...ports,
-    store,
-    trees,
-    checkTables: tableCheck(ports),
-    events: { onLeafMismatch: (partition) => marks.damaged(partition) }
-  })
-  return { keeper, indexCheck }
 }
 
 /** A damaged table ends this run of the node, which then salvages its database. */

@@ -1,3 +1,4 @@
+import { idsOf } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
 import { hintsReport } from '../../repair/hinted-handoff/hints-report.ts'
 import { allPartitions } from '../../ring/ring.ts'
@@ -106,6 +107,11 @@ export class OwnStatus {
     const { cluster, peers, replica, repair } = node
     const { watermarks } = replica
     const partitions = allPartitions(node).filter(node.isReplica)
+    const {
+      behind = [],
+      unfilled = [],
+      damaged = []
+    } = Object.groupBy(partitions, (id) => replica.standings.standingOf(id))
     const background = backgroundReport(repair.service, repair.governor)
     const votes = repair.ballots.catchUps.report
     return {
@@ -114,16 +120,16 @@ export class OwnStatus {
       unreadiness: node.lifecycle.unreadiness,
       startedMs: this.#startedMs,
       epoch: cluster.ring.epoch,
-      down: cluster.others.map(({ id }) => id).filter((id) => !peers.isUp(id)),
+      down: idsOf(cluster.others).filter((id) => !peers.isUp(id)),
       diskRefusal: node.disk.refusal('value')?.message ?? '',
       refusals: peers.refusals.map(
         ({ address, detail }) =>
           `${node.id} and the node at ${address} refuse each other: ${detail}`
       ),
       strangers: peers.foreignRefusals,
-      behind: partitions.filter((id) => replica.standings.standingOf(id) === 'behind'),
-      unfilled: partitions.filter((id) => replica.standings.standingOf(id) === 'unfilled'),
-      unrepaired: partitions.filter((id) => replica.standings.standingOf(id) === 'damaged').length,
+      behind,
+      unfilled,
+      unrepaired: damaged.length,
       quarantined: replica.quarantine.count,
       isDamaged: this.#isDamaged,
       repairState: background.state,

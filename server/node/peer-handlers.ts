@@ -1,3 +1,4 @@
+import type { SourceRequest } from '../../backup/create/cluster-source.ts'
 import { noBytes } from '../../core/bytes.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
 import { traceDisk } from '../../core/trace.ts'
@@ -32,6 +33,8 @@ export function peerHandlersOf(
   service: Pick<PeerHandler, 'handle' | 'condition'>
 ): PeerHandlers {
   const replica = new ReplicaService({ ...node, ...node.replica })
+  const answerBackup = (request: SourceRequest, { nodeId }: RequestOrigin) =>
+    node.backup.leaves.answer(request, nodeId)
   const coordinators = () => {
     if (node.lifecycle.isReady) return node.requests
     throw new AnnealError('not_ready', 'this node is starting or stopping')
@@ -89,9 +92,9 @@ export function peerHandlersOf(
       if (!node.isReplica(partition)) throw new DecodeError('not a replica of the partition')
       return { kind: 'leavesCompared', equal: await compareLeaves(node, partition, digests) }
     },
-    sumLeaves: (request, { nodeId }) => node.backup.leaves.answer(request, nodeId),
-    readLeaves: (request, { nodeId }) => node.backup.leaves.answer(request, nodeId),
-    listHints: (request, { nodeId }) => node.backup.leaves.answer(request, nodeId)
+    sumLeaves: answerBackup,
+    readLeaves: answerBackup,
+    listHints: answerBackup
   }
 }
 
@@ -112,7 +115,7 @@ function watchHandlersOf({ watches: { subscriptions } }: Node) {
 function operatorHandlersOf(node: Node) {
   return {
     acceptLoss({ partitions, absent }, { nodeId }) {
-      if (node.cluster.isRemoved(nodeId)) throw removedError(nodeId)
+      checkNotRemoved(node, nodeId)
       node.cluster.standing.trust()
       node.repair.ballots.catchUps.acceptLoss(partitions, absent)
       return acknowledged
@@ -120,7 +123,7 @@ function operatorHandlersOf(node: Node) {
     askStatus: (request) => node.overview.answer(request),
     askLoad: (request) => node.overview.answer(request),
     act(request, { nodeId }) {
-      if (node.cluster.isRemoved(nodeId)) throw removedError(nodeId)
+      checkNotRemoved(node, nodeId)
       return answerAction(node, request)
     }
   } satisfies Partial<PeerHandlers>
@@ -176,6 +179,7 @@ export function callHandler<Kind extends PeerRequestKind>(
   return handlers[kind](request, origin)
 }
 
-export function removedError(id: string): AnnealError {
-  return new AnnealError('not_ready', `node ${id} was removed from the cluster`)
+export function checkNotRemoved({ cluster }: Node, id: string): void {
+  if (cluster.isRemoved(id))
+    throw new AnnealError('not_ready', `node ${id} was removed from the cluster`)
 }

@@ -8,7 +8,7 @@ import type { RequestOrigin } from '../peers/peer-acceptor.ts'
 import type { PeerHandler } from '../peers/peer-mesh.ts'
 import { notStored } from '../quorum/write/write-errors.ts'
 import type { Node } from './node.ts'
-import { callHandler, type PeerHandlers, peerHandlersOf, removedError } from './peer-handlers.ts'
+import { callHandler, checkNotRemoved, type PeerHandlers, peerHandlersOf } from './peer-handlers.ts'
 
 type Respond = (response: Response) => void
 
@@ -141,35 +141,31 @@ export class PeerService implements PeerHandler {
 
   #answer(request: Request, origin: RequestOrigin, respond: Respond): void {
     try {
-      this.#dispatch(request, origin, respond)
+      const { cluster } = this.#node
+      if (cluster.id === null && !servedWhileEmpty.has(request.kind)) {
+        throw new AnnealError('not_ready', `node ${this.#node.id} belongs to no cluster yet`)
+      }
+      const { epoch } = requestTable[request.kind]
+      if (epoch !== 'any') {
+        if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
+        checkNotRemoved(this.#node, origin.nodeId)
+      }
+      if ('bucket' in request) this.#checkGeneration(request.kind, request.bucket)
+      let response = callHandler(this.#handlers, request.kind, request, origin)
+      if ('bucket' in request && confirmations.has(request.kind))
+        response = this.#confirm(request.kind, request.bucket, response)
+      if (!(response instanceof Promise)) return respond(response)
+      const isFenced = epoch === 'throughout'
+      response.then(
+        (answer) =>
+          respond(
+            isFenced && origin.epoch !== cluster.ring.epoch ? this.#epochMismatch(origin) : answer
+          ),
+        (error: unknown) => respond(this.#failure(request, origin, error))
+      )
     } catch (thrown) {
       respond(this.#failure(request, origin, thrown))
     }
-  }
-
-  #dispatch(request: Request, origin: RequestOrigin, respond: Respond): void {
-    const { cluster } = this.#node
-    if (cluster.id === null && !servedWhileEmpty.has(request.kind)) {
-      throw new AnnealError('not_ready', `node ${this.#node.id} belongs to no cluster yet`)
-    }
-    const { epoch } = requestTable[request.kind]
-    if (epoch !== 'any') {
-      if (origin.epoch !== cluster.ring.epoch) return respond(this.#epochMismatch(origin))
-      if (cluster.isRemoved(origin.nodeId)) throw removedError(origin.nodeId)
-    }
-    if ('bucket' in request) this.#checkGeneration(request.kind, request.bucket)
-    let response = callHandler(this.#handlers, request.kind, request, origin)
-    if ('bucket' in request && confirmations.has(request.kind))
-      response = this.#confirm(request.kind, request.bucket, response)
-    if (!(response instanceof Promise)) return respond(response)
-    const isFenced = epoch === 'throughout'
-    response.then(
-      (answer) =>
-        respond(
-          isFenced && origin.epoch !== cluster.ring.epoch ? this.#epochMismatch(origin) : answer
-        ),
-      (error: unknown) => respond(this.#failure(request, origin, error))
-    )
   }
 
   #epochMismatch(origin: RequestOrigin): Response {

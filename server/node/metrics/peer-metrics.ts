@@ -8,6 +8,15 @@ export function peerMetrics({ cluster, peers, requests }: Node): MetricTable {
   // A joining node may have been started by mistake, and must not raise an alert.
   const members = () => cluster.others.filter(({ state }) => state !== 'joining')
   const { latency } = requests.reads.reader
+  // Samples with equal labels add up, so the peers of a region form one series.
+  const byRegion = () =>
+    [...peers.traffic.byPeer].map(([id, traffic]) => [cluster.regionOf(id), traffic] as const)
+  const byCause = (name: keyof RequestCounts) => () =>
+    byRegion().flatMap(([region, traffic]) =>
+      [...traffic.byCause].map(([cause, counts]) => [[cause, region], counts[name]] as const)
+    )
+  const sent = (name: 'messages' | 'bytes') => () =>
+    byRegion().map(([region, traffic]) => [region, traffic.sent[name]] as const)
   return {
     anneal_cluster_members: ['Members in the ring', () => cluster.ring.memberIds.length],
     anneal_peer_requests_in_flight: ['Unanswered requests to peers', () => peers.inFlight],
@@ -29,21 +38,7 @@ export function peerMetrics({ cluster, peers, requests }: Node): MetricTable {
       'Latency of recent reads from other replicas in this region',
       () => [50, 95, 99].map((p) => [String(p), latency.percentileMs(p / 100) / 1000]),
       'percentile'
-    ]
-  }
-}
-
-/** The metrics of the traffic to peers. Samples with equal labels add up, so the peers of a region form one series. */
-export function trafficMetrics({ cluster, peers }: Node): MetricTable {
-  const byRegion = () =>
-    [...peers.traffic.byPeer].map(([id, traffic]) => [cluster.regionOf(id), traffic] as const)
-  const byCause = (name: keyof RequestCounts) => () =>
-    byRegion().flatMap(([region, traffic]) =>
-      [...traffic.byCause].map(([cause, counts]) => [[cause, region], counts[name]] as const)
-    )
-  const sent = (name: 'messages' | 'bytes') => () =>
-    byRegion().map(([region, traffic]) => [region, traffic.sent[name]] as const)
-  return {
+    ],
     anneal_peer_requests_total: ['Requests to peers', byCause('requests'), 'cause', 'region'],
     anneal_peer_request_bytes_total: [
       'Bytes of requests to peers',

@@ -78,7 +78,7 @@ export function ledgerMetrics({ repair: { service }, clock }: Node): MetricTable
 
 export function governorMetrics({ repair: { service, governor } }: Node): MetricTable {
   const isIn = (state: string) => Number(backgroundReport(service, governor).state === state)
-  const seconds = (ms: number | null) => (ms === null ? null : ms / 1000)
+
   return {
     anneal_repair_pace: [
       '1 for the current state of background repair',
@@ -96,7 +96,7 @@ export function governorMetrics({ repair: { service, governor } }: Node): Metric
     ],
     anneal_foreground_latency_seconds: [
       'Latency of single-key requests in the last second; absent if there were too few',
-      () => [['99', seconds(governor.load.foregroundP99Ms)]],
+      () => [['99', governor.load.foregroundP99Ms && governor.load.foregroundP99Ms / 1000]],
       'percentile'
     ],
     anneal_event_loop_delay_seconds: [

@@ -1,10 +1,10 @@
-import type { DiskWatch } from '../../process/disk-watch.ts'
 import type { Node } from '../node.ts'
 import { storageReport } from '../storage-report.ts'
 import type { MetricTable } from './node-metrics.ts'
 
 export function storageMetrics(node: Node): MetricTable {
-  const { store, repair, disk, isSalvaged, clock } = node
+  const { store, repair, disk, throttle, isSalvaged, clock } = node
+  const figure = (name: keyof ReturnType<typeof storageReport>) => () => storageReport(node)[name]
   const scrubbed = repair.scrub.counters
   const salvagedSeconds = () =>
     isSalvaged ? Math.floor((clock.now() - node.lifecycle.uptimeMs) / 1000) : 0
@@ -18,15 +18,6 @@ export function storageMetrics(node: Node): MetricTable {
     anneal_scrub_damaged_leaves_total: ['Damaged leaves found by the scrub', () => scrubbed.leaves],
     anneal_scrub_progress_ratio: ['Progress of the current scrub', () => repair.scrub.progress],
     anneal_scrub_rounds_total: ['Completed scrubs of all rows', () => scrubbed.rounds],
-    ...compactionMetrics(node),
-    ...diskMetrics(disk)
-  }
-}
-
-function compactionMetrics(node: Node): MetricTable {
-  const { throttle } = node
-  const figure = (name: keyof ReturnType<typeof storageReport>) => () => storageReport(node)[name]
-  return {
     anneal_storage_live_bytes: ['Size of the current rows and values', figure('liveBytes')],
     anneal_storage_dead_bytes: ['Size of dead rows that may be on disk', figure('deadBytes')],
     anneal_storage_compaction_debt_bytes: [
@@ -44,12 +35,7 @@ function compactionMetrics(node: Node): MetricTable {
     anneal_storage_throttled_seconds_total: [
       'Time for which writes were held back for compactions',
       () => throttle.delayedMs / 1000
-    ]
-  }
-}
-
-function diskMetrics(disk: DiskWatch): MetricTable {
-  return {
+    ],
     anneal_disk_free_bytes: ['Free space on the data disk', () => disk.space?.freeBytes ?? NaN],
     anneal_disk_size_bytes: ['Size of the data disk', () => disk.space?.totalBytes ?? NaN],
     anneal_disk_free_min_bytes: [
