@@ -41,3 +41,8 @@ export function showIsoTime(time: string): string {
 export function showCount(number: number, word: string): string {
   return `${number} ${word}${number === 1 ? '' : 's'}`
 }
+
+/** Ends each text with a newline, and joins them. */
+export function joinLines(texts: readonly string[]): string {
+  return texts.map((text) => `${text}\n`).join('')
+}

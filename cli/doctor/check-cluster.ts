@@ -1,11 +1,12 @@
 import { type AnnealClient, AnnealClientError } from '../../client/index.ts'
+import { distinct } from '../../core/lists.ts'
 import { showSize } from '../../core/show-size.ts'
 import type { Finding } from '../../server/status/schemas.ts'
 import { showCount } from '../common/format.ts'
 import { showChangeProgress, showSteps } from '../node/wording.ts'
 import { fetchReport, isMember, type StatusReport } from '../status/report.ts'
 import { showRepairs, showReplicaHealth } from '../status/wording.ts'
-import { clusterCheck, type DoctorCheck, grade, machineCheck } from './check.ts'
+import { type DoctorCheck, doctorCheck, grade } from './check.ts'
 
 /** The name of each check, and what it says if nothing is wrong. */
 const checks: Record<Finding['kind'], [name: string, ok: (report: StatusReport) => string]> = {
@@ -56,15 +57,15 @@ export async function checkCluster(client: AnnealClient) {
     // No node answered. That gets the exit code of a failure, and not that of a degraded cluster.
     const advice =
       thrown.status === 401 ? 'set ANNEAL_TOKEN' : 'start a node, or name one with --node'
-    return { checks: [machineCheck('reachability', 'fail', thrown.message, advice)], report: null }
+    return { checks: [doctorCheck('reachability', 'fail', thrown.message, advice)], report: null }
   }
   const all = Object.entries(checks).map(([kind, [name, ok]]): DoctorCheck => {
     const found = report.findings.filter((each) => each.kind === kind)
     const has = (severity: Finding['severity']) => found.some((each) => each.severity === severity)
     const outcome = grade({ warn: has('warning'), fail: has('problem') })
     const text = found.map((each) => each.text).join('; ') || ok(report)
-    const advice = new Set(found.flatMap((each) => each.advice || []))
-    return clusterCheck(name, outcome, text, [...advice].join('; '))
+    const advice = distinct(found.flatMap((each) => each.advice || []))
+    return { ...doctorCheck(name, outcome, text, advice.join('; ')), isAboutCluster: true }
   })
   return { checks: all, report }
 }

@@ -6,7 +6,7 @@ import { showSize } from '../../core/show-size.ts'
 import { openFileLimit } from '../../server/process/open-file-limit.ts'
 import { type ReadAhead, readAheadOf } from '../../server/process/read-ahead.ts'
 import { freeSpace, openFilesAdvice, openFilesWanted } from '../../server/status/machine-limits.ts'
-import { type DoctorCheck, grade, machineCheck } from './check.ts'
+import { type DoctorCheck, doctorCheck, grade } from './check.ts'
 
 const openFilesNeeded = 1024
 const fsyncRounds = 20
@@ -38,13 +38,19 @@ export async function checkMachine(
 ): Promise<readonly DoctorCheck[]> {
   const advice = `${directory} must exist and be writable; choose another directory with --data`
   const failed = (name: string) => (thrown: unknown) =>
-    machineCheck(name, 'fail', messageOf(thrown), advice)
-  return [
+    doctorCheck(name, 'fail', messageOf(thrown), advice)
+  const checks = [
     nodeVersion(),
     openFiles(),
     await freeDisk(directory, probes).catch(failed('free disk')),
-    await fsyncLatency(directory, probes).catch(failed('fsync')),
-    ...readAhead(await probes.readAhead(directory))
+    await fsyncLatency(directory, probes).catch(failed('fsync'))
+  ]
+  const ahead = await probes.readAhead(directory)
+  if (ahead === null) return checks
+  const finding = `${ahead.kibibytes} KiB on ${ahead.device}`
+  return [
+    ...checks,
+    doctorCheck('read-ahead', ahead.isLarge ? 'warn' : 'ok', finding, ahead.advice)
   ]
 }
 
@@ -52,17 +58,17 @@ function nodeVersion(): DoctorCheck {
   const major = Number.parseInt(process.versions.node, 10)
   const outcome = major >= 24 ? 'ok' : 'warn'
   const advice = 'Anneal is tested with Node.js 24; upgrade when you can'
-  return machineCheck('Node.js', outcome, process.version, advice)
+  return doctorCheck('Node.js', outcome, process.version, advice)
 }
 
 function openFiles(): DoctorCheck {
   const limit = openFileLimit()
   if (limit === null) {
-    return machineCheck('open files', 'warn', 'the limit is unknown', 'check `ulimit -n`')
+    return doctorCheck('open files', 'warn', 'the limit is unknown', 'check `ulimit -n`')
   }
   const outcome = grade({ warn: limit < openFilesWanted, fail: limit < openFilesNeeded })
   const finding = `up to ${limit === Number.POSITIVE_INFINITY ? 'any number' : limit}`
-  return machineCheck('open files', outcome, finding, openFilesAdvice)
+  return doctorCheck('open files', outcome, finding, openFilesAdvice)
 }
 
 async function freeDisk(directory: string, { space }: MachineProbes): Promise<DoctorCheck> {
@@ -70,15 +76,7 @@ async function freeDisk(directory: string, { space }: MachineProbes): Promise<Do
   const { isLow, needed, shown } = freeSpace(free, size)
   const outcome = grade({ warn: isLow, fail: free < needed })
   const advice = `a node refuses values below ${showSize(needed)}; free space or move the data`
-  return machineCheck('free disk', outcome, `${shown} in ${directory}`, advice)
-}
-
-function readAhead(found: ReadAhead | null): readonly DoctorCheck[] {
-  if (found === null) return []
-  const { device, kibibytes, isLarge, advice } = found
-  return [
-    machineCheck('read-ahead', isLarge ? 'warn' : 'ok', `${kibibytes} KiB on ${device}`, advice)
-  ]
+  return doctorCheck('free disk', outcome, `${shown} in ${directory}`, advice)
 }
 
 async function fsyncLatency(
@@ -105,5 +103,5 @@ async function fsyncLatency(
   const finding = `median ${median.toFixed(2)} ms, worst of ${fsyncRounds} ${worst.toFixed(2)} ms`
   const advice =
     'every durable write waits for this; use a disk with power-loss protection, or accept durability: os'
-  return machineCheck('fsync', grade({ warn: median > 10, fail: median > 100 }), finding, advice)
+  return doctorCheck('fsync', grade({ warn: median > 10, fail: median > 100 }), finding, advice)
 }

@@ -12,22 +12,14 @@ export interface DoctorCheck {
   readonly isAboutCluster: boolean
 }
 
-export function clusterCheck(
+/** Builds the result of a check. It concerns this machine unless the caller sets `isAboutCluster`. */
+export function doctorCheck(
   name: string,
   outcome: CheckOutcome,
   finding: string,
   advice = ''
 ): DoctorCheck {
-  return { name, outcome, finding, advice: outcome === 'ok' ? '' : advice, isAboutCluster: true }
-}
-
-export function machineCheck(
-  name: string,
-  outcome: CheckOutcome,
-  finding: string,
-  advice = ''
-): DoctorCheck {
-  return { ...clusterCheck(name, outcome, finding, advice), isAboutCluster: false }
+  return { name, outcome, finding, advice: outcome === 'ok' ? '' : advice, isAboutCluster: false }
 }
 
 /** Returns 1 for a failure on this machine, otherwise 3 for a failure in the cluster. Warnings do not count. */

@@ -2,11 +2,11 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { ChangeRequest, MembershipStatus } from '../../client/index.ts'
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, failedExit, hasCode } from '../common/exit.ts'
-import { printable } from '../common/format.ts'
+import { joinLines, printable } from '../common/format.ts'
 import { countMembers } from '../common/hosts.ts'
 import { painter } from '../common/terminal.ts'
 import { warningsError } from './commit.ts'
-import { isCancelledSince, isCommitted, isFinished } from './goal.ts'
+import { isCommitted, isFinished } from './goal.ts'
 import { planSummary } from './plan.ts'
 import { isTransientError, readMembership, watchMembership } from './watch-membership.ts'
 import { nodeCommand, showWarnings } from './wording.ts'
@@ -37,7 +37,11 @@ export async function changeNow(invocation: ChangeCommand, request: ChangeReques
       (now) => !isCommitted(request, now) || isFinished(request, now)
     )
     if (isCommitted(request, membership)) break
-    if (isCancelledSince(first.layout, membership)) {
+    const isCancelled = membership.history.some(
+      ({ layout, changes }) =>
+        layout > first.layout && changes.some(({ action }) => action === 'cancel')
+    )
+    if (isCancelled) {
       throw failedExit('the change was cancelled')
     }
     if (attempt === attemptsMax) {
@@ -107,5 +111,5 @@ function outcome(
   const lines = leave.map((id) =>
     isFinished({ leave: [id] }, first) ? `${id} is not a member` : `${id} has left; you can stop it`
   )
-  return lines.map((line) => `${printable(line)}\n`).join('')
+  return joinLines(lines.map(printable))
 }

@@ -51,10 +51,3 @@ export function isFinished({ leave }: ChangeRequest, membership: MembershipStatu
   const ids = leave.flatMap((name) => hosts.idsOf(name))
   return !membership.members.some(({ id, waiting }) => !waiting && ids.includes(id))
 }
-
-/** Whether a cancel was committed after this layout. */
-export function isCancelledSince(layout: number, { history }: MembershipStatus): boolean {
-  return history.some(
-    (past) => past.layout > layout && past.changes.some(({ action }) => action === 'cancel')
-  )
-}

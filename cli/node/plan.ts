@@ -3,7 +3,7 @@ import { showSize } from '../../core/show-size.ts'
 import { sumOf } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
-import { printable, showCount, showDuration, table } from '../common/format.ts'
+import { joinLines, printable, showCount, showDuration, table } from '../common/format.ts'
 import { type HostLine, linesByHost, shortListMax } from '../common/hosts.ts'
 import type { Paint } from '../common/terminal.ts'
 import { nodeCommand, showSteps, showWarnings } from './wording.ts'
@@ -39,8 +39,8 @@ export function planSummary({
   const totals = moves.length === 0 ? 'no rows move' : `${copies}: ${data} move in about ${time}`
   const dead = new HostNames(nodes)
     .shorten(removed)
-    .map((id) => `${printable(id)} counts as dead: it hands nothing over and can never return\n`)
-  return `plan: ${showSteps(changes)}\n${totals}\n${dead.join('')}`
+    .map((id) => `${printable(id)} counts as dead: it hands nothing over and can never return`)
+  return joinLines([`plan: ${showSteps(changes)}`, totals, ...dead])
 }
 
 function formatPlan(plan: ChangePlan, options: Invocation['options'], paint: Paint): string {

@@ -65,16 +65,10 @@ const helps = {
   }
 } satisfies Record<string, CommandHelp>
 
-const forceHelps: Readonly<Record<string, string>> = {
-  remove: 'even if data may be lost',
-  set: 'with --now; with --peer, separate a copy from its cluster'
-}
-
 /** Adds the commands that stage a step: `join`, `leave`, `remove`, `replace`, `set` and `replicas`. */
 export function registerStaging(node: CliCommand): void {
   const add = (name: keyof typeof helps) => addCommand(node, name, helps[name])
-  const stages = (command: CliCommand, toRequest: ToRequest) => {
-    const force = forceHelps[command.name()] ?? 'with --now'
+  const stages = (command: CliCommand, toRequest: ToRequest, force = 'with --now') => {
     command
       .option('--now', 'commit all staged steps and wait for the end of the change')
       .option('--force', `accept the warnings of the plan, ${force}`)
@@ -84,10 +78,11 @@ export function registerStaging(node: CliCommand): void {
   }
   stages(add('join').argument('<id...>', 'nodes or hosts that wait to join'), (join) => ({ join }))
   stages(add('leave').argument('<id...>', 'running members or hosts'), (leave) => ({ leave }))
-  stages(add('remove').argument('<id...>', 'dead members or hosts'), (remove, { force }) => ({
-    remove,
-    force
-  }))
+  stages(
+    add('remove').argument('<id...>', 'dead members or hosts'),
+    (remove, { force }) => ({ remove, force }),
+    'even if data may be lost'
+  )
   const replace = add('replace')
     .argument('<old>', 'a member or host, running or dead')
     .argument('<new>', 'a node or host that waits to join')
@@ -101,7 +96,7 @@ export function registerStaging(node: CliCommand): void {
       '--peer <address>',
       'its new peer address, as host:port; for a host, that of its first process'
     )
-  stages(set, setRequest)
+  stages(set, setRequest, 'with --now; with --peer, separate a copy from its cluster')
   const replicas = add('replicas').argument(
     '<count>',
     'copies of each key; with regions, in each region, or as REGION=COUNT,...',

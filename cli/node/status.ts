@@ -1,8 +1,16 @@
 import type { MembershipStatus, PastChange, RingMember } from '../../client/index.ts'
+import { idsOf } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
-import { printable, showCount, showDuration, showIsoTime, table } from '../common/format.ts'
+import {
+  joinLines,
+  printable,
+  showCount,
+  showDuration,
+  showIsoTime,
+  table
+} from '../common/format.ts'
 import { countMembers, hostColumns, linesByHost } from '../common/hosts.ts'
 import type { Paint } from '../common/terminal.ts'
 import { watchMembership } from './watch-membership.ts'
@@ -36,23 +44,18 @@ function formatMembership(
   const phase = change === null ? paint('good', printable(state)) : paint('warning', change.phase)
   const size = countMembers(members.filter(({ waiting }) => !waiting))
   const sections = [
-    [`layout ${layout}: ${phase}, ${size}, ${showCount(replicas, 'replica')} of each key\n`],
-    [memberTable(members, paint)],
-    change === null
-      ? []
-      : [
-          `change: ${showSteps(change.changes)}`,
-          showChangeProgress(change),
-          ...showWaits(change),
-          ''
-        ],
+    `layout ${layout}: ${phase}, ${size}, ${showCount(replicas, 'replica')} of each key\n`,
+    memberTable(members, paint),
+    change &&
+      joinLines([
+        `change: ${showSteps(change.changes)}`,
+        showChangeProgress(change),
+        ...showWaits(change)
+      ]),
     nextSteps(membership, options),
-    history.length === 0 ? [] : [historyTable(history)]
+    history.length > 0 && historyTable(history)
   ]
-  return sections
-    .filter((lines) => lines.length > 0)
-    .map((lines) => lines.join('\n'))
-    .join('\n')
+  return sections.filter(Boolean).join('\n')
 }
 
 function memberTable(members: readonly RingMember[], paint: Paint): string {
@@ -69,7 +72,7 @@ function memberTable(members: readonly RingMember[], paint: Paint): string {
       ...cells(line),
       printable(stateOf(line.model)),
       up ? paint('good', 'up') : paint('bad', 'down'),
-      printable([region, zone].filter((part) => part !== '').join('/') || '-'),
+      printable([region, zone].filter(Boolean).join('/') || '-'),
       `${weight}`,
       `${(sumOf(line.nodes, ({ share }) => share) * 100).toFixed(1)}%`
     ]
@@ -77,33 +80,30 @@ function memberTable(members: readonly RingMember[], paint: Paint): string {
   return table([...head, 'state', 'seen', 'zone', 'weight', 'share'], rows)
 }
 
-function nextSteps(
-  { members, staged }: MembershipStatus,
-  options: Invocation['options']
-): string[] {
+function nextSteps({ members, staged }: MembershipStatus, options: Invocation['options']): string {
   if (members.every(({ waiting }) => waiting)) {
-    return ['These nodes belong to no cluster; `anneal status` shows what they wait for.', '']
+    return 'These nodes belong to no cluster; `anneal status` shows what they wait for.\n'
   }
   const hosts = new HostNames(members)
   const named = new Set(
     staged.flatMap(({ node = '', by = '' }) => [node, by].flatMap((name) => hosts.idsOf(name)))
   )
-  const ids = members
-    .filter(({ id, waiting, up }) => waiting && up && !named.has(id))
-    .map(({ id }) => id)
+  const ids = idsOf(members.filter(({ id, waiting, up }) => waiting && up && !named.has(id)))
   const lines = []
   if (ids.length > 0)
     lines.push(`to join: ${nodeCommand(`join ${hosts.shorten(ids).join(' ')}`, options)}`)
   if (staged.length > 0) {
     lines.push(`staged: ${showSteps(staged)}`, `next: ${nodeCommand('plan', options)}`)
   }
-  return lines.length === 0 ? [] : [...lines, '']
+  return joinLines(lines)
 }
 
 function historyTable(history: readonly PastChange[]): string {
   const lines = history.map(({ layout, changes, started, finished, rowsMoved, outcome }) => {
-    const tookMs = finished === null ? null : Date.parse(finished) - Date.parse(started)
-    const took = tookMs === null ? '-' : showDuration(Math.max(0, tookMs) / 1000)
+    const took =
+      finished === null
+        ? '-'
+        : showDuration(Math.max(0, Date.parse(finished) - Date.parse(started)) / 1000)
     const rows = finished === null ? '-' : `${rowsMoved}`
     const start = showIsoTime(started)
     return [`${layout}`, start, took, rows, outcome, showSteps(changes)].map(printable)

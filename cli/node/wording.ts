@@ -3,7 +3,7 @@ import { formatChangeSteps } from '../../core/change-steps.ts'
 import { showSize } from '../../core/show-size.ts'
 import { sumOf } from '../../core/sum.ts'
 import type { Invocation } from '../common/command.ts'
-import { printable, showCount, showDuration } from '../common/format.ts'
+import { joinLines, printable, showCount, showDuration } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 
 /** Formats steps as "join n4, leave n2". */
@@ -18,7 +18,7 @@ export function nodeCommand(words: string, options: Invocation['options']): stri
 }
 
 export function showWarnings(warnings: readonly string[], paint: Paint): string {
-  return warnings.map((text) => `${paint('warning', `warning: ${printable(text)}`)}\n`).join('')
+  return joinLines(warnings.map((text) => paint('warning', `warning: ${printable(text)}`)))
 }
 
 /** Formats the progress of a change. The most useful figures come first, because a narrow terminal cuts off the end. */

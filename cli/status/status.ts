@@ -3,7 +3,7 @@ import { sleep } from '../../client/sleep.ts'
 import { asSentence } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, usageExit } from '../common/exit.ts'
-import { printable } from '../common/format.ts'
+import { joinLines, printable } from '../common/format.ts'
 import { countMembers, shortListMax } from '../common/hosts.ts'
 import { isStyled, onStopSignal, type Paint, painter } from '../common/terminal.ts'
 import { fetchReport, isMember, type StatusReport } from './report.ts'
@@ -111,19 +111,15 @@ function formatStatus(report: StatusReport, paint: Paint, options: StatusOptions
   const notable = new Set(members.filter(needsAttention).map(({ host }) => host))
   const listed = members.filter(({ host }) => isShort || notable.has(host))
   const sections = [
-    lines(heading),
+    joinLines(heading),
     groupTable(report),
     listed.length > 0 && memberTable(listed, versions.size > 1, paint),
     isShort
       ? storageTable(members)
       : `${members.length - listed.length} members are ready and not listed; --all lists them\n`,
     hotKeyTable(report.hotKeys),
-    lines([...activityLines(report), ...findings]),
+    joinLines([...activityLines(report), ...findings]),
     historyTable(options.history ? history : history.slice(0, historyShown), paint)
   ]
   return sections.filter(Boolean).join('\n')
-}
-
-function lines(texts: readonly string[]): string {
-  return texts.map((text) => `${text}\n`).join('')
 }
