@@ -1,4 +1,4 @@
-import type { ClusterSnapshot, NodeJson } from '../../api-types.ts'
+import type { ClusterSnapshot } from '../../api-types.ts'
 import { Card, ScrollCard } from '../components/card.tsx'
 import { Facts } from '../components/facts.tsx'
 import { HistoryCard } from '../components/history-card.tsx'
@@ -6,7 +6,7 @@ import { Mark } from '../components/mark.tsx'
 import { hostAndProcessGroups, type NodeGroup } from '../host-groups.ts'
 import { LoadCard, type LoadRange } from '../load/load-card.tsx'
 import { HostState, MemberTable } from './member-table.tsx'
-import { type NodeFigure, nodeCards } from './node-figures.ts'
+import { nodeCards } from './node-figures.ts'
 
 /** The page of a node, or of a host with all its processes. */
 export function NodeView(props: { snapshot: ClusterSnapshot; name: string; range: LoadRange }) {
@@ -33,6 +33,19 @@ function NodeDetails(props: { snapshot: ClusterSnapshot; group: NodeGroup; range
   const { snapshot, group, range } = props
   const { name, nodes } = group
   const hasAnswered = nodes.some(({ uptimeSeconds }) => uptimeSeconds !== null)
+  const cards = Object.entries(nodeCards).map(([heading, figures]) => {
+    const known = Object.entries(figures).flatMap(([label, figure]) => {
+      const value = figure(nodes)
+      return value === null ? [] : [[label, value] as const]
+    })
+    return (
+      known.length > 0 && (
+        <Card key={heading} heading={heading}>
+          <Facts values={Object.fromEntries(known)} />
+        </Card>
+      )
+    )
+  })
   return (
     <div id="node-details" class="view">
       <div id="node-load" hidden={!hasAnswered}>
@@ -45,9 +58,7 @@ function NodeDetails(props: { snapshot: ClusterSnapshot; group: NodeGroup; range
         />
       </div>
       <div id="node-facts" class="columns">
-        {Object.entries(nodeCards).map(([heading, figures]) => (
-          <FigureCard key={heading} heading={heading} figures={figures} nodes={nodes} />
-        ))}
+        {cards}
       </div>
       {nodes.length > 1 && (
         <ScrollCard id="processes" kind="tall" heading="Processes">
@@ -61,23 +72,5 @@ function NodeDetails(props: { snapshot: ClusterSnapshot; group: NodeGroup; range
         emptyText={`${name} has not reported a repair, backup or alarm.`}
       />
     </div>
-  )
-}
-
-/** Shows the figures that are known, or nothing if none is. */
-function FigureCard(props: {
-  heading: string
-  figures: Record<string, NodeFigure>
-  nodes: NodeJson[]
-}) {
-  const known = Object.entries(props.figures).flatMap(([label, figure]) => {
-    const value = figure(props.nodes)
-    return value === null ? [] : [[label, value] as const]
-  })
-  if (known.length === 0) return null
-  return (
-    <Card heading={props.heading}>
-      <Facts values={Object.fromEntries(known)} />
-    </Card>
   )
 }

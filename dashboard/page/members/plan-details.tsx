@@ -73,47 +73,45 @@ function FoldedTable(props: { label: string; head: string[]; children: Component
 }
 
 function HostTable({ hosts }: { hosts: PlannedHost[] }) {
+  // This number of partitions fills a bar.
   const most = Math.max(
     1,
     ...hosts.flatMap((host) => [sum(host, 'partitionsBefore'), sum(host, 'partitionsAfter')])
   )
   const subject = hosts.some(({ nodes }) => nodes.length > 1) ? 'Host' : 'Node'
+  const rows = hosts.map((host, i) => {
+    const colour = colourAt(i)
+    const before = sum(host, 'partitionsBefore')
+    const after = sum(host, 'partitionsAfter')
+    const { zone = '', freeBytes = null } = host.nodes[0] ?? {}
+    return (
+      <TableRow
+        cells={[
+          <p>
+            <span class="node-name">
+              <span class={`swatch ${colour}`} />
+              {host.name}
+            </span>
+            <small>{zone && `zone ${zone}`}</small>
+          </p>,
+          <p>
+            {before} → {after}
+            <svg class="bars" viewBox="0 0 100 16" aria-hidden="true">
+              <rect y={0} width={(before / most) * 100} height={7} class={`band ${colour} pale`} />
+              <rect y={9} width={(after / most) * 100} height={7} class={`band ${colour}`} />
+            </svg>
+          </p>,
+          <MovedAmount rows={sum(host, 'rowsIn')} bytes={sum(host, 'bytesIn')} />,
+          <MovedAmount rows={sum(host, 'rowsOut')} bytes={sum(host, 'bytesOut')} />,
+          freeBytes === null ? <Note>unknown</Note> : showSize(freeBytes)
+        ]}
+      />
+    )
+  })
   return (
     <DataTable head={[subject, 'Partitions', 'Receives', 'Gives up', 'Free disk']}>
-      {hosts.map((host, i) => (
-        <HostRow host={host} colour={colourAt(i)} most={most} />
-      ))}
+      {rows}
     </DataTable>
-  )
-}
-
-/** `most` is the number of partitions that fills a bar. */
-function HostRow({ host, colour, most }: { host: PlannedHost; colour: string; most: number }) {
-  const before = sum(host, 'partitionsBefore')
-  const after = sum(host, 'partitionsAfter')
-  const { zone = '', freeBytes = null } = host.nodes[0] ?? {}
-  return (
-    <TableRow
-      cells={[
-        <p>
-          <span class="node-name">
-            <span class={`swatch ${colour}`} />
-            {host.name}
-          </span>
-          <small>{zone && `zone ${zone}`}</small>
-        </p>,
-        <p>
-          {before} → {after}
-          <svg class="bars" viewBox="0 0 100 16" aria-hidden="true">
-            <rect y={0} width={(before / most) * 100} height={7} class={`band ${colour} pale`} />
-            <rect y={9} width={(after / most) * 100} height={7} class={`band ${colour}`} />
-          </svg>
-        </p>,
-        <MovedAmount rows={sum(host, 'rowsIn')} bytes={sum(host, 'bytesIn')} />,
-        <MovedAmount rows={sum(host, 'rowsOut')} bytes={sum(host, 'bytesOut')} />,
-        freeBytes === null ? <Note>unknown</Note> : showSize(freeBytes)
-      ]}
-    />
   )
 }
 

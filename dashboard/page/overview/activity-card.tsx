@@ -8,7 +8,7 @@ import { ConfirmButton } from '../components/confirm-button.tsx'
 import type { ActionToConfirm } from '../components/dialogs.tsx'
 import { Note, WithCode } from '../components/text.tsx'
 import { ageText, commaList, countText, durationText } from '../format.ts'
-import { CancelRepairsButton } from './repair-buttons.tsx'
+import { cancelRepairs } from './repair-buttons.tsx'
 
 const phases = {
   filling: 'The new replicas copy their rows. The old replicas serve all requests.',
@@ -38,7 +38,11 @@ export function ActivityCard({ summary, nowMs }: { summary: SummaryJson; nowMs: 
     change !== null && change.phase !== 'handover' && change.changes[0]?.action !== 'cancel'
   const buttons = (
     <div class="actions" data-needs="admin">
-      {repairs.some(({ id }) => id !== null) && <CancelRepairsButton />}
+      {repairs.some(({ id }) => id !== null) && (
+        <ConfirmButton id="cancel-repair" confirmation={cancelRepairs}>
+          Cancel the repairs…
+        </ConfirmButton>
+      )}
       {canCancelChange && (
         <ConfirmButton id="cancel-change" confirmation={cancelChange}>
           Cancel the change…

@@ -23,7 +23,7 @@ const start: ActionToConfirm = {
       : runOnMembers('POST', `repair?mode=${fields.get('mode')}`, 'The repair has started')
 }
 
-const cancel: ActionToConfirm = {
+export const cancelRepairs: ActionToConfirm = {
   title: 'Cancel the repairs?',
   text: 'Every member stops its requested repairs. The rows that they have shipped stay, and background repair continues.',
   action: 'Cancel the repairs',
@@ -59,14 +59,6 @@ export function RepairButtons({ nodes }: { nodes: readonly NodeJson[] }) {
         Resume repair…
       </ConfirmButton>
     </div>
-  )
-}
-
-export function CancelRepairsButton() {
-  return (
-    <ConfirmButton id="cancel-repair" confirmation={cancel}>
-      Cancel the repairs…
-    </ConfirmButton>
   )
 }
 
