@@ -1,4 +1,5 @@
 import { DecodeError } from './errors.ts'
+import { sumOf } from './sum.ts'
 
 /** Compares byte strings in the order in which the database sorts its keys. */
 export function compareBytes(a: Uint8Array, b: Uint8Array): number {
@@ -10,7 +11,7 @@ export function equalBytes(a: Uint8Array, b: Uint8Array): boolean {
 }
 
 export function totalLength(parts: readonly { readonly length: number }[]): number {
-  return parts.reduce((sum, { length }) => sum + length, 0)
+  return sumOf(parts, ({ length }) => length)
 }
 
 /** Copies long-lived bytes out of Node's buffer pool, where they would pin a whole slab. */

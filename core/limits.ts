@@ -2,8 +2,9 @@ import { assert } from './assert.ts'
 
 /** Limits of the formats and the protocol. Configurable limits are in server/config. */
 
-const kibi = 1024
-const mebi = 1024 * kibi
+export const kibi = 1024
+export const mebi = 1024 * kibi
+export const gibi = 1024 * mebi
 
 /** The largest value that is stored in the row of its key. A larger one is a "large value" and has a row of its own. */
 export const inlineValueBytesMax = 4 * kibi

@@ -8,7 +8,7 @@ export interface Address {
 }
 
 const pattern = /^(?:\[([^\]]+)\]|([^\s\p{Cc}:/[\]@?#]+)):(\d{1,5})$/u
-const portMax = 65535
+export const portMax = 65535
 
 /** Parses `host:port` or `[ipv6]:port`. Errors: `bad_parameter`. */
 export function parseAddress(address: string): Address {

@@ -7,6 +7,9 @@ export interface ConfigProblem {
   readonly message: string
 }
 
+/** Settings that are valid alone but not together. */
+export type Contradiction = [setting: string, problem: string, advice: string]
+
 /** Reports all problems of a configuration at once. */
 export class ConfigError extends Error {
   readonly problems: readonly ConfigProblem[]

@@ -1,4 +1,5 @@
 import { totalmem } from 'node:os'
+import { gibi, mebi } from '../../core/limits.ts'
 import type { Config } from './schema.ts'
 
 /** The shares of `storage.memory`, in bytes. docs/internals/storage.md explains them. */
@@ -24,9 +25,6 @@ export interface MemoryBudget {
   /** The index and filter blocks of open tables. */
   readonly tableIndexBytes: number
 }
-
-const mebi = 1024 * 1024
-const gibi = 1024 * mebi
 
 /** The program, its threads, the least young heap, the Merkle trees, and memory that malloc has not returned. */
 const fixedBytes = 160 * mebi

@@ -13,11 +13,10 @@ export function inFlightBytesOf({ limits, storage }: Pick<Config, 'limits' | 'st
 }
 
 /** The most bytes that the siblings of one key may have together. A key always has room for a few of the largest values. */
-export function objectBytesOf(limits: {
-  readonly maxValueBytes: number
-  readonly maxInFlightBytes: number | null
-}): number {
-  const { maxValueBytes, maxInFlightBytes } = limits
+export function objectBytesOf({
+  maxValueBytes,
+  maxInFlightBytes
+}: Pick<Config['limits'], 'maxValueBytes' | 'maxInFlightBytes'>): number {
   const wanted = maxInFlightBytes === null ? objectBytesDefault : Math.floor(maxInFlightBytes / 2)
   return Math.max(largestValuesPerObject * maxValueBytes, Math.min(objectBytesMax, wanted))
 }

@@ -2,14 +2,15 @@
 
 import { availableParallelism, hostname } from 'node:os'
 import { join } from 'node:path'
-import { formatAddress, parseAddress } from './address.ts'
+import { formatAddress, parseAddress, portMax } from './address.ts'
 import { formatByteSize } from './byte-size.ts'
+import type { Contradiction } from './config-error.ts'
 import { memoryBudget } from './memory-budget.ts'
 import { type Config, memoryBytesMin, processesMax } from './schema.ts'
 
 /** The ports of a host's processes are this far apart, so that 8801, 8802 and 8803 can each have several processes. */
 const portStep = 10
-const portMax = 65_535
+
 const idLengthMax = 64
 /** `auto` starts no more processes than can have this much of the memory budget each. */
 const autoMemoryBytes = 2 * memoryBytesMin
@@ -99,13 +100,11 @@ function isWildcard(host: string): boolean {
   return host === '0.0.0.0' || host === '::'
 }
 
-type Problem = [setting: string, problem: string, advice: string]
-
 /** Finds the settings that do not allow the processes 1 to `last`. */
-export function processProblems(config: Config, last = processCount(config)): Problem[] {
+export function processProblems(config: Config, last = processCount(config)): Contradiction[] {
   if (last === 1) return []
   const { node, storage } = config
-  const problems: Problem[] = []
+  const problems: Contradiction[] = []
   if (!canSharePorts) {
     const problem = `${last} processes cannot share a port on ${process.platform}`
     problems.push(['node.processes', problem, 'use one process, or Linux'])
@@ -123,7 +122,7 @@ export function processProblems(config: Config, last = processCount(config)): Pr
   return [...problems, ...(tooHigh.length > 0 ? tooHigh : portCollision(config, last))]
 }
 
-function portsTooHigh({ node }: Config, last: number): Problem[] {
+function portsTooHigh({ node }: Config, last: number): Contradiction[] {
   const steps = { http: last, advertiseHttp: last, peer: last - 1, advertisePeer: last - 1 }
   return (['http', 'advertiseHttp', 'peer', 'advertisePeer'] as const).flatMap((name) => {
     const address = node[name]
@@ -134,7 +133,7 @@ function portsTooHigh({ node }: Config, last: number): Problem[] {
 }
 
 /** Finds the first two listeners that would have the same address. */
-function portCollision(config: Config, last: number): Problem[] {
+function portCollision(config: Config, last: number): Contradiction[] {
   const listeners: [purpose: string, address: string | null][] = [
     ['node.http', config.node.http],
     ['redis.listen', config.redis.listen]

@@ -1,6 +1,9 @@
 import {
+  gibi,
   keyBytesCeiling,
+  kibi,
   lingerMsMax,
+  mebi,
   membersMax,
   siblingsCeiling,
   valueBytesCeiling
@@ -34,9 +37,6 @@ import {
   timeOfDay
 } from './setting-kinds.ts'
 
-const kibi = 1024
-const mebi = 1024 * kibi
-const gibi = 1024 * mebi
 const tebi = 1024 * gibi
 const hourMs = 3_600_000
 const yearMs = 365 * 24 * hourMs
@@ -143,7 +143,10 @@ export const configSchema = {
       3,
       'Replicas of each key when the cluster is founded. `anneal node replicas` changes them later.'
     ),
-    regions: optional(replicasByRegion, 'Replicas in each region of a new cluster, instead of `n`. Later, `anneal node replicas` changes them.'),
+    regions: optional(
+      replicasByRegion,
+      'Replicas in each region of a new cluster, instead of `n`. Later, `anneal node replicas` changes them.'
+    ),
     r: setting(quorum, 'quorum', 'Replicas that must answer a read. `quorum` is a majority.'),
     w: setting(quorum, 'quorum', 'Replicas that must store a write. `quorum` is a majority.'),
     sloppy: setting(flag, true, 'Use fallbacks for unreachable replicas.'),

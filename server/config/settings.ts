@@ -1,4 +1,5 @@
 import { Check } from 'typebox/schema'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { parseByteSize } from './byte-size.ts'
 import { configSchema } from './schema.ts'
 import { isDefinition, type SettingDefinition, type SettingTree } from './setting-kinds.ts'
@@ -10,18 +11,18 @@ export interface Setting extends SettingDefinition {
   readonly variables: readonly string[]
 }
 
-const shortVariables = new Map([
-  ['node.id', 'ANNEAL_ID'],
-  ['node.data', 'ANNEAL_DATA'],
-  ['node.http', 'ANNEAL_HTTP'],
-  ['node.peer', 'ANNEAL_PEER'],
-  ['node.zone', 'ANNEAL_ZONE'],
-  ['node.region', 'ANNEAL_REGION'],
-  ['node.processes', 'ANNEAL_PROCESSES'],
-  ['cluster.name', 'ANNEAL_CLUSTER_NAME'],
-  ['cluster.secret', 'ANNEAL_CLUSTER_SECRET'],
-  ['cluster.previousSecret', 'ANNEAL_CLUSTER_PREVIOUS_SECRET']
-])
+const shortVariables: Readonly<Record<string, string>> = {
+  'node.id': 'ANNEAL_ID',
+  'node.data': 'ANNEAL_DATA',
+  'node.http': 'ANNEAL_HTTP',
+  'node.peer': 'ANNEAL_PEER',
+  'node.zone': 'ANNEAL_ZONE',
+  'node.region': 'ANNEAL_REGION',
+  'node.processes': 'ANNEAL_PROCESSES',
+  'cluster.name': 'ANNEAL_CLUSTER_NAME',
+  'cluster.secret': 'ANNEAL_CLUSTER_SECRET',
+  'cluster.previousSecret': 'ANNEAL_CLUSTER_PREVIOUS_SECRET'
+}
 
 function flatten(tree: SettingTree, prefix: string): readonly Setting[] {
   return Object.entries(tree).flatMap(([key, entry]) => {
@@ -29,7 +30,7 @@ function flatten(tree: SettingTree, prefix: string): readonly Setting[] {
     if (!isDefinition(entry)) return flatten(entry, `${path}.`)
     // `repair.intervalMs` becomes `ANNEAL_REPAIR__INTERVAL_MS`.
     const long = `ANNEAL_${path.replaceAll(/[A-Z]/g, '_$&').replaceAll('.', '__').toUpperCase()}`
-    const short = shortVariables.get(path)
+    const short = shortVariables[path]
     return { ...entry, path, variables: short === undefined ? [long] : [short, long] }
   })
 }
@@ -40,8 +41,7 @@ export const settingsByPath = new Map(settings.map((setting) => [setting.path, s
 export const groups = new Map<string, Setting[]>()
 for (const setting of settings) {
   for (const { index } of setting.path.matchAll(/\./g)) {
-    const group = setting.path.slice(0, index)
-    groups.set(group, [...(groups.get(group) ?? []), setting])
+    getOrCreate(groups, setting.path.slice(0, index), () => []).push(setting)
   }
 }
 

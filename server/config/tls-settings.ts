@@ -1,3 +1,4 @@
+import type { Contradiction } from './config-error.ts'
 import type { Config } from './schema.ts'
 
 const tlsListeners = ['http', 'peer'] as const
@@ -25,7 +26,7 @@ export function tlsSettingsOf(config: Config, listener: TlsListener) {
  * Lists the missing TLS settings, each with the problem and advice. An incomplete set of files is an error, and never
  * falls back to plain text.
  */
-export function missingTlsSettings(config: Config): (readonly [string, string, string])[] {
+export function missingTlsSettings(config: Config): Contradiction[] {
   const isUsed = (listener: TlsListener) => tlsSettingsOf(config, listener).cert !== null
   const isCaUnused = config.tls.ca !== null && !tlsListeners.some(isUsed)
   return tlsListeners.flatMap((listener) => {
@@ -37,6 +38,6 @@ export function missingTlsSettings(config: Config): (readonly [string, string, s
     const problem = `is missing, and TLS for ${listener === 'peer' ? 'peers' : 'clients'} needs it`
     return needed
       .filter((name) => files[name] === null)
-      .map((name) => [`${listener}.tls.${name}`, problem, `set it or tls.${name}`] as const)
+      .map((name): Contradiction => [`${listener}.tls.${name}`, problem, `set it or tls.${name}`])
   })
 }
