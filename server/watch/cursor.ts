@@ -134,7 +134,3 @@ export function cursorExpired(why: string): AnnealError {
   const message = `the watch cannot continue, because ${why}: discard its state and start again without a cursor`
   return new AnnealError('cursor_expired', message)
 }
-
-export function isExpiry(failure: unknown): boolean {
-  return failure instanceof AnnealError && failure.code === 'cursor_expired'
-}

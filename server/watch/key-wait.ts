@@ -4,7 +4,7 @@ import { withoutValue } from '../../storage/versions/version.ts'
 import type { KeyView, RequestOptions } from '../data/data-request.ts'
 import type { DataService } from '../data/data-service.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
-import { type Subscriptions, stopping, type Watcher } from './subscriptions.ts'
+import type { Subscriptions, Watcher } from './subscriptions.ts'
 import { type Topic, topicOf } from './topics.ts'
 import { Alarm, isTemporary, type WatchClient } from './watch-client.ts'
 
@@ -32,11 +32,11 @@ const expiryPollMs = 200
 /** A get that waits until its key is in the awaited state. It reads the key again after each notice, and when a value expires. */
 export class KeyWait implements Watcher {
   readonly topic: Topic
+  readonly alarm: Alarm
   readonly #context: CoordinatorContext
   readonly #data: DataService
   readonly #subscriptions: Subscriptions
   readonly #request: WaitRequest
-  readonly #alarm: Alarm
   #generation
   /** The latest state without its values, or the error of the latest read. */
   #latest: KeyView | AnnealError | null = null
@@ -55,7 +55,7 @@ export class KeyWait implements Watcher {
     this.#data = data
     this.#subscriptions = subscriptions
     this.#request = request
-    this.#alarm = new Alarm(context.timers, request.client)
+    this.alarm = new Alarm(context.timers, request.client)
     this.#generation = context.cluster.generationOf(request.bucket)
   }
 
@@ -72,7 +72,7 @@ export class KeyWait implements Watcher {
     try {
       for (let leftMs = deadlineMs - clock.monotonic(); leftMs > 0; ) {
         const dueInMs = this.#dueInMs()
-        await this.#alarm.sleep(Math.min(leftMs, dueInMs))
+        await this.alarm.sleep(Math.min(leftMs, dueInMs))
         await this.#subscriptions.turn()
         // The wait ends with a read, because a node that has just been cut off gets no notices.
         const isDue = dueInMs < leftMs || clock.monotonic() >= deadlineMs
@@ -90,7 +90,7 @@ export class KeyWait implements Watcher {
 
   onNotice(): void {
     this.#mayHaveChanged = true
-    this.#alarm.raise()
+    this.alarm.raise()
   }
 
   onGap(): void {
@@ -105,18 +105,14 @@ export class KeyWait implements Watcher {
     try {
       client.checkAccess()
     } catch (thrown) {
-      this.#alarm.end(thrown)
+      this.alarm.end(thrown)
     }
   }
 
   /** The wait goes on while its reads succeed, as they may with `r=1`. */
   onCutOff(error: AnnealError): void {
-    if (this.#latest instanceof Error) this.#alarm.end(error)
+    if (this.#latest instanceof Error) this.alarm.end(error)
     else this.onNotice()
-  }
-
-  onStop(): void {
-    this.#alarm.end(stopping(this.#context.selfId))
   }
 
   /** Resolves with null if the wait goes on. */

@@ -184,7 +184,7 @@ export class Notifier {
     const own = allPartitions(ring)
       .filter((partition) => ring.replicas(partition).includes(selfId))
       .map((partition) => watermarks.vector(partition))
-    return own.length === 0 ? noWatermark : own.reduce((a, b) => meetWatermarks(a, b))
+    return own.length === 0 ? noWatermark : own.reduce(meetWatermarks)
   }
 }
 

@@ -1,5 +1,5 @@
 import { latin1Bytes, noBytes } from '../../core/bytes.ts'
-import { AnnealError } from '../../core/errors.ts'
+import { AnnealError, codeOf } from '../../core/errors.ts'
 import { keyText } from '../../core/key-text.ts'
 import { pause } from '../../core/pause.ts'
 import { descendsWatermark } from '../../repair/tombstones/watermark-vector.ts'
@@ -9,13 +9,7 @@ import { valueBytesOf } from '../../storage/versions/object-codec.ts'
 import type { StableView } from '../data/data-request.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { KeyPage } from '../quorum/list/listings.ts'
-import {
-  cursorExpired,
-  encodeWatchCursor,
-  isExpiry,
-  type Scan,
-  type WatchCursor
-} from './cursor.ts'
+import { cursorExpired, encodeWatchCursor, type Scan, type WatchCursor } from './cursor.ts'
 import {
   addToDigest,
   advanceCursor,
@@ -26,7 +20,7 @@ import {
 } from './cursor-progress.ts'
 import { SentKeys } from './sent-keys.ts'
 import type { StreamParts, StreamRequest, WatchEvent } from './stream-request.ts'
-import { type Checkpoint, stopping, type Watcher } from './subscriptions.ts'
+import type { Checkpoint, Watcher } from './subscriptions.ts'
 import { type Topic, topicOf } from './topics.ts'
 import { Alarm, isTemporary } from './watch-client.ts'
 import { nextWaveKeys, wantedGroups } from './waves.ts'
@@ -47,10 +41,10 @@ const progressMs = 15_000
  */
 export class PrefixStream implements Watcher {
   readonly topic: Topic
+  readonly alarm: Alarm
   readonly #parts: StreamParts
   readonly #request: StreamRequest
   readonly #bucket: Buffer
-  readonly #alarm: Alarm
   readonly #sent: SentKeys
   /** The values that have been read and not sent yet. */
   readonly #unsent: Hold
@@ -77,7 +71,7 @@ export class PrefixStream implements Watcher {
     this.#cursor = start
     this.#bucket = storedBucket(request.bucket, start.generation)
     this.topic = topicOf('prefix', this.#bucket, Buffer.from(request.prefix))
-    this.#alarm = new Alarm(parts.context.timers, request.client)
+    this.alarm = new Alarm(parts.context.timers, request.client)
     this.#sent = new SentKeys(modeOf({ bucket: this.#bucket }))
     this.#unsent = parts.context.memory.partOf(request.client.memory)
     this.#isFirstScan = request.from === 'present'
@@ -92,7 +86,11 @@ export class PrefixStream implements Watcher {
     const { from, client } = this.#request
     subscriptions.add(this)
     try {
-      if (typeof from === 'object') await this.#checkResume()
+      if (typeof from === 'object') {
+        await this.#checkCursor()
+        if (!(await this.#parts.reads.isKnown(this.#cursor.bookmark)))
+          throw cursorExpired('the cluster may have been restored to a state before its cursor')
+      }
       const start = await this.#beginRead()
       await this.#renewBookmark()
       if (typeof from === 'string') this.#advance(start)
@@ -103,7 +101,7 @@ export class PrefixStream implements Watcher {
       this.#send({ type: 'synced', cursor: this.#encodedCursor() })
       for (;;) {
         const dueMs = this.#retries.size > 0 ? this.#retryAtMs : this.#sentAtMs + progressMs
-        await this.#alarm.sleep(Math.max(1, dueMs - context.clock.monotonic()))
+        await this.alarm.sleep(Math.max(1, dueMs - context.clock.monotonic()))
         await this.#catchUp()
       }
     } finally {
@@ -116,7 +114,7 @@ export class PrefixStream implements Watcher {
     if (this.#pending.has(key)) return
     this.#pending.add(key)
     this.#pendingBytes += key.length + pendingKeyBytes
-    this.#alarm.raise()
+    this.alarm.raise()
     if (this.#pendingBytes <= pendingBytesMax) return
     this.#takePending()
     this.onGap()
@@ -124,7 +122,7 @@ export class PrefixStream implements Watcher {
 
   onGap(): void {
     this.#needsScan = true
-    this.#alarm.raise()
+    this.alarm.raise()
   }
 
   onRound(checkpoint: Checkpoint | null): void {
@@ -134,25 +132,21 @@ export class PrefixStream implements Watcher {
       // A resumed stream may begin with a generation that this node has yet to learn.
       if (this.#hasBegun) this.#check()
     } catch (thrown) {
-      this.#alarm.end(thrown)
+      this.alarm.end(thrown)
     }
   }
 
   onCutOff(error: AnnealError): void {
-    this.#alarm.end(error)
-  }
-
-  onStop(): void {
-    this.#alarm.end(stopping(this.#parts.context.selfId))
+    this.alarm.end(error)
   }
 
   /** An idle stream moves only the time of its cursor and sleeps on, because a node may have thousands of them. */
   #adopt(checkpoint: Checkpoint): void {
-    const isIdle = this.#alarm.isAsleep && this.#retries.size === 0
+    const isIdle = this.alarm.isAsleep && this.#retries.size === 0
     if (isIdle && descendsWatermark(this.#cursor.watermark, checkpoint.watermark))
       return this.#advance(checkpoint)
     this.#checkpoint = checkpoint
-    this.#alarm.raise()
+    this.alarm.raise()
   }
 
   /** Sends what has changed since the last call, and moves the cursor if nothing is left over. */
@@ -189,8 +183,7 @@ export class PrefixStream implements Watcher {
       await this.#sendProgress()
       if (digest === (await this.#digestAfter(target))) return this.#endScan(start)
     }
-    const after = Buffer.from(noBytes)
-    await this.#finishScan({ target: start, after, digest: 0, isFirst: this.#isFirstScan })
+    await this.#finishScan({ target: start, after: noBytes, digest: 0, isFirst: this.#isFirstScan })
   }
 
   /** Sends the keys after the scan's position that have changed since the cursor, or that the client lacks. Returns its digest. */
@@ -311,7 +304,7 @@ export class PrefixStream implements Watcher {
   #retryFailed(key: string, failure: unknown): void {
     const nowMs = this.#parts.context.clock.monotonic()
     const sinceMs = this.#retries.get(key) ?? nowMs
-    const mayPass = isTemporary(failure) || isExpiry(failure)
+    const mayPass = isTemporary(failure) || codeOf(failure) === 'cursor_expired'
     if (!mayPass || nowMs - sinceMs > failingMsMax) throw failure
     this.#retry(key, sinceMs)
   }
@@ -339,13 +332,6 @@ export class PrefixStream implements Watcher {
     }
   }
 
-  /** Errors: those of `checkCursor`. */
-  async #checkResume(): Promise<void> {
-    await this.#checkCursor()
-    if (await this.#parts.reads.isKnown(this.#cursor.bookmark)) return
-    throw cursorExpired('the cluster may have been restored to a state before its cursor')
-  }
-
   async #renewBookmark(): Promise<void> {
     const bookmark = await this.#parts.reads.bookmark()
     this.#cursor = { ...this.#cursor, bookmark }
@@ -364,7 +350,7 @@ export class PrefixStream implements Watcher {
   /** Throws if the stream must end. */
   #check(): void {
     const { bucket, client } = this.#request
-    this.#alarm.check()
+    this.alarm.check()
     client.checkAccess()
     if (this.#parts.context.eras.of(bucket) !== this.#cursor.era)
       throw cursorExpired('the data was restored')

@@ -98,9 +98,11 @@ export class StreamReads {
    */
   fetchRecords(): Promise<void> {
     return this.#fetches.run('', async () => {
-      const context = this.#context
-      const { unreached } = await spread(context, [], { until: 'all', timeoutMs: recordsTimeoutMs })
-      const reached = context.cluster.ring.memberIds.filter((id) => !unreached.includes(id))
+      const { unreached } = await spread(this.#context, [], {
+        until: 'all',
+        timeoutMs: recordsTimeoutMs
+      })
+      const reached = this.#context.cluster.ring.memberIds.filter((id) => !unreached.includes(id))
       if (this.#subscriptions.isQuorum(reached)) return
       const message = `cannot tell whether the cursor has expired: ${unreached.join(', ')} did not answer; retry later`
       throw new AnnealError('quorum_unavailable', message)

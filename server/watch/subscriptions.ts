@@ -21,6 +21,7 @@ import { Feed, type FeedOwner, type FeedReport } from './feed.ts'
 import { Notifier, renewalSeconds } from './notifier.ts'
 import { SharedWork } from './shared-work.ts'
 import { keyIn, type Topic, TopicIndex } from './topics.ts'
+import type { Alarm } from './watch-client.ts'
 
 /** A bound on the changes of a bucket: the writes at or below a watermark, and the expiries up to a time. */
 export interface Checkpoint {
@@ -31,6 +32,7 @@ export interface Checkpoint {
 /** A waiting get, or a stream. */
 export interface Watcher {
   readonly topic: Topic
+  readonly alarm: Pick<Alarm, 'end'>
   /** The key, a latin1 string, may have changed. */
   onNotice(key: string): void
   /** Notices may have been missed. The watcher must call `Subscriptions.beginRead` and read all its keys again. */
@@ -42,8 +44,6 @@ export interface Watcher {
   onRound(checkpoint: Checkpoint | null): void
   /** The node has been cut off for some time, so the other nodes may have changes that it cannot see. */
   onCutOff(error: AnnealError): void
-  /** The node is stopping. */
-  onStop(): void
 }
 
 /** The ring and the subscribed feeds when a watcher last began to read all its keys. */
@@ -110,7 +110,7 @@ export class Subscriptions {
       }
     }
     cluster.onChange(() => {
-      if (this.#watchers.size > 0) this.#openFeeds()
+      this.#openFeeds()
       this.#findGaps(this.#watchers.keys())
     })
     cluster.buckets.onChange(() => {
@@ -168,13 +168,12 @@ export class Subscriptions {
 
   /** Whether these nodes include the quorum of a watch in every partition. */
   isQuorum(nodes: readonly string[]): boolean {
-    const context = this.#context
-    const { ring } = context.cluster
+    const { ring } = this.#context.cluster
     if (ring !== this.#ring || this.#quorums.size >= knownNodeSetsMax) this.#quorums.clear()
     this.#ring = ring
     const name = nodes.toSorted().join(' ')
     const isMetIn = (partition: number) =>
-      isMetBy(quorumOf(context, watchQuorum, partition), (id) => nodes.includes(id))
+      isMetBy(quorumOf(this.#context, watchQuorum, partition), (id) => nodes.includes(id))
     return getOrCreate(this.#quorums, name, () => allPartitions(ring).every(isMetIn))
   }
 
@@ -197,10 +196,11 @@ export class Subscriptions {
   /** Ends all watchers, and refuses new ones. */
   stop(): void {
     this.#isStopping = true
-    for (const watcher of this.#watchers.keys()) watcher.onStop()
+    for (const watcher of this.#watchers.keys()) watcher.alarm.end(stopping(this.#context.selfId))
   }
 
   #openFeeds(): void {
+    if (this.#watchers.size === 0) return
     const { cluster, selfId, isUp } = this.#context
     for (const node of [selfId, ...cluster.ring.memberIds]) {
       if (this.#feeds.has(node) || !isUp(node)) continue
@@ -248,7 +248,7 @@ export class Subscriptions {
     }
     for (const [node, feed] of this.#feeds)
       if (peers.upForMs(node) < 2 * roundMs) void feed.report()
-    if (this.#watchers.size > 0) this.#openFeeds()
+    this.#openFeeds()
     for (const watcher of this.#watchers.keys()) watcher.onRound(null)
   }
 
@@ -283,7 +283,7 @@ export class Subscriptions {
   }
 }
 
-export function stopping(node: string): AnnealError {
+function stopping(node: string): AnnealError {
   return new AnnealError('not_ready', `node ${node} is stopping; continue on another node`)
 }
 
@@ -302,7 +302,5 @@ function leastWatermark(ring: Ring, reports: readonly FeedReport[]): WatermarkVe
     ring
       .replicas(partition)
       .reduce((highest, id) => joinWatermarks(highest, byNode.get(id) ?? noWatermark), noWatermark)
-  return allPartitions(ring)
-    .map(highestIn)
-    .reduce((a, b) => meetWatermarks(a, b))
+  return allPartitions(ring).map(highestIn).reduce(meetWatermarks)
 }

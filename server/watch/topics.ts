@@ -1,5 +1,6 @@
 import { latin1Of } from '../../core/bytes.ts'
 import { DecodeError } from '../../core/errors.ts'
+import { increaseCount } from '../../core/increase-count.ts'
 import { nameBytesOf } from '../../storage/rows/stored-bucket.ts'
 
 /**
@@ -37,7 +38,8 @@ const messageBytes = 16 * 1024
 
 /** Splits topics or paths into lists that each fit into a small peer message. */
 export function* inMessages(texts: Iterable<string>): Generator<string[]> {
-  let [list, bytes] = [[] as string[], 0]
+  let list: string[] = []
+  let bytes = 0
   for (const text of texts) {
     list.push(text)
     bytes += text.length + 4
@@ -95,8 +97,6 @@ export class TopicIndex<Follower> {
   #countPrefix(topic: Topic, change: number): void {
     if (!topic.startsWith('p')) return
     const length = topic.length - 1
-    const count = (this.#prefixLengths.get(length) ?? 0) + change
-    if (count === 0) this.#prefixLengths.delete(length)
-    else this.#prefixLengths.set(length, count)
+    if (increaseCount(this.#prefixLengths, length, change) === 0) this.#prefixLengths.delete(length)
   }
 }

@@ -38,9 +38,8 @@ export class Watches {
 
   /** Waits until a key is in the awaited state, or the time has run out. Errors: as `KeyWait`. */
   waitForKey(request: WaitRequest): Promise<WaitResult> {
-    const { subscriptions } = this
     return this.#counted('key', () =>
-      new KeyWait(this.#context, this.#data, subscriptions, request).run()
+      new KeyWait(this.#context, this.#data, this.subscriptions, request).run()
     )
   }
 

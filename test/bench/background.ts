@@ -111,7 +111,7 @@ function watch({ watches }: Node): void {
   const topic = topicOf('prefix', Buffer.from('quiet'), Buffer.alloc(0))
   const ignore = () => {}
   const events = { onNotice: ignore, onGap: ignore, onRound: ignore, onCutOff: ignore }
-  watches.subscriptions.add({ topic, ...events, onStop: ignore })
+  watches.subscriptions.add({ topic, ...events, alarm: { end: ignore } })
 }
 
 function formatRates(small: Rates, large: Rates): string {
