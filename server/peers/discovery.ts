@@ -69,12 +69,11 @@ export class Discovery {
   }
 
   /** What this empty node knows of a seed. */
-  stateOfSeed(address: string, isUp: (id: string) => boolean): SeedState {
+  stateOfSeed(address: string, isRunning: (id: string) => boolean): SeedState {
     const { nodeId: selfId, peerAddress } = this.#options.handshake.self
     if (address === peerAddress) return { address, kind: 'empty', nodeId: selfId }
     const { nodeId = '', clusterId } = this.#found.get(address)?.peer ?? {}
-    const isEmpty = clusterId === '' && (nodeId === selfId || isUp(nodeId))
-    if (isEmpty) return { address, kind: 'empty', nodeId }
+    if (clusterId === '' && isRunning(nodeId)) return { address, kind: 'empty', nodeId }
     const isSilent =
       clusterId === undefined &&
       !this.#refusing.has(address) &&

@@ -77,27 +77,21 @@ export class LinkMemory {
   /** Returns the hold for a request that has arrived, or null if there is no room for its values. */
   holdFor(request: Request): Hold | null {
     const bytes = carriedBytes(request)
-    const granted = bytes > batchBytesMax ? this.#takeGrant(bytes, isForwarded(request)) : null
-    // A grant that was evicted is honoured too. Otherwise a slow link would have carried the request in vain.
-    granted?.resize(bytes)
-    if (granted !== null) return granted
+    const isFor = ({ isGranted, request: reserved }: Grant) =>
+      isGranted && reserved.bytes === bytes && reserved.isForwarded === isForwarded(request)
+    const grant = bytes > batchBytesMax && this.#grants.values().find(isFor)
+    if (grant) {
+      this.#drop(grant)
+      // A grant that was evicted is honoured too. Otherwise a slow link would have carried the request in vain.
+      grant.hold.resize(bytes)
+      return grant.hold
+    }
     const hold = this.#poolOf(isForwarded(request)).hold(this.#party)
     return bytes <= inlineValueBytesMax || hold.tryKeep(bytes) ? hold : null
   }
 
   close(): void {
     for (const grant of this.#grants) this.#drop(grant)
-  }
-
-  /** Removes the reservation for a request, and returns its hold. Returns null if the request has none. */
-  #takeGrant(bytes: number, isForwarded: boolean): Hold | null {
-    for (const grant of this.#grants) {
-      const { request, isGranted } = grant
-      if (!isGranted || request.bytes !== bytes || request.isForwarded !== isForwarded) continue
-      this.#drop(grant)
-      return grant.hold
-    }
-    return null
   }
 
   #drop(grant: Grant): void {

@@ -1,6 +1,6 @@
 import { DecodeError } from '../../core/errors.ts'
 import { linkRequestsInFlightMax, smallMessageBytesMax } from '../../core/limits.ts'
-import type * as ports from '../../core/ports.ts'
+import type { Channel, Connection, ConnectionEvents, TimerHandle } from '../../core/ports.ts'
 import type { Trace } from '../../core/trace.ts'
 import type { Hold } from '../process/fair-share.ts'
 import type { RequestMemory } from '../process/request-memory.ts'
@@ -8,20 +8,20 @@ import { type DecodedFrame, encodeFrame } from './codec/frame-codec.ts'
 import { isRequest, type Request, type Response } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import { LinkDecoder } from './codec/link-codec.ts'
-import { FrameSender, type PeerRoute } from './frame-sender.ts'
+import { FrameSender } from './frame-sender.ts'
 import {
   AcceptorHandshake,
   type AcceptorHandshakeOptions,
-  type AgreedPeer,
   handshakeTimeoutMs,
   type RefusalCode
 } from './handshake.ts'
 import { LinkMemory } from './link-memory.ts'
+import type { PeerLinkOptions } from './peer-link.ts'
 
 export interface RequestOrigin {
   readonly nodeId: string
   readonly epoch: string
-  readonly channel: ports.Channel
+  readonly channel: Channel
   /** Identifies the connection, so that a handler can detect a reconnect. */
   readonly connection: object
   /** Covers the values of the request, and may grow for those of the response. It is released when the response has left. */
@@ -39,13 +39,10 @@ export type RequestHandler = (
   respond: (response: Response) => void
 ) => void
 
-export interface PeerAcceptorOptions {
+export interface PeerAcceptorOptions extends Pick<PeerLinkOptions, 'timers' | 'epoch' | 'routeTo'> {
   readonly handshake: AcceptorHandshakeOptions
-  readonly timers: ports.Timers
   readonly memory: RequestMemory
-  readonly epoch: () => string
   readonly handle: RequestHandler
-  readonly routeTo: (peer: AgreedPeer) => PeerRoute | null
   /** Called after the handshake, before the first request. */
   readonly onReady: (acceptor: PeerAcceptor, peer: Greeting) => void
   /** Called when an authenticated connection closes. */
@@ -59,19 +56,19 @@ interface AcceptedPeer {
 }
 
 /** An incoming connection from a peer: authenticates it, then serves its requests. */
-export class PeerAcceptor implements ports.ConnectionEvents {
+export class PeerAcceptor implements ConnectionEvents {
   readonly #options: PeerAcceptorOptions
-  readonly connection: ports.Connection
+  readonly connection: Connection
   readonly #handshake: AcceptorHandshake
   readonly #sender: FrameSender
   readonly #decoder = new LinkDecoder()
-  readonly #timer: ports.TimerHandle
+  readonly #timer: TimerHandle
   #peer: AcceptedPeer | null = null
   #inFlight = 0
   #isClosed = false
   #isRefused = false
 
-  constructor(connection: ports.Connection, options: PeerAcceptorOptions) {
+  constructor(connection: Connection, options: PeerAcceptorOptions) {
     this.#options = options
     this.connection = connection
     this.#handshake = new AcceptorHandshake(options.handshake)
@@ -149,12 +146,11 @@ export class PeerAcceptor implements ports.ConnectionEvents {
     const memory = linkMemory.holdFor(request)
     if (memory === null) return this.#fail(id, 'overloaded', 'no memory is free for this request')
     this.#inFlight++
-    const connection = this.connection
-    const { channel } = connection
+    const { connection } = this
     const origin = {
       nodeId: peer.nodeId,
       epoch,
-      channel,
+      channel: connection.channel,
       connection,
       memory,
       linkMemory,

@@ -1,6 +1,14 @@
 import { backoffMs } from '../../core/backoff.ts'
 import { DecodeError } from '../../core/errors.ts'
-import type * as ports from '../../core/ports.ts'
+import type {
+  Channel,
+  Clock,
+  Connection,
+  RandomSource,
+  TimerHandle,
+  Timers,
+  Transport
+} from '../../core/ports.ts'
 import type { DecodedFrame } from './codec/frame-codec.ts'
 import type { Request } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
@@ -17,11 +25,11 @@ import { LinkRequests, type Outcome, type SendOptions } from './link-requests.ts
 
 export interface PeerLinkOptions {
   readonly address: string
-  readonly channel: ports.Channel
-  readonly transport: ports.Transport
-  readonly clock: ports.Clock
-  readonly timers: ports.Timers
-  readonly random: ports.RandomSource
+  readonly channel: Channel
+  readonly transport: Transport
+  readonly clock: Clock
+  readonly timers: Timers
+  readonly random: RandomSource
   readonly handshake: HandshakeOptions
   readonly epoch: () => string
   readonly routeTo: (peer: AgreedPeer) => PeerRoute | null
@@ -35,9 +43,9 @@ export interface PeerLinkOptions {
 
 type LinkState =
   | { kind: 'new' | 'closed' }
-  | { kind: 'backoff'; timer: ports.TimerHandle }
-  | { kind: 'handshaking' | 'refused'; connection: ports.Connection; timer: ports.TimerHandle }
-  | { kind: 'ready'; connection: ports.Connection; peer: Greeting; requests: LinkRequests }
+  | { kind: 'backoff'; timer: TimerHandle }
+  | { kind: 'handshaking' | 'refused'; connection: Connection; timer: TimerHandle }
+  | { kind: 'ready'; connection: Connection; peer: Greeting; requests: LinkRequests }
 
 export const backoffMsMax = 2000
 const backoffLimits = { minMs: 100, maxMs: backoffMsMax }
@@ -116,7 +124,7 @@ export class PeerLink {
     return this.#state.kind === 'ready' ? this.#state.requests : null
   }
 
-  #uses(connection: ports.Connection): boolean {
+  #uses(connection: Connection): boolean {
     return 'connection' in this.#state && this.#state.connection === connection
   }
 
@@ -136,7 +144,7 @@ export class PeerLink {
     const { transport, address, channel, timers } = this.#options
     const handshake = new DialerHandshake(this.#options.handshake)
     const decoder = new LinkDecoder()
-    const connection: ports.Connection = transport.dial(address, channel, {
+    const connection: Connection = transport.dial(address, channel, {
       onOpen: () => connection.send(handshake.start()),
       onMessage: (message) => {
         if (!this.#uses(connection)) return

@@ -1,6 +1,14 @@
 import { assert } from '../../core/assert.ts'
 import { equalBytes } from '../../core/bytes.ts'
-import type * as ports from '../../core/ports.ts'
+import type {
+  Channel,
+  Clock,
+  Listener,
+  Log,
+  RandomSource,
+  Timers,
+  Transport
+} from '../../core/ports.ts'
 import type { ClusterKeys } from '../../core/secrets.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
 import type { DataDirectory } from '../cluster/data-directory.ts'
@@ -9,8 +17,7 @@ import type { NodeCondition, Pong } from './codec/frames.ts'
 import type { Greeting } from './codec/handshake-codec.ts'
 import { Discovery, refusedNow } from './discovery.ts'
 import { wrongAddressReason } from './foreign-cluster.ts'
-import type { PeerRoute } from './frame-sender.ts'
-import type { AcceptorHandshakeOptions, AgreedPeer, SelfDescription } from './handshake.ts'
+import type { AcceptorHandshakeOptions, SelfDescription } from './handshake.ts'
 import { Heartbeats } from './heartbeats.ts'
 import { gossip } from './metadata-gossip.ts'
 import { PeerAcceptor, type PeerAcceptorOptions, type RequestHandler } from './peer-acceptor.ts'
@@ -27,14 +34,14 @@ export interface PeerMeshOptions {
   readonly heartbeatMs: number
   /** Whether messages to other regions are compressed. */
   readonly compression: boolean
-  readonly transport: ports.Transport
+  readonly transport: Transport
   readonly memory: RequestMemory
-  readonly clock: ports.Clock
-  readonly timers: ports.Timers
+  readonly clock: Clock
+  readonly timers: Timers
   /** The links schedule their messages with these timers, which may wait for the reads of a tick. */
-  readonly linkTimers: ports.Timers
-  readonly random: ports.RandomSource
-  readonly log: ports.Log
+  readonly linkTimers: Timers
+  readonly random: RandomSource
+  readonly log: Log
   readonly keys: ClusterKeys
 }
 
@@ -60,30 +67,36 @@ export class PeerMesh {
   readonly silenceMs: number
   readonly #options: PeerMeshOptions
   readonly #cluster: ClusterState
-  readonly #handshake: AcceptorHandshakeOptions
+  /** What the outgoing and the incoming links have in common. */
+  readonly #linkOptions: Pick<PeerAcceptorOptions, 'handshake' | 'timers' | 'routeTo' | 'epoch'>
   /** The incoming links that have passed the handshake. */
   readonly #accepted = new Set<PeerAcceptor>()
   #wasEmpty: boolean
   #handler: PeerHandler | null = null
-  #listener: ports.Listener | null = null
+  #listener: Listener | null = null
 
   constructor(options: PeerMeshOptions, cluster: ClusterState) {
     const { clock } = options
     this.#options = options
     this.#cluster = cluster
     this.#wasEmpty = cluster.id === null
-    this.#handshake = this.#handshakeOptions()
+    this.#linkOptions = {
+      handshake: this.#handshakeOptions(),
+      timers: options.linkTimers,
+      routeTo: ({ peer: { nodeId } }) => ({
+        traffic: this.traffic.with(nodeId),
+        compresses: () => options.compression && cluster.isFar(nodeId)
+      }),
+      epoch: () => cluster.ring.epoch
+    }
     this.silenceMs = options.heartbeatMs * silentHeartbeats
     this.refusals = new RefusalLog(options.log, clock)
     this.discovery = new Discovery({
       ...options,
+      ...this.#linkOptions,
       cluster,
       silenceMs: this.silenceMs,
-      timers: options.linkTimers,
-      handshake: this.#handshake,
       refusals: this.refusals,
-      routeTo: (peer) => this.#routeTo(peer),
-      epoch: () => cluster.ring.epoch,
       hasDialedIn: (id) => this.#incomingChannels(id).size > 0,
       onLinked: (id, remote) => this.#onLinked(id, remote)
     })
@@ -111,17 +124,14 @@ export class PeerMesh {
   /** Errors: AnnealError if the address cannot be bound. */
   async listen(handler: PeerHandler): Promise<void> {
     this.#handler = handler
-    const { transport, listenAddress, linkTimers, memory } = this.#options
+    const { transport, listenAddress, memory } = this.#options
     const options: PeerAcceptorOptions = {
-      handshake: this.#handshake,
-      timers: linkTimers,
+      ...this.#linkOptions,
       memory,
       handle: (request, origin, respond) => {
         if (request.kind === 'read' || request.kind === 'replicate') this.heartbeats.useRegion()
         handler.handle(request, origin, respond)
       },
-      routeTo: (peer) => this.#routeTo(peer),
-      epoch: () => this.#cluster.ring.epoch,
       onReady: (acceptor, peer) => {
         this.#accepted.add(acceptor)
         this.discovery.dialBack(peer, acceptor.connection.channel)
@@ -133,16 +143,10 @@ export class PeerMesh {
       },
       onRefused: (remote, code, detail) => this.refusals.refused(remote, code, detail, 'incoming')
     }
-    const accept = (connection: ports.Connection) => new PeerAcceptor(connection, options)
-    this.#listener = await transport.listen(listenAddress, accept)
-  }
-
-  /** Starts to dial and to ping the peers. */
-  start(afterBeat: () => void): void {
-    this.heartbeats.run(() => {
-      this.discovery.refresh()
-      afterBeat()
-    })
+    this.#listener = await transport.listen(
+      listenAddress,
+      (connection) => new PeerAcceptor(connection, options)
+    )
   }
 
   async close(): Promise<void> {
@@ -170,26 +174,16 @@ export class PeerMesh {
     return this.#handler
   }
 
-  #incomingChannels(id: string): ReadonlySet<ports.Channel> {
+  #incomingChannels(id: string): ReadonlySet<Channel> {
     const incoming = this.#accepted.values().filter(({ peer }) => peer?.nodeId === id)
     return new Set(incoming.map(({ connection }) => connection.channel))
   }
 
-  #routeTo({ peer: { nodeId } }: AgreedPeer): PeerRoute {
-    return {
-      traffic: this.traffic.with(nodeId),
-      compresses: () => this.#options.compression && this.#cluster.isFar(nodeId)
-    }
-  }
-
   #handshakeOptions(): AcceptorHandshakeOptions {
     const cluster = this.#cluster
-    const { seeds, self, keys, random, clock } = this.#options
+    const { seeds, self } = this.#options
     return {
-      self,
-      keys,
-      random,
-      clock,
+      ...this.#options,
       cluster: {
         get id() {
           return cluster.id
@@ -217,7 +211,7 @@ export class PeerMesh {
   #onClusterChange(): void {
     const isRefused = (peer: Greeting) =>
       this.#cluster.isForeign(peer.clusterId) ||
-      wrongAddressReason(this.#handshake.cluster, peer) !== null
+      wrongAddressReason(this.#linkOptions.handshake.cluster, peer) !== null
     this.discovery.dropRefused(isRefused)
     for (const { peer, connection } of this.#accepted) {
       if (peer !== null && isRefused(peer)) connection.close(refusedNow)

@@ -55,9 +55,12 @@ export class Peers {
     return this.#mesh.listen(handler)
   }
 
+  /** Starts to dial and to ping the peers. */
   start(): void {
-    this.#mesh.start(() => {
-      if (!this.#mesh.heartbeats.isIdle) this.polls.release()
+    const { heartbeats, discovery } = this.#mesh
+    heartbeats.run(() => {
+      discovery.refresh()
+      if (!heartbeats.isIdle) this.polls.release()
     })
   }
 
@@ -219,7 +222,7 @@ export class Peers {
   }
 
   get isAnyBehind(): boolean {
-    return [...this.#linked.keys()].some((id) => this.isBehind(id))
+    return this.#linked.keys().some((id) => this.isBehind(id))
   }
 
   /** Whether the peer is linked and at another step of a change of the secret. */
@@ -298,8 +301,7 @@ export class Peers {
 
   /** What this empty node knows of its seeds. */
   get seeds(): readonly SeedState[] {
-    const isUp = (id: string) => this.isUp(id)
-    return this.#options.seeds.map((seed) => this.#mesh.discovery.stateOfSeed(seed, isUp))
+    return this.#options.seeds.map((seed) => this.#mesh.discovery.stateOfSeed(seed, this.isRunning))
   }
 
   /** The dialed addresses whose last handshake was refused, except those of other clusters. */

@@ -53,7 +53,8 @@ export class RefusalLog {
   /** The refusals between this node and other clusters that still recur. */
   foreign(): readonly Refusal[] {
     const sinceMs = this.#clock.monotonic() - lastsMs
-    const recent = [...this.#remembered.values()].filter(({ lastMs }) => lastMs >= sinceMs)
-    return recent.filter(({ code }) => code === 'cluster_id')
+    return [...this.#remembered.values()].filter(
+      ({ code, lastMs }) => code === 'cluster_id' && lastMs >= sinceMs
+    )
   }
 }

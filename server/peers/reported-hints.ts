@@ -42,15 +42,9 @@ export class ReportedHints {
   mayBeFor(target: string, partition: number, sinceMs: number): boolean {
     const includes = (hints: Hints) =>
       hints.some((one) => one.target === target && includesPlace(one.places, partition))
-    return this.#knownMs < sinceMs || includes(this.#answered) || includes(this.#announced)
-  }
-
-  /**
-   * The time as of which the peer's hints are known. A peer answers pings before its own link to this node is ready,
-   * and until then it would not announce a new hint.
-   */
-  get #knownMs(): number {
+    // A peer answers pings before its own link to this node is ready, and until then it would not announce a new hint.
     const hasPinged = this.#announcedMs > Number.NEGATIVE_INFINITY
-    return hasPinged ? this.#askedMs : Number.NEGATIVE_INFINITY
+    const knownMs = hasPinged ? this.#askedMs : Number.NEGATIVE_INFINITY
+    return knownMs < sinceMs || includes(this.#answered) || includes(this.#announced)
   }
 }

@@ -158,7 +158,11 @@ export class GrpcListener implements Listener {
       ...this.#options,
       channel,
       remote: stream.getPeer(),
-      hangUp: (reason) => hangUp(stream, socket, reason),
+      hangUp: (reason) => {
+        endStream(stream, status.UNAVAILABLE, `closed by the other side: ${reason}`)
+        const graceTimer = setTimeout(() => socket.destroy(), closeGraceMs).unref()
+        socket.once('close', () => clearTimeout(graceTimer))
+      },
       onTrust: () => accepted.place.release()
     })
     connection.events = this.#acceptor(connection)
@@ -180,12 +184,6 @@ export class GrpcListener implements Listener {
 
 function remoteOf({ remoteAddress, remotePort }: Socket): string {
   return `${remoteAddress}:${remotePort}`
-}
-
-function hangUp(stream: AcceptedStream, socket: Socket, reason: string): void {
-  endStream(stream, status.UNAVAILABLE, `closed by the other side: ${reason}`)
-  const graceTimer = setTimeout(() => socket.destroy(), closeGraceMs).unref()
-  socket.once('close', () => clearTimeout(graceTimer))
 }
 
 const reasonCharsMax = 256

@@ -23,7 +23,7 @@ export const exchangePath = '/anneal.peer.v1.PeerLink/Exchange'
 export const channelHeader = 'anneal-channel'
 
 /** The serializer and deserializer of the stream. The links encode their own messages. */
-export const passThrough = (bytes: Uint8Array): Buffer => asBuffer(bytes)
+export const passThrough = asBuffer
 
 /** The HTTP/2 default of 64 KiB allows only 640 KiB/s at a round trip of 100 ms. */
 export const receiveWindowBytes = 4 * 1024 * 1024

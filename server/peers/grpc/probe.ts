@@ -2,6 +2,7 @@ import { once } from 'node:events'
 import { connect, type Socket } from 'node:net'
 import { addAbortSignal } from 'node:stream'
 import { TLSSocket } from 'node:tls'
+import type { Address } from '../../config/address.ts'
 import type { TlsEndpoint } from '../../tls/endpoint.ts'
 
 /** The first bytes of an HTTP/2 client. A server answers them with its settings. */
@@ -22,7 +23,7 @@ export interface ProbedPeer {
  * Errors: TlsRefusal, the error of the socket, or an AbortError.
  */
 export async function probePeer(
-  address: { readonly host: string; readonly port: number },
+  address: Address,
   tls: TlsEndpoint | null,
   signal: AbortSignal
 ): Promise<ProbedPeer> {
