@@ -65,8 +65,7 @@ export class DueBacklog {
 
   /** Returns the wait that covers an entry. The caller adds to it before it calls another method. */
   waitOf(timeMs: number, partition: number): CollectionWait {
-    const { waits } = this.#spanOf(timeMs)
-    return getOrCreate(waits, partition, () => new CollectionWait())
+    return getOrCreate(this.#spanOf(timeMs).waits, partition, () => new CollectionWait())
   }
 
   count(isCounted: (partition: number) => boolean): number {
@@ -131,9 +130,7 @@ export class DueBacklog {
     assert(kept !== undefined && joined !== undefined, 'a full backlog has two neighbouring spans')
     kept.lastMs = joined.lastMs
     for (const [partition, wait] of joined.waits) {
-      const own = kept.waits.get(partition)
-      if (own === undefined) kept.waits.set(partition, wait)
-      else own.include(wait)
+      getOrCreate(kept.waits, partition, () => new CollectionWait()).include(wait)
     }
   }
 }

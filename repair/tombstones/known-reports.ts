@@ -72,12 +72,10 @@ export class KnownReports {
   }
 
   missingArchives(reports: Iterable<[Incarnation, IncarnationReport]>): Incarnation[] {
-    const missing: Incarnation[][] = []
-    for (const [id, report] of reports) {
+    return [...reports].flatMap(([id, report]) => {
       const level = archiveLevelOf(report)
-      if (level > 0) missing.push(this.archives.missing(id, level))
-    }
-    return missing.flat()
+      return level > 0 ? this.archives.missing(id, level) : []
+    })
   }
 
   noteOrphans({ dot, causalContext }: Pick<Version, 'dot' | 'causalContext'>): void {
@@ -85,6 +83,11 @@ export class KnownReports {
     for (const id of actors.map(incarnationOf)) {
       if (this.upTo(id) === null && this.orphans.size < orphansMax) this.orphans.add(id)
     }
+  }
+
+  /** The reported counters of a partition. */
+  vector(partition: number): WatermarkVector {
+    return this.vectorAt(this.#table, partition)
   }
 
   /** A table's counters for one partition. Partitions without hints share one vector. */

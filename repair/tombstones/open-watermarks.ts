@@ -12,7 +12,8 @@ import { vectorLists } from './partition-vectors.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
 import { packTable, unpackTable } from './report-table-codec.ts'
 import { decodeWatermark, type WatermarkVector } from './watermark-vector.ts'
-import { type WatermarkChange, Watermarks, type WatermarksOptions } from './watermarks.ts'
+import { Watermarks } from './watermarks.ts'
+import type { WatermarkChange, WatermarksOptions } from './watermarks-options.ts'
 
 interface OpenOptions extends Omit<WatermarksOptions, 'onChange' | 'flush'> {
   readonly store: WatermarkStore

@@ -3,6 +3,7 @@ import type { IncarnationArchives } from './incarnation-archives.ts'
 import { memoize } from './memoize.ts'
 import { emptyTable, mergeTables, type ReportTable } from './report-table.ts'
 import { packTable } from './report-table-codec.ts'
+import type { PartitionLists } from './watermarks-options.ts'
 
 /** Two replicas of a partition, the lesser id first. */
 export interface ReplicaPair {
@@ -76,7 +77,7 @@ export class PairProofs {
   }
 
   /** Loads the stored lists of this kind. */
-  restore(lists: ReadonlyMap<string, Map<number, ReportTable>>): void {
+  restore(lists: PartitionLists<ReportTable>): void {
     for (const [list, tables] of lists)
       if (list.startsWith(this.#kind)) this.#lists.set(list, tables)
   }

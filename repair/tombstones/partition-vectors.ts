@@ -7,6 +7,7 @@ import {
   noWatermark,
   type WatermarkVector
 } from './watermark-vector.ts'
+import type { PartitionLists } from './watermarks-options.ts'
 
 /**
  * The vectors that a node stores for a partition.
@@ -49,7 +50,7 @@ export class PartitionVectors {
     this.#save = save
   }
 
-  restore(stored: ReadonlyMap<string, Map<number, WatermarkVector>>): void {
+  restore(stored: PartitionLists<WatermarkVector>): void {
     for (const list of vectorLists) {
       for (const [partition, vector] of stored.get(list) ?? [])
         this.#lists[list].set(partition, this.intern(vector))

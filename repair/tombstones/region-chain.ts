@@ -6,6 +6,7 @@ import {
   noWatermark,
   type WatermarkVector
 } from './watermark-vector.ts'
+import type { WatermarksOptions } from './watermarks-options.ts'
 
 type ByName = ReadonlyMap<string, WatermarkVector>
 
@@ -17,10 +18,7 @@ export interface RegionStatement {
   readonly complete: ByName
 }
 
-interface RegionChainOptions {
-  readonly selfId: string
-  readonly replicasOf: (partition: number) => readonly string[]
-  readonly regionOf: (id: string) => string
+interface RegionChainOptions extends Pick<WatermarksOptions, 'selfId' | 'replicasOf' | 'regionOf'> {
   /** The counters that this node has proven with each of these peers. Without peers, they are the reported counters. */
   readonly provenWith: (peers: readonly string[], partition: number) => WatermarkVector
 }
@@ -69,12 +67,11 @@ export class RegionChain {
     proven: WatermarkVector
   ): void {
     const { selfId, replicasOf, regionOf } = this.#options
-    const heard = this.#heard.get(partition) ?? {
+    const heard = getOrCreate(this.#heard, partition, () => ({
       gathered: new Map(),
       complete: new Map(),
       floors: new Map()
-    }
-    this.#heard.set(partition, heard)
+    }))
     this.invalidate(partition)
     const raise = (list: keyof Heard, name: string, vector = noWatermark) => {
       const before = heard[list].get(name) ?? noWatermark

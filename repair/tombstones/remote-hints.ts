@@ -32,8 +32,7 @@ export class RemoteHints {
    * `timer` that ends it, unless it begins a second time to be stored here.
    */
   beginWrite({ actor, counter }: Dot, timer?: Deadline): void {
-    const id = incarnationOf(actor)
-    const counters = getOrCreate(this.#inFlight, id, () => new Map())
+    const counters = getOrCreate(this.#inFlight, incarnationOf(actor), () => new Map())
     const earlier = counters.get(counter)
     if (earlier !== true) earlier?.cancel()
     counters.set(counter, timer ?? true)

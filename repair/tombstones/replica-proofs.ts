@@ -1,5 +1,4 @@
 import { mark } from '../../core/coverage-marks.ts'
-import type { ListChange } from '../../storage/rows/watermark-store.ts'
 import type { KnownReports } from './known-reports.ts'
 import { makePair, PairProofs, pairIncludes, type ReplicaPair } from './pair-proofs.ts'
 import { emptyTable, type ReportTable } from './report-table.ts'
@@ -9,14 +8,12 @@ import {
   noWatermark,
   type WatermarkVector
 } from './watermark-vector.ts'
+import type { PartitionLists, WatermarksOptions } from './watermarks-options.ts'
 
-interface ReplicaProofsOptions {
-  readonly selfId: string
-  readonly replicasOf: (partition: number) => readonly string[]
-  /** See `WatermarksOptions`. */
-  readonly isChanging: () => boolean
-  readonly onChange: (change: ListChange) => void
-}
+type ReplicaProofsOptions = Pick<
+  WatermarksOptions,
+  'selfId' | 'replicasOf' | 'isChanging' | 'onChange'
+>
 
 /** The proofs between the replicas of each partition, and the counters that they add up to. */
 export class ReplicaProofs {
@@ -37,7 +34,7 @@ export class ReplicaProofs {
     this.#voided = new PairProofs('kept', reports.archives, options.onChange)
   }
 
-  restore(tables: ReadonlyMap<string, Map<number, ReportTable>>): void {
+  restore(tables: PartitionLists<ReportTable>): void {
     for (const proofs of [this.recorded, this.prepared, this.#voided]) proofs.restore(tables)
   }
 

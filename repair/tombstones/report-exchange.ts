@@ -27,14 +27,14 @@ const syncRoundsMax = 32
 /** Sends and answers the messages of report gossip. `ReportGossip` decides when, and with which peers. */
 export class ReportExchange {
   readonly watermarkExchange: WatermarkExchange
+  /** Set when the node stops. */
+  isClosed = false
   readonly #options: ReportExchangeOptions
   readonly #reporter: Reporter
-  readonly #isClosed: () => boolean
 
-  constructor(options: ReportExchangeOptions, reporter: Reporter, isClosed: () => boolean) {
+  constructor(options: ReportExchangeOptions, reporter: Reporter) {
     this.#options = options
     this.#reporter = reporter
-    this.#isClosed = isClosed
     this.watermarkExchange = new WatermarkExchange(options, async (peer, wanted) => {
       const answer = await this.#ask(peer, { wanted })
       return answer?.content ?? noBytes
@@ -121,7 +121,7 @@ export class ReportExchange {
     const { settledName } = encodeTable(this.#options.watermarks.reports.table)
     const body = { ...emptyFields, settledName, ...fields }
     const answer = await this.#options.request(peer, body)
-    return this.#isClosed() ? null : answer
+    return this.isClosed ? null : answer
   }
 
   #archivesFor({ wantedArchives }: Report | Reported): Buffer[] {

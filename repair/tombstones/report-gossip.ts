@@ -43,25 +43,24 @@ export class ReportGossip {
   readonly #contacts = new Map<string, { atMs: number; table: ReportTable | null }>()
   #polls = 0
   #timer: TimerHandle | null = null
-  #closed = false
 
   constructor(options: ReportGossipOptions) {
     this.#options = options
     this.#reporter = new Reporter(options, options.watermarks.reports)
-    this.#exchange = new ReportExchange(options, this.#reporter, () => this.#closed)
+    this.#exchange = new ReportExchange(options, this.#reporter)
   }
 
   /** Sets the timer for the next poll. The node calls this once, and then each poll does. */
   schedulePoll(): void {
     const { timers, random, pollMs, members, isUp, startupGate } = this.#options
-    if (this.#closed) return
+    if (this.#exchange.isClosed) return
     const isUrgent = members().others.some((peer) => isUp(peer) && !startupGate.hasHeard(peer))
     const delayMs = (isUrgent ? startupPollMs : pollMs) * (0.75 + random.fraction() / 2)
     this.#timer = timers.set(() => this.#poll(), delayMs)
   }
 
   close(): void {
-    this.#closed = true
+    this.#exchange.isClosed = true
     this.#options.timers.clear(this.#timer)
   }
 
@@ -91,7 +90,7 @@ export class ReportGossip {
 
   /** Resolves with false if the peer gave no valid answer. */
   async gossipWith(peer: string, partners = this.#partners()): Promise<boolean> {
-    if (this.#closed || !this.#options.isUp(peer)) return false
+    if (this.#exchange.isClosed || !this.#options.isUp(peer)) return false
     try {
       const answer = await this.#exchange.askAboutHints(peer, partners.has(peer))
       if (answer === null) return false

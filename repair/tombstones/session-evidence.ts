@@ -1,4 +1,5 @@
 import { getOrCreate } from '../../core/get-or-create.ts'
+import { increaseCount } from '../../core/increase-count.ts'
 /** Records, in memory, what the sessions since the start have shown about each partition. */
 export class SessionEvidence {
   /** The peers that each partition has been equal with. */
@@ -21,7 +22,7 @@ export class SessionEvidence {
 
   /** Keeps the running sessions from proving the partition. */
   voidRunning(partition: number): void {
-    this.#voidCount.set(partition, this.voidCount(partition) + 1)
+    increaseCount(this.#voidCount, partition)
   }
 
   /** The number of calls of `voidRunning`. A session during which it changes proves nothing. */

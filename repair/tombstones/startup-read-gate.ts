@@ -1,9 +1,8 @@
 import { mark } from '../../core/coverage-marks.ts'
 import type { Timers } from '../../core/ports.ts'
+import type { WatermarksOptions } from './watermarks-options.ts'
 
-interface StartupReadGateOptions {
-  readonly selfId: string
-  readonly replicasOf: (partition: number) => readonly string[]
+interface StartupReadGateOptions extends Pick<WatermarksOptions, 'selfId' | 'replicasOf'> {
   /** Whether the peer is up or has not been tried yet. */
   readonly isReachable: (id: string) => boolean
   readonly timers: Timers

@@ -157,14 +157,15 @@ export class TombstoneCollector {
         return dots.values().some((dot) => watermarks.atOrBelow(partition, dot))
       }
     )
-    const visits = released.map(({ firstMs, lastMs, partitions }): IndexVisit => {
-      const { from, to } = dueRange(kind, firstMs, lastMs + 1)
-      return { from, to, partitions }
-    })
+    const visits = released.map(
+      ({ firstMs, lastMs, partitions }): IndexVisit => ({
+        ...dueRange(kind, firstMs, lastMs + 1),
+        partitions
+      })
+    )
     const dueMs = Math.floor(clocks.reduce((a, b) => Math.max(a, b)) - delayMs)
     if (queue.nextMs <= dueMs && dueMs > 0) {
-      const { from, to } = dueRange(kind, queue.nextMs, dueMs + 1)
-      visits.push({ from, to, partitions: null })
+      visits.push({ ...dueRange(kind, queue.nextMs, dueMs + 1), partitions: null })
       queue.frontierMs = dueMs + 1
       queue.nextMs = Number.POSITIVE_INFINITY
     }

@@ -2,15 +2,12 @@ import type { HintStore } from '../../storage/hints/hint-store.ts'
 import type { MerkleTrees } from '../../storage/merkle/merkle-trees.ts'
 import type { Incarnation } from '../../storage/versions/version-vector.ts'
 import type { HintedDots } from './remote-hints.ts'
+import type { WatermarksOptions } from './watermarks-options.ts'
 
-interface UndeliveredSources {
+interface UndeliveredSources extends Pick<WatermarksOptions, 'isRingUnknown' | 'isChanging'> {
   readonly hints: Pick<HintStore, 'ownDotsByPartition'>
   readonly trees: Pick<MerkleTrees, 'partitions' | 'keysIn'>
   readonly isReplica: (partition: number) => boolean
-  /** Whether the cluster metadata was lost. */
-  readonly isRingUnknown: () => boolean
-  /** Whether a membership change is under way. */
-  readonly isChanging: () => boolean
 }
 
 /**

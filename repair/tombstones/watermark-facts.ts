@@ -3,6 +3,7 @@ import { LRUCache } from 'lru-cache'
 import { ownBytes } from '../../core/bytes.ts'
 import { mark } from '../../core/coverage-marks.ts'
 import { AnnealError, DecodeError } from '../../core/errors.ts'
+import { getOrCreate } from '../../core/get-or-create.ts'
 import { decodeMessage } from '../../core/protobuf.ts'
 import { RelayedProofsSchema } from '../../proto/gen/anneal/peer/v1/peer_pb.ts'
 import { deadForMs, type Version } from '../../storage/versions/version.ts'
@@ -258,12 +259,13 @@ export class WatermarkFacts {
       if (statement === null) continue
       const fingerprint = fingerprintOf(statement)
       this.#offered.set(`${peer} ${partition}`, fingerprint)
-      if (!offers.has(fingerprint)) {
+      const offer = getOrCreate(offers, fingerprint, () => {
         const content = encodeStatement(statement)
-        this.#statements.set(nameOfContent(content), { content, statement })
-        offers.set(fingerprint, { kind: 'regions', name: nameOfContent(content), partitions: [] })
-      }
-      offers.get(fingerprint)?.partitions.push(partition)
+        const name = nameOfContent(content)
+        this.#statements.set(name, { content, statement })
+        return { kind: 'regions' as const, name, partitions: [] }
+      })
+      offer.partitions.push(partition)
     }
     return [...offers.values()]
   }

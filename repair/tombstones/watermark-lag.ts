@@ -5,12 +5,10 @@ import type { PartitionVectors } from './partition-vectors.ts'
 import type { RegionChain } from './region-chain.ts'
 import type { ReplicaProofs } from './replica-proofs.ts'
 import { emptyTable } from './report-table.ts'
-import { descendsWatermark, type WatermarkVector } from './watermark-vector.ts'
+import { descendsWatermark } from './watermark-vector.ts'
+import type { WatermarksOptions } from './watermarks-options.ts'
 
-interface WatermarkLagOptions {
-  readonly selfId: string
-  /** See `WatermarksOptions`. */
-  readonly isChanging: () => boolean
+interface WatermarkLagOptions extends Pick<WatermarksOptions, 'selfId' | 'isChanging'> {
   readonly reports: KnownReports
   readonly proofs: ReplicaProofs
   readonly chain: Pick<RegionChain, 'appliesTo'>
@@ -27,8 +25,8 @@ export class WatermarkLag {
 
   /** The pairs that keep the watermark below the reports: those without any proof, and those with an old one. */
   pairsIn(partition: number): Record<'pairsWithoutProof' | 'laggingPairs', readonly ReplicaPair[]> {
-    const { proofs } = this.#options
-    const reported = this.#reported(partition)
+    const { proofs, reports } = this.#options
+    const reported = reports.vector(partition)
     const groups = Object.groupBy(this.#awaitedPairs(partition), (pair) => {
       if (proofs.recorded.tableOf(pair, partition) === emptyTable) return 'unproven'
       return descendsWatermark(proofs.provenBy([pair], partition), reported)
@@ -60,13 +58,8 @@ export class WatermarkLag {
   }
 
   #isAtReports(partition: number): boolean {
-    const watermark = this.#options.vectors.get('watermark', partition)
-    return descendsWatermark(watermark, this.#reported(partition))
-  }
-
-  #reported(partition: number): WatermarkVector {
-    const { reports } = this.#options
-    return reports.vectorAt(reports.table, partition)
+    const { vectors, reports } = this.#options
+    return descendsWatermark(vectors.get('watermark', partition), reports.vector(partition))
   }
 }
 

@@ -1,6 +1,5 @@
 import { assert } from '../../core/assert.ts'
 import { mark } from '../../core/coverage-marks.ts'
-import type { ListChange } from '../../storage/rows/watermark-store.ts'
 import { isLive, type Version } from '../../storage/versions/version.ts'
 import type { Dot } from '../../storage/versions/version-vector.ts'
 import { IncarnationArchives } from './incarnation-archives.ts'
@@ -22,32 +21,7 @@ import {
   noWatermark,
   type WatermarkVector
 } from './watermark-vector.ts'
-
-export interface WatermarksOptions {
-  readonly selfId: string
-  readonly partitions: number
-  readonly replicasOf: (partition: number) => readonly string[]
-  /** Whether there may be replicas that `replicasOf` omits, because the cluster metadata was lost. */
-  readonly isRingUnknown: () => boolean
-  /**
-   * Whether a membership change is under way. Proofs then conclude nothing, because a reported write may lie only
-   * in the rows of a former replica.
-   */
-  readonly isChanging: () => boolean
-  /** Must be the same on all nodes of one ring epoch. */
-  readonly regionOf: (id: string) => string
-  /** Persists a change, after all rows staged so far. */
-  readonly onChange: (change: WatermarkChange) => void
-  /** Stages the changes that `onChange` has deferred. */
-  readonly flush: () => void
-  /** Called when the partition has been equal with every other replica since startup. May repeat. */
-  readonly onInSync: (partition: number) => void
-}
-
-export type WatermarkChange = 'table' | { readonly archive: Buffer } | ListChange
-
-/** Values by list name and partition. */
-type Lists<T> = ReadonlyMap<string, Map<number, T>>
+import type { PartitionLists, WatermarksOptions } from './watermarks-options.ts'
 
 /**
  * Decides which writes have reached all replicas, and so which tombstones may be collected. The
@@ -71,7 +45,7 @@ export class Watermarks {
   readonly #deferredDamage = new Set<number>()
 
   constructor(options: WatermarksOptions) {
-    const { selfId, replicasOf, regionOf, isChanging, onChange } = options
+    const { selfId, onChange } = options
     const archives = new IncarnationArchives((archive) => onChange({ archive }))
     this.#options = options
     this.reports = new KnownReports(archives, () => {
@@ -82,11 +56,9 @@ export class Watermarks {
     this.#proofs = new ReplicaProofs(options, this.reports)
     this.#vectors = new PartitionVectors(options.partitions, archives, onChange)
     this.#chain = new RegionChain({
-      selfId,
-      replicasOf,
-      regionOf,
+      ...options,
       provenWith: (peers, partition) => {
-        if (peers.length === 0) return this.reports.vectorAt(this.reports.table, partition)
+        if (peers.length === 0) return this.reports.vector(partition)
         const pairs = peers.map((peer) => makePair(selfId, peer))
         return this.#proofs.provenBy(pairs, partition)
       }
@@ -97,8 +69,7 @@ export class Watermarks {
       isReplica: (partition) => this.#isReplica(partition)
     })
     this.lag = new WatermarkLag({
-      selfId,
-      isChanging,
+      ...options,
       reports: this.reports,
       proofs: this.#proofs,
       chain: this.#chain,
@@ -107,7 +78,7 @@ export class Watermarks {
   }
 
   /** Loads the stored state. Call it before any other method. */
-  restore(tables: Lists<ReportTable>, vectors: Lists<WatermarkVector>): void {
+  restore(tables: PartitionLists<ReportTable>, vectors: PartitionLists<WatermarkVector>): void {
     this.#proofs.restore(tables)
     this.#vectors.restore(vectors)
   }
@@ -251,7 +222,7 @@ export class Watermarks {
   /** Adopts the watermark that a peer had before a session, as far as the session proved `table`. */
   join(partition: number, vector: WatermarkVector, table: ReportTable): void {
     const proven = this.reports.vectorAt(table, partition)
-    this.#raise(partition, meetWatermarks(this.#vectors.intern(vector), proven))
+    this.#raise(partition, meetWatermarks(this.remember(vector), proven))
   }
 
   /** Like `join`, after a catch-up that has covered only the consistent keys. */
@@ -367,7 +338,7 @@ export class Watermarks {
       const replicas = replicasOf(partition)
       if (replicas.length !== 1 || replicas[0] !== selfId) continue
       onInSync(partition)
-      this.#raise(partition, this.reports.vectorAt(this.reports.table, partition))
+      this.#raise(partition, this.reports.vector(partition))
     }
   }
 
