@@ -1,5 +1,6 @@
 import type { AnnealClient, QuarantineEntry } from '../client/index.ts'
 import { getOrCreate } from '../core/get-or-create.ts'
+import { idsOf } from '../core/lists.ts'
 import { showSize } from '../core/show-size.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { CliExit, exitCodes, failedExit, hasCode, usageExit } from './common/exit.ts'
@@ -63,7 +64,7 @@ async function list(invocation: Invocation): Promise<void> {
       version.id,
       `${version.bucket}/${version.key}`,
       version.from,
-      version.holders.map(({ id }) => id).join(', '),
+      idsOf(version.holders).join(', '),
       version.since,
       version.tombstone ? 'deleted' : showSize(version.bytes)
     ])

@@ -8,6 +8,7 @@ import {
 } from '../../backup/target/s3-access.ts'
 import type { BackupAccess, BackupListing, BackupRequests } from '../../client/index.ts'
 import { messageOf } from '../../core/errors.ts'
+import { idsOf } from '../../core/lists.ts'
 import { readSmallFile } from '../../server/config/small-file.ts'
 import type { Invocation } from '../common/command.ts'
 import { failedExit, hasCode, usageExit } from '../common/exit.ts'
@@ -91,7 +92,7 @@ export async function runBackupList(call: Invocation<BackupFlags>, target?: stri
 export async function runBackupCancel({ client, print }: Invocation): Promise<void> {
   const running = (await client.backupJobs()).filter(({ state }) => state === 'running')
   for (const { id } of running) await client.cancelBackupJob(id)
-  const cancelled = running.map(({ id }) => id)
+  const cancelled = idsOf(running)
   await print({ cancelled }, () => `cancelled ${showCount(cancelled.length, 'job')}\n`)
 }
 

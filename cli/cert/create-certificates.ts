@@ -5,6 +5,7 @@ import { isIP } from 'node:net'
 import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
 import { isoTime } from '../../core/iso-time.ts'
+import { distinct } from '../../core/lists.ts'
 import { readSmallFile } from '../../server/config/small-file.ts'
 import { failedExit, usageExit } from '../common/exit.ts'
 import { certificateOf, createAuthority, issueCertificate, type KeyPair } from './authority.ts'
@@ -78,7 +79,7 @@ function subjectOf(written: string, { dir, host, client, renew }: CertificateOpt
     throw failedExit(`${existing} exists; add --renew to replace it`)
   }
   const before = given.length === 0 ? hostsIn(paths.cert) : null
-  return { name, hosts: client ? [] : (before ?? [...new Set([name, ...given, ...loopback])]) }
+  return { name, hosts: client ? [] : (before ?? distinct([name, ...given, ...loopback])) }
 }
 
 /** Returns the hosts that an existing certificate names, or null if it cannot be read. */

@@ -1,3 +1,4 @@
+import { idsOf } from '../../core/lists.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { removeOpeningMark } from '../../storage/leveldb/salvage/open-or-salvage.ts'
 import { usageExit } from '../common/exit.ts'
@@ -83,5 +84,5 @@ export class DemoCluster {
 }
 
 export function showNodeIds(nodes: readonly NodeProcess[]): string {
-  return nodes.map(({ id }) => id).join(', ')
+  return idsOf(nodes).join(', ')
 }

@@ -2,6 +2,7 @@
 
 import { asBuffer, equalBytes, latin1Of, noBytes } from '../../core/bytes.ts'
 import { checksum64 } from '../../core/hash.ts'
+import { distinct } from '../../core/lists.ts'
 import { sum } from '../../core/sum.ts'
 import type { DotLists, Rows } from '../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { partitionsMax } from '../../ring/ring-position.ts'
@@ -125,7 +126,7 @@ export function* decodeRows(rows: Rows | undefined): Generator<ShippedRow> {
 export function encodeDotLists(lists: readonly (readonly Dot[])[]) {
   const dots = lists.flat()
   if (dots.length === 0) return undefined
-  const incarnations = [...new Set(dots.map(({ actor }) => incarnationOf(actor)))]
+  const incarnations = distinct(dots.map(({ actor }) => incarnationOf(actor)))
   const indexes = new Map(incarnations.map((incarnation, i) => [incarnation, i]))
   const lengths = lists.map(({ length }) => length)
   return {

@@ -1,5 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { getOrCreate } from '../../core/get-or-create.ts'
+import { distinct } from '../../core/lists.ts'
 import {
   joinWatermarks,
   meetWatermarks,
@@ -77,7 +78,7 @@ export class RegionChain {
       const before = heard[list].get(name) ?? noWatermark
       heard[list].set(name, joinWatermarks(before, meetWatermarks(proven, vector)))
     }
-    const regions = [...new Set(replicasOf(partition).map(regionOf))]
+    const regions = distinct(replicasOf(partition).map(regionOf))
     for (const region of regions) {
       raise('gathered', region, statement.gathered.get(region))
       raise('complete', region, statement.complete.get(region))

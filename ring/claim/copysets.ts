@@ -2,7 +2,9 @@
  * Copysets, after Cidon et al., 2013. The members of a region form small groups, and all replicas of a partition lie in one
  * group. See docs/decisions/0098-copysets.md.
  */
+
 import { getOrCreate } from '../../core/get-or-create.ts'
+import { distinct } from '../../core/lists.ts'
 import { maxBy } from '../../core/order.ts'
 import { sumOf } from '../../core/sum.ts'
 import { type Claimant, tieBreaker } from './claimant.ts'
@@ -20,7 +22,7 @@ const imbalanceMax = 1.05
 export function copysetsOf(table: ReplicaTable): string[][] {
   const groups = new Map<string, string[]>()
   for (const ids of table) {
-    const linked = [...new Set(ids.map((id) => groups.get(id) ?? [id]))].flat()
+    const linked = distinct(ids.map((id) => groups.get(id) ?? [id])).flat()
     for (const id of linked) groups.set(id, linked)
   }
   return [...new Set(groups.values())].map((ids) => ids.sort()).sort()
@@ -87,7 +89,7 @@ export class Grouping {
     const merged = bySize.map((group, at) => bySize.with(at, [...group, ...broken]))
     const picked = this.#pick([...broken, ...bySize.flat().reverse()], groups)
     if (picked === null) return merged
-    return [...merged, [...without(groups, picked), [...new Set([...broken, ...picked])]]]
+    return [...merged, [...without(groups, picked), distinct([...broken, ...picked])]]
   }
 
   /** Moves a spare member out of the group that wastes the most weight. If that gains nothing, it merges the group. */

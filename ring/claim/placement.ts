@@ -1,5 +1,6 @@
 import { assert } from '../../core/assert.ts'
 import { hash64 } from '../../core/hash.ts'
+import { idsOf } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
 import { tieBreaker } from './claimant.ts'
 import type { MemberShare, SpreadRule } from './shares.ts'
@@ -72,7 +73,7 @@ export function place(
       cost = path.cost
     }
   }
-  return partitions.map(({ replicas }) => replicas.map(({ id }) => id))
+  return partitions.map(({ replicas }) => idsOf(replicas))
 }
 
 const surplusOf = ({ held, quota }: Holder) => held.size - quota

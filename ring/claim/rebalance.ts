@@ -1,4 +1,5 @@
 import { increaseCount } from '../../core/increase-count.ts'
+import { distinct, idsOf } from '../../core/lists.ts'
 import { compareById } from '../../core/order.ts'
 import { sum } from '../../core/sum.ts'
 import { countedRegion, type Replication } from '../replication.ts'
@@ -25,7 +26,7 @@ export function rebalance(
 ): string[][] {
   const members = next.members.toSorted(compareById)
   const successorOf = (id: string) => replacements.get(id) ?? id
-  const renamed = previous.map((ids) => [...new Set(ids.map(successorOf))])
+  const renamed = previous.map((ids) => distinct(ids.map(successorOf)))
   const formerOf = (id: string) => former.find((member) => successorOf(member.id) === id)
   const isAsBefore = ({ id, host, zone, weight }: Claimant) => {
     const was = formerOf(id)
@@ -47,7 +48,7 @@ export function rebalance(
   })
   const table = renamed.map((before, partition) => {
     const after = regions.flatMap((region) => region[partition] ?? [])
-    return [...new Set([...before.filter((id) => after.includes(id)), ...after])]
+    return distinct([...before.filter((id) => after.includes(id)), ...after])
   })
   if (table.some((ids, partition) => ids.join() !== renamed[partition]?.join())) spreadOwners(table)
   return table
@@ -93,8 +94,6 @@ function partOf(table: ReplicaTable, members: readonly Claimant[]): Claimant[][]
   const byId = new Map(members.map((member) => [member.id, member]))
   return table.map((ids) => ids.flatMap((id) => byId.get(id) ?? []))
 }
-
-const idsOf = (members: readonly Claimant[]) => members.map(({ id }) => id)
 
 /** Reorders replicas until each member owns about the same fraction of its copies, by Webster's method. */
 function spreadOwners(table: readonly string[][]): void {

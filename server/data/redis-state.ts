@@ -1,5 +1,6 @@
 import { LRUCache } from 'lru-cache'
 import { latin1Of, noBytes } from '../../core/bytes.ts'
+import { idsOf } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
 import { formatAddress, parseAddress } from '../config/address.ts'
 import type { Body } from '../peers/codec/frames.ts'
@@ -68,7 +69,7 @@ export class RedisState {
   async addresses(): Promise<[id: string, address: string][]> {
     const request = { action: 'address', table: '', id: '', content: noBytes }
     await this.#askAll(request, (address, peer) => this.#addresses.set(peer, address))
-    const members = new Set(this.#context.cluster.others.map(({ id }) => id))
+    const members = new Set(idsOf(this.#context.cluster.others))
     return [...this.#addresses].filter(([id]) => members.has(id))
   }
 

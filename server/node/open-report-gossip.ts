@@ -1,3 +1,4 @@
+import { idsOf } from '../../core/lists.ts'
 import { ReportGossip } from '../../repair/tombstones/report-gossip.ts'
 import { undeliveredDots } from '../../repair/tombstones/undelivered-dots.ts'
 import type { Member } from '../../ring/member.ts'
@@ -32,7 +33,7 @@ export function openReportGossip(
         (member) => (isInside(member) ? 'inside' : 'outside')
       )
       const departed = cluster.hasChangedMembers ? outside : []
-      return { others: inside.map(({ id }) => id), removed: departed.map(({ id }) => id) }
+      return { others: idsOf(inside), removed: idsOf(departed) }
     },
     partitionsAwaiting(member) {
       const { ring } = cluster

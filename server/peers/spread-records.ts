@@ -1,4 +1,5 @@
 import { equalBytes } from '../../core/bytes.ts'
+import { idsOf } from '../../core/lists.ts'
 import type { TimerHandle, Timers } from '../../core/ports.ts'
 import { countHosts } from '../../ring/hosts.ts'
 import { majority } from '../../ring/quorum.ts'
@@ -52,7 +53,7 @@ export function spread(
   const { memberIds } = ring
   const asked = countHosts(ring, memberIds, () => true).hosts
   const needed = majority(asked)
-  const others = cluster.others.map(({ id }) => id)
+  const others = idsOf(cluster.others)
   const unreached = new Set(others)
   const failed = new Set<string>()
   const awaited = new Set(until === 'all' ? others : others.filter((id) => memberIds.includes(id)))

@@ -1,3 +1,4 @@
+import { idsOf } from '../../core/lists.ts'
 import type { Clock } from '../../core/ports.ts'
 import type { Member } from '../../ring/member.ts'
 import type { ClusterState } from '../cluster/cluster-state.ts'
@@ -49,7 +50,7 @@ export class StartupWait {
       return isOverdue ? lacksTable && isUp(member.id) : this.#isConnecting(member)
     })
     if (awaited.length === 0 && cluster.id !== null) this.#deadlineMs = null
-    return awaited.map(({ id }) => id)
+    return idsOf(awaited)
   }
 
   #isConnecting({ id, peer: address }: Member): boolean {

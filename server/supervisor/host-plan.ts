@@ -1,5 +1,6 @@
 import { existsSync, readdirSync } from 'node:fs'
 import { join } from 'node:path'
+import { distinct } from '../../core/lists.ts'
 import { ConfigError } from '../config/config-error.ts'
 import {
   hasOnlyOwnSeeds,
@@ -61,7 +62,7 @@ export async function planHost(config: Config, numbers: readonly number[]): Prom
   const common = {
     ...withSharedBudgets(config, numbers.length),
     redis: { ...redis, listen },
-    seeds: [...new Set([...seeds, ...siblings.slice(0, count)])]
+    seeds: distinct([...seeds, ...siblings.slice(0, count)])
   }
   const expectedNodes = cluster.expectedNodes || (hasOnlyOwnSeeds(seeds, nodes) ? 1 : 0)
   const surplus = nodes.slice(count).map(({ id }) => id)

@@ -1,5 +1,6 @@
 import { mark } from '../../../core/coverage-marks.ts'
 import { treeFanOut } from '../../../core/limits.ts'
+import { distinct } from '../../../core/lists.ts'
 import { type OpenResponse, RootStatus } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import { allows } from '../../standings.ts'
 import { decodeDeltas, encodeDeltas, encodeRanges } from '../column-codec.ts'
@@ -133,7 +134,7 @@ async function descend(context: SessionContext, trees: SnapshotTrees, upper: rea
     checkMessage([...parents].join() === nodes.join(), 'the response is about other tree nodes')
     const theirs = response.value.childDigests
     const differing = await differingChildren(below, theirs, worker)
-    const current = await worker.snapshots([...new Set(differing.map(partitionOfLeaf))])
+    const current = await worker.snapshots(distinct(differing.map(partitionOfLeaf)))
     const settled = settledLeaves(below, theirs, current)
     leaves.push(differing.filter((leaf) => !settled.has(leaf)))
   })

@@ -1,5 +1,6 @@
 import { assert } from '../../../core/assert.ts'
 import { equalBytes } from '../../../core/bytes.ts'
+import { distinct } from '../../../core/lists.ts'
 import type { Rows, TransferResponse } from '../../../proto/gen/anneal/peer/v1/anti_entropy_pb.ts'
 import {
   decodeDotLists,
@@ -79,7 +80,7 @@ async function transferBatch(
     dots: encodeDotLists(fetches.map(({ fetch, fetchesAll }) => (fetchesAll ? [] : fetch))),
     wantsRoots
   }
-  const partitions = [...new Set([...ships, ...fetches].map(partitionOf))]
+  const partitions = distinct([...ships, ...fetches].map(partitionOf))
   const response = await context.request({ case: 'transfer', value }, partitions, rows)
   if (response === null) return null
   const { handled, roots } = response.value

@@ -1,5 +1,6 @@
 import { assert } from '../../../core/assert.ts'
 import { AnnealError } from '../../../core/errors.ts'
+import { distinct } from '../../../core/lists.ts'
 import type { Clock } from '../../../core/ports.ts'
 import { sumOf } from '../../../core/sum.ts'
 import { partitionOf } from '../../../ring/ring-position.ts'
@@ -129,7 +130,7 @@ export class SessionContext {
     isPage = false
   ): Promise<ResponseTo<Step> | null> {
     const { worker, facts, counters, spec } = this
-    const partitions = [...new Set(about)]
+    const partitions = distinct(about)
     const frame = encodeRequest({
       session: this.id,
       forVotes: this.replica.isForVotes,

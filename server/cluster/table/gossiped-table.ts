@@ -3,6 +3,7 @@ import { ByteWriter, equalBytes, noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
 import { digestBytes, hash128 } from '../../../core/hash.ts'
 import { keyBytesCeiling, smallMessageBytesMax } from '../../../core/limits.ts'
+import { distinct } from '../../../core/lists.ts'
 import { sortedByKey } from '../../../core/order.ts'
 import { type EncodedRecord, metadataKindName, type RecordKind, Records } from './records.ts'
 
@@ -121,7 +122,7 @@ export class GossipedTable {
       const ours = this.#groups.get(this.#groupOf(kind, id))?.get(id)
       return ours === undefined || equalBytes(ours.value, value) ? [] : [ours]
     })
-    return [...new Set(found)]
+    return distinct(found)
   }
 
   /**

@@ -1,6 +1,7 @@
 import type { FastifySchema } from 'fastify'
 import { Type } from 'typebox'
 import { AnnealError } from '../../../core/errors.ts'
+import { idsOf } from '../../../core/lists.ts'
 import { jsonResponse, nullable, optionalFields, text } from '../../../core/schema-parts.ts'
 import { actOn, type MemberAction } from '../../node/member-actions.ts'
 import type { Node } from '../../node/node.ts'
@@ -42,7 +43,7 @@ function actorOf(node: Node) {
     query: { readonly node?: string },
     given: Parameters<typeof actOn>[3] = {}
   ) => {
-    const all = [node.id, ...node.cluster.others.map(({ id }) => id)].sort()
+    const all = [node.id, ...idsOf(node.cluster.others)].sort()
     const chosen = all.filter((id) =>
       query.node === undefined ? !node.cluster.isWaiting(id) : id === query.node
     )

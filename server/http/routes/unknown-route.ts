@@ -1,5 +1,6 @@
 import type { FastifyInstance } from 'fastify'
 import { AnnealError } from '../../../core/errors.ts'
+import { distinct } from '../../../core/lists.ts'
 
 const shownCharactersMax = 200
 
@@ -21,7 +22,9 @@ export function refuseUnknownRoutes(app: FastifyInstance): void {
       const detail = `there is no ${method} ${shown}: GET /openapi.json lists the routes; write a slash in a bucket or key as %2F`
       return done(new AnnealError('no_such_route', detail))
     }
-    const allow = [...new Set(found.flatMap((route) => route.method))].sort().join(', ')
+    const allow = distinct(found.flatMap((route) => route.method))
+      .sort()
+      .join(', ')
     reply.raw.setHeader('allow', allow)
     done(new AnnealError('method_not_allowed', `${shown} does not take ${method}: use ${allow}`))
   })

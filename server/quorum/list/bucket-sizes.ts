@@ -1,5 +1,6 @@
 import { asBuffer, compareBytes, equalBytes, noBytes } from '../../../core/bytes.ts'
 import { listLimitMax } from '../../../core/limits.ts'
+import { distinct } from '../../../core/lists.ts'
 import { logIfBug } from '../../../core/log-if-bug.ts'
 import { allPartitions } from '../../../ring/ring.ts'
 import type { NameRange } from '../../../storage/counts/bucket-counts.ts'
@@ -70,7 +71,7 @@ export async function countBuckets(
   { from, to, limit, partitions: wanted }: CountBucketsRequest,
   peer: string | null
 ): Promise<BucketsCounted> {
-  const known = [...new Set(wanted)].filter((partition) => partition < cluster.ring.partitions)
+  const known = distinct(wanted).filter((partition) => partition < cluster.ring.partitions)
   await Promise.all(known.flatMap((partition) => standings.startupWait(partition, peer) ?? []))
   const partitions = known.filter((partition) => standings.may('serve', partition, peer))
   const names = { from, to: to.length === 0 ? null : to }

@@ -2,6 +2,7 @@ import { noBytes } from '../../../core/bytes.ts'
 import { AnnealError } from '../../../core/errors.ts'
 import { getOrCreate } from '../../../core/get-or-create.ts'
 import { increaseCount } from '../../../core/increase-count.ts'
+import { distinct } from '../../../core/lists.ts'
 import type { TimerHandle } from '../../../core/ports.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { isMetBy } from '../../../ring/quorum.ts'
@@ -199,7 +200,7 @@ export class ListingRound {
       if (lost === undefined) {
         const quorums = this.#parts.map((part) => quorumAnswersOf(part, poll))
         const hints = [...this.#hints.values()].filter((answer) => answer !== null)
-        this.#result.resolve({ rows: [...new Set(quorums.flat())], hints, quorums })
+        this.#result.resolve({ rows: distinct(quorums.flat()), hints, quorums })
       } else this.#onLost(lost, poll)
       poll.pending.clear()
     }

@@ -1,5 +1,7 @@
 /** The commands that describe the server. */
+
 import { hash } from 'node:crypto'
+import { distinct } from '../../../core/lists.ts'
 import { hasBucket } from '../../cluster/access/permissions.ts'
 import { matchesGlob } from '../commands/glob.ts'
 import { fail, optionOf } from '../commands/key-command.ts'
@@ -165,7 +167,7 @@ export function commandHandlers(table: () => Table): Handler[] {
     alone('command|count', 2, () => all().length),
     alone('command|list', -2, (_, args) =>
       args.length === 0
-        ? [...new Set([...all(), ...table().keys()])]
+        ? distinct([...all(), ...table().keys()])
         : refuseCommand('command|list', 'it has no filters')
     )
   ]
