@@ -138,7 +138,9 @@ function tablesOf(
       if (isLarge) {
         return getOrCreate(listsByReplicas, first.join(), () => [
           ...first,
-          ...regions.flatMap((ids) => chooseFallbacks(ids, first, hostOf))
+          ...regions.flatMap((ids) =>
+            chooseFallbacks(ids, first, hostOf, (id) => byId.get(id)?.zone ?? '')
+          )
         ])
       }
       const taken = new Set(first.map(hostOf))

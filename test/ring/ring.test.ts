@@ -103,3 +103,15 @@ describe('a ring over several regions', () => {
 function order({ id }: Member, turn: number): number {
   return Buffer.from(hash64(Buffer.from(`${id} ${turn}`))).readUInt32BE()
 }
+
+describe('the fallbacks of a large cluster', () => {
+  it('are in both of two zones', () => {
+    const ring = ringOf(
+      Array.from({ length: 48 }, (_, i) => ({ ...memberOf(`n${i}`), zone: `z${i % 2}` }))
+    )
+    for (let partition = 0; partition < partitions; partition++) {
+      const fallbacks = ring.preferenceList(partition).slice(3)
+      assert.equal(new Set(fallbacks.map((id) => Number(id.slice(1)) % 2)).size, 2)
+    }
+  })
+})
