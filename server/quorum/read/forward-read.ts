@@ -20,7 +20,10 @@ export function chooseReader(context: CoordinatorContext, { key, atLeast }: KeyR
   return preferredFirst(context, replicas.filter(isFit))[0]
 }
 
-/** Lets a replica coordinate a read. Resolves with null if it fails or is slow, whatever the cause. */
+/**
+ * Lets a replica coordinate a read. Resolves with null if it fails or is slow, whatever the cause, and if it needed fallbacks:
+ * it may be cut off from replicas that this node can reach.
+ */
 export async function forwardRead(
   { peers, slowPeers, clock, deadlines }: CoordinatorContext,
   reader: string,
@@ -44,7 +47,7 @@ export async function forwardRead(
   noteWait(trace, reader)
   const outcome = await withTimeLimit(deadlines, patienceMs, reading)
   if (outcome === tooLate) slowPeers.add(reader)
-  if (outcome === tooLate || outcome.kind !== 'readCoordinated') return null
+  if (outcome === tooLate || outcome.kind !== 'readCoordinated' || outcome.isSloppy) return null
   try {
     return {
       ...outcome,
