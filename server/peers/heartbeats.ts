@@ -105,6 +105,7 @@ export class Heartbeats {
   ping(remote: RemoteNode, done?: (outcome: Outcome) => void, alert = false): void {
     const { cluster, condition, silenceMs, clock, onPong } = this.#options
     const askedMs = clock.monotonic()
+    const { epoch } = cluster.ring
     remote.pingedAtMs = askedMs
     remote.awaitsPongSinceMs ??= askedMs
     const silent = alert ? this.#silent : []
@@ -114,6 +115,7 @@ export class Heartbeats {
       done?.(outcome)
       if (outcome.kind !== 'pong') return
       remote.pong = outcome
+      remote.pongEpoch = epoch
       remote.awaitsPongSinceMs = null
       remote.hints.answered(outcome.hints, askedMs)
       remote.clock.update(outcome.clockMs, askedMs, clock.monotonic())

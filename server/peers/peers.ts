@@ -277,6 +277,15 @@ export class Peers {
     })
   }
 
+  /** Whether the peer, which may be down now, reported no hints in the partition under this ring, after all `others` had come up. */
+  hadNoHints(id: string, partition: number, others: readonly string[]): boolean {
+    const remote = this.#mesh.discovery.dialed.get(this.#cluster.member(id)?.peer ?? '')
+    const sinceMs = this.#nowMs - Math.min(...others.map((one) => this.upForMs(one)))
+    return (
+      remote?.pongEpoch === this.#cluster.ring.epoch && remote.hints.hadNone(partition, sinceMs)
+    )
+  }
+
   roundTripTo(id: string): RoundTrip {
     return this.traffic.with(id).roundTrip
   }

@@ -13,6 +13,8 @@ export class RemoteNode {
   hints = new ReportedHints()
   /** The latest heartbeat reply since the links came up. */
   pong: Pong | null = null
+  /** This node's ring when it sent the ping that `pong` answers. */
+  pongEpoch = ''
   /** A round of gossip has succeeded since the links came up, so this node has all that the peer had then. */
   hasGossiped = false
   /** Null unless a round of gossip is running. Then it lists the callers that wait for the next one. */

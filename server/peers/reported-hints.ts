@@ -35,6 +35,12 @@ export class ReportedHints {
     this.#announcedMs = Number.NEGATIVE_INFINITY
   }
 
+  /** Whether the peer has answered a ping from after `sinceMs`, and has named no hint in the partition since. */
+  hadNone(partition: number, sinceMs: number): boolean {
+    const all = [...this.#answered, ...this.#announced]
+    return this.#askedMs > sinceMs && !all.some(({ places }) => includesPlace(places, partition))
+  }
+
   /**
    * Whether the peer may hold hints for the target in this partition. A report from before `sinceMs` proves nothing:
    * the peer may since have considered this node down and not notified it.

@@ -30,7 +30,8 @@ export function hintHoldersOf(
 
 /**
  * Whether a node that is no replica may hold a write of the partition, in a bucket of this type. The hints of a fallback that is
- * down are unknown, unless they all come from replicas. The reports of those replicas then tell.
+ * down are unknown, unless they all come from the running processes of the replicas. The reports of those replicas then tell.
+ * An earlier process does not count, because it may have lost its disk before it reported a hint.
  */
 export function mayHaveHints(
   context: Pick<CoordinatorContext, 'selfId' | 'cluster' | 'peers' | 'watermarks'>,
@@ -43,9 +44,12 @@ export function mayHaveHints(
   const replicas = ring.replicas(partition)
   const listed = ring.isLarge ? ring.preferenceList(partition) : memberIds
   const isFallback = (id: string) => id !== selfId && !replicas.includes(id)
+  const down = listed.filter((id) => isFallback(id) && !peers.isUp(id))
+  const others = replicas.filter((id) => id !== selfId)
   const mayBeOutOfReach = mayFallbackCoordinate(ring, type)
-    ? listed.some((id) => isFallback(id) && !peers.isUp(id))
-    : watermarks.reports.hasHintsIn(partition)
+    ? down.length > 0
+    : watermarks.reports.hasHintsIn(partition) ||
+      !down.every((id) => peers.hadNoHints(id, partition, others))
   if (mayBeOutOfReach) return true
   // A fallback announces its first hint, so an old report will do.
   return replicas.some((id) => peers.hintHolders(id, partition, memberIds).some(isFallback))

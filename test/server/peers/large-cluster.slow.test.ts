@@ -104,6 +104,43 @@ describe('a large cluster', () => {
     await cluster.until('the row is gone', () => replicas.every((id) => cluster.rowsOn(id) === 0))
   })
 
+  it('keeps an lww tombstone while a fallback is down and the coordinator of its hint has lost its disk', async () => {
+    const { cluster, ring, replicas, fallbacks, keyIn } = await startLarge()
+    const { sim } = cluster
+    const [[first = '', , last = ''], [holder = '']] = [replicas, fallbacks]
+    const key = keyIn('l')
+    for (const id of ring.memberIds.filter((one) => one !== first && one !== holder))
+      for (const apart of [first, holder]) sim.network.cut(apart, id)
+    await sim.time.advance(8000)
+    await sim.settle(cluster.node(first).data.put('l', key, value))
+    await cluster.kill(first, holder)
+    cluster.host(first).replaceDisk(new Map())
+    sim.network.healAll()
+    await cluster.startNodes(first)
+    await sim.time.advance(10_000)
+    await sim.settle(cluster.node(last).data.delete('l', key, {}))
+    await sim.time.advance(60_000)
+    await cluster.startNodes(holder)
+    await sim.time.advance(30_000)
+    const { siblings } = await sim.settle(cluster.node(last).data.get('l', key, { r: 'all' }))
+    assert.deepEqual(siblings, [])
+  })
+
+  it('reads for itself if the replica that it asks is cut off from the other replicas', async () => {
+    const { cluster, replicas, outsiders, keyIn } = await startLarge()
+    const { sim } = cluster
+    const [first = '', second = '', last = ''] = replicas
+    const key = keyIn('b')
+    const { context } = await sim.settle(
+      cluster.node(first).data.put('b', key, { ...value, w: 'all' })
+    )
+    for (const id of [second, last]) sim.network.cut(first, id)
+    await sim.time.advance(8000)
+    await sim.settle(cluster.node(last).data.delete('b', key, { context, sloppy: false }))
+    const { siblings } = await sim.settle(cluster.node(outsiders[0] ?? '').data.get('b', key, {}))
+    assert.deepEqual(siblings, [])
+  })
+
   it('lets only a siblings write do without all replicas', async () => {
     const { cluster, replicas, outsiders, keyIn } = await startLarge()
     await cluster.kill(...replicas)
