@@ -14,14 +14,12 @@ import type { Coordinate, KeyWrite, WriteResult } from './key-write.ts'
 import { isRepeatable } from './stamps.ts'
 import {
   isRefusal,
+  localErrors,
   notStored,
   startedTooLate,
   timedOutBeforeStart,
   unknownOutcome
 } from './write-errors.ts'
-
-/** The errors after which another coordinator may succeed. The first one may still have stored the write. */
-const localErrors: ReadonlySet<string> = new Set(['overloaded', 'quorum_unavailable', 'timeout'])
 
 /** A write that has lost this many coordinators may be the cause, so it goes to no further one. */
 const lostCoordinatorsMax = 2

@@ -20,7 +20,7 @@ import { failureReasonOf } from '../peer-outcome.ts'
 import { CoordinatorChoice } from './coordinator-choice.ts'
 import { sendWrite, toError, toResponse, toResult } from './forwarding-protocol.ts'
 import type { KeyWrite, WitnessChoice, WriteResult } from './key-write.ts'
-import { isRefusal } from './write-errors.ts'
+import { isRefusal, localErrors } from './write-errors.ts'
 
 /** How the single message of a write has ended. */
 export interface FirstAttempt {
@@ -119,6 +119,8 @@ export async function forwardOnce(
     // A coordinator that was paused may refuse the write long after the client has left and written again.
     await write.stillWanted?.()
     return {}
+  } else if (prompt.kind === 'failure' && !localErrors.has(prompt.code)) {
+    throw toError(prompt, target, write)
   }
 
   mark('a forwarding node asks the witness')

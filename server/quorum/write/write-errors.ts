@@ -31,5 +31,12 @@ export function isRefusal(thrown: unknown): boolean {
   return thrown instanceof AnnealError && thrown.details['stored'] === false
 }
 
+/** The errors after which another coordinator may succeed. The first one may still have stored the write. */
+export const localErrors: ReadonlySet<string> = new Set([
+  'overloaded',
+  'quorum_unavailable',
+  'timeout'
+])
+
 export const unknownOutcome =
   'the write may or may not take effect; repeat it only if applying it twice does no harm'
