@@ -46,6 +46,8 @@ class Findings {
 const fillsPerSession = 16
 /** The number of sessions in a row that a busy peer may refuse before the catch-up counts as stalled. */
 const usualRefusals = 5
+/** The start of the problem of a node whose source serves other nodes first. */
+export const waitsForTurn = 'it waits for its turn with '
 const nothingMoved = { rows: 0, bytes: 0 }
 
 /**
@@ -219,7 +221,7 @@ export class MembershipCatchUps implements CatchUpGoals {
     const isBusy = outcome.end === 'busy' || first?.verdict === 'busy'
     if (failures === 0) this.#lastProblem = ''
     else if (!isBusy) this.#lastProblem = `${peer}: ${outcome.reason || first?.reason}`
-    else if (failures > usualRefusals) this.#lastProblem = `it waits for its turn with ${peer}`
+    else if (failures > usualRefusals) this.#lastProblem = waitsForTurn + peer
   }
 
   /** Marks the partitions as filled that have caught up or have no source, and forgets the findings that are complete. */

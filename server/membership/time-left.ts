@@ -1,5 +1,6 @@
 import { secondsLeft } from '../../core/recent-rate.ts'
 import { sum, sumOf } from '../../core/sum.ts'
+import { waitsForTurn } from '../../repair/membership/membership-catch-ups.ts'
 import { allPartitions, type Ring, targetOf } from '../../ring/ring.ts'
 import type { Survey } from './phase-conditions.ts'
 import { rowsIn } from './progress.ts'
@@ -66,10 +67,13 @@ export function estimateChange(
 
 /**
  * Whether the change makes no progress, or waits for a node that is silent or has an obstacle. A node reports an obstacle
- * until its next session has ended, so the report does not count while rows move.
+ * until its next session has ended, so the report does not count while rows move. A wait for a busy source is no obstacle.
  */
 function isStuck({ answers, holdups, isStalled }: Survey): boolean {
-  const isHeldUp = (id: string) => answers.get(id)?.reason !== '' && !answers.get(id)?.rowsPerSecond
+  const isHeldUp = (id: string) => {
+    const { reason, rowsPerSecond } = answers.get(id) ?? {}
+    return reason !== '' && !reason?.startsWith(waitsForTurn) && !rowsPerSecond
+  }
   return isStalled || holdups.keys().some(isHeldUp)
 }
 
