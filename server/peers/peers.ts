@@ -258,18 +258,19 @@ export class Peers {
 
   /**
    * The peers that are up and may hold hints for the target in this partition. A peer in the preference list must have
-   * reported its hints recently to be left out, unless it is one of `replicas`. Other peers get no new hints.
+   * reported its hints recently to be left out, unless it is one of `replicas`. Other peers get no new hints. With
+   * null, an old report will do for every peer.
    */
   hintHolders(
     target: string,
     partition: number,
-    replicas: readonly string[] = []
+    replicas: readonly string[] | null = []
   ): readonly string[] {
     const recentMs = this.#nowMs - this.#mesh.silenceMs
     const { ring } = this.#cluster
     const listed = ring.isLarge ? ring.preferenceList(partition) : null
     return [...this.#linked].flatMap(([id, { hints }]) => {
-      const mayBeOld = replicas.includes(id) || listed?.includes(id) === false
+      const mayBeOld = replicas?.includes(id) !== false || listed?.includes(id) === false
       const sinceMs = mayBeOld ? Number.NEGATIVE_INFINITY : recentMs
       return id !== target && hints.mayBeFor(target, partition, sinceMs) && this.isUp(id)
         ? [id]

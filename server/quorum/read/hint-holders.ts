@@ -40,9 +40,8 @@ export function mayHaveHints(
 ): boolean {
   const { selfId, cluster, peers, watermarks } = context
   const { ring } = cluster
-  const { memberIds } = ring
   const replicas = ring.replicas(partition)
-  const listed = ring.isLarge ? ring.preferenceList(partition) : memberIds
+  const listed = ring.isLarge ? ring.preferenceList(partition) : ring.memberIds
   const isFallback = (id: string) => id !== selfId && !replicas.includes(id)
   const down = listed.filter((id) => isFallback(id) && !peers.isUp(id))
   const others = replicas.filter((id) => id !== selfId)
@@ -51,8 +50,8 @@ export function mayHaveHints(
     : watermarks.reports.hasHintsIn(partition) ||
       !down.every((id) => peers.hadNoHints(id, partition, others))
   if (mayBeOutOfReach) return true
-  // A fallback announces its first hint, so an old report will do.
-  return replicas.some((id) => peers.hintHolders(id, partition, memberIds).some(isFallback))
+  // A node announces its first hint, so an old report will do, also from one that waits to join or has left.
+  return replicas.some((id) => peers.hintHolders(id, partition, null).some(isFallback))
 }
 
 /**
