@@ -197,12 +197,13 @@ class Life {
 
   #createWatchers(): WatchCheck {
     const { histories } = this.#workload
-    const lossesTolerated = Math.min(...this.#parameters.replicas) >= 3 ? 1 : 0
+    const lossesTolerated = () =>
+      Math.min(...this.#parameters.replicas, this.#layouts.fewestReplicas) >= 3 ? 1 : 0
     return new WatchCheck({
       cluster: this.#cluster,
       watchers: this.#parameters.watchers,
       keys: [...histories.keys()],
-      hasLostData: () => this.#copiesLost > lossesTolerated || this.#faults.clocks.haveMovedTime,
+      hasLostData: () => this.#copiesLost > lossesTolerated() || this.#faults.clocks.haveMovedTime,
       violation: (detail, key = '') => this.#violate('watch', detail, histories.get(key))
     })
   }

@@ -61,6 +61,12 @@ export class LayoutHistory {
     return this.#epochs.size > 1
   }
 
+  /** The fewest replicas that a key had in any layout. */
+  get fewestReplicas(): number {
+    const all = [...this.#epochs.values()].flatMap(({ placements }) => placements)
+    return Math.min(...all.map(({ total }) => total))
+  }
+
   /** Follows a node that has just started. */
   follow({ node }: SimNode): void {
     if (node === null) return
