@@ -116,7 +116,7 @@ export const patchOperationsMax = 1000
 export const documentDepthMax = 32
 
 /** The most bytes of a document's state, unless `limits.maxValueBytes` is lower. Every patch decodes the whole state. */
-export const documentBytesMax = mebi
+export const documentBytesMax = 1024 * kibi
 
 /**
  * The fields of a document at all levels. A field may take four bytes in a state, and takes a hundred times that in memory.

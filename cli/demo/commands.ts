@@ -1,3 +1,4 @@
+import { portMax } from '../../server/config/address.ts'
 import {
   addCommand,
   type CliCommand,
@@ -10,7 +11,7 @@ import { showJson } from '../common/terminal.ts'
 import { controlPath, sendCommand } from './control-socket.ts'
 import type { DemoCommand } from './demo-actions.ts'
 import { divergedKeys } from './keyboard.ts'
-import { defaultHttpPort, portMax } from './plan.ts'
+import { defaultHttpPort } from './plan.ts'
 
 /** Adds `anneal demo kill`, `revive`, `diverge` and `repair`, which control a running demo. */
 export function registerDemoCommands(demo: CliCommand): void {

@@ -1,10 +1,11 @@
 import type { Command } from 'commander'
+import { portMax } from '../../server/config/address.ts'
 import { addCommand, type CliCommand } from '../common/command.ts'
 import { directoryName, wholeNumber } from '../common/options.ts'
 import type { Terminal } from '../common/terminal.ts'
 import { registerDemoCommands } from './commands.ts'
 import { keysHelp } from './keyboard.ts'
-import { type DemoOptions, defaultHttpPort, defaultRedisPort, portMax } from './plan.ts'
+import { type DemoOptions, defaultHttpPort, defaultRedisPort } from './plan.ts'
 
 export function registerDemo(program: CliCommand): void {
   const port = wholeNumber(1, portMax)

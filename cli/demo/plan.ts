@@ -1,4 +1,5 @@
 import { join } from 'node:path'
+import { portMax } from '../../server/config/address.ts'
 import { usageExit } from '../common/exit.ts'
 
 export interface DemoOptions {
@@ -11,7 +12,6 @@ export interface DemoOptions {
 
 export const defaultHttpPort = 8801
 export const defaultRedisPort = 6381
-export const portMax = 65_535
 
 /** Returns the `anneal start` flags of each node. Throws CliExit if the port ranges overlap or are too high. */
 export function planDemo(options: DemoOptions, directory: string) {

@@ -2,9 +2,7 @@ import { AnnealError } from '../../core/errors.ts'
 import type { Member } from '../../ring/member.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
 import { isPresent } from '../cluster/cluster-state.ts'
-import { formatAddress, parseAddress } from '../config/address.ts'
-
-const portMax = 65535
+import { formatAddress, parseAddress, portMax } from '../config/address.ts'
 
 /**
  * Returns the records that change when nodes or hosts get new peer addresses.

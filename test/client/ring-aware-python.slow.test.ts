@@ -65,12 +65,13 @@ describe('the Python clients', { skip }, () => {
   /** A proxy for n1 that records the paths. It answers `/ring` itself if it is given a body. */
   async function startProxy(t: TestContext, ring?: string) {
     const paths: string[] = []
-    const { url } = await startFakeNode(t, async ({ url: path = '', headers }, response) => {
+    const { url } = await startFakeNode(t, ({ url: path = '', headers }, response) => {
       paths.push(path)
       if (path === '/ring' && ring !== undefined) return void response.end(ring)
       const options = { headers: headers as Record<string, string> }
-      const answer = await send(cluster.node(1).url, 'GET', path, options)
-      response.writeHead(answer.status, answer.headers).end(answer.text)
+      void send(cluster.node(1).url, 'GET', path, options).then((answer) =>
+        response.writeHead(answer.status, answer.headers).end(answer.text)
+      )
     })
     return { url, paths }
   }

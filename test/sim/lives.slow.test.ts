@@ -26,9 +26,9 @@ describe('lives of whole clusters', () => {
     await Promise.all(tasks.map((task) => assertLifePasses(pool, task)))
   })
 
-  test('a node that waits to join in another region holds up no tombstone', () => {
+  test('a node that waits to join in another region holds up no tombstone', async () => {
     const seed = 1798592361452
-    return assertLifePasses(pool, { seed, override: changingRegions(drawParameters(seed)) })
+    await assertLifePasses(pool, { seed, override: changingRegions(drawParameters(seed)) })
   })
 
   test('a fill loses and resurrects nothing although its source and its receiver crash', async () => {
