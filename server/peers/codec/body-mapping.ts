@@ -97,5 +97,9 @@ function encodeFullDisk({ freeBytes, minFreeBytes, acceptsDeletes }: FullDisk) {
 function decodeFullDisk(disk: schema.FullDisk | undefined): FullDisk | null {
   if (disk === undefined) return null
   const { freeBytes, minFreeBytes, acceptsDeletes } = disk
-  return { freeBytes: Number(freeBytes), minFreeBytes: Number(minFreeBytes), acceptsDeletes }
+  return {
+    freeBytes: toSafeInteger(freeBytes),
+    minFreeBytes: toSafeInteger(minFreeBytes),
+    acceptsDeletes
+  }
 }
