@@ -31,6 +31,11 @@ describe('lives of whole clusters', () => {
     await assertLifePasses(pool, { seed, override: changingRegions(drawParameters(seed)) })
   })
 
+  test('a member that is no replica reads the hints that the replica cannot reach', async () => {
+    const seed = 1798594136830
+    await assertLifePasses(pool, { seed, override: changingRegions(drawParameters(seed)) })
+  })
+
   test('a fill loses and resurrects nothing although its source and its receiver crash', async () => {
     const tasks = [1, 2].map((seed) => ({ seed, override: interruptedFills(drawParameters(seed)) }))
     const reports = await Promise.all(tasks.map((task) => assertLifePasses(pool, task)))

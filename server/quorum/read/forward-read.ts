@@ -6,6 +6,7 @@ import { noteWait } from '../../../core/trace.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { preferredFirst } from '../preferred-replicas.ts'
+import { hintHoldersOf } from './hint-holders.ts'
 import type { KeyRead, KeyReadResult } from './key-read.ts'
 
 /** The least time that a replica gets before this node reads without it. */
@@ -16,6 +17,8 @@ export function chooseReader(context: CoordinatorContext, { key, atLeast }: KeyR
   const { selfId, cluster, peers, slowPeers } = context
   const replicas = context.replicasOf(key)
   if (replicas.includes(selfId) || atLeast !== null) return undefined
+  // The replica may be cut off from a holder of hints that this node can reach.
+  if (hintHoldersOf(context, context.partitionOf(key), true).size > 0) return undefined
   const isFit = (id: string) => peers.isUp(id) && !cluster.isFar(id) && !slowPeers.has(id)
   return preferredFirst(context, replicas.filter(isFit))[0]
 }
