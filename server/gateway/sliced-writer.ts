@@ -53,7 +53,7 @@ export class SlicedWriter {
   }
 
   #writeSlice(): void {
-    // Takes up to `progressBytes` from the queue. `finished` has the parts that end within the slice.
+    // One write sends at most `progressBytes`. `finished` has the queued parts that end within it.
     const pieces: Uint8Array[] = []
     let room = progressBytes
     let finishedCount = 0

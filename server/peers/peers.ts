@@ -94,7 +94,7 @@ export class Peers {
     // waits for a response.
     const isForClients =
       keepsTimeout || options?.isAwaited || cluster.ring.replication.has(unnamedRegion)
-    // Outside the circle, responses stand in for pings. Only a listing needs the hints of such a peer.
+    // Outside the circle, the failure detector uses responses instead of pings. Only a listing needs the hints of such a peer.
     const needsPings = cluster.isInCircle(id) || body.kind === 'listKeys'
     if (!needsPings) remote.unansweredSinceMs ??= this.#nowMs
     this.#mesh.heartbeats.use(isForClients && needsPings ? remote : null)

@@ -1,4 +1,4 @@
-/** Both ends of the request that passes a whole read to a replica (docs/decisions/0099-one-message.md). */
+/** The sender of the request that passes a whole read to a replica (docs/decisions/0099-one-message.md). */
 
 import { DecodeError } from '../../../core/errors.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
