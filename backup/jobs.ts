@@ -47,7 +47,7 @@ export class Jobs {
   failures = 0
   readonly #options: JobsOptions
   /** Oldest first, each with the promise of its end. */
-  readonly #jobs = new Map<string, { readonly job: Job; readonly ended: Promise<void> }>()
+  readonly #jobs = new Map<Job, Promise<void>>()
   #listings = 0
   #isClosed = false
 
@@ -56,19 +56,19 @@ export class Jobs {
   }
 
   get all(): readonly Job[] {
-    return [...this.#jobs.values()].map(({ job }) => job)
+    return [...this.#jobs.keys()]
   }
 
   /** Returns the job with this id. Errors: `not_found`. */
   get(id: string): Job {
-    const job = this.#jobs.get(id)?.job
+    const job = this.all.find((one) => one.id === id)
     if (job !== undefined) return job
     const message = 'this node has no such job: it has restarted since, or another node runs it'
     throw new AnnealError('not_found', message)
   }
 
   async ended(job: Job): Promise<Job> {
-    await this.#jobs.get(job.id)?.ended
+    await this.#jobs.get(job)
     return job
   }
 
@@ -130,7 +130,7 @@ export class Jobs {
   async close(): Promise<void> {
     this.#isClosed = true
     for (const job of this.all) job.cancel('the node is stopping; run the command again')
-    await Promise.all(this.all.map((job) => this.ended(job)))
+    await Promise.all(this.#jobs.values())
   }
 
   #start(
@@ -169,9 +169,9 @@ export class Jobs {
         if (state === 'failed') this.failures++
         onChange(job)
       })
-    this.#jobs.set(job.id, { job, ended })
+    this.#jobs.set(job, ended)
     const oldest = this.all.find(({ state }) => state !== 'running')
-    if (this.#jobs.size > rememberedMax && oldest !== undefined) this.#jobs.delete(oldest.id)
+    if (this.#jobs.size > rememberedMax && oldest !== undefined) this.#jobs.delete(oldest)
     return job
   }
 }

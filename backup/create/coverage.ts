@@ -25,9 +25,8 @@ export interface Attendance {
  */
 export function missingNodesOf(
   ring: Pick<Ring, 'inForce' | 'dead' | 'hostOf'>,
-  attendance: Attendance
+  { partition, answered, unreachableFallbacks, smallestWriteQuorum }: Attendance
 ): string[] {
-  const { partition, answered, unreachableFallbacks, smallestWriteQuorum } = attendance
   const missing = new Set<string>()
   for (const layout of ring.inForce) {
     const replicas = layout.replicas[partition] ?? []

@@ -95,8 +95,8 @@ function checkTarget(run: BackupRun, { backups, unreadable }: Catalog): void {
 async function copy(run: BackupRun, catalog: Catalog): Promise<BackupManifest> {
   const { archive, source, job } = run
   const { partitions } = source.ring()
-  const ids = [...catalog.backups, ...catalog.unreadable].map(({ id }) => numberOf(id))
-  const backupNumber = ids.reduce((a, b) => Math.max(a, b), 0) + 1
+  const numbers = [...catalog.backups, ...catalog.unreadable].map(({ id }) => numberOf(id))
+  const backupNumber = Math.max(0, ...numbers) + 1
   if (backupNumber > backupNumberMax) {
     throw backupFailed(
       `${archive.target.name}/manifests has a file with the number ${backupNumberMax}; delete it`

@@ -170,11 +170,9 @@ async function mergeRest(copy: PartitionCopy, view: PartitionView): Promise<void
       })
       merged[i] = await mergeLeaf(copy, view, leaf, new Map(copies))
     })
-    const changed: Leaf[] = []
-    for (const one of merged) {
-      const isReused = stored.choose(partition, one.leaf, LeafSums.fromBytes(one.sum), 0)
-      if (!isReused) changed.push(one)
-    }
+    const changed = merged.filter(
+      ({ leaf, sum }) => !stored.choose(partition, leaf, LeafSums.fromBytes(sum), 0)
+    )
     await storeLeaves(copy, changed)
     for (const leaf of leaves) open.delete(leaf)
   }

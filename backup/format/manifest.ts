@@ -12,7 +12,14 @@ import { bucketTypes } from '../../storage/rows/stored-bucket.ts'
 import { timeMsMax } from '../../storage/versions/timestamp.ts'
 import { compress, decompress } from './compression.ts'
 import { KeyMismatch } from './encryption.ts'
-import { type Archive, numberOf, packBytesMax, packNamePattern, showNumber } from './pack.ts'
+import {
+  type Archive,
+  numberOf,
+  type PackFile,
+  packBytesMax,
+  packNamePattern,
+  showNumber
+} from './pack.ts'
 
 export const backupFormat = 2
 const partitionsMax = 4096
@@ -154,7 +161,7 @@ async function withPause<T>(work: () => T): Promise<T> {
   }
 }
 
-export function bytesOfPacks(packs: readonly { readonly bytes: number }[]): number {
+export function bytesOfPacks(packs: readonly PackFile[]): number {
   return sumOf(packs, ({ bytes }) => bytes)
 }
 

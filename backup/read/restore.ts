@@ -47,7 +47,7 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
   const { archive, job, request, destination, source } = options
   const planned = new Map<string, RestoredBucket>()
   const run = { ...options, planned, startedMs: destination.nowMs(), isRepeat: false }
-  const { dryRun = false, bucket, into = bucket } = request
+  const { dryRun, bucket, into = bucket } = request
   job.enter('checking')
   const manifest = await chooseBackup(run)
   job.backup = manifest.id
@@ -68,9 +68,8 @@ export async function restoreBackup(options: RestoreOptions): Promise<void> {
   for (const name of planned.keys()) checkNotDropped(run, name)
   checkIntact(run, manifest, reader)
   if (job.counts.failed > 0) throw backupFailed(`this cluster refused ${job.counts.failed} keys`)
-  const isOver = (other: Pin) => other.backup === pin.backup && other.clusterId === pin.clusterId
   // The restore has succeeded, even if the target is read-only.
-  if (!dryRun) await removePins(archive.target, destination.nowMs(), isOver).catch(() => {})
+  if (!dryRun) await removePins(archive.target, destination.nowMs(), pin).catch(() => {})
 }
 
 async function planBuckets(

@@ -20,7 +20,7 @@ export class WriteWindow {
   readonly #options: BackupJobContext
   readonly #write: (key: BackedUpKey) => Promise<void>
   /** Oldest first. The promises never reject. */
-  readonly #inFlight: { readonly group: Group; readonly done: Promise<unknown> }[] = []
+  readonly #inFlight: (Group & { readonly done: Promise<unknown> })[] = []
   readonly #failures: unknown[] = []
 
   constructor(options: BackupJobContext, write: (key: BackedUpKey) => Promise<void>) {
@@ -39,7 +39,7 @@ export class WriteWindow {
       const writes = group.keys.map((key) =>
         this.#write(key).catch((thrown: unknown) => this.#failures.push(thrown))
       )
-      this.#inFlight.push({ group, done: Promise.all(writes) })
+      this.#inFlight.push({ ...group, done: Promise.all(writes) })
     }
   }
 
@@ -51,7 +51,7 @@ export class WriteWindow {
 
   #hasRoomFor(next: Group): boolean {
     const keysMax = this.#options.courtesy.isBusy() ? keysInFlightMaxIfBusy : keysInFlightMax
-    const groups = [next, ...this.#inFlight.map(({ group }) => group)]
+    const groups = [next, ...this.#inFlight]
     return (
       sumOf(groups, ({ keys }) => keys.length) <= keysMax &&
       sumOf(groups, ({ bytes }) => bytes) <= bytesInFlightMax

@@ -28,14 +28,11 @@ export async function readPins(target: Target, nowMs: number): Promise<Pin[]> {
   return (await allPins(target, nowMs)).filter(({ isExpired }) => !isExpired)
 }
 
-/** Deletes these pins, and the expired ones. */
-export async function removePins(
-  target: Target,
-  nowMs: number,
-  isOver: (pin: Pin) => boolean
-): Promise<void> {
+/** Deletes the pins of this restore, and the expired ones. */
+export async function removePins(target: Target, nowMs: number, over: Pin): Promise<void> {
   for (const pin of await allPins(target, nowMs)) {
-    if (pin.isExpired || isOver(pin)) await target.remove(`locks/${pin.name}`)
+    const isOver = pin.backup === over.backup && pin.clusterId === over.clusterId
+    if (pin.isExpired || isOver) await target.remove(`locks/${pin.name}`)
   }
 }
 

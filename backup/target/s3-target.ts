@@ -200,19 +200,17 @@ function isStall({ name, code }: S3Failure): boolean {
 /** Describes a refusal by its code alone. The rest of it may quote the signed request, with the session token. */
 function describeFailure(failure: S3Failure): string {
   const status = failure.$metadata?.httpStatusCode
-  if (status === undefined) return describeNetworkError(failure)
+  if (status === undefined) {
+    if (isStall(failure)) return 'the request timed out'
+    const { code = '' } = failure
+    const isDistrusted = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code)
+    const hint = isDistrusted ? "; set AWS_CA_BUNDLE to a file with the store's CA" : ''
+    // The error for a host with several addresses has no message.
+    return (messageOf(failure).split('\n')[0] || code) + hint
+  }
   if (status < 300) return notS3
   const code = /^\w{1,64}$/.exec(failure.Code ?? '')?.[0] ?? ''
   const known = Object.hasOwn(advice, code) ? advice[code] : undefined
   const hint = status === 507 ? fullAdvice : known
   return `the store answered ${status} ${code}`.trim() + (hint ? `; ${hint}` : '')
-}
-
-function describeNetworkError(failure: S3Failure): string {
-  if (isStall(failure)) return 'the request timed out'
-  const { code = '' } = failure
-  const isDistrusted = /SELF_SIGNED|UNABLE_TO_(GET_ISSUER|VERIFY)/.test(code)
-  const hint = isDistrusted ? "; set AWS_CA_BUNDLE to a file with the store's CA" : ''
-  // The error for a host with several addresses has no message.
-  return (messageOf(failure).split('\n')[0] || code) + hint
 }
