@@ -3,6 +3,7 @@
 import { existsSync } from 'node:fs'
 import { cp, mkdir, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
+import { showJson } from '../../cli/common/terminal.ts'
 import { bundleServer, external } from '../bundle.ts'
 import { readManifest, root } from './manifest.ts'
 import { thirdPartyLicences } from './third-parties.ts'
@@ -25,8 +26,10 @@ export async function writePackage(folder: string): Promise<void> {
     for (const further of Object.keys(manifest.dependencies ?? {})) needed.add(further)
   }
   const { scripts, workspaces, files, devDependencies, allowScripts, ...kept } = readManifest(root)
-  const manifest = { ...kept, dependencies, bundleDependencies: [...needed] }
-  await writeFile(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`)
+  await writeFile(
+    join(folder, 'package.json'),
+    showJson({ ...kept, dependencies, bundleDependencies: [...needed] })
+  )
 }
 
 /** Writes the compiled client's package with its libraries, which `npm pack` cannot bundle from a workspace. */
@@ -36,8 +39,7 @@ export async function writeClientPackage(folder: string): Promise<void> {
   const { scripts, ...kept } = readManifest(client)
   const bundleDependencies = Object.keys(kept.dependencies ?? {})
   await copyAll(join(root, 'node_modules'), join(folder, 'node_modules'), bundleDependencies)
-  const manifest = { ...kept, bundleDependencies }
-  await writeFile(join(folder, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`)
+  await writeFile(join(folder, 'package.json'), showJson({ ...kept, bundleDependencies }))
 }
 
 async function copyAll(from: string, to: string, names: readonly string[]): Promise<void> {

@@ -3,6 +3,7 @@
 import { execFileSync } from 'node:child_process'
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
+import { showJson } from '../../cli/common/terminal.ts'
 import { nodeVersion, readManifest, root } from './manifest.ts'
 
 /** The native module of classic-level contains these libraries. */
@@ -48,5 +49,5 @@ export function billOfMaterials(): string {
     cpe: `cpe:2.3:a:nodejs:node.js:${nodeVersion}:*:*:*:*:*:*:*`,
     licenses: [{ license: { id: 'MIT' } }]
   })
-  return `${JSON.stringify(bill, null, 2)}\n`
+  return showJson(bill)
 }
