@@ -16,18 +16,16 @@ export function registerBuckets(program: CliCommand): void {
     details:
       'The keys and their bytes come from counters, and are exact once the replicas are equal.',
     examples: ['buckets']
-  }).clusterAction(list)
-}
-
-async function list({ client, print }: Invocation): Promise<void> {
-  const buckets = await client.buckets()
-  await print({ buckets }, () => {
-    const rows = buckets.map((one) =>
-      rowOf(one).toSpliced(1, 0, String(one.keys), showSize(one.bytes))
-    )
-    return rows.length === 0
-      ? 'no bucket was found\n'
-      : table(head.toSpliced(1, 0, 'keys', 'size'), rows)
+  }).clusterAction(async ({ client, print }) => {
+    const buckets = await client.buckets()
+    await print({ buckets }, () => {
+      const rows = buckets.map((one) =>
+        rowOf(one).toSpliced(1, 0, String(one.keys), showSize(one.bytes))
+      )
+      return rows.length === 0
+        ? 'no bucket was found\n'
+        : table(head.toSpliced(1, 0, 'keys', 'size'), rows)
+    })
   })
 }
 
@@ -57,22 +55,19 @@ export function registerBucket(program: CliCommand): void {
   })
     .argument('<bucket>', 'the bucket name')
     .option('-y, --yes', 'do not ask')
-    .clusterAction(dropBucket)
-}
-
-async function dropBucket(
-  { client, options, terminal, print }: Invocation<{ readonly yes?: boolean }>,
-  bucket: string
-) {
-  const name = `bucket ${printable(bucket)}`
-  if (!options.yes)
-    await requireConfirmation(
-      terminal,
-      `Drop ${name} with all its keys?`,
-      `${name} was not dropped`
+    .clusterAction<{ readonly yes?: boolean }>(
+      async ({ client, options, terminal, print }, bucket) => {
+        const name = `bucket ${printable(bucket)}`
+        if (!options.yes)
+          await requireConfirmation(
+            terminal,
+            `Drop ${name} with all its keys?`,
+            `${name} was not dropped`
+          )
+        await client.dropBucket(bucket)
+        await print({ bucket, dropped: true }, () => `dropped ${name}\n`)
+      }
     )
-  await client.dropBucket(bucket)
-  await print({ bucket, dropped: true }, () => `dropped ${name}\n`)
 }
 
 async function showOrChange({ client, options, print }: Invocation<BucketOptions>, bucket: string) {

@@ -4,7 +4,6 @@ import { showSize } from '../core/show-size.ts'
 import { addCommand, type CliCommand } from './common/command.ts'
 import { CliExit, exitCodes, failedExit } from './common/exit.ts'
 import { printable } from './common/format.ts'
-import type { Paint } from './common/terminal.ts'
 import {
   askDataHolders,
   isDegraded,
@@ -36,9 +35,17 @@ export function registerCompact(program: CliCommand): void {
         await sleep(watchMs)
         replies = await Promise.all(replies.map(refresh))
       }
-      await invocation.print(repliesDocument(replies, 'compaction'), (paint) =>
-        formatCompactions(replies, paint)
-      )
+      await invocation.print(repliesDocument(replies, 'compaction'), (paint) => {
+        const rows = replies.flatMap(({ member, answer }) => {
+          if (answer === null) return []
+          const { liveBytes, deadBytes } = answer.storage
+          return [[member.id, answer.state, showSize(liveBytes), showSize(deadBytes)]]
+        })
+        const advice = replies.some(isRunning)
+          ? '`anneal compact --watch` shows the progress.\n'
+          : ''
+        return replyTable(['node', 'compaction', 'live', 'dead'], rows, replies, paint) + advice
+      })
       for (const { member, answer } of replies) {
         if (answer?.state !== 'failed') continue
         throw failedExit(printable(`${member.id} did not finish: ${answer.reason}`))
@@ -57,20 +64,10 @@ async function refresh(reply: MemberReply<Compaction>): Promise<MemberReply<Comp
   const failed = (failure: string) => ({ member, answer: null, failure, isOutOfReach: false })
   try {
     const answer = await client.compaction()
-    if (answer.state !== 'none') return { member, answer, client, failure: null }
+    if (answer.state !== 'none') return { ...reply, answer }
     return failed(`${member.id} has restarted, which ended its compaction`)
   } catch (thrown) {
     if (!(thrown instanceof AnnealClientError)) throw thrown
     return failed(`${member.id} does not answer: ${thrown.message}`)
   }
-}
-
-function formatCompactions(replies: readonly MemberReply<Compaction>[], paint: Paint): string {
-  const rows = replies.flatMap(({ member, answer }) => {
-    if (answer === null) return []
-    const { liveBytes, deadBytes } = answer.storage
-    return [[member.id, answer.state, showSize(liveBytes), showSize(deadBytes)]]
-  })
-  const advice = replies.some(isRunning) ? '`anneal compact --watch` shows the progress.\n' : ''
-  return replyTable(['node', 'compaction', 'live', 'dead'], rows, replies, paint) + advice
 }

@@ -2,7 +2,7 @@ import { CommanderError } from 'commander'
 import { AnnealClientError } from '../client/index.ts'
 import { redact } from '../core/redaction.ts'
 import { descriptors, openOutput } from '../server/process/output.ts'
-import { type CliExit, type ExitCode, exitCodes, exitFor, usageExit } from './common/exit.ts'
+import { type ExitCode, exitCodes, exitFor, usageExit } from './common/exit.ts'
 import { processTerminal, showJson, type Terminal } from './common/terminal.ts'
 import { createProgram } from './program.ts'
 
@@ -23,7 +23,12 @@ export async function runCommand(args: readonly string[], terminal: Terminal): P
     return terminal.out(data)
   }
   try {
-    requireUtf8(args)
+    // Node.js replaces invalid bytes with U+FFFD, which would make different keys equal.
+    if (args.some((arg) => arg.includes('\ufffd'))) {
+      throw usageExit(
+        'an argument has bytes that are not UTF-8; pass binary values on stdin with -; buckets and keys must be text'
+      )
+    }
     const program = await createProgram({ ...terminal, out }, args[0])
     await program.parseAsync(args, { from: 'user' })
     return exitCodes.ok
@@ -36,25 +41,11 @@ export async function runCommand(args: readonly string[], terminal: Terminal): P
       terminal.err(`anneal: ${args[0] === 'start' ? redact(exit.message) : exit.message}\n`)
     const isFailure = exit.exitCode !== exitCodes.ok && exit.message !== ''
     if (isFailure && args.includes('--json') && !hasOutput) {
-      await terminal.out(showJson({ error: problemOf(thrown, exit) }))
+      const code = exit.exitCode === exitCodes.usage ? 'usage' : 'failed'
+      const error =
+        thrown instanceof AnnealClientError ? thrown.problem : { code, detail: exit.message }
+      await terminal.out(showJson({ error }))
     }
     return exit.exitCode
   }
-}
-
-/**
- * Rejects arguments that are not UTF-8. Node.js replaces invalid bytes with U+FFFD, which would make different keys
- * equal.
- */
-function requireUtf8(args: readonly string[]): void {
-  if (!args.some((arg) => arg.includes('\ufffd'))) return
-  throw usageExit(
-    'an argument has bytes that are not UTF-8; pass binary values on stdin with -; buckets and keys must be text'
-  )
-}
-
-/** Returns the `error` field of the JSON output. */
-function problemOf(thrown: unknown, { exitCode, message }: CliExit): object {
-  if (thrown instanceof AnnealClientError) return thrown.problem
-  return { code: exitCode === exitCodes.usage ? 'usage' : 'failed', detail: message }
 }

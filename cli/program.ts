@@ -14,7 +14,7 @@ export async function createProgram(terminal: Terminal, firstArgument?: string):
     .enablePositionalOptions()
     .configureOutput({
       writeOut: (text) => void terminal.out(text),
-      writeErr: (text) => terminal.err(text),
+      writeErr: terminal.err,
       getOutHelpWidth: () => terminal.columns,
       getErrHelpWidth: () => terminal.columns
     })

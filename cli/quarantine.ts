@@ -105,7 +105,7 @@ async function apply(
             if (!hasCode(thrown, 'not_found')) throw thrown
           })
       }
-      versions.push({ id, nodes: holders.map((holder) => holder.id) })
+      versions.push({ id, nodes: idsOf(holders) })
       if (!options.json) await terminal.out(`${done} ${id}\n`)
     } catch (thrown) {
       if (!hasCode(thrown, ...versionErrors)) throw thrown

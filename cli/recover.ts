@@ -1,4 +1,4 @@
-import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
+import { addCommand, type CliCommand } from './common/command.ts'
 import { CliExit, exitCodes } from './common/exit.ts'
 import { printable } from './common/format.ts'
 import { requireConfirmation } from './common/require-confirmation.ts'
@@ -12,26 +12,19 @@ export function registerRecover(program: CliCommand): void {
     examples: ['recover', 'recover --yes']
   })
     .option('-y, --yes', 'do not ask')
-    .clusterAction(recover)
-}
-
-async function recover({
-  client,
-  options,
-  terminal,
-  print
-}: Invocation<{ readonly yes?: boolean }>) {
-  const plan = await client.planRecovery()
-  const isNeeded = plan.partitions.length > 0
-  if (isNeeded && !options.yes) {
-    for (const warning of plan.warnings) terminal.err(`warning: ${printable(warning)}\n`)
-    await requireConfirmation(terminal, 'Go on without those writes?', 'nothing was changed')
-  }
-  const done = isNeeded ? await client.recover() : plan
-  const outcome =
-    done.partitions.length > 0
-      ? 'the replicas are merging what they have; `anneal status` shows when they serve\n'
-      : 'there is nothing to recover, and nothing was changed\n'
-  await print(done, (paint) => showWarnings(done.warnings, paint) + outcome)
-  if (done.unreachable.length > 0) throw new CliExit(exitCodes.degraded)
+    .clusterAction<{ readonly yes?: boolean }>(async ({ client, options, terminal, print }) => {
+      const plan = await client.planRecovery()
+      const isNeeded = plan.partitions.length > 0
+      if (isNeeded && !options.yes) {
+        for (const warning of plan.warnings) terminal.err(`warning: ${printable(warning)}\n`)
+        await requireConfirmation(terminal, 'Go on without those writes?', 'nothing was changed')
+      }
+      const done = isNeeded ? await client.recover() : plan
+      const outcome =
+        done.partitions.length > 0
+          ? 'the replicas are merging what they have; `anneal status` shows when they serve\n'
+          : 'there is nothing to recover, and nothing was changed\n'
+      await print(done, (paint) => showWarnings(done.warnings, paint) + outcome)
+      if (done.unreachable.length > 0) throw new CliExit(exitCodes.degraded)
+    })
 }

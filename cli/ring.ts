@@ -8,7 +8,21 @@ export function registerRing(program: CliCommand): void {
     examples: ['ring']
   }).clusterAction(async ({ client, print }) => {
     const ring = await client.ring()
-    await print({ ...ring, balance: balanceOf(ring) }, () => formatRing(ring))
+    const balance = balanceOf(ring)
+    await print({ ...ring, balance }, () => {
+      const partitions = ring.partitions.map(({ id, replicas, pending }) => {
+        const [owner = '-', ...others] = replicas
+        return [`${id}`, owner, others.join(' ') || '-', pending.join(' ')].map(printable)
+      })
+      const nodes = balance.map(({ node, owned, held, pending, ownedPercent }) =>
+        [node, `${owned}`, `${ownedPercent}%`, `${held}`, `${pending || ''}`].map(printable)
+      )
+      return [
+        table(['partition', 'owner', 'further replicas', 'moving to'], partitions),
+        `\nring ${ring.epoch}, ${ring.partitions.length} partitions\n\n`,
+        table(['node', 'owns', 'share', 'holds', 'receiving'], nodes)
+      ].join('')
+    })
   })
 }
 
@@ -21,19 +35,4 @@ function balanceOf({ partitions }: RingStatus) {
     const ownedPercent = Math.round((owned / partitions.length) * 1000) / 10
     return { node, owned, held, pending, ownedPercent }
   })
-}
-
-function formatRing(ring: RingStatus): string {
-  const partitions = ring.partitions.map(({ id, replicas, pending }) => {
-    const [owner = '-', ...others] = replicas
-    return [`${id}`, owner, others.join(' ') || '-', pending.join(' ')].map(printable)
-  })
-  const nodes = balanceOf(ring).map(({ node, owned, held, pending, ownedPercent }) =>
-    [node, `${owned}`, `${ownedPercent}%`, `${held}`, `${pending || ''}`].map(printable)
-  )
-  return [
-    table(['partition', 'owner', 'further replicas', 'moving to'], partitions),
-    `\nring ${ring.epoch}, ${ring.partitions.length} partitions\n\n`,
-    table(['node', 'owns', 'share', 'holds', 'receiving'], nodes)
-  ].join('')
 }

@@ -4,7 +4,7 @@ import { roles } from '../server/cluster/access/permissions.ts'
 import { addCommand, type CliCommand, type Invocation } from './common/command.ts'
 import { printable, showIsoTime, table } from './common/format.ts'
 import { timeToLive } from './common/options.ts'
-import type { Terminal } from './common/terminal.ts'
+import { notify, type Terminal } from './common/terminal.ts'
 
 interface TokenFlags {
   readonly role: Role
@@ -44,7 +44,13 @@ export function registerToken(program: CliCommand): void {
     examples: ['token revoke shop']
   })
     .argument('<name>', 'the name or the id of the token')
-    .clusterAction(revoke)
+    .clusterAction(async ({ client, terminal, print }, name) => {
+      // If the user passes a whole token, only its id is sent. The secret must not get into a URL.
+      const revocation = await client.revokeToken(name.replace(/^([0-9a-f]{16})\.[\w-]{43}$/, '$1'))
+      const lines = revocation.tokens.map((token) => `revoked ${token.name} (${token.id})\n`)
+      await print(revocation, () => lines.join(''))
+      warnOf(revocation.unreached, 'the revocation', terminal)
+    })
 }
 
 /** Collects a `--bucket` option. It rejects an empty pattern, which usually comes from an unset variable. */
@@ -54,8 +60,10 @@ function addPattern(pattern: string, earlier: readonly string[] = []): string[] 
 }
 
 /** Creates a token. Only the token goes to stdout, so that a script can capture it. */
-async function create(invocation: Invocation<TokenFlags>, name: string): Promise<void> {
-  const { client, options, terminal, print } = invocation
+async function create(
+  { client, options, terminal, print }: Invocation<TokenFlags>,
+  name: string
+): Promise<void> {
   const { role, bucket: buckets, expires } = options
   const expiresInSeconds = expires || undefined
   const created = await client.createToken(name, { role, buckets, expiresInSeconds })
@@ -87,18 +95,9 @@ async function list({ client, options, print }: Invocation<{ readonly all?: bool
   await print({ tokens }, () => (tokens.length === 0 ? none : table(head, rows)))
 }
 
-async function revoke({ client, terminal, print }: Invocation, name: string): Promise<void> {
-  // If the user passes a whole token, only its id is sent. The secret must not get into a URL.
-  const revocation = await client.revokeToken(name.replace(/^([0-9a-f]{16})\.[\w-]{43}$/, '$1'))
-  const lines = revocation.tokens.map((token) => `revoked ${token.name} (${token.id})\n`)
-  await print(revocation, () => lines.join(''))
-  warnOf(revocation.unreached, 'the revocation', terminal)
-}
-
 function warnOf(unreached: readonly string[], what: string, terminal: Terminal): void {
   if (unreached.length === 0) return
-  const nodes = printable(unreached.join(', '))
-  terminal.err(`anneal: ${nodes} could not be reached, and will learn of ${what} later\n`)
+  notify(terminal, `${unreached.join(', ')} could not be reached, and will learn of ${what} later`)
 }
 
 function showTime(time: string | null): string {

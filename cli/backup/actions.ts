@@ -25,43 +25,32 @@ interface BackupFlags {
   readonly watch?: boolean
 }
 
-type BackupCommand<Action extends keyof BackupRequests> = Invocation<
-  BackupFlags & BackupRequests[Action]
->
-
 export async function runBackupCreate(
-  call: BackupCommand<'create'>,
+  call: Invocation<BackupFlags>,
   target?: string
 ): Promise<void> {
-  const request = {
-    ...jobRequest(call, target),
-    ...pick(call.options, 'keep', 'full', 'verify', 'allowIncomplete', 'startAfresh')
-  }
-  await followBackupJob(call, await startJobOnNode(call.client, 'create', request))
+  await followBackupJob(call, await startJobOnNode(call.client, 'create', jobRequest(call, target)))
 }
 
 export async function runBackupRestore(
-  call: BackupCommand<'restore'>,
+  call: Invocation<BackupFlags & BackupRequests['restore']>,
   target?: string
 ): Promise<void> {
-  const { options } = call
-  if (options.into !== undefined && options.bucket === undefined) {
+  const { into, bucket } = call.options
+  if (into !== undefined && bucket === undefined) {
     throw usageExit('--into needs --bucket, the one bucket to restore')
   }
-  const request = {
-    ...jobRequest(call, target),
-    ...pick(options, 'backup', 'bucket', 'prefix', 'into', 'ifAbsent', 'dryRun', 'skipDamaged'),
-    ...pick(options, 'allowIncomplete', 'properties'),
-    reviveSeconds: options.revive
-  }
-  await followBackupJob(call, await startJobOnNode(call.client, 'restore', request))
+  await followBackupJob(
+    call,
+    await startJobOnNode(call.client, 'restore', jobRequest(call, target))
+  )
 }
 
 export async function runBackupVerify(
-  call: BackupCommand<'verify'>,
+  call: Invocation<BackupFlags>,
   target?: string
 ): Promise<void> {
-  const request = { ...jobRequest(call, target), ...pick(call.options, 'backup') }
+  const request = jobRequest(call, target)
   const here = async (access: ArchiveAccess): Promise<RunningBackupJob> => {
     const { verifyHere } = await import('../../backup/without-node.ts')
     const job = verifyHere({ ...request, ...access })
@@ -119,8 +108,10 @@ async function onNodeOrHere<T>(
   return here({ target, key, s3 })
 }
 
+/** Builds the body of a request. The options that are not named here have the names of its fields. */
 function jobRequest(call: Invocation<BackupFlags>, target: string | undefined) {
-  return { ...accessOf(call, target), maxBytesPerSecond: call.options.rate }
+  const { node, json, keyFile, local, watch, rate, revive, ...fields } = call.options
+  return { ...fields, ...accessOf(call, target), maxBytesPerSecond: rate, reviveSeconds: revive }
 }
 
 function accessOf(
@@ -130,11 +121,11 @@ function accessOf(
   // An empty target usually comes from an unset variable, and would mean the working directory.
   if (target === '') throw usageExit('the target is empty')
   // A user who has set the variable expects encryption. Ignoring it would write a plain backup.
-  const keyFile = options.keyFile ?? terminal.env['ANNEAL_BACKUP__KEY_FILE']
+  const { keyFile = terminal.env['ANNEAL_BACKUP__KEY_FILE'], unencrypted } = options
   const isUrl = target !== undefined && /^\w+:\//.test(target)
   const s3 = isUrl ? s3AccessHere(terminal.env) : {}
   const { accessKeyId, secretAccessKey } = s3
-  const { unencrypted } = options
+
   return {
     target: target === undefined || isUrl ? target : resolve(target),
     key: unencrypted || keyFile === undefined ? undefined : readKey(keyFile),
@@ -158,8 +149,4 @@ function readKey(file: string): string {
   } catch (thrown) {
     throw usageExit(`cannot read the key file: ${messageOf(thrown)}`)
   }
-}
-
-function pick<T extends object, Name extends keyof T>(from: T, ...names: readonly Name[]) {
-  return Object.fromEntries(names.map((name) => [name, from[name]])) as Pick<T, Name>
 }

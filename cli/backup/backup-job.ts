@@ -8,7 +8,7 @@ import {
 import type { Invocation } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
-import { clearLine, isStyled } from '../common/terminal.ts'
+import { clearLine } from '../common/terminal.ts'
 import { showBackupProgress, showOutcome } from './wording.ts'
 
 export interface RunningBackupJob {
@@ -42,30 +42,24 @@ export async function followBackupJob(
   {
     options,
     terminal,
+    isRedrawn,
     print
   }: Invocation<{ readonly watch?: boolean; readonly dryRun?: boolean | undefined }>,
   running: RunningBackupJob
 ): Promise<void> {
-  const isRedrawn = isStyled(terminal) && !options.json
   const cancel = () => void running.cancel().catch(() => {})
-  const shownReasons = new Set<string>()
+  const shownReasons = new Set<string | null>()
   process.once('SIGINT', cancel)
   let job: BackupJob
   try {
     job = await running.status()
     for (let poll = 1; job.state === 'running'; poll++) {
-      const isLineDue = poll % pollsPerSecond === 0
-      if (isRedrawn)
-        void terminal.out(`${clearLine}${showBackupProgress(job).slice(0, terminal.columns - 1)}`)
-      else if (isLineDue && options.watch) terminal.err(`${showBackupProgress(job)}\n`)
-      else if (
-        isLineDue &&
-        job.phase === 'waiting' &&
-        job.reason &&
-        !shownReasons.has(job.reason)
-      ) {
+      const line = showBackupProgress(job)
+      const isNewWait = job.phase === 'waiting' && job.reason && !shownReasons.has(job.reason)
+      if (isRedrawn) void terminal.out(clearLine + line.slice(0, terminal.columns - 1))
+      else if (poll % pollsPerSecond === 0 && (options.watch || isNewWait)) {
         shownReasons.add(job.reason)
-        terminal.err(`${showBackupProgress(job)}\n`)
+        terminal.err(`${line}\n`)
       }
       await sleep(1000 / pollsPerSecond)
       job = await running.status()

@@ -1,6 +1,14 @@
 import type { BackupJob, BackupListing } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
-import { printable, showCount, showDuration, table } from '../common/format.ts'
+import {
+  joinLines,
+  printable,
+  secondsSince,
+  showCount,
+  showDuration,
+  table,
+  timeLeft
+} from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 
 export function showBackupProgress(job: BackupJob): string {
@@ -9,7 +17,7 @@ export function showBackupProgress(job: BackupJob): string {
   // The most useful figures come first, because a narrow terminal cuts off the end.
   const parts = [
     `${phase} ${String(Math.floor(progress * 100)).padStart(3)} %`,
-    ...(etaSeconds === null ? [] : [`${showDuration(etaSeconds)} left`]),
+    ...timeLeft(etaSeconds),
     ...(reason === null ? [] : [reason]),
     ...(job.action === 'create' ? [`${showCount(job.rowsSent, 'row')} sent`] : []),
     phase === 'restoring' ? `${job.restored} of ${showCount(job.keys, 'key')}` : showSize(job.bytes)
@@ -20,9 +28,9 @@ export function showBackupProgress(job: BackupJob): string {
 /** Formats the result of a job. The reason for a failure is not included, because it goes to stderr. */
 export function showOutcome(job: BackupJob, isDryRun: boolean, paint: Paint): string {
   const removed = job.removed.length > 0 ? [`deleted: ${job.removed.join(', ')}`] : []
-  const details = [...removed, ...job.notes].map((line) => `${printable(line)}\n`).join('')
+  const details = joinLines([...removed, ...job.notes].map(printable))
   if (job.state !== 'done') return details
-  const seconds = (Date.parse(job.finishedAt ?? job.startedAt) - Date.parse(job.startedAt)) / 1000
+  const seconds = secondsSince(job.startedAt, job.finishedAt ?? job.startedAt)
   const [headline, figures] = summaryOf(job, isDryRun)
   return `${paint('good', printable(headline))}\n${figures}, ${seconds.toFixed(1)} s\n${details}`
 }
@@ -49,23 +57,19 @@ export function showListing({ target, backups, problems }: BackupListing, paint:
   if (backups.length === 0) {
     return problems.length > 0 ? '' : `${printable(target)} holds no backup\n`
   }
+  const showState = ({ badPacks, missingNodes }: BackupListing['backups'][number]) => {
+    if (badPacks.length > 0) return paint('bad', showCount(badPacks.length, 'bad pack'))
+    if (missingNodes.length === 0) return 'complete'
+    return paint('bad', printable(`incomplete, without ${missingNodes.join(' ')}`))
+  }
   const rows = backups.map((backup) => [
     printable(backup.id),
-    showDuration(Math.max(0, Date.now() - Date.parse(backup.startedAt)) / 1000),
+    showDuration(secondsSince(backup.startedAt)),
     printable(`${backup.cluster} ${backup.clusterId.slice(0, 8)}`),
     String(backup.rows),
     showSize(backup.bytes),
     showSize(backup.addedBytes),
-    showState(backup, paint)
+    showState(backup)
   ])
   return table(['BACKUP', 'AGE', 'CLUSTER', 'ROWS', 'SIZE', 'ADDED', 'STATE'], rows)
-}
-
-function showState(
-  { badPacks, missingNodes }: BackupListing['backups'][number],
-  paint: Paint
-): string {
-  if (badPacks.length > 0) return paint('bad', showCount(badPacks.length, 'bad pack'))
-  if (missingNodes.length === 0) return 'complete'
-  return paint('bad', printable(`incomplete, without ${missingNodes.join(' ')}`))
 }

@@ -16,12 +16,12 @@ const siblings = { bucket: 'bench-update', type: 'siblings', operation: 'upsert'
 
 /** The letters name the workloads of B. Cooper et al., "Benchmarking Cloud Serving Systems with YCSB", 2010. */
 const workloads = {
-  put: { data: lww, operation: 'put', readShare: 0 },
-  get: { data: lww, operation: 'get', readShare: 0 },
-  update: { data: siblings, operation: 'update', readShare: 0 },
+  put: { data: lww, operation: 'put' },
+  get: { data: lww, operation: 'get' },
+  update: { data: siblings, operation: 'update' },
   a: { data: lww, operation: 'put', readShare: 0.5 },
   b: { data: lww, operation: 'put', readShare: 0.95 },
-  c: { data: lww, operation: 'get', readShare: 0 },
+  c: { data: lww, operation: 'get' },
   f: { data: lww, operation: 'update', readShare: 0.5 }
 } as const
 

@@ -1,8 +1,9 @@
 import type { ListedItem, ListOptions } from '../../client/index.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit } from '../common/exit.ts'
-import { printable, showCount } from '../common/format.ts'
+import { showCount } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
+import { notify } from '../common/terminal.ts'
 import { formatLine } from './line-format.ts'
 import { firstCall, pagesOfKeys } from './retry.ts'
 
@@ -47,5 +48,5 @@ async function exportBucket(
   }
   if (!terminal.isOutClosed()) await terminal.out(formatLine({ bucket, type }, last, false))
   if (terminal.isOutClosed()) throw failedExit('the export is incomplete: its output was closed')
-  terminal.err(`anneal: exported ${showCount(keys, 'key')} of ${printable(bucket)}\n`)
+  notify(terminal, `exported ${showCount(keys, 'key')} of ${bucket}`)
 }

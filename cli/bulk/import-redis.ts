@@ -6,7 +6,7 @@ import { bucketOf, databaseCount, storedKeyOf } from '../../server/redis/databas
 import type { Invocation } from '../common/command.ts'
 import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
-import type { Terminal } from '../common/terminal.ts'
+import { notify, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { RedisSource, tooLarge } from './redis-source.ts'
 import { setTypeIfUnused } from './set-type-if-unused.ts'
@@ -59,12 +59,13 @@ async function copyDatabase(
   report: RedisImportReport
 ): Promise<void> {
   const { client, options, terminal } = invocation
-  const { into, ifAbsent = false } = options
+  const { into, ifAbsent } = options
   const bucket = into ?? bucketOf(database)
   const type = await setTypeIfUnused(invocation, bucket, 'consistent')
   if (into === undefined && database >= databaseCount) {
-    terminal.err(
-      `anneal: Redis clients can select only the databases 0 to ${databaseCount - 1}, so only HTTP serves ${bucket}\n`
+    notify(
+      terminal,
+      `Redis clients can select only the databases 0 to ${databaseCount - 1}, so only HTTP serves ${bucket}`
     )
   }
   const writer = new KeyWriter(client, { ifAbsent, report })
@@ -104,9 +105,7 @@ class RedisImportReport {
     detail = reason
   ): void {
     if (increaseCount(this.skipped, reason) <= namedMax)
-      this.#terminal.err(
-        `anneal: ${printable(`skipped ${bucket}/${key.slice(0, 200)}: ${detail}`)}\n`
-      )
+      notify(this.#terminal, `skipped ${bucket}/${key.slice(0, 200)}: ${detail}`)
   }
 
   get summary(): string {

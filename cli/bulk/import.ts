@@ -7,7 +7,7 @@ import { addCommand, type CliCommand, type Invocation } from '../common/command.
 import { CliExit, exitFor, failedExit, usageExit } from '../common/exit.ts'
 import { printable, showCount } from '../common/format.ts'
 import { quorumOption, reviveOption } from '../common/options.ts'
-import { clearLine, isStyled, type Terminal } from '../common/terminal.ts'
+import { clearLine, notify, type Terminal } from '../common/terminal.ts'
 import { type KeyLine, KeyWriter } from './key-writer.ts'
 import { BadLine, type LineSibling, parseLine } from './line-format.ts'
 import { firstCall } from './retry.ts'
@@ -92,7 +92,7 @@ class ImportReport {
   noteBadLine(line: number, detail: string): void {
     this.#isEmpty = false
     if (++this.counts.bad <= badLinesKeptMax) this.badLines.push({ line, detail })
-    this.#terminal.err(`anneal: line ${line}: ${printable(detail)}\n`)
+    notify(this.#terminal, `line ${line}: ${detail}`)
   }
 
   /**
@@ -121,7 +121,7 @@ class ImportReport {
 }
 
 async function importKeys(invocation: ImportCommand, file?: string): Promise<void> {
-  const { client, options, terminal, print } = invocation
+  const { client, options, terminal, isRedrawn, print } = invocation
   if (file === undefined && terminal.stdinIsInteractive) {
     throw usageExit('no input: name a file, or pipe NDJSON to the command')
   }
@@ -132,16 +132,15 @@ async function importKeys(invocation: ImportCommand, file?: string): Promise<voi
     return importRedis(invocation, file)
   }
   const report = new ImportReport(terminal)
-  const hasProgress = isStyled(terminal) && !options.json
   try {
-    await importLines(invocation, file ?? '-', report, hasProgress)
+    await importLines(invocation, file ?? '-', report)
   } catch (thrown) {
     if (report.counts.lines === 0) throw thrown
     const { exitCode, message } = exitFor(thrown)
     const state = `the import stopped near line ${report.counts.lines} and has ${report.summary}`
     throw new CliExit(exitCode, `${message}\n${state}; it is safe to run it again`)
   } finally {
-    if (hasProgress) await terminal.out(clearLine)
+    if (isRedrawn) await terminal.out(clearLine)
   }
   const { counts, badLines, whyCutShort } = report
   await print({ ...counts, badLines, cutShort: whyCutShort !== null }, () => `${report.summary}\n`)
@@ -154,11 +153,10 @@ async function importKeys(invocation: ImportCommand, file?: string): Promise<voi
 async function importLines(
   invocation: ImportCommand,
   file: string,
-  report: ImportReport,
-  hasProgress: boolean
+  report: ImportReport
 ): Promise<void> {
-  const { client, options, terminal } = invocation
-  const { into, ifAbsent = false, w, revive } = options
+  const { client, options, terminal, isRedrawn } = invocation
+  const { into, ifAbsent, w, revive } = options
   const writer = new KeyWriter(client, { ifAbsent, w, report })
   /** For each type in the input and each bucket, the type that the bucket has. */
   const heldTypes = new Map<string, BucketType>()
@@ -167,12 +165,13 @@ async function importLines(
     try {
       if (bytes === null) throw new BadLine(`it is longer than ${lineMebibytesMax} MiB`)
       const line = parseLine(bytes)
-      if (line !== null) report.noteLine(line.bucket, line.more)
-      const bucket = into ?? line?.bucket
-      const typed = `${line?.type} ${bucket}`
-      if (line?.type !== undefined && bucket !== undefined && !heldTypes.has(typed))
+      if (line === null) continue
+      report.noteLine(line.bucket, line.more)
+      const bucket = into ?? line.bucket
+      const typed = `${line.type} ${bucket}`
+      if (line.type !== undefined && bucket !== undefined && !heldTypes.has(typed))
         heldTypes.set(typed, await setTypeIfUnused(invocation, bucket, line.type))
-      if (line === null || line.entry === null) continue
+      if (line.entry === null) continue
       if (bucket === undefined) throw new BadLine('it names no bucket; add one, or use --into')
       const { key, siblings: given } = line.entry
       const siblings = revive === undefined ? given : given.map((one) => revived(one, revive))
@@ -182,7 +181,7 @@ async function importLines(
       if (!(thrown instanceof BadLine)) throw thrown
       report.noteBadLine(number, thrown.message)
     }
-    if (hasProgress && number % linesPerProgress === 0)
+    if (isRedrawn && number % linesPerProgress === 0)
       await terminal.out(`${clearLine}${report.counts.written} keys imported\r`)
   }
   await writer.finish()

@@ -23,7 +23,7 @@ export interface KeyLine {
 }
 
 export interface KeyWriterOptions {
-  readonly ifAbsent: boolean
+  readonly ifAbsent: boolean | undefined
   readonly w?: Quorum | undefined
   /** Receives the outcome of each line, or a refusal that concerns only that line. */
   readonly report: { noteResult(line: KeyLine, result: BatchResult): void }
@@ -95,16 +95,7 @@ export class KeyWriter {
     const ifPresent = this.#options.ifAbsent ? 'keep' : 'replace'
     const results = isTooLarge
       ? [await this.#setInParts(first)]
-      : await this.#set(
-          lines.map(({ bucket, type, key, siblings }) => ({
-            op: 'set',
-            bucket,
-            type,
-            key,
-            siblings,
-            ifPresent
-          }))
-        )
+      : await this.#set(lines.map(({ number, ...line }) => ({ op: 'set', ...line, ifPresent })))
     for (const [index, line] of lines.entries()) {
       this.#unfinished.delete(idOf(line))
       this.#options.report.noteResult(line, results[index] ?? { status: 0 })

@@ -3,7 +3,6 @@
 import { isUtf8 } from 'node:buffer'
 import type { ListedItem, NewSibling } from '../../client/index.ts'
 import { asBuffer } from '../../core/bytes.ts'
-import { messageOf } from '../../core/errors.ts'
 import { hasTooManyValues } from '../../core/json.ts'
 import { metaEntriesMax, siblingsCeiling } from '../../core/limits.ts'
 import { collectionTypeOf } from '../../server/redis/commands/collection.ts'
@@ -65,7 +64,12 @@ export function parseLine(bytes: Uint8Array): ParsedLine | null {
   } = fieldsOf(parsed, 'it')
   if (more !== undefined && typeof more !== 'boolean')
     throw new BadLine('more must be true or false')
-  const place = { bucket: optionalText('bucket', bucket), type: optionalType(type), more }
+  const place = {
+    bucket: optionalText('bucket', bucket),
+    type: bucketTypes.find((one) => one === type),
+    more
+  }
+  if (place.type !== type) throw new BadLine(`type must be one of ${bucketTypes.join(', ')}`)
   const [stray] = Object.keys(single)
   if (more === false && key === undefined && siblings === undefined && stray === undefined) {
     return { ...place, entry: null }
@@ -93,7 +97,7 @@ function parseJson(bytes: Uint8Array): unknown {
     return text.trim() === '' ? undefined : JSON.parse(text)
   } catch (thrown) {
     throw new BadLine(
-      thrown instanceof SyntaxError ? `it is not JSON: ${messageOf(thrown)}` : 'it is not UTF-8'
+      thrown instanceof SyntaxError ? `it is not JSON: ${thrown.message}` : 'it is not UTF-8'
     )
   }
 }
@@ -150,12 +154,6 @@ function fieldsOf(value: unknown, what: string): Fields {
 function optionalText(field: string, value: unknown): string | undefined {
   if (value === undefined || typeof value === 'string') return value
   throw new BadLine(`${field} must be a string`)
-}
-
-function optionalType(value: unknown): BucketType | undefined {
-  const type = bucketTypes.find((one) => one === value)
-  if (value === type) return type
-  throw new BadLine(`type must be one of ${bucketTypes.join(', ')}`)
 }
 
 function quoted(name: string): string {

@@ -1,8 +1,8 @@
 import type { ListOptions } from '../../client/index.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
-import { printable } from '../common/format.ts'
+import { joinLines, printable } from '../common/format.ts'
 import { quorumOption, wholeNumber } from '../common/options.ts'
-import { showJson } from '../common/terminal.ts'
+import { notify, showJson } from '../common/terminal.ts'
 import { pagesOfKeys } from './retry.ts'
 
 const pageKeysMax = 5000
@@ -45,13 +45,13 @@ async function list({ client, options, terminal }: Invocation<ListOptions>, buck
     const keys = page.slice(0, limit - found)
     found += page.length
     if (options.json) pages.push(keys)
-    else await terminal.out(keys.map((key) => `${printable(key)}\n`).join(''))
+    else await terminal.out(joinLines(keys.map(printable)))
     if (found > limit || terminal.isOutClosed()) break
   }
   const more = found > limit
   if (options.json) return terminal.out(showJson({ bucket, keys: pages.flat(), more }))
-  if (more) terminal.err(`anneal: there are more keys than --limit ${limit}\n`)
+  if (more) notify(terminal, `there are more keys than --limit ${limit}`)
   const which =
     (prefix ? ` that start with ${prefix}` : '') + (start || end ? ' in that range' : '')
-  if (found === 0) terminal.err(`anneal: ${printable(`${bucket} has no keys${which}`)}\n`)
+  if (found === 0) notify(terminal, `${bucket} has no keys${which}`)
 }

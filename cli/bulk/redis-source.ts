@@ -34,7 +34,7 @@ const readCommands = new Map([
 const bytesAtOnce = 16 * 2 ** 20
 /** The assumed size of a key, if the server does not permit MEMORY USAGE. */
 const unknownBytes = 2 ** 18
-const asBuffers = { typeMapping: { [RESP_TYPES.BLOB_STRING]: Buffer } }
+const commandOptions = { typeMapping: { [RESP_TYPES.BLOB_STRING]: Buffer }, timeout: 60_000 }
 
 /** Reads the keys of a running Redis or Valkey. All methods throw CliExit, whose message never has the password. */
 export class RedisSource {
@@ -133,7 +133,7 @@ export class RedisSource {
   /** Sends a command. If the server replies with an error and `ifRefused` is given, it returns that instead. */
   #send<T>(words: (string | Buffer)[], ifRefused?: T): Promise<T> {
     return this.#client
-      .sendCommand<T>(words, { ...asBuffers, timeout: 60_000 })
+      .sendCommand<T>(words, commandOptions)
       .catch((thrown: unknown) =>
         thrown instanceof ErrorReply && ifRefused !== undefined ? ifRefused : this.#fail(thrown)
       )

@@ -6,6 +6,7 @@ import {
   type ListOptions,
   type ListResult
 } from '../../client/index.ts'
+import { isTransientError } from '../common/exit.ts'
 
 /** How long a call is retried. This is long enough for a failover or the restart of a node. */
 const retryForMs = 30_000
@@ -16,15 +17,20 @@ const longestPauseMs = 2000
  * Repeats a call that is safe to repeat, while it fails with a transient error. The retries have no limit while the
  * node is overloaded, because it is alive. Other errors end the retries after `patienceMs`.
  */
-export async function withRetries<T>(call: () => Promise<T>, patienceMs = retryForMs): Promise<T> {
+export async function withRetries<T>(
+  call: () => Promise<T>,
+  patienceMs = retryForMs,
+  onRetry?: (error: Error) => void
+): Promise<T> {
   let deadlineMs = performance.now() + patienceMs
   for (let pauseMs = firstPauseMs; ; pauseMs = Math.min(2 * pauseMs, longestPauseMs)) {
     try {
       return await call()
     } catch (thrown) {
-      if (!(thrown instanceof AnnealClientError && thrown.isTransient)) throw thrown
+      if (!isTransientError(thrown)) throw thrown
       if (thrown.code === 'overloaded') deadlineMs = performance.now() + patienceMs
       else if (performance.now() >= deadlineMs) throw thrown
+      onRetry?.(thrown)
     }
     await sleep(pauseMs)
   }

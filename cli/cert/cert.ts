@@ -50,8 +50,7 @@ function describe({ ca, certificates }: CreatedCertificates): string {
   const authority = ca.isNew
     ? `Created the CA ${ca.cert}. Keep ${ca.key} away from the nodes.`
     : `Used the CA ${ca.cert}.`
-  const forNodes = certificates.some(({ hosts }) => hosts.length > 0)
-  const next = forNodes
+  const next = certificates.some(({ hosts }) => hosts.length > 0)
     ? `Set tls.cert, tls.key and tls.ca on each node. Clients need ANNEAL_CACERT=${ca.cert}.`
     : 'Give a client its files as ANNEAL_CLIENT_CERT and ANNEAL_CLIENT_KEY.'
   return `${authority}\n\n${table(['certificate', 'key', 'expires', 'valid for'], rows)}\n${next}\n`

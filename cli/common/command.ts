@@ -2,7 +2,7 @@ import { Command } from 'commander'
 import type { AnnealClient } from '../../client/index.ts'
 import { capitalized } from '../../core/wording.ts'
 import { ClusterConnection, defaultNode } from '../connection/cluster-connection.ts'
-import { type Paint, painter, showJson, type Terminal } from './terminal.ts'
+import { isStyled, type Paint, painter, showJson, type Terminal } from './terminal.ts'
 
 export interface CommandHelp {
   /** The line in the list of commands. As a sentence, it also starts the command's own help. */
@@ -22,7 +22,7 @@ export function addCommand(parent: CliCommand, name: string, help: CommandHelp):
     .addHelpText('after', [heading, ...examples].join('\n  $ anneal '))
 }
 
-interface ClusterOptions {
+export interface ClusterOptions {
   readonly node?: string
   readonly json?: boolean
 }
@@ -34,6 +34,8 @@ export interface Invocation<Options = object> {
   readonly connection: ClusterConnection
   readonly options: Options & ClusterOptions
   readonly terminal: Terminal
+  /** Whether progress is redrawn in place on stdout. */
+  readonly isRedrawn: boolean
   /** Prints the document if `--json` is set, otherwise the text. */
   print(document: unknown, text: (paint: Paint) => string): Promise<void>
 }
@@ -71,17 +73,17 @@ export class CliCommand extends Command {
     if (hasJson) this.option('--json', 'print one JSON document')
     return this.action(async () => {
       const options = optionsWithParent<Options & ClusterOptions>(this)
-      const nodes = nodeUrls(options, terminal)
       const connection = new ClusterConnection(
-        nodes,
+        nodeUrls(options, terminal),
         options.node === undefined && !usesOnlyGivenNodes,
         terminal
       )
       const client = await connection.open()
+      const isRedrawn = isStyled(terminal) && !options.json
       const print: Invocation['print'] = (document, text) =>
         terminal.out(options.json ? showJson(document) : text(painter(terminal)))
       try {
-        await action({ client, connection, options, terminal, print }, ...this.args)
+        await action({ client, connection, options, terminal, isRedrawn, print }, ...this.args)
       } finally {
         await connection.close()
       }

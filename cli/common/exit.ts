@@ -33,9 +33,14 @@ export function hasCode(thrown: unknown, ...codes: readonly string[]): thrown is
   return thrown instanceof AnnealClientError && codes.includes(thrown.code)
 }
 
+/** Whether a call may succeed if it is repeated. */
+export function isTransientError(thrown: unknown): thrown is AnnealClientError {
+  return thrown instanceof AnnealClientError && thrown.isTransient
+}
+
 /** Statuses of a cluster that is reachable but cannot serve the request now. */
-const degradedStatuses = new Set([503, 504, 507])
-const refusedByClient = new Set(['bad_key', 'bad_parameter'])
+const degradedStatuses = [503, 504, 507]
+const refusedByClient = ['bad_key', 'bad_parameter']
 
 /** Converts any error of a command into an exit code and a message. */
 export function exitFor(thrown: unknown): CliExit {
@@ -63,6 +68,6 @@ function clientExit({ code, status, message, mayBeApplied }: AnnealClientError):
     const advice = 'this command takes its token from ANNEAL_TOKEN or ANNEAL_TOKEN_FILE'
     return failedExit(`${problem}; ${advice}`)
   }
-  if (degradedStatuses.has(status)) return new CliExit(exitCodes.degraded, problem)
-  return status === 400 || refusedByClient.has(code) ? usageExit(problem) : failedExit(problem)
+  if (degradedStatuses.includes(status)) return new CliExit(exitCodes.degraded, problem)
+  return status === 400 || refusedByClient.includes(code) ? usageExit(problem) : failedExit(problem)
 }

@@ -1,11 +1,12 @@
 import { stripVTControlCharacters } from 'node:util'
+import { isoTime } from '../../core/iso-time.ts'
 
 /** Escapes control and invisible characters, so that untrusted text cannot move the cursor or forge a line. */
 export function printable(text: string): string {
-  return text.replaceAll(/[\p{C}\p{Zl}\p{Zp}]/gu, (character) => {
-    const code = character.codePointAt(0) ?? 0
-    return `\\u{${code.toString(16)}}`
-  })
+  return text.replaceAll(
+    /[\p{C}\p{Zl}\p{Zp}]/gu,
+    (character) => `\\u{${character.codePointAt(0)?.toString(16)}}`
+  )
 }
 
 /** Aligns cells in columns. Cells may contain colour codes. */
@@ -16,7 +17,7 @@ export function table(head: readonly string[], rows: readonly (readonly string[]
   )
   const pad = (cell: string, column: number) =>
     cell + ' '.repeat(Math.max((widths[column] ?? 0) - visibleLength(cell), 0))
-  return lines.map((line) => `${line.map(pad).join('  ').trimEnd()}\n`).join('')
+  return joinLines(lines.map((line) => line.map(pad).join('  ').trimEnd()))
 }
 
 function visibleLength(cell: string): number {
@@ -45,4 +46,14 @@ export function showCount(number: number, word: string): string {
 /** Ends each text with a newline, and joins them. */
 export function joinLines(texts: readonly string[]): string {
   return texts.map((text) => `${text}\n`).join('')
+}
+
+/** The seconds from one ISO time to another, or until now. Never negative, although clocks differ. */
+export function secondsSince(start: string, end = isoTime(Date.now())): number {
+  return Math.max(0, Date.parse(end) - Date.parse(start)) / 1000
+}
+
+/** Formats the remaining time as one part of a line of progress, or as none if it is unknown. */
+export function timeLeft(etaSeconds: number | null): string[] {
+  return etaSeconds === null ? [] : [`${showDuration(Math.ceil(etaSeconds))} left`]
 }

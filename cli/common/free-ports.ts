@@ -1,4 +1,5 @@
 import { lookup } from 'node:dns/promises'
+import { once } from 'node:events'
 import { createConnection } from 'node:net'
 import { codeOf } from '../../core/errors.ts'
 import { type Address, formatAddress, parseAddress } from '../../server/config/address.ts'
@@ -17,7 +18,7 @@ export async function requireFree(
       const address = parseAddress(written)
       const code = await bindErrorOf(address)
       if (code === null) return []
-      const reason = reasons.get(code) ?? `cannot be listened on (${code})`
+      const reason = reasons[code] ?? `cannot be listened on (${code})`
       return [`${formatAddress(address)} ${reason}, needed for ${purpose}`]
     })
   )
@@ -27,11 +28,11 @@ export async function requireFree(
   throw failedExit([...taken, advice].join(separator))
 }
 
-const reasons: ReadonlyMap<string, string> = new Map([
-  ['EADDRINUSE', 'is in use'],
-  ['EADDRNOTAVAIL', 'is not available on this machine'],
-  ['EACCES', 'requires more privileges']
-])
+const reasons: Readonly<Record<string, string>> = {
+  EADDRINUSE: 'is in use',
+  EADDRNOTAVAIL: 'is not available on this machine',
+  EACCES: 'requires more privileges'
+}
 
 /** The destination port of the probe. The connection is closed before it is established. */
 const probePort = 1
@@ -43,17 +44,18 @@ const probePort = 1
 async function bindErrorOf({ host, port }: Address): Promise<string | null> {
   try {
     const { address } = await lookup(host)
-    return await new Promise((resolve) => {
-      let code: string | null = null
-      const local = { localAddress: address, localPort: port }
-      const socket = createConnection({ host: address, port: probePort, ...local })
-      // The socket is bound by the next tick.
-      socket.once('connectionAttempt', () => process.nextTick(() => socket.destroy()))
-      socket.once('error', (error: NodeJS.ErrnoException) => {
-        if (error.syscall === 'bind') code = error.code ?? error.message
-      })
-      socket.once('close', () => resolve(code))
+    const socket = createConnection({
+      host: address,
+      port: probePort,
+      localAddress: address,
+      localPort: port
     })
+    // The socket is bound by the next tick.
+    socket.once('connectionAttempt', () => process.nextTick(() => socket.destroy()))
+    await once(socket, 'close').catch((error: NodeJS.ErrnoException) => {
+      if (error.syscall === 'bind') throw error
+    })
+    return null
   } catch (thrown) {
     return codeOf(thrown) || String(thrown)
   }

@@ -1,4 +1,5 @@
 import { styleText } from 'node:util'
+import { printable } from './format.ts'
 
 /** The environment and the standard streams of a command. Tests pass a fake. */
 export interface Terminal {
@@ -74,4 +75,9 @@ export function painter(terminal: Terminal): Paint {
 export function showJson(document: unknown): string {
   const exact = (_: string, value: unknown) => (typeof value === 'bigint' ? String(value) : value)
   return `${JSON.stringify(document, exact, 2)}\n`
+}
+
+/** Writes a line to stderr in the name of the program. The text may be untrusted. */
+export function notify(terminal: Terminal, text: string): void {
+  terminal.err(`anneal: ${printable(text)}\n`)
 }

@@ -8,8 +8,7 @@ import {
 import { agentFor, tlsFromEnvironment } from '../../client/tls.ts'
 import { messageOf } from '../../core/errors.ts'
 import { usageExit } from '../common/exit.ts'
-import { printable } from '../common/format.ts'
-import type { Terminal } from '../common/terminal.ts'
+import { notify, type Terminal } from '../common/terminal.ts'
 import {
   fileOfKnownMembers,
   type KnownMembers,
@@ -61,18 +60,16 @@ export class ClusterConnection {
   async open(): Promise<AnnealClient> {
     const given = this.#given
     if (given.length === 1 && this.#file === null) return this.clientFor({ nodes: given })
-    const moreNodes = async () => (await this.#reachKnown()).map(({ url }) => url)
     const first = await this.#firstOfGiven()
     if (first !== null) this.#learning = this.#learn(first)
     const entry = first ?? (await this.#reachKnown())[0]
     if (entry === undefined) return this.clientFor({ nodes: given })
     if (entry.url !== given[0] && entry.node !== null) {
-      const instead = printable(`${entry.node} at ${entry.url}`)
-      this.#terminal.err(`anneal: ${given[0]} does not answer; using ${instead}\n`)
+      notify(this.#terminal, `${given[0]} does not answer; using ${entry.node} at ${entry.url}`)
     }
     return this.clientFor({
       nodes: [entry.url, ...given.filter((url) => url !== entry.url)],
-      moreNodes
+      moreNodes: async () => (await this.#reachKnown()).map(({ url }) => url)
     })
   }
 

@@ -1,7 +1,7 @@
 /** Asks every member that may hold data, for the calls that concern one node: hints, quarantine and repair. */
 import { type AnnealClient, AnnealClientError, type MemberStatus } from '../../client/index.ts'
 import type { Invocation } from '../common/command.ts'
-import { printable, table } from '../common/format.ts'
+import { joinLines, printable, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 
 /** A member's answer, or the reason why there is none. */
@@ -21,11 +21,10 @@ export async function askDataHolders<T>(
   ask: (client: AnnealClient) => Promise<T>
 ): Promise<MemberReply<T>[]> {
   const { node, cluster } = await entry.status()
-  const [entryUrl] = entry.nodes
   const askOne = async (member: MemberStatus): Promise<MemberReply<T>> => {
     const reached = await connection.reach(member, cluster.id ?? null)
     const isEntry = async () => member.id === node.id && !(await entry.identify()).isSharedPort
-    const url = reached ?? ((await isEntry()) ? entryUrl : undefined)
+    const url = reached ?? ((await isEntry()) ? entry.nodes[0] : undefined)
     if (url === undefined) {
       const { id, http, up } = member
       const failure = up
@@ -71,12 +70,11 @@ export function isDegraded(replies: readonly MemberReply<unknown>[]): boolean {
 /** One line for each member that did not answer. */
 export function showFailures(replies: readonly MemberReply<unknown>[], paint: Paint): string {
   const failed = replies.filter((reply) => reply.failure !== null)
-  return failed
-    .map(
-      ({ failure, isOutOfReach }) =>
-        `${paint(isOutOfReach ? 'warning' : 'bad', printable(failure))}\n`
+  return joinLines(
+    failed.map(({ failure, isOutOfReach }) =>
+      paint(isOutOfReach ? 'warning' : 'bad', printable(failure))
     )
-    .join('')
+  )
 }
 
 /** Formats rows from several members, followed by the members that did not answer. Empty if there are neither. */

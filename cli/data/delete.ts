@@ -1,4 +1,4 @@
-import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { addWriteOptions, type ReadThenWriteOptions, readThenWrite } from './read-then-write.ts'
 
 export function registerDelete(program: CliCommand): void {
@@ -8,21 +8,17 @@ export function registerDelete(program: CliCommand): void {
       'The command reads the key first and deletes exactly those versions. With --blind or in a consistent bucket, it deletes all versions that exist at the time.',
     examples: ['delete users ada']
   })
-  addWriteOptions(command.keyArguments()).clusterAction(deleteKey)
-}
-
-function deleteKey(
-  write: Invocation<ReadThenWriteOptions>,
-  bucket: string,
-  key: string
-): Promise<void> {
-  const { blind, w, ifMatch } = write.options
-  return readThenWrite(write, bucket, key, async (context) => {
-    // A delete without a context would remove versions that were written after the read.
-    if ((context ?? ifMatch) === undefined && !blind) {
-      return { text: `there is no ${bucket}/${key}: nothing was deleted` }
+  addWriteOptions(command.keyArguments()).clusterAction<ReadThenWriteOptions>(
+    (write, bucket, key) => {
+      const { blind, w, ifMatch } = write.options
+      return readThenWrite(write, bucket, key, async (context) => {
+        // A delete without a context would remove versions that were written after the read.
+        if ((context ?? ifMatch) === undefined && !blind) {
+          return { text: `there is no ${bucket}/${key}: nothing was deleted` }
+        }
+        const result = await write.client.delete(bucket, key, { context, w, ifMatch })
+        return { result, text: `deleted ${bucket}/${key}` }
+      })
     }
-    const result = await write.client.delete(bucket, key, { context, w, ifMatch })
-    return { result, text: `deleted ${bucket}/${key}` }
-  })
+  )
 }

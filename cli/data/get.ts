@@ -5,7 +5,7 @@ import { addCommand, type CliCommand } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
 import { printable, showCount, table } from '../common/format.ts'
 import { quorumOption } from '../common/options.ts'
-import { showJson, type Terminal } from '../common/terminal.ts'
+import { notify, showJson, type Terminal } from '../common/terminal.ts'
 import { valueDocument } from './value-document.ts'
 
 const previewBytesMax = 60
@@ -48,7 +48,7 @@ async function show(name: string, result: GetResult, terminal: Terminal): Promis
   const collection = Collection.decode(result.contentType, result.value)
   await terminal.out(collection === null ? result.value : collectionTable(collection))
   if (collection === null && result.value.at(-1) !== 0x0a) await terminal.out('\n')
-  if (result.expires !== null) terminal.err(`anneal: ${name} expires at ${result.expires}\n`)
+  if (result.expires !== null) notify(terminal, `${name} expires at ${result.expires}`)
 }
 
 const collectionWords = {

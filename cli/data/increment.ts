@@ -1,12 +1,12 @@
 import { InvalidArgumentError } from 'commander'
-import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { ifMatchOption, timeToLive } from '../common/options.ts'
 
-type IncrementCommand = Invocation<{
+interface IncrementFlags {
   readonly by?: bigint
   readonly ttl?: number
   readonly ifMatch?: string
-}>
+}
 
 export function registerIncrement(program: CliCommand): void {
   addCommand(program, 'increment', {
@@ -19,24 +19,18 @@ export function registerIncrement(program: CliCommand): void {
     .addOption(ifMatchOption())
     .option('--by <number>', 'the amount, which may be negative (default: 1)', parseAmount)
     .option('--ttl <time>', "time to live of a new key (default: the bucket's)", timeToLive)
-    .clusterAction(increment)
+    .clusterAction<IncrementFlags>(async ({ client, options, print }, bucket, key) => {
+      const { by, ttl: ttlSeconds, ifMatch } = options
+      const { value, etag, revision, expires } = await client.increment(bucket, key, {
+        by,
+        ttlSeconds,
+        ifMatch
+      })
+      await print({ bucket, key, value, etag, revision, expires }, () => `${value}\n`)
+    })
 }
 
 function parseAmount(text: string): bigint {
   if (/^-?\d+$/.test(text)) return BigInt(text)
   throw new InvalidArgumentError('It must be a whole number.')
-}
-
-async function increment(
-  { client, options, print }: IncrementCommand,
-  bucket: string,
-  key: string
-) {
-  const { by, ttl: ttlSeconds, ifMatch } = options
-  const { value, etag, revision, expires } = await client.increment(bucket, key, {
-    by,
-    ttlSeconds,
-    ifMatch
-  })
-  await print({ bucket, key, value, etag, revision, expires }, () => `${value}\n`)
 }

@@ -1,15 +1,15 @@
 import type { PatchOperation, Quorum } from '../../client/index.ts'
-import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { quorumOption, ttlOption } from '../common/options.ts'
 import { readValue } from './read-value.ts'
 
-type PatchCommand = Invocation<{
+interface PatchFlags {
   readonly context?: string
   readonly ttl?: number
   readonly w?: Quorum
-}>
+}
 
 export function registerPatch(program: CliCommand): void {
   addCommand(program, 'patch', {
@@ -26,22 +26,15 @@ export function registerPatch(program: CliCommand): void {
     .addOption(ttlOption('unchanged'))
     .option('--context <context>', 'remove only what the read with this causal context has seen')
     .addOption(quorumOption('w'))
-    .clusterAction(patch)
-}
-
-async function patch(
-  write: PatchCommand,
-  bucket: string,
-  key: string,
-  given?: string
-): Promise<void> {
-  const { ops, ttl } = parsePatch(Buffer.from(await readValue(given, write.terminal)).toString())
-  const { context, ttl: ttlSeconds = ttl, w } = write.options
-  const result = await write.client.patch(bucket, key, ops, { context, ttlSeconds, w })
-  await write.print(
-    { bucket, key, ...result },
-    () => `${printable(JSON.stringify(result.document))}\n`
-  )
+    .clusterAction<PatchFlags>(async ({ client, options, terminal, print }, bucket, key, given) => {
+      const { ops, ttl } = parsePatch(Buffer.from(await readValue(given, terminal)).toString())
+      const { context, ttl: ttlSeconds = ttl, w } = options
+      const result = await client.patch(bucket, key, ops, { context, ttlSeconds, w })
+      await print(
+        { bucket, key, ...result },
+        () => `${printable(JSON.stringify(result.document))}\n`
+      )
+    })
 }
 
 /** Parses one operation, a list of them, or a request body. The node validates the operations. */

@@ -1,4 +1,4 @@
-import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { showCount } from '../common/format.ts'
 import { ttlOption } from '../common/options.ts'
 import { addWriteOptions, type ReadThenWriteOptions, readThenWrite } from './read-then-write.ts'
@@ -25,30 +25,23 @@ export function registerPut(program: CliCommand): void {
     .option('--if-absent', 'only if the key has no value; needs a consistent bucket')
     .option('--content-type <type>', 'stored with the value', 'text/plain; charset=utf-8')
     .addOption(ttlOption())
-  addWriteOptions(command).clusterAction(put)
-}
-
-async function put(
-  write: Invocation<PutOptions>,
-  bucket: string,
-  key: string,
-  given?: string
-): Promise<void> {
-  const value = await readValue(given, write.terminal)
-  const { contentType, ttl: ttlSeconds, w, ifMatch, ifAbsent } = write.options
-  await readThenWrite(write, bucket, key, async (context) => {
-    const result = await write.client.put(bucket, key, value, {
-      context,
-      contentType,
-      ifMatch,
-      ifNoneMatch: ifAbsent ? '*' : undefined,
-      ttlSeconds,
-      w
+  addWriteOptions(command).clusterAction<PutOptions>(async (write, bucket, key, given) => {
+    const value = await readValue(given, write.terminal)
+    const { contentType, ttl: ttlSeconds, w, ifMatch, ifAbsent } = write.options
+    await readThenWrite(write, bucket, key, async (context) => {
+      const result = await write.client.put(bucket, key, value, {
+        context,
+        contentType,
+        ifMatch,
+        ifNoneMatch: ifAbsent ? '*' : undefined,
+        ttlSeconds,
+        w
+      })
+      const expiry = result.expires === null ? '' : `, which expires at ${result.expires}`
+      return {
+        result,
+        text: `stored ${showCount(value.length, 'byte')} as ${bucket}/${key}${expiry}`
+      }
     })
-    const expiry = result.expires === null ? '' : `, which expires at ${result.expires}`
-    return {
-      result,
-      text: `stored ${showCount(value.length, 'byte')} as ${bucket}/${key}${expiry}`
-    }
   })
 }

@@ -3,6 +3,7 @@ import type { CliCommand, Invocation } from '../common/command.ts'
 import { usageExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { ifMatchOption, quorumOption } from '../common/options.ts'
+import { notify } from '../common/terminal.ts'
 
 /** The options that `put` and `delete` share. Only `put` has `ifAbsent`. */
 export interface ReadThenWriteOptions {
@@ -40,5 +41,5 @@ export async function readThenWrite(
   const written = result ?? { context: null, etag: null, expires: null }
   const siblingsSettled = read?.kind === 'siblings' ? read.siblings.length : 0
   await print({ bucket, key, ...written, siblingsSettled }, () => `${printable(text)}\n`)
-  if (siblingsSettled > 0) terminal.err(`anneal: this replaced ${siblingsSettled} siblings\n`)
+  if (siblingsSettled > 0) notify(terminal, `this replaced ${siblingsSettled} siblings`)
 }

@@ -1,9 +1,7 @@
-import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { ifMatchOption, ttlOption } from '../common/options.ts'
-
-type TouchCommand = Invocation<{ readonly ttl?: number; readonly ifMatch?: string }>
 
 export function registerTouch(program: CliCommand): void {
   addCommand(program, 'touch', {
@@ -14,17 +12,17 @@ export function registerTouch(program: CliCommand): void {
     .keyArguments()
     .addOption(ifMatchOption())
     .addOption(ttlOption())
-    .clusterAction(touch)
-}
-
-async function touch({ client, options, print }: TouchCommand, bucket: string, key: string) {
-  const result = await client.touch(bucket, key, {
-    ttlSeconds: options.ttl,
-    ifMatch: options.ifMatch
-  })
-  const name = printable(`${bucket}/${key}`)
-  if (result === null) throw failedExit(`${name} has no value`)
-  const { etag, revision, expires } = result
-  const expiry = expires === null ? 'never expires' : `expires at ${expires}`
-  await print({ bucket, key, etag, revision, expires }, () => `${name} ${expiry}\n`)
+    .clusterAction<{ readonly ttl?: number; readonly ifMatch?: string }>(
+      async ({ client, options, print }, bucket, key) => {
+        const result = await client.touch(bucket, key, {
+          ttlSeconds: options.ttl,
+          ifMatch: options.ifMatch
+        })
+        const name = printable(`${bucket}/${key}`)
+        if (result === null) throw failedExit(`${name} has no value`)
+        const { etag, revision, expires } = result
+        const expiry = expires === null ? 'never expires' : `expires at ${expires}`
+        await print({ bucket, key, etag, revision, expires }, () => `${name} ${expiry}\n`)
+      }
+    )
 }

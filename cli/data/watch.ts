@@ -1,6 +1,7 @@
 import type { WatchEvent, WatchOptions } from '../../client/index.ts'
-import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand } from '../common/command.ts'
 import { printable } from '../common/format.ts'
+import { notify } from '../common/terminal.ts'
 import { valueDocument } from './value-document.ts'
 
 export function registerWatch(program: CliCommand): void {
@@ -15,20 +16,18 @@ export function registerWatch(program: CliCommand): void {
     .option('--values', 'print the values too')
     .option('--no-initial', 'leave out the keys that are present at the start')
     .option('--since <cursor>', 'continue after the event with this cursor')
-    .clusterAction(follow)
-}
-
-async function follow({ client, options, terminal }: Invocation<WatchOptions>, bucket: string) {
-  const { prefix, values, initial, since } = options
-  const onRetry = (error: Error, hasConnected: boolean) => {
-    // A wrong address must fail like any other command.
-    if (!hasConnected) throw error
-    terminal.err(`anneal: ${printable(error.message)}; reconnecting\n`)
-  }
-  for await (const event of client.watch(bucket, { prefix, values, initial, since, onRetry })) {
-    await terminal.out(`${options.json ? JSON.stringify(documentOf(event)) : lineOf(event)}\n`)
-    if (terminal.isOutClosed()) break
-  }
+    .clusterAction<WatchOptions>(async ({ client, options, terminal }, bucket) => {
+      const { prefix, values, initial, since } = options
+      const onRetry = (error: Error, hasConnected: boolean) => {
+        // A wrong address must fail like any other command.
+        if (!hasConnected) throw error
+        notify(terminal, `${error.message}; reconnecting`)
+      }
+      for await (const event of client.watch(bucket, { prefix, values, initial, since, onRetry })) {
+        await terminal.out(`${options.json ? JSON.stringify(documentOf(event)) : lineOf(event)}\n`)
+        if (terminal.isOutClosed()) break
+      }
+    })
 }
 
 function lineOf(event: WatchEvent): string {

@@ -15,12 +15,20 @@ import { defaultHttpPort } from './plan.ts'
 
 /** Adds `anneal demo kill`, `revive`, `diverge` and `repair`, which control a running demo. */
 export function registerDemoCommands(demo: CliCommand): void {
+  const { terminal } = demo
   const port = wholeNumber(1, portMax)
   const add = (kind: DemoCommand['kind'], help: CommandHelp): CliCommand => {
     const command = addCommand(demo, kind, help)
       .option('--http-port <port>', 'the first HTTP port of the demo', port, defaultHttpPort)
       .option('--json', 'print one JSON document')
-    return command.action(() => send(kind, command))
+    return command.action(async () => {
+      const options = optionsWithParent<{ httpPort: number; keys: number; json?: true }>(command)
+      const request = { kind, node: command.args[0] ?? null, keys: options.keys }
+      const result = await sendCommand(controlPath(options.httpPort), request, (line) => {
+        if (!options.json) void terminal.out(`${printable(line)}\n`)
+      })
+      if (options.json) await terminal.out(showJson(result))
+    })
   }
   add('kill', {
     summary: 'kill a node of the running demo with SIGKILL',
@@ -42,14 +50,4 @@ export function registerDemoCommands(demo: CliCommand): void {
     summary: 'repair the replicas and resume background repair',
     examples: ['demo repair', 'demo repair --http-port 8901 --json']
   })
-}
-
-async function send(kind: DemoCommand['kind'], command: CliCommand) {
-  const { terminal } = command
-  const options = optionsWithParent<{ httpPort: number; keys: number; json?: true }>(command)
-  const request = { kind, node: command.args[0] ?? null, keys: options.keys }
-  const result = await sendCommand(controlPath(options.httpPort), request, (line) => {
-    if (!options.json) void terminal.out(`${printable(line)}\n`)
-  })
-  if (options.json) await terminal.out(showJson(result))
 }

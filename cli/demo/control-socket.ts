@@ -21,7 +21,12 @@ export function controlPath(httpPort: number): string {
 
 /** Accepts one command per connection, as a JSON line. Returns a function that closes the socket. */
 export async function listenForCommands(path: string, run: RunCommand): Promise<() => void> {
-  requireOwnDirectory(dirname(path))
+  const directory = dirname(path)
+  mkdirSync(directory, { recursive: true, mode: 0o700 })
+  const { uid, mode } = lstatSync(directory)
+  if (uid !== process.getuid?.() || (mode & 0o077) !== 0) {
+    throw new Error(`${directory} can be reached by other users; remove it`)
+  }
   // This demo owns the ports, so an existing socket is left over from a killed one.
   rmSync(path, { force: true })
   const sockets = new Set<Socket>()
@@ -37,17 +42,9 @@ export async function listenForCommands(path: string, run: RunCommand): Promise<
   })
   await once(server.listen(path), 'listening')
   return () => {
+    // This also removes the file.
     server.close()
     for (const socket of sockets) socket.destroy()
-    rmSync(path, { force: true })
-  }
-}
-
-function requireOwnDirectory(directory: string): void {
-  mkdirSync(directory, { recursive: true, mode: 0o700 })
-  const { uid, mode } = lstatSync(directory)
-  if (uid !== process.getuid?.() || (mode & 0o077) !== 0) {
-    throw new Error(`${directory} can be reached by other users; remove it`)
   }
 }
 

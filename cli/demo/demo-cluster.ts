@@ -2,7 +2,7 @@ import { idsOf } from '../../core/lists.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { removeOpeningMark } from '../../storage/leveldb/salvage/open-or-salvage.ts'
 import { usageExit } from '../common/exit.ts'
-import type { Terminal } from '../common/terminal.ts'
+import { notify, type Terminal } from '../common/terminal.ts'
 import { waitFor, waitForMembers } from '../common/wait-for.ts'
 import { annealProgram, NodeProcess } from './node-process.ts'
 import { type DemoOptions, demoEnvironment, planDemo, portOption } from './plan.ts'
@@ -28,7 +28,7 @@ export class DemoCluster {
       const onLine = (line: string) => terminal.err(`${flags.id} | ${line}\n`)
       const onCrash = (how: string) => {
         if (signal.aborted) return
-        terminal.err(`anneal: ${flags.id} ${how}; ${this.running.length} still running\n`)
+        notify(terminal, `${flags.id} ${how}; ${this.running.length} still running`)
         const revive = `${commandName} demo revive ${flags.id}${portOption(options.httpPort)}`
         if (this.running.length === 0) resolve()
         else terminal.err(`        start it again with: ${revive}\n`)

@@ -1,5 +1,6 @@
 import { cp, rename, rm } from 'node:fs/promises'
 import { forEachAtOnce } from '../../backup/job.ts'
+import { sumOf } from '../../core/sum.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { showCount } from '../common/format.ts'
 import { waitFor } from '../common/wait-for.ts'
@@ -34,7 +35,11 @@ export async function diverge(cluster: DemoCluster, node: NodeProcess, keys: num
     await cp(data, copy, { recursive: true })
   })
   say(`copied the data of ${id}; writing ${showCount(keys, 'key')} to all replicas`)
-  const exampleKey = await writeKeys(first, keys)
+  const prefix = Date.now().toString(36)
+  const keyName = (number: number) => `${prefix}-${String(number).padStart(6, '0')}`
+  await forEachAtOnce(Array(keys).keys(), writers, async (number) => {
+    await first.client.put(bucket, keyName(number), `value ${number}`, { w: 'all' })
+  })
   for (const { client } of cluster.running) {
     const isDrained = async () => (await client.hints()).every((backlog) => backlog.count === 0)
     await waitFor('hints to be delivered; see `anneal hints`', cluster.signal, isDrained)
@@ -43,31 +48,15 @@ export async function diverge(cluster: DemoCluster, node: NodeProcess, keys: num
     await rm(data, { recursive: true, force: true })
     await rename(copy, data)
   })
-  const found = await compare(cluster, node)
-  const loss = `${showCount(found.keysMissing, 'key')} missing in ${showCount(found.partitionsDiffering, 'partition')}`
+  const all = await readTrees(cluster.running, cluster.signal)
+  const keysMissing = sumOf(await readTrees([node], cluster.signal), (own) => {
+    const replicas = all.filter(({ partition }) => partition === own.partition)
+    return Math.max(0, ...replicas.map((tree) => tree.keys - own.keys))
+  })
+  const partitionsDiffering = differingPartitions(all).length
+  const loss = `${showCount(keysMissing, 'key')} missing in ${showCount(partitionsDiffering, 'partition')}`
   say(`${id} is back with the old copy: ${loss}`)
   const nodeOption = first.url === defaultNode ? '' : ` --node ${first.url}`
-  say(`  one of them: ${commandName} key ${bucket} ${exampleKey}${nodeOption}`)
-  return { diverged: id, ...found }
-}
-
-/** Writes new keys to all replicas and returns the first key. */
-async function writeKeys({ client }: NodeProcess, keys: number): Promise<string> {
-  const prefix = Date.now().toString(36)
-  const keyName = (number: number) => `${prefix}-${String(number).padStart(6, '0')}`
-  await forEachAtOnce(Array(keys).keys(), writers, async (number) => {
-    await client.put(bucket, keyName(number), `value ${number}`, { w: 'all' })
-  })
-  return keyName(0)
-}
-
-async function compare({ running, signal }: DemoCluster, node: NodeProcess) {
-  const all = await readTrees(running, signal)
-  const replicas = Map.groupBy(all, (tree) => tree.partition)
-  let keysMissing = 0
-  for (const { partition, keys } of await readTrees([node], signal)) {
-    const counts = replicas.get(partition)?.map((tree) => tree.keys) ?? []
-    keysMissing += Math.max(keys, ...counts) - keys
-  }
-  return { keysMissing, partitionsDiffering: differingPartitions(all).length }
+  say(`  one of them: ${commandName} key ${bucket} ${keyName(0)}${nodeOption}`)
+  return { diverged: id, keysMissing, partitionsDiffering }
 }

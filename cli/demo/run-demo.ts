@@ -5,9 +5,9 @@ import { messageOf } from '../../core/errors.ts'
 import { commandName } from '../../server/process/package-root.ts'
 import { makeDirectory } from '../../storage/leveldb/level.ts'
 import { exitFor, failedExit } from '../common/exit.ts'
-import { showCount, table } from '../common/format.ts'
+import { joinLines, showCount, table } from '../common/format.ts'
 import { type PlannedAddress, requireFree } from '../common/free-ports.ts'
-import { onStopSignal, type Terminal } from '../common/terminal.ts'
+import { notify, onStopSignal, type Terminal } from '../common/terminal.ts'
 import { ClusterConnection } from '../connection/cluster-connection.ts'
 import { controlPath, listenForCommands } from './control-socket.ts'
 import { demoActions, type RunCommand } from './demo-actions.ts'
@@ -90,7 +90,7 @@ function controlBySocket(run: RunCommand, httpPort: number, terminal: Terminal) 
     })
   )
   return listening.catch((thrown) => {
-    terminal.err(`anneal: other terminals cannot control this demo: ${messageOf(thrown)}\n`)
+    notify(terminal, `other terminals cannot control this demo: ${messageOf(thrown)}`)
     return () => {}
   })
 }
@@ -123,19 +123,19 @@ function welcome(
   const redisUrls = planDemo(demo, '').flatMap(({ redis }) => (redis ? `redis://${redis}` : []))
   const path = 'kv/demo/greeting'
   const port = portOption(httpPort)
-  return [
-    `Anneal runs on this machine: ${showCount(nodes.length, 'node')}, ready after ${seconds.toFixed(1)} s.\n\n`,
+  return joinLines([
+    `Anneal runs on this machine: ${showCount(nodes.length, 'node')}, ready after ${seconds.toFixed(1)} s.\n`,
     table(['  node', 'HTTP', 'peers', 'pid'], rows),
-    '\nWrite on one node, read on another:\n\n',
-    `  curl -X PUT -H 'Content-Type: text/plain' --data 'hello' ${first?.url}/${path}\n`,
-    `  curl ${second?.url}/${path}\n`,
-    '\nMake the replicas differ, and see them heal (from another terminal):\n\n',
-    `  ${commandName} demo diverge --keys ${divergedKeys}${port}\n`,
-    `  ${commandName} demo repair${port}\n`,
-    `\nDashboard: ${first?.url}/\n`,
-    `Redis:     ${redisUrls.join(' ') || 'off (turn it on with --redis-port)'}\n`,
-    `Data:      ${directory}${data === undefined ? ' (removed on exit)' : ''}\n`,
-    ...(hasKeys ? [`Keys:      ${keysHelp}\n`] : []),
-    'Stop:      Ctrl-C\n'
-  ].join('')
+    'Write on one node, read on another:\n',
+    `  curl -X PUT -H 'Content-Type: text/plain' --data 'hello' ${first?.url}/${path}`,
+    `  curl ${second?.url}/${path}`,
+    '\nMake the replicas differ, and see them heal (from another terminal):\n',
+    `  ${commandName} demo diverge --keys ${divergedKeys}${port}`,
+    `  ${commandName} demo repair${port}`,
+    `\nDashboard: ${first?.url}/`,
+    `Redis:     ${redisUrls.join(' ') || 'off (turn it on with --redis-port)'}`,
+    `Data:      ${directory}${data === undefined ? ' (removed on exit)' : ''}`,
+    ...(hasKeys ? [`Keys:      ${keysHelp}`] : []),
+    'Stop:      Ctrl-C'
+  ])
 }

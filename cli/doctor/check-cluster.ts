@@ -57,7 +57,7 @@ export async function checkCluster(client: AnnealClient) {
     // No node answered. That gets the exit code of a failure, and not that of a degraded cluster.
     const advice =
       thrown.status === 401 ? 'set ANNEAL_TOKEN' : 'start a node, or name one with --node'
-    return { checks: [doctorCheck('reachability', 'fail', thrown.message, advice)], report: null }
+    return { checks: [doctorCheck('reachability', 'fail', thrown.message, advice)], history: [] }
   }
   const all = Object.entries(checks).map(([kind, [name, ok]]): DoctorCheck => {
     const found = report.findings.filter((each) => each.kind === kind)
@@ -67,7 +67,7 @@ export async function checkCluster(client: AnnealClient) {
     const advice = distinct(found.flatMap((each) => each.advice || []))
     return { ...doctorCheck(name, outcome, text, advice.join('; ')), isAboutCluster: true }
   })
-  return { checks: all, report }
+  return { checks: all, history: report.history }
 }
 
 function showAnswers({ members }: StatusReport): string {

@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { messageOf } from '../../core/errors.ts'
 import { showSize } from '../../core/show-size.ts'
 import { openFileLimit } from '../../server/process/open-file-limit.ts'
-import { type ReadAhead, readAheadOf } from '../../server/process/read-ahead.ts'
+import { readAheadOf } from '../../server/process/read-ahead.ts'
 import { freeSpace, openFilesAdvice, openFilesWanted } from '../../server/status/machine-limits.ts'
 import { type DoctorCheck, doctorCheck, grade } from './check.ts'
 
@@ -13,20 +13,15 @@ const fsyncRounds = 20
 const fsyncBlockBytes = 4096
 
 /** Access to the disk and the clock. Tests pass a full or slow disk. */
-export interface MachineProbes {
-  /** Returns the free and total bytes of the directory's file system. */
-  readonly space: (directory: string) => Promise<{ readonly free: number; readonly size: number }>
-  readonly sync: (file: FileHandle) => Promise<void>
-  readonly nowMs: () => number
-  readonly readAhead: (directory: string) => Promise<ReadAhead | null>
-}
+export type MachineProbes = Readonly<typeof realProbes>
 
-const realProbes: MachineProbes = {
-  space: async (directory) => {
+const realProbes = {
+  /** Returns the free and total bytes of the directory's file system. */
+  space: async (directory: string) => {
     const { bavail, blocks, bsize } = await statfs(directory)
     return { free: bavail * bsize, size: blocks * bsize }
   },
-  sync: (file) => file.sync(),
+  sync: (file: FileHandle) => file.sync(),
   nowMs: () => performance.now(),
   readAhead: readAheadOf
 }
@@ -46,19 +41,17 @@ export async function checkMachine(
     await fsyncLatency(directory, probes).catch(failed('fsync'))
   ]
   const ahead = await probes.readAhead(directory)
-  if (ahead === null) return checks
-  const finding = `${ahead.kibibytes} KiB on ${ahead.device}`
-  return [
-    ...checks,
-    doctorCheck('read-ahead', ahead.isLarge ? 'warn' : 'ok', finding, ahead.advice)
-  ]
+  if (ahead !== null) {
+    const finding = `${ahead.kibibytes} KiB on ${ahead.device}`
+    checks.push(doctorCheck('read-ahead', ahead.isLarge ? 'warn' : 'ok', finding, ahead.advice))
+  }
+  return checks
 }
 
 function nodeVersion(): DoctorCheck {
   const major = Number.parseInt(process.versions.node, 10)
-  const outcome = major >= 24 ? 'ok' : 'warn'
   const advice = 'Anneal is tested with Node.js 24; upgrade when you can'
-  return doctorCheck('Node.js', outcome, process.version, advice)
+  return doctorCheck('Node.js', major >= 24 ? 'ok' : 'warn', process.version, advice)
 }
 
 function openFiles(): DoctorCheck {

@@ -1,9 +1,8 @@
 import { addCommand, type CliCommand } from '../common/command.ts'
 import { CliExit, exitCodes } from '../common/exit.ts'
 import { printable, table } from '../common/format.ts'
-import type { Paint } from '../common/terminal.ts'
 import { historyShown, historyTable } from '../status/wording.ts'
-import { type DoctorCheck, exitCodeFor } from './check.ts'
+import { exitCodeFor } from './check.ts'
 import { checkCluster } from './check-cluster.ts'
 import { checkMachine } from './check-machine.ts'
 
@@ -20,27 +19,22 @@ export function registerDoctor(program: CliCommand): void {
     .option('--data <dir>', 'a directory on the disk to check', '.')
     .clusterAction<{ data: string }>(async ({ client, options, print }) => {
       const machine = await checkMachine(options.data)
-      const { report, ...cluster } = await checkCluster(client)
+      const { history, ...cluster } = await checkCluster(client)
       const checks = [...machine, ...cluster.checks]
       const exitCode = exitCodeFor(checks)
-      const history = report?.history ?? []
       await print({ exitCode, checks, history }, (paint) => {
+        const rows = checks.map(({ name, outcome, finding }) => [
+          paint(tones[outcome], outcome),
+          name,
+          printable(finding)
+        ])
+        const advice = checks
+          .filter((check) => check.advice !== '')
+          .map((check) => `  ${check.name}: ${printable(check.advice)}\n`)
+        const toDo = advice.length === 0 ? '' : `\nWhat to do:\n${advice.join('')}`
         const past = historyTable(history.slice(0, historyShown), paint)
-        return [formatChecks(checks, paint), past].filter(Boolean).join('\n')
+        return [table(['', 'check', 'found'], rows) + toDo, past].filter(Boolean).join('\n')
       })
       if (exitCode !== exitCodes.ok) throw new CliExit(exitCode)
     })
-}
-
-function formatChecks(checks: readonly DoctorCheck[], paint: Paint): string {
-  const rows = checks.map(({ name, outcome, finding }) => [
-    paint(tones[outcome], outcome),
-    name,
-    printable(finding)
-  ])
-  const advice = checks
-    .filter((check) => check.advice !== '')
-    .map((check) => `  ${check.name}: ${printable(check.advice)}\n`)
-  const toDo = advice.length === 0 ? '' : `\nWhat to do:\n${advice.join('')}`
-  return table(['', 'check', 'found'], rows) + toDo
 }

@@ -1,14 +1,14 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ChangeRequest, MembershipStatus } from '../../client/index.ts'
 import type { Invocation } from '../common/command.ts'
-import { CliExit, exitCodes, failedExit, hasCode } from '../common/exit.ts'
+import { CliExit, exitCodes, failedExit, hasCode, isTransientError } from '../common/exit.ts'
 import { joinLines, printable } from '../common/format.ts'
 import { countMembers } from '../common/hosts.ts'
 import { painter } from '../common/terminal.ts'
 import { warningsError } from './commit.ts'
 import { isCommitted, isFinished } from './goal.ts'
 import { planSummary } from './plan.ts'
-import { isTransientError, readMembership, watchMembership } from './watch-membership.ts'
+import { readMembership, watchMembership } from './watch-membership.ts'
 import { nodeCommand, showWarnings } from './wording.ts'
 
 type ChangeCommand = Invocation<{ readonly force?: boolean }>
@@ -61,8 +61,9 @@ async function tryCommit(
   request: ChangeRequest,
   before: MembershipStatus
 ) {
+  const leave = request.leave?.filter((id) => !isCommitted({ leave: [id] }, before))
   try {
-    await invocation.client.stageChange(withoutDeparted(request, before))
+    await invocation.client.stageChange(leave ? { leave } : request)
     return await commitStaged(invocation, before)
   } catch (thrown) {
     if (isTransientError(thrown) || hasCode(thrown, 'plan_changed')) return false
@@ -71,11 +72,6 @@ async function tryCommit(
     if ((await readMembership(invocation)).layout === before.layout) throw thrown
     return false
   }
-}
-
-function withoutDeparted(request: ChangeRequest, membership: MembershipStatus): ChangeRequest {
-  if (request.leave === undefined) return request
-  return { leave: request.leave.filter((id) => !isCommitted({ leave: [id] }, membership)) }
 }
 
 /** Commits the staged steps. Returns false if there are none, because a concurrent command has taken them. */

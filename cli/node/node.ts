@@ -1,10 +1,9 @@
 import { addCommand, type CliCommand } from '../common/command.ts'
-import { registerCancel } from './cancel.ts'
 import { registerCommit } from './commit.ts'
-import { registerDiscard } from './discard.ts'
 import { registerPlan } from './plan.ts'
 import { registerStaging } from './stage.ts'
 import { registerNodeStatus } from './status.ts'
+import { nodeCommand } from './wording.ts'
 
 export function registerNode(program: CliCommand): void {
   const node = addCommand(program, 'node', {
@@ -17,7 +16,26 @@ export function registerNode(program: CliCommand): void {
   registerStaging(node)
   registerPlan(node)
   registerCommit(node)
-  registerDiscard(node)
+  addCommand(node, 'discard', {
+    summary: 'forget the staged steps',
+    details: 'A running change continues; `anneal node cancel` stops it.',
+    examples: ['node discard']
+  }).clusterAction(async ({ client, print }) => {
+    await client.discardChange()
+    await print({ staged: [] }, () => 'nothing is staged now\n')
+  })
   registerNodeStatus(node)
-  registerCancel(node)
+  addCommand(node, 'cancel', {
+    summary: 'go back to the members before the running change',
+    details:
+      'A change that has reached its handover is complete. To undo it, or a cancel, commit a new change.',
+    examples: ['node cancel']
+  }).clusterAction(async ({ client, options, print }) => {
+    const layout = await client.cancelChange()
+    await print({ layout }, () =>
+      layout === null
+        ? 'there is no change to cancel\n'
+        : `cancelled: layout ${layout} restores the previous members\nnext: ${nodeCommand('status --watch', options)}\n`
+    )
+  })
 }

@@ -2,7 +2,7 @@ import type { ChangePlan } from '../../client/index.ts'
 import { showSize } from '../../core/show-size.ts'
 import { sumOf } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
-import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type ClusterOptions } from '../common/command.ts'
 import { joinLines, printable, showCount, showDuration, table } from '../common/format.ts'
 import { type HostLine, linesByHost, shortListMax } from '../common/hosts.ts'
 import type { Paint } from '../common/terminal.ts'
@@ -43,11 +43,11 @@ export function planSummary({
   return joinLines([`plan: ${showSteps(changes)}`, totals, ...dead])
 }
 
-function formatPlan(plan: ChangePlan, options: Invocation['options'], paint: Paint): string {
+function formatPlan(plan: ChangePlan, options: ClusterOptions, paint: Paint): string {
   if (plan.changes.length === 0) return 'nothing is staged; `anneal node --help` lists the steps\n'
   const force = plan.warnings.length === 0 ? '' : ' --force'
   const commit = nodeCommand(`commit --digest ${plan.digest}${force}`, options)
-  const next = force === '' ? `next: ${commit}\n` : `to accept the warnings: ${commit}\n`
+  const next = `${force === '' ? 'next' : 'to accept the warnings'}: ${commit}\n`
   // A new group takes a partition or two from every other, so most hosts of a large cluster only give up a little.
   const lines = linesByHost(plan.nodes)
   const listed = lines.filter(
@@ -61,7 +61,7 @@ function formatPlan(plan: ChangePlan, options: Invocation['options'], paint: Pai
       )
   )
   const sections = [
-    planSummary(plan) + plan.reasons.map((reason) => `  ${printable(reason)}\n`).join(''),
+    planSummary(plan) + joinLines(plan.reasons.map((reason) => `  ${printable(reason)}`)),
     nodeTable(plan, listed),
     listed.length < lines.length
       ? 'The other hosts receive nothing. --json lists all hosts and transfers.\n'

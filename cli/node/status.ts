@@ -2,10 +2,11 @@ import type { MembershipStatus, PastChange, RingMember } from '../../client/inde
 import { idsOf } from '../../core/lists.ts'
 import { sumOf } from '../../core/sum.ts'
 import { HostNames } from '../../ring/membership/host-names.ts'
-import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
+import { addCommand, type CliCommand, type ClusterOptions } from '../common/command.ts'
 import {
   joinLines,
   printable,
+  secondsSince,
   showCount,
   showDuration,
   showIsoTime,
@@ -35,11 +36,7 @@ export function registerNodeStatus(node: CliCommand): void {
     })
 }
 
-function formatMembership(
-  membership: MembershipStatus,
-  options: Invocation['options'],
-  paint: Paint
-) {
+function formatMembership(membership: MembershipStatus, options: ClusterOptions, paint: Paint) {
   const { layout, state, replicas, members, change, history } = membership
   const phase = change === null ? paint('good', printable(state)) : paint('warning', change.phase)
   const size = countMembers(members.filter(({ waiting }) => !waiting))
@@ -80,7 +77,7 @@ function memberTable(members: readonly RingMember[], paint: Paint): string {
   return table([...head, 'state', 'seen', 'zone', 'weight', 'share'], rows)
 }
 
-function nextSteps({ members, staged }: MembershipStatus, options: Invocation['options']): string {
+function nextSteps({ members, staged }: MembershipStatus, options: ClusterOptions): string {
   if (members.every(({ waiting }) => waiting)) {
     return 'These nodes belong to no cluster; `anneal status` shows what they wait for.\n'
   }
@@ -100,10 +97,7 @@ function nextSteps({ members, staged }: MembershipStatus, options: Invocation['o
 
 function historyTable(history: readonly PastChange[]): string {
   const lines = history.map(({ layout, changes, started, finished, rowsMoved, outcome }) => {
-    const took =
-      finished === null
-        ? '-'
-        : showDuration(Math.max(0, Date.parse(finished) - Date.parse(started)) / 1000)
+    const took = finished === null ? '-' : showDuration(secondsSince(started, finished))
     const rows = finished === null ? '-' : `${rowsMoved}`
     const start = showIsoTime(started)
     return [`${layout}`, start, took, rows, outcome, showSteps(changes)].map(printable)

@@ -1,8 +1,8 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import { AnnealClientError, type MembershipStatus } from '../../client/index.ts'
+import type { MembershipStatus } from '../../client/index.ts'
+import { withRetries } from '../bulk/retry.ts'
 import type { Invocation } from '../common/command.ts'
-import { printable } from '../common/format.ts'
-import { isStyled } from '../common/terminal.ts'
+import { joinLines, printable } from '../common/format.ts'
 import { showChangeProgress, showWaits } from './wording.ts'
 
 /** The pause between polls doubles from the first value to the second. */
@@ -14,11 +14,6 @@ const logIntervalMs = 5000
 const redrawnLinesMax = 12
 
 type Show = (lines: readonly string[], topic?: string) => void
-
-/** Whether a call may succeed if it is repeated. */
-export function isTransientError(thrown: unknown): thrown is AnnealClientError {
-  return thrown instanceof AnnealClientError && thrown.isTransient
-}
 
 /** Polls the membership and shows the progress of its change until `isOver`. Returns the last status. */
 export async function watchMembership(
@@ -33,7 +28,9 @@ export async function watchMembership(
       const { change } = membership
       if (change !== null) show([showChangeProgress(change), ...showWaits(change)], change.phase)
       await sleep(ms)
-      membership = await readMembership(invocation, (line) => show([line], 'outage'))
+      membership = await readMembership(invocation, ({ message }) =>
+        show([`${printable(message)}; retrying`], 'outage')
+      )
     }
     return membership
   } finally {
@@ -42,20 +39,11 @@ export async function watchMembership(
 }
 
 /** Reads the membership, and retries while the node does not answer. */
-export async function readMembership(
+export function readMembership(
   { client }: Invocation,
-  onOutage: (line: string) => void = () => {}
+  onOutage?: (error: Error) => void
 ): Promise<MembershipStatus> {
-  const deadlineMs = performance.now() + outageMsMax
-  for (let ms = pauseMs.first; ; ms = Math.min(2 * ms, pauseMs.max)) {
-    try {
-      return await client.membership()
-    } catch (thrown) {
-      if (!isTransientError(thrown) || performance.now() > deadlineMs) throw thrown
-      onOutage(`${printable(thrown.message)}; retrying`)
-      await sleep(ms)
-    }
-  }
+  return withRetries(() => client.membership(), outageMsMax, onOutage)
 }
 
 /**
@@ -63,21 +51,20 @@ export async function readMembership(
  * stderr, so that stdout has only the result. A new topic, such as a new phase, is written at once, and other updates
  * at intervals.
  */
-function progressDisplay({ terminal, options }: Invocation): Show {
+function progressDisplay({ terminal, isRedrawn }: Invocation): Show {
   let shown: readonly string[] = []
   let logged = { topic: '', atMs: 0 }
-  const redraw = (lines: readonly string[]) => {
+  const redraw: Show = (lines) => {
     const erase = '\u001b[A\u001b[K'.repeat(shown.length)
     shown = lines.slice(0, redrawnLinesMax)
-    const fitted = shown.map((line) => `${line.slice(0, Math.max(terminal.columns - 1, 1))}\n`)
-    void terminal.out(erase + fitted.join(''))
+    void terminal.out(erase + joinLines(shown.map((line) => line.slice(0, terminal.columns - 1))))
   }
-  const append = (lines: readonly string[], topic = '') => {
+  const append: Show = (lines, topic = '') => {
     const isDue = topic !== logged.topic || performance.now() - logged.atMs >= logIntervalMs
     if (!isDue || lines.join() === shown.join()) return
     for (const line of lines) terminal.err(`${line}\n`)
     shown = lines
     logged = { topic, atMs: performance.now() }
   }
-  return isStyled(terminal) && !options.json ? redraw : append
+  return isRedrawn ? redraw : append
 }

@@ -2,8 +2,8 @@ import type { ChangeStep, RunningChange } from '../../client/index.ts'
 import { formatChangeSteps } from '../../core/change-steps.ts'
 import { showSize } from '../../core/show-size.ts'
 import { sumOf } from '../../core/sum.ts'
-import type { Invocation } from '../common/command.ts'
-import { joinLines, printable, showCount, showDuration } from '../common/format.ts'
+import type { ClusterOptions } from '../common/command.ts'
+import { joinLines, printable, showCount, timeLeft } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 
 /** Formats steps as "join n4, leave n2". */
@@ -12,7 +12,7 @@ export function showSteps(steps: readonly ChangeStep[]): string {
 }
 
 /** Returns an `anneal node` command that asks the same node as the running command. */
-export function nodeCommand(words: string, options: Invocation['options']): string {
+export function nodeCommand(words: string, options: ClusterOptions): string {
   const node = options.node === undefined ? '' : ` --node ${options.node}`
   return printable(`\`anneal node ${words}${node}\``)
 }
@@ -26,7 +26,7 @@ export function showChangeProgress(change: RunningChange): string {
   const { phase, partitions, progress, etaSeconds, rowsMoved, bytesMoved } = change
   const parts = [
     `${Math.floor(progress * 100)} % overall`,
-    ...(etaSeconds ? [`${showDuration(Math.ceil(etaSeconds))} left`] : []),
+    ...timeLeft(etaSeconds || null),
     `${showCount(rowsMoved, 'row')} moved (${showSize(bytesMoved)})`
   ]
   const inPhase = `${phase}: ${partitions.done} of ${showCount(partitions.total, 'partition')}`

@@ -3,7 +3,7 @@ import { showSize } from '../../core/show-size.ts'
 import { asSentence } from '../../core/wording.ts'
 import { addCommand, type CliCommand, type Invocation } from '../common/command.ts'
 import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
-import { printable, table } from '../common/format.ts'
+import { joinLines, printable, table } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 import {
   askDataHolders,
@@ -80,11 +80,7 @@ function formatCluster(status: ClusterStatus, paint: Paint): string {
     printable(asSentence(showReplicaHealth(report.replicas))),
     ...activityLines(report)
   ]
-  const sections = [
-    `${lines.join('\n')}\n`,
-    historyTable(past, paint),
-    `${printable(status.node.id)}: `
-  ]
+  const sections = [joinLines(lines), historyTable(past, paint), `${printable(status.node.id)}: `]
   return sections.filter(Boolean).join('\n')
 }
 
@@ -97,8 +93,6 @@ function formatStatus(status: RepairStatus, paint: Paint): string {
     const state = up ? paint('good', 'up') : paint('bad', 'down')
     return [printable(peer), state, String(partitions), String(priority), printable(activity)]
   })
-  return [
-    `${formatBackground(background, paint)}${background.state === 'paused' ? '' : `, ${rate}`}\n`,
-    table(['peer', 'seen', 'partitions', 'priority', 'now'], rows)
-  ].join('')
+  const heading = `${formatBackground(background, paint)}${background.state === 'paused' ? '' : `, ${rate}`}\n`
+  return heading + table(['peer', 'seen', 'partitions', 'priority', 'now'], rows)
 }

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import type { AnnealClient, RepairRunStatus } from '../../client/index.ts'
 import { RecentRate } from '../../core/recent-rate.ts'
 import { showSize } from '../../core/show-size.ts'
-import { printable, showCount, showDuration } from '../common/format.ts'
+import { printable, secondsSince, showCount, timeLeft } from '../common/format.ts'
 
 const barCells = 16
 const pollsPerSecond = 5
@@ -25,11 +25,10 @@ export async function followRepair(
 }
 
 export function showRepairProgress(run: RepairRunStatus, rowsPerSecond: number): string {
-  const eta = run.etaSeconds
   // The most useful figures come first, because a narrow terminal cuts off the end.
   const parts = [
     `${String(Math.floor(run.progress * 100)).padStart(3)} %`,
-    ...(eta === null ? [] : [`${showDuration(Math.ceil(eta))} left`]),
+    ...timeLeft(run.etaSeconds),
     `${Math.round(rowsPerSecond)} rows/s`,
     showCount(run.differences, 'difference')
   ]
@@ -42,13 +41,12 @@ export function showRepairBar(
   columns: number
 ): string {
   const filled = Math.round(run.progress * barCells)
-  const bar = `${'#'.repeat(filled)}${'.'.repeat(barCells - filled)}`
-  return `[${bar}] ${showRepairProgress(run, rowsPerSecond)}`.slice(0, Math.max(columns - 1, 1))
+  const bar = '#'.repeat(filled).padEnd(barCells, '.')
+  return `[${bar}] ${showRepairProgress(run, rowsPerSecond)}`.slice(0, columns - 1)
 }
 
 export function showRepairSummary(run: RepairRunStatus): string {
-  const ended = Date.parse(run.finishedAt ?? run.startedAt)
-  const seconds = Math.max(0, (ended - Date.parse(run.startedAt)) / 1000)
+  const seconds = secondsSince(run.startedAt, run.finishedAt ?? run.startedAt)
   const compared = `${run.partitions.done} of ${run.partitions.total} partitions compared`
   const found = showCount(run.differences, 'difference')
   const shipped = `${run.rowsSent} rows sent, ${run.rowsReceived} received`

@@ -3,7 +3,7 @@ import { addCommand, type CliCommand, type Invocation } from '../common/command.
 import { CliExit, exitCodes, failedExit } from '../common/exit.ts'
 import { printable } from '../common/format.ts'
 import { wholeNumber } from '../common/options.ts'
-import { clearLine, isStyled } from '../common/terminal.ts'
+import { clearLine } from '../common/terminal.ts'
 import { askDataHolders, isDegraded, showFailures } from '../connection/data-holders.ts'
 import { registerRepairCommands } from './commands.ts'
 import { followRepair, showRepairBar, showRepairProgress, showRepairSummary } from './progress.ts'
@@ -67,7 +67,10 @@ function outcomeOf({ state, skipped }: RepairRunStatus): keyof typeof exitCodes 
 }
 
 /** Starts a repair and shows its progress until it ends or the user presses Ctrl-C. */
-async function repairNode(entry: AnnealClient, { connection, options, terminal }: RepairCommand) {
+async function repairNode(
+  entry: AnnealClient,
+  { connection, options, terminal, isRedrawn }: RepairCommand
+) {
   const id = await entry.startRepair({
     mode: options.full ? 'full' : 'incremental',
     dryRun: options.dryRun === true,
@@ -76,20 +79,19 @@ async function repairNode(entry: AnnealClient, { connection, options, terminal }
   // Only the node that runs the repair knows its id.
   const nodes = entry.nodes.slice(0, 1)
   const client = connection.clientFor({ nodes })
-  const hasBar = isStyled(terminal) && !options.json
   const interruption = new AbortController()
   const interrupt = () => interruption.abort()
   process.once('SIGINT', interrupt)
   const last = await followRepair(client, id, interruption.signal, (run, rate, isLineDue) => {
     const isOver = run.state !== 'running'
-    if (hasBar) {
+    if (isRedrawn) {
       void terminal.out(`${clearLine}${isOver ? '' : showRepairBar(run, rate, terminal.columns)}`)
     } else if (options.watch && (isOver || isLineDue)) {
       terminal.err(`${showRepairProgress(run, rate)}\n`)
     }
   }).finally(() => process.off('SIGINT', interrupt))
   if (last.state !== 'running') return last
-  if (hasBar) await terminal.out('\n')
+  if (isRedrawn) await terminal.out('\n')
   const cancel = `anneal repair cancel ${id} --node ${nodes.join()}`
   throw failedExit(`the repair continues; \`${cancel}\` stops it`)
 }

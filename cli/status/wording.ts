@@ -1,8 +1,8 @@
 import { amount, asSentence, names, repairName } from '../../core/wording.ts'
-import { printable, showDuration, table } from '../common/format.ts'
+import { printable, secondsSince, showDuration, table, timeLeft } from '../common/format.ts'
 import type { Paint } from '../common/terminal.ts'
 import { showChangeProgress, showSteps } from '../node/wording.ts'
-import type { ClusterOverview } from './report.ts'
+import type { ClusterOverview, StatusReport } from './report.ts'
 
 export const historyShown = 5
 
@@ -14,7 +14,7 @@ const outcomeTones = new Map<string, Parameters<Paint>[0]>([
 ])
 
 function ago(time: string): string {
-  return `${showDuration(Math.max(0, Date.now() - Date.parse(time)) / 1000)} ago`
+  return `${showDuration(secondsSince(time))} ago`
 }
 
 export function showReplicaHealth({ summary, verifiedAt }: ClusterOverview['replicas']): string {
@@ -38,7 +38,7 @@ function showRepair(repair: Repair): string {
   const { kind, node, peers, progress, etaSeconds, differences, rows } = repair
   const parts = [
     `${Math.floor(progress * 100)} %`,
-    ...(etaSeconds === null ? [] : [`${showDuration(Math.ceil(etaSeconds))} left`]),
+    ...timeLeft(etaSeconds),
     amount(differences, 'difference'),
     ...(kind === 'dry run' ? [] : [`${amount(rows, 'row')} shipped`])
   ]
@@ -46,12 +46,7 @@ function showRepair(repair: Repair): string {
 }
 
 /** Returns one line for each activity that is running or waiting. */
-export function activityLines({
-  repairs,
-  change,
-  waits,
-  entropy
-}: Pick<ClusterOverview, 'repairs' | 'change' | 'waits' | 'entropy'>) {
+export function activityLines({ repairs, change, waits, entropy }: StatusReport) {
   return [
     ...(change ? [`running: ${showSteps(change.changes)}, ${showChangeProgress(change)}`] : []),
     ...showRepairs(repairs).map((text) => `running: ${text}`),
