@@ -45,8 +45,12 @@ export const plainScripts = {
 
       stage.connect('ABC', 'antiEntropy')
       await stage.restart('C', old)
-      const { state } = await sim.settle(stage.node('C').data.get('plain', 'deleted', { r: 1 }))
-      assert.equal(state, 'none', 'the deleted value does not return')
+      // The first read comes before the node has heard its peers' watermarks, and the second one after that.
+      for (const waitMs of [0, 5000]) {
+        await stage.wait(waitMs)
+        const { state } = await sim.settle(stage.node('C').data.get('plain', 'deleted', { r: 1 }))
+        assert.equal(state, 'none', 'the deleted value does not return')
+      }
     }
   }
 } satisfies Record<string, Script>
