@@ -1,4 +1,4 @@
-import { toHex } from '../core/bytes.ts'
+import { compareBytes } from '../core/bytes.ts'
 import { hash64 } from '../core/hash.ts'
 import { distinct, splitBy } from '../core/lists.ts'
 
@@ -20,9 +20,9 @@ export function chooseFallbacks(
 ): string[] {
   const [least] = replicas.filter((id) => region.includes(id)).sort()
   const ranked = region
-    .map((id) => [toHex(hash64(Buffer.from(`${least} ${id}`))), id] as const)
-    .sort()
-    .flatMap(([, id]) => (replicas.includes(id) ? [] : id))
+    .map((id) => ({ id, score: hash64(Buffer.from(`${least} ${id}`)) }))
+    .sort((a, b) => compareBytes(a.score, b.score))
+    .flatMap(({ id }) => (replicas.includes(id) ? [] : id))
   const first = (ids: readonly string[]) => ids.slice(0, 1)
   const firstOfHosts = splitBy(ranked, hostOf).flatMap(first)
   const apart = firstOfHosts.filter((id) => !replicas.map(hostOf).includes(hostOf(id)))

@@ -59,6 +59,8 @@ const silentHeartbeats = 3.5
 /** Keeps this node connected with its peers. It dials them, accepts their links, pings them, and follows the metadata. */
 export class PeerMesh {
   readonly traffic = new Traffic()
+  /** The peers whose latest report names any hint. A read looks only at these, however many members there are. */
+  readonly reportingHints = new Set<string>()
   readonly refusals: RefusalLog
   readonly discovery: Discovery
   readonly heartbeats: Heartbeats
@@ -106,7 +108,10 @@ export class PeerMesh {
       silenceMs: this.silenceMs,
       linked: this.discovery.linked,
       condition: () => this.#node.condition(),
-      onPong: (id, pong, askedMs) => this.#node.onPong(id, pong, askedMs),
+      onPong: (id, pong, askedMs) => {
+        this.noteHints(id)
+        this.#node.onPong(id, pong, askedMs)
+      },
       roundTripMsTo: (id) => this.traffic.with(id).roundTrip.smoothedMs
     })
     this.startup = new StartupWait({
@@ -153,6 +158,12 @@ export class PeerMesh {
     this.heartbeats.stop()
     this.discovery.close()
     await this.#listener?.close()
+  }
+
+  /** Call this after a peer has reported its hints. */
+  noteHints(id: string): void {
+    if (this.discovery.linked.get(id)?.hints.all.length) this.reportingHints.add(id)
+    else this.reportingHints.delete(id)
   }
 
   /** Returns the peer if both links to it are ready and it has not fallen silent. */

@@ -1,4 +1,5 @@
 import { noBytes } from '../../core/bytes.ts'
+import { distinct } from '../../core/lists.ts'
 import { pause } from '../../core/pause.ts'
 import { PollTimers } from '../../core/poll-timers.ts'
 import { sumOf } from '../../core/sum.ts'
@@ -163,6 +164,7 @@ export class Peers {
     const remote = this.#linked.get(id)
     if (remote === undefined) return
     remote.hints.announced(hints, this.#nowMs)
+    this.#mesh.noteHints(id)
     if (this.isStopping(id) !== stopping) this.#mesh.heartbeats.ping(remote)
   }
 
@@ -256,26 +258,22 @@ export class Peers {
     return sumOf(all, (hints) => (hints.target === target ? hints.count : 0))
   }
 
-  /**
-   * The peers that are up and may hold hints for the target in this partition. A peer in the preference list must have
-   * reported its hints recently to be left out, unless it is one of `replicas`. Other peers get no new hints. With
-   * null, an old report will do for every peer.
-   */
-  hintHolders(
-    target: string,
-    partition: number,
-    replicas: readonly string[] | null = []
-  ): readonly string[] {
-    const recentMs = this.#nowMs - this.#mesh.silenceMs
+  /** The peers that are up and have reported hints for the target in this partition. */
+  reportedHintHolders(target: string, partition: number): string[] {
+    return [...this.#mesh.reportingHints].filter(
+      (id) => this.#mesh.ifUp(id)?.hints.names(target, partition) === true
+    )
+  }
+
+  /** Like `reportedHintHolders`, with the fallbacks that are up and have not reported recently. Other peers get no new hints. */
+  hintHolders(target: string, partition: number): string[] {
     const { ring } = this.#cluster
-    const listed = ring.isLarge ? ring.preferenceList(partition) : null
-    return [...this.#linked].flatMap(([id, { hints }]) => {
-      const mayBeOld = replicas?.includes(id) !== false || listed?.includes(id) === false
-      const sinceMs = mayBeOld ? Number.NEGATIVE_INFINITY : recentMs
-      return id !== target && hints.mayBeFor(target, partition, sinceMs) && this.isUp(id)
-        ? [id]
-        : []
-    })
+    const recentMs = this.#nowMs - this.#mesh.silenceMs
+    const listed = ring.isLarge ? ring.preferenceList(partition) : [...this.#linked.keys()]
+    const unknown = listed.filter(
+      (id) => !ring.holds(partition, id) && this.#mesh.ifUp(id)?.hints.isKnown(recentMs) === false
+    )
+    return distinct([...this.reportedHintHolders(target, partition), ...unknown])
   }
 
   /** Whether the peer, which may be down now, reported no hints in the partition under this ring, after all `others` had come up. */

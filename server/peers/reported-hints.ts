@@ -35,22 +35,26 @@ export class ReportedHints {
     this.#announcedMs = Number.NEGATIVE_INFINITY
   }
 
+  get all(): Hints {
+    return [...this.#answered, ...this.#announced]
+  }
+
   /** Whether the peer has answered a ping from after `sinceMs`, and has named no hint in the partition since. */
   hadNone(partition: number, sinceMs: number): boolean {
-    const all = [...this.#answered, ...this.#announced]
-    return this.#askedMs > sinceMs && !all.some(({ places }) => includesPlace(places, partition))
+    return this.#askedMs > sinceMs && !this.all.some(({ places }) => includesPlace(places, partition))
+  }
+
+  /** Whether the peer has reported hints for the target in this partition. */
+  names(target: string, partition: number): boolean {
+    return this.all.some((one) => one.target === target && includesPlace(one.places, partition))
   }
 
   /**
-   * Whether the peer may hold hints for the target in this partition. A report from before `sinceMs` proves nothing:
-   * the peer may since have considered this node down and not notified it.
+   * Whether the reports tell all of the peer's hints. A report from before `sinceMs` proves nothing: the peer may since have
+   * considered this node down and not notified it.
    */
-  mayBeFor(target: string, partition: number, sinceMs: number): boolean {
-    const includes = (hints: Hints) =>
-      hints.some((one) => one.target === target && includesPlace(one.places, partition))
+  isKnown(sinceMs: number): boolean {
     // A peer answers pings before its own link to this node is ready, and until then it would not announce a new hint.
-    const hasPinged = this.#announcedMs > Number.NEGATIVE_INFINITY
-    const knownMs = hasPinged ? this.#askedMs : Number.NEGATIVE_INFINITY
-    return knownMs < sinceMs || includes(this.#answered) || includes(this.#announced)
+    return this.#announcedMs > Number.NEGATIVE_INFINITY && this.#askedMs >= sinceMs
   }
 }

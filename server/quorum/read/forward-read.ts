@@ -3,22 +3,26 @@
 import { DecodeError } from '../../../core/errors.ts'
 import { tooLate, withTimeLimit } from '../../../core/time-limit.ts'
 import { noteWait } from '../../../core/trace.ts'
+import type { ObjectKey } from '../../../storage/rows/keys.ts'
 import { decodeForeignObject } from '../../../storage/versions/object-codec.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
 import { preferredFirst } from '../preferred-replicas.ts'
-import { hintHoldersOf } from './hint-holders.ts'
 import type { KeyRead, KeyReadResult } from './key-read.ts'
 
 /** The least time that a replica gets before this node reads without it. */
 const patienceMsMin = 100
 
 /** Returns the replica of this region that should coordinate a read, or undefined if this node should. */
-export function chooseReader(context: CoordinatorContext, { key, atLeast }: KeyRead) {
-  const { selfId, cluster, peers, slowPeers } = context
+export function chooseReader(context: CoordinatorContext, key: ObjectKey) {
+  const { selfId, cluster, peers, slowPeers, hintStore } = context
   const replicas = context.replicasOf(key)
-  if (replicas.includes(selfId) || atLeast !== null) return undefined
+  if (replicas.includes(selfId)) return undefined
   // The replica may be cut off from a holder of hints that this node can reach.
-  if (hintHoldersOf(context, context.partitionOf(key), true).size > 0) return undefined
+  const partition = context.partitionOf(key)
+  const hasHints = (id: string) =>
+    hintStore.places.periodOf(id, partition) !== null ||
+    peers.reportedHintHolders(id, partition).length > 0
+  if (replicas.some(hasHints)) return undefined
   const isFit = (id: string) => peers.isUp(id) && !cluster.isFar(id) && !slowPeers.has(id)
   return preferredFirst(context, replicas.filter(isFit))[0]
 }

@@ -10,20 +10,17 @@ import { mayFallbackCoordinate } from '../sloppy-quorum.ts'
  * Another replica counts as a holder if it has reported hints. Otherwise this could happen: A and a fallback confirm a
  * write, the fallback dies, and B and C return and answer "not found". Without fallbacks, a write quorum of replicas
  * has every write.
- *
- * A fallback without a recent report counts too, unless `onlyReported` is set.
  */
 export function hintHoldersOf(
   context: CoordinatorContext,
-  partition: number,
-  onlyReported = false
+  partition: number
 ): ReadonlyMap<string, readonly string[]> {
   const { selfId, hintStore, peers, cluster, regionOf } = context
   const replicas = cluster.ring.replicas(partition)
   const found = new Map<string, readonly string[]>()
   if (replicas.length === cluster.ring.memberIds.length) return found
   for (const replica of replicas) {
-    const nodes = [...peers.hintHolders(replica, partition, onlyReported ? null : replicas)]
+    const nodes = peers.hintHolders(replica, partition)
     if (hintStore.places.periodOf(replica, partition) !== null) nodes.push(selfId)
     const holders = nodes.filter((id) => id !== replica && regionOf(id) === regionOf(replica))
     if (holders.length > 0) found.set(replica, holders)
@@ -54,7 +51,7 @@ export function mayHaveHints(
       !down.every((id) => peers.hadNoHints(id, partition, others))
   if (mayBeOutOfReach) return true
   // A node announces its first hint, so an old report will do, also from one that waits to join or has left.
-  return replicas.some((id) => peers.hintHolders(id, partition, null).some(isFallback))
+  return replicas.some((id) => peers.reportedHintHolders(id, partition).some(isFallback))
 }
 
 /**

@@ -42,7 +42,7 @@ export class ReadCoordinator {
     const read = { ...options, key }
     const deadline = new ReadDeadline(context.clock, read)
     context.peers.noteClient()
-    const reader = chooseReader(context, read)
+    const reader = read.atLeast === null && chooseReader(context, key)
     const forwarded = reader && (await forwardRead(context, reader, read))
     return forwarded || this.#run(read, this.#readRepair, deadline)
   }
