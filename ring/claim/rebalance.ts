@@ -1,12 +1,12 @@
 import { increaseCount } from '../../core/increase-count.ts'
 import { distinct, idsOf } from '../../core/lists.ts'
-import { compareById } from '../../core/order.ts'
+import { compareById, compareText } from '../../core/order.ts'
 import { sum } from '../../core/sum.ts'
 import { countedRegion, type Replication } from '../replication.ts'
 import type { Claimant } from './claimant.ts'
 import { copysetsOf, Grouping, type ReplicaTable } from './copysets.ts'
 import { place } from './placement.ts'
-import { divideWeights, SpreadRule } from './shares.ts'
+import { divideWeights, type MemberShare, SpreadRule } from './shares.ts'
 
 /** A region of up to this many members is one group. */
 const ungroupedMax = 5
@@ -82,11 +82,37 @@ function placeInGroups(table: ReplicaTable, members: readonly Claimant[], rule: 
   for (const home of grouping.assign(table, groups)) {
     const partitions = [...home.partitions]
     const own = new SpreadRule(home.members, rule.copies)
+    const shares = own.shares(partitions.length)
     const before = partitions.map((partition) => table[partition] ?? [])
-    const after = place(before, own, own.shares(partitions.length))
+    let after = place(before, own, shares)
+    // A small zone or a heavy member can force a large group, whose members would all become partners.
+    if (partnersIn(after) > 2 * rule.copies) after = place(inRuns(after, shares), own, shares)
     for (const [at, partition] of partitions.entries()) placed[partition] = after[at] ?? []
   }
   return placed
+}
+
+/** The average number of members with which a member shares a partition. */
+function partnersIn(table: ReplicaTable): number {
+  const pairs = new Set(table.flatMap((ids) => ids.flatMap((a) => ids.map((b) => `${a} ${b}`))))
+  return pairs.size / new Set(table.flat()).size - 1
+}
+
+/**
+ * Lines the partitions up, and gives each member one run of them, by McNaughton's wrap-around rule. A member then meets only the
+ * members whose runs overlap its own. The line is sorted by the present replicas, so the members of one zone keep their copies.
+ */
+function inRuns(table: ReplicaTable, shares: readonly MemberShare[]): string[][] {
+  const rows = table.map((ids) => ({
+    rank: shares.map(({ id }) => Number(!ids.includes(id))).join(''),
+    ids: [] as string[]
+  }))
+  const line = rows.toSorted((a, b) => compareText(a.rank, b.rank))
+  let [at, end] = [0, 0]
+  for (const { id, share } of shares) {
+    for (end += share; at < Math.round(end); at++) line[at % line.length]?.ids.push(id)
+  }
+  return rows.map(({ ids }) => ids)
 }
 
 /** Looks up the ids of a table among some members, and leaves out the others. */

@@ -29,6 +29,26 @@ it('makes a larger group rather than overload the members beside a heavy one', (
   assert.ok(copysetsOf(cluster.table).length > 1)
 })
 
+for (const sizes of [
+  [1, 5, 6],
+  [2, 10, 10],
+  [1, 20, 20],
+  [1, 30]
+]) {
+  it(`keeps few partners in zones of ${sizes} members, founded at once or one by one`, () => {
+    const members = sizes
+      .flatMap((size, zone) => Array.from({ length: size }, (_, at) => ({ zone, at })))
+      .sort((a, b) => a.at - b.at)
+      .map(({ zone, at }) => memberOf(`n${zone}.${at}`, { zone: `z${zone}` }))
+    const grown = new ChangingCluster(members.slice(0, 5))
+    for (let count = 6; count <= members.length; count++) grown.change(members.slice(0, count))
+    for (const { partners, imbalance } of [new ChangingCluster(members), grown]) {
+      assert.ok(partners <= 6, `${partners} partners`)
+      assert.ok(imbalance < 1.09, `the imbalance is ${imbalance}`)
+    }
+  })
+}
+
 for (const zones of [1, 2, 3, 4]) {
   describe(`equal members in ${zones} zone(s), with 1,024 partitions`, () => {
     it('found groups of three to five', () => {
