@@ -11,7 +11,7 @@ import { deleteDerivedRows } from './salvage/salvaged-rows.ts'
 /** The number of a synced batch, kept outside the database. It is a lower bound, so it may be old or 0. */
 export interface SyncedMark {
   readonly number: number
-  record(number: number): Promise<void>
+  record(number: number): void
 }
 
 /** The database for one start of the node. */
@@ -72,7 +72,7 @@ export async function openBatchChain(
     previous = [addition.key]
     await disk.batch(operations.concat(deletions, addition), options)
     // The caller acknowledges the batch next, and the mark must not claim it before it is on the disk.
-    if (options.sync) await mark.record(link.number)
+    if (options.sync) mark.record(link.number)
   }
   const onStarted = () => {
     isLossPending = false

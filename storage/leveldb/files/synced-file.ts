@@ -1,3 +1,4 @@
+import { writeSync } from 'node:fs'
 import { constants, open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
@@ -38,8 +39,14 @@ export async function openSyncedFile(
   const file = await open(path, constants.O_WRONLY | constants.O_CREAT, 0o600).catch(warn)
   return {
     number,
-    async record(synced) {
-      await file?.write(encode(synced), { position: 0 }).catch(warn)
+    // These few bytes go to the page cache, right after the disk has finished a sync. A trip through the thread pool would cost
+    // a lone put a fifth of its processor time.
+    record(synced) {
+      try {
+        if (file !== null) writeSync(file.fd, encode(synced), { position: 0 })
+      } catch (thrown) {
+        warn(thrown)
+      }
     },
     close: async () => file?.close()
   }

@@ -9,7 +9,7 @@ export const logMutants: readonly Mutant[] = [
     rule: 'A database that opens below its last synced batch has lost data.',
     caughtBy: ['linearizable'],
     script: 'a replica with a shortened log is not trusted, even after another restart',
-    edits: [{ file, find: 'await mark.record(link.number)', replace: 'await mark.record(0)' }]
+    edits: [{ file, find: 'mark.record(link.number)', replace: 'mark.record(0)' }]
   },
   {
     name: 'hole-in-log-is-trusted',
@@ -23,8 +23,6 @@ export const logMutants: readonly Mutant[] = [
     rule: 'A batch counts as synced only after its sync.',
     caughtBy: ['script'],
     script: 'a power cut in the middle of a write keeps the ballots',
-    edits: [
-      { file, find: 'await disk.batch(', replace: 'await mark.record(number); await disk.batch(' }
-    ]
+    edits: [{ file, find: 'await disk.batch(', replace: 'mark.record(number); await disk.batch(' }]
   }
 ]

@@ -220,7 +220,7 @@ export class SimDisk {
   }
 
   get syncedMark(): SyncedMark {
-    const record = async (number: number) => {
+    const record = (number: number) => {
       this.#marked = number
     }
     return { number: this.#marked, record }
