@@ -154,7 +154,7 @@ assert(
 assert(inlineValueBytesMax < smallMessageBytesMax, 'inline values travel with the small messages')
 assert(smallMessageBytesMax <= batchBytesMax, 'a small message needs no reservation')
 assert(
-  linkPayloadBytesMax + 4 * batchFramesMax <= linkMessageBytesMax,
+  linkPayloadBytesMax + 8 * batchFramesMax <= linkMessageBytesMax,
   'a message of a link has room for the tag and the length of each frame'
 )
 assert(

@@ -1,12 +1,7 @@
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
 import { noBytes } from '../../../core/bytes.ts'
 import { DecodeError } from '../../../core/errors.ts'
-import {
-  linkPayloadBytesMax,
-  membersMax,
-  metaEntriesMax,
-  siblingsCeiling
-} from '../../../core/limits.ts'
+import { membersMax, metaEntriesMax, siblingsCeiling } from '../../../core/limits.ts'
 import { decodeMessage, type FieldLimits } from '../../../core/protobuf.ts'
 import {
   CoordinateSchema,
@@ -22,7 +17,7 @@ export interface EncodedFrame {
   /** The protobuf message of the frame, without its attachment. */
   readonly message: Uint8Array
   /**
-   * The large value of the body, or empty if the body has none. It stays out of `message`, so that the frames for
+   * The value of the body, or empty if the body has none or a short one. It stays out of `message`, so that the frames for
    * several replicas share one copy of it.
    */
   readonly attachment: Uint8Array
@@ -35,6 +30,9 @@ export interface DecodedFrame extends Omit<Frame, 'body'> {
   readonly body: Request | Response | null
   readonly bytes: number
 }
+
+/** A shorter value fits into the buffer that the encoder allocates anyway. */
+const attachmentBytesMin = 64
 
 const frameLimits: FieldLimits = new Map([
   ...FrameSchema.fields.map((field) => [field, 1] as const),
@@ -77,7 +75,7 @@ function attachmentOf(body: Request | Response): Uint8Array {
   if (body.kind === 'coordinate') value = body.value
   else if ('object' in body) value = body.object
   else if ('payload' in body) value = body.payload
-  return value.length > linkPayloadBytesMax ? value : noBytes
+  return value.length >= attachmentBytesMin ? value : noBytes
 }
 
 function withAttachment(body: Request | Response, attachment: Uint8Array): Request | Response {

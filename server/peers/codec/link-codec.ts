@@ -1,5 +1,6 @@
 import { constants, zstdCompressSync, zstdDecompressSync } from 'node:zlib'
 import { create, type MessageInitShape, toBinary } from '@bufbuild/protobuf'
+import { BinaryWriter, WireType } from '@bufbuild/protobuf/wire'
 import { DecodeError, messageOf } from '../../../core/errors.ts'
 import { batchFramesMax, linkMessageBytesMax, messageBytesMax } from '../../../core/limits.ts'
 import { decodeMessage, type FieldLimits } from '../../../core/protobuf.ts'
@@ -17,6 +18,7 @@ const zstdWindowLogMax = 21
 
 const linkMessageLimits: FieldLimits = new Map([
   [LinkMessageSchema.field.frames, batchFramesMax],
+  [LinkMessageSchema.field.attachments, batchFramesMax],
   [LinkMessageSchema.field.piece, 1],
   [LinkMessageSchema.field.compressed, 1]
 ])
@@ -25,9 +27,19 @@ function encodeLinkMessage(fields: MessageInitShape<typeof LinkMessageSchema>): 
   return toBinary(LinkMessageSchema, create(LinkMessageSchema, fields))
 }
 
-/** Returns one message with all the frames, which must have no attachments. */
+/** All batches share this writer. A new one would grow by doubling, and leave several copies of each value as garbage. */
+const batchWriter = new BinaryWriter()
+
+/** Returns one message with all the frames. */
 export function encodeBatch(frames: readonly EncodedFrame[]): Uint8Array {
-  return encodeLinkMessage({ frames: frames.map(({ message }) => message) })
+  const { field } = LinkMessageSchema
+  const hasAttachments = frames.some(({ attachment }) => attachment.length > 0)
+  for (const { message, attachment } of frames) {
+    batchWriter.tag(field.frames.number, WireType.LengthDelimited).bytes(message)
+    if (hasAttachments)
+      batchWriter.tag(field.attachments.number, WireType.LengthDelimited).bytes(attachment)
+  }
+  return batchWriter.finish()
 }
 
 /** Yields the messages of a large frame one at a time, so that the sender never holds a second copy of the frame. */
@@ -83,7 +95,7 @@ export class LinkDecoder {
     }
     if (message.piece !== undefined) return this.#join(message.piece)
     this.#partial = null
-    return message.frames.map((frame) => decodeFrame(frame))
+    return message.frames.map((frame, at) => decodeFrame(frame, message.attachments[at]))
   }
 
   /** A frame that lacks a piece is dropped without an error, because the sender may give it up between two pieces. */

@@ -15,10 +15,12 @@ import { batchOf, decodeLinkMessage } from './link-messages.ts'
 const anyFrames = framesOf(anyBodies)
 
 /** Wraps any bytes as the only frame of a message. */
-function messageOf(frame: Uint8Array): Buffer {
+function messageOf(frame: Uint8Array, attachment: Uint8Array = Buffer.of()): Buffer {
   return new ByteWriter()
     .varint(1 * 8 + 2)
     .lengthPrefixed(frame)
+    .varint(4 * 8 + 2)
+    .lengthPrefixed(attachment)
     .finish()
 }
 
@@ -26,8 +28,8 @@ function bytesOf(frame: Frame): Buffer {
   return Buffer.from(encodeFrame(frame).message)
 }
 
-function decodeOne(frame: Uint8Array): Frame {
-  const [decoded, ...others] = decodeLinkMessage(messageOf(frame))
+function decodeOne(frame: Uint8Array, attachment?: Uint8Array): Frame {
+  const [decoded, ...others] = decodeLinkMessage(messageOf(frame, attachment))
   assert.ok(decoded !== undefined)
   assert.deepEqual(others, [])
   return decoded
@@ -62,7 +64,7 @@ describe('unknown fields', () => {
       fc.property(anyFrames, unknown, unknown, fc.boolean(), (frame, inner, outer, first) => {
         const parts = [bytesOf(frame), inner]
         const spliced = Buffer.concat(first ? parts.reverse() : parts)
-        const message = messageOf(spliced)
+        const message = messageOf(spliced, encodeFrame(frame).attachment)
         for (const all of [Buffer.concat([message, outer]), Buffer.concat([outer, message])]) {
           assert.deepEqual(comparable(decodeLinkMessage(all)), comparable([frame]))
         }
@@ -83,7 +85,8 @@ describe('unknown fields', () => {
           .string(epoch)
           .varint(FrameSchema.field[frame.body.kind].number * 8 + 2)
           .lengthPrefixed(Buffer.concat([body, field]))
-        assert.deepEqual(comparable(decodeOne(extended.finish())), comparable(frame))
+        const decoded = decodeOne(extended.finish(), encodeFrame(frame).attachment)
+        assert.deepEqual(comparable(decoded), comparable(frame))
       }),
       lawRuns(500)
     )
