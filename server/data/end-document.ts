@@ -1,10 +1,11 @@
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { bucketNameOf } from '../../storage/rows/stored-bucket.ts'
+import { superseding } from '../../storage/versions/apply-write.ts'
 import { isState, liveStates } from '../../storage/versions/lifetime.ts'
 import { sameVersions } from '../../storage/versions/version.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import { canReadAllCopies } from '../quorum/write/confirm-document.ts'
-import { type QuorumAccess, superseding, tombstone, writeOf } from './quorum-access.ts'
+import { type QuorumAccess, tombstone, writeOf } from './quorum-access.ts'
 
 /**
  * Supersedes the states of a deleted or expired document with a plain tombstone, which is collected like any other. Only

@@ -3,6 +3,7 @@ import { type QuorumSpec, replicaCount } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { modeOf } from '../../storage/rows/stored-bucket.ts'
 import type { Write } from '../../storage/versions/apply-write.ts'
+import { superseding } from '../../storage/versions/apply-write.ts'
 import { contextOfShown } from '../../storage/versions/shortened-context.ts'
 import {
   isLive,
@@ -10,8 +11,10 @@ import {
   liveVersions,
   type Versions
 } from '../../storage/versions/version.ts'
+import { chooseReader } from '../quorum/read/forward-read.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import { type ClientContext, encodeContext } from '../quorum/signed-context.ts'
+import type { KeyWrite } from '../quorum/write/key-write.ts'
 import { type SetReceipt, siblingsToWrite } from '../quorum/write/set-siblings.ts'
 import { replacesChecked } from './conditions.ts'
 import {
@@ -24,14 +27,7 @@ import {
   type WriteReceipt,
   type WriteRequest
 } from './data-request.ts'
-import {
-  asShownAt,
-  checkConditions,
-  etagOfAll,
-  superseding,
-  tombstone,
-  writeOf
-} from './quorum-access.ts'
+import { asShownAt, checkConditions, etagOfAll, tombstone, writeOf } from './quorum-access.ts'
 import { QuorumKeys } from './quorum-keys.ts'
 
 /** Serves the keys of `siblings` and `lww` buckets. */
@@ -84,13 +80,17 @@ export class PlainKeys extends QuorumKeys implements KeyService {
   ): Promise<WriteReceipt> {
     const startedMs = this.context.clock.monotonic()
     let write = given
+    let deferred: Pick<KeyWrite, 'readQuorum' | 'readHere'> | undefined
     if (request.conditions !== undefined) {
       write = await this.#checkPrecondition(bucket, key, given, request)
     } else if (given.coversAllHeld) {
-      const found = await this.#readForDelete(bucket, key, request)
-      write = { ...superseding(given, found), coversAllHeld: true }
+      const readHere = async () =>
+        superseding(given, await this.#readForDelete(bucket, key, request))
+      // If a replica would coordinate both the read and the write, one message asks it for both.
+      if (chooseReader(this.context, key) === undefined) write = await readHere()
+      else deferred = { readQuorum: this.#deleteReadQuorum(bucket, request), readHere }
     }
-    const result = await this.quorum.coordinate(bucket, key, write, request, startedMs)
+    const result = await this.quorum.coordinate(bucket, key, write, request, startedMs, deferred)
     const { answered, asked, hinted, coordinator, versions, expiresAtMs } = result
     const { context, headsOnly, contextTimeMs: timeMs } = result
     const token = this.#encodeContext(key, { context, headsOnly, timeMs })

@@ -5,18 +5,14 @@ import type { QuorumSpec } from '../../ring/replication.ts'
 import type { ObjectKey } from '../../storage/rows/keys.ts'
 import { bytesOfWrite, type Write } from '../../storage/versions/apply-write.ts'
 import { lastModifiedMs } from '../../storage/versions/timestamp.ts'
-import {
-  contextOf,
-  latestTimeOf,
-  type Version,
-  type Versions
-} from '../../storage/versions/version.ts'
+import { latestTimeOf, type Version, type Versions } from '../../storage/versions/version.ts'
 import { emptyVector } from '../../storage/versions/version-vector.ts'
 import { transferMs } from '../process/request-memory.ts'
 import type { CoordinatorContext } from '../quorum/coordinator-context.ts'
 import type { KeyReadResult } from '../quorum/read/key-read.ts'
 import type { ReadCoordinator } from '../quorum/read/read-coordinator.ts'
 import { type ClientContext, decodeContext } from '../quorum/signed-context.ts'
+import type { KeyWrite } from '../quorum/write/key-write.ts'
 import type { WriteCoordinator } from '../quorum/write/write-coordinator.ts'
 import { isRefusal, notStored, timedOutBeforeStart } from '../quorum/write/write-errors.ts'
 import { unmetCondition } from './conditions.ts'
@@ -90,7 +86,8 @@ export class QuorumAccess {
     key: ObjectKey,
     write: Write,
     request: WriteRequest,
-    startedMs: number
+    startedMs: number,
+    deferred?: Pick<KeyWrite, 'readQuorum' | 'readHere'>
   ) {
     const { config, clock } = this.#context
     const { timeoutMs = config.http.defaultTimeoutMs + transferMs(bytesOfWrite(write)) } = request
@@ -99,6 +96,7 @@ export class QuorumAccess {
       if (leftMs <= 0) throw timedOutBeforeStart(timeoutMs)
       try {
         return await this.#writes.write({
+          ...deferred,
           key,
           change: write,
           w: this.writeQuorum(bucket, request),
@@ -179,10 +177,4 @@ export function writeOf(
     contextTimeMs: seen?.timeMs ?? 0,
     coversAllHeld: value === null && seen === null
   }
-}
-
-/** Gives the write the full causal context of `versions`, which may be too large for a header. */
-export function superseding(write: Write, versions: Versions): Write {
-  if (versions.length === 0) return write
-  return { ...write, context: contextOf(versions), contextTimeMs: latestTimeOf(versions) }
 }

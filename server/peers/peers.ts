@@ -270,8 +270,9 @@ export class Peers {
     const { ring } = this.#cluster
     const recentMs = this.#nowMs - this.#mesh.silenceMs
     const listed = ring.isLarge ? ring.preferenceList(partition) : [...this.#linked.keys()]
+    const replicas = ring.replicas(partition)
     const unknown = listed.filter(
-      (id) => !ring.holds(partition, id) && this.#mesh.ifUp(id)?.hints.isKnown(recentMs) === false
+      (id) => !replicas.includes(id) && this.#mesh.ifUp(id)?.hints.isKnown(recentMs) === false
     )
     return distinct([...this.reportedHintHolders(target, partition), ...unknown])
   }

@@ -290,6 +290,12 @@ export function checkHeads(known: VersionVector, write: Write): void {
   if (!descends(known, context)) throw staleContext()
 }
 
+/** Gives the write the full causal context of `versions`, which may be too large for a header. */
+export function superseding(write: Write, versions: Versions): Write {
+  if (versions.length === 0) return write
+  return { ...write, context: contextOf(versions), contextTimeMs: latestTimeOf(versions) }
+}
+
 export function staleContext(): AnnealError {
   return new AnnealError(
     'stale',

@@ -13,9 +13,10 @@ import { depositStamp, forwardOnce } from './stamp-witness.ts'
  */
 export async function forwardWrite(
   context: CoordinatorContext,
-  write: KeyWrite,
+  given: KeyWrite,
   coordinateHere: Coordinate
 ): Promise<WriteResult> {
+  let write = given
   const deadlineMs = context.clock.monotonic() + write.timeoutMs
   const needsStamp = () =>
     write.change.group === undefined &&
@@ -25,6 +26,8 @@ export async function forwardWrite(
   if (result !== undefined && result.stamp === undefined) return result
 
   // The single message was not possible, or has not finished the write. This node now takes both steps itself.
+  write = { ...write, readQuorum: undefined }
+  if (result === undefined && write.readHere) write = { ...write, change: await write.readHere() }
   const send = (step: KeyWrite, stamper: string | null = null) =>
     new Forwarding(context, step, { coordinateHere, deadlineMs, stamper, suspect }).run()
   let stamped = result

@@ -34,9 +34,10 @@ const ageAfterPauseMsMax = 1000
 export function sendWrite(
   { peers, selfId, regionOf, replicasOf }: CoordinatorContext,
   target: string,
-  { key, change, w, timeoutMs, sloppy, returnObject, onlyStamp = false, witness, trace }: KeyWrite,
+  write: KeyWrite,
   cancellation?: Cancellation
 ): Promise<Outcome> {
+  const { key, change, w, timeoutMs, sloppy, returnObject, witness, trace } = write
   const [patch] = change.group?.patches ?? []
   const request: CoordinateRequest = {
     kind: 'coordinate',
@@ -61,7 +62,8 @@ export function sendWrite(
     notAfterMs: Math.ceil(peers.clockOf(target) + timeoutMs),
     patch: patch === undefined ? noBytes : encodePatch(patch),
     stamp: change.stamp ? encodeStamp(change.stamp) : noBytes,
-    onlyStamp,
+    onlyStamp: write.onlyStamp === true,
+    readQuorum: String(write.readQuorum ?? ''),
     witness: witness?.node ?? '',
     writeId: witness?.writeId ?? noBytes
   }
@@ -118,6 +120,7 @@ export function acceptForwarded(
     returnObject: request.returnObject,
     onlyStamp: request.onlyStamp,
     witness: request.witness ? { node: request.witness, writeId: request.writeId } : undefined,
+    readQuorum: request.readQuorum ? parseQuorum(request.readQuorum) : undefined,
     localRegion: request.localRegion || undefined
   }
   const mayStore = roleFor(context, key) === 'replica' || (request.asFallback && hints !== null)

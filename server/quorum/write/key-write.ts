@@ -29,6 +29,10 @@ export interface KeyWrite {
   readonly onlyStamp?: boolean
   /** The coordinator stamps the write, and stores it if this replica has accepted the stamp. */
   readonly witness?: WitnessChoice | undefined
+  /** Set for a delete without a context, on a node that is no replica. The replica that stamps it reads with this quorum first. */
+  readonly readQuorum?: QuorumSpec | undefined
+  /** Does that read on this node instead, if the single message fails. It returns the change with its context. */
+  readonly readHere?: () => Promise<Write>
   /** The time that is left for the write. */
   readonly timeoutMs: number
   /** The monotonic time at which the caller was last known to be waiting. */

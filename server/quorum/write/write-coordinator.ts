@@ -57,7 +57,7 @@ export class WriteCoordinator {
     }
 
     // 1. A replica of the key coordinates the write. Any other node, or a replica whose disk is too slow, forwards it.
-    if (!isFit(context, write, 'replica')) return this.#forward(write)
+    if (write.readHere || !isFit(context, write, 'replica')) return this.#forward(write)
     try {
       return await this.#coordinate(write)
     } catch (thrown) {

@@ -1,8 +1,10 @@
 import { AnnealError } from '../../../core/errors.ts'
 import { noteWait, traceDisk } from '../../../core/trace.ts'
+import type { QuorumSpec } from '../../../ring/replication.ts'
 import type { Row } from '../../../storage/rows/row-codec.ts'
 import type { Needs } from '../../../storage/rows/row-loader.ts'
 import { bucketDropped, bucketNameOf } from '../../../storage/rows/stored-bucket.ts'
+import { superseding } from '../../../storage/versions/apply-write.ts'
 import { kindOfWrite } from '../../../storage/versions/write-kind.ts'
 import type { Hold } from '../../process/fair-share.ts'
 import type { CoordinatorContext } from '../coordinator-context.ts'
@@ -69,6 +71,8 @@ export class WritePreparation {
         const confirmation = await confirmDocument(this.#context, this.#reads, this.#write)
         this.#write = { ...this.#write, confirmation }
       }
+      const { onlyStamp, readQuorum } = this.#write
+      if (onlyStamp && readQuorum !== undefined) await this.#readForDelete(readQuorum)
       for (;;) {
         const running = documentTurns.run(isPatch ? this.#room.objectBytes : 0, attempt)
         const progress = running instanceof Promise ? await running : running
@@ -149,6 +153,19 @@ export class WritePreparation {
     } finally {
       timer.cancel()
     }
+  }
+
+  /**
+   * Lets a forwarded delete supersede what a read finds. The read uses no fallbacks: this node may be cut off from replicas
+   * that the forwarding node can reach. After a failure, that node reads for itself.
+   */
+  async #readForDelete(r: QuorumSpec): Promise<void> {
+    const { key, change, timeoutMs, memory } = this.#write
+    this.#hasWaited = true
+    const { versions } = await this.#reads
+      .read(key, { r, timeoutMs, sloppy: false, atLeast: null, memory })
+      .catch(() => Promise.reject(cannotCoordinate(this.#context.selfId)))
+    this.#write = { ...this.#write, change: superseding(change, versions) }
   }
 
   async #fetchHeads(): Promise<void> {

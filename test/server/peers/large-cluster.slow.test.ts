@@ -4,6 +4,7 @@ import { allPartitions } from '../../../ring/ring.ts'
 import { changeBucket } from '../../../server/data/change-bucket.ts'
 import type { Node } from '../../../server/node/node.ts'
 import { measureBackground, totalsOf } from '../../bench/background.ts'
+import { atOnce } from '../../sim/world/sim-disk.ts'
 import { OperatedCluster } from '../membership/operated-cluster.ts'
 
 const value = { value: Buffer.from('value'), contentType: 'text/plain', meta: [] }
@@ -138,6 +139,46 @@ describe('a large cluster', () => {
     await sim.time.advance(8000)
     await sim.settle(cluster.node(last).data.delete('b', key, { context, sloppy: false }))
     const { siblings } = await sim.settle(cluster.node(outsiders[0] ?? '').data.get('b', key, {}))
+    assert.deepEqual(siblings, [])
+  })
+
+  it('passes a put, a get and a delete to a replica in one request each', async () => {
+    const { cluster, replicas, outsiders, keyIn } = await startLarge()
+    const { sim } = cluster
+    const { data, peers } = cluster.node(outsiders[0] ?? '')
+    const key = keyIn('b')
+    const sent: string[] = []
+    const request = peers.request.bind(peers)
+    peers.request = (to, channel, body, ...rest) => {
+      if ('key' in body || body.kind === 'settleStamp') sent.push(body.kind)
+      request(to, channel, body, ...rest)
+    }
+    await sim.settle(data.put('b', key, { ...value, w: 'all' }))
+    await sim.settle(data.get('b', key, {}))
+    // The replica that coordinates has lost the value, so only its read can tell it what to delete.
+    const { store } = cluster.node(replicas[0] ?? '')
+    const remove = () => ({ next: { versions: [], localActor: null }, result: null })
+    await sim.settle(atOnce(() => store.mutate(data.checkKey('b', key), remove)).durable)
+    const { coordinator } = await sim.settle(data.delete('b', key, {}))
+    assert.deepEqual(
+      [coordinator, sent],
+      [replicas[0], ['coordinate', 'coordinateRead', 'coordinate']]
+    )
+    assert.equal((await sim.settle(data.get('b', key, { r: 'all' }))).state, 'deleted')
+  })
+
+  it('deletes a key through a member that is no replica, although the first replica is cut off', async () => {
+    const { cluster, replicas, outsiders, keyIn } = await startLarge()
+    const { sim } = cluster
+    const [first = '', second = '', last = ''] = replicas
+    const key = keyIn('b')
+    for (const id of [second, last]) sim.network.cut(first, id)
+    await sim.time.advance(8000)
+    await sim.settle(cluster.node(last).data.put('b', key, { ...value, sloppy: false }))
+    await sim.settle(cluster.node(outsiders[0] ?? '').data.delete('b', key, {}))
+    sim.network.healAll()
+    await sim.time.advance(8000)
+    const { siblings } = await sim.settle(cluster.node(last).data.get('b', key, { r: 'all' }))
     assert.deepEqual(siblings, [])
   })
 

@@ -5,9 +5,9 @@ import { ReportedHints } from '../../../server/peers/reported-hints.ts'
 test('a peer may hold hints until its own ping shows that it would announce them', () => {
   const hints = new ReportedHints()
   hints.answered([], 100)
-  assert.equal(hints.mayBeFor('n1', 0, 0), true)
+  assert.equal(hints.isKnown(0), false)
   hints.announced([], 200)
-  assert.equal(hints.mayBeFor('n1', 0, 0), false)
+  assert.equal(hints.isKnown(0), true)
 })
 
 test('a peer may hold hints while its link to this node is closed', () => {
@@ -16,7 +16,7 @@ test('a peer may hold hints while its link to this node is closed', () => {
   hints.answered([], 200)
   hints.lostAnnouncements()
   hints.answered([], 300)
-  assert.equal(hints.mayBeFor('n1', 0, 0), true)
+  assert.equal(hints.isKnown(0), false)
   hints.announced([], 400)
-  assert.equal(hints.mayBeFor('n1', 0, 0), false)
+  assert.equal(hints.isKnown(0), true)
 })

@@ -158,6 +158,7 @@ const dataBodies: fc.Arbitrary<Request | Response> = fc.oneof(
       stamp: bytes,
       onlyStamp: bool,
       witness: text,
+      readQuorum: text,
       writeId: bytes,
       patch: bytes,
       headsOnly: bool,

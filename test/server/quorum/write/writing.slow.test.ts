@@ -281,7 +281,7 @@ it('a malformed forwarded write leaves no unreadable row', async () => {
       ...{ context: Buffer.of(0, 0, 0), coversAllHeld: true, writeQuorum: 'one' },
       ...{ timeoutMs: 1000, returnObject: false, strict: false, asFallback: false },
       ...{ stamp: Buffer.of(), onlyStamp: false, patch: Buffer.of() },
-      ...{ witness: '', writeId: Buffer.of() },
+      ...{ witness: '', writeId: Buffer.of(), readQuorum: '' },
       ...{ localRegion: '', notAfterMs: 1e12, headsOnly: false },
       ...{ expiresAtMs: 0, siblings: [], ...content }
     }
