@@ -68,9 +68,7 @@ def buckets(caller: Caller) -> Stream[Bucket]:
     """Yields the buckets that have keys or properties, in the order of their names."""
     cursor = None
     while True:
-        page: dict[str, Any] = (
-            yield from caller.call(Call("GET", with_query("/buckets", cursor=cursor)))
-        ).json("buckets")
+        page = (yield from caller.call(Call("GET", with_query("/buckets", cursor=cursor)))).json("buckets")
         for found in page["buckets"]:
             yield Emit(_bucket_of(found["bucket"], found))
         if not (cursor := page.get("cursor")):

@@ -16,6 +16,8 @@ class AnnealError(Exception):
     """
 
     advice: ClassVar[str] = ""
+    may_be_applied = False
+    """Whether the call was a write that may have taken effect, or may still do so."""
 
     def __init__(
         self,
@@ -40,11 +42,6 @@ class AnnealError(Exception):
         return f"{self.code}: {self.detail.rstrip('.')}. {self.advice}".rstrip()
 
     @property
-    def may_be_applied(self) -> bool:
-        """Whether the call was a write that may have taken effect, or may still do so."""
-        return False
-
-    @property
     def is_transient(self) -> bool:
         """Whether the same call may succeed later. Check `may_be_applied` before repeating a write."""
         return self.code == "unreachable" or self.status in (408, 429, 502, 503, 504)
@@ -60,10 +57,7 @@ class OutcomeUnknownError(AnnealError):
     """A write may have taken effect, or may still do so."""
 
     advice = "The write may have been applied. Repeat it only if applying it twice does no harm."
-
-    @property
-    def may_be_applied(self) -> bool:
-        return True
+    may_be_applied = True
 
 
 class InvalidRequestError(AnnealError, ValueError):
@@ -121,20 +115,6 @@ class BatchError(AnnealError):
 
     advice = "`results` has the result or the error of each operation. Do not repeat those that succeeded."
     results: Sequence[object] = ()
-    _has_written = False
-
-    @classmethod
-    def _of(cls, results: Sequence[object], node: str, *, has_written: bool) -> "BatchError":
-        failed = [result for result in results if isinstance(result, AnnealError)]
-        detail = f"{len(failed)} of {len(results)} operations failed, the first with {failed[0].code}"
-        error = cls("batch_failed", f"{detail}: {failed[0].detail}", 200, node)
-        error.results = results
-        error._has_written = has_written or any(failure.may_be_applied for failure in failed)
-        return error
-
-    @property
-    def may_be_applied(self) -> bool:
-        return self._has_written
 
 
 _CLASS_OF_CODE: Mapping[str, type[AnnealError]] = {

@@ -40,9 +40,19 @@ def page(
     server_timeout: float | None = None,
 ) -> Steps[Page]:
     """Returns one page of at most `limit` keys, with the cursor of the next page."""
-    span = {"prefix": prefix, "start": start, "end": end, "reverse": reverse, "cursor": cursor}
-    query = {**span, "limit": limit, "values": values, "r": r, "sloppy": sloppy}
-    path = with_query(f"/kv/{segment('bucket', bucket)}", server_timeout, **query)
+    path = with_query(
+        f"/kv/{segment('bucket', bucket)}",
+        server_timeout,
+        prefix=prefix,
+        start=start,
+        end=end,
+        reverse=reverse,
+        cursor=cursor,
+        limit=limit,
+        values=values,
+        r=r,
+        sloppy=sloppy,
+    )
     body = (yield from caller.call(Call("GET", path, server_timeout=server_timeout))).json("keys")
     listed = [read_of_json(item["key"], item) for item in body.get("items", ())]
     return Page(keys=body["keys"], items=listed, cursor=body.get("cursor"))
@@ -65,9 +75,19 @@ def keys(
 
     `start` is inclusive and `end` is exclusive, also with `reverse`. A listing is not a snapshot.
     """
-    span = {"prefix": prefix, "start": start, "end": end, "reverse": reverse}
-    options = {**span, "r": r, "sloppy": sloppy, "server_timeout": server_timeout}
-    return _pages(caller, bucket, limit, options, lambda found: found.keys)
+    return _pages(
+        caller,
+        bucket,
+        limit,
+        lambda found: found.keys,
+        prefix=prefix,
+        start=start,
+        end=end,
+        reverse=reverse,
+        r=r,
+        sloppy=sloppy,
+        server_timeout=server_timeout,
+    )
 
 
 def items(
@@ -84,17 +104,28 @@ def items(
     server_timeout: float | None = None,
 ) -> Stream[Value | Siblings]:
     """Works like `keys`, but yields a `Value` or `Siblings` for each key. Both have `key` and `one()`."""
-    span = {"prefix": prefix, "start": start, "end": end, "reverse": reverse}
-    options = {**span, "values": True, "r": r, "sloppy": sloppy, "server_timeout": server_timeout}
-    return _pages(caller, bucket, limit, options, lambda found: found.items)
+    return _pages(
+        caller,
+        bucket,
+        limit,
+        lambda found: found.items,
+        prefix=prefix,
+        start=start,
+        end=end,
+        reverse=reverse,
+        values=True,
+        r=r,
+        sloppy=sloppy,
+        server_timeout=server_timeout,
+    )
 
 
 def _pages(
     caller: Caller,
     bucket: str,
     left: int | None,
-    options: dict[str, Any],
     select: Callable[[Page], Sequence[T]],
+    **options: Any,
 ) -> Stream[T]:
     if left is not None and left < 0:
         raise invalid(f"limit is {left}: it must be at least 0")

@@ -7,7 +7,7 @@ import time
 from ._caller import Answer, Call, Caller
 from ._effects import Steps
 from ._errors import invalid
-from ._requests import Quorum, headers_of, key_path, with_query
+from ._requests import Quorum, headers_of, key_call, key_path, with_query
 from ._results import (
     Head,
     Missing,
@@ -40,10 +40,9 @@ def get(
     `one()` on the result gives the `Value` or None, and raises SiblingsError for siblings. With `context`,
     the result is at least as new as the read or write that returned the context.
     """
-    path = with_query(key_path(bucket, key), server_timeout, r=r, sloppy=sloppy)
     headers = headers_of({"causal-context": context})
     answer = yield from caller.call(
-        Call("GET", path, headers, None, server_timeout, accepts=_is_read, key=(bucket, key))
+        key_call("GET", bucket, key, headers, server_timeout, accepts=_is_read, r=r, sloppy=sloppy)
     )
     return read_of_answer(key, answer)
 
@@ -73,11 +72,12 @@ def get_range(
         span = f"{start}-{end - 1}"
     else:
         raise invalid(f"[{start}:{end}] is not a range of at least one byte")
-    path = with_query(key_path(bucket, key), server_timeout, r=r, sloppy=sloppy, sibling=sibling)
     quoted = None if if_range is None else f'"{if_range}"'
     headers = headers_of({"causal-context": context, "range": f"bytes={span}", "if-range": quoted})
     answer = yield from caller.call(
-        Call("GET", path, headers, None, server_timeout, accepts=_is_read, key=(bucket, key))
+        key_call(
+            "GET", bucket, key, headers, server_timeout, accepts=_is_read, r=r, sloppy=sloppy, sibling=sibling
+        )
     )
     read = read_of_answer(key, answer)
     if not isinstance(read, Value):
@@ -103,10 +103,9 @@ def head(
         # The response has no body, so a header tells a missing key from an unknown route.
         return answer.status == 300 or (answer.status == 404 and "x-replicas" in answer.headers)
 
-    path = with_query(key_path(bucket, key), server_timeout, r=r, sloppy=sloppy)
     headers = headers_of({"causal-context": context})
     answer = yield from caller.call(
-        Call("HEAD", path, headers, None, server_timeout, accepts=accepts, key=(bucket, key))
+        key_call("HEAD", bucket, key, headers, server_timeout, accepts=accepts, r=r, sloppy=sloppy)
     )
     if answer.status == 404:
         return missing_of_answer(key, answer)

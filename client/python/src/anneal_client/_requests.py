@@ -3,11 +3,12 @@
 import json
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Literal, TypeAlias
 from urllib.parse import quote
 
+from ._caller import Answer, Call
 from ._errors import invalid
 
 Quorum: TypeAlias = int | Literal["one", "quorum", "all", "local_quorum", "each_quorum"]
@@ -44,6 +45,23 @@ def segment(what: Literal["bucket", "key"], name: str) -> str:
 
 def key_path(bucket: str, key: str) -> str:
     return f"/kv/{segment('bucket', bucket)}/{segment('key', key)}"
+
+
+def key_call(
+    method: str,
+    bucket: str,
+    key: str,
+    headers: Mapping[str, bytes],
+    server_timeout: float | None,
+    body: bytes | None = None,
+    *,
+    action: str = "",
+    accepts: Callable[[Answer], bool] | None = None,
+    **query: object,
+) -> Call:
+    """Builds a call on one key. `action` is a suffix of its path, such as `/touch`."""
+    path = with_query(key_path(bucket, key) + action, server_timeout, **query)
+    return Call(method, path, headers, body, server_timeout, accepts=accepts, key=(bucket, key))
 
 
 def with_query(path: str, server_timeout: float | None = None, **query: object) -> str:

@@ -160,11 +160,11 @@ def read_of_answer(key: str, answer: Answer) -> Read:
 
 
 def missing_of_answer(key: str, answer: Answer) -> Missing:
-    headers = answer.headers
-    problem = answer.json() if answer.body else {}
-    is_deleted = headers.get("x-deleted") == "true"
-    found = {"context": headers.get("causal-context"), "revision": headers.get("x-revision")}
-    return missing_of_json(key, {**problem, **found, "deleted": is_deleted})
+    fields = answer.json() if answer.body else {}
+    fields["context"] = answer.headers.get("causal-context")
+    fields["revision"] = answer.headers.get("x-revision")
+    fields["deleted"] = answer.headers.get("x-deleted") == "true"
+    return missing_of_json(key, fields)
 
 
 def metadata_of(answer: Answer) -> dict[str, Any]:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Mapping
 from dataclasses import KW_ONLY, dataclass
-from typing import Any, Literal, TypeAlias
+from typing import Any, TypeAlias
 
 from ._caller import Caller
 from ._effects import Sleep, Steps, TakeTurn
@@ -71,42 +71,28 @@ def update(
         merged = merge(_versions_of(read))
         content = merged if isinstance(merged, Content) else Content(merged)
         value = bytes_of(content.value)
-        options = {
-            "ttl": ttl,
-            "w": w,
-            "content_type": content.content_type or content_type,
-            "meta": meta if content.meta is None else content.meta,
-            **_basis_of(read),
-            **limits,
-        }
-        if written := (yield from _write(caller, bucket, key, value, options, retries)):
-            return Updated(**vars(written), value=value)
-
-
-def _write(
-    caller: Caller, bucket: str, key: str, value: bytes, options: Mapping[str, Any], retries: Retries
-) -> Steps[Written | None]:
-    """Returns None if the write was certainly not stored, and needs a newer read.
-
-    It retries only while nothing can have been stored. After an unknown outcome, a second write could bring
-    back a value that another client has since replaced, and a second merge would count twice.
-    """
-    while True:
-        try:
-            return (yield from put(caller, bucket, key, value, **options))
-        except AnnealError as error:
-            step = _step_after(error)
-            yield Sleep(retries.pause_after(error, may_retry=step != "fail"))
-        if step == "read":
-            return None
-
-
-def _step_after(error: AnnealError) -> Literal["fail", "read", "repeat"]:
-    if error.may_be_applied:
-        return "fail"
-    if error.code in ("precondition_failed", "too_many_siblings", "stale"):
-        return "read"
-    return "repeat" if error.is_transient else "fail"
+        # The write is retried only while nothing can have been stored. After an unknown outcome, a second
+        # write could bring back a value that another client has replaced, and a second merge would count
+        # twice.
+        needs_read = False
+        while not needs_read:
+            try:
+                written = yield from put(
+                    caller,
+                    bucket,
+                    key,
+                    value,
+                    ttl=ttl,
+                    w=w,
+                    content_type=content.content_type or content_type,
+                    meta=meta if content.meta is None else content.meta,
+                    **{**_basis_of(read), **limits},
+                )
+                return Updated(**vars(written), value=value)
+            except AnnealError as error:
+                needs_read = error.code in ("precondition_failed", "too_many_siblings", "stale")
+                may_retry = not error.may_be_applied and (needs_read or error.is_transient)
+                yield Sleep(retries.pause_after(error, may_retry=may_retry))
 
 
 def _versions_of(read: Read) -> list[Version]:

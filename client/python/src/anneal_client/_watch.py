@@ -3,8 +3,8 @@
 import json
 import logging
 import random
-from collections.abc import Callable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
 from typing import TypeAlias
 
 from ._caller import Call, Caller, unreachable
@@ -84,29 +84,28 @@ def mirror(
     It continues after failures of nodes, expired cursors and drops, and ends when the client is closed. Each
     change copies the dict, so this suits small sets of keys such as settings.
     """
+    state: dict[str, Value | Siblings] = {}
+    is_complete = False
+
+    def apply(event: Event) -> dict[str, Value | Siblings] | None:
+        """Applies an event. Returns a copy of the state, or None until the watch has caught up once."""
+        nonlocal is_complete
+        if isinstance(event, SyncedEvent):
+            is_complete = True
+        elif isinstance(event, PutEvent) and event.read is not None:
+            state[event.key] = event.read
+        else:
+            state.pop(event.key, None)
+        return dict(state) if is_complete else None
+
     while not caller.is_closed:
         try:
             yield from _Watch(caller, bucket, {"prefix": prefix, "values": True}, None, on_retry).follow(
-                _Mirror().apply
+                apply
             )
         except CursorExpiredError:
+            state, is_complete = {}, False
             yield Sleep(random.uniform(0, _PAUSE_SECONDS_MIN))
-
-
-@dataclass
-class _Mirror:
-    state: dict[str, Value | Siblings] = field(default_factory=dict)
-    is_complete: bool = False
-
-    def apply(self, event: Event) -> dict[str, Value | Siblings] | None:
-        """Applies an event. Returns a copy of the state, or None until the watch has caught up once."""
-        if isinstance(event, SyncedEvent):
-            self.is_complete = True
-        elif isinstance(event, PutEvent) and event.read is not None:
-            self.state[event.key] = event.read
-        else:
-            self.state.pop(event.key, None)
-        return dict(self.state) if self.is_complete else None
 
 
 @dataclass
@@ -141,38 +140,28 @@ class _Watch:
         answer = yield from self.caller.call(Call("GET", path, is_stream=True))
         if answer.status != 200 or not answer.headers.get("content-type", "").startswith("text/event-stream"):
             raise answer.unexpected()
-        parser = _EventParser()
+        # A node sends each field of an event on one line, which ends with LF. An empty line ends the event.
+        line = bytearray()
+        fields: dict[str, str] = {}
         while not self.caller.is_closed:
             chunk = yield Receive()
             if not isinstance(chunk, bytes):
                 failure = chunk or NoResponseError("the stream has ended", was_sent=True)
                 raise unreachable(answer.node, failure, is_write=False)
-            for fields in parser.read(chunk):
-                event = _event_of(answer.node, fields)
-                if "id" in fields:
-                    self.since, self.pause = fields["id"], 0
-                if event is not None and (item := convert(event)) is not None:
-                    yield Emit(item)
-
-
-class _EventParser:
-    """Splits a stream into server-sent events. A node sends each field on one line, which ends with LF."""
-
-    def __init__(self) -> None:
-        self._line = bytearray()
-        self._fields: dict[str, str] = {}
-
-    def read(self, chunk: bytes) -> Iterator[Mapping[str, str]]:
-        first, *others = chunk.split(b"\n")
-        self._line += first
-        for following in others:
-            name, _, text = self._line.decode().partition(": ")
-            if not self._line:
-                yield self._fields
-                self._fields = {}
-            elif name:
-                self._fields[name] = text
-            self._line = bytearray(following)
+            first, *others = chunk.split(b"\n")
+            line += first
+            for following in others:
+                if line:
+                    name, _, text = line.decode().partition(": ")
+                    fields[name] = text
+                else:
+                    event = _event_of(answer.node, fields)
+                    if "id" in fields:
+                        self.since, self.pause = fields["id"], 0
+                    if event is not None and (item := convert(event)) is not None:
+                        yield Emit(item)
+                    fields = {}
+                line = bytearray(following)
 
 
 def _event_of(node: str, fields: Mapping[str, str]) -> Event | None:

@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable, Mapping
 
-from ._caller import Call, Caller
+from ._caller import Caller
 from ._effects import Steps
 from ._requests import (
     JSON_HEADERS,
@@ -13,9 +13,8 @@ from ._requests import (
     conditions,
     headers_of,
     json_body,
-    key_path,
+    key_call,
     seconds_of,
-    with_query,
 )
 from ._results import Counted, Patched, Written, written_of_answer
 from .ops import Op
@@ -44,17 +43,13 @@ def put(
     consistent bucket, and any other refuses `if_none_match` with WrongTypeError.
     Without `ttl`, the value gets the default of its bucket.
     """
-    path = with_query(key_path(bucket, key), server_timeout, w=w, sloppy=sloppy, ttl=seconds_of(ttl))
     described = {f"x-meta-{name}": text for name, text in (meta or {}).items()}
     described["content-type"] = content_type or "application/octet-stream"
     headers = conditions(context, if_match, if_none_match) | headers_of(described)
-    return written_of_answer(
-        (
-            yield from caller.call(
-                Call("PUT", path, headers, bytes_of(value), server_timeout, key=(bucket, key))
-            )
-        )
+    call = key_call(
+        "PUT", bucket, key, headers, server_timeout, bytes_of(value), w=w, sloppy=sloppy, ttl=seconds_of(ttl)
     )
+    return written_of_answer((yield from caller.call(call)))
 
 
 def delete(
@@ -70,11 +65,9 @@ def delete(
     server_timeout: float | None = None,
 ) -> Steps[Written]:
     """Deletes the versions that `context` covers, or else all that a read finds. The key may be missing."""
-    path = with_query(key_path(bucket, key), server_timeout, w=w, sloppy=sloppy)
     headers = conditions(context, if_match, if_none_match)
-    return written_of_answer(
-        (yield from caller.call(Call("DELETE", path, headers, None, server_timeout, key=(bucket, key))))
-    )
+    call = key_call("DELETE", bucket, key, headers, server_timeout, w=w, sloppy=sloppy)
+    return written_of_answer((yield from caller.call(call)))
 
 
 def patch(
@@ -96,10 +89,19 @@ def patch(
     With `context`, the patch removes only what that read has seen. Without `ttl`, the document keeps its
     expiry. After OutcomeUnknownError, a second call may count an increment twice.
     """
-    path = with_query(key_path(bucket, key), server_timeout, w=w, sloppy=sloppy, ttl=seconds_of(ttl))
     headers = conditions(context, if_match, if_none_match) | JSON_HEADERS
     answer = yield from caller.call(
-        Call("PATCH", path, headers, json_body({"ops": list(ops)}), server_timeout, key=(bucket, key))
+        key_call(
+            "PATCH",
+            bucket,
+            key,
+            headers,
+            server_timeout,
+            json_body({"ops": list(ops)}),
+            w=w,
+            sloppy=sloppy,
+            ttl=seconds_of(ttl),
+        )
     )
     return Patched(
         **vars(written_of_answer(answer)), document=None if answer.status == 204 else answer.json()
@@ -122,9 +124,12 @@ def increment(
     A missing key starts at 0, and only such a key gets `ttl`. After OutcomeUnknownError, a second call may
     count twice.
     """
-    path = with_query(f"{key_path(bucket, key)}/increment", server_timeout, by=by, ttl=seconds_of(ttl))
     headers = conditions(None, if_match, if_none_match)
-    answer = yield from caller.call(Call("POST", path, headers, None, server_timeout, key=(bucket, key)))
+    answer = yield from caller.call(
+        key_call(
+            "POST", bucket, key, headers, server_timeout, action="/increment", by=by, ttl=seconds_of(ttl)
+        )
+    )
     return Counted(**vars(written_of_answer(answer)), value=int(answer.body))
 
 
@@ -142,16 +147,15 @@ def touch(
 
     It returns None if the key has no value. Unlike a put, it cannot bring back a deleted key.
     """
-    path = with_query(f"{key_path(bucket, key)}/touch", server_timeout, ttl=seconds_of(ttl))
-    headers = conditions(None, if_match, if_none_match)
-    call = Call(
+    call = key_call(
         "POST",
-        path,
-        headers,
-        None,
+        bucket,
+        key,
+        conditions(None, if_match, if_none_match),
         server_timeout,
+        action="/touch",
         accepts=lambda answer: answer.code == "not_found",
-        key=(bucket, key),
+        ttl=seconds_of(ttl),
     )
     answer = yield from caller.call(call)
     return None if answer.status == 404 else written_of_answer(answer)

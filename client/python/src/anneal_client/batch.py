@@ -154,16 +154,21 @@ def run(
         answer = yield from caller.call(call)
         outcomes = answer.json("results")["results"]
     results: list[Any] = []
-    has_written = False
+    may_be_applied = False
     for operation, is_write, result in zip(listed, writes, outcomes, strict=True):
         if result["status"] < 400 or result["code"] == "not_found":
             results.append(operation._decode(result))
-            has_written |= is_write and result["status"] < 400
+            may_be_applied |= is_write and result["status"] < 400
         else:
             error = error_of(answer.node, result["status"], result, is_sent_write=is_write)
             results.append(error)
+            may_be_applied |= error.may_be_applied
             if is_node_unavailable(error):
                 caller.avoid(answer.node)
-    if any(isinstance(result, AnnealError) for result in results):
-        raise BatchError._of(results, answer.node, has_written=has_written)
+    if failed := [result for result in results if isinstance(result, AnnealError)]:
+        detail = f"{len(failed)} of {len(results)} operations failed, the first with {failed[0].code}"
+        failure = BatchError("batch_failed", f"{detail}: {failed[0].detail}", 200, answer.node)
+        failure.results = results
+        failure.may_be_applied = may_be_applied
+        raise failure
     return results
