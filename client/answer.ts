@@ -1,9 +1,6 @@
 import { AnnealClientError, parseObject } from './client-error.ts'
 import type { HeaderMap, HttpResponse } from './transport.ts'
 
-/** The codes of errors that the client assigns to a response without a code. */
-export const clientCodes: ReadonlySet<string> = new Set(['unexplained', 'unexpected_answer'])
-
 /** A response. It is fully received, unless it has `chunks`. */
 export class Answer {
   readonly node: string
@@ -24,10 +21,9 @@ export class Answer {
     return new TextDecoder().decode(this.body)
   }
 
-  /** The `code` of a problem+json body, or null. */
-  code(): string | null {
-    const error = AnnealClientError.fromAnswer(this.node, this.status, this.text())
-    return clientCodes.has(error.code) ? null : error.code
+  /** Whether a node says that the key has no value. An unknown route has the status 404 too. */
+  isNotFound(): boolean {
+    return parseObject(this.text())?.['code'] === 'not_found'
   }
 
   /** Parses the body as JSON. Checks only that the named fields exist. */

@@ -1,22 +1,14 @@
 /** Translates a call into an operation of a batch, and its result into the response that the call would have got alone. */
 import type { Call } from './call.ts'
+import type { BatchResultJson } from './results.ts'
 import type { HttpResponse } from './transport.ts'
-import { asHeader, bytesOf, fromBase64, type SiblingJson, toBase64 } from './values.ts'
+import { asHeader, bytesOf, fromBase64, toBase64 } from './values.ts'
 
 export interface EncodedOperation {
   /** The operation as JSON text. */
   readonly json: string
   /** The parameters that all operations of its batch must share. */
   readonly query: string
-}
-
-export interface ResultJson extends Partial<SiblingJson> {
-  readonly status: number
-  readonly code?: string
-  readonly context?: string | null
-  readonly deleted?: boolean
-  readonly stored?: boolean
-  readonly applied?: unknown
 }
 
 /** A larger value gains nothing from a batch, and would pay for base64. */
@@ -62,7 +54,7 @@ export function operationOf({
 }
 
 /** Returns the response, with the headers that the client reads. */
-export function responseOf(result: ResultJson): HttpResponse {
+export function responseOf(result: BatchResultJson): HttpResponse {
   const { status, value, lastModified, expires, meta = {} } = result
   const fields = {
     'causal-context': result.context,

@@ -1,4 +1,5 @@
 import type { Call } from './call.ts'
+import { callOptions } from './data-calls.ts'
 import { DataClient } from './data-client.ts'
 import type {
   BackgroundRepair,
@@ -36,7 +37,13 @@ import type {
   CallOptions,
   NodeIdentity
 } from './types.ts'
-import { type Merge, type UpdateOptions, type UpdateResult, updaterFor } from './update.ts'
+import {
+  type Merge,
+  retryForMsDefault,
+  runUpdate,
+  type UpdateOptions,
+  type UpdateResult
+} from './update.ts'
 
 /**
  * A client for one cluster. If a node is unavailable, the client tries the next and keeps using it. It resends a write
@@ -45,7 +52,8 @@ import { type Merge, type UpdateOptions, type UpdateResult, updaterFor } from '.
  * Every method rejects with AnnealClientError.
  */
 export class AnnealClient extends DataClient {
-  readonly #update = updaterFor(this)
+  /** The latest update of each key. Updates of one key run in order, so that they do not become each other's siblings. */
+  readonly #updates = new Map<string, Promise<unknown>>()
 
   /**
    * Reads a key, passes its values to `merge`, and writes the result in their place. It retries transient errors, and
@@ -54,13 +62,22 @@ export class AnnealClient extends DataClient {
    * In a consistent bucket it is a compare-and-set, and starts again if another client was first. After a write with an
    * unknown outcome, it throws AnnealClientError with `mayBeApplied`.
    */
-  update(
+  async update(
     bucket: string,
     key: string,
     merge: Merge,
     options: UpdateOptions = {}
   ): Promise<UpdateResult> {
-    return this.#update(bucket, key, merge, options)
+    const known = ['r', 'w', 'context', 'contentType', 'meta', 'ttlSeconds', 'retryForMs'] as const
+    checkOptions(options, ...known, ...callOptions)
+    const deadlineMs = performance.now() + (options.retryForMs ?? retryForMsDefault)
+    const id = JSON.stringify([bucket, key])
+    const start = () => runUpdate(this, bucket, key, merge, options, deadlineMs)
+    const running = this.#updates.get(id)?.then(start, start) ?? start()
+    this.#updates.set(id, running)
+    return running.finally(() => {
+      if (this.#updates.get(id) === running) this.#updates.delete(id)
+    })
   }
 
   /**

@@ -23,7 +23,7 @@ export interface WaitOptions extends Pick<ReadOptions, 'r' | 'signal'> {
 }
 
 /** All the options that a call on one key can have. */
-type KeyOptions = RangeOptions & PutOptions & IncrementOptions
+type KeyOptions = RangeOptions & PutOptions & IncrementOptions & { readonly wait?: number }
 
 export const callOptions = ['sloppy', 'timeoutMs', 'signal'] as const
 export const writeOptions = ['w', 'context', 'ifMatch', 'ifNoneMatch'] as const
@@ -31,7 +31,7 @@ export const touchOptions = ['ifMatch', 'ifNoneMatch', 'ttlSeconds'] as const
 const putOptions = [...writeOptions, 'contentType', 'meta', 'ttlSeconds'] as const
 export const rangeOptions = ['prefix', 'start', 'end', 'reverse', 'limit', 'r'] as const
 
-/** Builds a call on one key. It refuses options that are neither shared nor in `own`. `suffix` is as for `keyTarget`. */
+/** Builds a call on one key. It refuses options that are neither shared nor in `own`. `suffix` is the path of an action, such as `/touch`. */
 export function keyCall(
   method: Call['method'],
   bucket: string,
@@ -41,10 +41,11 @@ export function keyCall(
   suffix = ''
 ) {
   const shared = callQuery(options, ...own)
-  const { r, w, sibling, by, ttlSeconds: ttl } = options
-  const query = { ...shared, r, w, sibling, by: by?.toString(), ttl }
+  const { r, w, sibling, by, ttlSeconds: ttl, wait } = options
+  const query = { ...shared, r, w, sibling, by: by?.toString(), ttl, wait }
   const headers = dataHeaders(options)
-  return { method, ...keyTarget(bucket, key, query, suffix), headers, ...callLimits(options) }
+  const path = withQuery(`/kv/${segment('bucket', bucket)}/${segment('key', key)}${suffix}`, query)
+  return { method, path, key: { bucket, name: key }, headers, ...callLimits(options) }
 }
 
 export function readCall(
@@ -57,7 +58,7 @@ export function readCall(
   if (options.ifRange !== undefined) setHeader(read.headers, 'if-range', `"${options.ifRange}"`)
   // An unknown route has the status 404 too. A HEAD response has no body, so a header decides.
   const isMissing = (answer: Answer) =>
-    method === 'HEAD' ? answer.headers.has('x-replicas') : answer.code() === 'not_found'
+    method === 'HEAD' ? answer.headers.has('x-replicas') : answer.isNotFound()
   const isAccepted = (answer: Answer): boolean =>
     answer.status === 300 || (answer.status === 404 && isMissing(answer))
   return { ...read, isAccepted }
@@ -108,14 +109,13 @@ export function waitCall(
   const { r, signal, seconds = waitSecondsMax } = options
   const endMs = performance.now() + seconds * 1000
   const secondsLeft = () => Math.max(1, Math.ceil((endMs - performance.now()) / 1000))
+  const ifNoneMatch = etag === null ? '*' : `"${etag}"`
   return {
-    method: 'GET',
-    ...keyTarget(bucket, key, { r, wait: seconds }),
-    headers: dataHeaders({ ifNoneMatch: etag === null ? '*' : `"${etag}"` }),
+    ...keyCall('GET', bucket, key, { r, ifNoneMatch, wait: seconds }, ['r', 'ifNoneMatch', 'wait']),
     serverTimeoutMs: seconds * 1000,
     remainder: () => waitCall(bucket, key, etag, { ...options, seconds: secondsLeft() }),
     signal,
-    isAccepted: (answer) => [300, 304].includes(answer.status) || answer.code() === 'not_found'
+    isAccepted: (answer) => [300, 304].includes(answer.status) || answer.isNotFound()
   }
 }
 
@@ -166,12 +166,6 @@ function operationAsJson(operation: BatchOperation): object {
 function callQuery<T extends CallOptions>(options: T, ...own: readonly (keyof T)[]): Query {
   checkOptions(options, ...own, ...callOptions)
   return { sloppy: options.sloppy, timeout: options.timeoutMs }
-}
-
-/** The path and the key of a call on one key. `suffix` is the path of an action, such as `/touch`. */
-function keyTarget(bucket: string, key: string, query: Query, suffix = '') {
-  const path = withQuery(`/kv/${segment('bucket', bucket)}/${segment('key', key)}${suffix}`, query)
-  return { path, key: { bucket, name: key } }
 }
 
 /** Sets a header. Throws AnnealClientError if the name or the text is invalid. */

@@ -1,4 +1,3 @@
-import type { Answer } from './answer.ts'
 import {
   batchCall,
   callOptions,
@@ -142,10 +141,9 @@ export class DataClient {
     key: string,
     options: TouchOptions = {}
   ): Promise<WriteResult | null> {
-    const isAccepted = (answer: Answer) => answer.code() === 'not_found'
     const answer = await this.caller.call({
       ...keyCall('POST', bucket, key, options, touchOptions, '/touch'),
-      isAccepted
+      isAccepted: (answer) => answer.isNotFound()
     })
     return answer.status === 404 ? null : writeResultOf(answer)
   }

@@ -9,7 +9,7 @@ export async function* readEventStream(
   caller: HttpCaller,
   path: string,
   silenceMsMax: number,
-  given: AbortSignal | undefined
+  given?: AbortSignal
 ) {
   const connection = new AbortController()
   const signal = AbortSignal.any([connection.signal, ...(given ? [given] : [])])
@@ -22,10 +22,23 @@ export async function* readEventStream(
       throw AnnealClientError.unexpected(node, answer.status, 'the response is not an event stream')
     }
     yield { node, fields: new Map<string, string>() }
-    const parse = eventParser()
+    let fields = new Map<string, string>()
+    // A node sends each field of an event on one line. An empty line ends the event.
+    const decoder = new TextDecoder()
+    let line = ''
     for await (const chunk of chunks) {
       clearTimeout(timer)
-      for (const fields of parse(chunk)) yield { node, fields }
+      const [first = '', ...others] = decoder.decode(chunk, { stream: true }).split('\n')
+      line += first
+      for (const next of others) {
+        const colon = line.indexOf(': ')
+        if (colon > 0) fields.set(line.slice(0, colon), line.slice(colon + 2))
+        if (line === '') {
+          yield { node, fields }
+          fields = new Map()
+        }
+        line = next
+      }
       timer = watchSilence()
     }
     throw new Error('the stream has ended')
@@ -34,25 +47,5 @@ export async function* readEventStream(
   } finally {
     clearTimeout(timer)
     connection.abort()
-  }
-}
-
-/** Returns a function that splits the chunks of a stream into events, each a map of its fields. A node sends each field on one line. */
-function eventParser(): (chunk: Uint8Array) => Generator<ReadonlyMap<string, string>> {
-  const decoder = new TextDecoder()
-  let line = ''
-  let fields = new Map<string, string>()
-  return function* (chunk) {
-    const [first = '', ...others] = decoder.decode(chunk, { stream: true }).split('\n')
-    line += first
-    for (const next of others) {
-      const colon = line.indexOf(': ')
-      if (colon > 0) fields.set(line.slice(0, colon), line.slice(colon + 2))
-      if (line === '') {
-        yield fields
-        fields = new Map()
-      }
-      line = next
-    }
   }
 }

@@ -1,4 +1,4 @@
-import { Answer, clientCodes } from './answer.ts'
+import { Answer } from './answer.ts'
 import type { Call, CallAttempt } from './call.ts'
 import { AnnealClientError } from './client-error.ts'
 import { isBrowser } from './node-modules.ts'
@@ -16,6 +16,8 @@ const transitMs = 1000
 const serverDefaultMs = 5000
 /** The time limit for checking an advertised address. */
 const identifyMs = 2000
+/** The errors of a node that may be cut off from its peers, or may have left the cluster. */
+const dueToNodeCodes = ['quorum_unavailable', 'unauthenticated', 'unexpected_answer']
 
 export interface AnnealClientOptions {
   /** Base URLs of one or more nodes of a cluster, such as `http://127.0.0.1:8801`. The first is preferred. */
@@ -133,7 +135,7 @@ export class HttpCaller {
         thrown.mayBeApplied = !isRead(call) && !wasNotApplied(thrown)
         // If the router's choice of a node may have caused the failure, the call goes on with the nodes that the user gave.
         const isDoubtful =
-          router !== null && !tried.has(this.nodes[0] ?? '') && mayBeDueToNode(thrown)
+          router !== null && !tried.has(this.nodes[0] ?? '') && dueToNodeCodes.includes(thrown.code)
         if (isDoubtful) router = null
         const triesNext = isUnavailable(thrown) || isDoubtful
         if (thrown.code !== 'unreachable') refusal = thrown
@@ -244,18 +246,14 @@ export function isUnavailable({ code, status }: { code?: string; status: number 
   return code === 'unreachable' || ([502, 503, 504].includes(status) && code !== 'bucket_dropped')
 }
 
-/** Whether the node may be cut off from its peers, or may have left the cluster. */
-function mayBeDueToNode({ code }: AnnealClientError): boolean {
-  return ['quorum_unavailable', 'unauthenticated', 'unexpected_answer'].includes(code)
-}
-
 /**
  * Whether a failed write certainly had no effect. A bare 503 does not prove that: a proxy may send it after the node
  * has applied the write.
  */
 function wasNotApplied({ code, status, sent, problem }: AnnealClientError): boolean {
   if ('applied' in problem) return problem['applied'] === false
-  const wasRefused = !clientCodes.has(code) && status >= 400 && status < 500 && status !== 429
+  const isFromNode = code !== 'unexplained' && code !== 'unexpected_answer'
+  const wasRefused = isFromNode && status >= 400 && status < 500 && status !== 429
   return !sent || wasRefused || code === 'not_ready' || problem['stored'] === false
 }
 

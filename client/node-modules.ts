@@ -63,12 +63,11 @@ export function readTextFile(path: string): string {
   const { openSync, readSync, closeSync } = nodeModule('node:fs')
   const descriptor = openSync(path, 'r')
   try {
-    const [decoder, piece] = [new TextDecoder(), new Uint8Array(16 * 1024)]
-    for (let text = '', bytes = 0; bytes <= fileBytesMax; ) {
-      const length = readSync(descriptor, piece)
-      text += decoder.decode(piece.subarray(0, length), { stream: length > 0 })
-      if (length === 0) return text
-      bytes += length
+    const bytes = new Uint8Array(fileBytesMax + 1)
+    for (let at = 0; at <= fileBytesMax; ) {
+      const length = readSync(descriptor, bytes.subarray(at))
+      if (length === 0) return new TextDecoder().decode(bytes.subarray(0, at))
+      at += length
     }
     throw Object.assign(new Error('it is larger than 2 MiB'), { code: 'EFBIG' })
   } finally {

@@ -11,15 +11,7 @@ import type {
   Sibling,
   WriteResult
 } from './types.ts'
-import {
-  etagOf,
-  expiryOf,
-  revisionField,
-  type SiblingJson,
-  siblingOf,
-  valueInfo,
-  withDecoders
-} from './values.ts'
+import { revisionField, type SiblingJson, siblingOf, valueInfo, withDecoders } from './values.ts'
 
 type ItemJson = SiblingJson & {
   readonly key: string
@@ -43,13 +35,11 @@ export function itemOf(item: ItemJson): ListedItem {
 }
 
 export function getResultOf(answer: Answer): GetResult {
-  if (answer.status === 404) return missingResultOf(answer)
-  const context = contextOf(answer)
-  if (answer.status === 300) {
-    const { siblings } = answer.json<{ readonly siblings: readonly SiblingJson[] }>('siblings')
-    return { kind: 'siblings', siblings: siblings.map(siblingOf), context }
-  }
-  return withDecoders({ kind: 'value', value: answer.body, context, ...valueInfo(answer.headers) })
+  const head = headResultOf(answer)
+  if (head.kind === 'missing') return head
+  if (head.kind === 'value') return withDecoders({ ...head, value: answer.body })
+  const { siblings } = answer.json<{ readonly siblings: readonly SiblingJson[] }>('siblings')
+  return { ...head, siblings: siblings.map(siblingOf) }
 }
 
 export function headResultOf(answer: Answer): HeadResult {
@@ -81,8 +71,14 @@ function missingResultOf(answer: Answer): MissingResult {
   }
 }
 
+/** The result of one operation of a batch. */
 export interface BatchResultJson extends Partial<SiblingJson> {
   readonly status: number
+  readonly code?: string
+  readonly context?: string | null
+  readonly deleted?: boolean
+  readonly stored?: boolean
+  readonly applied?: unknown
   /** The siblings of the key. In the error `too_many_siblings`, the field holds their number instead. */
   readonly siblings?: readonly SiblingJson[] | number
 }
@@ -107,12 +103,12 @@ export function batchResultOf({
 }
 
 export function writeResultOf(answer: Answer): WriteResult {
-  const { headers } = answer
+  const { etag, expires } = valueInfo(answer.headers)
   return {
     context: contextOf(answer),
-    etag: etagOf(headers),
-    expires: expiryOf(headers),
-    ...revisionField(headers.get('x-revision'))
+    etag,
+    expires,
+    ...revisionField(answer.headers.get('x-revision'))
   }
 }
 

@@ -78,8 +78,7 @@ export class RingRouter {
 
   /** Returns the base URLs of the key's usable replicas, the best first. It starts the checks of the others that are due. */
   chooseReplicas(bucket: string, key: string): readonly string[] {
-    const count = this.#partitions.length
-    const partition = count === 0 ? undefined : this.#partitionOf?.(bucket, key, count)
+    const partition = this.#partitionOf?.(bucket, key, this.#partitions.length)
     const replicas = partition === undefined ? [] : (this.#partitions[partition] ?? [])
     for (const address of replicas) {
       const isDue = address.state === 'avoided' && performance.now() >= address.checkAtMs

@@ -1,8 +1,9 @@
 /** Sends the calls of one event-loop tick as batches (decision 0082). */
 import { Answer } from './answer.ts'
-import { operationOf, type ResultJson, responseOf } from './batch-translation.ts'
+import { operationOf, responseOf } from './batch-translation.ts'
 import type { CallAttempt } from './call.ts'
 import { AnnealClientError } from './client-error.ts'
+import type { BatchResultJson } from './results.ts'
 import { bytesOf } from './values.ts'
 
 interface Waiting {
@@ -99,7 +100,7 @@ function splitAnswer(answer: Answer, count: number): readonly (Answer | null)[] 
   const { node, status } = answer
   if (status >= 500 || status === 429) return Array(count).fill(answer)
   if (status >= 400) return Array(count).fill(null)
-  const { results } = answer.json<{ readonly results: readonly ResultJson[] }>('results')
+  const { results } = answer.json<{ readonly results: readonly BatchResultJson[] }>('results')
   try {
     if (results.length === count) {
       return results.map((result) =>
@@ -113,7 +114,7 @@ function splitAnswer(answer: Answer, count: number): readonly (Answer | null)[] 
 }
 
 /** A batch refuses the gets whose values do not fit into its response as `overloaded`. */
-function needsOwnRequest({ status, code, stored, applied = false }: ResultJson): boolean {
+function needsOwnRequest({ status, code, stored, applied = false }: BatchResultJson): boolean {
   if (applied !== false) return false
   return status === 400 || status === 413 || (code === 'overloaded' && stored === false)
 }

@@ -1,7 +1,6 @@
 /** Updates a key by reading, merging and writing, with retries. Decision 0038 explains the rules. */
 
 import { AnnealClientError } from './client-error.ts'
-import { callOptions } from './data-calls.ts'
 import type { DataClient } from './data-client.ts'
 import { checkOptions } from './requests.ts'
 import { sleep } from './sleep.ts'
@@ -32,42 +31,15 @@ export interface UpdateResult extends WriteResult {
   readonly value: Uint8Array
 }
 
-const retryForMsDefault = 10_000
+export const retryForMsDefault = 10_000
 const firstPauseMs = 50
 const longestPauseMs = 1000
-
-/**
- * Returns the `update` of a client. Its updates of the same key run in order, so that they do not become each other's
- * siblings.
- */
-export function updaterFor(keys: DataClient) {
-  const lastByKey = new Map<string, Promise<unknown>>()
-  return async (
-    bucket: string,
-    key: string,
-    merge: Merge,
-    options: UpdateOptions
-  ): Promise<UpdateResult> => {
-    const known = ['r', 'w', 'context', 'contentType', 'meta', 'ttlSeconds', 'retryForMs'] as const
-    checkOptions(options, ...known, ...callOptions)
-    const deadlineMs = performance.now() + (options.retryForMs ?? retryForMsDefault)
-    const id = JSON.stringify([bucket, key])
-    const start = () => update(keys, bucket, key, merge, options, deadlineMs)
-    const running = lastByKey.get(id)?.then(start, start) ?? start()
-    lastByKey.set(id, running)
-    try {
-      return await running
-    } finally {
-      if (lastByKey.get(id) === running) lastByKey.delete(id)
-    }
-  }
-}
 
 /**
  * Runs one update, and retries only while nothing can have been stored. After an unknown outcome, a second write could
  * bring back a value that another client has since replaced, and a second merge would count twice.
  */
-async function update(
+export async function runUpdate(
   keys: DataClient,
   bucket: string,
   key: string,
@@ -79,13 +51,13 @@ async function update(
   let failures = 0
   /** Pauses and returns the next step, or rethrows an error that ends the update. */
   const pauseAfter = async (thrown: unknown): Promise<'read' | 'repeat'> => {
-    if (!(thrown instanceof AnnealClientError)) throw thrown
-    const step = stepAfter(thrown)
-    if (step === 'fail' || performance.now() >= deadlineMs) throw thrown
+    if (!(thrown instanceof AnnealClientError) || thrown.mayBeApplied) throw thrown
+    const needsRead = ['precondition_failed', 'too_many_siblings', 'stale'].includes(thrown.code)
+    if (!(needsRead || thrown.isTransient) || performance.now() >= deadlineMs) throw thrown
     const pauseMsMax = Math.min(longestPauseMs, firstPauseMs * 2 ** failures++)
     // An abort ends the wait early, and the next call reports it.
     await sleep(Math.random() * pauseMsMax, options.signal)
-    return step
+    return needsRead ? 'read' : 'repeat'
   }
   for (;;) {
     const read = await keys.get(bucket, key, { ...shared, r, context }).catch(pauseAfter)
@@ -103,16 +75,6 @@ async function update(
 function basisOf(read: GetResult): PutOptions {
   if (read.kind === 'siblings' || read.revision === undefined) return { context: read.context }
   return read.kind === 'value' ? { ifMatch: read.etag } : { ifNoneMatch: '*' }
-}
-
-function stepAfter({
-  code,
-  mayBeApplied,
-  isTransient
-}: AnnealClientError): 'fail' | 'read' | 'repeat' {
-  if (mayBeApplied) return 'fail'
-  if (['precondition_failed', 'too_many_siblings', 'stale'].includes(code)) return 'read'
-  return isTransient ? 'repeat' : 'fail'
 }
 
 function valuesOf(read: GetResult): readonly Sibling[] {

@@ -71,24 +71,16 @@ export function valueInfo(headers: HeaderMap): ValueInfo {
   return {
     contentType: headers.get('content-type') ?? 'application/octet-stream',
     meta: new Map(metaHeaders.map(([name, text]) => [name.slice(prefix.length), fromHeader(text)])),
-    etag: etagOf(headers),
+    etag: unquoted(headers.get('etag')),
     ...revisionField(headers.get('x-revision')),
-    lastModified: isoDate(headers.get('last-modified') ?? ''),
-    expires: expiryOf(headers)
+    lastModified: isoDate(headers.get('last-modified')),
+    expires: isoDate(headers.get('x-expires')) || null
   }
 }
 
 /** Parses a revision. The result has no field if there is none. */
 export function revisionField(text: string | undefined): Revised {
   return text !== undefined && /^\d+$/.test(text) ? { revision: BigInt(text) } : {}
-}
-
-export function etagOf(headers: HeaderMap): string {
-  return unquoted(headers.get('etag') ?? '')
-}
-
-export function expiryOf(headers: HeaderMap): string | null {
-  return isoDate(headers.get('x-expires') ?? '') || null
 }
 
 export interface SiblingJson {
@@ -106,18 +98,18 @@ export function siblingOf(sibling: SiblingJson): Sibling {
     value: fromBase64(sibling.value),
     contentType: sibling.contentType ?? 'application/octet-stream',
     meta: new Map(Object.entries(sibling.meta ?? {})),
-    etag: unquoted(sibling.etag ?? ''),
+    etag: unquoted(sibling.etag),
     ...revisionField(sibling.revision),
-    lastModified: isoDate(sibling.lastModified ?? ''),
+    lastModified: isoDate(sibling.lastModified),
     expires: isoDate(sibling.expires ?? '') || null
   })
 }
 
-function unquoted(etag: string): string {
+function unquoted(etag = ''): string {
   return etag.replaceAll('"', '')
 }
 
-function isoDate(written: string): string {
+function isoDate(written = ''): string {
   const date = new Date(written)
   return Number.isNaN(date.getTime()) ? '' : date.toISOString()
 }
