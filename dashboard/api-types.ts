@@ -2,7 +2,7 @@
 
 import type { Static } from 'typebox'
 import type { bucketPageSchema } from '../server/http/schemas/buckets.ts'
-import type { planSchema, stagedSchema } from '../server/membership/schemas.ts'
+import type { stagedSchema } from '../server/membership/schemas.ts'
 import type { eventSchemas } from './event-schemas.ts'
 
 /** The latest data of every event of `/admin/events`. */
@@ -13,5 +13,4 @@ export type SummaryJson = ClusterSnapshot['summary']
 export type NodeJson = ClusterSnapshot['nodes'][number]
 
 export type BucketPageJson = Static<typeof bucketPageSchema>
-export type PlanJson = Static<typeof planSchema>
 export type StagedJson = Static<typeof stagedSchema>

@@ -27,25 +27,23 @@ const policy = [
 
 /** Serves the dashboard at `/` and its assets under `/dashboard/`. Files are read once. */
 export function registerPageRoutes(app: FastifyInstance): void {
-  for (const name of readdirSync(folder)) serve(app, name)
-}
-
-function serve(app: FastifyInstance, name: string): void {
-  const type = contentTypes.get(extname(name))
-  if (type === undefined) return
-  const path = name === 'index.html' ? '/' : `/dashboard/${name}`
-  const bytes = readFileSync(join(folder, name))
-  const etag = `"${createHash('sha256').update(bytes).digest('hex').slice(0, 32)}"`
-  app.get(path, { schema: { hide: true } }, (request, reply) => {
-    reply.headers({
-      'content-security-policy': policy,
-      'x-content-type-options': 'nosniff',
-      // With `no-referrer`, some browsers send `Origin: null`, which the node refuses.
-      'referrer-policy': 'same-origin',
-      'cache-control': 'no-cache',
-      etag
+  for (const name of readdirSync(folder)) {
+    const type = contentTypes.get(extname(name))
+    if (type === undefined) continue
+    const path = name === 'index.html' ? '/' : `/dashboard/${name}`
+    const bytes = readFileSync(join(folder, name))
+    const etag = `"${createHash('sha256').update(bytes).digest('hex').slice(0, 32)}"`
+    app.get(path, { schema: { hide: true } }, (request, reply) => {
+      reply.headers({
+        'content-security-policy': policy,
+        'x-content-type-options': 'nosniff',
+        // With `no-referrer`, some browsers send `Origin: null`, which the node refuses.
+        'referrer-policy': 'same-origin',
+        'cache-control': 'no-cache',
+        etag
+      })
+      if (request.headers['if-none-match'] === etag) return reply.code(304).send()
+      return reply.type(type).send(bytes)
     })
-    if (request.headers['if-none-match'] === etag) return reply.code(304).send()
-    return reply.type(type).send(bytes)
-  })
+  }
 }

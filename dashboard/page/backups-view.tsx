@@ -33,10 +33,10 @@ export function BackupsView({ polling, isAdmin }: { polling: Polling; isAdmin: b
   const scheduler = activity?.scheduler
   const aside = (
     <>
-      <p id="schedule" class="quiet">
+      <Note>
         {scheduler &&
           `A backup runs every ${durationText(scheduler.intervalMs / 1000)}, aligned to ${scheduler.at} UTC.`}
-      </p>
+      </Note>
       {scheduler && (
         <ConfirmButton id="start-backup" class="primary" confirmation={startBackup(scheduler.node)}>
           Back up now…
@@ -116,32 +116,26 @@ function StoredBackups({ activity, polling }: { activity: BackupActivity; pollin
       {problems.map((text) => (
         <Notice text={text} />
       ))}
-      <BackupTable backups={backups.toReversed()} />
+      <DataTable
+        head={['Backup', 'State', 'Started', 'Took', 'Rows', 'Size', 'Added']}
+        emptyText="The target holds no backup yet."
+      >
+        {backups.toReversed().map((backup) => (
+          <TableRow
+            key={backup.id}
+            cells={[
+              <code>{backup.id}</code>,
+              backupMark(backup),
+              timeText(backup.startedAt),
+              tookText(backup),
+              countText(backup.rows),
+              showSize(backup.bytes),
+              showSize(backup.addedBytes)
+            ]}
+          />
+        ))}
+      </DataTable>
     </>
-  )
-}
-
-function BackupTable({ backups }: { backups: BackupListing['backups'] }) {
-  return (
-    <DataTable
-      head={['Backup', 'State', 'Started', 'Took', 'Rows', 'Size', 'Added']}
-      emptyText="The target holds no backup yet."
-    >
-      {backups.map((backup) => (
-        <TableRow
-          key={backup.id}
-          cells={[
-            <code>{backup.id}</code>,
-            backupMark(backup),
-            timeText(backup.startedAt),
-            tookText(backup),
-            countText(backup.rows),
-            showSize(backup.bytes),
-            showSize(backup.addedBytes)
-          ]}
-        />
-      ))}
-    </DataTable>
   )
 }
 

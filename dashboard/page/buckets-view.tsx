@@ -7,7 +7,7 @@ import { ConfirmButton } from './components/confirm-button.tsx'
 import type { ActionToConfirm } from './components/dialogs.tsx'
 import { DataLink } from './components/links.tsx'
 import { DataTable, TableRow } from './components/table.tsx'
-import { EmptyNote, ViewError } from './components/text.tsx'
+import { EmptyNote, Note, ViewError } from './components/text.tsx'
 import { countText, durationText, printableName } from './format.ts'
 import { type Polling, usePolled } from './hooks/use-polled.ts'
 
@@ -19,15 +19,15 @@ export function fetchBucketPage(): Promise<BucketPageJson> {
 
 export function BucketsView({ polling }: { polling: Polling }) {
   const { data: page, error } = usePolled(fetchBucketPage, polling)
-  const note = (
-    <p id="bucket-table-note" class="quiet">
-      {page && noteOn(page)}
-    </p>
-  )
   return (
     <>
       <ViewError text={error} />
-      <ScrollCard id="bucket-table" kind="tall" heading="Buckets" aside={note}>
+      <ScrollCard
+        id="bucket-table"
+        kind="tall"
+        heading="Buckets"
+        aside={<Note>{page && noteOn(page)}</Note>}
+      >
         {page ? (
           <DataTable
             head={head}

@@ -41,22 +41,20 @@ function Dashboard({ token }: { token: Permissions }) {
   return (
     <div data-access={accessLevel(token)} class={status === 'lost' ? 'stale' : ''}>
       <DialogProvider>
-        {/* A link to #main would also change the view. */}
-        <button type="button" class="skip" id="skip" onClick={() => main.current?.focus()}>
+        {/* A link to a fragment would also change the view. */}
+        <button type="button" class="skip" onClick={() => main.current?.focus()}>
           Skip to the content
         </button>
         <Header token={token} view={route.view} status={status} snapshot={snapshot} />
         {status === 'lost' && <LostNotice snapshot={snapshot} />}
-        <main id="main" tabIndex={-1} ref={main}>
+        <main tabIndex={-1} ref={main}>
           <HealthCard snapshot={snapshot} />
           <Views token={token} route={route} snapshot={snapshot} />
         </main>
         <footer class="quiet">
-          <p>
-            Times are in <span id="time-zone">{timeZone}</span>.
-          </p>
+          <p>Times are in {timeZone}.</p>
           {/* A link cannot carry an access token. */}
-          <nav id="links" aria-label="For programs" hidden={token.name !== null}>
+          <nav aria-label="For programs" hidden={token.name !== null}>
             <a href="/metrics">Metrics</a> · <a href="/openapi.json">OpenAPI</a>
           </nav>
         </footer>
@@ -75,15 +73,13 @@ function Views({
   route: PageRoute
   snapshot: ClusterSnapshot | null
 }) {
-  const [seconds, onChange] = useState(900)
-  const range = { seconds, onChange }
   const intervalMs = 1000 * Math.max(pollSecondsMin, snapshot?.state.refreshSeconds ?? 0)
   const polling = (view: ViewName) => ({ isEnabled: route.view === view, intervalMs })
   const views = {
-    overview: snapshot && <OverviewView snapshot={snapshot} view={route.view} range={range} />,
+    overview: snapshot && <OverviewView snapshot={snapshot} view={route.view} />,
     members: snapshot && <MembersView snapshot={snapshot} />,
     node: snapshot && route.view === 'node' && (
-      <NodeView snapshot={snapshot} name={route.parameters.get('name') ?? ''} range={range} />
+      <NodeView snapshot={snapshot} name={route.parameters.get('name') ?? ''} />
     ),
     buckets: <BucketsView polling={polling('buckets')} />,
     data: <DataBrowser polling={polling('data')} route={route} />,
@@ -91,7 +87,7 @@ function Views({
     quarantine: <QuarantineView polling={polling('quarantine')} />
   }
   return viewNames.map((name) => (
-    <div key={name} id={`${name}-view`} class="view" hidden={name !== route.view}>
+    <div id={`${name}-view`} class="view" hidden={name !== route.view}>
       {views[name]}
     </div>
   ))

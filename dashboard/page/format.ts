@@ -28,9 +28,8 @@ export function durationText(seconds: number): string {
 
 /** Formats a date or Unix milliseconds as `2031-03-09 14:05:00`, in the browser's time zone. */
 export function timeText(at: string | number): string {
-  const date = new Date(at)
-  const local = new Date(date.getTime() - date.getTimezoneOffset() * 60_000)
-  return local.toISOString().replace(/T(.{8}).*/, ' $1')
+  // Swedish writes dates in the order of ISO 8601.
+  return new Date(at).toLocaleString('sv')
 }
 
 /** Formats the time since a date or Unix milliseconds, as at least one second. */

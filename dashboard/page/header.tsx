@@ -1,4 +1,3 @@
-import { Fragment } from 'preact'
 import type { Permissions } from '../../client/gen/admin-types.ts'
 import { capitalized } from '../../core/wording.ts'
 import type { ClusterSnapshot } from '../api-types.ts'
@@ -24,10 +23,9 @@ export function Header({ token, view, status, snapshot }: HeaderProps) {
   return (
     <header>
       <Brand state={snapshot?.state} />
-      <nav id="tabs" class="tabs" aria-label="Views">
+      <nav class="tabs" aria-label="Views">
         {tabs.map((name) => (
           <a
-            key={name}
             href={`#${name}`}
             id={`${name}-tab`}
             aria-current={name === currentTab ? 'page' : undefined}
@@ -38,7 +36,7 @@ export function Header({ token, view, status, snapshot }: HeaderProps) {
       </nav>
       <p id="connection" class="pill" role="status" data-state={status}>
         <span class="dot" aria-hidden="true" />
-        <span id="connection-text">{statusTexts[status]}</span>
+        {statusTexts[status]}
       </p>
       {token.name !== null && (
         <div id="session" class="actions">
@@ -60,8 +58,8 @@ export function Brand({ state }: { state?: ClusterSnapshot['state'] | undefined 
     <div class="brand">
       <img src="/dashboard/icon.svg" width="32" height="32" alt="" />
       <div>
-        <h1 id="cluster">{state?.cluster ?? 'Anneal'}</h1>
-        <p id="subtitle">
+        <h1>{state?.cluster ?? 'Anneal'}</h1>
+        <p>
           {state ? `Connected to ${state.node}` : <>&nbsp;</>}
           {state && state.refreshSeconds > 2 && `, updated every ${state.refreshSeconds} s`}
         </p>
@@ -81,16 +79,14 @@ export function LostNotice({ snapshot }: { snapshot: ClusterSnapshot | null }) {
   return (
     <p id="lost" class="notice">
       This node does not answer, so the page shows old data, from{' '}
-      <span id="lost-at">{snapshot && timeText(snapshot.state.at)}</span>. It keeps trying.{' '}
-      <span id="lost-others">
-        {others.length > 0 && 'Other nodes:'}
-        {others.map(({ id, http }) => (
-          <Fragment key={id}>
-            {' '}
-            <a href={`${location.protocol}//${http.replace(/^https?:\/\//, '')}/`}>{id}</a>
-          </Fragment>
-        ))}
-      </span>
+      {snapshot && timeText(snapshot.state.at)}. It keeps trying.{' '}
+      {others.length > 0 && 'Other nodes:'}
+      {others.map(({ id, http }) => (
+        <>
+          {' '}
+          <a href={`${location.protocol}//${http.replace(/^https?:\/\//, '')}/`}>{id}</a>
+        </>
+      ))}
     </p>
   )
 }

@@ -1,10 +1,10 @@
-import { showSize } from '../../core/show-size.ts'
 import { asSentence } from '../../core/wording.ts'
 import type { ClusterSnapshot } from '../api-types.ts'
 import { Facts } from './components/facts.tsx'
 import { Mark } from './components/mark.tsx'
 import { countText } from './format.ts'
-import { groupByHost, isClusterMember, sumOfKnown } from './host-groups.ts'
+import { groupByHost, isClusterMember } from './host-groups.ts'
+import { memberColumns } from './members/node-figures.ts'
 
 export const healthMarks = {
   healthy: { tone: 'good', text: 'Healthy' },
@@ -21,26 +21,25 @@ export function HealthCard({ snapshot }: { snapshot: ClusterSnapshot | null }) {
     <section id="health" class={`card ${mark?.tone ?? ''}`} aria-label="Health">
       <p aria-live="polite">
         <span id="health-state">{mark && <Mark {...mark} />}</span>{' '}
-        <span id="health-summary">{health ? asSentence(health.summary) : <>&nbsp;</>}</span>
+        {health ? asSentence(health.summary) : <>&nbsp;</>}
         <small id="tolerance">
           {snapshot ? asSentence(snapshot.summary.tolerance.summary) : <>&nbsp;</>}
         </small>
       </p>
-      <div id="health-facts">{snapshot && <Facts values={clusterFacts(snapshot)} />}</div>
+      {snapshot && <Facts values={clusterFacts(snapshot)} />}
     </section>
   )
 }
 
-function clusterFacts({ nodes, summary }: ClusterSnapshot): Record<string, string> {
+function clusterFacts({ nodes, summary }: ClusterSnapshot): Record<string, string | null> {
   const members = nodes.filter(isClusterMember)
   const running = members.filter(({ state }) => state !== 'down')
   const hosts = groupByHost(members).length
   const sharesHosts = hosts < members.length
-  const bytes = sumOfKnown(nodes, (node) => node.dataBytes)
   return {
-    ...(sharesHosts && { 'Hosts up': `${groupByHost(running).length} of ${hosts}` }),
+    'Hosts up': sharesHosts ? `${groupByHost(running).length} of ${hosts}` : null,
     [sharesHosts ? 'Processes up' : 'Nodes up']: `${running.length} of ${members.length}`,
-    ...(summary.replicas.keys !== null && { Keys: countText(summary.replicas.keys) }),
-    ...(bytes !== null && { 'On disk': showSize(bytes) })
+    Keys: summary.replicas.keys === null ? null : countText(summary.replicas.keys),
+    'On disk': memberColumns['On disk'](nodes)
   }
 }

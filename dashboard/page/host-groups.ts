@@ -1,6 +1,5 @@
 /** Groups nodes by host, under the names that the command line uses. */
 
-import { sum } from '../../core/sum.ts'
 import type { Hosted } from '../../ring/membership/host-names.ts'
 import type { NodeJson } from '../api-types.ts'
 
@@ -33,13 +32,4 @@ export function hostAndProcessGroups<T extends Hosted>(all: readonly T[]): NodeG
 
 export function isClusterMember({ waiting, membership }: NodeJson): boolean {
   return !waiting && membership !== 'left'
-}
-
-/** Adds up a figure. Returns null if no node has reported it. */
-export function sumOfKnown<T>(
-  nodes: readonly T[],
-  figureOf: (node: T) => number | null | undefined
-): number | null {
-  const known = nodes.flatMap((node) => figureOf(node) ?? [])
-  return known.length === 0 ? null : sum(known)
 }

@@ -56,54 +56,43 @@ function VersionList({ answers, failure }: MemberAnswers<QuarantineEntry[]>) {
 function VersionRow({ copies }: { copies: QuarantineEntry[] }) {
   const oldest = copies.at(-1)
   if (oldest === undefined) return null
+  const { id, node, bucket, key, lastModified } = oldest
+  const version = `the version of "${printableName(`${bucket}/${key}`)}" from ${timeText(lastModified)}`
+  const dropEverywhere = () => callMembers('DELETE', `quarantine/${id}`, 'not_found')
+  const restore: ActionToConfirm = {
+    title: 'Restore this version?',
+    text: `This writes ${version} again, and removes it from the quarantine of every member.`,
+    action: 'Restore',
+    async run() {
+      await callMembers('POST', `quarantine/${id}/restore?node=${node}`)
+      const { failure } = await dropEverywhere()
+      return `The version is restored. ${failure}`
+    }
+  }
+  const drop: ActionToConfirm = {
+    title: 'Drop this version?',
+    text: `This deletes ${version} from the quarantine of every member. It cannot be undone.`,
+    action: 'Drop',
+    run: async () => (await dropEverywhere()).failure || 'The version is dropped.'
+  }
   return (
     <TableRow
       cells={[
-        <DataLink bucket={oldest.bucket} keyName={oldest.key} />,
+        <DataLink bucket={bucket} keyName={key} />,
         oldest.tombstone ? 'a delete' : showSize(oldest.bytes),
-        timeText(oldest.lastModified),
+        timeText(lastModified),
         timeText(oldest.since),
         oldest.from || '–',
         nodesText(copies.map(({ node }) => node).sort()),
         <div class="row-buttons" data-needs="admin">
-          <ConfirmButton name="Restore…" confirmation={restoreVersion(oldest)}>
+          <ConfirmButton name="Restore…" confirmation={restore}>
             Restore…
           </ConfirmButton>
-          <ConfirmButton name="Drop…" confirmation={dropVersion(oldest)}>
+          <ConfirmButton name="Drop…" confirmation={drop}>
             Drop…
           </ConfirmButton>
         </div>
       ]}
     />
   )
-}
-
-function restoreVersion(version: QuarantineEntry): ActionToConfirm {
-  return {
-    title: 'Restore this version?',
-    text: `This writes ${versionText(version)} again, and removes it from the quarantine of every member.`,
-    action: 'Restore',
-    async run() {
-      await callMembers('POST', `quarantine/${version.id}/restore?node=${version.node}`)
-      const { failure } = await dropEverywhere(version)
-      return `The version is restored. ${failure}`
-    }
-  }
-}
-
-function dropVersion(version: QuarantineEntry): ActionToConfirm {
-  return {
-    title: 'Drop this version?',
-    text: `This deletes ${versionText(version)} from the quarantine of every member. It cannot be undone.`,
-    action: 'Drop',
-    run: async () => (await dropEverywhere(version)).failure || 'The version is dropped.'
-  }
-}
-
-function dropEverywhere({ id }: QuarantineEntry): Promise<MemberAnswers<unknown>> {
-  return callMembers('DELETE', `quarantine/${id}`, 'not_found')
-}
-
-function versionText({ bucket, key, lastModified }: QuarantineEntry): string {
-  return `the version of "${printableName(`${bucket}/${key}`)}" from ${timeText(lastModified)}`
 }

@@ -58,7 +58,7 @@ function TokenForm({ error, onSubmit }: { error: string; onSubmit: (secret: stri
       </p>
       <div class="fields">
         <label>
-          Token{' '}
+          Token
           <input
             id="token"
             type="password"

@@ -8,17 +8,12 @@ interface CardProps extends HTMLAttributes<HTMLElement> {
 }
 
 export function Card({ heading, aside, children, ...attributes }: CardProps) {
-  const title = <h2>{heading}</h2>
   return (
     <section class="card" aria-label={heading} {...attributes}>
-      {aside === undefined ? (
-        title
-      ) : (
-        <div class="card-head">
-          {title}
-          {aside}
-        </div>
-      )}
+      <div class="card-head">
+        <h2>{heading}</h2>
+        {aside}
+      </div>
       {children}
     </section>
   )

@@ -43,6 +43,13 @@ export function DialogProvider({ children }: { children: ComponentChildren }) {
   const [message, setMessage] = useState<{ text: string } | null>(null)
   const [closedCount, setClosedCount] = useState(0)
   const toast = (text: string) => setMessage({ text })
+  const dialog = useRef<HTMLDialogElement>(null)
+
+  // The dialog opens for each new confirmation, which is also the key of the form, so that the form starts fresh.
+  useLayoutEffect(() => {
+    dialog.current?.showModal()
+    dialog.current?.scrollTo(0, 0)
+  }, [confirmation])
 
   useEffect(() => {
     if (message === null) return undefined
@@ -55,38 +62,23 @@ export function DialogProvider({ children }: { children: ComponentChildren }) {
     <DialogContext.Provider value={{ confirm, toast, closedCount }}>
       {children}
       {confirmation && (
-        <ConfirmDialog confirmation={confirmation} onClose={() => setClosedCount((n) => n + 1)} />
+        <dialog
+          id="confirm"
+          aria-labelledby="confirm-title"
+          ref={dialog}
+          onClose={() => setClosedCount((n) => n + 1)}
+        >
+          <ConfirmForm
+            key={confirmation}
+            confirmation={confirmation}
+            close={() => dialog.current?.close()}
+          />
+        </dialog>
       )}
       <p id="toast" role="status">
         {message?.text}
       </p>
     </DialogContext.Provider>
-  )
-}
-
-/** Opens for each new confirmation. The confirmation is also the key of the form, so that each one starts with a fresh form. */
-function ConfirmDialog({
-  confirmation,
-  onClose
-}: {
-  confirmation: ActionToConfirm
-  onClose: () => void
-}) {
-  const dialog = useRef<HTMLDialogElement>(null)
-
-  useLayoutEffect(() => {
-    dialog.current?.showModal()
-    dialog.current?.scrollTo(0, 0)
-  }, [confirmation])
-
-  return (
-    <dialog id="confirm" aria-labelledby="confirm-title" ref={dialog} onClose={onClose}>
-      <ConfirmForm
-        key={confirmation}
-        confirmation={confirmation}
-        close={() => dialog.current?.close()}
-      />
-    </dialog>
   )
 }
 
@@ -124,12 +116,11 @@ function ConfirmForm({
   return (
     <form method="dialog" onSubmit={submit}>
       <h2 id="confirm-title">{title}</h2>
-      <p id="confirm-text">{text}</p>
-      <div id="confirm-details">{details}</div>
+      <p>{text}</p>
+      {details}
       {acknowledgement && (
         <label class="acknowledgement">
-          <input type="checkbox" id="acknowledged" required />{' '}
-          <span id="acknowledgement">{acknowledgement}</span>
+          <input type="checkbox" id="acknowledged" required /> {acknowledgement}
         </label>
       )}
       <p id="confirm-error" class="error" role="alert" ref={errorLine}>

@@ -5,13 +5,13 @@ import { OutcomeMark } from './mark.tsx'
 import { DataTable, TableRow } from './table.tsx'
 
 interface HistoryCardProps {
-  id: string
+  id?: string
   heading: string
   events: ClusterSnapshot['history']
   emptyText: string
 }
 
-export function HistoryCard({ id, heading, events, emptyText }: HistoryCardProps) {
+export function HistoryCard({ events, emptyText, ...card }: HistoryCardProps) {
   const rows = events.map((event) => (
     <TableRow
       cells={[
@@ -26,7 +26,7 @@ export function HistoryCard({ id, heading, events, emptyText }: HistoryCardProps
     />
   ))
   return (
-    <ScrollCard id={id} kind="events" heading={heading}>
+    <ScrollCard kind="events" {...card}>
       <DataTable head={['Event', 'Outcome', 'Started', 'Took']} emptyText={emptyText}>
         {rows}
       </DataTable>

@@ -32,7 +32,7 @@ export function Notice({ text }: { text: string }) {
 /** Says why a view could not be loaded. An empty text shows nothing. */
 export function ViewError({ text }: { text: string }) {
   return text === '' ? null : (
-    <div id="view-error" role="alert">
+    <div role="alert">
       <Notice text={text} />
     </div>
   )

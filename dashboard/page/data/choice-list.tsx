@@ -1,4 +1,3 @@
-import type { Ref } from 'preact'
 import { printableName } from '../format.ts'
 
 export interface ChoiceListProps {
@@ -6,13 +5,12 @@ export interface ChoiceListProps {
   choices: readonly { name: string; detail?: string }[]
   current: string | undefined
   onChoose: (name: string) => void
-  listRef?: Ref<HTMLUListElement>
 }
 
 /** A list with one button for each bucket or key. */
-export function ChoiceList({ id, choices, current, onChoose, listRef = null }: ChoiceListProps) {
+export function ChoiceList({ id, choices, current, onChoose }: ChoiceListProps) {
   return (
-    <ul id={id} class="choices" ref={listRef}>
+    <ul id={id} class="choices">
       {choices.map(({ name, detail }) => (
         <li key={name}>
           <button

@@ -4,10 +4,11 @@ import { amount } from '../../../core/wording.ts'
 import type { BucketPageJson } from '../../api-types.ts'
 import { fetchBucketPage } from '../buckets-view.tsx'
 import { Card } from '../components/card.tsx'
+import { Note } from '../components/text.tsx'
 import { type Polling, usePolled } from '../hooks/use-polled.ts'
 import type { PageRoute } from '../hooks/use-route.ts'
 import { ChoiceList, type ChoiceListProps } from './choice-list.tsx'
-import { type FindEntry, FindForm } from './find-form.tsx'
+import { FindForm } from './find-form.tsx'
 import { KeyCard } from './key-card.tsx'
 import type { KeySelection } from './key-page.ts'
 import { KeysCard } from './keys-card.tsx'
@@ -15,7 +16,7 @@ import { useOpenKey } from './use-open-key.ts'
 
 /** The browser for data: the buckets, the keys of one bucket, and one key. */
 export function DataBrowser({ polling, route }: { polling: Polling; route: PageRoute }) {
-  const [entry, setEntry] = useState<FindEntry>({ bucket: '', key: '' })
+  const [entry, setEntry] = useState({ bucket: '', key: '' })
   const [selection, select] = useState<KeySelection | null>(null)
   // Counts the changes that make the lists of buckets and keys out of date.
   const [changes, setChanges] = useState(0)
@@ -96,9 +97,7 @@ function BucketChoices({
   return (
     <Card heading="Buckets">
       <ChoiceList id="buckets" choices={choices} {...list} />
-      <p id="buckets-note" class="quiet">
-        {error || noteOn(page)}
-      </p>
+      <Note>{error || noteOn(page)}</Note>
     </Card>
   )
 }

@@ -1,38 +1,23 @@
-import type { TargetedMouseEvent } from 'preact'
 import { NameInput } from '../components/name-input.tsx'
-
-/** What the user has entered. `key` is a whole key or a prefix. */
-export interface FindEntry {
-  readonly bucket: string
-  readonly key: string
-}
+import type { KeyAddress } from './key-requests.ts'
 
 interface FindFormProps {
-  entry: FindEntry
-  onChange: (entry: FindEntry) => void
+  /** What the user has entered. `key` is a whole key or a prefix. */
+  entry: KeyAddress
+  onChange: (entry: KeyAddress) => void
   onList: (bucket: string, prefix: string) => void
   onOpen: (bucket: string, key: string) => void
 }
 
 export function FindForm({ entry: { bucket, key }, onChange, onList, onOpen }: FindFormProps) {
-  function submit(event: Event): void {
+  function submit(event: SubmitEvent): void {
     event.preventDefault()
-    if (key === '') onList(bucket, '')
+    if (key === '' || event.submitter?.id === 'list-keys') onList(bucket, key)
     else onOpen(bucket, key)
   }
 
-  function list(event: TargetedMouseEvent<HTMLButtonElement>): void {
-    if (event.currentTarget.form?.reportValidity()) onList(bucket, key)
-  }
-
   return (
-    <form
-      id="inspect"
-      class="card fields"
-      autocomplete="off"
-      aria-label="Find a key"
-      onSubmit={submit}
-    >
+    <form class="card fields" autocomplete="off" aria-label="Find a key" onSubmit={submit}>
       <NameInput
         label="Bucket"
         id="inspect-bucket"
@@ -49,7 +34,7 @@ export function FindForm({ entry: { bucket, key }, onChange, onList, onOpen }: F
       <button type="submit" class="primary">
         Open
       </button>
-      <button type="button" id="list-keys" onClick={list}>
+      <button type="submit" id="list-keys">
         List keys
       </button>
     </form>

@@ -41,7 +41,5 @@ const encoder = new TextEncoder()
 
 /** Compares by UTF-8 bytes, as a listing does. The operator `<` differs for keys with emoji. */
 function compareUtf8(a: string, b: string): number {
-  const [left, right] = [encoder.encode(a), encoder.encode(b)]
-  const at = left.findIndex((byte, i) => byte !== right[i])
-  return at === -1 ? left.length - right.length : (left[at] ?? 0) - (right[at] ?? -1)
+  return indexedDB.cmp(encoder.encode(a), encoder.encode(b))
 }

@@ -5,12 +5,7 @@
 
 import type { KeyStatus } from '../../../client/gen/admin-types.ts'
 import { segment } from '../../../client/requests.ts'
-import type {
-  BatchOperation,
-  BatchResult,
-  BucketProperties,
-  Sibling
-} from '../../../client/types.ts'
+import type { BatchOperation, BatchResult, Sibling } from '../../../client/types.ts'
 import { callNode, nodeClient } from '../api/call-node.ts'
 
 export interface KeyAddress {
@@ -31,18 +26,6 @@ export interface NewValue {
   readonly contentType: string
   /** The value whose metadata and expiry are kept. */
   readonly basedOn: Sibling | null
-}
-
-/** Null if the node did not tell the type. */
-export type KnownBucketType = BucketProperties['type'] | null
-
-export function fetchBucketType(bucket: string): Promise<KnownBucketType> {
-  return nodeClient()
-    .bucket(bucket)
-    .then(
-      ({ type }) => type,
-      () => null
-    )
 }
 
 export async function requestKeyRepair({ bucket, key }: KeyAddress): Promise<KeyStatus> {

@@ -1,4 +1,4 @@
-import { useEffect, useRef, useState } from 'preact/hooks'
+import { useEffect, useState } from 'preact/hooks'
 import { Card } from '../components/card.tsx'
 import { Mark } from '../components/mark.tsx'
 import { Note } from '../components/text.tsx'
@@ -31,14 +31,8 @@ export function KeysCard(props: KeysCardProps) {
   const { bucket = '', prefix = '' } = selection ?? {}
   const { list, state } = useLiveKeyList(props)
   const { page, watch } = state
-  const scroller = useRef<HTMLUListElement>(null)
   const hasPrevious = page !== null && page.start !== ''
   const hasNext = page !== null && page.next !== null
-
-  function turn(direction: 'previous' | 'next'): void {
-    scroller.current?.scrollTo(0, 0)
-    list?.turn(direction)
-  }
 
   const heading = selection
     ? `Keys of ${printableName(bucket)}${prefix && ` that start with ${prefix}`}`
@@ -50,26 +44,27 @@ export function KeysCard(props: KeysCardProps) {
   )
   return (
     <Card heading={heading} aside={status}>
+      {/* The key scrolls another page to its top. */}
       <ChoiceList
+        key={page?.start}
         id="keys"
         choices={(page?.keys ?? []).map((name) => ({ name }))}
         current={current?.bucket === bucket ? current.key : undefined}
         onChoose={(key) => onOpen(bucket, key)}
-        listRef={scroller}
       />
       <div id="keys-note">
         {selection ? <ListNote {...state} /> : <Note>Choose a bucket.</Note>}
       </div>
-      <div id="key-pages" class="actions" hidden={!hasPrevious && !hasNext}>
+      <div class="actions" hidden={!hasPrevious && !hasNext}>
         <button
           type="button"
           id="previous-keys"
           disabled={!hasPrevious}
-          onClick={() => turn('previous')}
+          onClick={() => list?.turn('previous')}
         >
           Previous
         </button>
-        <button type="button" id="next-keys" disabled={!hasNext} onClick={() => turn('next')}>
+        <button type="button" id="next-keys" disabled={!hasNext} onClick={() => list?.turn('next')}>
           Next
         </button>
       </div>

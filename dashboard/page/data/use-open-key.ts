@@ -1,21 +1,16 @@
 import { useState } from 'preact/hooks'
 import type { KeyStatus } from '../../../client/gen/admin-types.ts'
-import type { Sibling } from '../../../client/types.ts'
+import type { BucketProperties, Sibling } from '../../../client/types.ts'
 import { messageOf } from '../../../core/errors.ts'
 import { nodeClient } from '../api/call-node.ts'
-import {
-  fetchBucketType,
-  fetchKeyContent,
-  type KeyAddress,
-  type KeyContent,
-  type KnownBucketType
-} from './key-requests.ts'
+import { fetchKeyContent, type KeyAddress, type KeyContent } from './key-requests.ts'
 
 /** What the page knows of the open key. The optional fields arrive one after another. */
 export interface ShownKey {
   /** A new object for each read, so that the late responses of an earlier read can be told apart. */
   readonly name: KeyAddress
-  readonly bucketType?: KnownBucketType
+  /** Null if the node did not tell the type. */
+  readonly bucketType?: BucketProperties['type'] | null
   readonly inspection?: KeyStatus
   readonly inspectionError?: string
   readonly content?: KeyContent
@@ -45,16 +40,15 @@ export function useOpenKey(onListChange: () => void): KeyController {
 
   async function read(name: KeyAddress): Promise<number> {
     // A read repairs the replicas, so they are inspected first.
-    const [bucketType, inspected] = await Promise.all([
-      fetchBucketType(name.bucket),
-      nodeClient()
-        .key(name.bucket, name.key)
-        .then(
-          (inspection) => ({ inspection }),
-          (thrown) => ({ inspectionError: messageOf(thrown) })
-        )
+    const client = nodeClient()
+    const [bucket, inspected] = await Promise.all([
+      client.bucket(name.bucket).catch(() => null),
+      client.key(name.bucket, name.key).then(
+        (inspection) => ({ inspection }),
+        (thrown) => ({ inspectionError: messageOf(thrown) })
+      )
     ])
-    updateIf(name, { bucketType, ...inspected })
+    updateIf(name, { bucketType: bucket?.type ?? null, ...inspected })
     try {
       const content = await fetchKeyContent(name)
       updateIf(name, { content })

@@ -47,24 +47,18 @@ export function ValueEditor({ basedOn, hasSiblings, onSave, onDiscard }: ValueEd
     <form id="editor" class="fields" ref={form} onSubmit={submit}>
       <TextField text={text} isDisabled={original.isBinary} onInput={setText} />
       <label>
-        Or a file{' '}
-        <input
-          id="edit-file"
-          type="file"
-          onChange={(event) => chooseFile(event.currentTarget.files?.[0])}
-        />
+        Or a file
+        <input type="file" onChange={(event) => chooseFile(event.currentTarget.files?.[0])} />
       </label>
-      <NameInput label="Content type" id="edit-type" required value={type} onText={setType} />
+      <NameInput label="Content type" required value={type} onText={setType} />
       <button type="submit" id="edit-save" class="primary" disabled={isSaving}>
         Save
       </button>
-      <button type="button" id="edit-cancel" onClick={onDiscard}>
+      <button type="button" onClick={onDiscard}>
         Discard
       </button>
-      <p id="edit-note" class="quiet wide">
-        {hasSiblings && 'Saving replaces all the siblings above.'}
-      </p>
-      <p id="edit-error" class="error wide" role="alert">
+      <p class="quiet wide">{hasSiblings && 'Saving replaces all the siblings above.'}</p>
+      <p class="error wide" role="alert">
         {error}
       </p>
     </form>
@@ -81,7 +75,7 @@ function originalOf(stored: Sibling | null) {
 function TextField(props: { text: string; isDisabled: boolean; onInput: (text: string) => void }) {
   return (
     <label class="wide">
-      Value{' '}
+      Value
       <textarea
         id="edit-text"
         rows={8}

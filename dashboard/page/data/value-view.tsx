@@ -5,6 +5,7 @@
 
 import type { ComponentChildren } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
+import { parseObject } from '../../../client/client-error.ts'
 import type { Sibling } from '../../../client/types.ts'
 import { toBase64 } from '../../../client/values.ts'
 import { showSize } from '../../../core/show-size.ts'
@@ -51,7 +52,7 @@ export function ValueView({ stored }: { stored: Sibling }) {
       <div class="actions">
         <div class="switch" role="group" aria-label="Show as">
           {forms.map(({ label }, i) => (
-            <button key={label} type="button" aria-pressed={i === chosen} onClick={() => choose(i)}>
+            <button type="button" aria-pressed={i === chosen} onClick={() => choose(i)}>
               {label}
             </button>
           ))}
@@ -75,25 +76,20 @@ export function ValueView({ stored }: { stored: Sibling }) {
 function formsOf({ value: bytes, contentType }: Sibling): ValueForm[] {
   const text = textOfBytes(bytes)
   const json = text === null ? null : indentJson(text)
-  const hex = (
-    <TextBlock
-      text={hexDump(bytes.subarray(0, hexBytesShown))}
-      isCut={bytes.length > hexBytesShown}
-    />
-  )
+  const hex = hexDump(bytes.subarray(0, hexBytesShown))
   return [
     collectionForm(contentType, bytes),
     imageForm(contentType, bytes),
     json === null ? null : textForm('JSON', json),
     text === null ? null : textForm('Text', text),
-    { label: 'Hex', content: hex }
+    textForm('Hex', hex, bytes.length > hexBytesShown)
   ].filter((form) => form !== null)
 }
 
 /** Returns null unless the value is a well-formed collection of Redis. */
 function collectionForm(contentType: string, bytes: Uint8Array): ValueForm | null {
   const collection = collections.get(contentType)
-  const items = collection && parseJson(new TextDecoder().decode(bytes))
+  const items = collection && parseObject(new TextDecoder().decode(bytes))
   if (collection === undefined || !Array.isArray(items)) return null
   const { label, head } = collection
   const cellOf = (part: unknown) =>
@@ -137,32 +133,19 @@ function imageForm(contentType: string, bytes: Uint8Array): ValueForm | null {
   }
 }
 
-function textForm(label: string, text: string): ValueForm {
-  const isCut = text.length > charactersShown
-  return { label, content: <TextBlock text={text.slice(0, charactersShown)} isCut={isCut} /> }
-}
-
-function TextBlock({ text, isCut }: { text: string; isCut: boolean }) {
-  return (
+function textForm(label: string, text: string, isCut = text.length > charactersShown): ValueForm {
+  const content = (
     <>
-      <pre tabIndex={0}>{text}</pre>
+      <pre tabIndex={0}>{text.slice(0, charactersShown)}</pre>
       {isCut && <Note>This is only the start. Download the whole value.</Note>}
     </>
   )
-}
-
-/** Returns undefined if the text is not JSON. */
-function parseJson(text: string): unknown {
-  try {
-    return JSON.parse(text)
-  } catch {
-    return undefined
-  }
+  return { label, content }
 }
 
 /** Indents a JSON object or array token by token, because `JSON.stringify` would round long numbers. Returns null for other texts. */
 function indentJson(text: string): string | null {
-  if (text.length > charactersShown || typeof parseJson(text) !== 'object') return null
+  if (text.length > charactersShown || parseObject(text) === null) return null
   let depth = 0
   const newLine = (by: number) => {
     depth += by

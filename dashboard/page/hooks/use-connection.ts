@@ -10,15 +10,6 @@ export type ConnectionStatus = 'connecting' | 'live' | 'lost'
 
 const silentMs = 5000
 const retryMs = 1500
-const eventNames: readonly (keyof ClusterSnapshot)[] = [
-  'summary',
-  'nodes',
-  'history',
-  'hotKeys',
-  'map',
-  'membership',
-  'state'
-]
 
 /**
  * Follows the node's events, and reconnects when the stream ends. The last snapshot stays while the connection is lost.
@@ -28,34 +19,29 @@ export function useConnection(): { status: ConnectionStatus; snapshot: ClusterSn
   const [status, setStatus] = useState<ConnectionStatus>('connecting')
   const [snapshot, setSnapshot] = useState<ClusterSnapshot | null>(null)
 
-  async function readSnapshots(signal: AbortSignal): Promise<void> {
-    const caller = new HttpCaller({ ...clientOptions(), timeoutMs: silentMs })
-    const latest: Record<string, unknown> = {}
-    for await (const { fields } of readEventStream(caller, '/admin/events', silentMs, signal)) {
-      const name = fields.get('event')
-      if (name !== undefined) latest[name] = JSON.parse(fields.get('data') ?? '')
-      // Every update ends with the event `state`.
-      if (name !== 'state' || !eventNames.every((each) => each in latest)) continue
-      setSnapshot({ ...latest } as ClusterSnapshot)
-      setStatus('live')
-    }
-  }
-
-  async function follow(signal: AbortSignal): Promise<void> {
-    while (!signal.aborted) {
-      await readSnapshots(signal).catch((thrown) => {
+  /** Runs until the page is left. A sign-out reloads the page. */
+  async function follow(): Promise<void> {
+    for (;;) {
+      try {
+        const caller = new HttpCaller({ ...clientOptions(), timeoutMs: silentMs })
+        const latest: Record<string, unknown> = {}
+        for await (const { fields } of readEventStream(caller, '/admin/events', silentMs)) {
+          const name = fields.get('event')
+          if (name !== undefined) latest[name] = JSON.parse(fields.get('data') ?? '')
+          // Every update ends with the event `state`. The first one that has more has all events.
+          if (name !== 'state' || !('summary' in latest)) continue
+          setSnapshot({ ...latest } as ClusterSnapshot)
+          setStatus('live')
+        }
+      } catch (thrown) {
         if (isTokenRefusal(thrown)) signOut(messageOf(thrown))
-      })
+      }
       setStatus('lost')
       await sleep(retryMs)
     }
   }
 
-  useEffect(() => {
-    const stop = new AbortController()
-    void follow(stop.signal)
-    return () => stop.abort()
-  }, [])
+  useEffect(() => void follow(), [])
 
   return { status, snapshot }
 }

@@ -22,9 +22,8 @@ export interface PageRoute {
 export function useRoute(): PageRoute {
   const [route, setRoute] = useState(readRoute)
   useLayoutEffect(() => {
-    const onChange = () => setRoute(readRoute())
-    window.addEventListener('hashchange', onChange)
-    return () => window.removeEventListener('hashchange', onChange)
+    // The dashboard stays until the page is left, and so does the listener.
+    window.addEventListener('hashchange', () => setRoute(readRoute()))
   }, [])
   return route
 }

@@ -1,16 +1,14 @@
+import { useState } from 'preact/hooks'
 import { Card } from '../components/card.tsx'
+import { Note } from '../components/text.tsx'
 import { usePolled } from '../hooks/use-polled.ts'
 import { fetchLoadHistory, type LoadHistory, type LoadQuery } from './load-history.ts'
 import { LoadPlot, type PlotKind } from './load-plot.tsx'
 
-/** The time that the plots show. The user's choice applies to all views. */
-export interface LoadRange {
-  readonly seconds: number
-  onChange(seconds: number): void
-}
+/** The time that the plots show. A page has one card at a time, and the user's choice outlives it. */
+let chosenSeconds = 900
 
 interface LoadCardProps extends Omit<LoadQuery, 'rangeSeconds'> {
-  range: LoadRange
   isShown: boolean
 }
 
@@ -28,7 +26,6 @@ function latencyText(ms: number): string {
 
 const plots: PlotKind[] = [
   {
-    id: 'requests',
     caption: 'Requests per second',
     lines: [
       { field: 'reads', label: 'reads' },
@@ -39,7 +36,6 @@ const plots: PlotKind[] = [
     format: compactText
   },
   {
-    id: 'latency',
     caption: 'Median latency',
     lines: [
       { field: 'p50Ms', label: 'median' },
@@ -49,14 +45,12 @@ const plots: PlotKind[] = [
     format: latencyText
   },
   {
-    id: 'repair',
     caption: 'Repaired rows per second',
     lines: [{ field: 'rowsRepaired', label: 'rows repaired or moved' }],
     headline: ({ rowsRepaired }) => rowsRepaired,
     format: compactText
   },
   {
-    id: 'hints',
     caption: 'Hints waiting',
     lines: [{ field: 'hints', label: 'writes kept for other nodes' }],
     headline: ({ hints }) => hints,
@@ -64,25 +58,27 @@ const plots: PlotKind[] = [
   }
 ]
 
-export function LoadCard({ name, nodes, nowMs, range, isShown }: LoadCardProps) {
+export function LoadCard({ name, nodes, nowMs, isShown }: LoadCardProps) {
+  const [rangeSeconds, setRangeSeconds] = useState(chosenSeconds)
   const { data: history } = usePolled<LoadHistory>(
-    (previous) => fetchLoadHistory({ name, nodes, nowMs, rangeSeconds: range.seconds }, previous),
+    (previous) => fetchLoadHistory({ name, nodes, nowMs, rangeSeconds }, previous),
     {
       isEnabled: isShown,
       intervalMs: Math.max(refreshMs.min, refreshMs.perNode * nodes.length),
-      reloadOn: range.seconds
+      reloadOn: rangeSeconds
     }
   )
   const aside = (
     <>
-      <p id="load-note" class="quiet">
-        {history?.note}
-      </p>
+      <Note>{history?.note}</Note>
       <select
         id="range"
         aria-label="Time shown"
-        value={String(range.seconds)}
-        onChange={(event) => range.onChange(Number(event.currentTarget.value))}
+        value={rangeSeconds}
+        onChange={(event) => {
+          chosenSeconds = Number(event.currentTarget.value)
+          setRangeSeconds(chosenSeconds)
+        }}
       >
         <option value="900">Last 15 minutes</option>
         <option value="3600">Last hour</option>
@@ -91,10 +87,10 @@ export function LoadCard({ name, nodes, nowMs, range, isShown }: LoadCardProps) 
     </>
   )
   return (
-    <Card id="load" heading="Load" aside={aside}>
+    <Card heading="Load" aside={aside}>
       <div class="plots">
         {plots.map((kind) => (
-          <LoadPlot key={kind.id} kind={kind} history={history} />
+          <LoadPlot kind={kind} history={history} />
         ))}
       </div>
     </Card>

@@ -4,7 +4,6 @@ import { commaList, timeText } from '../format.ts'
 import type { LoadHistory, LoadPoint } from './load-history.ts'
 
 export interface PlotKind {
-  readonly id: string
   readonly caption: string
   readonly lines: readonly { field: keyof LoadPoint; label: string }[]
   /** The figure in the caption. */
@@ -48,16 +47,9 @@ export function LoadPlot({ kind, history }: { kind: PlotKind; history: LoadHisto
   return (
     <figure>
       <figcaption>
-        {kind.caption}{' '}
-        <b id={`${kind.id}-now`}>{headline === null ? '–' : kind.format(headline)}</b>
+        {kind.caption} <b>{headline === null ? '–' : kind.format(headline)}</b>
       </figcaption>
-      <div
-        id={`${kind.id}-plot`}
-        class="plot"
-        role="img"
-        aria-label={commaList(...peaks)}
-        ref={container}
-      />
+      <div class="plot" role="img" aria-label={commaList(...peaks)} ref={container} />
     </figure>
   )
 }
@@ -94,7 +86,8 @@ function plotOptions({ lines, format }: PlotKind, target: HTMLElement): uPlot.Op
         size: 24,
         grid: { show: false },
         incrs: [60, 120, 300, 600, 1800, 3600, 7200],
-        values: (_plot, ticks) => ticks.map(timeOfDay)
+        // The hours and minutes.
+        values: (_plot, ticks) => ticks.map((seconds) => timeText(seconds * 1000).slice(-8, -3))
       },
       { ...axis, size: 50, space: 24, values: (_plot, ticks) => ticks.map((tick) => format(tick)) }
     ],
@@ -106,8 +99,4 @@ function plotOptions({ lines, format }: PlotKind, target: HTMLElement): uPlot.Op
 function isolatedPoints({ data }: uPlot, series: number): number[] {
   const isValue = (i: number) => typeof data[series]?.[i] === 'number'
   return [...data[0].keys()].filter((i) => isValue(i) && !isValue(i - 1) && !isValue(i + 1))
-}
-
-function timeOfDay(seconds: number): string {
-  return timeText(seconds * 1000).slice(-8, -3)
 }

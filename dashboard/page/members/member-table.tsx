@@ -7,11 +7,13 @@ import { type NodeGroup, processGroups } from '../host-groups.ts'
 import { memberColumns } from './node-figures.ts'
 
 /** Lists each host with its processes below it. A column without any value is left out. */
-export function MemberTable(props: {
+export function MemberTable({
+  hosts,
+  isListed
+}: {
   hosts: NodeGroup[]
   isListed: (process: NodeGroup) => boolean
 }) {
-  const { hosts, isListed } = props
   const all = hosts.flatMap(({ nodes }) => nodes)
   const columns = Object.entries(memberColumns).filter(([, figure]) => figure(all) !== null)
   const row = ({ name, nodes }: NodeGroup, level: 'host' | 'process') => (

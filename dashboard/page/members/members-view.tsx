@@ -28,7 +28,7 @@ export function MembersView({ snapshot }: { snapshot: ClusterSnapshot }) {
         <MemberTable hosts={hosts} isListed={isNotable} />
       </ScrollCard>
       {groups.length > 1 && (
-        <ScrollCard id="groups" heading="Groups">
+        <ScrollCard heading="Groups">
           <DataTable head={['Group', 'Members', 'May go down']}>
             {groups.map(({ members, spare }, i) => (
               <TableRow cells={[i + 1, members.join(', '), spare]} />
@@ -38,7 +38,6 @@ export function MembersView({ snapshot }: { snapshot: ClusterSnapshot }) {
       )}
       <StagingCard snapshot={snapshot} />
       <HistoryCard
-        id="changes"
         heading="Membership changes"
         events={history.filter(({ kind }) => kind === 'members')}
         emptyText="There has been no membership change yet."

@@ -1,10 +1,11 @@
-import type { PlanJson } from '../../api-types.ts'
+import type { ChangePlan } from '../../../client/gen/admin-types.ts'
 
 /** The most arcs that are drawn. With more partitions, neighbours share an arc. */
 const arcsMax = 512
+const bandsWidth = 25
 
 interface MovingRingProps {
-  moves: PlanJson['partitions']
+  moves: ChangePlan['partitions']
   partitionCount: number
   /** The CSS class of each node. */
   colours: ReadonlyMap<string, string>
@@ -14,32 +15,40 @@ interface MovingRingProps {
 export function MovingRing({ moves, partitionCount, colours }: MovingRingProps) {
   const perArc = Math.ceil(partitionCount / arcsMax)
 
-  /** Divides the arc of a partition between two radii into one band for each colour. */
-  function bands(partition: number, inner: number, outer: number, classes: string[]) {
-    const first = partition - (partition % perArc)
-    const from = (first + perArc * 0.06) / partitionCount
-    const to = (first + perArc * 0.94) / partitionCount
-    const width = (outer - inner) / classes.length
+  // The outline of a circle is as long as there are partitions, and its dashes are the arcs.
+  const dash = perArc * 0.88
+
+  /** Divides the arc of a partition into one band for each colour, from a radius outwards. */
+  function bands(partition: number, inner: number, classes: string[]) {
+    const width = bandsWidth / classes.length
     return classes.map((name, i) => (
-      <path
-        class={`band ${name}`}
-        d={arcPath(from, to, inner + i * width, inner + (i + 1) * width)}
+      <circle
+        class={`arc ${name}`}
+        r={inner + (i + 0.5) * width}
+        stroke-width={width}
+        pathLength={partitionCount}
+        stroke-dasharray={`${dash} ${partitionCount}`}
+        stroke-dashoffset={(partition % perArc) - partition}
       />
     ))
   }
 
-  const coloursOf = (nodes: string[], except: string[]) =>
+  const coloursOf = (nodes: readonly string[], except: readonly string[]) =>
     nodes.filter((id) => !except.includes(id)).map((id) => colours.get(id) ?? 'elsewhere')
   const words = `of ${partitionCount} partitions move`
   return (
     <figure>
       <svg viewBox="-130 -130 260 260" role="img" aria-label={`${moves.length} ${words}`}>
-        {Array.from({ length: Math.ceil(partitionCount / perArc) }, (_, arc) =>
-          bands(arc * perArc, 72, 126, ['elsewhere'])
-        )}
+        <circle
+          class="arc elsewhere"
+          r={99}
+          stroke-width={54}
+          pathLength={partitionCount}
+          stroke-dasharray={`${dash} ${perArc - dash}`}
+        />
         {moves.map(({ id, before, after }) => [
-          bands(id, 72, 97, coloursOf(before, after)),
-          bands(id, 101, 126, coloursOf(after, before))
+          bands(id, 72, coloursOf(before, after)),
+          bands(id, 101, coloursOf(after, before))
         ])}
         <text class="ring-number" y={-2} text-anchor="middle">
           {moves.length}
@@ -51,21 +60,4 @@ export function MovingRing({ moves, partitionCount, colours }: MovingRingProps) 
       <figcaption>The inner node gives up a copy, and the outer node gets one.</figcaption>
     </figure>
   )
-}
-
-/** The outline of a sector between two radii. `from` and `to` are fractions of a turn, clockwise from the top. */
-function arcPath(from: number, to: number, inner: number, outer: number): string {
-  const large = to - from > 0.5 ? 1 : 0
-  return [
-    `M${pointAt(from, inner)}`,
-    `L${pointAt(from, outer)}`,
-    `A${outer} ${outer} 0 ${large} 1 ${pointAt(to, outer)}`,
-    `L${pointAt(to, inner)}`,
-    `A${inner} ${inner} 0 ${large} 0 ${pointAt(from, inner)}Z`
-  ].join('')
-}
-
-function pointAt(turn: number, radius: number): string {
-  const angle = turn * 2 * Math.PI - Math.PI / 2
-  return `${(Math.cos(angle) * radius).toFixed(2)} ${(Math.sin(angle) * radius).toFixed(2)}`
 }

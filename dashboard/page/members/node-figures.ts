@@ -1,26 +1,25 @@
 import { showSize } from '../../../core/show-size.ts'
+import { sum } from '../../../core/sum.ts'
 import type { NodeJson } from '../../api-types.ts'
 import { commaList, countText, durationText, percentText } from '../format.ts'
-import { sumOfKnown } from '../host-groups.ts'
 
 /** Describes a host, given its processes, or a single process. Returns null if none has reported the figure. */
 export type NodeFigure = (nodes: readonly NodeJson[]) => string | null
 
-type ReadNumber = (node: NodeJson) => number | null | undefined
-
-function summed(read: ReadNumber, format: (value: number) => string): NodeFigure {
-  return (nodes) => {
-    const sum = sumOfKnown(nodes, read)
-    return sum === null ? null : format(sum)
-  }
+/** Returns a maker of figures that combine the numbers which the nodes have reported. */
+function combinedBy(combine: (known: number[]) => number) {
+  return (
+    read: (node: NodeJson) => number | null | undefined,
+    format: (value: number) => string
+  ): NodeFigure =>
+    (nodes) => {
+      const known = nodes.flatMap((node) => read(node) ?? [])
+      return known.length === 0 ? null : format(combine(known))
+    }
 }
 
-function least(read: ReadNumber, format: (value: number) => string): NodeFigure {
-  return (nodes) => {
-    const known = nodes.flatMap((node) => read(node) ?? [])
-    return known.length === 0 ? null : format(Math.min(...known))
-  }
-}
+const summed = combinedBy(sum)
+const least = combinedBy((known) => Math.min(...known))
 
 function distinct(read: (node: NodeJson) => string | null): NodeFigure {
   return (nodes) => commaList(...new Set(nodes.map(read))) || null

@@ -1,8 +1,8 @@
 import type { ComponentChildren } from 'preact'
+import type { ChangePlan } from '../../../client/gen/admin-types.ts'
 import { showSize } from '../../../core/show-size.ts'
 import { sumOf } from '../../../core/sum.ts'
 import { amount } from '../../../core/wording.ts'
-import type { PlanJson } from '../../api-types.ts'
 import { Mark } from '../components/mark.tsx'
 import { DataTable, ScrollRegion, TableRow } from '../components/table.tsx'
 import { Note, WithCode } from '../components/text.tsx'
@@ -10,31 +10,35 @@ import { commaList, countText } from '../format.ts'
 import { groupByHost, type NodeGroup } from '../host-groups.ts'
 import { MovingRing } from './moving-ring.tsx'
 
-type PlannedHost = NodeGroup<PlanJson['nodes'][number]>
+type PlannedHost = NodeGroup<ChangePlan['nodes'][number]>
 
 /** The style sheet defines this many colours for hosts. */
 const colourCount = 8
 const colourAt = (index: number) => `node-${index % colourCount}`
 
 /** Shows the dangers of a plan, and which partitions and rows it moves. */
-export function PlanDetails({ plan, partitionCount }: { plan: PlanJson; partitionCount: number }) {
+export function PlanDetails({
+  plan,
+  partitionCount
+}: {
+  plan: ChangePlan
+  partitionCount: number
+}) {
   const hosts = groupByHost(plan.nodes)
   const colours = new Map(hosts.flatMap(({ nodes }, i) => nodes.map(({ id }) => [id, colourAt(i)])))
   return (
     <div class="plan">
-      <div class="alarms">
-        <ul>
-          {plan.warnings.map((text) => (
-            <li class="problem">
-              <Mark tone="bad" text="Danger" /> <WithCode text={text} />
-            </li>
-          ))}
-        </ul>
-      </div>
+      <ul class="alarms">
+        {plan.warnings.map((text) => (
+          <li>
+            <Mark tone="bad" text="Danger" /> <WithCode text={text} />
+          </li>
+        ))}
+      </ul>
       <MovingRing moves={plan.partitions} partitionCount={partitionCount} colours={colours} />
       <div>
         {plan.reasons.map((reason) => (
-          <p class="reason">{reason}.</p>
+          <p>{reason}.</p>
         ))}
         <ScrollRegion aria-label="Nodes before and after">
           <HostTable hosts={hosts} />

@@ -1,10 +1,11 @@
 import { AnnealClientError } from '../../../client/client-error.ts'
+import type { ChangePlan } from '../../../client/gen/admin-types.ts'
 import { formatChangeSteps } from '../../../core/change-steps.ts'
 import { showSize } from '../../../core/show-size.ts'
 import { sumOf } from '../../../core/sum.ts'
 import { amount } from '../../../core/wording.ts'
-import type { ClusterSnapshot, PlanJson } from '../../api-types.ts'
-import { callNode, nodeClient } from '../api/call-node.ts'
+import type { ClusterSnapshot } from '../../api-types.ts'
+import { nodeClient } from '../api/call-node.ts'
 import type { ActionToConfirm } from '../components/dialogs.tsx'
 import { commaList, durationText } from '../format.ts'
 import { PlanDetails } from './plan-details.tsx'
@@ -15,7 +16,7 @@ export async function reviewPlan(
   confirm: (confirmation: ActionToConfirm) => void,
   error = ''
 ): Promise<void> {
-  const plan = await fetchPlan()
+  const plan = await nodeClient().planChange()
   if (plan.changes.length === 0) throw new Error('No step is staged.')
   const hasDangers = plan.warnings.length > 0
   confirm({
@@ -37,18 +38,14 @@ export async function reviewPlan(
   })
 }
 
-function fetchPlan(): Promise<PlanJson> {
-  return callNode('GET', '/admin/topology/plan')
-}
-
 /** Resolves with false if the plan is out of date. */
-async function commit({ digest, warnings }: PlanJson): Promise<boolean> {
+async function commit({ digest, warnings }: ChangePlan): Promise<boolean> {
   const force = warnings.length > 0
   if (force) {
     // The digest does not cover the dangers, so `force` would also accept a danger that the user has not seen.
     const withoutSizes = (text: string) => text.replaceAll(/[\d.]+ (bytes|.iB)/g, '')
     const accepted = warnings.map(withoutSizes)
-    const present = (await fetchPlan()).warnings.map(withoutSizes)
+    const present = (await nodeClient().planChange()).warnings.map(withoutSizes)
     if (!present.every((danger) => accepted.includes(danger))) return false
   }
   try {
@@ -61,7 +58,7 @@ async function commit({ digest, warnings }: PlanJson): Promise<boolean> {
   }
 }
 
-function planText({ changes, moves, etaSeconds }: PlanJson, snapshot: ClusterSnapshot): string {
+function planText({ changes, moves, etaSeconds }: ChangePlan, snapshot: ClusterSnapshot): string {
   const rows = sumOf(moves, (move) => move.rows)
   const bytes = sumOf(moves, (move) => move.bytes)
   const isDown = (node: string) =>

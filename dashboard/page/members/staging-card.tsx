@@ -40,12 +40,12 @@ export function StagingCard({ snapshot }: { snapshot: ClusterSnapshot }) {
   }
 
   return (
-    <Card id="staging" heading="Change the members">
+    <Card heading="Change the members">
       <div id="waiting">
         <WaitingNodes members={membership.members} />
       </div>
       <StepForm membership={membership} onStage={(body) => showFailure(stage('POST', body))} />
-      <p id="stage-error" class="error" role="alert">
+      <p class="error" role="alert">
         {error}
       </p>
       <div id="staged" aria-live="polite">
@@ -55,7 +55,7 @@ export function StagingCard({ snapshot }: { snapshot: ClusterSnapshot }) {
           </p>
         )}
       </div>
-      <div id="staged-actions" data-needs="admin" class="actions" hidden={staged.length === 0}>
+      <div data-needs="admin" class="actions" hidden={staged.length === 0}>
         <button
           type="button"
           id="review"
@@ -64,7 +64,7 @@ export function StagingCard({ snapshot }: { snapshot: ClusterSnapshot }) {
         >
           Review the plan…
         </button>
-        <button type="button" id="discard" onClick={discard}>
+        <button type="button" onClick={discard}>
           Discard
         </button>
       </div>

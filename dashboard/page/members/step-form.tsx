@@ -1,6 +1,7 @@
 import type { TargetedSubmitEvent } from 'preact'
 import { useState } from 'preact/hooks'
 import type { ClusterSnapshot } from '../../api-types.ts'
+import { NameInput } from '../components/name-input.tsx'
 import { hostAndProcessGroups } from '../host-groups.ts'
 
 type MembershipJson = ClusterSnapshot['membership']
@@ -68,7 +69,6 @@ export function StepForm(props: { membership: MembershipJson; onStage: (body: ob
   const waiting = groups.filter(({ nodes }) => nodes.every(isWaiting))
   const chosen = (fitting.find(({ name }) => name === node) ?? fitting[0])?.nodes[0]
   const field = (name: FieldName) => ({
-    id: `stage-${name}`,
     name,
     disabled: !kind.fields.includes(name)
   })
@@ -82,16 +82,14 @@ export function StepForm(props: { membership: MembershipJson; onStage: (body: ob
   return (
     <form id="stage" data-needs="admin" class="fields" autocomplete="off" onSubmit={submit}>
       <label>
-        Step{' '}
+        Step
         <select
           id="stage-action"
           value={action}
           onChange={(event) => setAction(event.currentTarget.value as StepName)}
         >
           {Object.entries(stepKinds).map(([name, { label }]) => (
-            <option key={name} value={name}>
-              {label}
-            </option>
+            <option value={name}>{label}</option>
           ))}
         </select>
       </label>
@@ -116,7 +114,6 @@ export function StepForm(props: { membership: MembershipJson; onStage: (body: ob
 }
 
 interface FieldAttributes {
-  id: string
   name: FieldName
   disabled: boolean
 }
@@ -133,7 +130,7 @@ function NodeChoice({ label, field, groups, value, onChange }: NodeChoiceProps) 
   const names = groups.map(({ name }) => name)
   return (
     <label>
-      {label}{' '}
+      {label}
       <select
         {...field}
         required
@@ -160,17 +157,9 @@ interface StepAttributesProps {
 function StepAttributes({ field, chosen, replicas }: StepAttributesProps) {
   return (
     <>
+      <NameInput label="Zone" {...field('zone')} placeholder={`now ${chosen?.zone || 'none'}`} />
       <label>
-        Zone{' '}
-        <input
-          {...field('zone')}
-          spellcheck={false}
-          autocapitalize="off"
-          placeholder={`now ${chosen?.zone || 'none'}`}
-        />
-      </label>
-      <label>
-        Weight{' '}
+        Weight
         <input
           {...field('weight')}
           type="number"
@@ -180,7 +169,7 @@ function StepAttributes({ field, chosen, replicas }: StepAttributesProps) {
         />
       </label>
       <label>
-        Replicas (per region, if any){' '}
+        Replicas (per region, if any)
         <input
           {...field('replicas')}
           type="number"

@@ -39,20 +39,16 @@ export function ActivityCard({ summary, nowMs }: { summary: SummaryJson; nowMs: 
   const buttons = (
     <div class="actions" data-needs="admin">
       {repairs.some(({ id }) => id !== null) && (
-        <ConfirmButton id="cancel-repair" confirmation={cancelRepairs}>
-          Cancel the repairs…
-        </ConfirmButton>
+        <ConfirmButton confirmation={cancelRepairs}>Cancel the repairs…</ConfirmButton>
       )}
       {canCancelChange && (
-        <ConfirmButton id="cancel-change" confirmation={cancelChange}>
-          Cancel the change…
-        </ConfirmButton>
+        <ConfirmButton confirmation={cancelChange}>Cancel the change…</ConfirmButton>
       )}
     </div>
   )
   const isIdle = repairs.length + waits.length === 0 && change === null
   return (
-    <Card id="activity" heading="In progress" aside={buttons} hidden={isIdle}>
+    <Card heading="In progress" aside={buttons} hidden={isIdle}>
       <div id="change">{change && <RunningChange change={change} nowMs={nowMs} />}</div>
       <div id="repairs">
         {repairs.map((repair) => (
@@ -91,8 +87,13 @@ function RunningRepair(props: { repair: SummaryJson['repairs'][number]; nowMs: n
   )
 }
 
-function RunningChange(props: { change: NonNullable<SummaryJson['change']>; nowMs: number }) {
-  const { change, nowMs } = props
+function RunningChange({
+  change,
+  nowMs
+}: {
+  change: NonNullable<SummaryJson['change']>
+  nowMs: number
+}) {
   const { phase, partitions } = change
   const details = commaList(
     `${countText(partitions.done)} of ${amount(partitions.total, 'partition')} have finished this step`,
@@ -106,9 +107,7 @@ function RunningChange(props: { change: NonNullable<SummaryJson['change']>; nowM
       </p>
       <ol>
         {Object.keys(phases).map((name) => (
-          <li key={name} aria-current={name === phase ? 'step' : undefined}>
-            {capitalized(name)}
-          </li>
+          <li aria-current={name === phase ? 'step' : undefined}>{capitalized(name)}</li>
         ))}
       </ol>
       <WorkProgress
@@ -123,8 +122,15 @@ function RunningChange(props: { change: NonNullable<SummaryJson['change']>; nowM
   )
 }
 
-function WorkProgress(props: { label: string; fraction: number; etaSeconds: number | null }) {
-  const { label, fraction, etaSeconds } = props
+function WorkProgress({
+  label,
+  fraction,
+  etaSeconds
+}: {
+  label: string
+  fraction: number
+  etaSeconds: number | null
+}) {
   const left =
     etaSeconds === null
       ? 'time left unknown'

@@ -1,5 +1,5 @@
 import { asSentence, capitalized } from '../../../core/wording.ts'
-import type { ClusterSnapshot, SummaryJson } from '../../api-types.ts'
+import type { ClusterSnapshot } from '../../api-types.ts'
 import { Card, ScrollCard } from '../components/card.tsx'
 import { HistoryCard } from '../components/history-card.tsx'
 import { DataLink } from '../components/links.tsx'
@@ -8,7 +8,7 @@ import { DataTable, TableRow } from '../components/table.tsx'
 import { Note, WithCode } from '../components/text.tsx'
 import { ageText, countText } from '../format.ts'
 import type { ViewName } from '../hooks/use-route.ts'
-import { LoadCard, type LoadRange } from '../load/load-card.tsx'
+import { LoadCard } from '../load/load-card.tsx'
 import { ActivityCard } from './activity-card.tsx'
 import { RepairButtons } from './repair-buttons.tsx'
 import { ReplicaMap } from './replica-map.tsx'
@@ -19,29 +19,31 @@ const severityMarks = {
   info: { tone: 'idle', text: 'Note' }
 } as const
 
-export function OverviewView(props: {
-  snapshot: ClusterSnapshot
-  view: ViewName
-  range: LoadRange
-}) {
-  const { snapshot, view, range } = props
+export function OverviewView({ snapshot, view }: { snapshot: ClusterSnapshot; view: ViewName }) {
   const { summary, nodes, state } = snapshot
   return (
     <>
-      <div id="cluster-load">
-        {/* The view of a node has a card with the same ids. */}
-        {view !== 'node' && (
-          <LoadCard
-            name=""
-            nodes={nodes}
-            nowMs={state.at}
-            range={range}
-            isShown={view === 'overview'}
-          />
-        )}
-      </div>
+      {/* The view of a node has a card of its own. */}
+      {view !== 'node' && (
+        <LoadCard name="" nodes={nodes} nowMs={state.at} isShown={view === 'overview'} />
+      )}
       <div class="columns">
-        <FindingsCard findings={summary.findings} />
+        <Card id="attention" heading="Needs attention" hidden={summary.findings.length === 0}>
+          <ul id="findings">
+            {summary.findings.map(({ severity, text, advice }) => (
+              <li class={severity}>
+                <p>
+                  <Mark {...severityMarks[severity]} /> <WithCode text={asSentence(text)} />
+                </p>
+                {advice !== '' && (
+                  <Note>
+                    <WithCode text={`${capitalized(advice)}.`} />
+                  </Note>
+                )}
+              </li>
+            ))}
+          </ul>
+        </Card>
         <ActivityCard summary={summary} nowMs={state.at} />
       </div>
       <ReplicasCard snapshot={snapshot} />
@@ -55,27 +57,6 @@ export function OverviewView(props: {
         />
       </div>
     </>
-  )
-}
-
-function FindingsCard({ findings }: { findings: SummaryJson['findings'] }) {
-  return (
-    <Card id="attention" heading="Needs attention" hidden={findings.length === 0}>
-      <ul id="findings">
-        {findings.map(({ severity, text, advice }) => (
-          <li class={severity}>
-            <p>
-              <Mark {...severityMarks[severity]} /> <WithCode text={asSentence(text)} />
-            </p>
-            {advice !== '' && (
-              <Note>
-                <WithCode text={`${capitalized(advice)}.`} />
-              </Note>
-            )}
-          </li>
-        ))}
-      </ul>
-    </Card>
   )
 }
 

@@ -15,7 +15,17 @@ const modes = {
 const start: ActionToConfirm = {
   title: 'Repair the cluster?',
   text: 'Every member compares its partitions with all reachable replicas. Repair keeps to the rate limits and yields to client requests.',
-  details: <ModeChoice />,
+  details: (
+    <fieldset>
+      <legend>Mode</legend>
+      {Object.entries(modes).map(([mode, label]) => (
+        <label>
+          <input type="radio" name="mode" value={mode} defaultChecked={mode === 'incremental'} />
+          {label}
+        </label>
+      ))}
+    </fieldset>
+  ),
   action: 'Start',
   run: (fields) =>
     fields.get('mode') === 'dry'
@@ -59,20 +69,6 @@ export function RepairButtons({ nodes }: { nodes: readonly NodeJson[] }) {
         Resume repair…
       </ConfirmButton>
     </div>
-  )
-}
-
-function ModeChoice() {
-  return (
-    <fieldset id="confirm-options">
-      <legend>Mode</legend>
-      {Object.entries(modes).map(([mode, label]) => (
-        <label key={mode}>
-          <input type="radio" name="mode" value={mode} defaultChecked={mode === 'incremental'} />{' '}
-          {label}
-        </label>
-      ))}
-    </fieldset>
   )
 }
 

@@ -1,6 +1,5 @@
 /** The map has a tile for each host, and in it a cell for each partition that the host holds. */
 
-import { Fragment } from 'preact'
 import { useMemo, useState } from 'preact/hooks'
 import type { CopyState } from '../../../server/status/schemas.ts'
 import type { ClusterSnapshot } from '../../api-types.ts'
@@ -150,19 +149,16 @@ function MapTile({ tile: { name, copies }, perCell, selected, onPoint }: MapTile
 }
 
 function Legend({ tiles }: { tiles: Tile[] }) {
-  const byLook = Map.groupBy(
-    tiles.flatMap(({ copies }) => copies),
-    ({ look }): string => look
-  )
+  const copies = tiles.flatMap((tile) => tile.copies)
   return (
-    <ul id="map-legend" class="legend">
+    <ul class="legend">
       {Object.entries(looks).map(([look, label]) => {
-        const copies = byLook.get(look)
+        const count = copies.filter((copy) => copy.look === look).length
         return (
-          copies && (
-            <li key={look}>
+          count > 0 && (
+            <li>
               <span class={`swatch ${look}`} />
-              {label} <b>{countText(copies.length)}</b>
+              {label} <b>{countText(count)}</b>
             </li>
           )
         )
@@ -171,8 +167,15 @@ function Legend({ tiles }: { tiles: Tile[] }) {
   )
 }
 
-function PartitionDetail(props: { tiles: Tile[]; partition: number | undefined; nowMs: number }) {
-  const { tiles, partition, nowMs } = props
+function PartitionDetail({
+  tiles,
+  partition,
+  nowMs
+}: {
+  tiles: Tile[]
+  partition: number | undefined
+  nowMs: number
+}) {
   if (partition === undefined) {
     return 'Point at a square, or use the arrow keys, to see all copies of its partition.'
   }
@@ -183,10 +186,10 @@ function PartitionDetail(props: { tiles: Tile[]; partition: number | undefined; 
         const copy = copies.find((each) => each.partition === partition)
         return (
           copy && (
-            <Fragment key={name}>
+            <>
               {' · '}
               <b>{name}</b> {copyText(copy, nowMs)}
-            </Fragment>
+            </>
           )
         )
       })}
