@@ -1,4 +1,4 @@
-import { writeSync } from 'node:fs'
+import { writevSync } from 'node:fs'
 import { constants, open, readFile } from 'node:fs/promises'
 import { join } from 'node:path'
 import { ByteReader, ByteWriter } from '../../../core/bytes.ts'
@@ -43,7 +43,7 @@ export async function openSyncedFile(
     // a lone put a fifth of its processor time.
     record(synced) {
       try {
-        if (file !== null) writeSync(file.fd, encode(synced), { position: 0 })
+        if (file !== null) writevSync(file.fd, [encode(synced)], 0)
       } catch (thrown) {
         warn(thrown)
       }
