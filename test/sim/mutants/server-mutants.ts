@@ -456,7 +456,7 @@ export const serverMutants: readonly Mutant[] = [
     situation: everyRequest,
     edits: [
       {
-        file: 'server/data/quorum-access.ts',
+        file: 'storage/versions/apply-write.ts',
         find: 'context: contextOf(versions), contextTimeMs:',
         replace:
           'context: write.value === null ? contextOf(versions) : write.context, contextTimeMs:'
